@@ -81,17 +81,17 @@ describe('the embedded store', () => {
       expect(readFileSync(file).equals(content)).toBe(true);
     });
 
-    it('is refused if its file has the format of another version', async () => {
+    it.each(['2', '4'])('is refused if its file has the format of another version: %s', async (format) => {
       const other = open<Buffer, Buffer>({
         path: store.directory,
         noSubdir: false,
         keyEncoding: 'binary',
         encoding: 'binary',
       });
-      await other.put(Buffer.from('format'), Buffer.from('3'));
+      await other.put(Buffer.from('format'), Buffer.from(format));
       await other.close();
       expect(await refused(store.spawn())).toContain(
-        'has format 3, and this version of the service reads format 2',
+        `has format ${format}, and this version of the service reads format 3`,
       );
     });
 

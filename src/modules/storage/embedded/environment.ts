@@ -3,8 +3,8 @@ import path from 'node:path';
 import { type Database, open, type RootDatabase, type RootDatabaseOptions } from 'lmdb';
 import { StorageError } from '../storage-error.js';
 
-/** Format of the rows, stored in a row of its own. */
-const FORMAT = '2';
+/** Format of the rows and their keys, stored in a row of its own. */
+const FORMAT = '3';
 const FORMAT_KEY = Buffer.from('format');
 
 /** The first page of an LMDB file has a magic number and the version of the file layout here. */
@@ -91,5 +91,7 @@ function checkFormat(root: RootDatabase<Buffer, Buffer>): void {
   const format = root.getBinary(FORMAT_KEY)?.toString();
   if (format === undefined) void root.put(FORMAT_KEY, Buffer.from(FORMAT));
   else if (format !== FORMAT)
-    throw new Refusal(`has format ${format}, and this version of the service reads format ${FORMAT}`);
+    throw new Refusal(
+      `has format ${format}, and this version of the service reads format ${FORMAT}; remove the directory to start without its sessions`,
+    );
 }
