@@ -9,6 +9,9 @@ import type { CommandContext } from './command-line.js';
 import type { StopSignals } from './stop-signals.js';
 import { ExitCode } from './terminal.js';
 
+/** Share of `shutdown_timeout_ms` for running requests. A stalled client must not use up the time for pending deletes. */
+const DRAIN_SHARE = 0.7;
+
 /** Runs the service until a signal stops it. Resolves with the exit code. */
 export async function run({ source, signals }: CommandContext): Promise<number> {
   dropWebSocketClient();
@@ -79,11 +82,12 @@ async function stopOn(signals: StopSignals, application: Application): Promise<n
   const second = await Promise.race([signals.second, sleep(delay_ms, undefined)]);
   if (second) logger.info({ signal: second }, 'second signal: draining without further delay');
 
-  const closed = servers.close().then(() => nest.close());
-  const outcome = await Promise.race([closed, sleep(timeoutMs, 'timeout')]);
-  if (outcome !== 'timeout') return 0;
+  const timeout = sleep(timeoutMs, 'timeout');
+  await Promise.race([servers.close(), sleep(timeoutMs * DRAIN_SHARE)]);
   const requests = connections.requestsInFlight;
+  servers.main.closeAllConnections();
+  const outcome = await Promise.race([nest.close(), timeout]);
+  if (outcome === 'timeout') logger.warn('shutdown timed out: the storage was not closed');
   if (requests > 0) logger.error({ requests }, 'shutdown timed out: requests in flight were cut off');
-  else logger.warn('shutdown timed out: the storage was not closed');
   return requests > 0 ? 1 : 0;
 }

@@ -76,7 +76,10 @@ export class LimitsSettings {
 }
 
 export class EmbeddedSettings {
-  /** Directory of the embedded store, on a local disk. Kask creates it if it is missing. */
+  /**
+   * Directory of the embedded store, on a local disk. Kask creates it if it is missing. `cassandra.keyspace` and `cassandra.table`
+   * also name the table in this store: changing them hides its sessions.
+   */
   @Text({ expected: 'the path of a directory' })
   path = './data';
 }
@@ -270,8 +273,8 @@ export class Settings {
   shutdown_delay_ms = 5000;
 
   /**
-   * How long running requests may take after `shutdown_delay_ms`. In Kubernetes, `terminationGracePeriodSeconds` must be longer
-   * than both together.
+   * How long the shutdown may take after `shutdown_delay_ms`. Running requests get 70 % of this time. In Kubernetes,
+   * `terminationGracePeriodSeconds` must be longer than both settings together.
    */
   @WholeNumber({ ...milliseconds, min: 0 })
   shutdown_timeout_ms = 20000;

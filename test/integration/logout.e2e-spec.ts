@@ -3,7 +3,8 @@ import { CassandraCluster } from '../harness/cassandra/cluster.js';
 import type { CassandraNode } from '../harness/cassandra/node.js';
 import { eventually } from '../harness/cassandra/poll.js';
 import { KaskProcess } from '../harness/kask.js';
-import { metric } from '../harness/metrics.js';
+import { metric, untilInFlight } from '../harness/metrics.js';
+import { RawConnection, requestBytes } from '../harness/raw-http.js';
 import { untilReady } from '../harness/readiness.js';
 
 jest.setTimeout(300_000);
@@ -18,8 +19,9 @@ let codfw: CassandraNode;
 let here: KaskProcess;
 let there: KaskProcess;
 
-async function start(node: CassandraNode): Promise<KaskProcess> {
+async function start(node: CassandraNode, settings: object = {}): Promise<KaskProcess> {
   const kask = await KaskProcess.start({
+    ...settings,
     cassandra: {
       hosts: [node.address],
       keyspace: 'sessions',
@@ -114,10 +116,22 @@ describe('a logout while the other datacenter is down', () => {
       { level: 'WARNING', msg: 'trying pending deletes a last time', pending: 1 },
       { level: 'ERROR', msg: 'ending with deletes that not every datacenter has acknowledged', pending: 1 },
     ]);
-    await cluster.restart(codfw);
+  });
+
+  it('is tried a last time even if a client stalls during the shutdown', async () => {
+    here = await start(eqiad, { shutdown_timeout_ms: 2_000 });
+    await expectPending('stalled');
+    const client = await RawConnection.open(here.origin);
+    await client.deliver(
+      requestBytes({ method: 'PUT', target: here.path('slow'), body: 'Ada' }).subarray(0, -1),
+    );
+    await untilInFlight(here, 1);
+    expect(await here.stop()).toBe(1);
+    expect(here.logs().map(({ msg }) => msg)).toContain('trying pending deletes a last time');
   });
 
   it('reaches the other datacenter by hints if the service has stopped', async () => {
+    await cluster.restart(codfw);
     there = await start(codfw);
     await eventually(async () => expect(await get(there, 'left')).toBe(404), 60_000);
   });
