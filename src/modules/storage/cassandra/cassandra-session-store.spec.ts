@@ -44,13 +44,13 @@ describe('CassandraSessionStore.delete', () => {
     expect(await store.get(rowOf(KEY))).toBeUndefined();
   });
 
-  it('and renewals do not win over the next write, even if the clock was set back', async () => {
+  it('keeps a write that follows renewals or a delete after the clock is set back', async () => {
     const store = cassandra.openStore();
     await store.set(rowOf('other'), Buffer.from('value'), DAY);
     clockOffsetMs = -5_000;
     for (const end of [() => store.renew(rowOf(KEY), DAY), () => store.delete(rowOf(KEY))]) {
       await store.set(rowOf(KEY), Buffer.from('first'), DAY);
-      for (let i = 0; i < 10; i++) await store.renew(rowOf(KEY), DAY);
+      for (let i = 0; i < 100; i++) await store.renew(rowOf(KEY), DAY);
       await end();
       await store.set(rowOf(KEY), Buffer.from('second'), DAY);
       expect((await store.get(rowOf(KEY)))?.value.toString()).toBe('second');

@@ -23,8 +23,8 @@ import { Timestamps } from './timestamps.js';
 /** Shares of the time limit of a delete: for reading write times, and for waiting until the clock has passed them. */
 const READ_SHARE = 0.2;
 const WAIT_SHARE = 0.5;
-/** How much later than the last write a delete is, in microseconds. Each renewal in the meantime is one later than the one before. */
-const RENEWALS = 1_000;
+/** Lets a delete win over concurrent renewals, which add one microsecond each. */
+const DELETE_MARGIN_MICROS = 1_000;
 /** The deletes of several rows start one after the other, or after this time if one is slow. */
 const DELETE_INTERVAL_MS = 100;
 
@@ -76,6 +76,7 @@ export class CassandraSessionStore extends SessionStore {
     if (!found?.value) return MISS;
     const { value, writtenAt = 0 } = found;
     const timestamp = writtenAt + 1;
+    this.timestamps.next(timestamp); // The next write has to win, even if the clock was set back.
     const target = rewrite?.(value) ?? { row, value };
     const values = [target.value, ttlSeconds] as const;
     await this.cassandra.run({ statement: 'set', row: target.row, values, timestamp }, limits);
@@ -134,7 +135,7 @@ export class CassandraSessionStore extends SessionStore {
         throw error;
       }),
     );
-    const earliest = Math.max(...(await Promise.all(writeTimes))) + RENEWALS;
+    const earliest = Math.max(...(await Promise.all(writeTimes))) + DELETE_MARGIN_MICROS;
     const aheadMs = Math.ceil((earliest - this.timestamps.now()) / 1000);
     if (aheadMs > 0 && aheadMs < (deadline - performance.now()) * WAIT_SHARE) await sleep(aheadMs);
     return this.timestamps.next(earliest);

@@ -30,7 +30,7 @@ describe('Timestamps', () => {
     expect(timestamps.next()).toBe((NOON + 2 * HOUR_MS) * 1000);
   });
 
-  it('are after an earlier one that was a little ahead, but not after one that was far ahead', () => {
+  it('advance past `earliest` only if it is at most 2 ms ahead', () => {
     const soon = (NOON + 1) * 1000;
     expect([timestamps.next(soon), timestamps.next()]).toEqual([soon, soon + 20]);
     const later = (NOON + HOUR_MS) * 1000;

@@ -1,11 +1,11 @@
 import { Injectable } from '@nestjs/common';
 
-/** Leaves room for renewals, each of which has a timestamp one later than before, and for 50,000 writes a second. */
+/** Minimum gap between timestamps, in microseconds. Allows 19 renewals between two writes, and 50,000 writes a second. */
 const STEP = 20;
-/** A timestamp further ahead is from a process whose clock is wrong, and must not pull the others along. */
+/** A timestamp more than this many microseconds ahead comes from a wrong clock, and does not advance later timestamps. */
 const MAX_AHEAD = 2_000;
 
-/** Timestamps for writes, in microseconds since the epoch. They always increase, even if the clock is set back. */
+/** Timestamps for writes, in microseconds since the epoch. Setting the clock back does not decrease them. */
 @Injectable()
 export class Timestamps {
   private last = 0;

@@ -86,7 +86,7 @@ class FakeNode {
 let nodes: FakeNode[];
 let replicas: FakeNode[] | null;
 /** By datacenter. */
-let copies: Record<string, string>;
+let factors: Record<string, string>;
 let driver: EventEmitter;
 let client: CqlClient;
 let hedges: string[];
@@ -140,14 +140,15 @@ beforeEach(() => {
   jest.useFakeTimers();
   nodes = [];
   replicas = null;
-  copies = {};
+  factors = {};
   hedges = [];
   retries = 0;
   healthChanges = [];
   driver = Object.assign(new EventEmitter(), {
     hosts: { values: () => nodes.map(hostOf) },
-    metadata: { keyspaces: { sessions: { strategyOptions: copies } } },
-    getReplicas: () => replicas,
+    metadata: { keyspaces: { sessions: { strategyOptions: factors } } },
+    getReplicas: (keyspace: string, key: Buffer) =>
+      keyspace === 'sessions' && String(key) === 'key' ? replicas : null,
   });
   client = new CqlClient(driver as unknown as Client, {
     name: 'test',
@@ -266,9 +267,9 @@ describe('requests are sent', () => {
   it.each([
     ['2', [30, 0, 0]],
     ['3', [10, 10, 10]],
-  ])('to all of three nodes only if each has a copy: %s copies', async (eqiad, expected) => {
+  ])('to all of three nodes only if each is a replica: replication factor %s', async (eqiad, expected) => {
     replicas = (await connect(3)).slice(0, 1);
-    copies.eqiad = eqiad;
+    factors.eqiad = eqiad;
     await executeTimes(30);
     expect(counts()).toEqual(expected);
   });

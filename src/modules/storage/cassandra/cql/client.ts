@@ -14,7 +14,7 @@ export interface CqlClientOptions extends Omit<CqlNodeOptions, 'wheel' | 'isLast
 }
 
 interface Keyspace {
-  /** The number of copies, by datacenter. */
+  /** The replication factor, by datacenter. */
   readonly strategyOptions?: Readonly<Record<string, string>>;
 }
 
@@ -104,9 +104,9 @@ export class CqlClient {
 
   private replicasOf(keyspace: string, key: Buffer): Iterable<CqlNode | undefined> {
     // The types of the driver lack the options.
-    const { strategyOptions: copies } = (this.driver.metadata.keyspaces[keyspace] ?? {}) as Keyspace;
-    // With a copy on each node, the token of the key is not needed. It takes longer to compute than the rest of the plan.
-    if (Number(copies?.[this.options.localDatacenter]) >= this.nodes.size) return this.nodes.values();
+    const { strategyOptions: factors } = (this.driver.metadata.keyspaces[keyspace] ?? {}) as Keyspace;
+    // If each node is a replica, the token of the key is not needed. It takes longer to compute than the rest of the plan.
+    if (Number(factors?.[this.options.localDatacenter]) >= this.nodes.size) return this.nodes.values();
     // The driver knows no replicas until it has read the schema.
     return (this.driver.getReplicas(keyspace, key) ?? []).map(({ address }) => this.nodes.get(address));
   }
