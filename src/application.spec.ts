@@ -118,9 +118,9 @@ describe('a store that fails', () => {
       throw new Error(MARK);
     };
     app.metrics.gauge('kask_broken', 'Cannot be read', fail);
-    await request(app.servers.main).get('/metrics').expect(500);
+    await request(app.servers.main).get(`/metrics?${MARK}`).set('x-request-id', 'r1').expect(500);
     const reason = expect.stringMatching(/^Error\n {4}at fail/) as string;
-    expect(JSON.parse(output)).toMatchObject({ level: 'ERROR', instance: '/metrics', reason });
+    expect(JSON.parse(output)).toMatchObject({ level: 'ERROR', request_id: 'r1', route: '/metrics', reason });
     expect(output).not.toContain(MARK);
   });
 
