@@ -1,4 +1,13 @@
-import { mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { FileWatch } from './file-watch.js';
@@ -25,5 +34,15 @@ describe('FileWatch', () => {
     });
     watch.close();
     expect(contents).toEqual(['firstsecond', 'thirdsecond']);
+  });
+
+  it('reports a change of the mode, which can make a file readable', async () => {
+    writeFileSync(at('secret'), 'text', { mode: 0o200 });
+    const watch = new FileWatch([at('secret')]);
+    // The clock of a file system advances in steps of several milliseconds.
+    const { ctimeMs } = statSync(at('secret'));
+    while (statSync(at('secret')).ctimeMs === ctimeMs) chmodSync(at('secret'), 0o600);
+    await new Promise<void>((resolve) => watch.follow(resolve));
+    watch.close();
   });
 });

@@ -32,8 +32,9 @@ export class FileWatch {
 
 function versionOf(file: string): string {
   try {
-    const { ino, mtimeMs, size } = statSync(file);
-    return `${ino} ${mtimeMs} ${size}`;
+    // Unlike mtime, ctime also changes when an operator corrects the owner or the mode.
+    const { ino, ctimeMs, size } = statSync(file);
+    return `${ino} ${ctimeMs} ${size}`;
   } catch {
     return '';
   }
