@@ -70,12 +70,8 @@ tests:
         }
       # The certificate arrived before its key.
       - {
-          series: 'kask_tls_reloads_total{job="kask", datacenter="eqiad", instance="a", result="failed"}',
-          values: '0x9 1x170',
-        }
-      - {
-          series: 'kask_tls_reloads_total{job="kask", datacenter="eqiad", instance="a", result="ok"}',
-          values: '0x10 1x169',
+          series: 'kask_tls_files_invalid{job="kask", datacenter="eqiad", instance="a"}',
+          values: '0x9 1x3 0x166',
         }
       - {
           series: 'kask_encryption_unopenable_total{job="kask", datacenter="eqiad", instance="a", reason="unknown_key"}',
@@ -864,12 +860,8 @@ tests:
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
       - {
-          series: 'kask_tls_reloads_total{job="kask", datacenter="eqiad", instance="a", result="failed"}',
-          values: '0x9 1x50',
-        }
-      - {
-          series: 'kask_tls_reloads_total{job="kask", datacenter="eqiad", instance="a", result="ok"}',
-          values: '0x60',
+          series: 'kask_tls_files_invalid{job="kask", datacenter="eqiad", instance="a"}',
+          values: '0x9 1x20 0x30',
         }
     promql_expr_test:
       - {
@@ -881,6 +873,11 @@ tests:
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskTlsReloadFailed", severity="ticket"}', value: 1 }
+      - {
+          eval_time: 35m,
+          expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
+          exp_samples: [],
+        }
 
   - name: sessions cannot be decrypted
     interval: 1m

@@ -29,6 +29,7 @@ const CIPHERS = [
 export class ServerTls {
   private readonly watch: FileWatch;
   private readonly reloads = { ok: 0, failed: 0 };
+  private areFilesValid = true;
   private files: TlsFiles;
 
   constructor(
@@ -44,6 +45,9 @@ export class ServerTls {
 
     metrics.counts('kask_tls_reloads_total', 'Reloads of changed TLS files, by result', () =>
       samplesBy('result', this.reloads),
+    );
+    metrics.gauge('kask_tls_files_invalid', '1 while changed TLS files are invalid, and not used', () =>
+      this.areFilesValid ? 0 : 1,
     );
     metrics.gauge(
       'kask_tls_expiry_timestamp_seconds',
@@ -68,6 +72,7 @@ export class ServerTls {
   reloadFor(server: Server, connections: HttpConnections, logger: Logger): void {
     this.watch.follow(() => {
       const { files, faults, warnings } = this.read();
+      this.areFilesValid = files !== undefined;
       if (!files) {
         this.reloads.failed++;
         logger.error({ reasons: faults }, 'changed TLS files are invalid, and the previous ones stay in use');

@@ -440,6 +440,15 @@ describe('changed TLS files', () => {
     visitor.close();
   });
 
+  it('are reported as invalid until the previous files are restored', async () => {
+    const { cert } = files;
+    change({ cert: garbage() });
+    await untilLogged(NOT_TAKEN_UP);
+    expect(await metrics(shows(client))).toContain('kask_tls_files_invalid 1\n');
+    change({ cert });
+    while (!(await metrics(shows(client))).includes('kask_tls_files_invalid 0\n')) await sleep(100);
+  });
+
   it.each<[string, () => Partial<typeof files>]>([
     ['its authority is removed', () => ({ ca: clients.certificate })],
     [

@@ -377,12 +377,9 @@ groups:
           description: 'tls.{{ $labels.file }} expires in {{ $value | humanizeDuration }}.'
           runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
           dashboard: *dashboard
-      # If a certificate arrives before its key, one reload fails and the next one succeeds.
       - alert: KaskTlsReloadFailed
-        expr: |
-          increase(kask_tls_reloads_total{job="kask", result="failed"}[1d])
-          > ignoring (result) increase(kask_tls_reloads_total{job="kask", result="ok"}[1d])
-        for: 5m
+        expr: kask_tls_files_invalid{job="kask"} == 1
+        for: 5m # The files are also invalid while a certificate has arrived, but not its key.
         labels: { severity: ticket }
         annotations:
           summary: New TLS files cannot be loaded
