@@ -537,6 +537,14 @@ describe('monitoring', () => {
     expect(release.one('Service', 'kask-production').metadata.labels).not.toHaveProperty('component');
   });
 
+  it('does not compare the certificate of a pod with its address', () => {
+    const monitoring = { serviceMonitor: { enabled: true } };
+    const secrets = { tls: { existingSecret: 'kask-tls' } };
+    const tlsConfig = { insecureSkipVerify: true };
+    const endpoints = [expect.objectContaining({ scheme: 'https', tlsConfig }) as unknown];
+    expect(chart({ monitoring, secrets }).one('ServiceMonitor').spec).toMatchObject({ endpoints });
+  });
+
   it('labels metrics with the datacenter', () => {
     const serviceMonitor = (more: object) => ({ monitoring: { serviceMonitor: { enabled: true, ...more } } });
     const main_app = { cassandra: { local_dc: 'codfw' } };
@@ -722,6 +730,7 @@ describe('helm test', () => {
 
   it('uses the URL of the Service', () => {
     expect(url(chart())).toBe('http://kask-production:8081/kask/v1/');
+    expect(url(chart({ main_app: { base_uri: '/' } }))).toBe('http://kask-production:8081/');
     expect(url(example('tls'))).toBe('https://kask-production:8081/sessions/v1/');
     expect(url(example('production'))).toBe('https://kask-production-tls-service:8081/sessions/v1/');
   });

@@ -19,7 +19,7 @@
 {{- define "kask.url" -}}
 {{- $sidecar := include "kask.sidecarPort" .root }}
 {{- $config := include "kask.config" .root | fromYaml }}
-{{- if or $sidecar $config.tls }}https{{ else }}http{{ end }}://{{ .host }}:{{ $sidecar | default $config.listen_port | int }}/{{ $config.base_uri | trimAll "/" }}/
+{{- if or $sidecar $config.tls }}https{{ else }}http{{ end }}://{{ .host }}:{{ $sidecar | default $config.listen_port | int }}/{{ with $config.base_uri | trimAll "/" }}{{ . }}/{{ end }}
 {{- end }}
 
 {{- define "kask.selector" -}}

@@ -46,6 +46,8 @@ spec:
       honorLabels: true
       {{- if and (not $management) (include "kask.servesTls" $) }}
       scheme: https
+      # Prometheus connects to the address of each pod, which no certificate names.
+      tlsConfig: {insecureSkipVerify: true}
       {{- end }}
       # The rules and the dashboard distinguish deployments and datacenters by these labels.
       relabelings:
