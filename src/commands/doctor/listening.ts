@@ -23,18 +23,16 @@ export function listeningFindings(settings: Settings): Promise<Finding[]> {
 }
 
 function endpointsOf({ listen_socket, listen_address, listen_port, tls, management }: Settings): Endpoint[] {
+  // The service listens on IPv4 for `localhost`.
+  const port = (host: string, port: number) => ({ host: host === 'localhost' ? '127.0.0.1' : host, port });
   const sessions = {
     ...(listen_socket
       ? { setting: 'listen_socket', at: { path: listen_socket }, isTls: false }
-      : {
-          setting: 'listen_port',
-          at: { host: listen_address, port: listen_port },
-          isTls: tls !== undefined,
-        }),
+      : { setting: 'listen_port', at: port(listen_address, listen_port), isTls: tls !== undefined }),
     checksHealth: management === undefined,
   };
   if (!management) return [sessions];
-  const at = { host: management.listen_address, port: management.listen_port };
+  const at = port(management.listen_address, management.listen_port);
   return [sessions, { setting: 'management.listen_port', at, isTls: false, checksHealth: true }];
 }
 
