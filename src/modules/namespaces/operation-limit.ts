@@ -31,7 +31,7 @@ export class OperationLimit {
     return new Promise((decide) => {
       this.waiting.push(decide);
       setTimeout(() => {
-        // All wait equally long, so an operation that has not started is now the first.
+        // Timers fire in queue order, so an operation that still waits is first.
         if (this.waiting[0] === decide) this.waiting.shift()!(false);
       }, MAX_WAIT_MS);
     });
