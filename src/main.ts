@@ -1,6 +1,6 @@
-#!/usr/bin/env -S node --max-semi-space-size=2 --v8-pool-size=1 --no-maglev
-// The flags of V8 save memory and CPU time: little space for new objects; one worker thread, because several mostly wait for
-// each other; one optimizing compiler instead of two. docs/run/capacity.md shows how to change them.
+#!/usr/bin/env -S node --max-semi-space-size=2 --v8-pool-size=1 --nomaglev --noallocation-site-pretenuring --nomemory-reducer
+// These flags of V8 save memory and CPU time. docs/change/performance.md explains each of them.
+// Linux before 5.1 reads only 127 bytes of the first line.
 import 'reflect-metadata';
 import { constants } from 'node:os';
 import {
