@@ -12,7 +12,7 @@ const TIMESTAMP_BYTES = 8;
  * costs more than a frame.
  */
 export class FrameWriter {
-  /** The socket reads it until the write is done, so no byte is written twice. */
+  /** Reused, because V8 would free replaced buffers only in a major garbage collection. */
   private buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
   private start = 0;
   private end = 0;
@@ -69,6 +69,8 @@ export class FrameWriter {
   }
 
   private reserve(bytes: number): void {
+    // The socket reads from the buffer until its writes are done.
+    if (!this.isScheduled && this.socket.writableLength === 0) this.start = this.end = 0;
     if (this.end + bytes > this.buffer.length) {
       this.cutPiece();
       this.buffer = Buffer.allocUnsafeSlow(Math.max(BUFFER_BYTES, bytes));

@@ -145,6 +145,26 @@ it('writes more requests in one turn than its buffer has room for', async () => 
   expect(frames.map((frame) => frame.subarray(-72, -8).toString())).toEqual(keys);
 });
 
+it('reuses its buffer only after the socket has sent all of it', async () => {
+  const writes: { chunk: Buffer; done: () => void }[] = [];
+  const writer = new FrameWriter(
+    new Writable({ write: (chunk: Buffer, _encoding, done) => void writes.push({ chunk, done }) }),
+  );
+  const send = (stream: number): Promise<void> => {
+    writer.execute(stream, prepared('get'), GET);
+    return new Promise((resolve) => setImmediate(resolve));
+  };
+  for (const stream of [1, 2]) await send(stream);
+  writes[0]!.done();
+  await send(3);
+  writes[1]!.done();
+  expect(writes.map(({ chunk }) => chunk.readInt16BE(2))).toEqual([1, 2, 3]);
+  writes[2]!.done();
+  await send(4);
+  expect(writes[3]!.chunk.buffer).toBe(writes[0]!.chunk.buffer);
+  expect(writes[3]!.chunk.byteOffset).toBe(0);
+});
+
 describe('answers are read', () => {
   const session = { value: Buffer.from('Ada'), ttlSeconds: 86_400 };
 
