@@ -1,5 +1,6 @@
 import { execFile } from 'node:child_process';
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -52,13 +53,16 @@ export async function buildPrograms(): Promise<string> {
 export async function preload(peer: KaskProcess, traffic: Traffic): Promise<void> {
   writeFileSync(valueFile(traffic.bytes), Buffer.alloc(traffic.bytes, 'session '));
   const targets = Array.from({ length: KEYS }, (_, key) => targetOf(peer, traffic, key, 'POST'));
-  await attack(peer, targets, ['-lazy', '-rate=0', '-max-workers=16']);
+  await writeFile(targetsFile(peer), targets.join('\n'));
+  await attack(peer, ['-lazy', '-rate=0', '-max-workers=16']);
   await readResults(peer);
 }
 
 export async function measure(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<Figures> {
   const { connections, rate = 0, closesConnections = false } = traffic;
-  const attacking = attack(peer, targetsOf(peer, traffic), [
+  // Simultaneous measurements all prepare their targets before the first one starts.
+  await writeFile(targetsFile(peer), targetsOf(peer, traffic).join('\n'));
+  const attacking = attack(peer, [
     ...[`-rate=${rate}`, `-connections=${connections}`, `-duration=${OPENING_MS + seconds * 1_000}ms`],
     rate === 0 ? `-max-workers=${connections}` : `-max-connections=${connections}`,
     `-keepalive=${!closesConnections}`,
@@ -98,9 +102,8 @@ function valueFile(bytes: number): string {
   return path.join(DIRECTORY, `value-${bytes}`);
 }
 
-async function attack(peer: KaskProcess, targets: string[], options: string[]): Promise<void> {
-  const file = path.join(DIRECTORY, `targets-${peer.pid}`);
-  writeFileSync(file, targets.join('\n'));
+async function attack(peer: KaskProcess, options: string[]): Promise<void> {
+  const file = targetsFile(peer);
   const fixed = [
     '-max-body=0',
     '-insecure',
@@ -125,6 +128,10 @@ async function readResults(peer: KaskProcess): Promise<Result[]> {
     results.push({ sentAt: Number(sentAt) / 1e6, latencyMs: Number(latency) / 1e6 });
   }
   return results;
+}
+
+function targetsFile({ pid }: KaskProcess): string {
+  return path.join(DIRECTORY, `targets-${pid}`);
 }
 
 function resultsFile({ pid }: KaskProcess): string {

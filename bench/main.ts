@@ -6,7 +6,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { CertificateAuthority, type KeyPair } from '../test/harness/certificates.js';
 import type { KaskProcess } from '../test/harness/kask.js';
-import { peakMib, resetPeak } from '../test/harness/process-memory.js';
+import { peakMib } from '../test/harness/process-memory.js';
 import { REPOSITORY } from '../test/harness/repository.js';
 import { buildPrograms, type Figures, idleCpuMs, measure, preload, type Traffic } from './load.js';
 import { goReferences, kaskOnCassandra, type Peer, startCassandra } from './peers.js';
@@ -60,14 +60,23 @@ async function run(): Promise<void> {
     const builds = [kask, ...others.map(([name, main]) => kaskOnCassandra(cluster, name, main))];
     const peers = [...goReferences(reference, cluster), ...builds];
     const lines: string[][] = [];
+    const peaks: string[][] = [];
     for (const tls of [undefined, keyPair]) {
       const rows = ROWS.filter(({ name, traffic }) => isChosen(name) && traffic.isTls === (tls && true));
-      if (rows.length > 0) lines.push(...(await compare(peers, rows, tls)));
+      if (rows.length === 0) continue;
+      const running = await Promise.all(
+        peers.map(async ({ name, start }) => ({ name, kask: await start(tls) })),
+      );
+      lines.push(...(await compare(running, rows, tls)));
+      for (const { name, kask } of running.slice(-builds.length))
+        peaks.push([tls ? `${name}, with TLS` : name, withVerdict(peakMib([kask.pid]), 0, 100)]);
+      await Promise.all(running.map(({ kask }) => kask.kill()));
     }
     const sections = [
       `Measured on ${new Date().toISOString().slice(0, 10)} with Node.js ${process.version}.`,
     ];
-    if (lines.length > 0) sections.push(table(HEAD, lines));
+    if (lines.length > 0)
+      sections.push(table(HEAD, lines), table(['Peak memory under these loads', 'MiB'], peaks));
     if (isChosen('process')) sections.push(await measureProcess(kask));
     const results = sections.join('\n\n');
     console.log(results);
@@ -79,8 +88,7 @@ async function run(): Promise<void> {
 }
 
 /** Measures all peers in each round, in random order: disturbances of the machine then affect all of them. */
-async function compare(peers: Peer[], rows: Row[], tls?: KeyPair): Promise<string[][]> {
-  const running = await Promise.all(peers.map(async ({ name, start }) => ({ name, kask: await start(tls) })));
+async function compare(running: RunningPeer[], rows: Row[], tls?: KeyPair): Promise<string[][]> {
   // All peers share one table.
   const { kask: first } = running[0] as { kask: KaskProcess };
   const saturated: Traffic = { ...SATURATED, isTls: tls && true };
@@ -91,7 +99,7 @@ async function compare(peers: Peer[], rows: Row[], tls?: KeyPair): Promise<strin
   for (const row of rows) {
     for (const { kask } of running.filter(({ name }) => !name.startsWith('go')))
       await warmUp(kask, { ...row.traffic, rate: undefined }, WARM_UP.attacksOfRow);
-    const rounds = new Map<string, Figures[]>(peers.map(({ name }) => [name, []]));
+    const rounds = new Map<string, Figures[]>(running.map(({ name }) => [name, []]));
     for (let round = 0; round < Number(options.rounds); round++) {
       const order = running.toSorted(() => Math.random() - 0.5);
       const figures = await measureRound(order, row);
@@ -104,7 +112,6 @@ async function compare(peers: Peer[], rows: Row[], tls?: KeyPair): Promise<strin
       process.stderr.write(`${lines.at(-1)?.join('  ')}\n`);
     }
   }
-  await Promise.all(running.map(({ kask }) => kask.kill()));
   return lines;
 }
 
@@ -120,27 +127,24 @@ async function measureRound(peers: RunningPeer[], { traffic, isSimultaneous }: R
   return figures;
 }
 
-/** Start, memory and idle CPU time of new processes, and the latency beside many open connections. */
+/** Start time and idle CPU time of new processes, and the latency beside many open connections. */
 async function measureProcess({ start }: Peer): Promise<string> {
-  const figures: number[][] = [[], [], [], []];
+  const figures: number[][] = [[], [], []];
   for (let round = 0; round < 3; round++) {
     const started = performance.now();
     const kask = await start();
     figures[0]?.push(performance.now() - started);
     if (round === 0) await preload(kask, SATURATED);
-    resetPeak([kask.pid]);
     await measure(kask, SATURATED, 3);
-    figures[1]?.push(peakMib([kask.pid]));
-    figures[2]?.push(await idleCpuMs(kask, 3));
-    figures[3]?.push(await slowdownByConnections(kask, { ...SATURATED, rate: 300 }));
+    figures[1]?.push(await idleCpuMs(kask, 3));
+    figures[2]?.push(await slowdownByConnections(kask, { ...SATURATED, rate: 300 }));
     await kask.kill();
   }
-  const [startMs, mib, idleMs, slowdown] = figures.map(median) as [number, number, number, number];
+  const [startMs, idleMs, slowdown] = figures.map(median) as [number, number, number];
   return table(
     ['Process', ''],
     [
       ['start to first answer, ms', withVerdict(startMs, 0, 600)],
-      ['peak memory, saturated, MiB', withVerdict(mib, 0, 100)],
       ['CPU time when idle, ms/s', withVerdict(idleMs, 1, 2)],
       [
         `p99 with ${OPEN_CONNECTIONS} open connections, to that with ${SATURATED.connections}`,
