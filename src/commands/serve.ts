@@ -1,16 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import type { Application } from '../application.js';
-import type { Settings } from '../config/settings.js';
+import { DRAIN_SHARE, type Settings } from '../config/settings.js';
 import type { SettingsSource } from '../config/settings-source.js';
 import type { LogOutputs } from '../logging/logger.js';
 import { stackWithoutMessage } from '../logging/error-stack.js';
 import type { CommandContext } from './command-line.js';
 import type { StopSignals } from './stop-signals.js';
 import { ExitCode } from './terminal.js';
-
-/** Share of `shutdown_timeout_ms` for running requests. A stalled client must not use up the time for pending deletes. */
-const DRAIN_SHARE = 0.7;
 
 /** Runs the service until a signal stops it. Resolves with the exit code. */
 export async function run({ source, signals }: CommandContext): Promise<number> {

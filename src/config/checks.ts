@@ -6,7 +6,7 @@ import { type Findings, quote } from './findings.js';
 import { type KeyFile, readEncryptionKeys, readLogSecret } from './key-files.js';
 import { checkNamespaces } from './namespace-checks.js';
 import { NOT_ENCRYPTED } from './namespace-settings.js';
-import { isAuthenticationRequired, type Settings } from './settings.js';
+import { DRAIN_SHARE, isAuthenticationRequired, type Settings } from './settings.js';
 import { checkTlsFiles } from './tls-files.js';
 
 /** Permission of all users to read a file (chmod(2)). */
@@ -54,8 +54,11 @@ function checkTimeouts(settings: Settings, findings: Findings): void {
   const path = isQuery ? 'cassandra.query_timeout_ms' : 'request_timeout_ms';
   const timeout = isQuery ? cassandra.query_timeout_ms : request_timeout_ms;
   const reason = 'a shutdown may end requests that wait for the storage';
-  if (timeout >= shutdown)
-    findings.warn(path, `is ${timeout}, not less than shutdown_timeout_ms, ${shutdown}: ${reason}`);
+  if (timeout >= shutdown * DRAIN_SHARE)
+    findings.warn(
+      path,
+      `is ${timeout}, not less than ${DRAIN_SHARE * 100} % of shutdown_timeout_ms, ${shutdown}: ${reason}`,
+    );
 }
 
 function checkAccess(settings: Settings, findings: Findings): void {

@@ -316,13 +316,14 @@ describe('related settings', () => {
   });
 
   const timeout = (name: string, ms: number, shutdown: number) =>
-    `${name} is ${ms}, not less than shutdown_timeout_ms, ${shutdown}: a shutdown may end requests that wait for the storage`;
+    `${name} is ${ms}, not less than 70 % of shutdown_timeout_ms, ${shutdown}: a shutdown may end requests that wait for the storage`;
 
   it.each<[string, unknown[], NodeJS.ProcessEnv?]>([
     [
       'request_timeout_ms: 20000\ncassandra: {query_timeout_ms: 20001}',
       [timeout('request_timeout_ms', 20000, 20000)],
     ],
+    ['shutdown_timeout_ms: 3000', [timeout('request_timeout_ms', 2500, 3000)]],
     ['shutdown_timeout_ms: 2000', [timeout('request_timeout_ms', 2500, 2000)]],
     [
       'shutdown_timeout_ms: 1000\ncassandra: {query_timeout_ms: 2000}',
@@ -334,7 +335,7 @@ describe('related settings', () => {
       { KASK_REQUEST_TIMEOUT_MS: '30000', KASK_CASSANDRA_QUERY_TIMEOUT_MS: '20000' },
     ],
     ['cassandra: {query_timeout_ms: 600000}', []],
-    ['request_timeout_ms: 20000\ncassandra: {query_timeout_ms: 19999}', []],
+    ['request_timeout_ms: 20000\ncassandra: {query_timeout_ms: 13999}', []],
     [
       `listen_address: 10.0.0.1\n${CLIENT}`,
       [expect.stringMatching(/^authentication: required, but no client can identify itself/)],

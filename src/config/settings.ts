@@ -283,3 +283,6 @@ export class Settings {
 export function isAuthenticationRequired({ authentication, authorization }: Settings): boolean {
   return (authentication ?? (authorization?.clients ? 'required' : 'none')) === 'required';
 }
+
+/** Share of `shutdown_timeout_ms` for running requests. PendingDeletes needs up to a quarter afterwards, even if a client stalls. */
+export const DRAIN_SHARE = 0.7;
