@@ -1,13 +1,8 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
 const KIB_PER_MIB = 1024;
-
-/** Restarts the kernel's measurement of peak memory. */
-export function resetPeak(pids: readonly number[]): void {
-  for (const pid of pids) writeFileSync(`/proc/${pid}/clear_refs`, '5');
-}
 
 export function peakMib(pids: readonly number[]): number {
   return sumMib(pids, 'VmHWM');
