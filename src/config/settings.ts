@@ -61,7 +61,7 @@ export class ManagementSettings {
 
 export class LimitsSettings {
   /**
-   * Maximum number of open client connections. Each one takes 10 KiB of memory, or 35 KiB with TLS. At the limit, a new
+   * Maximum number of open client connections. Each one takes 15 KiB of memory, or 70 KiB with TLS. At the limit, a new
    * connection replaces the one of 64 whose last request is the longest ago.
    */
   @WholeNumber({ min: 1, max: 1000000 })

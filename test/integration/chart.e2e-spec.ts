@@ -348,8 +348,8 @@ describe('the memory limit', () => {
     ['157286400', 64],
     ['100Mi', 50],
     ['64Mi', 32],
-    ['0.4Gi', 255],
-    ['400M', 227],
+    ['0.4Gi', 236],
+    ['400M', 208],
     ['1Gi', 256],
     [1.5e9, 256],
   ])('%s gives the heap %d MiB', (memory, mebibytes) => {
@@ -364,13 +364,35 @@ describe('the memory limit', () => {
     ['', { max_value_bytes: 20 * 1024 * 1024 }],
     [' of a namespace', { namespaces: { a: { max_value_bytes: 20 * 1024 * 1024 }, b: {} } }],
   ])('leaves room for large values%s', (_, config) => {
-    expect(heap({ limits: { memory: '400Mi' } }, { config })).toBe('--max-old-space-size=150');
+    expect(heap({ limits: { memory: '450Mi' } }, { config })).toBe('--max-old-space-size=181');
   });
 
   it('limits the connections if it is low', () => {
     expect(chart().config.limits).toEqual({ connections: 1000 });
     expect(chart({ main_app: { limits: { memory: '400Mi' } } }).config.limits).toBeUndefined();
     expect(chart({ config: { limits: { connections: 7 } } }).config.limits).toEqual({ connections: 7 });
+  });
+
+  const certs = { kask: { cert: 'PEM', key: 'PEM' } };
+
+  it.each([
+    ['certs', { certs }, {}],
+    ['config', {}, { tls: { cert: '/cert.pem', key: '/key.pem' } }],
+  ])('has to be higher for 4,000 connections if `%s` turns TLS on', (_, main_app, config) => {
+    const limits = (memory: string) =>
+      chart({ main_app: { ...main_app, limits: { memory } }, config }).config.limits;
+    expect(limits('383Mi')).toEqual({ connections: 1000 });
+    expect(limits('384Mi')).toBeUndefined();
+  });
+
+  // With a heap of 64 MiB, the service crashes when 4,000 TLS connections send requests at once.
+  it.each([
+    ['400Mi', {}, 160],
+    ['400Mi', { max_value_bytes: 40 * 1024 * 1024 }, 160],
+    ['256Mi', { limits: { connections: 4000 } }, 160],
+    ['2Gi', { limits: { connections: 20_000 } }, 672],
+  ])('%s with %j leaves enough heap for a request on each TLS connection', (memory, config, mebibytes) => {
+    expect(heap({ certs, limits: { memory } }, { config })).toBe(`--max-old-space-size=${mebibytes}`);
   });
 
   it('has to be valid', () => {

@@ -17,7 +17,6 @@
 {{- with include "kask.managementPort" . }}
   {{- $_ := set $config "management" (dict "listen_address" $.Values.management.listen_address "listen_port" (int .)) }}
 {{- end }}
-{{- if include "kask.isSmall" . }}{{ $_ := set $config "limits" (dict "connections" 1000) }}{{ end }}
 {{- range (include "kask.secretFiles" . | fromYaml).files }}
   {{- $settings := dict }}
   {{- $path := .path }}
@@ -28,6 +27,11 @@
   {{- if eq .name "cassandra-tls" }}
     {{- $_ := set $config.cassandra "tls" (mustMergeOverwrite $settings ($config.cassandra.tls | default dict)) }}
   {{- end }}
+{{- end }}
+{{- /* The default of 4,000 connections needs more memory than a small pod has. */}}
+{{- with include "kask.memoryLimit" . }}
+  {{- $hasTls := or (hasKey $config "tls") (hasKey $.Values.config "tls") }}
+  {{- if lt (int .) (ternary 384 256 $hasTls) }}{{ $_ := set $config "limits" (dict "connections" 1000) }}{{ end }}
 {{- end }}
 {{- range list "listen_port" "listen_socket" "management" "depool_file" }}
   {{- if hasKey $.Values.config . }}{{ fail (printf "config.%s cannot be set: the chart sets it itself, from values such as app.port and management" .) }}{{ end }}
@@ -74,15 +78,10 @@
 {{- with (.Values.main_app.limits | default dict).memory }}{{ include "kask.mebibytes" . }}{{ end }}
 {{- end }}
 
-{{/* A connection needs 10 KiB, or 35 KiB with TLS. The default limit of 4,000 connections is too high for small pods. */}}
-{{- define "kask.isSmall" -}}
-{{- with include "kask.memoryLimit" . }}{{ if lt (int .) 256 }}true{{ end }}{{ end }}
-{{- end }}
-
 {{/*
 Heap size of Node.js in MiB: the memory limit minus the binary (50 MiB), the request bodies and the response bodies
-(4 x the largest max_value_bytes each, at least 32 MiB each) and the connections. The minimum is what the production load needs, even
-if the bodies and connections do not all fit then. More than 256 MiB has no benefit.
+(4 x the largest max_value_bytes each, at least 32 MiB each) and the connections (15 KiB each, 70 KiB with TLS), up to 256 MiB.
+Node.js crashes if the heap is full, so the minimum has room for a request on each connection: 32 MiB, and 32 more per 1,000.
 */}}
 {{- define "kask.heap" -}}
 {{- with include "kask.memoryLimit" . }}
@@ -91,9 +90,10 @@ if the bodies and connections do not all fit then. More than 256 MiB has no bene
   {{- range $config.namespaces }}{{ $largest = max $largest ((.).max_value_bytes | default 0) }}{{ end }}
   {{- $value := divf (float64 $largest) 1048576 }}
   {{- $bodies := mulf 2 (maxf 32 (mulf 4 $value)) }}
-  {{- $connections := divf (mulf (float64 (dig "limits" "connections" 4000 $config)) (ternary 35 10 (hasKey $config "tls"))) 1024 }}
-  {{- $least := min 64 (sub (int .) 50) | max 32 }}
-  {{- min 256 (max $least (int (subf (float64 .) 50 $bodies $connections))) }}
+  {{- $count := float64 (dig "limits" "connections" 4000 $config) }}
+  {{- $connections := divf (mulf $count (ternary 70 15 (hasKey $config "tls"))) 1024 }}
+  {{- $least := addf 32 (mulf $count 0.032) | max 64 | min (sub (int .) 50) | max 32 }}
+  {{- subf (float64 .) 50 $bodies $connections | min 256 | max $least }}
 {{- end }}
 {{- end }}
 
