@@ -48,7 +48,7 @@ export default {
     {
       ...shared,
       displayName: 'unit',
-      testMatch: ['src', 'bench', 'ops', 'test/contract', 'test/linearizability'].map(
+      testMatch: ['src', 'bench', 'ops', 'test/contract', 'test/harness', 'test/linearizability'].map(
         (folder) => `<rootDir>/${folder}/**/*.spec.ts`,
       ),
     },

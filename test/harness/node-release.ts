@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
-import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
+import { installOnce } from './install-once.js';
 import { REPOSITORY } from './repository.js';
 
 /** The npm package with the binary of Node.js for this platform. */
@@ -12,7 +12,8 @@ export async function nodeRelease(release: string): Promise<string> {
   const prefix = path.join(REPOSITORY, `.cache/node-${release}`);
   const binary = path.join(prefix, 'node_modules', PACKAGE, 'bin/node');
   const options = ['--no-save', '--no-audit', '--no-fund', '--ignore-scripts'];
-  if (!existsSync(binary))
-    await promisify(execFile)('npm', ['install', '--prefix', prefix, ...options, `${PACKAGE}@${release}`]);
+  await installOnce(prefix, (target) =>
+    promisify(execFile)('npm', ['install', '--prefix', target, ...options, `${PACKAGE}@${release}`]),
+  );
   return binary;
 }
