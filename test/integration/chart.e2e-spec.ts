@@ -348,6 +348,7 @@ describe('the memory limit', () => {
     ['157286400', 64],
     ['100Mi', 50],
     ['64Mi', 32],
+    ['256Mi', 96],
     ['0.4Gi', 236],
     ['400M', 208],
     ['1Gi', 256],
@@ -381,13 +382,14 @@ describe('the memory limit', () => {
   ])('has to be higher for 4,000 connections if `%s` turns TLS on', (_, main_app, config) => {
     const limits = (memory: string) =>
       chart({ main_app: { ...main_app, limits: { memory } }, config }).config.limits;
-    expect(limits('383Mi')).toEqual({ connections: 1000 });
-    expect(limits('384Mi')).toBeUndefined();
+    expect(limits('399Mi')).toEqual({ connections: 1000 });
+    expect(limits('400Mi')).toBeUndefined();
   });
 
   // With a heap of 64 MiB, the service crashes when 4,000 TLS connections send requests at once.
   it.each([
     ['400Mi', {}, 160],
+    ['400Mi', { limits: { connections: null } }, 160],
     ['400Mi', { max_value_bytes: 40 * 1024 * 1024 }, 160],
     ['256Mi', { limits: { connections: 4000 } }, 160],
     ['2Gi', { limits: { connections: 20_000 } }, 672],

@@ -31,7 +31,7 @@
 {{- /* The default of 4,000 connections needs more memory than a small pod has. */}}
 {{- with include "kask.memoryLimit" . }}
   {{- $hasTls := or (hasKey $config "tls") (hasKey $.Values.config "tls") }}
-  {{- if lt (int .) (ternary 384 256 $hasTls) }}{{ $_ := set $config "limits" (dict "connections" 1000) }}{{ end }}
+  {{- if lt (int .) (ternary 400 256 $hasTls) }}{{ $_ := set $config "limits" (dict "connections" 1000) }}{{ end }}
 {{- end }}
 {{- range list "listen_port" "listen_socket" "management" "depool_file" }}
   {{- if hasKey $.Values.config . }}{{ fail (printf "config.%s cannot be set: the chart sets it itself, from values such as app.port and management" .) }}{{ end }}
@@ -81,7 +81,8 @@
 {{/*
 Heap size of Node.js in MiB: the memory limit minus the binary (50 MiB), the request bodies and the response bodies
 (4 x the largest max_value_bytes each, at least 32 MiB each) and the connections (15 KiB each, 70 KiB with TLS), up to 256 MiB.
-Node.js crashes if the heap is full, so the minimum has room for a request on each connection: 32 MiB, and 32 more per 1,000.
+Node.js crashes if the heap is full, so a minimum overrides that result. It has room for a request on each connection: 32 MiB plus
+16 MiB per 1,000 connections (32 with TLS), and at least 64 MiB. It is lower only if the memory limit minus the binary is.
 */}}
 {{- define "kask.heap" -}}
 {{- with include "kask.memoryLimit" . }}
@@ -90,9 +91,9 @@ Node.js crashes if the heap is full, so the minimum has room for a request on ea
   {{- range $config.namespaces }}{{ $largest = max $largest ((.).max_value_bytes | default 0) }}{{ end }}
   {{- $value := divf (float64 $largest) 1048576 }}
   {{- $bodies := mulf 2 (maxf 32 (mulf 4 $value)) }}
-  {{- $count := float64 (dig "limits" "connections" 4000 $config) }}
+  {{- $count := ($config.limits).connections | default 4000 | float64 }}
   {{- $connections := divf (mulf $count (ternary 70 15 (hasKey $config "tls"))) 1024 }}
-  {{- $least := addf 32 (mulf $count 0.032) | max 64 | min (sub (int .) 50) | max 32 }}
+  {{- $least := addf 32 (mulf $count (ternary 0.032 0.016 (hasKey $config "tls"))) | max 64 | min (sub (int .) 50) | max 32 }}
   {{- subf (float64 .) 50 $bodies $connections | min 256 | max $least }}
 {{- end }}
 {{- end }}
