@@ -4,7 +4,7 @@ import https from 'node:https';
 import { text } from 'node:stream/consumers';
 import { errorCode } from '../../config/files.js';
 import type { Settings } from '../../config/settings.js';
-import { listen } from '../../http/server.js';
+import { listen, listenHost } from '../../http/server.js';
 import { fail, type Finding, ok, warn } from '../terminal.js';
 
 const HEALTH_TIMEOUT_MS = 3_000;
@@ -23,8 +23,7 @@ export function listeningFindings(settings: Settings): Promise<Finding[]> {
 }
 
 function endpointsOf({ listen_socket, listen_address, listen_port, tls, management }: Settings): Endpoint[] {
-  // The service listens on IPv4 for `localhost`.
-  const port = (host: string, port: number) => ({ host: host === 'localhost' ? '127.0.0.1' : host, port });
+  const port = (host: string, port: number) => ({ host: listenHost(host), port });
   const sessions = {
     ...(listen_socket
       ? { setting: 'listen_socket', at: { path: listen_socket }, isTls: false }
