@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process';
+import { randomInt } from 'node:crypto';
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -108,6 +109,8 @@ async function attack(peer: KaskProcess, options: string[]): Promise<void> {
     '-max-body=0',
     '-insecure',
     '-http2=false',
+    // A closed connection blocks its port for a minute. With one address for all attacks, vegeta would wait for free ports.
+    `-laddr=127.255.${randomInt(1, 255)}.${randomInt(1, 255)}`,
     `-targets=${file}`,
     `-output=${resultsFile(peer)}`,
   ];
