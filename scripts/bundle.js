@@ -46,6 +46,8 @@ await build({
   platform: 'node',
   target: 'node20',
   external: EXTERNAL,
+  // For Node.js, rxjs exports only CommonJS, from which esbuild cannot remove unused code.
+  alias: { rxjs: './node_modules/rxjs/dist/esm' },
   // Nest's console logger is off, but its date format would take 7 MiB of memory. So Kask must not format dates with Intl.
   define: { 'Intl.DateTimeFormat': 'Object' },
   banner: { js: BANNER },
