@@ -1,6 +1,8 @@
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { allSettings } from '../../src/config/schema.js';
+import { Settings } from '../../src/config/settings.js';
 import { ChartRelease } from '../harness/chart-release.js';
 import { CHART, fetchHelm, productionValues, render, type RenderOptions } from '../harness/helm.js';
 
@@ -222,6 +224,24 @@ describe('without the defaults in values.yaml, as after `helm upgrade --reuse-va
     ['sections with a single value', switches, []],
   ])('the chart renders the same manifests from %s', (_given, values, files) => {
     expect(render(values, { files, chart: copy })).toEqual(render(values, { files }));
+  });
+});
+
+describe('null in config', () => {
+  const values = { secrets: { tls: { existingSecret: 'tls' } }, schema: { enabled: true } };
+  const paths = allSettings(Settings).map(([name]) => name);
+
+  it.each(paths.filter((name) => !name.includes('*')))('leaves %s at its default', (name) => {
+    const config = name.split('.').reduceRight<object | null>((value, key) => ({ [key]: value }), null);
+    expect(render({ ...values, config })).toEqual(render(values));
+  });
+
+  it('reaches the service in a client or a namespace, where a default could allow too much', () => {
+    const config = {
+      authorization: { clients: { 'wiki.example': { keys: null } } },
+      namespaces: { anonymous: { key_file: null } },
+    };
+    expect(chart({ config }).config).toMatchObject(config);
   });
 });
 

@@ -5,6 +5,7 @@ are newer than the installed release. Every file that Helm renders calls this fi
 {{- define "kask.defaults" -}}
 {{- if not (hasKey . "hasDefaults") }}
   {{- include "kask.fill" (list .Values (include "kask.defaultValues" . | fromYaml)) }}
+  {{- include "kask.removeNulls" .Values.config }}
   {{- $_ := set . "hasDefaults" true }}
 {{- end }}
 {{- end }}
@@ -21,6 +22,18 @@ are newer than the installed release. Every file that Helm renders calls this fi
   {{- else if and (kindIs "map" $default) (kindIs "map" $value) (not $isWhole) }}
     {{- include "kask.fill" (list $value $default) }}
   {{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+Removes null settings and empty sections. Clients and namespaces stay unchanged: the service rejects null there, because a
+default such as "every key" could allow too much.
+*/}}
+{{- define "kask.removeNulls" -}}
+{{- range $name, $value := . }}
+  {{- $isSection := kindIs "map" $value }}
+  {{- if and $isSection (not (has $name (list "clients" "namespaces"))) }}{{ include "kask.removeNulls" $value }}{{ end }}
+  {{- if or (kindIs "invalid" $value) (and $isSection (empty $value)) }}{{ $_ := unset $ $name }}{{ end }}
 {{- end }}
 {{- end }}
 
