@@ -129,23 +129,25 @@ async function measureRound(peers: RunningPeer[], { traffic, isSimultaneous }: R
 
 /** Start time and idle CPU time of new processes, and the latency beside many open connections. */
 async function measureProcess({ start }: Peer): Promise<string> {
-  const figures: number[][] = [[], [], []];
+  const processes: KaskProcess[] = [];
+  const startMs: number[] = [];
   for (let round = 0; round < 3; round++) {
     const started = performance.now();
     const kask = await start();
-    figures[0]?.push(performance.now() - started);
+    startMs.push(performance.now() - started);
     if (round === 0) await preload(kask, SATURATED);
     await measure(kask, SATURATED, 3);
-    figures[1]?.push(await idleCpuMs(kask, 3));
-    figures[2]?.push(await slowdownByConnections(kask, { ...SATURATED, rate: 300 }));
-    await kask.kill();
+    processes.push(kask);
   }
-  const [startMs, idleMs, slowdown] = figures.map(median) as [number, number, number];
+  const idleMs = await Promise.all(processes.map((kask) => idleCpuMs(kask, 3)));
+  const [few, many] = processes.slice(-2) as [KaskProcess, KaskProcess];
+  const slowdown = await slowdownByConnections(few, many);
+  await Promise.all(processes.map((kask) => kask.kill()));
   return table(
     ['Process', ''],
     [
-      ['start to first answer, ms', withVerdict(startMs, 0, 600)],
-      ['CPU time when idle, ms/s', withVerdict(idleMs, 1, 2)],
+      ['start to first answer, ms', withVerdict(median(startMs), 0, 600)],
+      ['CPU time when idle, ms/s', withVerdict(median(idleMs), 1, 2)],
       [
         `p99 with ${OPEN_CONNECTIONS} open connections, to that with ${SATURATED.connections}`,
         withVerdict(slowdown, 2, MAX_P99),
@@ -154,19 +156,25 @@ async function measureProcess({ start }: Peer): Promise<string> {
   );
 }
 
-async function slowdownByConnections(kask: KaskProcess, traffic: Traffic): Promise<number> {
-  const { p99Ms: before } = await measure(kask, traffic, 2);
-  const { hostname, port } = new URL(kask.origin);
+/** Opens idle connections to `many`, and returns the median ratio of its p99 to that of `few`. */
+async function slowdownByConnections(few: KaskProcess, many: KaskProcess): Promise<number> {
+  const traffic = { ...SATURATED, rate: 300 };
+  const { hostname, port } = new URL(many.origin);
   const sockets = Array.from({ length: OPEN_CONNECTIONS - traffic.connections }, () =>
     connect(Number(port), hostname),
   );
   await Promise.all(
     sockets.map(async (socket) => {
-      socket.write(`GET ${kask.path('absent')} HTTP/1.1\r\nHost: kask\r\n\r\n`);
+      socket.write(`GET ${many.path('absent')} HTTP/1.1\r\nHost: kask\r\n\r\n`);
       await once(socket, 'data');
     }),
   );
-  const { p99Ms: after } = await measure(kask, traffic, 2);
+  const ratios: number[] = [];
+  for (let round = 0; round < Number(options.rounds); round++) {
+    const { p99Ms: before } = await measure(few, traffic, SECONDS);
+    const { p99Ms: after } = await measure(many, traffic, SECONDS);
+    ratios.push(after / before);
+  }
   for (const socket of sockets) socket.destroy();
-  return after / before;
+  return median(ratios);
 }
