@@ -28,6 +28,7 @@ const SECONDS = 0.8;
  */
 const WARM_UP = { attacks: 8, attacksOfRow: 2, seconds: 2 };
 const OPEN_CONNECTIONS = 4_000;
+const ROUNDS_WITH_CONNECTIONS = 5;
 
 interface RunningPeer {
   name: string;
@@ -140,8 +141,11 @@ async function measureProcess({ start }: Peer): Promise<string> {
     processes.push(kask);
   }
   const idleMs = await Promise.all(processes.map((kask) => idleCpuMs(kask, 3)));
-  const [few, many] = processes.slice(-2) as [KaskProcess, KaskProcess];
-  const slowdown = await slowdownByConnections(few, many);
+  const [one, other] = processes.slice(-2) as [KaskProcess, KaskProcess];
+  // Both processes have both roles, so that a difference between them cancels out.
+  const slowdown = Math.sqrt(
+    (await slowdownByConnections(one, other)) * (await slowdownByConnections(other, one)),
+  );
   await Promise.all(processes.map((kask) => kask.kill()));
   return table(
     ['Process', ''],
@@ -170,10 +174,10 @@ async function slowdownByConnections(few: KaskProcess, many: KaskProcess): Promi
     }),
   );
   const ratios: number[] = [];
-  for (let round = 0; round < Number(options.rounds); round++) {
-    const { p99Ms: before } = await measure(few, traffic, SECONDS);
-    const { p99Ms: after } = await measure(many, traffic, SECONDS);
-    ratios.push(after / before);
+  for (let round = 0; round < ROUNDS_WITH_CONNECTIONS; round++) {
+    const { p99Ms: fewMs } = await measure(few, traffic, SECONDS);
+    const { p99Ms: manyMs } = await measure(many, traffic, SECONDS);
+    ratios.push(manyMs / fewMs);
   }
   for (const socket of sockets) socket.destroy();
   return median(ratios);
