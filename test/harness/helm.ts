@@ -5,7 +5,6 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { parseAllDocuments, stringify } from 'yaml';
 import { installOnce } from './install-once.js';
-import { commandExists, MissingPrerequisite } from './prerequisites.js';
 import { REPOSITORY } from './repository.js';
 
 const RELEASE = '4.2.0';
@@ -44,10 +43,6 @@ export class Refused extends Error {}
 /** Downloads Helm the first time. */
 export async function fetchHelm(): Promise<void> {
   await installOnce(DIRECTORY, async (target) => {
-    if (!commandExists('micromamba'))
-      throw new MissingPrerequisite(
-        'This suite needs micromamba in the PATH, to install Helm: see CONTRIBUTING.md',
-      );
     const directories = ['--root-prefix', target, '--prefix', path.join(target, 'env')];
     const source = ['--override-channels', '--channel', 'conda-forge', `kubernetes-helm=${RELEASE}`];
     await promisify(execFile)('micromamba', ['create', '--yes', '--quiet', ...directories, ...source]);
