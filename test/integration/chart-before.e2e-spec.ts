@@ -236,7 +236,7 @@ describe('null in config', () => {
     expect(render({ ...values, config })).toEqual(render(values));
   });
 
-  it('reaches the service in a client or a namespace, where a default could allow too much', () => {
+  it('is kept in the settings of clients and namespaces', () => {
     const config = {
       authorization: { clients: { 'wiki.example': { keys: null } } },
       namespaces: { anonymous: { key_file: null } },

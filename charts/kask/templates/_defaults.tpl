@@ -26,7 +26,7 @@ are newer than the installed release. Every file that Helm renders calls this fi
 {{- end }}
 
 {{/*
-Removes null settings and empty sections. Clients and namespaces stay unchanged: the service rejects null there, because a
+Removes null settings and empty sections. Clients and namespaces stay unchanged: the service rejects a null setting there, because a
 default such as "every key" could allow too much.
 */}}
 {{- define "kask.removeNulls" -}}

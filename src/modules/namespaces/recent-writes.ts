@@ -6,7 +6,7 @@ import { LogKey, SessionHash } from '../../logging/session-hash.js';
 /** Writes are counted in the current window and the one before. */
 const WINDOW_MS = 600_000;
 const MAX_SESSIONS_PER_WINDOW = 8_192;
-/** A full window keeps this many. Removing one session at a time is slow: V8 skips all removed entries to find the first one. */
+/** Sessions that remain after an eviction. Evicting one at a time is slow: V8 skips all removed entries to find the first one. */
 const KEPT_SESSIONS = 7_680;
 const MAX_SHOWN = 50;
 
