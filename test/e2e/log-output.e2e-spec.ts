@@ -1,9 +1,9 @@
 import { mkdtempSync, rmSync } from 'node:fs';
-import net from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import request from 'supertest';
+import { freePorts } from '../harness/free-ports.js';
 import { KaskProcess } from '../harness/kask.js';
 
 describe('a service that cannot write its log', () => {
@@ -17,7 +17,7 @@ describe('a service that cannot write its log', () => {
     // The pipe is full from the start.
     ['the reader does not read', 'mkfifo log; exec 3<> log; head -c 65536 /dev/zero >&3; exec "$@" > log'],
   ])('serves and exits with 0 when %s', async (_, command) => {
-    const port = await freePort();
+    const [port] = await freePorts(1);
     const kask = KaskProcess.spawn(
       { storage: 'embedded', embedded: { path: directory }, listen_port: port },
       { under: ['sh', '-c', command, 'sh'] },
@@ -32,14 +32,6 @@ describe('a service that cannot write its log', () => {
     expect(kask.stderr).toBe('');
   });
 });
-
-async function freePort(): Promise<number> {
-  const server = net.createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as net.AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return port;
-}
 
 async function listens(kask: KaskProcess): Promise<void> {
   const gone = kask.exited.then((code) => {

@@ -1,10 +1,10 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import net from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import request from 'supertest';
 import { eventually } from '../harness/cassandra/poll.js';
 import { CertificateAuthority } from '../harness/certificates.js';
+import { freePorts } from '../harness/free-ports.js';
 import { KaskProcess } from '../harness/kask.js';
 import { Rsyslog } from '../harness/rsyslog.js';
 
@@ -34,7 +34,7 @@ describe('syslog', () => {
   beforeAll(async () => {
     directory = mkdtempSync(path.join(tmpdir(), 'kask-syslog-'));
     authority = CertificateAuthority.create(path.join(directory, 'ca'), 'Kask test CA');
-    [port, tlsPort] = [await freePort(), await freePort()];
+    [port, tlsPort] = (await freePorts(2)) as [number, number];
     const identity = authority.issueServer('rsyslog', { names: ['localhost'] });
     rsyslog = new Rsyslog({ port, tlsPort, ca: authority.certificate, identity });
     await rsyslog.start();
@@ -198,12 +198,4 @@ function parse(message: string): Message {
 async function dropped(kask: KaskProcess): Promise<number> {
   const text = await (await fetch(`${kask.origin}/metrics`)).text();
   return Number(/^kask_log_lines_dropped_total\{output="syslog"\} (\d+)$/m.exec(text)?.[1]);
-}
-
-async function freePort(): Promise<number> {
-  const server = net.createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as net.AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return port;
 }
