@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
 import type { Logger } from 'pino';
 import type { Application } from '../application.js';
 import { DRAIN_SHARE, type Settings } from '../config/settings.js';
@@ -12,6 +13,8 @@ import { ExitCode } from './terminal.js';
 /** Runs the service until a signal stops it. Resolves with the exit code. */
 export async function run({ source, signals }: CommandContext): Promise<number> {
   dropWebSocketClient();
+  // By default, the heap may grow fourfold between garbage collections. The first line of main.ts has no room for this flag.
+  setFlagsFromString('--heap-growing-percent=30');
   const { settings, warnings } = source.load();
   const outputs = await startLog(settings);
   const { logger } = outputs;
