@@ -50,15 +50,9 @@ describe('record', () => {
   it('forgets only the least recently written sessions when it is full', () => {
     const keys = Array.from({ length: 20_000 }, (_, n) => `session ${n}`);
     for (const key of keys) write(key);
-    const remembered = keys.reverse().findIndex((key) => write(key) === undefined);
+    const remembered = keys.reverse().findIndex((key) => write(key) !== 'unchanged');
     expect(remembered).toBeGreaterThanOrEqual(7_680);
     expect(remembered).toBeLessThan(8_192);
-  });
-
-  it('remembers at least 5,000 sessions', () => {
-    const keys = Array.from({ length: 5_000 }, (_, n) => `session ${n}`);
-    for (const key of keys) write(key);
-    expect(keys.filter((key) => write(key) !== 'unchanged')).toEqual([]);
   });
 });
 
