@@ -61,10 +61,13 @@ export async function preload(peer: KaskProcess, traffic: Traffic): Promise<void
 
 export async function measure(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<Figures> {
   const { connections, rate = 0, closesConnections = false } = traffic;
+  const durationMs = OPENING_MS + seconds * 1_000;
+  // vegeta reads all targets before its first request, and repeats them if they run out.
+  const count = rate === 0 ? 2 * KEYS : Math.ceil((rate * durationMs) / 1_000);
   // Simultaneous measurements all prepare their targets before the first one starts.
-  await writeFile(targetsFile(peer), targetsOf(peer, traffic).join('\n'));
+  await writeFile(targetsFile(peer), targetsOf(peer, traffic, count).join('\n'));
   const attacking = attack(peer, [
-    ...[`-rate=${rate}`, `-connections=${connections}`, `-duration=${OPENING_MS + seconds * 1_000}ms`],
+    ...[`-rate=${rate}`, `-connections=${connections}`, `-duration=${durationMs}ms`],
     rate === 0 ? `-max-workers=${connections}` : `-max-connections=${connections}`,
     `-keepalive=${!closesConnections}`,
   ]);
@@ -87,8 +90,8 @@ export async function idleCpuMs({ pid }: KaskProcess, seconds: number): Promise<
   return ((cpuSeconds(pid) - before) / seconds) * 1_000;
 }
 
-function targetsOf(peer: KaskProcess, traffic: Traffic): string[] {
-  return Array.from({ length: 2 * KEYS }, () => {
+function targetsOf(peer: KaskProcess, traffic: Traffic, count: number): string[] {
+  return Array.from({ length: count }, () => {
     const key = Math.floor(Math.random() * KEYS);
     return targetOf(peer, traffic, key, Math.random() < traffic.writeShare ? 'POST' : 'GET');
   });
