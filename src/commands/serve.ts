@@ -13,8 +13,7 @@ import { ExitCode } from './terminal.js';
 /** Runs the service until a signal stops it. Resolves with the exit code. */
 export async function run({ source, signals }: CommandContext): Promise<number> {
   dropWebSocketClient();
-  // By default, the heap may grow fourfold between garbage collections. The first line of main.ts has no room for this flag.
-  setFlagsFromString('--heap-growing-percent=30');
+  limitGarbage();
   const { settings, warnings } = source.load();
   const outputs = await startLog(settings);
   const { logger } = outputs;
@@ -43,6 +42,15 @@ export async function run({ source, signals }: CommandContext): Promise<number> 
 function dropWebSocketClient(): void {
   const http = process.getBuiltinModule('node:http');
   for (const member of ['WebSocket', 'CloseEvent', 'MessageEvent']) Reflect.deleteProperty(http, member);
+}
+
+/** Applies only to the Node.js version of the image: versions 20 and 26 lack the second flag, and the first one is slow without it. */
+function limitGarbage(): void {
+  if (!process.version.startsWith('v24.')) return;
+  // By default, the heap may grow fourfold between major collections.
+  setFlagsFromString('--heap-growing-percent=30');
+  // A few MiB of new buffers start a minor collection. By default, they accumulate until a small heap needs a major one.
+  setFlagsFromString('--scavenger-max-new-space-capacity-mb=1');
 }
 
 /** Imports its modules late, like `start`: they load Nest, and mistakes in the settings are reported before that. */

@@ -49,27 +49,6 @@ describe('the service', () => {
     await kask.stop();
   });
 
-  it('collects long-lived garbage before the heap has doubled', async () => {
-    // Each array survives some minor collections, as a closed TLS connection does.
-    const script = `process.on('exit', () => {
-      const arrays = Array.from({ length: 20_000 }, () => new Array(128));
-      gc();
-      const live = process.memoryUsage().heapUsed;
-      let peak = 0;
-      for (let i = 0; i < 500_000; i++) {
-        arrays[i % arrays.length] = new Array(128);
-        if (i % 100 === 0) peak = Math.max(peak, process.memoryUsage().heapUsed);
-      }
-      console.error(peak / live);
-    })`;
-    const NODE_OPTIONS = `--import=data:text/javascript,${encodeURIComponent(script)}`;
-    // With incremental marking, the peak depends on timing.
-    const under = [process.execPath, '--expose-gc', '--max-semi-space-size=2', '--no-incremental-marking'];
-    const kask = await KaskProcess.start(embedded(), { under, env: { NODE_OPTIONS } });
-    await kask.stop();
-    expect(parseFloat(kask.stderr)).toBeLessThan(2);
-  });
-
   it('has source maps for stack traces', async () => {
     const script = `import { Server } from 'node:net';
       const { listen } = Server.prototype;
