@@ -26,6 +26,7 @@ describe('CassandraSessionStore.delete', () => {
     await written;
     await store.delete(rowOf(KEY));
     expect(await store.get(rowOf(KEY))).toBeUndefined();
+    clockOffsetMs = 2; // Clocks and timers count whole milliseconds, and a delete wins over a write with the same timestamp.
     await cassandra.openStore().set(rowOf(KEY), Buffer.from('second'), DAY);
     expect((await store.get(rowOf(KEY)))?.value.toString()).toBe('second');
   });
