@@ -61,7 +61,7 @@ interface ControlMessage {
 class Stream extends Expiring {
   isTaken = false;
   /** Undefined if the stream is free, or its answer is overdue. */
-  receiver: Attempt | ControlMessage | undefined;
+  receiver: Attempt | ControlMessage | undefined = undefined;
 
   constructor(
     readonly id: number,

@@ -78,6 +78,15 @@ describe('an entry of the timer wheel', () => {
     expect(entry.expiredAt).toHaveLength(1);
   });
 
+  it.each([20, 2_000])('expires in time although the timer runs for a removed entry, due in %i ms', (ms) => {
+    const [removed, entry] = [new Entry(), new Entry()];
+    add(removed, ms);
+    wheel.remove(removed);
+    add(entry, 100);
+    jest.advanceTimersByTime(100 + 2 * TICK_MS);
+    expect(entry.expiredAt).toHaveLength(1);
+  });
+
   it('does not expire after it was removed', () => {
     const entries = Array.from({ length: 9 }, () => new Entry());
     for (const entry of entries) add(entry, 20); // all in one slot
@@ -167,12 +176,25 @@ describe('after a pause of the process', () => {
   });
 });
 
+it('short requests one after the other share a timer', () => {
+  const setTimer = jest.spyOn(globalThis, 'setTimeout');
+  for (let i = 0; i < 10; i++) {
+    const entry = new Entry();
+    add(entry, 20);
+    jest.advanceTimersByTime(2);
+    wheel.remove(entry);
+  }
+  expect(setTimer).toHaveBeenCalledTimes(1);
+  setTimer.mockRestore();
+});
+
 it('the timer stops while the wheel is empty, and starts again', () => {
   expect(jest.getTimerCount()).toBe(0);
   const entry = new Entry();
   add(entry, 20);
   expect(jest.getTimerCount()).toBe(1);
   wheel.remove(entry);
+  jest.advanceTimersByTime(20 + TICK_MS);
   expect(jest.getTimerCount()).toBe(0);
   jest.advanceTimersByTime(123_456);
   add(entry, 20);

@@ -1,8 +1,8 @@
 /** An entry that expires at a time unless it is removed before. */
 export abstract class Expiring {
   /** Set by the wheel. The entries of a slot form a linked list, so adding and removing cost the same however many there are. */
-  next: Expiring | undefined;
-  previous: Expiring | undefined;
+  next: Expiring | undefined = undefined;
+  previous: Expiring | undefined = undefined;
   dueTick = 0;
 
   abstract expire(): void;
@@ -17,7 +17,7 @@ const SLOTS = 512;
 
 /**
  * One timer for all requests: a hashed timing wheel (Varghese and Lauck, 1987). An entry expires at most two ticks late and
- * never early. The timer stops while the wheel is empty.
+ * never early. Removing an entry does not stop the timer: at a low rate, each request would have to start it again.
  *
  * The wheel turns after the sockets were read. A process that was paused, by garbage collection or by its CPU limit, would
  * otherwise time out requests whose answers have already arrived.
@@ -27,12 +27,14 @@ export class TimerWheel {
   private count = 0;
   private tick = 0;
   private timer: NodeJS.Timeout | undefined;
+  /** When the timer fires; Infinity if it does not run. */
+  private wakeAt = Infinity;
 
   constructor(private readonly tickMs: number) {}
 
   /** `dueAt` is a time of `performance.now()`, in milliseconds. */
   add(entry: Expiring, dueAt: number): void {
-    if (!this.timer) this.start();
+    this.wakeBy(dueAt + this.tickMs);
     // An entry that is already overdue expires in the next tick. Behind the wheel, it would wait for a whole revolution.
     entry.dueTick = Math.max(this.tickAt(dueAt), this.tick) + 1;
     const head = this.slots[entry.dueTick % SLOTS] as Slot;
@@ -49,17 +51,22 @@ export class TimerWheel {
     entry.previous.next = entry.next;
     if (entry.next) entry.next.previous = entry.previous;
     entry.previous = entry.next = undefined;
-    if (--this.count > 0) return;
-    clearInterval(this.timer);
-    this.timer = undefined;
+    this.count--;
   }
 
-  private start(): void {
-    this.tick = this.tickAt(performance.now());
-    this.timer = setInterval(() => {
-      const now = this.tickAt(performance.now());
-      setImmediate(() => this.turn(now));
-    }, this.tickMs).unref();
+  private wakeBy(time: number): void {
+    if (time >= this.wakeAt) return;
+    this.wakeAt = time;
+    clearTimeout(this.timer);
+    this.timer = setTimeout(() => this.wake(), Math.max(Math.ceil(time - performance.now()), 1)).unref();
+  }
+
+  private wake(): void {
+    this.wakeAt = Infinity;
+    if (this.count === 0) return;
+    const now = performance.now();
+    this.wakeBy(now + this.tickMs);
+    setImmediate(() => this.turn(this.tickAt(now)));
   }
 
   private tickAt(now: number): number {
