@@ -53,7 +53,7 @@ export class HttpConnection implements LimitedConnection {
   limitIndex = NOT_LISTED;
   addressIndex = NOT_LISTED;
   /** Addresses of both ends during the TLS handshake: a TLS socket has no public reference to the socket below it. */
-  ends: string | undefined;
+  ends: string | undefined = undefined;
   /** Expiry of the client certificate, in milliseconds since the epoch. */
   trustedUntil = Infinity;
   /** Undefined on a Unix socket. */
@@ -62,18 +62,18 @@ export class HttpConnection implements LimitedConnection {
   /** Whether the connection was opened on the management port. */
   readonly isManagement: boolean;
   /** Stops reading the current request body, if there is one, and answers its request with this problem. */
-  abortBody: ((problem: Problem) => void) | undefined;
+  abortBody: ((problem: Problem) => void) | undefined = undefined;
 
   private isKeepAliveOff: boolean;
   private isPipelined = false;
   /** The response that is being made, or was made last; undefined if the connection is idle. Pipelined requests wait behind it. */
-  private current: ServerResponse | undefined;
+  private current: ServerResponse | undefined = undefined;
   /** The response to the request that arrived last; undefined if the connection is idle. */
-  private latest: ServerResponse | undefined;
+  private latest: ServerResponse | undefined = undefined;
   /** The response to bytes that could not be parsed. The connection is closed after it. */
-  private finalResponse: string | undefined;
+  private finalResponse: string | undefined = undefined;
   /** A complete response that the client has not read yet, and when a check first found it. */
-  private unread: { written: ServerResponse | Socket; since: number } | undefined;
+  private unread: { written: ServerResponse | Socket; since: number } | undefined = undefined;
 
   /** @param socket is replaced by the TLS socket after the handshake */
   constructor(
@@ -105,8 +105,11 @@ export class HttpConnection implements LimitedConnection {
   begin(response: ServerResponse, start: () => void, onEnd?: () => void): void {
     this.requestsInFlight++;
     this.idleSince = performance.now();
-    // Node 24 itself closes some of the responses that startNext closes.
-    response.once('close', () => {
+    // Node 24 itself closes some of the responses that startNext closes. `once` would cost more CPU time.
+    let hasEnded = false;
+    response.on('close', () => {
+      if (hasEnded) return;
+      hasEnded = true;
       onEnd?.();
       this.end();
     });

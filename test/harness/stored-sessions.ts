@@ -51,6 +51,12 @@ export class SessionProcesses {
     );
   }
 
+  /** Opens a further namespace, without encryption, in the process that was opened last. */
+  openUnencryptedNamespace(): StoredSessions {
+    const dependencies = { store: this.store, keyFiles: this.opened.at(-1)!, settings: new Settings() };
+    return new StoredSessions({ ...this.locate({}), previous: undefined }, dependencies);
+  }
+
   close(): void {
     for (const keyFiles of this.opened) keyFiles.onApplicationShutdown();
     rmSync(this.directory, { recursive: true });

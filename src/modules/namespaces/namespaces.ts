@@ -59,10 +59,8 @@ export class Namespace {
     return this.patterns?.some((pattern) => pattern.matches(key)) ?? true;
   }
 
-  async get(key: string, options: ReadOptions): Promise<Session | undefined> {
-    const session = await this.run('get', () => this.sessions.get(key, options));
-    if (session) this.valueBytes.read.observe(session.value.length);
-    return session;
+  get(key: string, options: ReadOptions): Promise<Session | undefined> {
+    return this.run('get', () => this.sessions.get(key, options));
   }
 
   /** Throws the 429 if the budget does not allow a write of this size now. */
@@ -129,6 +127,7 @@ export class Namespace {
       const result = await (this.limit && name !== 'delete' ? this.limit.run(start) : start());
       if (!result) outcome = 'miss';
       else outcome = 'outcome' in result ? result.outcome : 'ok';
+      if (result && 'value' in result) this.valueBytes.read.observe(result.value.length);
       return result;
     } finally {
       this.operations[name][outcome]!++;

@@ -25,15 +25,15 @@ export class SessionRequest {
   /** Known as soon as the key is parsed. */
   namespace!: Namespace;
   /** Undefined if the request is not traced. */
-  trace: RequestTrace | undefined;
+  trace: RequestTrace | undefined = undefined;
   /** The error response, if there is one. */
-  problem: Problem | undefined;
+  problem: Problem | undefined = undefined;
   /** Why the request failed, for the log. Does not contain the session key. */
-  failure: string | undefined;
+  failure: string | undefined = undefined;
   /** Whether the client disconnected before the end of the request body. */
   isAborted = false;
   /** Where BufferBudget has reserved memory for the body of the request or response. */
-  bufferPool: { release(request: SessionRequest): void } | undefined;
+  bufferPool: { release(request: SessionRequest): void } | undefined = undefined;
   reservedBytes = 0;
   /** The index in the buffer pool. */
   bufferIndex = NOT_LISTED;

@@ -66,6 +66,15 @@ describe('StoredSessions', () => {
     for (const key of ['a', 'b']) expect(reads).toContain(`{row="a",key="${key}"} 1`);
   });
 
+  it('counts unencrypted reads if another namespace is encrypted', async () => {
+    open(ENCRYPTED);
+    const sessions = processes.openUnencryptedNamespace();
+    await set(sessions, 'value');
+    await get(sessions);
+    const reads = await processes.registry.getSingleMetricAsString('kask_encryption_reads_total');
+    expect(reads).toContain('{row="unencrypted",key="none"} 1');
+  });
+
   describe.each(MOVES)('during a move %s', (_, places) => {
     it('shows the same session to processes before and after `until`', async () => {
       const [early, late] = [openEarly(places), open(places)];

@@ -63,6 +63,8 @@ export class StoredSessions {
 
   get(key: string, options?: ReadOptions): Promise<Session | undefined> {
     const rows = rowsOf(key, this.places);
+    // Without any key file, there is nothing to decrypt or to count.
+    if (rows.length === 1 && !this.keyFiles.counters) return this.store.get(rows[0]!, options);
     return this.withTimeLimit(rows, this.find(rows, options));
   }
 
@@ -75,6 +77,7 @@ export class StoredSessions {
     const rows = rowsOf(key, this.places);
     const written = writtenIndex(rows);
     const row = rows[written]!;
+    if (rows.length === 1) return this.store.set(row, row.encrypt(value), options);
     const alsoDelete = rows.slice(0, written).reverse();
     const write = async (): Promise<WriteResult> => {
       const result = await this.store.set(row, row.encrypt(value), { ttlSeconds, alsoDelete, trace });
