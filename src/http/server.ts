@@ -17,6 +17,9 @@ const HANDSHAKE_TIMEOUT_MS = 10_000;
  */
 const BACKLOG = 4_096;
 
+/** Each check wakes an idle process. After a longer time, more connections would be closed at once, which delays other requests. */
+export const CHECK_CONNECTIONS_EVERY_MS = 1_000;
+
 /** The mode of a Unix socket is 0660: a proxy that runs as another user connects as a member of the group. */
 const SOCKET_UMASK = 0o117;
 
@@ -26,9 +29,7 @@ const SOCKET_UMASK = 0o117;
 const OPTIONS: ServerOptions & { optimizeEmptyRequests: boolean } = {
   headersTimeout: 10_000,
   requestTimeout: 30_000,
-  // Each check costs CPU time in an idle process. After a longer time, more connections would be closed at once, which delays
-  // other requests.
-  connectionsCheckingInterval: 500,
+  connectionsCheckingInterval: CHECK_CONNECTIONS_EVERY_MS,
   // validateRequest checks the Host, so that the response is a problem document and is counted.
   requireHostHeader: false,
   // Since 24.12, a request without a body emits no `end` or `close` with this option, which saves CPU time.

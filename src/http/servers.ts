@@ -7,14 +7,13 @@ import { Settings } from '../config/settings.js';
 import { Metrics, samplesBy } from '../modules/metrics/metrics.js';
 import { ConnectionLimits, connectionLimits } from './connection-limits.js';
 import { HttpConnections } from './connections.js';
-import { createServer, listen } from './server.js';
+import { CHECK_CONNECTIONS_EVERY_MS, createServer, listen } from './server.js';
 import { ServerTls } from './server-tls.js';
 import { clientErrorHandler } from './unparsable-requests.js';
 
 /** The management port has few clients: Prometheus and health checks. */
 const MAX_MANAGEMENT_CONNECTIONS = 128;
 
-const CHECK_CONNECTIONS_EVERY_MS = 1_000;
 /** While the server drains. */
 const CLOSE_IDLE_EVERY_MS = 50;
 
@@ -51,7 +50,10 @@ export class HttpServers {
 
   /** Resolves with the origins that the servers listen on. */
   async listen(): Promise<{ origin: string; management?: string }> {
-    setInterval(() => this.connections.closeOverdue(), CHECK_CONNECTIONS_EVERY_MS).unref();
+    // Node starts its own check at this event, so that the process wakes once for both.
+    this.main.once('listening', () => {
+      setInterval(() => this.connections.closeOverdue(), CHECK_CONNECTIONS_EVERY_MS).unref();
+    });
     const { settings } = this;
     const management = settings.management && (await listen(this.management as Server, settings.management));
     return { origin: await listen(this.main, settings), management };
