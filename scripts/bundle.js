@@ -20,6 +20,13 @@ const EXTERNAL = [
   '@nestjs/websockets',
 ];
 
+// Packages load these modules for DataStax Astra, object mapping and exemplars, which Kask does not use.
+const EMPTIED = /node_modules.(adm-zip|cassandra-driver.lib.mapping|@opentelemetry.api)\b/;
+const emptyModules = {
+  name: 'empty-modules',
+  setup: ({ onLoad }) => onLoad({ filter: EMPTIED }, () => ({ contents: '' })),
+};
+
 const BANNER = [
   // CommonJS packages call require() for modules of Node.js.
   "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);",
@@ -46,6 +53,7 @@ await build({
   platform: 'node',
   target: 'node20',
   external: EXTERNAL,
+  plugins: [emptyModules],
   // For Node.js, rxjs exports only CommonJS, from which esbuild cannot remove unused code.
   alias: { rxjs: './node_modules/rxjs/dist/esm' },
   // Nest's console logger is off, but its date format would take 7 MiB of memory. So Kask must not format dates with Intl.

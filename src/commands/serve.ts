@@ -13,7 +13,7 @@ import { ExitCode } from './terminal.js';
 /** Runs the service until a signal stops it. Resolves with the exit code. */
 export async function run({ source, signals }: CommandContext): Promise<number> {
   dropWebSocketClient();
-  limitGarbage();
+  tuneRuntime();
   const { settings, warnings } = source.load();
   const outputs = await startLog(settings);
   const { logger } = outputs;
@@ -44,13 +44,17 @@ function dropWebSocketClient(): void {
   for (const member of ['WebSocket', 'CloseEvent', 'MessageEvent']) Reflect.deleteProperty(http, member);
 }
 
-/** Applies only to the Node.js version of the image: versions 20 and 26 lack the second flag, and the first one is slow without it. */
-function limitGarbage(): void {
+/** Applies only to the Node.js version of the image: versions 20 and 26 lack some of these flags. */
+function tuneRuntime(): void {
   if (!process.version.startsWith('v24.')) return;
-  // By default, the heap may grow fourfold between major collections.
+  // The default of 64 KiB lasts for so many requests that only a major collection frees it.
+  Buffer.poolSize = 8 * 1024;
+  // By default, the heap may grow fourfold between major collections. This flag is slow without the next one.
   setFlagsFromString('--heap-growing-percent=30');
   // A few MiB of new buffers start a minor collection. By default, they accumulate until a small heap needs a major one.
   setFlagsFromString('--scavenger-max-new-space-capacity-mb=1');
+  // Functions that run only at the start would otherwise get type feedback, which takes memory.
+  setFlagsFromString('--invocation-count-for-feedback-allocation=100');
 }
 
 /** Imports its modules late, like `start`: they load Nest, and mistakes in the settings are reported before that. */

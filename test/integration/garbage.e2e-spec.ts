@@ -37,6 +37,12 @@ describe('the service, on the Node.js release of the image', () => {
       return (peak - live) / 1_024 ** 2;`);
     expect(peakMib).toBeLessThan(8);
   });
+
+  it('shares the memory of a small buffer with few others, so that a minor collection frees it', async () => {
+    const poolBytes = await evaluateInService(`
+      return Array.from({ length: 100 }, () => Buffer.allocUnsafe(2_000)).at(-1).buffer.byteLength;`);
+    expect(poolBytes).toBeLessThan(10_000);
+  });
 });
 
 /** Runs the body of a function in a service that is about to exit, and returns its result. */
