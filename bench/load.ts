@@ -50,10 +50,10 @@ export async function buildPrograms(): Promise<string> {
   return reference;
 }
 
-/** Writes every session that the traffic reads. */
-export async function preload(peer: KaskProcess, traffic: Traffic): Promise<void> {
-  writeFileSync(valueFile(traffic.bytes), Buffer.alloc(traffic.bytes, 'session '));
-  const targets = Array.from({ length: KEYS }, (_, key) => targetOf(peer, traffic, key, 'POST'));
+/** Writes every session that traffic with values of this size reads. */
+export async function preload(peer: KaskProcess, bytes: number): Promise<void> {
+  writeFileSync(valueFile(bytes), Buffer.alloc(bytes, 'session '));
+  const targets = Array.from({ length: KEYS }, (_, key) => targetOf(peer, bytes, key, 'POST'));
   await writeFile(targetsFile(peer), targets.join('\n'));
   await attack(peer, ['-lazy', '-rate=0', '-max-workers=16']);
   await readResults(peer);
@@ -93,11 +93,11 @@ export async function idleCpuMs({ pid }: KaskProcess, seconds: number): Promise<
 function targetsOf(peer: KaskProcess, traffic: Traffic, count: number): string[] {
   return Array.from({ length: count }, () => {
     const key = Math.floor(Math.random() * KEYS);
-    return targetOf(peer, traffic, key, Math.random() < traffic.writeShare ? 'POST' : 'GET');
+    return targetOf(peer, traffic.bytes, key, Math.random() < traffic.writeShare ? 'POST' : 'GET');
   });
 }
 
-function targetOf(peer: KaskProcess, { bytes }: Traffic, key: number, method: string): string {
+function targetOf(peer: KaskProcess, bytes: number, key: number, method: string): string {
   const line = `${method} ${peer.url(`wiki:MWSession:${bytes}:${key}`)}\n`;
   return method === 'GET' ? line : `${line}@${valueFile(bytes)}\n`;
 }

@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
-import { CertificateAuthority, type KeyPair } from '../test/harness/certificates.js';
+import { CertificateAuthority } from '../test/harness/certificates.js';
 import type { KaskProcess } from '../test/harness/kask.js';
 import { peakMib } from '../test/harness/process-memory.js';
 import { REPOSITORY } from '../test/harness/repository.js';
@@ -23,10 +23,10 @@ Rows: ${ROWS.map(({ name }) => name).join(', ')}, process; all by default
 
 const SECONDS = 0.8;
 /**
- * V8 optimizes code that runs often: it takes 20 seconds until the CPU time of a request no longer falls. In production a
- * process runs for days.
+ * V8 optimizes code that runs often. The CPU time of a request falls for 20 seconds, and that of a new connection for the first
+ * 8,000 connections. In production a process runs for days.
  */
-const WARM_UP = { attacks: 8, attacksOfRow: 2, seconds: 2 };
+const WARM_UP = { attacks: 8, attacksWithNewConnections: 7, seconds: 2 };
 const OPEN_CONNECTIONS = 4_000;
 const ROUNDS_WITH_CONNECTIONS = 5;
 
@@ -60,6 +60,7 @@ async function run(): Promise<void> {
     const others = options.other.map((text) => text.split('=') as [string, string]);
     const builds = [kask, ...others.map(([name, main]) => kaskOnCassandra(cluster, name, main))];
     const peers = [...goReferences(reference, cluster), ...builds];
+    await preloadWith(peers[0] as Peer);
     const lines: string[][] = [];
     const peaks: string[][] = [];
     for (const tls of [undefined, keyPair]) {
@@ -68,7 +69,7 @@ async function run(): Promise<void> {
       const running = await Promise.all(
         peers.map(async ({ name, start }) => ({ name, kask: await start(tls) })),
       );
-      lines.push(...(await compare(running, rows, tls)));
+      lines.push(...(await compare(running, rows)));
       for (const { name, kask } of running.slice(-builds.length))
         peaks.push([tls ? `${name}, with TLS` : name, withVerdict(peakMib([kask.pid]), 0, 100)]);
       await Promise.all(running.map(({ kask }) => kask.kill()));
@@ -88,18 +89,22 @@ async function run(): Promise<void> {
   }
 }
 
+/** All peers share one table, and the sessions of a row depend only on their size. */
+async function preloadWith({ start }: Peer): Promise<void> {
+  const peer = await start();
+  for (const bytes of new Set(ROWS.map(({ traffic }) => traffic.bytes))) await preload(peer, bytes);
+  await peer.kill();
+}
+
 /** Measures all peers in each round, in random order: disturbances of the machine then affect all of them. */
-async function compare(running: RunningPeer[], rows: Row[], tls?: KeyPair): Promise<string[][]> {
-  // All peers share one table.
-  const { kask: first } = running[0] as { kask: KaskProcess };
-  const saturated: Traffic = { ...SATURATED, isTls: tls && true };
-  for (const { traffic } of [{ traffic: saturated }, ...rows]) await preload(first, traffic);
+async function compare(running: RunningPeer[], rows: Row[]): Promise<string[][]> {
   for (const { name, kask } of running)
-    await warmUp(kask, saturated, name.startsWith('go') ? 1 : WARM_UP.attacks);
+    await warmUp(kask, SATURATED, name.startsWith('go') ? 1 : WARM_UP.attacks);
   const lines: string[][] = [];
   for (const row of rows) {
+    const attacks = row.traffic.closesConnections ? WARM_UP.attacksWithNewConnections : 1;
     for (const { kask } of running.filter(({ name }) => !name.startsWith('go')))
-      await warmUp(kask, { ...row.traffic, rate: undefined }, WARM_UP.attacksOfRow);
+      await warmUp(kask, { ...row.traffic, rate: undefined }, attacks);
     const rounds = new Map<string, Figures[]>(running.map(({ name }) => [name, []]));
     for (let round = 0; round < Number(options.rounds); round++) {
       const order = running.toSorted(() => Math.random() - 0.5);
@@ -136,7 +141,6 @@ async function measureProcess({ start }: Peer): Promise<string> {
     const started = performance.now();
     const kask = await start();
     startMs.push(performance.now() - started);
-    if (round === 0) await preload(kask, SATURATED);
     await measure(kask, SATURATED, 3);
     processes.push(kask);
   }
