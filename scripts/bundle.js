@@ -21,7 +21,7 @@ const EXTERNAL = [
 ];
 
 // Packages load these modules for DataStax Astra, object mapping and exemplars, which Kask does not use.
-const EMPTIED = /node_modules.(adm-zip|cassandra-driver.lib.mapping|@opentelemetry.api)\b/;
+const EMPTIED = /node_modules.(adm-zip|cassandra-driver.lib.mapping|@opentelemetry.api)[\\/]/;
 const emptyModules = {
   name: 'empty-modules',
   setup: ({ onLoad }) => onLoad({ filter: EMPTIED }, () => ({ contents: '' })),

@@ -44,7 +44,7 @@ function dropWebSocketClient(): void {
   for (const member of ['WebSocket', 'CloseEvent', 'MessageEvent']) Reflect.deleteProperty(http, member);
 }
 
-/** Applies only to the Node.js version of the image: versions 20 and 26 lack some of these flags. */
+/** Reduces memory use. Applies only to the Node.js version of the image: versions 20 and 26 lack some of these flags. */
 function tuneRuntime(): void {
   if (!process.version.startsWith('v24.')) return;
   // The default of 64 KiB lasts for so many requests that only a major collection frees it.

@@ -105,7 +105,7 @@ export class HttpConnection implements LimitedConnection {
   begin(response: ServerResponse, start: () => void, onEnd?: () => void): void {
     this.requestsInFlight++;
     this.idleSince = performance.now();
-    // Node 24 itself closes some of the responses that startNext closes. `once` would cost more CPU time.
+    // `close` can be emitted twice: by Node 24 and by startNext. `once` would cost more CPU time.
     let hasEnded = false;
     response.on('close', () => {
       if (hasEnded) return;

@@ -17,7 +17,7 @@ const HANDSHAKE_TIMEOUT_MS = 10_000;
  */
 const BACKLOG = 4_096;
 
-/** Each check wakes an idle process. After a longer time, more connections would be closed at once, which delays other requests. */
+/** Each check wakes an idle process. With a longer interval, more connections would be closed at once, which delays other requests. */
 export const CHECK_CONNECTIONS_EVERY_MS = 1_000;
 
 /** The mode of a Unix socket is 0660: a proxy that runs as another user connects as a member of the group. */

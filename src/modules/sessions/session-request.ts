@@ -17,6 +17,7 @@ const VALUE_HEADERS = [...COMMON_HEADERS, 'content-type', 'application/octet-str
 const JSON_HEADERS = [...COMMON_HEADERS, 'content-type', 'application/json', 'content-length'];
 const PROBLEM_HEADERS = [...COMMON_HEADERS, 'content-type', PROBLEM_CONTENT_TYPE, 'content-length'];
 
+/** Optional fields start as `undefined`: V8 is faster if it need not add them later. */
 export class SessionRequest {
   readonly method: string;
   readonly headers: IncomingHttpHeaders;
