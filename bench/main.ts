@@ -21,7 +21,7 @@ Rows: ${ROWS.map(({ name }) => name).join(', ')}, process; all by default
   --write              writes the results to docs/change/performance.md
   --help`;
 
-const SECONDS = 0.8;
+const SECONDS = 0.7;
 /**
  * V8 optimizes code that runs often. The CPU time of a request falls for 20 seconds, and that of a new connection for the first
  * 8,000 connections. In production a process runs for days.
