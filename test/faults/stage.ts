@@ -16,6 +16,8 @@ const NODES = 3;
 const KEYSPACE = 'sessions';
 const TABLES = ['values', 'moved', 'atomic'];
 const REQUESTS_PER_SECOND = 50;
+/** New nodes need the CPU to compile their code. On a slow machine, a failure at that time makes the remaining replicas time out. */
+const WARM_UP_REQUESTS = 3_000;
 /** The settings that docs/run/cassandra.md recommends. */
 const SPECULATION = `speculative_retry = 'MIN(99P,50ms)' AND additional_write_policy = 'MIN(99P,50ms)'`;
 
@@ -55,6 +57,7 @@ export class Stage {
     for (const pool of stage.pools) await pool.start();
     await stage.untilHealthy();
     await Promise.all(stage.loads.map((load) => load.start(REQUESTS_PER_SECOND)));
+    await eventually(() => expect(stage.samples.length).toBeGreaterThan(WARM_UP_REQUESTS));
     return stage;
   }
 
