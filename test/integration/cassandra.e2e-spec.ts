@@ -385,20 +385,21 @@ describe('local_dc', () => {
   });
 
   it('leaves no connections open if it does not exist', async () => {
-    const before = await connectionsOfDrivers();
-    const service = await start({ local_dc: 'atlantis' }, { log_level: 'debug' });
-    const attempts = (): number =>
-      service.logs().filter(({ msg }) => msg === 'connecting to Cassandra failed').length;
-    await eventually(() =>
-      attempts() < 4 ? Promise.reject(new Error('too few attempts')) : Promise.resolve(),
-    );
-    expect(await connectionsOfDrivers()).toBeLessThanOrEqual(before + 2);
-    await service.stop();
+    // The proxy counts the connections, because the node also has those of other suites.
+    const proxy = await CqlProxy.start(hosts[0] as string, port);
+    try {
+      const cassandra = { hosts: ['127.0.0.1'], port: proxy.port, local_dc: 'atlantis' };
+      const service = await start(cassandra, { log_level: 'debug' });
+      const attempts = (): number =>
+        service.logs().filter(({ msg }) => msg === 'connecting to Cassandra failed').length;
+      await service.waitForLog(() => attempts() >= 4, 30_000);
+      expect((await readiness(service)).reason).toContain('atlantis');
+      await eventually(() => expect(proxy.connections).toBe(0), 10_000);
+      await service.stop();
+    } finally {
+      await proxy.stop();
+    }
   });
-
-  async function connectionsOfDrivers(): Promise<number> {
-    return (await cql('SELECT address, port FROM system_views.clients')).rowLength;
-  }
 });
 
 it('hosts, connections and requests in flight are measured', async () => {
