@@ -5,8 +5,8 @@ import { type ExecutionOptions, RequestExecution, type SharedState } from './req
 import type { CqlRequest } from './statement.js';
 import { TimerWheel } from './timer-wheel.js';
 
-/** Deadlines and hedges are at most two ticks late. */
-const TICK_MS = 10;
+/** Deadlines and hedges are at most this late. Each tick wakes the process. */
+const TICK_MS = 20;
 
 export interface CqlClientOptions extends Omit<CqlNodeOptions, 'wheel' | 'isLastNode'>, ExecutionOptions {
   /** Only nodes of this datacenter receive requests. */

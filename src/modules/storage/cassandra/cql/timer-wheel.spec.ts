@@ -53,7 +53,7 @@ async function socketPair(): Promise<[Socket, Socket]> {
 
 describe('an entry of the timer wheel', () => {
   it.each([0, 1, 5, 6, 99, 2_559, 2_560, 2_561, 600_000])(
-    'that is due in %i ms expires at most two ticks late and never early',
+    'that is due in %i ms expires at most one tick late and never early',
     (ms) => {
       for (const offset of [0, 1, 3]) {
         jest.advanceTimersByTime(offset);
@@ -63,7 +63,7 @@ describe('an entry of the timer wheel', () => {
         jest.advanceTimersByTime(ms + 3 * TICK_MS);
         expect(entry.expiredAt).toHaveLength(1);
         expect(entry.expiredAt[0]).toBeGreaterThanOrEqual(due);
-        expect(entry.expiredAt[0]).toBeLessThanOrEqual(due + 2 * TICK_MS);
+        expect(entry.expiredAt[0]).toBeLessThanOrEqual(due + TICK_MS + 1); // the wheel turns after the timer;
       }
     },
   );

@@ -3,7 +3,7 @@ export abstract class Expiring {
   /** Set by the wheel. The entries of a slot form a linked list, so adding and removing cost the same however many there are. */
   next: Expiring | undefined = undefined;
   previous: Expiring | undefined = undefined;
-  dueTick = 0;
+  dueAt = 0;
 
   abstract expire(): void;
 }
@@ -16,7 +16,7 @@ class Slot extends Expiring {
 const SLOTS = 512;
 
 /**
- * One timer for all requests: a hashed timing wheel (Varghese and Lauck, 1987). An entry expires at most two ticks late and
+ * One timer for all requests: a hashed timing wheel (Varghese and Lauck, 1987). An entry expires at most one tick late and
  * never early. Removing an entry does not stop the timer: at a low rate, each request would have to start it again.
  *
  * The wheel turns after the sockets were read. A process that was paused, by garbage collection or by its CPU limit, would
@@ -25,19 +25,19 @@ const SLOTS = 512;
 export class TimerWheel {
   private readonly slots = Array.from({ length: SLOTS }, () => new Slot());
   private count = 0;
+  /** The tick of the last turn. Its slot may have entries that were not due yet, so the next turn begins there. */
   private tick = 0;
   private timer: NodeJS.Timeout | undefined;
-  /** When the timer fires; Infinity if it does not run. */
-  private wakeAt = Infinity;
+  private isRunning = false;
 
   constructor(private readonly tickMs: number) {}
 
   /** `dueAt` is a time of `performance.now()`, in milliseconds. */
   add(entry: Expiring, dueAt: number): void {
-    this.wakeBy(dueAt + this.tickMs);
-    // An entry that is already overdue expires in the next tick. Behind the wheel, it would wait for a whole revolution.
-    entry.dueTick = Math.max(this.tickAt(dueAt), this.tick) + 1;
-    const head = this.slots[entry.dueTick % SLOTS] as Slot;
+    if (!this.isRunning) this.start();
+    entry.dueAt = dueAt;
+    // In a slot behind the wheel, an overdue entry would wait for a whole revolution.
+    const head = this.slots[Math.max(this.tickAt(dueAt), this.tick) % SLOTS] as Slot;
     entry.previous = head;
     entry.next = head.next;
     if (head.next) head.next.previous = entry;
@@ -54,39 +54,39 @@ export class TimerWheel {
     this.count--;
   }
 
-  private wakeBy(time: number): void {
-    if (time >= this.wakeAt) return;
-    this.wakeAt = time;
-    clearTimeout(this.timer);
-    this.timer = setTimeout(() => this.wake(), Math.max(Math.ceil(time - performance.now()), 1)).unref();
+  /** Reuses the timer, because a new one costs more CPU time. */
+  private start(): void {
+    this.isRunning = true;
+    this.timer = this.timer?.refresh() ?? setTimeout(() => this.wake(), this.tickMs).unref();
   }
 
   private wake(): void {
-    this.wakeAt = Infinity;
+    this.isRunning = false;
     if (this.count === 0) return;
+    this.start();
     const now = performance.now();
-    this.wakeBy(now + this.tickMs);
-    setImmediate(() => this.turn(this.tickAt(now)));
+    setImmediate(() => this.turn(now));
   }
 
-  private tickAt(now: number): number {
-    return Math.floor(now / this.tickMs);
+  private tickAt(time: number): number {
+    return Math.floor(time / this.tickMs);
   }
 
   /** After a long pause, each slot is visited once, however many ticks were missed. */
   private turn(now: number): void {
-    const first = Math.max(this.tick + 1, now - SLOTS + 1);
-    this.tick = now; // entries that are added from here on are due later
-    for (let tick = first; tick <= now; tick++) this.expireSlot(tick, now);
+    const last = this.tickAt(now);
+    const first = Math.max(this.tick, last - SLOTS + 1);
+    this.tick = last;
+    for (let tick = first; tick <= last; tick++) this.expireSlot(tick, now);
   }
 
   /** Collects the entries first, because an entry that expires may add and remove others. */
   private expireSlot(tick: number, now: number): void {
     const due: Expiring[] = [];
     for (let entry = this.slots[tick % SLOTS]?.next; entry; entry = entry.next)
-      if (entry.dueTick <= now) due.push(entry);
+      if (entry.dueAt <= now) due.push(entry);
     for (const entry of due) {
-      if (!entry.previous || entry.dueTick > now) continue;
+      if (!entry.previous || entry.dueAt > now) continue;
       this.remove(entry);
       entry.expire();
     }
