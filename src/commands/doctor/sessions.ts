@@ -60,7 +60,7 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
     const statements = tables.map((table) => table.statements);
     client = new CqlClient(driver, cqlClientOptions(cassandra, policy.localDc, statements));
     await client.connect();
-    const key = Buffer.from(`kask:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.'));
+    const key = `kask:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.');
     const findings: Finding[] = [];
     for (const operation of OPERATIONS)
       findings.push(...(await tryOperation(operation, tables, { client, key, settings })));
@@ -76,7 +76,7 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
 
 interface Attempt {
   client: CqlClient;
-  key: Buffer;
+  key: string;
   settings: Settings;
 }
 

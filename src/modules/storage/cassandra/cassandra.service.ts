@@ -137,7 +137,7 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
     const { row, values = [], timestamp, observer } = request;
     const statement = this.statementOf(request);
     return this.clients.cqlClient.execute(
-      { statement, values: [Buffer.from(row.key), ...values], timestamp, observer },
+      { statement, values: [row.key, ...values], timestamp, observer },
       deadline,
     );
   }

@@ -40,7 +40,7 @@ export function cqlClientOptions(
     ...nodeOptions(settings),
     statements: STATEMENT_NAMES.flatMap((name) => tables.map((table) => table[name])),
     localDatacenter,
-    probe: { statement: tables[0]!.get, values: [Buffer.from(PROBE_KEY)] },
+    probe: { statement: tables[0]!.get, values: [PROBE_KEY] },
     convertError: toStorageError,
   };
 }

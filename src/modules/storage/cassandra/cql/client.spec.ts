@@ -10,7 +10,7 @@ jest.mock('./open-connection.js', () => ({ openConnection: (endpoint: Endpoint) 
 
 const code = types.responseErrorCodes;
 const TIMEOUT_MS = 2_000;
-/** The first hedge, and the two ticks that it may be late. */
+/** The first hedge, and the tick that it may be late. */
 const HEDGE_MS = 50 + 20;
 const { localQuorum, eachQuorum } = types.consistencies;
 const READ: Statement = {
@@ -21,7 +21,7 @@ const READ: Statement = {
   readRow: () => 'row',
 };
 const DELETE: Statement = { name: 'delete', cql: 'DELETE', keyspace: 'sessions', consistency: eachQuorum };
-const PROBE: CqlRequest = { statement: READ, values: [Buffer.from('probe')], timestamp: 0 };
+const PROBE: CqlRequest = { statement: READ, values: ['probe'], timestamp: 0 };
 const REFUSAL = new errors.ResponseError(code.unavailableException, 'refused');
 
 type Answer = (attempt: Attempt) => void;
@@ -124,7 +124,7 @@ async function connect(count: number): Promise<[FakeNode, FakeNode, FakeNode]> {
 
 function execute(request: Partial<CqlRequest> = {}): Promise<unknown> {
   return client.execute(
-    { statement: READ, values: [Buffer.from('key')], timestamp: 1, ...request },
+    { statement: READ, values: ['key'], timestamp: 1, ...request },
     performance.now() + TIMEOUT_MS,
   );
 }

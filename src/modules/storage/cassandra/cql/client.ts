@@ -102,13 +102,14 @@ export class CqlClient {
     return plan.length > 0 ? plan : [...this.nodes.values()];
   }
 
-  private replicasOf(keyspace: string, key: Buffer): Iterable<CqlNode | undefined> {
+  private replicasOf(keyspace: string, key: string): Iterable<CqlNode | undefined> {
     // The types of the driver lack the options.
     const { strategyOptions: factors } = (this.driver.metadata.keyspaces[keyspace] ?? {}) as Keyspace;
     // If each node is a replica, the token of the key is not needed. It takes longer to compute than the rest of the plan.
     if (Number(factors?.[this.options.localDatacenter]) >= this.nodes.size) return this.nodes.values();
     // The driver knows no replicas until it has read the schema.
-    return (this.driver.getReplicas(keyspace, key) ?? []).map(({ address }) => this.nodes.get(address));
+    const hosts = this.driver.getReplicas(keyspace, Buffer.from(key)) ?? [];
+    return hosts.map(({ address }) => this.nodes.get(address));
   }
 
   private openNodes(): CqlNode[] {

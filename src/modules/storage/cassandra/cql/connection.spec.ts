@@ -74,8 +74,7 @@ interface Request {
 }
 
 function execute({ statement = 'get', key = 'key', value = ADA, timeoutMs = LONG_MS }: Request = {}) {
-  const values: [Buffer, ...(Buffer | number)[]] =
-    statement === 'set' ? [Buffer.from(key), value, 60] : [Buffer.from(key)];
+  const values = statement === 'set' ? ([key, value, 60] as const) : ([key] as const);
   const attempt = new RecordedAttempt(
     { statement: STATEMENTS[statement], values, timestamp: timestamp++ },
     performance.now() + timeoutMs,

@@ -18,6 +18,8 @@ const MAX_OVERDUE = 64;
 /** The connection counts as busy while the node leaves more bytes than this unread. */
 const MAX_UNSENT_BYTES = 8 * 1024 * 1024;
 const UNPREPARED: number = types.responseErrorCodes.unprepared;
+/** In the bundle, each use of `errors` calls a getter. */
+const { ResponseError } = errors;
 
 export interface ConnectionOptions {
   /** All statements that requests use. They are prepared when the connection opens. */
@@ -213,12 +215,12 @@ export class Connection {
     if (!receiver) this.overdue--;
     const answer = receiver && this.read(frame, receiver);
     this.release(stream);
-    if (answer instanceof errors.ResponseError) this.refused(receiver as Attempt, answer);
+    if (answer instanceof ResponseError) this.refused(receiver as Attempt, answer);
     else receiver?.answered(answer);
   }
 
   private read(frame: Frame, receiver: Attempt | ControlMessage): unknown {
-    if (frame.opcode === OPCODE.error) return new errors.ResponseError(frame.readInt(), frame.string());
+    if (frame.opcode === OPCODE.error) return new ResponseError(frame.readInt(), frame.string());
     if (!receiver.request) return receiver.read(frame);
     return readResult(frame, receiver.request.statement);
   }

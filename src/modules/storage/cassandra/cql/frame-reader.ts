@@ -14,7 +14,6 @@ export class FrameReader {
   private headerBytes = 0;
   private body: Buffer | undefined;
   private bodyBytes = 0;
-  private flags = 0;
 
   /** The listener gets the same object each time, and has to read it before it returns. */
   constructor(private readonly listener: (frame: Frame) => void) {}
@@ -40,7 +39,7 @@ export class FrameReader {
   private readHeader(header: Buffer, at: number): number {
     if (header[at] !== (VERSION | RESPONSE))
       throw new ProtocolViolation(`not a response of protocol version ${VERSION}`);
-    this.flags = header[at + 1] as number;
+    this.frame.flags = header[at + 1] as number;
     this.frame.stream = header.readInt16BE(at + 2);
     this.frame.opcode = header[at + 4] as number;
     const length = header.readInt32BE(at + 5);
@@ -51,7 +50,7 @@ export class FrameReader {
   private readBody(length: number, chunk: Buffer, offset: number): number {
     const end = offset + length;
     if (end <= chunk.length) {
-      this.deliver(chunk.subarray(offset, end), true);
+      this.deliver(chunk, offset, end);
       return end;
     }
     this.body = Buffer.allocUnsafeSlow(length);
@@ -62,15 +61,14 @@ export class FrameReader {
   private collectBody(body: Buffer, chunk: Buffer, offset: number): number {
     const copied = chunk.copy(body, this.bodyBytes, offset);
     this.bodyBytes += copied;
-    if (this.bodyBytes === body.length) {
-      this.body = undefined;
-      this.deliver(body, false);
-    }
+    if (this.bodyBytes === body.length) this.deliver(body, 0, body.length);
     return offset + copied;
   }
 
-  private deliver(body: Buffer, isReused: boolean): void {
-    this.frame.open(body, this.flags, isReused);
+  private deliver(buffer: Buffer, start: number, end: number): void {
+    this.frame.isReused = buffer !== this.body;
+    this.body = undefined;
+    this.frame.open(buffer, start, end);
     this.listener(this.frame);
   }
 }

@@ -6,6 +6,8 @@ const BUFFER_BYTES = 64 * 1024;
 /** Larger values are not copied. For smaller ones, a copy costs less than a separate write. */
 const MAX_COPIED_BYTES = 16 * 1024 - 1;
 const TIMESTAMP_BYTES = 8;
+/** For each UTF-16 code unit of a string. */
+const MAX_UTF8_BYTES = 3;
 
 /**
  * Writes the frames of a connection. All frames of one turn of the event loop leave in one write, because a system call
@@ -34,27 +36,33 @@ export class FrameWriter {
 
   /** `prepared` is the message up to the number of its values. Large values must not change until they are sent. */
   execute(stream: number, prepared: Buffer, { values, timestamp = 0 }: CqlRequest): void {
-    let copiedBytes = prepared.length + 2 + TIMESTAMP_BYTES;
+    let maxBytes = prepared.length + 2 + TIMESTAMP_BYTES;
     let largeBytes = 0;
     for (const value of values) {
-      copiedBytes += 4;
-      if (typeof value === 'number') copiedBytes += 4;
-      else if (value.length <= MAX_COPIED_BYTES) copiedBytes += value.length;
+      maxBytes += 4;
+      if (typeof value === 'number') maxBytes += 4;
+      else if (typeof value === 'string') maxBytes += MAX_UTF8_BYTES * value.length;
+      else if (value.length <= MAX_COPIED_BYTES) maxBytes += value.length;
       else largeBytes += value.length;
     }
-    this.reserve(copiedBytes);
+    this.reserve(maxBytes);
     const { buffer, end } = this;
-    prepared.copy(buffer, end);
+    buffer.set(prepared, end);
     buffer.writeInt16BE(stream, end + 2);
-    buffer.writeUInt32BE(copiedBytes + largeBytes - HEADER_BYTES, end + 5);
     this.end = buffer.writeUInt16BE(values.length, end + prepared.length);
     for (const value of values) this.value(value);
     this.end = buffer.writeUInt32BE(Math.floor(timestamp / 2 ** 32), this.end);
     this.end = buffer.writeUInt32BE(timestamp % 2 ** 32, this.end);
+    buffer.writeUInt32BE(this.end - end + largeBytes - HEADER_BYTES, end + 5);
   }
 
-  private value(value: Buffer | number): void {
+  private value(value: Buffer | string | number): void {
     const { buffer, end } = this;
+    if (typeof value === 'string') {
+      const length = buffer.write(value, end + 4);
+      this.end = buffer.writeInt32BE(length, end) + length;
+      return;
+    }
     if (typeof value === 'number') {
       this.end = buffer.writeInt32BE(value, buffer.writeInt32BE(4, end));
       return;

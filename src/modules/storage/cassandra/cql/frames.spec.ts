@@ -18,7 +18,7 @@ import type { CqlRequest } from './statement.js';
 
 const STARTUP = { CQL_VERSION: '3.0.0', DRIVER_NAME: 'kask', DRIVER_VERSION: '2.0.0' };
 const statements = statementsFor('sessions.values');
-const KEY = Buffer.from('k:1');
+const KEY = 'k:1';
 const TIMESTAMP = 1_700_000_000_123_456;
 const GET: CqlRequest = { statement: statements.get, values: [KEY], timestamp: TIMESTAMP };
 
@@ -134,16 +134,22 @@ it.each([0, 1, 16_383, 16_384, 65_536, 2_129_920])(
   },
 );
 
-it('writes more requests in one turn than its buffer has room for', async () => {
-  const keys = Array.from({ length: 3_000 }, (_, i) => `enwiki:MWSession:${i}`.padEnd(64, 'x'));
-  const sent = await written((writer) => {
-    const message = prepared('get');
-    keys.forEach((key, i) => writer.execute(i, message, { ...GET, values: [Buffer.from(key)] }));
-  });
-  const frames = framesIn(sent);
-  expect(frames.map((frame) => frame.readInt16BE(2))).toEqual([...keys.keys()]);
-  expect(frames.map((frame) => frame.subarray(-72, -8).toString())).toEqual(keys);
-});
+it.each(['x', 'ü', '語', '🍪'])(
+  'writes more keys with %s than its buffer has room for',
+  async (character) => {
+    const keys = Array.from({ length: 3_000 }, (_, i) => `${i}:${character.repeat(i % 200)}`);
+    const sent = await written((writer) => {
+      const message = prepared('get');
+      keys.forEach((key, i) => writer.execute(i, message, { ...GET, values: [key] }));
+    });
+    const frames = framesIn(sent);
+    expect(frames.map((frame) => frame.readInt16BE(2))).toEqual([...keys.keys()]);
+    const keyAt = bytes(SENT.get).indexOf(KEY);
+    const keyOf = (frame: Buffer): string =>
+      frame.toString('utf8', keyAt, keyAt + frame.readInt32BE(keyAt - 4));
+    expect(frames.map(keyOf)).toEqual(keys);
+  },
+);
 
 it('reuses its buffer only after the socket has sent all of it', async () => {
   const writes: { chunk: Buffer; done: () => void }[] = [];
@@ -195,5 +201,24 @@ describe('answers are read', () => {
     expect(whole).toHaveLength(3);
     for (let chunkBytes = 1; chunkBytes < all.length; chunkBytes++)
       expect(read(all, contents, chunkBytes)).toEqual(whole);
+  });
+
+  it('into values that stay the same when the next chunk overwrites theirs', () => {
+    const all = bytes(RECEIVED.found.repeat(3));
+    for (let chunkBytes = 1; chunkBytes <= all.length; chunkBytes++) {
+      const rows: unknown[] = [];
+      const reader = new FrameReader((frame) => void rows.push(readResult(frame, statements.get)));
+      const chunk = Buffer.alloc(chunkBytes);
+      for (let at = 0; at < all.length; at += chunkBytes)
+        reader.read(chunk.subarray(0, all.copy(chunk, 0, at)));
+      chunk.fill(0);
+      expect(rows).toEqual([session, session, session]);
+    }
+  });
+
+  it('only to their end, so that a value cannot contain the next answer', () => {
+    const tooLong = RECEIVED.found.replace('00000003416461', '00000020416461');
+    const readRow = (frame: Frame): unknown => readResult(frame, statements.get);
+    expect(() => read(bytes(tooLong + RECEIVED.found), readRow)).toThrow('a message ends within a value');
   });
 });

@@ -90,7 +90,7 @@ class Interleaving {
   private send(connection: Connection, count: number, timeoutMs: number): void {
     for (let i = 0; i < count; i++) {
       const key = `key ${this.sent.length} of ${this.random(1_000_000)}`;
-      const request = { statement: GET, values: [Buffer.from(key)], timestamp: this.sent.length } as const;
+      const request = { statement: GET, values: [key], timestamp: this.sent.length } as const;
       const attempt = new RecordedAttempt(request, performance.now() + timeoutMs);
       this.sent.push({ key, attempt });
       connection.execute(attempt);

@@ -41,15 +41,19 @@ export class ProtocolViolation extends Error {}
 export class Frame implements Columns {
   stream = 0;
   opcode = 0;
-  private body: Buffer = Buffer.alloc(0);
+  flags = 0;
+  /** Whether the buffer is overwritten later, so that blobs have to be copied. */
+  isReused = false;
+  private buffer: Buffer = Buffer.alloc(0);
   private offset = 0;
-  private isReused = false;
+  private end = 0;
 
-  /** With `isReused`, the buffer is overwritten later, so blobs are copied. */
-  open(body: Buffer, flags: number, isReused: boolean): void {
-    this.body = body;
-    this.offset = 0;
-    this.isReused = isReused;
+  /** Reads the body in place, from `start` to `end`: a slice for each frame would cost CPU time. */
+  open(buffer: Buffer, start: number, end: number): void {
+    this.buffer = buffer;
+    this.offset = start;
+    this.end = end;
+    const { flags } = this;
     if (flags === 0) return;
     if (flags & FRAME_FLAG.compressed) throw new ProtocolViolation('a message is compressed');
     if (flags & FRAME_FLAG.tracing) this.take(TRACING_ID_BYTES);
@@ -73,8 +77,11 @@ export class Frame implements Columns {
   blob(): Buffer | undefined {
     const length = this.readInt();
     if (length < 0) return undefined;
-    const bytes = this.take(length);
-    return this.isReused ? Buffer.from(bytes) : bytes;
+    if (!this.isReused) return this.take(length);
+    const start = this.advance(length);
+    const bytes = Buffer.allocUnsafe(length);
+    this.buffer.copy(bytes, 0, start, start + length);
+    return bytes;
   }
 
   int(): number | undefined {
@@ -86,7 +93,7 @@ export class Frame implements Columns {
   }
 
   readInt(): number {
-    return this.body.readInt32BE(this.advance(4));
+    return this.buffer.readInt32BE(this.advance(4));
   }
 
   /** Positions the reader behind the metadata of a result. The node may send it although it was not asked for. */
@@ -106,7 +113,7 @@ export class Frame implements Columns {
   }
 
   private short(): number {
-    return this.body.readUInt16BE(this.advance(2));
+    return this.buffer.readUInt16BE(this.advance(2));
   }
 
   private skipStrings(count: number): void {
@@ -115,13 +122,13 @@ export class Frame implements Columns {
 
   private take(length: number): Buffer {
     const start = this.advance(length);
-    return this.body.subarray(start, start + length);
+    return this.buffer.subarray(start, start + length);
   }
 
   private advance(bytes: number): number {
     const start = this.offset;
     this.offset += bytes;
-    if (this.offset > this.body.length) throw new ProtocolViolation('a message ends within a value');
+    if (this.offset > this.end) throw new ProtocolViolation('a message ends within a value');
     return start;
   }
 }

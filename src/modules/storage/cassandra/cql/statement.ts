@@ -22,8 +22,8 @@ export interface Columns {
 /** One execution of a statement. */
 export interface CqlRequest<Row = unknown> {
   readonly statement: Statement<Row>;
-  /** Blobs, texts as UTF-8, and ints. The first is the partition key: it decides which nodes are replicas. */
-  readonly values: readonly [Buffer, ...(Buffer | number)[]];
+  /** The partition key, which decides which nodes are replicas. Blobs and ints follow. */
+  readonly values: readonly [string, ...(Buffer | number)[]];
   /**
    * The write time, in microseconds since the epoch. Each attempt sends the same one, so a write that two nodes execute
    * has the effect of one. Reads do not need it.
