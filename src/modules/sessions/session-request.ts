@@ -59,8 +59,8 @@ export interface SessionResponse {
 }
 
 export function found({ value, ttlSeconds }: Session, etag: string): SessionResponse {
-  const own = [String(value.length), 'etag', etag, TTL_HEADER, String(ttlSeconds)];
-  return { status: 200, headers: [...VALUE_HEADERS, ...own], body: value };
+  const headers = [...VALUE_HEADERS, `${value.length}`, 'etag', etag, TTL_HEADER, `${ttlSeconds}`];
+  return { status: 200, headers, body: value };
 }
 
 export function stored(etag: string): SessionResponse {

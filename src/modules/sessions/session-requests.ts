@@ -1,6 +1,7 @@
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
 import { Injectable } from '@nestjs/common';
 import { PinoLogger } from 'nestjs-pino';
+import type { Logger } from 'pino';
 import { isLocalHost } from '../../config/addresses.js';
 import { Settings } from '../../config/settings.js';
 import { HttpConnections } from '../../http/connections.js';
@@ -37,6 +38,7 @@ const OTHER_SITE = new Problem('forbidden', 'Pages of other sites have no access
 @Injectable()
 export class SessionRequests {
   private readonly routes: ReadonlyMap<string, Route>;
+  private readonly logger: Logger;
   /** One limit for each level, so that errors of clients do not suppress errors of the service. */
   private readonly lines: Record<'warn' | 'error', RateLimitedLogger>;
 
@@ -51,11 +53,12 @@ export class SessionRequests {
     private readonly metrics: Metrics,
     private readonly sessionHash: SessionHash,
     private readonly tracer: Tracer,
-    private readonly logger: PinoLogger,
+    { logger }: PinoLogger,
     private readonly settings: Settings,
   ) {
     this.routes = routesOf(controller);
-    this.lines = { warn: new RateLimitedLogger(logger.logger), error: new RateLimitedLogger(logger.logger) };
+    this.logger = logger;
+    this.lines = { warn: new RateLimitedLogger(logger), error: new RateLimitedLogger(logger) };
   }
 
   /** Returns false if the request is not for a session. */
@@ -138,9 +141,9 @@ export class SessionRequests {
       session: this.sessionHash.of(key),
     });
     const level = levelOf(request, status);
-    if (!this.logger.logger.isLevelEnabled(level)) return;
+    if (!this.logger.isLevelEnabled(level)) return;
     if (level !== 'debug' && !this.lines[level].mayLog()) return;
-    this.logger.logger[level]({
+    this.logger[level]({
       msg: 'session request',
       request_id: requestIdOf(raw.headers),
       trace_id: trace?.traceId,
