@@ -44,7 +44,7 @@ function dropWebSocketClient(): void {
   for (const member of ['WebSocket', 'CloseEvent', 'MessageEvent']) Reflect.deleteProperty(http, member);
 }
 
-/** Reduces memory use. Applies only to the Node.js version of the image: versions 20 and 26 lack some of these flags. */
+/** Saves memory and CPU time. Applies only to the Node.js version of the image: versions 20 and 26 lack some of these flags. */
 function tuneRuntime(): void {
   if (!process.version.startsWith('v24.')) return;
   // The default of 64 KiB lasts for so many requests that only a major collection frees it.
@@ -55,6 +55,10 @@ function tuneRuntime(): void {
   setFlagsFromString('--scavenger-max-new-space-capacity-mb=1');
   // Functions that run only at the start would otherwise get type feedback, which takes memory.
   setFlagsFromString('--invocation-count-for-feedback-allocation=100');
+  // At the request rate of a pod, code waits long for the default of 3,000 calls before V8 optimizes it.
+  setFlagsFromString('--invocation-count-for-turbofan=1000');
+  // Inlines more of the many small functions of a request than the default of 920 bytes. Higher values cost memory.
+  setFlagsFromString('--max-inlined-bytecode-size-cumulative=1500');
 }
 
 /** Imports its modules late, like `start`: they load Nest, and mistakes in the settings are reported before that. */
