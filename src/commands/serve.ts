@@ -55,9 +55,9 @@ function tuneRuntime(): void {
   setFlagsFromString('--scavenger-max-new-space-capacity-mb=1');
   // Functions that run only at the start would otherwise get type feedback, which takes memory.
   setFlagsFromString('--invocation-count-for-feedback-allocation=100');
-  // At the request rate of a pod, code waits long for the default of 3,000 calls before V8 optimizes it.
+  // By default, V8 optimizes a function after 3,000 calls, which takes long at the request rate of a pod.
   setFlagsFromString('--invocation-count-for-turbofan=1000');
-  // Inlines more of the many small functions of a request than the default of 920 bytes. Higher values cost memory.
+  // A request calls many small functions. By default, V8 inlines at most 920 bytes of bytecode into a function.
   setFlagsFromString('--max-inlined-bytecode-size-cumulative=1500');
 }
 

@@ -6,7 +6,7 @@ const BUFFER_BYTES = 64 * 1024;
 /** Larger values are not copied. For smaller ones, a copy costs less than a separate write. */
 const MAX_COPIED_BYTES = 16 * 1024 - 1;
 const TIMESTAMP_BYTES = 8;
-/** For each UTF-16 code unit of a string. */
+/** A UTF-16 code unit takes at most 3 bytes in UTF-8. */
 const MAX_UTF8_BYTES = 3;
 
 /**

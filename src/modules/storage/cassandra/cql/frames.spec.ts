@@ -203,7 +203,7 @@ describe('answers are read', () => {
       expect(read(all, contents, chunkBytes)).toEqual(whole);
   });
 
-  it('into values that stay the same when the next chunk overwrites theirs', () => {
+  it('into values that do not change when the chunk is overwritten', () => {
     const all = bytes(RECEIVED.found.repeat(3));
     for (let chunkBytes = 1; chunkBytes <= all.length; chunkBytes++) {
       const rows: unknown[] = [];

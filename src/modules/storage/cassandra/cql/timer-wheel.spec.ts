@@ -63,7 +63,7 @@ describe('an entry of the timer wheel', () => {
         jest.advanceTimersByTime(ms + 3 * TICK_MS);
         expect(entry.expiredAt).toHaveLength(1);
         expect(entry.expiredAt[0]).toBeGreaterThanOrEqual(due);
-        expect(entry.expiredAt[0]).toBeLessThanOrEqual(due + TICK_MS + 1); // the wheel turns after the timer;
+        expect(entry.expiredAt[0]).toBeLessThanOrEqual(due + TICK_MS + 1); // the wheel turns after the timer
       }
     },
   );
@@ -186,6 +186,16 @@ it('short requests one after the other share a timer', () => {
   }
   expect(setTimer).toHaveBeenCalledTimes(1);
   setTimer.mockRestore();
+});
+
+it('the timer does not keep the process running', () => {
+  jest.useRealTimers();
+  const timers = (): string[] => process.getActiveResourcesInfo().filter((type) => type === 'Timeout');
+  const before = timers();
+  const entry = new Entry();
+  add(entry, 20);
+  expect(timers()).toEqual(before);
+  wheel.remove(entry);
 });
 
 it('the timer stops while the wheel is empty, and starts again', () => {
