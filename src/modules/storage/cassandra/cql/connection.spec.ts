@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import { connect } from 'node:net';
 import { auth, errors } from 'cassandra-driver';
 import {
   type ClientConnection,
@@ -651,4 +652,16 @@ describe('the handshake', () => {
     expect(isTimeout(await failure())).toBe(true);
     await once(node.lastConnection.socket.resume(), 'close');
   });
+});
+
+it('writes a request at once if no other is in flight, and further ones of that turn together', async () => {
+  const endpoint = { host: '127.0.0.1', port: node.port };
+  const socket = connect(endpoint);
+  connection = await openConnection({ ...endpoint, socket }, options, closing.signal);
+  for (const statement of ['get', 'set', 'delete'] as const) await execute({ statement }).value();
+  const write = jest.spyOn(socket, 'write');
+  const attempts = ['a', 'b', 'c'].map((key) => execute({ key }));
+  expect(write).toHaveBeenCalledTimes(1);
+  await Promise.all(attempts.map((attempt) => attempt.value()));
+  expect(write).toHaveBeenCalledTimes(2);
 });

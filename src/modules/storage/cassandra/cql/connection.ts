@@ -121,8 +121,11 @@ export class Connection {
     const prepared = this.prepared.get(attempt.request.statement);
     if (!prepared) return void this.prepareAndExecute(attempt);
     const stream = this.takeStream(attempt, attempt.deadline);
-    if (stream) this.writer.execute(stream.id, prepared, attempt.request);
-    else attempt.failed(this.busy());
+    if (!stream) return attempt.failed(this.busy());
+    this.writer.execute(stream.id, prepared, attempt.request);
+    // On an idle connection, a second request rarely follows in the same turn, and waiting for it costs CPU time.
+    if (this.inFlight === 1) this.writer.flush();
+    else this.writer.flushLater();
   }
 
   /** Sends a control message. Rejects with the error that the node answers. */
@@ -133,8 +136,9 @@ export class Connection {
       if (performance.now() > deadline) return reject(this.timeout());
       const answered = (answer: unknown): void => resolve(answer as T);
       const stream = this.takeStream({ read, answered, failed: reject }, deadline);
-      if (stream) this.writer.message(stream.id, opcode, body);
-      else reject(this.busy());
+      if (!stream) return reject(this.busy());
+      this.writer.message(stream.id, opcode, body);
+      this.writer.flushLater();
     });
   }
 

@@ -9,10 +9,7 @@ const TIMESTAMP_BYTES = 8;
 /** A UTF-16 code unit takes at most 3 bytes in UTF-8. */
 const MAX_UTF8_BYTES = 3;
 
-/**
- * Writes the frames of a connection. All frames of one turn of the event loop leave in one write, because a system call
- * costs more than a frame.
- */
+/** Collects the frames of a connection, and writes them to its socket when it is flushed. */
 export class FrameWriter {
   /** Reused, because V8 would free replaced buffers only in a major garbage collection. */
   private buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
@@ -20,7 +17,10 @@ export class FrameWriter {
   private end = 0;
   private pieces: Buffer[] = [];
   private isScheduled = false;
-  private readonly flush = (): void => this.write();
+  private readonly scheduledFlush = (): void => {
+    this.isScheduled = false;
+    this.flush();
+  };
 
   constructor(private readonly socket: Writable) {}
 
@@ -56,6 +56,23 @@ export class FrameWriter {
     buffer.writeUInt32BE(this.end - end + largeBytes - HEADER_BYTES, end + 5);
   }
 
+  flush(): void {
+    this.cutPiece();
+    const { pieces, socket } = this;
+    this.pieces = [];
+    if (!socket.writable) return;
+    if (pieces.length > 1) socket.cork();
+    for (const piece of pieces) socket.write(piece);
+    if (pieces.length > 1) socket.uncork();
+  }
+
+  /** All frames of this turn of the event loop then leave in one write, because a system call costs more than a frame. */
+  flushLater(): void {
+    if (this.isScheduled) return;
+    this.isScheduled = true;
+    setImmediate(this.scheduledFlush);
+  }
+
   private value(value: Buffer | string | number): void {
     const { buffer, end } = this;
     if (typeof value === 'string') {
@@ -78,30 +95,17 @@ export class FrameWriter {
 
   private reserve(bytes: number): void {
     // The socket reads from the buffer until its writes are done.
-    if (!this.isScheduled && this.socket.writableLength === 0) this.start = this.end = 0;
+    const isFlushed = this.start === this.end;
+    if (isFlushed && this.socket.writableLength === 0) this.start = this.end = 0;
     if (this.end + bytes > this.buffer.length) {
       this.cutPiece();
       this.buffer = Buffer.allocUnsafeSlow(Math.max(BUFFER_BYTES, bytes));
       this.start = this.end = 0;
     }
-    if (this.isScheduled) return;
-    this.isScheduled = true;
-    setImmediate(this.flush);
   }
 
   private cutPiece(): void {
     if (this.end > this.start) this.pieces.push(this.buffer.subarray(this.start, this.end));
     this.start = this.end;
-  }
-
-  private write(): void {
-    this.isScheduled = false;
-    this.cutPiece();
-    const { pieces, socket } = this;
-    this.pieces = [];
-    if (!socket.writable) return;
-    if (pieces.length > 1) socket.cork();
-    for (const piece of pieces) socket.write(piece);
-    if (pieces.length > 1) socket.uncork();
   }
 }

@@ -62,7 +62,9 @@ async function written(write: (writer: FrameWriter) => void): Promise<Buffer> {
       done();
     },
   });
-  write(new FrameWriter(socket));
+  const writer = new FrameWriter(socket);
+  write(writer);
+  writer.flushLater();
   await new Promise((resolve) => setImmediate(resolve));
   return Buffer.concat(chunks);
 }
@@ -158,6 +160,7 @@ it('reuses its buffer only after the socket has sent all of it', async () => {
   );
   const send = (stream: number): Promise<void> => {
     writer.execute(stream, prepared('get'), GET);
+    writer.flush();
     return new Promise((resolve) => setImmediate(resolve));
   };
   for (const stream of [1, 2]) await send(stream);
