@@ -1,7 +1,6 @@
 import { execFile } from 'node:child_process';
 import { randomInt } from 'node:crypto';
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -11,9 +10,11 @@ import { REPOSITORY } from '../test/harness/repository.js';
 const DIRECTORY = path.join(REPOSITORY, '.cache/bench');
 const VEGETA_PACKAGE = 'github.com/tsenart/vegeta/v12@v12.13.0';
 const VEGETA = path.join(DIRECTORY, 'vegeta');
+const TARGETS = path.join(DIRECTORY, 'targets');
+const RESULTS = path.join(DIRECTORY, 'results');
 const KEYS = 10_000;
 /** Time for opening connections, in milliseconds. What happens in it is not measured. */
-const OPENING_MS = 300;
+const OPENING_MS = 200;
 
 const run = promisify(execFile);
 
@@ -54,29 +55,33 @@ export async function buildPrograms(): Promise<string> {
 export async function preload(peer: KaskProcess, bytes: number): Promise<void> {
   writeFileSync(valueFile(bytes), Buffer.alloc(bytes, 'session '));
   const targets = Array.from({ length: KEYS }, (_, key) => targetOf(peer, bytes, key, 'POST'));
-  await writeFile(targetsFile(peer), targets.join('\n'));
-  await attack(peer, ['-lazy', '-rate=0', '-max-workers=16']);
-  await readResults(peer);
+  writeFileSync(TARGETS, targets.join('\n'));
+  await attack(['-lazy', '-rate=0', '-max-workers=16']);
+  await readResults();
 }
 
-export async function measure(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<Figures> {
+/** Sends requests without measuring them. */
+export async function send(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<void> {
   const { connections, rate = 0, closesConnections = false } = traffic;
   const durationMs = OPENING_MS + seconds * 1_000;
   // vegeta reads all targets before its first request, and repeats them if they run out.
-  const count = rate === 0 ? 2 * KEYS : Math.ceil((rate * durationMs) / 1_000);
-  // Simultaneous measurements all prepare their targets before the first one starts.
-  await writeFile(targetsFile(peer), targetsOf(peer, traffic, count).join('\n'));
-  const attacking = attack(peer, [
+  const count = rate === 0 ? KEYS : Math.ceil((rate * durationMs) / 1_000);
+  writeFileSync(TARGETS, targetsOf(peer, traffic, count).join('\n'));
+  await attack([
     ...[`-rate=${rate}`, `-connections=${connections}`, `-duration=${durationMs}ms`],
     rate === 0 ? `-max-workers=${connections}` : `-max-connections=${connections}`,
     `-keepalive=${!closesConnections}`,
   ]);
+}
+
+export async function measure(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<Figures> {
+  const sending = send(peer, traffic, seconds);
   await sleep(OPENING_MS);
   const start = Date.now();
   const before = cpuSeconds(peer.pid);
-  await attacking;
+  await sending;
   const cpuMicros = (cpuSeconds(peer.pid) - before) * 1e6;
-  const results = (await readResults(peer)).filter(({ sentAt }) => sentAt >= start);
+  const results = (await readResults()).filter(({ sentAt }) => sentAt >= start);
   const latencies = results.map(({ latencyMs }) => latencyMs).sort((a, b) => a - b);
   const percentile = (share: number): number => latencies[Math.floor(latencies.length * share)] as number;
   return { cpuMicros: cpuMicros / results.length, p50Ms: percentile(0.5), p99Ms: percentile(0.99) };
@@ -106,25 +111,22 @@ function valueFile(bytes: number): string {
   return path.join(DIRECTORY, `value-${bytes}`);
 }
 
-async function attack(peer: KaskProcess, options: string[]): Promise<void> {
-  const file = targetsFile(peer);
+async function attack(options: string[]): Promise<void> {
   const fixed = [
     '-max-body=0',
     '-insecure',
     '-http2=false',
     // A closed connection blocks its port for a minute. With one address for all attacks, vegeta would wait for free ports.
     `-laddr=127.255.${randomInt(1, 255)}.${randomInt(1, 255)}`,
-    `-targets=${file}`,
-    `-output=${resultsFile(peer)}`,
+    `-targets=${TARGETS}`,
+    `-output=${RESULTS}`,
   ];
   await run(VEGETA, ['attack', ...fixed, ...options]);
-  rmSync(file);
 }
 
 /** Reads the results of the last attack. Throws if a response had an unexpected status. */
-async function readResults(peer: KaskProcess): Promise<Result[]> {
-  const { stdout } = await run(VEGETA, ['encode', '-to=csv', resultsFile(peer)], { maxBuffer: Infinity });
-  rmSync(resultsFile(peer));
+async function readResults(): Promise<Result[]> {
+  const { stdout } = await run(VEGETA, ['encode', '-to=csv', RESULTS], { maxBuffer: Infinity });
   const results: Result[] = [];
   for (const line of stdout.trim().split('\n')) {
     const [sentAt, status, latency, , , error] = line.split(',');
@@ -134,14 +136,6 @@ async function readResults(peer: KaskProcess): Promise<Result[]> {
     results.push({ sentAt: Number(sentAt) / 1e6, latencyMs: Number(latency) / 1e6 });
   }
   return results;
-}
-
-function targetsFile({ pid }: KaskProcess): string {
-  return path.join(DIRECTORY, `targets-${pid}`);
-}
-
-function resultsFile({ pid }: KaskProcess): string {
-  return path.join(DIRECTORY, `results-${pid}`);
 }
 
 /** CPU time of all threads, as counted by the scheduler. */

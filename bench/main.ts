@@ -8,7 +8,7 @@ import { CertificateAuthority } from '../test/harness/certificates.js';
 import type { KaskProcess } from '../test/harness/kask.js';
 import { peakMib } from '../test/harness/process-memory.js';
 import { REPOSITORY } from '../test/harness/repository.js';
-import { buildPrograms, type Figures, idleCpuMs, measure, preload, type Traffic } from './load.js';
+import { buildPrograms, type Figures, idleCpuMs, measure, preload, send, type Traffic } from './load.js';
 import { goReferences, kaskOnCassandra, type Peer, startCassandra } from './peers.js';
 import { HEAD, median, resultsOf, table, withVerdict, writePage } from './report.js';
 import { MAX_P99, type Row, ROWS, SATURATED } from './rows.js';
@@ -96,7 +96,10 @@ async function preloadWith({ start }: Peer): Promise<void> {
   await peer.kill();
 }
 
-/** Measures all peers in each round, in random order: disturbances of the machine then affect all of them. */
+/**
+ * Measures all peers in each round, in random order: disturbances of the machine then affect all of them. Only one gets requests at a time,
+ * because peers change each other's CPU time through the caches of the processor.
+ */
 async function compare(running: RunningPeer[], rows: Row[]): Promise<string[][]> {
   for (const { name, kask } of running)
     await warmUp(kask, SATURATED, name.startsWith('go') ? 1 : WARM_UP.attacks);
@@ -107,9 +110,8 @@ async function compare(running: RunningPeer[], rows: Row[]): Promise<string[][]>
       await warmUp(kask, { ...row.traffic, rate: undefined }, attacks);
     const rounds = new Map<string, Figures[]>(running.map(({ name }) => [name, []]));
     for (let round = 0; round < Number(options.rounds); round++) {
-      const order = running.toSorted(() => Math.random() - 0.5);
-      const figures = await measureRound(order, row);
-      order.forEach(({ name }, i) => rounds.get(name)?.push(figures[i] as Figures));
+      for (const { name, kask } of running.toSorted(() => Math.random() - 0.5))
+        rounds.get(name)?.push(await measure(kask, row.traffic, row.seconds ?? SECONDS));
     }
     for (const name of rounds.keys()) {
       if (name.startsWith('go')) continue;
@@ -122,15 +124,7 @@ async function compare(running: RunningPeer[], rows: Row[]): Promise<string[][]>
 }
 
 async function warmUp(kask: KaskProcess, traffic: Traffic, attacks: number): Promise<void> {
-  for (let i = 0; i < attacks; i++) await measure(kask, traffic, WARM_UP.seconds);
-}
-
-async function measureRound(peers: RunningPeer[], { traffic, isSimultaneous }: Row): Promise<Figures[]> {
-  // At a low rate, a second has too few requests for a p99.
-  if (isSimultaneous) return Promise.all(peers.map(({ kask }) => measure(kask, traffic, 3 * SECONDS)));
-  const figures: Figures[] = [];
-  for (const { kask } of peers) figures.push(await measure(kask, traffic, SECONDS));
-  return figures;
+  for (let i = 0; i < attacks; i++) await send(kask, traffic, WARM_UP.seconds);
 }
 
 /** Start time and idle CPU time of new processes, and the latency beside many open connections. */
@@ -141,7 +135,7 @@ async function measureProcess({ start }: Peer): Promise<string> {
     const started = performance.now();
     const kask = await start();
     startMs.push(performance.now() - started);
-    await measure(kask, SATURATED, 3);
+    await send(kask, SATURATED, 3);
     processes.push(kask);
   }
   const idleMs = await Promise.all(processes.map((kask) => idleCpuMs(kask, 3)));

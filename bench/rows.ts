@@ -6,11 +6,8 @@ export interface Row {
   title: string;
   traffic: Traffic;
   maxCpu?: number;
-  /**
-   * Measures all services at the same time, so that none is idle before. At a low rate, a process that was idle needs up to twice as much
-   * CPU time.
-   */
-  isSimultaneous?: boolean;
+  /** Length of one measurement, if the default has too few requests for a p99. */
+  seconds?: number;
 }
 
 /** Ratios to the latency of Go that Kask must not exceed, in every row. */
@@ -29,7 +26,7 @@ export const ROWS: Row[] = [
     title: '110/s, as one pod in production',
     traffic: { ...PRODUCTION, rate: 110 },
     maxCpu: 0.9,
-    isSimultaneous: true,
+    seconds: 1.4,
   },
   {
     name: 'connections',
