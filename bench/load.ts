@@ -13,8 +13,6 @@ const VEGETA = path.join(DIRECTORY, 'vegeta');
 const TARGETS = path.join(DIRECTORY, 'targets');
 const RESULTS = path.join(DIRECTORY, 'results');
 const KEYS = 10_000;
-/** Time for opening connections, in milliseconds. What happens in it is not measured. */
-const OPENING_MS = 200;
 
 const run = promisify(execFile);
 
@@ -63,7 +61,7 @@ export async function preload(peer: KaskProcess, bytes: number): Promise<void> {
 /** Sends requests without measuring them. */
 export async function send(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<void> {
   const { connections, rate = 0, closesConnections = false } = traffic;
-  const durationMs = OPENING_MS + seconds * 1_000;
+  const durationMs = openingMs(traffic) + seconds * 1_000;
   // vegeta reads all targets before its first request, and repeats them if they run out.
   const count = rate === 0 ? KEYS : Math.ceil((rate * durationMs) / 1_000);
   writeFileSync(TARGETS, targetsOf(peer, traffic, count).join('\n'));
@@ -76,7 +74,7 @@ export async function send(peer: KaskProcess, traffic: Traffic, seconds: number)
 
 export async function measure(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<Figures> {
   const sending = send(peer, traffic, seconds);
-  await sleep(OPENING_MS);
+  await sleep(openingMs(traffic));
   const start = Date.now();
   const before = cpuSeconds(peer.pid);
   await sending;
@@ -93,6 +91,11 @@ export async function idleCpuMs({ pid }: KaskProcess, seconds: number): Promise<
   const before = cpuSeconds(pid);
   await sleep(seconds * 1_000);
   return ((cpuSeconds(pid) - before) / seconds) * 1_000;
+}
+
+/** Time for opening connections. What happens in it is not measured. */
+function openingMs({ isTls }: Traffic): number {
+  return isTls ? 300 : 200;
 }
 
 function targetsOf(peer: KaskProcess, traffic: Traffic, count: number): string[] {
