@@ -93,7 +93,7 @@ export async function idleCpuMs({ pid }: KaskProcess, seconds: number): Promise<
   return ((cpuSeconds(pid) - before) / seconds) * 1_000;
 }
 
-/** Time for opening connections. What happens in it is not measured. */
+/** Time for starting vegeta and opening connections. What happens in it is not measured. */
 function openingMs({ isTls }: Traffic): number {
   return isTls ? 300 : 200;
 }

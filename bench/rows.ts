@@ -6,7 +6,7 @@ export interface Row {
   title: string;
   traffic: Traffic;
   maxCpu?: number;
-  /** Length of one measurement, if the default has too few requests for a p99. */
+  /** Length of one measurement. With fewer than 100 requests, the p99 would be the slowest one. */
   seconds?: number;
 }
 

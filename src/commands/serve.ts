@@ -55,7 +55,7 @@ function tuneRuntime(): void {
   setFlagsFromString('--scavenger-max-new-space-capacity-mb=1');
   // Functions that run only at the start would otherwise get type feedback, which takes memory.
   setFlagsFromString('--invocation-count-for-feedback-allocation=100');
-  // Frees the bytecode of those functions after two major collections, instead of six.
+  // Frees the bytecode of functions that have not run for two major collections, instead of six.
   setFlagsFromString('--bytecode-old-age=2');
   // By default, V8 optimizes a function after 3,000 calls, which takes long at the request rate of a pod.
   setFlagsFromString('--invocation-count-for-turbofan=1000');

@@ -66,7 +66,7 @@ export class FrameWriter {
     if (pieces.length > 1) socket.uncork();
   }
 
-  /** All frames of this turn of the event loop then leave in one write, because a system call costs more than a frame. */
+  /** Flushes at the end of this turn of the event loop. One write for all its frames saves system calls. */
   flushLater(): void {
     if (this.isScheduled) return;
     this.isScheduled = true;
