@@ -1,6 +1,7 @@
 // Bundles the compiled sources and their packages into dist/ (ADR 0019). Also writes the date and host of the build, which
 // SOURCE_DATE_EPOCH and BUILD_HOST make reproducible.
-import { chmodSync, copyFileSync, rmSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { build } from 'esbuild';
 
@@ -10,7 +11,8 @@ const EXTERNAL = [
   '@fastify/ajv-compiler',
   '@fastify/fast-json-stringify-compiler',
   'light-my-request',
-  // Nest would load them for functions that Kask does not use. They are not installed.
+  // Nest would load them for functions that Kask does not use. Only the first is installed.
+  'file-type',
   'class-transformer',
   '@fastify/multipart',
   '@fastify/static',
@@ -20,25 +22,27 @@ const EXTERNAL = [
   '@nestjs/websockets',
 ];
 
-// Packages load these modules for DataStax Astra, object mapping and exemplars, which Kask does not use.
-const EMPTIED = /node_modules.(adm-zip|cassandra-driver.lib.mapping|@opentelemetry.api)[\\/]/;
+// Packages load these modules for DataStax Astra, object mapping, exemplars and validation pipes, which Kask does not use.
+const EMPTIED =
+  /node_modules.(adm-zip|cassandra-driver.lib.mapping|@opentelemetry.api|class-validator.cjs.index)[\\/.]/;
 const emptyModules = {
   name: 'empty-modules',
   setup: ({ onLoad }) => onLoad({ filter: EMPTIED }, () => ({ contents: '' })),
 };
 
 const BANNER = [
-  // CommonJS packages call require() for modules of Node.js.
-  "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);",
+  // The sources are modules, which are always strict.
+  "'use strict';",
   // As properties of globalThis, Node.js would look them up on each use.
-  "const { Buffer } = process.getBuiltinModule('node:buffer');",
-  "const { performance } = process.getBuiltinModule('node:perf_hooks');",
+  "const { Buffer } = require('node:buffer');",
+  "const { performance } = require('node:perf_hooks');",
+  "const bundleUrl = require('node:url').pathToFileURL(__filename).href;",
 ].join('\n');
 
 rmSync('dist', { recursive: true, force: true });
 await build({
-  entryPoints: ['.cache/build/main.js'],
-  outdir: 'dist',
+  entryPoints: ['.cache/build/kask.js'],
+  outfile: 'dist/kask.cjs',
   bundle: true,
   // Names are not shortened, so that stack traces are readable.
   minifyWhitespace: true,
@@ -47,20 +51,24 @@ await build({
   lineLimit: 200,
   sourcemap: true,
   sourcesContent: false,
-  // A command loads only what it needs.
-  splitting: true,
-  format: 'esm',
+  // Only a script can get a code cache with the functions that have run, and a script cannot call import().
+  format: 'cjs',
+  supported: { 'dynamic-import': false },
   platform: 'node',
   target: 'node20',
   external: EXTERNAL,
   plugins: [emptyModules],
   // For Node.js, rxjs exports only CommonJS, from which esbuild cannot remove unused code.
   alias: { rxjs: './node_modules/rxjs/dist/esm' },
-  // Nest's console logger is off, but its date format would take 7 MiB of memory. So Kask must not format dates with Intl.
-  define: { 'Intl.DateTimeFormat': 'Object' },
+  define: {
+    'import.meta.url': 'bundleUrl',
+    // Nest's console logger is off, but its date format would take 7 MiB of memory. So Kask must not format dates with Intl.
+    'Intl.DateTimeFormat': 'Object',
+  },
   banner: { js: BANNER },
   logLevel: 'warning',
 });
+copyFileSync('.cache/build/main.js', 'dist/main.js');
 for (const file of ['page.html', 'page.css', 'page.js'])
   copyFileSync(`src/modules/docs/${file}`, `dist/${file}`);
 
@@ -69,3 +77,24 @@ const date = epoch ? new Date(Number(epoch) * 1000) : new Date();
 const stamp = { build_date: date.toISOString(), build_host: process.env.BUILD_HOST ?? hostname() };
 writeFileSync('dist/build.json', JSON.stringify(stamp) + '\n');
 chmodSync('dist/main.js', 0o755);
+
+// The code cache contains the functions that one start has run. This start ends by itself, because the address is that of no host.
+const settings = { listen_address: '192.0.2.1', cassandra: { hosts: ['127.0.0.1'], port: 1 } };
+writeFileSync('.cache/build/start.json', JSON.stringify(settings));
+// V8 accepts a cache only with the flags of its writer. The last two are exceptions, and make the cache reproducible.
+const flags = [
+  ...readFileSync('dist/main.js', 'utf8').match(/--.*/)[0].split(' '),
+  '--predictable',
+  '--random-seed=1',
+];
+const { output } = spawnSync(
+  process.execPath,
+  [...flags, 'dist/main.js', '--config', '.cache/build/start.json'],
+  {
+    env: { WRITE_CODE_CACHE: '1' },
+    // Linux may be set up to listen on any address.
+    timeout: 30_000,
+  },
+);
+if (!/listen E|"listening"/.test(output.join('')))
+  throw new Error(`The bundle does not start:\n${output.join('')}`);

@@ -45,7 +45,7 @@ async function createNest(
   const nest = await NestFactory.create<NestFastifyApplication>(
     AppModule.with(settings, source, logger),
     createFastifyAdapter(settings),
-    // Errors are thrown, and main.ts reports them in one line.
+    // Errors are thrown, and kask.ts reports them in one line.
     { logger: false, bodyParser: false, abortOnError: false },
   );
   nest.useLogger(new FrameworkLogger(await nest.resolve(PinoLogger), nest.get(PARAMS_PROVIDER_TOKEN)));

@@ -12,8 +12,6 @@ import { ExitCode } from './terminal.js';
 
 /** Runs the service until a signal stops it. Resolves with the exit code. */
 export async function run({ source, signals }: CommandContext): Promise<number> {
-  dropWebSocketClient();
-  tuneRuntime();
   const { settings, warnings } = source.load();
   const outputs = await startLog(settings);
   const { logger } = outputs;
@@ -26,6 +24,7 @@ export async function run({ source, signals }: CommandContext): Promise<number> 
       return 0;
     }
     const application = await starting;
+    tuneOptimizer();
     application.metrics.counts('kask_log_lines_dropped_total', 'Lost log lines, by output', () =>
       Object.entries(outputs.dropped).map(([output, value]) => ({ labels: { output }, value })),
     );
@@ -35,29 +34,10 @@ export async function run({ source, signals }: CommandContext): Promise<number> 
   }
 }
 
-/**
- * A module that imports `node:http` reads all its members, and Node.js 24 then loads a client for WebSocket: 9 MiB and a tenth of the
- * start time. Has to run before the first such import.
- */
-function dropWebSocketClient(): void {
-  const http = process.getBuiltinModule('node:http');
-  for (const member of ['WebSocket', 'CloseEvent', 'MessageEvent']) Reflect.deleteProperty(http, member);
-}
-
-/** Saves memory and CPU time. Applies only to the Node.js version of the image: versions 20 and 26 lack some of these flags. */
-function tuneRuntime(): void {
+/** Applies after the start, or V8 would optimize functions that never run again. main.ts sets the other flags, for the same version. */
+function tuneOptimizer(): void {
   if (!process.version.startsWith('v24.')) return;
-  // The default of 64 KiB lasts for so many requests that only a major collection frees it.
-  Buffer.poolSize = 8 * 1024;
-  // By default, the heap may grow fourfold between major collections. This flag is slow without the next one.
-  setFlagsFromString('--heap-growing-percent=30');
-  // A few MiB of new buffers start a minor collection. By default, they accumulate until a small heap needs a major one.
-  setFlagsFromString('--scavenger-max-new-space-capacity-mb=1');
-  // Functions that run only at the start would otherwise get type feedback, which takes memory.
-  setFlagsFromString('--invocation-count-for-feedback-allocation=100');
-  // Frees the bytecode of functions that have not run for two major collections, instead of six.
-  setFlagsFromString('--bytecode-old-age=2');
-  // By default, V8 optimizes a function after 3,000 calls, which takes long at the request rate of a pod.
+  // By default, V8 optimizes a function after 10,000 calls, which takes long at the request rate of a pod.
   setFlagsFromString('--invocation-count-for-turbofan=1000');
   // A request calls many small functions. By default, V8 inlines at most 920 bytes of bytecode into a function.
   setFlagsFromString('--max-inlined-bytecode-size-cumulative=1500');

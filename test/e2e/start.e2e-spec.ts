@@ -33,7 +33,7 @@ describe('the service', () => {
 
   it('does not load the WebSocket client of Node.js', async () => {
     const script = "process.on('exit', () => console.error(process.moduleLoadList.join()))";
-    const NODE_OPTIONS = `--import=data:text/javascript,${encodeURIComponent(script)}`;
+    const NODE_OPTIONS = importOf(script);
     const kask = await KaskProcess.start(embedded(), { env: { NODE_OPTIONS } });
     await kask.stop();
     expect(kask.stderr).toContain('NativeModule http');
@@ -49,6 +49,26 @@ describe('the service', () => {
     await kask.stop();
   });
 
+  it('starts from the code cache of the build', async () => {
+    const script = `import { Script } from 'node:vm';
+      const { runInThisContext } = Script.prototype;
+      Script.prototype.runInThisContext = function () {
+        console.error('rejected:', this.cachedDataRejected);
+        return runInThisContext.call(this);
+      };`;
+    // The chart sets the size of the heap. Node.js 20 would reject the cache then, but the image has version 24.
+    const heap = process.version.startsWith('v24.') ? '--max-old-space-size=200' : '';
+    const NODE_OPTIONS = `${heap} ${importOf(script)}`;
+    const kask = await KaskProcess.start(embedded(), { env: { NODE_OPTIONS } });
+    await kask.stop();
+    expect(kask.stderr).toBe('rejected: false\n');
+  });
+
+  it('has a bundle that V8 can store with one byte for each character', () => {
+    const bundle = readFileSync(path.join(REPOSITORY, 'dist/kask.cjs'), 'utf8');
+    expect(bundle.match(/.{0,40}[\u0100-\uffff]/)?.[0]).toBeUndefined();
+  });
+
   it('has source maps for stack traces', async () => {
     const script = `import { Server } from 'node:net';
       const { listen } = Server.prototype;
@@ -56,7 +76,7 @@ describe('the service', () => {
         console.error(new Error('here').stack);
         return listen.apply(this, args);
       };`;
-    const NODE_OPTIONS = `--enable-source-maps --import=data:text/javascript,${encodeURIComponent(script)}`;
+    const NODE_OPTIONS = `--enable-source-maps ${importOf(script)}`;
     const kask = await KaskProcess.start(embedded(), { env: { NODE_OPTIONS } });
     await kask.stop();
     expect(kask.stderr).toMatch(/src\/commands\/serve\.ts:\d+/);
@@ -84,6 +104,11 @@ it('npm start prints the address and how to stop, or JSON if the output is redir
   expect(await kask.stop()).toBe(0);
   expect(kask.logs().map(({ level }) => level)).toEqual(['WARNING', 'INFO', 'INFO']);
 });
+
+/** Returns the option of Node.js that runs a module before the service. */
+function importOf(script: string): string {
+  return `--import=data:text/javascript,${encodeURIComponent(script)}`;
+}
 
 interface CoverageReport {
   result: { url: string; functions: { functionName: string; ranges: { count: number }[] }[] }[];
