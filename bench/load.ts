@@ -61,7 +61,7 @@ export async function preload(peer: KaskProcess, bytes: number): Promise<void> {
 /** Sends requests without measuring them. */
 export async function send(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<void> {
   const { connections, rate = 0, closesConnections = false } = traffic;
-  const durationMs = openingMs(traffic) + seconds * 1_000;
+  const durationMs = Math.round(seconds * 1_000);
   // vegeta reads all targets before its first request, and repeats them if they run out.
   const count = rate === 0 ? KEYS : Math.ceil((rate * durationMs) / 1_000);
   writeFileSync(TARGETS, targetsOf(peer, traffic, count).join('\n'));
@@ -73,7 +73,7 @@ export async function send(peer: KaskProcess, traffic: Traffic, seconds: number)
 }
 
 export async function measure(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<Figures> {
-  const sending = send(peer, traffic, seconds);
+  const sending = send(peer, traffic, openingMs(traffic) / 1_000 + seconds);
   await sleep(openingMs(traffic));
   const start = Date.now();
   const before = cpuSeconds(peer.pid);
@@ -94,8 +94,9 @@ export async function idleCpuMs({ pid }: KaskProcess, seconds: number): Promise<
 }
 
 /** Time for starting vegeta and opening connections. What happens in it is not measured. */
-function openingMs({ isTls }: Traffic): number {
-  return isTls ? 300 : 200;
+function openingMs({ isTls, closesConnections }: Traffic): number {
+  // Requests queue up during the first 32 handshakes, and all services need up to 500 ms to catch up.
+  return isTls && !closesConnections ? 600 : 200;
 }
 
 function targetsOf(peer: KaskProcess, traffic: Traffic, count: number): string[] {

@@ -26,7 +26,9 @@ const SECONDS = 0.7;
  * V8 optimizes code that runs often. The CPU time of a request falls for 20 seconds, and that of a new connection for the first
  * 8,000 connections. In production a process runs for days.
  */
-const WARM_UP = { attacks: 8, attacksWithNewConnections: 7, seconds: 2 };
+const WARM_UP = { attacks: 6, attacksWithNewConnections: 7, seconds: 2 };
+/** The longest interval of the background tasks. */
+const IDLE_SECONDS = 10;
 const OPEN_CONNECTIONS = 4_000;
 const ROUNDS_WITH_CONNECTIONS = 5;
 
@@ -102,7 +104,7 @@ async function preloadWith({ start }: Peer): Promise<void> {
  */
 async function compare(running: RunningPeer[], rows: Row[]): Promise<string[][]> {
   for (const { name, kask } of running)
-    await warmUp(kask, SATURATED, name.startsWith('go') ? 1 : WARM_UP.attacks);
+    await (name.startsWith('go') ? send(kask, SATURATED, 1) : warmUp(kask, SATURATED, WARM_UP.attacks));
   const lines: string[][] = [];
   for (const row of rows) {
     const attacks = row.traffic.closesConnections ? WARM_UP.attacksWithNewConnections : 1;
@@ -135,15 +137,15 @@ async function measureProcess({ start }: Peer): Promise<string> {
     const started = performance.now();
     const kask = await start();
     startMs.push(performance.now() - started);
-    await send(kask, SATURATED, 3);
+    await warmUp(kask, SATURATED, 1);
     processes.push(kask);
   }
-  const idleMs = await Promise.all(processes.map((kask) => idleCpuMs(kask, 3)));
   const [one, other] = processes.slice(-2) as [KaskProcess, KaskProcess];
   // Both processes have both roles, so that a difference between them cancels out.
   const slowdown = Math.sqrt(
     (await slowdownByConnections(one, other)) * (await slowdownByConnections(other, one)),
   );
+  const idleMs = await Promise.all(processes.map((kask) => idleCpuMs(kask, IDLE_SECONDS)));
   await Promise.all(processes.map((kask) => kask.kill()));
   return table(
     ['Process', ''],

@@ -1,5 +1,5 @@
 import type { Figures } from './load.js';
-import { resultsOf } from './report.js';
+import { resultsOf, withVerdict } from './report.js';
 
 const figures = (cpuMicros: number, ms: number): Figures => ({ cpuMicros, p50Ms: ms, p99Ms: ms });
 
@@ -16,4 +16,8 @@ it('compares each round with the best Go reference for each measure', () => {
     ...['1.50 ✗ (goal: 1)', '2.0 / 1.5'],
     ...['1.50 ✗ (goal: 1.1)', '2.0 / 1.5'],
   ]);
+});
+
+it('adds a digit to a value that would be rounded to the goal that it misses', () => {
+  expect(withVerdict(0.753, 2, 0.75)).toBe('0.753 ✗ (goal: 0.75)');
 });

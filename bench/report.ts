@@ -39,7 +39,9 @@ export function resultsOf({ title, maxCpu }: Row, name: string, rounds: Rounds):
 export function withVerdict(value: number, digits: number, goal?: number): string {
   const text = value.toFixed(digits);
   if (goal === undefined) return text;
-  return value <= goal ? `${text} ✓` : `${text} ✗ (goal: ${goal})`;
+  if (value <= goal) return `${text} ✓`;
+  // A value that is rounded to its goal would look as if it met it.
+  return `${Number(text) > goal ? text : value.toFixed(digits + 1)} ✗ (goal: ${goal})`;
 }
 
 export function median(values: readonly number[]): number {
