@@ -9,22 +9,8 @@ import { Script } from 'node:vm';
 
 const BUNDLE = fileURLToPath(new URL('kask.cjs', import.meta.url));
 const CODE_CACHE = `${BUNDLE}.cache`;
-/** With their dependencies, these are all large modules of Node.js that the service uses. */
-const BUILTIN_MODULES = [
-  'assert',
-  'cluster',
-  'crypto',
-  'dns',
-  'http2',
-  'https',
-  'perf_hooks',
-  'worker_threads',
-  'zlib',
-];
-
 const require = createRequire(BUNDLE);
-// The flags below make V8 reject the code cache that Node.js has for its own modules.
-for (const name of BUILTIN_MODULES) require(`node:${name}`);
+
 // This is the version of the image. Versions 20 and 26 lack some of the flags.
 if (process.version.startsWith('v24.')) saveMemory();
 // Node.js finds the source map only for a file that it loads itself.
