@@ -24,7 +24,7 @@ Rows: ${ROWS.map(({ name }) => name).join(', ')}, process; all by default
 const SECONDS = 0.7;
 /**
  * V8 optimizes code that runs often. The CPU time of a request falls for 20 seconds, and that of a new connection for the first
- * 8,000 connections. In production a process runs for days.
+ * 8,000 connections. In production a process runs for days. The warm-up is shorter, to keep a run within six minutes.
  */
 const WARM_UP = { attacks: 6, attacksWithNewConnections: 7, seconds: 2 };
 /** The longest interval of the background tasks. */

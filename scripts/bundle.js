@@ -1,7 +1,7 @@
-// Bundles the compiled sources and their packages into dist/ (ADR 0019). Also writes the date and host of the build, which
-// SOURCE_DATE_EPOCH and BUILD_HOST make reproducible.
+// Bundles the compiled sources and their packages into dist/ (ADR 0019). Also writes the code cache, and the date and host of
+// the build, which SOURCE_DATE_EPOCH and BUILD_HOST make reproducible.
 import { spawnSync } from 'node:child_process';
-import { chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, copyFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { build } from 'esbuild';
 
@@ -78,10 +78,11 @@ const stamp = { build_date: date.toISOString(), build_host: process.env.BUILD_HO
 writeFileSync('dist/build.json', JSON.stringify(stamp) + '\n');
 chmodSync('dist/main.js', 0o755);
 
-// The code cache contains the functions that one start has run. This start ends by itself, because the address is that of no host.
+// The code cache contains the functions that one start has run. This start fails at `listen`, because the address is
+// reserved for documentation (RFC 5737).
 const settings = { listen_address: '192.0.2.1', cassandra: { hosts: ['127.0.0.1'], port: 1 } };
 writeFileSync('.cache/build/start.json', JSON.stringify(settings));
-// V8 accepts a cache only with the flags of its writer. The last two are exceptions, and make the cache reproducible.
+// V8 accepts a cache only from a process with the same flags. That check ignores the last two, which make the cache reproducible.
 const flags = [
   ...readFileSync('dist/main.js', 'utf8').match(/--.*/)[0].split(' '),
   '--predictable',
@@ -91,10 +92,10 @@ const { output } = spawnSync(
   process.execPath,
   [...flags, 'dist/main.js', '--config', '.cache/build/start.json'],
   {
-    env: { WRITE_CODE_CACHE: '1' },
-    // Linux may be set up to listen on any address.
+    env: { WRITE_KASK_CODE_CACHE: '1' },
+    // With `ip_nonlocal_bind`, `listen` succeeds, and the timeout stops the service.
     timeout: 30_000,
   },
 );
-if (!/listen E|"listening"/.test(output.join('')))
-  throw new Error(`The bundle does not start:\n${output.join('')}`);
+if (!/listen E|"listening"/.test(output.join('')) || !existsSync('dist/kask.cjs.cache'))
+  throw new Error(`The start that writes the code cache has failed:\n${output.join('')}`);

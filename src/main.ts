@@ -11,7 +11,7 @@ const BUNDLE = fileURLToPath(new URL('kask.cjs', import.meta.url));
 const CODE_CACHE = `${BUNDLE}.cache`;
 const require = createRequire(BUNDLE);
 
-// This is the version of the image. Versions 20 and 26 lack some of the flags.
+// The image has Node.js 24. Versions 20 and 26 lack some of the flags.
 if (process.version.startsWith('v24.')) saveMemory();
 // Node.js finds the source map only for a file that it loads itself.
 const { runCommand } = (
@@ -37,14 +37,14 @@ function saveMemory(): void {
   setFlagsFromString('--bytecode-old-age=2');
 }
 
-/** Does what `require` does, but with the bytecode from the build. V8 ignores that of another version of Node.js. */
+/** Loads the bundle with the code cache of the build. V8 ignores a cache from another Node.js version. */
 function loadWithCodeCache(): unknown {
   const script = new Script(`(function (module, require, __filename) {${readFileSync(BUNDLE, 'utf8')}\n})`, {
     filename: BUNDLE,
     cachedData: existsSync(CODE_CACHE) ? readFileSync(CODE_CACHE) : undefined,
   });
   // scripts/bundle.js sets this variable.
-  if (process.env.WRITE_CODE_CACHE)
+  if (process.env.WRITE_KASK_CODE_CACHE === '1')
     process.on('exit', () => writeFileSync(CODE_CACHE, script.createCachedData()));
   const module = { exports: {} };
   (script.runInThisContext() as (...args: unknown[]) => void)(module, require, BUNDLE);

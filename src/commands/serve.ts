@@ -34,7 +34,7 @@ export async function run({ source, signals }: CommandContext): Promise<number> 
   }
 }
 
-/** Applies after the start, or V8 would optimize functions that never run again. main.ts sets the other flags, for the same version. */
+/** Makes V8 optimize sooner on Node.js 24. Call it after the start, or V8 optimizes functions that never run again. */
 function tuneOptimizer(): void {
   if (!process.version.startsWith('v24.')) return;
   // By default, V8 optimizes a function after 10,000 calls, which takes long at the request rate of a pod.
