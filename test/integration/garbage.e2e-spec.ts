@@ -11,8 +11,10 @@ jest.setTimeout(300_000);
 
 describe('the service, on the Node.js release of the image', () => {
   it('collects long-lived garbage before the heap has doubled', async () => {
-    // Each array survives some minor collections, as a closed TLS connection does.
+    // Each array survives some minor collections, as a closed TLS connection does. Without incremental marking, only an
+    // allocation in the old generation starts a major collection, so the test needs pretenuring.
     const growth = await evaluateInService(`
+      process.getBuiltinModule('node:v8').setFlagsFromString('--allocation-site-pretenuring');
       const arrays = Array.from({ length: 20_000 }, () => new Array(128));
       gc();
       const live = process.memoryUsage().heapUsed;

@@ -118,12 +118,9 @@ describe('syslog', () => {
     await request(kask.origin).get('/sessions/v1/%').set('X-Request-ID', 'while-away').expect(400);
     await rsyslog.start();
     const messages = await received(kask, 4);
-    expect(messages.map(({ line }) => (JSON.parse(line) as { msg: string }).msg)).toEqual([
-      expect.stringMatching(/^authentication: none/),
-      'syslog unavailable',
-      'listening',
-      'session request',
-    ]);
+    const whileAway = linesOf(kask).slice(0, 4);
+    expect(whileAway.at(-1)).toContain('while-away');
+    expect(messages.map(({ line }) => line)).toEqual(whileAway);
     await kask.waitForLog(({ msg }) => msg === 'syslog available again', DEADLINE_MS);
     expect(await dropped(kask)).toBe(0);
     await kask.stop();
