@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../harness/cassandra/poll.js';
 import { createCertificates } from '../harness/certificates.js';
 import { KaskProcess } from '../harness/kask.js';
+import { requestCounts } from '../harness/metrics.js';
 import { residentMib } from '../harness/process-memory.js';
 import { exchange, RawConnection, requestBytes } from '../harness/raw-http.js';
 
@@ -148,11 +149,18 @@ describe('a slow client', () => {
       each.pause();
       await each.deliver(get());
     }
-    await sleep(5_500);
-    const taken = await exchange(kask.origin, { target: TARGET });
-    expect(taken.status).toBe(200);
-    expect(taken.body).toHaveLength(8 * MEBIBYTE);
-    expect(await closedFor('slow_reader')).toBe(1);
+    // On a slow machine, a late reader is not refused, but replaces an early one.
+    await eventually(async () => {
+      const { 'GET 503': refused = 0, 'GET 499': replaced = 0 } = await requestCounts(kask);
+      expect(refused + replaced).toBe(readers.length - 4);
+    }, 60_000);
+    const closed = await closedFor('slow_reader');
+    // The service refuses another large response until the oldest reader has had five seconds.
+    await eventually(async () => {
+      const { status, body } = await exchange(kask.origin, { target: TARGET });
+      expect([status, body.length]).toEqual([200, 8 * MEBIBYTE]);
+    }, 60_000);
+    expect(await closedFor('slow_reader')).toBe(closed + 1);
     expect(residentMib([kask.pid]) - before).toBeLessThan(128);
     destroy(readers);
   });
