@@ -52,8 +52,6 @@ export class HttpConnection implements LimitedConnection {
   openIndex = NOT_LISTED;
   limitIndex = NOT_LISTED;
   addressIndex = NOT_LISTED;
-  /** Addresses of both ends during the TLS handshake: a TLS socket has no public reference to the socket below it. */
-  ends: string | undefined = undefined;
   /** Expiry of the client certificate, in milliseconds since the epoch. */
   trustedUntil = Infinity;
   /** Undefined on a Unix socket. */

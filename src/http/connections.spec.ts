@@ -1,6 +1,9 @@
 import { EventEmitter, once } from 'node:events';
+import { readFileSync, rmSync } from 'node:fs';
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
+import { createCertificates } from '../../test/harness/certificates.js';
 import { longLivedMib } from '../../test/harness/process-memory.js';
 import type { HttpConnection } from './connection.js';
 import { ConnectionLimits } from './connection-limits.js';
@@ -105,23 +108,32 @@ describe('the response to unparsable bytes', () => {
   });
 });
 
-it('gives a TLS handshake its own connection, although an older one had the same address and port', () => {
-  const server = Object.assign(new EventEmitter(), { setSecureContext: jest.fn() });
+it('gives each TLS socket the connection of its TCP socket, whichever handshake ends first', async () => {
+  const { directory, ca, serverCertificate, serverKey } = createCertificates({ addresses: ['127.0.0.1'] });
+  const server = createServer({ cert: readFileSync(serverCertificate), key: readFileSync(serverKey) });
   const connections = new HttpConnections();
-  connections.track(server as unknown as Server, { isManagement: false });
-  const open = (remotePort: number, event = 'connection') => {
-    const socket = Object.assign(new EventEmitter(), { remotePort }) as unknown as Socket;
-    server.emit(event, socket);
-    return socket;
+  connections.track(server, { isManagement: false });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const host = '127.0.0.1';
+  const open = async () => {
+    const client = connect((server.address() as AddressInfo).port, host);
+    const [socket] = (await once(server, 'connection')) as [Socket];
+    return { client, connection: connections.of({ socket }) };
   };
-  const other = open(1);
-  open(2);
-  const older = open(2, 'secureConnection');
-  const raw = open(2);
-  other.emit('close');
-  const newer = open(2, 'secureConnection');
-  expect(connections.of({ socket: newer })).toBe(connections.of({ socket: raw }));
-  expect(connections.of({ socket: newer })).not.toBe(connections.of({ socket: older }));
+  const opened = [await open(), await open(), await open()] as const;
+  try {
+    for (const { client, connection } of [opened[1], opened[0], opened[2]]) {
+      connectTls({ socket: client, host, ca: readFileSync(ca) }).on('error', () => undefined);
+      const [socket] = (await once(server, 'secureConnection')) as [Socket];
+      expect(connections.of({ socket })).toBe(connection);
+      expect(connection.socket).toBe(socket);
+    }
+    expect(connections.count).toBe(3);
+  } finally {
+    for (const { connection } of opened) connection.socket.destroy();
+    server.close();
+    rmSync(directory, { recursive: true });
+  }
 });
 
 it('keeps no closed connection in memory', () => {

@@ -24,6 +24,9 @@ const CONNECTION = Symbol('connection');
 
 type ClientSocket = Socket & { [CONNECTION]?: HttpConnection };
 
+/** `_parent` is the TCP socket. Node.js does not document it, but a search by addresses costs more CPU time. */
+type SecureSocket = TLSSocket & ClientSocket & { _parent: ClientSocket };
+
 interface PortOptions {
   limits?: ConnectionLimits;
   isManagement: boolean;
@@ -52,11 +55,9 @@ export class HttpConnections {
   /** Adds the connections of a server that does not listen yet. */
   track(server: Server, port: PortOptions): void {
     const isTls = 'setSecureContext' in server;
-    server.on('connection', (socket: Socket) => {
-      const connection = this.add(socket, isTls, port);
-      if (isTls) connection.ends = endsOf(socket);
-    });
-    if (isTls) server.prependListener('secureConnection', (socket: TLSSocket) => this.endHandshake(socket));
+    server.on('connection', (socket: Socket) => this.add(socket, isTls, port));
+    if (isTls)
+      server.prependListener('secureConnection', (socket: SecureSocket) => this.endHandshake(socket));
   }
 
   /** The connection of a request. */
@@ -131,11 +132,8 @@ export class HttpConnections {
     return connection;
   }
 
-  private endHandshake(socket: TLSSocket & ClientSocket): void {
-    const ends = endsOf(socket);
-    const connection = this.open.findLast((each) => each.ends === ends);
-    if (!connection) return;
-    connection.ends = undefined;
+  private endHandshake(socket: SecureSocket): void {
+    const connection = this.of({ socket: socket._parent });
     connection.socket = socket;
     socket[CONNECTION] = connection;
     const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined;
@@ -147,8 +145,4 @@ export class HttpConnections {
     // closeAuthenticated may have been called during the handshake.
     connection.trustedUntil = certificate ? Math.min(connection.trustedUntil, expiresAt) : Infinity;
   }
-}
-
-function endsOf({ localAddress, remoteAddress, remotePort }: Socket): string {
-  return `${localAddress} ${remoteAddress} ${remotePort}`;
 }
