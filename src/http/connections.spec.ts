@@ -2,6 +2,7 @@ import { EventEmitter, once } from 'node:events';
 import { readFileSync, rmSync } from 'node:fs';
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
+import { Duplex } from 'node:stream';
 import { connect as connectTls } from 'node:tls';
 import { createCertificates } from '../../test/harness/certificates.js';
 import { longLivedMib } from '../../test/harness/process-memory.js';
@@ -108,32 +109,70 @@ describe('the response to unparsable bytes', () => {
   });
 });
 
-it('gives each TLS socket the connection of its TCP socket, whichever handshake ends first', async () => {
-  const { directory, ca, serverCertificate, serverKey } = createCertificates({ addresses: ['127.0.0.1'] });
-  const server = createServer({ cert: readFileSync(serverCertificate), key: readFileSync(serverKey) });
-  const connections = new HttpConnections();
-  connections.track(server, { isManagement: false });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+describe('the end of a TLS handshake', () => {
   const host = '127.0.0.1';
-  const open = async () => {
+  const files = createCertificates({ addresses: [host] });
+  const ca = readFileSync(files.ca);
+  let server: Server;
+  let connections: HttpConnections;
+
+  beforeEach(async () => {
+    const [cert, key] = [readFileSync(files.serverCertificate), readFileSync(files.serverKey)];
+    server = createServer({ cert, key, ca, requestCert: true });
+    connections = new HttpConnections();
+    connections.track(server, { isManagement: false });
+    await once(server.listen(0, host), 'listening');
+  });
+  afterEach(() => {
+    jest.restoreAllMocks();
+    server.close();
+    server.closeAllConnections();
+  });
+  afterAll(() => rmSync(files.directory, { recursive: true }));
+
+  async function openTcp() {
     const client = connect((server.address() as AddressInfo).port, host);
     const [socket] = (await once(server, 'connection')) as [Socket];
     return { client, connection: connections.of({ socket }) };
-  };
-  const opened = [await open(), await open(), await open()] as const;
-  try {
-    for (const { client, connection } of [opened[1], opened[0], opened[2]]) {
-      connectTls({ socket: client, host, ca: readFileSync(ca) }).on('error', () => undefined);
+  }
+
+  function startTls(socket: Duplex) {
+    const [cert, key] = [readFileSync(files.clientCertificate), readFileSync(files.clientKey)];
+    return connectTls({ socket, host, ca, cert, key }).on('error', () => undefined);
+  }
+
+  it('gives the TLS socket the connection of its TCP socket, in any order of handshakes', async () => {
+    const [first, second, third] = [await openTcp(), await openTcp(), await openTcp()];
+    for (const { client, connection } of [second, first, third]) {
+      startTls(client);
       const [socket] = (await once(server, 'secureConnection')) as [Socket];
       expect(connections.of({ socket })).toBe(connection);
       expect(connection.socket).toBe(socket);
     }
     expect(connections.count).toBe(3);
-  } finally {
-    for (const { connection } of opened) connection.socket.destroy();
-    server.close();
-    rmSync(directory, { recursive: true });
-  }
+  });
+
+  it('rejects an expired certificate, even if the client has already reset the connection', async () => {
+    // OpenSSL has its own clock, so it accepts the certificate, as in a resumed session.
+    jest.spyOn(Date, 'now').mockReturnValue(Date.parse('2200-01-01'));
+    const { client } = await openTcp();
+    let writes = 0;
+    const transport = new Duplex({
+      read: () => undefined,
+      write: (bytes: Buffer, _, done) => {
+        client.write(bytes);
+        // The second write of a client ends a handshake of TLS 1.3.
+        if (++writes === 2) client.resetAndDestroy();
+        done();
+      },
+    });
+    client.on('data', (bytes) => transport.push(bytes));
+    startTls(transport);
+    const isDestroyed = await new Promise((resolve) =>
+      server.on('secureConnection', (socket: Socket) => resolve(socket.destroyed)),
+    );
+    expect(isDestroyed).toBe(true);
+  });
 });
 
 it('keeps no closed connection in memory', () => {

@@ -24,7 +24,7 @@ const CONNECTION = Symbol('connection');
 
 type ClientSocket = Socket & { [CONNECTION]?: HttpConnection };
 
-/** `_parent` is the TCP socket. Node.js does not document it, but a search by addresses costs more CPU time. */
+/** `_parent` is the TCP socket. Node.js does not document it, but a search by addresses would miss a socket after a reset. */
 type SecureSocket = TLSSocket & ClientSocket & { _parent: ClientSocket };
 
 interface PortOptions {
