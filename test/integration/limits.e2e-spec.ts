@@ -150,17 +150,19 @@ describe('a slow client', () => {
       await each.deliver(get());
     }
     // On a slow machine, a late reader is not refused, but replaces an early one.
-    await eventually(async () => {
-      const { 'GET 503': refused = 0, 'GET 499': replaced = 0 } = await requestCounts(kask);
-      expect(refused + replaced).toBe(readers.length - 4);
+    const replaced = await eventually(async () => {
+      const { 'GET 503': refused = 0 } = await requestCounts(kask);
+      const closed = await closedFor('slow_reader');
+      expect(refused).toBeGreaterThan(0);
+      expect(refused + closed).toBe(readers.length - 4);
+      return closed;
     }, 60_000);
-    const closed = await closedFor('slow_reader');
     // The service refuses another large response until the oldest reader has had five seconds.
     await eventually(async () => {
       const { status, body } = await exchange(kask.origin, { target: TARGET });
       expect([status, body.length]).toEqual([200, 8 * MEBIBYTE]);
     }, 60_000);
-    expect(await closedFor('slow_reader')).toBe(closed + 1);
+    expect(await closedFor('slow_reader')).toBe(replaced + 1);
     expect(residentMib([kask.pid]) - before).toBeLessThan(128);
     destroy(readers);
   });
