@@ -163,6 +163,7 @@ describe('a slow client', () => {
       expect([status, body.length]).toEqual([200, 8 * MEBIBYTE]);
     }, 60_000);
     expect(await closedFor('slow_reader')).toBe(replaced + 1);
+    expect(await requestCounts(kask)).toMatchObject({ 'GET 499': replaced + 1 });
     expect(residentMib([kask.pid]) - before).toBeLessThan(128);
     destroy(readers);
   });

@@ -124,9 +124,11 @@ export class SessionRequests {
 
   /** Counts, traces and logs a request by the status that the client has received. */
   private record(request: SessionRequest): void {
-    const { method, key, trace, problem, startedAt, raw, rawResponse } = request;
+    const { method, key, trace, problem, startedAt, connection, raw, rawResponse } = request;
     const milliseconds = performance.now() - startedAt;
-    const isDisconnected = request.isAborted || !rawResponse.writableFinished;
+    // Node.js 20 reports a cut-off response as finished. A socket error proves nothing: it may follow the last byte.
+    const isCutOff = connection.socket.destroyed && !connection.socket.errored;
+    const isDisconnected = request.isAborted || isCutOff || !rawResponse.writableFinished;
     const status = isDisconnected ? CLIENT_DISCONNECTED : rawResponse.statusCode;
     request.bufferPool?.release(request);
     this.metrics.httpInFlight--;
@@ -136,7 +138,7 @@ export class SessionRequests {
       route: this.baseUri.routeOf(raw.url as string),
       status,
       version: raw.httpVersion,
-      scheme: request.connection.isTls ? 'https' : 'http',
+      scheme: connection.isTls ? 'https' : 'http',
       problem: problem?.problem,
       session: this.sessionHash.of(key),
     });
