@@ -66,7 +66,7 @@ describe('the service', () => {
 
   it('has a bundle that V8 can store with one byte for each character', () => {
     const bundle = readFileSync(path.join(REPOSITORY, 'dist/kask.cjs'), 'utf8');
-    expect(bundle.match(/.{0,40}[\u0100-\uffff]/)?.[0]).toBeUndefined();
+    expect(bundle.match(/.{0,40}[\u0080-\uffff]/)?.[0]).toBeUndefined();
   });
 
   it('has source maps for stack traces', async () => {
