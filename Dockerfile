@@ -1,12 +1,12 @@
 # Any base image needs Debian, an LTS release of Node.js, and npm.
-ARG BASE_IMAGE=docker.io/library/node:24.21.0-bookworm-slim
+ARG BASE_IMAGE=docker.io/library/node:26.15.1-bookworm-slim
 FROM ${BASE_IMAGE} AS build
 SHELL ["/bin/bash", "-euo", "pipefail", "-c"]
 
-# The newest authorities, because they expire. Slim images have none.
+# The newest authorities, because they expire. Slim images have none. Node.js needs libatomic1.
 # hadolint ignore=DL3008
 RUN apt-get update; \
-    apt-get install --yes --no-install-recommends ca-certificates; \
+    apt-get install --yes --no-install-recommends ca-certificates libatomic1; \
     rm -rf /var/lib/apt/lists/*
 
 WORKDIR /build
@@ -31,7 +31,7 @@ RUN mkdir -p srv/kask var/lib/dpkg/status.d; \
       | grep -o '/[^ ]*\.so[^ ]*' | sort -u \
       | xargs cp --parents --dereference --target-directory . \
           "$(command -v node)" /usr/bin/env /etc/os-release /etc/ssl/certs/ca-certificates.crt; \
-    for package in ca-certificates coreutils libc6 libgcc-s1 libstdc++6; do \
+    for package in ca-certificates coreutils libatomic1 libc6 libgcc-s1 libstdc++6; do \
       dpkg-query --status "$package" > "var/lib/dpkg/status.d/$package"; \
       cp --parents --dereference "/usr/share/doc/$package/copyright" .; \
     done; \

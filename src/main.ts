@@ -5,14 +5,14 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { setFlagsFromString } from 'node:v8';
-import { Script } from 'node:vm';
+import { runInNewContext, Script } from 'node:vm';
 
 const BUNDLE = fileURLToPath(new URL('kask.cjs', import.meta.url));
 const CODE_CACHE = `${BUNDLE}.cache`;
 const require = createRequire(BUNDLE);
 
-// The image has Node.js 24. Versions 20 and 26 lack some of the flags.
-if (process.version.startsWith('v24.')) saveMemory();
+// V8 changes its flags with each version. The image has Node.js 26.
+if (/^v2[46]\./.test(process.version)) saveMemory();
 // Node.js finds the source map only for a file that it loads itself.
 const { runCommand } = (
   process.sourceMapsEnabled ? require(BUNDLE) : loadWithCodeCache()
@@ -23,14 +23,15 @@ process.exit(await runCommand(process.argv.slice(2)));
 function saveMemory(): void {
   // The default of 64 KiB lasts for so many requests that only a major collection frees it.
   Buffer.poolSize = 8 * 1024;
-  // A second optimizing compiler takes memory, and saves no CPU time in a process that runs for days.
-  setFlagsFromString('--no-maglev');
+  // The two other compilers take memory, and save no CPU time in a process that runs for days.
+  setFlagsFromString('--no-sparkplug --no-maglev');
   // After a burst of connections, V8 would create the objects of each later request in the old generation.
   setFlagsFromString('--no-allocation-site-pretenuring');
-  // By default, the heap may grow fourfold between major collections. This flag is slow without the next one.
+  // By default, the heap may grow fourfold between major collections.
   setFlagsFromString('--heap-growing-percent=30');
-  // A few MiB of new buffers start a minor collection. By default, they accumulate until a small heap needs a major one.
-  setFlagsFromString('--scavenger-max-new-space-capacity-mb=1');
+  // BufferBudget calls `gc`. The flag adds that function only to new contexts.
+  setFlagsFromString('--expose-gc');
+  globalThis.gc = runInNewContext('gc') as typeof gc;
   // Functions that run only at the start would otherwise get type feedback, which takes memory.
   setFlagsFromString('--invocation-count-for-feedback-allocation=100');
   // Frees the bytecode of functions that have not run for two major collections, instead of six.

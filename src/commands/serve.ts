@@ -34,9 +34,9 @@ export async function run({ source, signals }: CommandContext): Promise<number> 
   }
 }
 
-/** Makes V8 optimize sooner on Node.js 24. Call it after the start, or V8 optimizes functions that never run again. */
+/** Makes V8 optimize sooner on Node.js 24 and 26. Call it after the start, or V8 optimizes functions that never run again. */
 function tuneOptimizer(): void {
-  if (!process.version.startsWith('v24.')) return;
+  if (!/^v2[46]\./.test(process.version)) return;
   // By default, V8 optimizes a function after 10,000 calls, which takes long at the request rate of a pod.
   setFlagsFromString('--invocation-count-for-turbofan=1000');
   // A request calls many small functions. By default, V8 inlines at most 920 bytes of bytecode into a function.

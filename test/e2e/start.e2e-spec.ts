@@ -56,8 +56,8 @@ describe('the service', () => {
         console.error('rejected:', this.cachedDataRejected);
         return runInThisContext.call(this);
       };`;
-    // The chart sets the size of the heap. Node.js 20 would reject the cache then, but the image has version 24.
-    const heap = process.version.startsWith('v24.') ? '--max-old-space-size=200' : '';
+    // The chart sets the size of the heap. Node.js 20 would reject the cache then, but the image has version 26.
+    const heap = /^v2[46]\./.test(process.version) ? '--max-old-space-size=200' : '';
     const NODE_OPTIONS = `${heap} ${importOf(script)}`;
     const kask = await KaskProcess.start(embedded(), { env: { NODE_OPTIONS } });
     await kask.stop();

@@ -7,7 +7,7 @@ import { REPOSITORY } from './repository.js';
 /** The npm package with the binary of Node.js for this platform. */
 const PACKAGE = `node-${process.platform}-${process.arch}`;
 
-/** Returns the path of a Node.js binary, such as release `24.21.0`. Downloads it the first time. */
+/** Returns the path of a Node.js binary, such as release `26.15.1`. Downloads it the first time. */
 export async function nodeRelease(release: string): Promise<string> {
   const prefix = path.join(REPOSITORY, `.cache/node-${release}`);
   const binary = path.join(prefix, 'node_modules', PACKAGE, 'bin/node');

@@ -5,7 +5,7 @@ import { nodeRelease } from '../harness/node-release.js';
 import { REPOSITORY } from '../harness/repository.js';
 
 /** Without the last two flags, the results depend on timing. */
-const FLAGS = ['--expose-gc', '--max-semi-space-size=2', '--no-incremental-marking', '--single-threaded-gc'];
+const FLAGS = ['--max-semi-space-size=2', '--no-incremental-marking', '--single-threaded-gc'];
 
 jest.setTimeout(300_000);
 
@@ -27,17 +27,26 @@ describe('the service, on the Node.js release of the image', () => {
     expect(growth).toBeLessThan(2);
   });
 
-  it('collects unused buffers before they take 8 MiB', async () => {
-    const peakMib = await evaluateInService(`
-      gc();
-      const live = process.memoryUsage().arrayBuffers;
-      let peak = 0;
-      for (let i = 0; i < 2_000; i++) {
-        Buffer.alloc(65_536);
-        peak = Math.max(peak, process.memoryUsage().arrayBuffers);
-      }
-      return (peak - live) / 1_024 ** 2;`);
-    expect(peakMib).toBeLessThan(8);
+  // A write allocates about four times the size of its value.
+  it.each([
+    [8, 'GET', 256],
+    [8, 'GET', 1_024],
+    [8, 'PUT', 64],
+    [16, 'PUT', 1_024],
+  ])('collects unused buffers before they take %i MiB: %s of %i KiB', async (maxMib, method, kib) => {
+    const kask = await startWith(`import { subscribe } from 'node:diagnostics_channel';
+      const sizes = [];
+      subscribe('http.server.response.finish', () => sizes.push(process.memoryUsage().arrayBuffers));
+      process.on('exit', () => console.error(String((Math.max(...sizes) - sizes[0]) / 1_024 ** 2)));`);
+    const body = Buffer.alloc(kib * 1_024);
+    await fetch(kask.url('key'), { method: 'PUT', body });
+    for (let i = 0; i < 200; i++) {
+      const response = await fetch(kask.url('key'), method === 'PUT' ? { method, body } : {});
+      await response.arrayBuffer();
+      expect(response.ok).toBe(true);
+    }
+    await kask.stop();
+    expect(parseFloat(kask.stderr)).toBeLessThan(maxMib);
   });
 
   it('shares the memory of a small buffer with few others, so that a minor collection frees it', async () => {
@@ -49,11 +58,15 @@ describe('the service, on the Node.js release of the image', () => {
 
 /** Runs the body of a function in a service that is about to exit, and returns its result. */
 async function evaluateInService(body: string): Promise<number> {
-  const dockerfile = readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8');
-  const node = await nodeRelease(/node:(\d+\.\d+\.\d+)/.exec(dockerfile)![1]!);
-  const script = `process.on('exit', () => console.error(String((() => {${body}})())))`;
-  const under = [node, ...FLAGS, `--import=data:text/javascript,${encodeURIComponent(script)}`];
-  const kask = await KaskProcess.start({ storage: 'embedded', embedded: { path: 'data' } }, { under });
+  const kask = await startWith(`process.on('exit', () => console.error(String((() => {${body}})())))`);
   await kask.stop();
   return parseFloat(kask.stderr);
+}
+
+/** Starts a service that first runs the script. */
+async function startWith(script: string): Promise<KaskProcess> {
+  const dockerfile = readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8');
+  const node = await nodeRelease(/node:(\d+\.\d+\.\d+)/.exec(dockerfile)![1]!);
+  const under = [node, ...FLAGS, `--import=data:text/javascript,${encodeURIComponent(script)}`];
+  return KaskProcess.start({ storage: 'embedded', embedded: { path: 'data' } }, { under });
 }

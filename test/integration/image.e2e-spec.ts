@@ -107,7 +107,7 @@ describe('the image', () => {
 
 describe('a container', () => {
   it('runs ./kask, as the chart does', async () => {
-    expect(await image.run('./kask', '--version')).toMatch(new RegExp(`^kask ${version} \\(node v24\\.`));
+    expect(await image.run('./kask', '--version')).toMatch(new RegExp(`^kask ${version} \\(node v26\\.`));
   });
 
   it('reports its build date and host', async () => {

@@ -14,6 +14,12 @@ const LARGE_POOL_BYTES = 32 * 1024 * 1024;
 /** How long a client may take for a large value, in milliseconds, before its connection may be closed for another client. */
 const LARGE_GRACE_MS = 5_000;
 
+/**
+ * A pool starts a minor garbage collection each time it has released this many bytes. V8 would wait for 64 MiB of unused
+ * buffers, or start a slow major collection.
+ */
+const COLLECT_AFTER_BYTES = 1.5 * 1024 * 1024;
+
 export const TOO_MANY_VALUES = new Problem('unavailable', 'Too many large values are in transit', {
   'retry-after': '1',
 });
@@ -39,6 +45,7 @@ export class BufferBudget {
 
 class BufferPool {
   private reservedBytes = 0;
+  private uncollectedBytes = 0;
   private readonly requests: SessionRequest[] = [];
 
   constructor(
@@ -65,8 +72,12 @@ class BufferPool {
   release(request: SessionRequest): void {
     removeFrom(this.requests, request, 'bufferIndex');
     this.reservedBytes -= request.reservedBytes;
+    this.uncollectedBytes += request.reservedBytes;
     request.reservedBytes = 0;
     request.bufferPool = undefined;
+    if (this.uncollectedBytes < COLLECT_AFTER_BYTES) return;
+    this.uncollectedBytes = 0;
+    globalThis.gc?.({ type: 'minor' });
   }
 
   /** Returns the oldest request whose client has had enough time to send the body or to read the response. */
