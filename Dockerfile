@@ -3,7 +3,8 @@ ARG BASE_IMAGE=docker.io/library/node:26.15.1-bookworm-slim
 FROM ${BASE_IMAGE} AS build
 SHELL ["/bin/bash", "-euo", "pipefail", "-c"]
 
-# The newest authorities, because they expire. Slim images have none. Node.js needs libatomic1.
+# Slim images have no certificate authorities. Takes the newest, because they expire.
+# Node.js needs libatomic1.
 # hadolint ignore=DL3008
 RUN apt-get update; \
     apt-get install --yes --no-install-recommends ca-certificates libatomic1; \

@@ -69,9 +69,8 @@ await build({
   logLevel: 'warning',
 });
 // Node.js 26 stores the whole bundle with two bytes for each character if one character is not ASCII. esbuild escapes such
-// characters in strings, but not in regular expressions.
-const escape = (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
-writeFileSync('dist/kask.cjs', readFileSync('dist/kask.cjs', 'utf8').replace(/[\x80-\uffff]/g, escape));
+// characters, except in regular expressions: cassandra-driver has one for durations.
+writeFileSync('dist/kask.cjs', readFileSync('dist/kask.cjs', 'utf8').replace('|µs|', '|\\xb5s|'));
 copyFileSync('.cache/build/main.js', 'dist/main.js');
 for (const file of ['page.html', 'page.css', 'page.js'])
   copyFileSync(`src/modules/docs/${file}`, `dist/${file}`);

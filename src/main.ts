@@ -23,13 +23,13 @@ process.exit(await runCommand(process.argv.slice(2)));
 function saveMemory(): void {
   // The default of 64 KiB lasts for so many requests that only a major collection frees it.
   Buffer.poolSize = 8 * 1024;
-  // The two other compilers take memory, and save no CPU time in a process that runs for days.
+  // The compilers Sparkplug and Maglev take memory, and save no CPU time in a process that runs for days.
   setFlagsFromString('--no-sparkplug --no-maglev');
   // After a burst of connections, V8 would create the objects of each later request in the old generation.
   setFlagsFromString('--no-allocation-site-pretenuring');
   // By default, the heap may grow fourfold between major collections.
   setFlagsFromString('--heap-growing-percent=30');
-  // BufferBudget calls `gc`. The flag adds that function only to new contexts.
+  // http/unused-buffers.ts calls `gc`. The flag adds that function only to new contexts.
   setFlagsFromString('--expose-gc');
   globalThis.gc = runInNewContext('gc') as typeof gc;
   // Functions that run only at the start would otherwise get type feedback, which takes memory.

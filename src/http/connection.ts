@@ -5,6 +5,7 @@ import { TLSSocket } from 'node:tls';
 import type { LimitedConnection } from './connection-limits.js';
 import type { Problem } from './problem.js';
 import { NOT_LISTED } from './transient-items.js';
+import { countUnusedBytes } from './unused-buffers.js';
 
 /**
  * Maximum requests per connection that have arrived and are not answered. Reading stops while a request waits, so only
@@ -132,7 +133,7 @@ export class HttpConnection implements LimitedConnection {
     response.once('close', () => finished(body, closeBoth));
     const timeout = setTimeout(() => socket.destroy(), LINGER_MS).unref();
     socket.once('close', () => clearTimeout(timeout));
-    body.resume();
+    body.on('data', (chunk: Buffer) => countUnusedBytes(chunk.length)).resume();
   }
 
   /**

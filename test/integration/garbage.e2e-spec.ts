@@ -2,10 +2,17 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { KaskProcess } from '../harness/kask.js';
 import { nodeRelease } from '../harness/node-release.js';
+import { RawConnection, requestBytes } from '../harness/raw-http.js';
 import { REPOSITORY } from '../harness/repository.js';
 
 /** Without the last two flags, the results depend on timing. */
 const FLAGS = ['--max-semi-space-size=2', '--no-incremental-marking', '--single-threaded-gc'];
+
+/** Prints at the exit by how many MiB the buffers have grown at most since the first response. */
+const PRINT_PEAK_OF_BUFFERS = `import { subscribe } from 'node:diagnostics_channel';
+  const sizes = [];
+  subscribe('http.server.response.finish', () => sizes.push(process.memoryUsage().arrayBuffers));
+  process.on('exit', () => console.error(String((Math.max(...sizes) - sizes[0]) / 1_024 ** 2)));`;
 
 jest.setTimeout(300_000);
 
@@ -34,10 +41,7 @@ describe('the service, on the Node.js release of the image', () => {
     [8, 'PUT', 64],
     [16, 'PUT', 1_024],
   ])('collects unused buffers before they take %i MiB: %s of %i KiB', async (maxMib, method, kib) => {
-    const kask = await startWith(`import { subscribe } from 'node:diagnostics_channel';
-      const sizes = [];
-      subscribe('http.server.response.finish', () => sizes.push(process.memoryUsage().arrayBuffers));
-      process.on('exit', () => console.error(String((Math.max(...sizes) - sizes[0]) / 1_024 ** 2)));`);
+    const kask = await startWith(PRINT_PEAK_OF_BUFFERS);
     const body = Buffer.alloc(kib * 1_024);
     await fetch(kask.url('key'), { method: 'PUT', body });
     for (let i = 0; i < 200; i++) {
@@ -47,6 +51,22 @@ describe('the service, on the Node.js release of the image', () => {
     }
     await kask.stop();
     expect(parseFloat(kask.stderr)).toBeLessThan(maxMib);
+  });
+
+  it('collects the bodies of refused requests before they take 8 MiB', async () => {
+    const kask = await startWith(PRINT_PEAK_OF_BUFFERS);
+    const request = requestBytes({
+      method: 'PUT',
+      target: kask.path('key'),
+      body: 'x'.repeat(9 * 1_024 ** 2),
+    });
+    for (let i = 0; i < 20; i++) {
+      const connection = await RawConnection.open(kask.origin);
+      await connection.deliver(request);
+      expect(await connection.answer('PUT')).toMatchObject({ status: 413 });
+    }
+    await kask.stop();
+    expect(parseFloat(kask.stderr)).toBeLessThan(8);
   });
 
   it('shares the memory of a small buffer with few others, so that a minor collection frees it', async () => {

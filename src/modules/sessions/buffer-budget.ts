@@ -3,6 +3,7 @@ import { namespacesOf } from '../../config/namespaces.js';
 import { Settings } from '../../config/settings.js';
 import { Problem } from '../../http/problem.js';
 import { addTo, removeFrom } from '../../http/transient-items.js';
+import { countUnusedBytes } from '../../http/unused-buffers.js';
 import type { SessionRequest } from './session-request.js';
 
 /** Values up to this size, in bytes, have a pool of their own, so that they never wait for large ones. */
@@ -13,12 +14,6 @@ const SMALL_POOL_BYTES = 16 * 1024 * 1024;
 const LARGE_POOL_BYTES = 32 * 1024 * 1024;
 /** How long a client may take for a large value, in milliseconds, before its connection may be closed for another client. */
 const LARGE_GRACE_MS = 5_000;
-
-/**
- * A pool starts a minor garbage collection each time it has released this many bytes. V8 would wait for 64 MiB of unused
- * buffers, or start a slow major collection.
- */
-const COLLECT_AFTER_BYTES = 1.5 * 1024 * 1024;
 
 export const TOO_MANY_VALUES = new Problem('unavailable', 'Too many large values are in transit', {
   'retry-after': '1',
@@ -45,7 +40,6 @@ export class BufferBudget {
 
 class BufferPool {
   private reservedBytes = 0;
-  private uncollectedBytes = 0;
   private readonly requests: SessionRequest[] = [];
 
   constructor(
@@ -72,12 +66,9 @@ class BufferPool {
   release(request: SessionRequest): void {
     removeFrom(this.requests, request, 'bufferIndex');
     this.reservedBytes -= request.reservedBytes;
-    this.uncollectedBytes += request.reservedBytes;
+    countUnusedBytes(request.reservedBytes);
     request.reservedBytes = 0;
     request.bufferPool = undefined;
-    if (this.uncollectedBytes < COLLECT_AFTER_BYTES) return;
-    this.uncollectedBytes = 0;
-    globalThis.gc?.({ type: 'minor' });
   }
 
   /** Returns the oldest request whose client has had enough time to send the body or to read the response. */
