@@ -29,7 +29,7 @@ function saveMemory(): void {
   setFlagsFromString('--no-allocation-site-pretenuring');
   // By default, the heap may grow fourfold between major collections.
   setFlagsFromString('--heap-growing-percent=30');
-  // http/unused-buffers.ts calls `gc`. The flag adds that function only to new contexts.
+  // http/temporary-buffers.ts calls `gc`. The flag adds that function only to new contexts.
   setFlagsFromString('--expose-gc');
   globalThis.gc = runInNewContext('gc') as typeof gc;
   // Functions that run only at the start would otherwise get type feedback, which takes memory.

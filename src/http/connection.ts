@@ -4,8 +4,8 @@ import { finished } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import type { LimitedConnection } from './connection-limits.js';
 import type { Problem } from './problem.js';
+import { collectTemporaryBuffers } from './temporary-buffers.js';
 import { NOT_LISTED } from './transient-items.js';
-import { countUnusedBytes } from './unused-buffers.js';
 
 /**
  * Maximum requests per connection that have arrived and are not answered. Reading stops while a request waits, so only
@@ -104,7 +104,7 @@ export class HttpConnection implements LimitedConnection {
   begin(response: ServerResponse, start: () => void, onEnd?: () => void): void {
     this.requestsInFlight++;
     this.idleSince = performance.now();
-    // `close` can be emitted twice: by Node 24 and by startNext. `once` would cost more CPU time.
+    // `close` can be emitted twice: by Node 24 or 26, and by startNext. `once` would cost more CPU time.
     let hasEnded = false;
     response.on('close', () => {
       if (hasEnded) return;
@@ -122,9 +122,9 @@ export class HttpConnection implements LimitedConnection {
 
   /**
    * Makes the next response the last, without reading the request body first. After such a response only the sending side
-   * is closed, and the rest of the body is read and dropped for a while (RFC 9112 section 9.6).
+   * is closed, so that the client can send the rest of the body for a while (RFC 9112 section 9.6).
    */
-  discardBody(body: IncomingMessage, response: ServerResponse): void {
+  closeAfterBody(body: IncomingMessage, response: ServerResponse): void {
     response.shouldKeepAlive = false;
     const { socket } = this;
     const closeBoth = socket.destroySoon.bind(socket);
@@ -133,7 +133,6 @@ export class HttpConnection implements LimitedConnection {
     response.once('close', () => finished(body, closeBoth));
     const timeout = setTimeout(() => socket.destroy(), LINGER_MS).unref();
     socket.once('close', () => clearTimeout(timeout));
-    body.on('data', (chunk: Buffer) => countUnusedBytes(chunk.length)).resume();
   }
 
   /**
@@ -203,6 +202,7 @@ export class HttpConnection implements LimitedConnection {
     if (this.latest?.closed && this.latest.req.complete) this.current = this.latest = undefined;
     if (this.requestsInFlight === 1) this.socket.resume();
     if (this.finalResponse !== undefined && this.requestsInFlight === 0) this.writeFinalResponse();
+    collectTemporaryBuffers();
   }
 
   private startNext(response: ServerResponse, start: () => void): void {

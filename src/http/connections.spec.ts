@@ -231,7 +231,7 @@ describe('a connection', () => {
 
   it('waits once for the rest of a discarded body, however often idle connections are closed', async () => {
     const { connections, server, port } = await listen((connection, request, response) => {
-      connection.discardBody(request, response);
+      connection.closeAfterBody(request, response);
       response.end();
     });
     const client = connect({ port, host: '127.0.0.1', allowHalfOpen: true }).resume();

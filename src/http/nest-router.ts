@@ -12,6 +12,7 @@ import { NOTHING_AT_PATH, Problem, toProblem } from './problem.js';
 import { sendProblem } from './problem.filter.js';
 import { validateRequest } from './request-rules.js';
 import { BaseUri, pathOf, withoutQuery } from './request-target.js';
+import { dropBody } from './temporary-buffers.js';
 
 const ALLOWED = 'GET, HEAD';
 const NOT_FOUND = new Problem('not_found', NOTHING_AT_PATH);
@@ -66,7 +67,10 @@ export class NestRouter {
     // Load balancers also send OPTIONS and other methods to health endpoints. HEAD stays, because its response has no body.
     if (request.method !== 'HEAD' && HEALTH.test(withoutQuery(pathOf(request.url as string))))
       request.method = 'GET';
-    this.connections.of(request).begin(response, () => this.fastify.routing(request, response));
+    this.connections.of(request).begin(response, () => {
+      dropBody(request);
+      this.fastify.routing(request, response);
+    });
   };
 
   private validate(request: FastifyRequest, reply: FastifyReply): void {

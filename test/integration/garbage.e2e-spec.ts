@@ -4,6 +4,7 @@ import { KaskProcess } from '../harness/kask.js';
 import { nodeRelease } from '../harness/node-release.js';
 import { RawConnection, requestBytes } from '../harness/raw-http.js';
 import { REPOSITORY } from '../harness/repository.js';
+import { openBackend, type SessionBackend } from '../harness/session-backend.js';
 
 /** Without the last two flags, the results depend on timing. */
 const FLAGS = ['--max-semi-space-size=2', '--no-incremental-marking', '--single-threaded-gc'];
@@ -13,6 +14,8 @@ const PRINT_PEAK_OF_BUFFERS = `import { subscribe } from 'node:diagnostics_chann
   const sizes = [];
   subscribe('http.server.response.finish', () => sizes.push(process.memoryUsage().arrayBuffers));
   process.on('exit', () => console.error(String((Math.max(...sizes) - sizes[0]) / 1_024 ** 2)));`;
+
+const EMBEDDED = { storage: 'embedded', embedded: { path: 'data' } };
 
 jest.setTimeout(300_000);
 
@@ -53,17 +56,45 @@ describe('the service, on the Node.js release of the image', () => {
     expect(parseFloat(kask.stderr)).toBeLessThan(maxMib);
   });
 
-  it('collects the bodies of refused requests before they take 8 MiB', async () => {
-    const kask = await startWith(PRINT_PEAK_OF_BUFFERS);
-    const request = requestBytes({
-      method: 'PUT',
-      target: kask.path('key'),
-      body: 'x'.repeat(9 * 1_024 ** 2),
+  describe.each(['embedded', 'cassandra'] as const)('with the storage %s', (store) => {
+    let backend: SessionBackend;
+    beforeAll(async () => (backend = await openBackend(store)));
+    afterAll(() => backend.close());
+
+    it.each([
+      [304, 'GET', { 'if-none-match': '*' }],
+      [412, 'GET', { 'if-match': '"other"' }],
+      [412, 'DELETE', { 'if-match': '"other"' }],
+      [412, 'PUT', { 'if-none-match': '*' }],
+      [204, 'PATCH', {}],
+    ])('collects values that it reads but does not send: %i to %s', async (status, method, headers) => {
+      const namespaces = { atomic: { keys: ['atomic:*'], table: 'atomic', atomic: true } };
+      const kask = await startWith(PRINT_PEAK_OF_BUFFERS, { ...backend.settings, namespaces });
+      const url = kask.url(method === 'PATCH' ? 'key' : 'atomic:key');
+      await fetch(url, { method: 'PUT', body: Buffer.alloc(256 * 1_024) });
+      for (let i = 0; i < 200; i++) {
+        const response = await fetch(url, { method, headers, body: method === 'PUT' ? 'value' : null });
+        await response.arrayBuffer();
+        expect(response.status).toBe(status);
+      }
+      await kask.stop();
+      expect(parseFloat(kask.stderr)).toBeLessThan(8);
     });
+  });
+
+  it.each([
+    [413, 'PUT', '/v1/key'],
+    [404, 'GET', '/v1/key'],
+    [404, 'PUT', '/other/key'],
+    [400, 'PUT', '/%'],
+    [200, 'PUT', '/healthz'],
+  ])('collects bodies that it does not need: %i to %s %s', async (status, method, target) => {
+    const kask = await startWith(PRINT_PEAK_OF_BUFFERS, { ...EMBEDDED, base_uri: '/v1/' });
+    const request = requestBytes({ method, target, body: 'x'.repeat(9 * 1_024 ** 2) });
     for (let i = 0; i < 20; i++) {
       const connection = await RawConnection.open(kask.origin);
       await connection.deliver(request);
-      expect(await connection.answer('PUT')).toMatchObject({ status: 413 });
+      expect(await connection.answer(method)).toMatchObject({ status });
     }
     await kask.stop();
     expect(parseFloat(kask.stderr)).toBeLessThan(8);
@@ -84,9 +115,9 @@ async function evaluateInService(body: string): Promise<number> {
 }
 
 /** Starts a service that first runs the script. */
-async function startWith(script: string): Promise<KaskProcess> {
+async function startWith(script: string, settings: Record<string, unknown> = EMBEDDED): Promise<KaskProcess> {
   const dockerfile = readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8');
   const node = await nodeRelease(/node:(\d+\.\d+\.\d+)/.exec(dockerfile)![1]!);
   const under = [node, ...FLAGS, `--import=data:text/javascript,${encodeURIComponent(script)}`];
-  return KaskProcess.start({ storage: 'embedded', embedded: { path: 'data' } }, { under });
+  return KaskProcess.start(settings, { under });
 }

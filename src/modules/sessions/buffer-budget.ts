@@ -3,7 +3,6 @@ import { namespacesOf } from '../../config/namespaces.js';
 import { Settings } from '../../config/settings.js';
 import { Problem } from '../../http/problem.js';
 import { addTo, removeFrom } from '../../http/transient-items.js';
-import { countUnusedBytes } from '../../http/unused-buffers.js';
 import type { SessionRequest } from './session-request.js';
 
 /** Values up to this size, in bytes, have a pool of their own, so that they never wait for large ones. */
@@ -66,7 +65,6 @@ class BufferPool {
   release(request: SessionRequest): void {
     removeFrom(this.requests, request, 'bufferIndex');
     this.reservedBytes -= request.reservedBytes;
-    countUnusedBytes(request.reservedBytes);
     request.reservedBytes = 0;
     request.bufferPool = undefined;
   }

@@ -1,6 +1,7 @@
 import type { IncomingMessage } from 'node:http';
 import { Injectable } from '@nestjs/common';
 import { Problem } from '../../http/problem.js';
+import { countTemporaryBytes } from '../../http/temporary-buffers.js';
 import type { Namespace } from '../namespaces/namespaces.js';
 import { BufferBudget, SMALL_BYTES, TOO_MANY_VALUES } from './buffer-budget.js';
 import type { SessionRequest } from './session-request.js';
@@ -41,6 +42,7 @@ export class RequestBodies {
       };
       raw.on('data', (chunk: Buffer) => {
         size += chunk.length;
+        countTemporaryBytes(chunk.length);
         if (size > max_value_bytes) return stop(tooLarge(namespace));
         if (!this.budget.reserve(request, size)) return stop(TOO_MANY_VALUES);
         if (chunks.push(chunk) === MAX_CHUNKS) chunks = [Buffer.concat(chunks)];
@@ -67,12 +69,12 @@ export class RequestBodies {
   }
 
   /**
-   * Has to be called before an error response. Node.js reads the rest of a small body, so the connection can be used again;
-   * after a large one it is closed.
+   * Has to be called before an error response. After a small body the connection can be used again; after a large one it is
+   * closed.
    */
   discard({ raw, rawResponse, connection }: SessionRequest): void {
     const isSmall = !isChunked(raw) && Number(raw.headers['content-length'] ?? 0) <= SMALL_BYTES;
-    if (!raw.complete && !isSmall) connection.discardBody(raw, rawResponse);
+    if (!raw.complete && !isSmall) connection.closeAfterBody(raw, rawResponse);
   }
 }
 

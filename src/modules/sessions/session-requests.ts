@@ -9,6 +9,7 @@ import { requestIdOf } from '../../http/headers.js';
 import { Problem, PROBLEMS, reasonFor, toProblem } from '../../http/problem.js';
 import { validateRequest } from '../../http/request-rules.js';
 import { BaseUri, type SessionTarget } from '../../http/request-target.js';
+import { dropBody } from '../../http/temporary-buffers.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { SessionHash } from '../../logging/session-hash.js';
 import { Tracer } from '../../tracing/tracer.js';
@@ -158,7 +159,8 @@ export class SessionRequests {
   }
 }
 
-function send({ rawResponse }: SessionRequest, { status, headers, body }: SessionResponse): void {
+function send({ raw, rawResponse }: SessionRequest, { status, headers, body }: SessionResponse): void {
+  if (!raw.complete) dropBody(raw);
   rawResponse.writeHead(status, headers);
   // Node joins a string, but no buffer, to the head. Latin-1 has a character for each byte.
   if (body && body.length <= ONE_PIECE_BYTES) rawResponse.end(body.toString('latin1'), 'latin1');

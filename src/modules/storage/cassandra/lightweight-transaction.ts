@@ -1,4 +1,5 @@
 import { type Client, errors, policies, types } from 'cassandra-driver';
+import { countTemporaryBytes } from '../../../http/temporary-buffers.js';
 import type { Row } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
 import { withTimeout } from '../storage-timeout.js';
@@ -87,6 +88,7 @@ export async function executeTransaction(
 /** There is no row if a read finds no session, and no column `value` if a condition on it holds. */
 function resultOf(row: types.Row | null): TransactionResult {
   const value = (row?.get('value') as Buffer | null | undefined) ?? undefined;
+  countTemporaryBytes(value?.length ?? 0);
   return { isApplied: row?.get('[applied]') === true, value };
 }
 

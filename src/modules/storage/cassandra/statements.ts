@@ -1,4 +1,5 @@
 import { types } from 'cassandra-driver';
+import { countTemporaryBytes } from '../../../http/temporary-buffers.js';
 import type { Row, Session } from '../session-store.js';
 import type { Columns, CqlRequest, Statement } from './cql/statement.js';
 
@@ -83,6 +84,7 @@ function sessionStatements(table: string): Record<StatementName, Template> {
 
 function readSession(columns: Columns): SessionRow | undefined {
   const value = columns.blob();
+  countTemporaryBytes(value?.length ?? 0);
   return value && { value, ttlSeconds: columns.int() ?? 0 };
 }
 

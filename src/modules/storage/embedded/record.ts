@@ -1,3 +1,4 @@
+import { countTemporaryBytes } from '../../../http/temporary-buffers.js';
 import type { Row } from '../session-store.js';
 
 /**
@@ -31,6 +32,7 @@ export function encodeRecord({ value, expiresAt, indexedAt }: StoredSession): Bu
 }
 
 export function decodeRecord(record: Buffer): StoredSession {
+  countTemporaryBytes(record.length);
   return {
     value: record.subarray(HEADER_BYTES),
     expiresAt: readTime(record, EXPIRES_AT),
