@@ -62,6 +62,8 @@ export class ServerTls {
       ...this.contextOptions(),
       requestCert: client_auth !== 'none',
       rejectUnauthorized: client_auth === 'required',
+      // Node would copy `ALPNProtocols` for each connection, and that copy keeps 8 KiB of the buffer pool in memory.
+      ALPNCallback: ({ protocols }) => protocols.find((protocol) => protocol === 'http/1.1'),
     };
   }
 

@@ -1,5 +1,9 @@
-import { readFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { connect } from 'node:tls';
+import { CertificateAuthority } from '../harness/certificates.js';
 import { KaskProcess } from '../harness/kask.js';
 import { nodeRelease } from '../harness/node-release.js';
 import { RawConnection, requestBytes } from '../harness/raw-http.js';
@@ -104,6 +108,32 @@ describe('the service, on the Node.js release of the image', () => {
     const poolBytes = await evaluateInService(`
       return Array.from({ length: 100 }, () => Buffer.allocUnsafe(2_000)).at(-1).buffer.byteLength;`);
     expect(poolBytes).toBeLessThan(10_000);
+  });
+
+  it('keeps no part of the buffer pool for an open TLS connection', async () => {
+    const directory = mkdtempSync(path.join(tmpdir(), 'kask-garbage-'));
+    const { certificate, key } = CertificateAuthority.create(directory, 'Test').issueServer('server', {
+      addresses: ['127.0.0.1'],
+    });
+    // Each response takes a new part of the pool, as the values of other clients would.
+    const script = `import { subscribe } from 'node:diagnostics_channel';
+      const sizes = [];
+      subscribe('http.server.response.finish', () => {
+        for (let i = 0; i < 3; i++) Buffer.allocUnsafe(3_000);
+        gc();
+        sizes.push(process.memoryUsage().arrayBuffers);
+      });
+      process.on('exit', () => console.error(String((sizes.at(-1) - sizes[1]) / sizes.length)));`;
+    const kask = await startWith(script, { ...EMBEDDED, tls: { cert: certificate, key } });
+    const { hostname: host, port } = new URL(kask.origin);
+    for (let i = 0; i < 50; i++) {
+      const socket = connect({ host, port: Number(port), rejectUnauthorized: false });
+      socket.write(requestBytes({ method: 'GET', target: kask.path('key') }));
+      await once(socket, 'data');
+    }
+    await kask.stop();
+    rmSync(directory, { recursive: true });
+    expect(parseFloat(kask.stderr)).toBeLessThan(2_000);
   });
 });
 

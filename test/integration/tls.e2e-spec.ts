@@ -165,6 +165,11 @@ describe('TLS', () => {
     opened.close();
   });
 
+  it('refuses a client that offers only HTTP/2', async () => {
+    await start();
+    expect(await visit({ ALPNProtocols: ['h2'] })).toBe('ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL');
+  });
+
   it('accepts only version 1.3 with min_version', async () => {
     await start({ min_version: '1.3' });
     expect(await visit({ maxVersion: 'TLSv1.2' })).toMatch(/^ERR_SSL/);
