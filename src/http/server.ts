@@ -42,7 +42,7 @@ export function createServer(tls?: TlsOptions): Server {
   const server = tls
     ? createHttpsServer({ ...OPTIONS, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, ...tls })
     : createHttpServer(OPTIONS);
-  // Node 24 answers 431 to further fields. Node 20 silently drops them, so one more than the limit shows validateRequest
+  // Node 24 and 26 answer 431 to further fields. Node 20 silently drops them, so one more than the limit shows validateRequest
   // that there were too many.
   server.maxHeadersCount = MAX_HEADER_FIELDS + 1;
   // Node would send 100 before the request is checked, and a bare 417 for an expectation that it does not know. A server
