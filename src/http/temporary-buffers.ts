@@ -11,8 +11,8 @@ export function countTemporaryBytes(bytes: number): void {
 }
 
 /**
- * Starts a minor garbage collection if enough bytes were counted. Call it when a request no longer needs its buffers: those
- * that survive two collections stay until a major one. main.ts provides `gc`.
+ * Starts a minor garbage collection if enough bytes were counted. Call it when a request no longer needs its buffers, because
+ * a buffer that survives two collections stays until a major one. main.ts provides `gc`.
  */
 export function collectTemporaryBuffers(): void {
   if (bytesSinceCollection < COLLECT_AFTER_BYTES) return;

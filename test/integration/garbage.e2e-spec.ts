@@ -88,17 +88,32 @@ describe('the service, on the Node.js release of the image', () => {
 
   it.each([
     [413, 'PUT', '/v1/key'],
-    [404, 'GET', '/v1/key'],
+    [200, 'GET', '/v1/key'],
     [404, 'PUT', '/other/key'],
     [400, 'PUT', '/%'],
     [200, 'PUT', '/healthz'],
   ])('collects bodies that it does not need: %i to %s %s', async (status, method, target) => {
     const kask = await startWith(PRINT_PEAK_OF_BUFFERS, { ...EMBEDDED, base_uri: '/v1/' });
+    await fetch(kask.url('key'), { method: 'PUT', body: 'value' });
     const request = requestBytes({ method, target, body: 'x'.repeat(9 * 1_024 ** 2) });
     for (let i = 0; i < 20; i++) {
       const connection = await RawConnection.open(kask.origin);
       await connection.deliver(request);
       expect(await connection.answer(method)).toMatchObject({ status });
+      connection.finish();
+    }
+    await kask.stop();
+    expect(parseFloat(kask.stderr)).toBeLessThan(8);
+  });
+
+  it('collects incomplete bodies before they take 8 MiB', async () => {
+    const kask = await startWith(PRINT_PEAK_OF_BUFFERS);
+    const request = requestBytes({ method: 'PUT', target: kask.path('key'), body: 'x'.repeat(1_024 ** 2) });
+    for (let i = 0; i < 100; i++) {
+      const connection = await RawConnection.open(kask.origin);
+      await connection.deliver(request.slice(0, -1));
+      connection.finish();
+      expect(await connection.answer('PUT')).toMatchObject({ status: 400 });
     }
     await kask.stop();
     expect(parseFloat(kask.stderr)).toBeLessThan(8);

@@ -38,16 +38,17 @@ export class RequestBodies {
       const stop = (problem: Problem): void => {
         raw.removeAllListeners('data');
         chunks = [];
+        countTemporaryBytes(size);
         reject(problem);
       };
       raw.on('data', (chunk: Buffer) => {
         size += chunk.length;
-        countTemporaryBytes(chunk.length);
         if (size > max_value_bytes) return stop(tooLarge(namespace));
         if (!this.budget.reserve(request, size)) return stop(TOO_MANY_VALUES);
         if (chunks.push(chunk) === MAX_CHUNKS) chunks = [Buffer.concat(chunks)];
       });
       raw.on('end', () => {
+        countTemporaryBytes(size);
         // The storage limits how many small values it works on. Large ones stay reserved until the response is sent.
         if (size <= SMALL_BYTES) request.bufferPool?.release(request);
         resolve(chunks.length === 1 ? (chunks[0] as Buffer) : Buffer.concat(chunks));
