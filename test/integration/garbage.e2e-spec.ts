@@ -1,8 +1,6 @@
-import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { connect } from 'node:tls';
 import { CertificateAuthority } from '../harness/certificates.js';
 import { KaskProcess } from '../harness/kask.js';
 import { nodeRelease } from '../harness/node-release.js';
@@ -127,9 +125,8 @@ describe('the service, on the Node.js release of the image', () => {
 
   it('keeps no part of the buffer pool for an open TLS connection', async () => {
     const directory = mkdtempSync(path.join(tmpdir(), 'kask-garbage-'));
-    const { certificate, key } = CertificateAuthority.create(directory, 'Test').issueServer('server', {
-      addresses: ['127.0.0.1'],
-    });
+    const authority = CertificateAuthority.create(directory, 'Test');
+    const { certificate, key } = authority.issueServer('server', { addresses: ['127.0.0.1'] });
     // Each response takes a new part of the pool, as the values of other clients would.
     const script = `import { subscribe } from 'node:diagnostics_channel';
       const sizes = [];
@@ -140,11 +137,10 @@ describe('the service, on the Node.js release of the image', () => {
       });
       process.on('exit', () => console.error(String((sizes.at(-1) - sizes[1]) / sizes.length)));`;
     const kask = await startWith(script, { ...EMBEDDED, tls: { cert: certificate, key } });
-    const { hostname: host, port } = new URL(kask.origin);
     for (let i = 0; i < 50; i++) {
-      const socket = connect({ host, port: Number(port), rejectUnauthorized: false });
-      socket.write(requestBytes({ method: 'GET', target: kask.path('key') }));
-      await once(socket, 'data');
+      const connection = await RawConnection.open(kask.origin, readFileSync(authority.certificate));
+      connection.send(requestBytes({ method: 'GET', target: kask.path('key') }));
+      await connection.answer();
     }
     await kask.stop();
     rmSync(directory, { recursive: true });
