@@ -84,8 +84,9 @@ export class RawConnection {
 
   /** Sends bytes and waits until the operating system has them. */
   async deliver(bytes: string | Buffer): Promise<void> {
-    const taken = new Promise<void>((resolve) => this.socket.write(bytes, () => resolve()));
-    await Promise.race([taken, this.until(() => this.closed, 'the connection to close')]);
+    let isWritten = false;
+    this.socket.write(bytes, () => this.update(() => (isWritten = true)));
+    await this.until(() => isWritten || this.closed, 'the end of a write');
   }
 
   /** Closes the sending side. Responses may still arrive. */
