@@ -37,8 +37,9 @@ export class RequestBodies {
       let size = 0;
       const stop = (problem: Problem): void => {
         raw.removeAllListeners('data');
-        chunks = [];
         countTemporaryBytes(size);
+        chunks = [];
+        size = 0;
         reject(problem);
       };
       raw.on('data', (chunk: Buffer) => {
