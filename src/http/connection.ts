@@ -121,8 +121,8 @@ export class HttpConnection implements LimitedConnection {
   }
 
   /**
-   * Makes a response the last, although its request body is incomplete. Only the sending side is closed at first, so that the
-   * client can send the rest of the body (RFC 9112 section 9.6). The caller drops that rest with `dropBody`.
+   * Closes the connection after a response whose request body is incomplete. Only the sending side is closed at first, so that
+   * the client can send the rest of the body (RFC 9112 section 9.6). That rest must be read with `dropBody`.
    */
   closeAfterBody(body: IncomingMessage, response: ServerResponse): void {
     response.shouldKeepAlive = false;

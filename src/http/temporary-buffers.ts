@@ -11,7 +11,7 @@ export function countTemporaryBytes(bytes: number): void {
 }
 
 /**
- * Starts a minor garbage collection if enough bytes were counted. Call it when a request no longer needs its buffers, because
+ * Starts a minor garbage collection if enough bytes were counted. Do not call it while the request still uses its buffers:
  * a buffer that survives two collections stays until a major one. main.ts provides `gc`.
  */
 export function collectTemporaryBuffers(): void {

@@ -48,7 +48,7 @@ export function chunk(bytes: string | Buffer): Buffer {
 
 export const LAST_CHUNK = '0\r\n\r\n';
 
-/** A connection on which a test controls every byte. */
+/** A connection on which a test controls every byte. Await one method before you call the next. */
 export class RawConnection {
   private received: Buffer = Buffer.alloc(0);
   private changed = () => {};

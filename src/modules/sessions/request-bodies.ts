@@ -70,11 +70,8 @@ export class RequestBodies {
     });
   }
 
-  /**
-   * Has to be called before an error response. After a small body the connection can be used again; after a large one it is
-   * closed.
-   */
-  discard({ raw, rawResponse, connection }: SessionRequest): void {
+  /** Closes the connection after the response if a large body is incomplete. Call it before an error response. */
+  closeIfLarge({ raw, rawResponse, connection }: SessionRequest): void {
     const isSmall = !isChunked(raw) && Number(raw.headers['content-length'] ?? 0) <= SMALL_BYTES;
     if (!raw.complete && !isSmall) connection.closeAfterBody(raw, rawResponse);
   }

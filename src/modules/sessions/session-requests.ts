@@ -119,7 +119,7 @@ export class SessionRequests {
     const problem = problemOf(error);
     request.problem = problem;
     request.failure = reasonFor(error, problem);
-    this.bodies.discard(request);
+    this.bodies.closeIfLarge(request);
     send(request, failed(problem, this.baseUri.instanceOf(request.raw.url as string)));
   }
 
