@@ -4,6 +4,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
+import { ExitCode } from '../src/commands/terminal.js';
 import { CertificateAuthority } from '../test/harness/certificates.js';
 import type { KaskProcess } from '../test/harness/kask.js';
 import { peakMib } from '../test/harness/process-memory.js';
@@ -13,9 +14,10 @@ import { goReferences, kaskOnCassandra, type Peer, startCassandra } from './peer
 import { HEAD, median, resultsOf, table, withVerdict, writePage } from './report.js';
 import { MAX_P99, type Row, ROWS, SATURATED } from './rows.js';
 
+const ROW_NAMES = [...ROWS.map(({ name }) => name), 'process'];
 const USAGE = `npm run bench -- [ROW…] [options]
 Compares the service with a Go service of the same interface, on one Cassandra node.
-Rows: ${ROWS.map(({ name }) => name).join(', ')}, process; all by default
+Rows: ${ROW_NAMES.join(', ')}; all by default
   --rounds N           rounds of each row (default: 9)
   --other NAME=FILE    also measures another build of Kask, by its dist/main.js; may be repeated
   --write              writes the results to docs/change/performance.md
@@ -46,8 +48,23 @@ const { values: options, positionals } = parseArgs({
     help: { type: 'boolean' },
   },
 });
+const mistake = findMistake();
 if (options.help) console.log(USAGE);
-else await run();
+else if (mistake) {
+  console.error(`${mistake}\n\n${USAGE}`);
+  process.exitCode = ExitCode.usage;
+} else await run();
+
+function findMistake(): string | undefined {
+  const unknown = positionals.find((name) => !ROW_NAMES.includes(name));
+  if (unknown !== undefined) return `unknown row: ${unknown}`;
+  if (!/^[1-9]\d*$/.test(options.rounds)) return '--rounds needs a positive integer';
+  if (options.other.some((text) => !/^[^=]+=./.test(text))) return '--other needs NAME=FILE';
+  // The results replace all tables of the page.
+  if (options.write && (positionals.length > 0 || options.other.length > 0))
+    return '--write needs all rows, and no --other';
+  return undefined;
+}
 
 async function run(): Promise<void> {
   const isChosen = (name: string): boolean => positionals.length === 0 || positionals.includes(name);
