@@ -1,12 +1,17 @@
 import { spawnSync } from 'node:child_process';
+import path from 'node:path';
 import { REPOSITORY } from '../test/harness/repository.js';
 
 it.each([
   ['saturatde', 'unknown row: saturatde'],
   ['--rounds none', '--rounds needs a positive integer'],
   ['--other before', '--other needs NAME=FILE'],
-  ['saturated --write', '--write needs all rows, and no --other'],
-  ['--other before=main.js --write', '--write needs all rows, and no --other'],
+  ['--other before=a=b.js', `no such file: ${path.join(REPOSITORY, 'a=b.js')}`],
+  ['--other good=bench/main.ts', '--other cannot use the name good'],
+  ['--other kask=bench/main.ts', '--other cannot use the name kask'],
+  ['--other a=bench/main.ts --other a=bench/main.ts', '--other cannot use the name a'],
+  ['saturated --write', '--write takes no other arguments'],
+  ['--rounds 1 --write', '--write takes no other arguments'],
 ])('rejects "%s" before it measures anything', (args, message) => {
   const { status, stderr } = spawnSync(
     process.execPath,

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -19,7 +19,7 @@ const USAGE = `npm run bench -- [ROW…] [options]
 Compares the service with a Go service of the same interface, on one Cassandra node.
 Rows: ${ROW_NAMES.join(', ')}; all by default
   --rounds N           rounds of each row (default: 9)
-  --other NAME=FILE    also measures another build of Kask, by its dist/main.js; may be repeated
+  --other NAME=FILE    also measures another build of Kask, by its dist/main.js; may be repeated with other names
   --write              writes the results to docs/change/performance.md
   --help`;
 
@@ -48,6 +48,11 @@ const { values: options, positionals } = parseArgs({
     help: { type: 'boolean' },
   },
 });
+const others = options.other.map((text) => {
+  const [, name = '', file = ''] = /^([^=]+)=(.+)$/.exec(text) ?? [];
+  // A service runs in a temporary directory.
+  return { name, main: path.resolve(file) };
+});
 const mistake = findMistake();
 if (options.help) console.log(USAGE);
 else if (mistake) {
@@ -59,25 +64,30 @@ function findMistake(): string | undefined {
   const unknown = positionals.find((name) => !ROW_NAMES.includes(name));
   if (unknown !== undefined) return `unknown row: ${unknown}`;
   if (!/^[1-9]\d*$/.test(options.rounds)) return '--rounds needs a positive integer';
-  if (options.other.some((text) => !/^[^=]+=./.test(text))) return '--other needs NAME=FILE';
-  // The results replace all tables of the page.
-  if (options.write && (positionals.length > 0 || options.other.length > 0))
-    return '--write needs all rows, and no --other';
+  const names = new Set(['kask']);
+  for (const { name, main } of others) {
+    if (!name) return '--other needs NAME=FILE';
+    // A name that starts with `go` marks a Go service.
+    if (name.startsWith('go') || names.has(name)) return `--other cannot use the name ${name}`;
+    if (!existsSync(main)) return `no such file: ${main}`;
+    names.add(name);
+  }
+  // The page describes a run of all rows with the default options.
+  if (options.write && process.argv.slice(2).length > 1) return '--write takes no other arguments';
   return undefined;
 }
 
 async function run(): Promise<void> {
   const isChosen = (name: string): boolean => positionals.length === 0 || positionals.includes(name);
   mkdirSync(path.join(REPOSITORY, '.cache/bench'), { recursive: true });
+  const reference = await buildPrograms();
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-bench-'));
   const authority = CertificateAuthority.create(directory, 'Benchmark');
   const keyPair = authority.issueServer('server', { addresses: ['127.0.0.1'] });
-  const reference = await buildPrograms();
   const cluster = await startCassandra();
   try {
     const kask = kaskOnCassandra(cluster);
-    const others = options.other.map((text) => text.split('=') as [string, string]);
-    const builds = [kask, ...others.map(([name, main]) => kaskOnCassandra(cluster, name, main))];
+    const builds = [kask, ...others.map(({ name, main }) => kaskOnCassandra(cluster, name, main))];
     const peers = [...goReferences(reference, cluster), ...builds];
     await preloadWith(peers[0] as Peer);
     const lines: string[][] = [];
