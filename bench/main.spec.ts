@@ -4,10 +4,11 @@ import { REPOSITORY } from '../test/harness/repository.js';
 
 it.each([
   ['saturatde', 'unknown row: saturatde'],
+  ['--ronuds 3', "Unknown option '--ronuds'"],
+  ['--rounds', "Option '--rounds <value>' argument missing"],
   ['--rounds none', '--rounds needs a positive integer'],
   ['--other before', '--other needs NAME=FILE'],
   ['--other before=a=b.js', `no such file: ${path.join(REPOSITORY, 'a=b.js')}`],
-  ['--other good=bench/main.ts', '--other cannot use the name good'],
   ['--other kask=bench/main.ts', '--other cannot use the name kask'],
   ['--other a=bench/main.ts --other a=bench/main.ts', '--other cannot use the name a'],
   ['saturated --write', '--write takes no other arguments'],

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 import { ExitCode } from '../src/commands/terminal.js';
 import { CertificateAuthority } from '../test/harness/certificates.js';
-import type { KaskProcess } from '../test/harness/kask.js';
+import { KaskProcess } from '../test/harness/kask.js';
 import { peakMib } from '../test/harness/process-memory.js';
 import { REPOSITORY } from '../test/harness/repository.js';
 import { buildPrograms, type Figures, idleCpuMs, measure, preload, send, type Traffic } from './load.js';
@@ -34,51 +34,63 @@ const IDLE_SECONDS = 10;
 const OPEN_CONNECTIONS = 4_000;
 const ROUNDS_WITH_CONNECTIONS = 5;
 
+interface Options {
+  rowNames: string[];
+  rounds: number;
+  others: { name: string; main: string }[];
+  write?: boolean;
+  help?: boolean;
+}
+
 interface RunningPeer {
   name: string;
   kask: KaskProcess;
 }
 
-const { values: options, positionals } = parseArgs({
-  allowPositionals: true,
-  options: {
-    rounds: { type: 'string', default: '9' },
-    other: { type: 'string', multiple: true, default: [] },
-    write: { type: 'boolean' },
-    help: { type: 'boolean' },
-  },
-});
-const others = options.other.map((text) => {
-  const [, name = '', file = ''] = /^([^=]+)=(.+)$/.exec(text) ?? [];
-  // A service runs in a temporary directory.
-  return { name, main: path.resolve(file) };
-});
-const mistake = findMistake();
+let options: Options;
+try {
+  options = parseOptions(process.argv.slice(2));
+} catch (error) {
+  console.error(`${(error as Error).message}\n\n${USAGE}`);
+  process.exit(ExitCode.usage);
+}
 if (options.help) console.log(USAGE);
-else if (mistake) {
-  console.error(`${mistake}\n\n${USAGE}`);
-  process.exitCode = ExitCode.usage;
-} else await run();
+else await run();
 
-function findMistake(): string | undefined {
-  const unknown = positionals.find((name) => !ROW_NAMES.includes(name));
-  if (unknown !== undefined) return `unknown row: ${unknown}`;
-  if (!/^[1-9]\d*$/.test(options.rounds)) return '--rounds needs a positive integer';
+/** Throws an error that names the first mistake in the arguments. */
+function parseOptions(args: string[]): Options {
+  const { values, positionals: rowNames } = parseArgs({
+    args,
+    allowPositionals: true,
+    options: {
+      rounds: { type: 'string', default: '9' },
+      other: { type: 'string', multiple: true, default: [] },
+      write: { type: 'boolean' },
+      help: { type: 'boolean' },
+    },
+  });
+  const unknown = rowNames.find((name) => !ROW_NAMES.includes(name));
+  if (unknown !== undefined) throw new Error(`unknown row: ${unknown}`);
+  if (!/^[1-9]\d*$/.test(values.rounds)) throw new Error('--rounds needs a positive integer');
   const names = new Set(['kask']);
-  for (const { name, main } of others) {
-    if (!name) return '--other needs NAME=FILE';
-    // A name that starts with `go` marks a Go service.
-    if (name.startsWith('go') || names.has(name)) return `--other cannot use the name ${name}`;
-    if (!existsSync(main)) return `no such file: ${main}`;
+  const others = values.other.map((text) => {
+    const [, name, file] = /^([^=]+)=(.+)$/.exec(text) ?? [];
+    if (!name || !file) throw new Error('--other needs NAME=FILE');
+    if (names.has(name)) throw new Error(`--other cannot use the name ${name}`);
     names.add(name);
-  }
+    // A service runs in a temporary directory.
+    const main = path.resolve(file);
+    if (!existsSync(main)) throw new Error(`no such file: ${main}`);
+    return { name, main };
+  });
   // The page describes a run of all rows with the default options.
-  if (options.write && process.argv.slice(2).length > 1) return '--write takes no other arguments';
-  return undefined;
+  if (values.write && args.length > 1) throw new Error('--write takes no other arguments');
+  return { ...values, rowNames, rounds: Number(values.rounds), others };
 }
 
 async function run(): Promise<void> {
-  const isChosen = (name: string): boolean => positionals.length === 0 || positionals.includes(name);
+  const { rowNames, others } = options;
+  const isChosen = (name: string): boolean => rowNames.length === 0 || rowNames.includes(name);
   mkdirSync(path.join(REPOSITORY, '.cache/bench'), { recursive: true });
   const reference = await buildPrograms();
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-bench-'));
@@ -86,29 +98,32 @@ async function run(): Promise<void> {
   const keyPair = authority.issueServer('server', { addresses: ['127.0.0.1'] });
   const cluster = await startCassandra();
   try {
-    const kask = kaskOnCassandra(cluster);
-    const builds = [kask, ...others.map(({ name, main }) => kaskOnCassandra(cluster, name, main))];
-    const peers = [...goReferences(reference, cluster), ...builds];
-    await preloadWith(peers[0] as Peer);
+    const references = goReferences(reference, cluster);
+    const builds = [
+      kaskOnCassandra(cluster),
+      ...others.map(({ name, main }) => kaskOnCassandra(cluster, name, main)),
+    ];
+    await preloadWith(references[0] as Peer);
     const lines: string[][] = [];
     const peaks: string[][] = [];
     for (const tls of [undefined, keyPair]) {
       const rows = ROWS.filter(({ name, traffic }) => isChosen(name) && traffic.isTls === (tls && true));
       if (rows.length === 0) continue;
+      const goProcesses = await Promise.all(references.map(({ start }) => start(tls)));
       const running = await Promise.all(
-        peers.map(async ({ name, start }) => ({ name, kask: await start(tls) })),
+        builds.map(async ({ name, start }) => ({ name, kask: await start(tls) })),
       );
-      lines.push(...(await compare(running, rows)));
-      for (const { name, kask } of running.slice(-builds.length))
+      lines.push(...(await compare(running, goProcesses, rows)));
+      for (const { name, kask } of running)
         peaks.push([tls ? `${name}, with TLS` : name, withVerdict(peakMib([kask.pid]), 0, 100)]);
-      await Promise.all(running.map(({ kask }) => kask.kill()));
+      await KaskProcess.killAll();
     }
     const sections = [
       `Measured on ${new Date().toISOString().slice(0, 10)} with Node.js ${process.version}.`,
     ];
     if (lines.length > 0)
       sections.push(table(HEAD, lines), table(['Peak memory under these loads', 'MiB'], peaks));
-    if (isChosen('process')) sections.push(await measureProcess(kask));
+    if (isChosen('process')) for (const build of builds) sections.push(await measureProcess(build));
     const results = sections.join('\n\n');
     console.log(results);
     if (options.write) await writePage(results);
@@ -129,27 +144,31 @@ async function preloadWith({ start }: Peer): Promise<void> {
  * Measures all peers in each round, in random order: disturbances of the machine then affect all of them. Only one gets requests at a time,
  * because peers change each other's CPU time through the caches of the processor.
  */
-async function compare(running: RunningPeer[], rows: Row[]): Promise<string[][]> {
-  for (const { name, kask } of running)
-    await (name.startsWith('go') ? send(kask, SATURATED, 1) : warmUp(kask, SATURATED, WARM_UP.attacks));
+async function compare(builds: RunningPeer[], references: KaskProcess[], rows: Row[]): Promise<string[][]> {
+  for (const reference of references) await send(reference, SATURATED, 1);
+  for (const { kask } of builds) await warmUp(kask, SATURATED, WARM_UP.attacks);
+  const peers = [...references, ...builds.map(({ kask }) => kask)];
   const lines: string[][] = [];
   for (const row of rows) {
     const attacks = row.traffic.closesConnections ? WARM_UP.attacksWithNewConnections : 1;
-    for (const { kask } of running.filter(({ name }) => !name.startsWith('go')))
-      await warmUp(kask, { ...row.traffic, rate: undefined }, attacks);
-    const rounds = new Map<string, Figures[]>(running.map(({ name }) => [name, []]));
-    for (let round = 0; round < Number(options.rounds); round++) {
-      for (const { name, kask } of running.toSorted(() => Math.random() - 0.5))
-        rounds.get(name)?.push(await measure(kask, row.traffic, row.seconds ?? SECONDS));
+    for (const { kask } of builds) await warmUp(kask, { ...row.traffic, rate: undefined }, attacks);
+    const rounds = new Map<KaskProcess, Figures[]>(peers.map((peer) => [peer, []]));
+    const roundsOf = (peer: KaskProcess): Figures[] => rounds.get(peer)!;
+    for (let round = 0; round < options.rounds; round++) {
+      for (const peer of peers.toSorted(() => Math.random() - 0.5))
+        roundsOf(peer).push(await measure(peer, row.traffic, row.seconds ?? SECONDS));
     }
-    for (const name of rounds.keys()) {
-      if (name.startsWith('go')) continue;
-      const title = name === 'kask' ? row.title : `${row.title} (${name})`;
-      lines.push(resultsOf({ ...row, title }, name, rounds));
+    for (const { name, kask } of builds) {
+      const title = withName(row.title, name);
+      lines.push(resultsOf({ ...row, title }, roundsOf(kask), references.map(roundsOf)));
       process.stderr.write(`${lines.at(-1)?.join('  ')}\n`);
     }
   }
   return lines;
+}
+
+function withName(title: string, buildName: string): string {
+  return buildName === 'kask' ? title : `${title} (${buildName})`;
 }
 
 async function warmUp(kask: KaskProcess, traffic: Traffic, attacks: number): Promise<void> {
@@ -157,7 +176,7 @@ async function warmUp(kask: KaskProcess, traffic: Traffic, attacks: number): Pro
 }
 
 /** Start time and idle CPU time of new processes, and the latency beside many open connections. */
-async function measureProcess({ start }: Peer): Promise<string> {
+async function measureProcess({ name, start }: Peer): Promise<string> {
   const processes: KaskProcess[] = [];
   const startMs: number[] = [];
   for (let round = 0; round < 3; round++) {
@@ -175,7 +194,7 @@ async function measureProcess({ start }: Peer): Promise<string> {
   const idleMs = await Promise.all(processes.map((kask) => idleCpuMs(kask, IDLE_SECONDS)));
   await Promise.all(processes.map((kask) => kask.kill()));
   return table(
-    ['Process', ''],
+    [withName('Process', name), ''],
     [
       ['start to first answer, ms', withVerdict(median(startMs), 0, 600)],
       ['CPU time when idle, ms/s', withVerdict(median(idleMs), 1, 2)],

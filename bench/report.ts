@@ -8,8 +8,8 @@ const PAGE = path.join(REPOSITORY, 'docs/change/performance.md');
 const BEGIN = '<!-- results -->';
 const END = '<!-- /results -->';
 
-/** The figures of each service, one entry per round. */
-export type Rounds = ReadonlyMap<string, readonly Figures[]>;
+/** The figures of one service, one entry per round. */
+type Rounds = readonly Figures[];
 
 export function table(head: string[], rows: string[][]): string {
   const line = (cells: string[]): string => `| ${cells.join(' | ')} |`;
@@ -19,10 +19,10 @@ export function table(head: string[], rows: string[][]): string {
 export const HEAD = ['Load', 'CPU', 'µs', 'p50', 'ms', 'p99', 'ms'];
 
 /** Ratios of a service to the best Go reference in the same round, and medians of both. */
-export function resultsOf({ title, maxCpu }: Row, name: string, rounds: Rounds): string[] {
+export function resultsOf({ title, maxCpu }: Row, rounds: Rounds, references: Rounds[]): string[] {
   const cells = (measure: keyof Figures, digits: number, goal?: number): string[] => {
-    const own = valuesOf(rounds, name, measure);
-    const reference = bestReference(rounds, measure);
+    const own = valuesOf(rounds, measure);
+    const reference = bestOf(references, measure);
     const ratio = median(own.map((value, round) => value / (reference[round] as number)));
     const medians = [own, reference].map((values) => median(values).toFixed(digits));
     return [withVerdict(ratio, 2, goal), medians.join(' / ')];
@@ -62,14 +62,11 @@ export async function writePage(results: string): Promise<void> {
   writeFileSync(PAGE, await format(text, { ...(await resolveConfig(PAGE)), parser: 'markdown' }));
 }
 
-function bestReference(rounds: Rounds, measure: keyof Figures): number[] {
-  const references = [...rounds.keys()].filter((name) => name.startsWith('go'));
-  const [best] = references
-    .map((name) => valuesOf(rounds, name, measure))
-    .sort((a, b) => median(a) - median(b));
+function bestOf(references: Rounds[], measure: keyof Figures): number[] {
+  const [best] = references.map((rounds) => valuesOf(rounds, measure)).sort((a, b) => median(a) - median(b));
   return best as number[];
 }
 
-function valuesOf(rounds: Rounds, name: string, measure: keyof Figures): number[] {
-  return (rounds.get(name) ?? []).map((figures) => figures[measure]);
+function valuesOf(rounds: Rounds, measure: keyof Figures): number[] {
+  return rounds.map((figures) => figures[measure]);
 }
