@@ -85,6 +85,13 @@ export async function measure(peer: KaskProcess, traffic: Traffic, seconds: numb
   return { cpuMicros: cpuMicros / results.length, p50Ms: percentile(0.5), p99Ms: percentile(0.99) };
 }
 
+/** Returns the items in a random order. Each order is equally likely, which a sort with a random comparison does not achieve. */
+export function shuffled<T>(items: readonly T[]): T[] {
+  const result: T[] = [];
+  for (const item of items) result.splice(randomInt(result.length + 1), 0, item);
+  return result;
+}
+
 /** CPU time of an idle process, in milliseconds per second. */
 export async function idleCpuMs({ pid }: KaskProcess, seconds: number): Promise<number> {
   await sleep(1_000); // until the connections of the last requests are closed

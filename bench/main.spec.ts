@@ -9,8 +9,10 @@ it.each([
   ['--rounds none', '--rounds needs a positive integer'],
   ['--other before', '--other needs NAME=FILE'],
   ['--other before=a=b.js', `no such file: ${path.join(REPOSITORY, 'a=b.js')}`],
-  ['--other kask=bench/main.ts', '--other cannot use the name kask'],
-  ['--other a=bench/main.ts --other a=bench/main.ts', '--other cannot use the name a'],
+  ['--other before=bench', 'not an executable file'],
+  ['--other before=bench/main.ts', 'not an executable file'],
+  ['--other kask=.ci/run', '--other cannot use the name kask'],
+  ['--other a=.ci/run --other a=.ci/run', '--other cannot use the name a'],
   ['saturated --write', '--write takes no other arguments'],
   ['--rounds 1 --write', '--write takes no other arguments'],
 ])('rejects "%s" before it measures anything', (args, message) => {

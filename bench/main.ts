@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -9,7 +9,16 @@ import { CertificateAuthority } from '../test/harness/certificates.js';
 import { KaskProcess } from '../test/harness/kask.js';
 import { peakMib } from '../test/harness/process-memory.js';
 import { REPOSITORY } from '../test/harness/repository.js';
-import { buildPrograms, type Figures, idleCpuMs, measure, preload, send, type Traffic } from './load.js';
+import {
+  buildPrograms,
+  type Figures,
+  idleCpuMs,
+  measure,
+  preload,
+  send,
+  shuffled,
+  type Traffic,
+} from './load.js';
 import { goReferences, kaskOnCassandra, type Peer, startCassandra } from './peers.js';
 import { HEAD, median, resultsOf, table, withVerdict, writePage } from './report.js';
 import { MAX_P99, type Row, ROWS, SATURATED } from './rows.js';
@@ -80,7 +89,9 @@ function parseOptions(args: string[]): Options {
     names.add(name);
     // A service runs in a temporary directory.
     const main = path.resolve(file);
-    if (!existsSync(main)) throw new Error(`no such file: ${main}`);
+    const stats = statSync(main, { throwIfNoEntry: false });
+    if (!stats) throw new Error(`no such file: ${main}`);
+    if (!stats.isFile() || !(stats.mode & 0o111)) throw new Error(`not an executable file: ${main}`);
     return { name, main };
   });
   // The page describes a run of all rows with the default options.
@@ -155,7 +166,7 @@ async function compare(builds: RunningPeer[], references: KaskProcess[], rows: R
     const rounds = new Map<KaskProcess, Figures[]>(peers.map((peer) => [peer, []]));
     const roundsOf = (peer: KaskProcess): Figures[] => rounds.get(peer)!;
     for (let round = 0; round < options.rounds; round++) {
-      for (const peer of peers.toSorted(() => Math.random() - 0.5))
+      for (const peer of shuffled(peers))
         roundsOf(peer).push(await measure(peer, row.traffic, row.seconds ?? SECONDS));
     }
     for (const { name, kask } of builds) {
