@@ -1,5 +1,5 @@
 #!/usr/bin/env -S MALLOC_TRIM_THRESHOLD_=524288 node --max-semi-space-size=2 --v8-pool-size=1 --nomemory-reducer
-// Sets up V8 and runs the bundle of kask.ts (docs/change/decisions/0019). ADR 0020 explains the first line.
+// Sets up V8 and runs the bundle of kask.ts (ADR 0019). ADR 0020 explains the first line.
 // Linux before 5.1 reads only 127 bytes of it.
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
