@@ -26,11 +26,13 @@ import { MAX_P99, type Row, ROWS, SATURATED } from './rows.js';
 const ROW_NAMES = [...ROWS.map(({ name }) => name), 'process'];
 const USAGE = `npm run bench -- [ROW…] [options]
 Compares the service with a Go service of the same interface, on one Cassandra node.
+Needs an idle machine with Linux, Java 17, Maven, Go 1.25 or later, and the official build of the Dockerfile's Node.js version.
 Rows: ${ROW_NAMES.join(', ')}; all by default
   --rounds N           rounds of each row (default: 9)
   --other NAME=FILE    also measures another build of Kask, by its dist/main.js; may be repeated with other names
-  --write              writes the results to docs/change/performance.md
-  --help`;
+  --write              writes the results to docs/change/performance.md; npm run docs then draws the picture
+  --help
+Compare builds only within one run. Two processes of one build differ by up to a fifth: measure several, each with its own --other.`;
 
 const SECONDS = 0.7;
 /**
