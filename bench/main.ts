@@ -30,9 +30,11 @@ Needs an idle machine with Linux, Java 17, Maven, Go 1.25 or later, and the offi
 Rows: ${ROW_NAMES.join(', ')}; all by default
   --rounds N           rounds of each row (default: 9)
   --other NAME=FILE    also measures another build of Kask, by its dist/main.js; may be repeated with other names
-  --write              writes the results to docs/change/performance.md; npm run docs then draws the picture
+  --write              writes the results to docs/change/performance.md; takes no other arguments.
+                       Then npm run docs draws the picture.
   --help
-Compare builds only within one run. Two processes of one build differ by up to a fifth: measure several, each with its own --other.`;
+Compare builds only within one run. The CPU time of two processes of one build differs by up to a fifth.
+Pass each build several times, with different names.`;
 
 const SECONDS = 0.7;
 /**
