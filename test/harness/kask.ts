@@ -8,6 +8,8 @@ import { Guardian } from './guardian.js';
 import { REPOSITORY } from './repository.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
+/** The reason that the service logs if it listens before its first attempt to connect has ended. */
+export const STILL_CONNECTING = 'not connected to Cassandra: no attempt has ended yet';
 
 export type LogLine = Record<string, unknown> & { msg: string; level: string };
 
@@ -79,17 +81,13 @@ export class KaskProcess {
     return new KaskProcess(child, directory, all.base_uri, file, options.lastCommand);
   }
 
-  /** Resolves when the service listens. */
+  /** Resolves when the service listens, and has connected to Cassandra or failed to. */
   static async start(settings: Record<string, unknown>, options: KaskOptions = {}): Promise<KaskProcess> {
     const kask = KaskProcess.spawn(settings, options);
-    const listening = await kask
-      .waitForLog((line) => line.msg === 'listening', options.startTimeoutMs ?? 60_000)
-      .catch((error: unknown) => {
-        void kask.kill();
-        throw error;
-      });
-    kask.origin = listening.origin as string;
-    kask.management = (listening.management ?? '') as string;
+    await kask.untilStarted(options.startTimeoutMs ?? 60_000).catch((error: unknown) => {
+      void kask.kill();
+      throw error;
+    });
     return kask;
   }
 
@@ -146,5 +144,18 @@ export class KaskProcess {
   async kill(): Promise<void> {
     this.signal('SIGKILL');
     await this.exited;
+  }
+
+  /** Reads the log, because a request for the readiness would appear in the metrics that tests check. */
+  private async untilStarted(timeoutMs: number): Promise<void> {
+    const listening = await this.waitForLog(({ msg }) => msg === 'listening', timeoutMs);
+    this.origin = listening.origin as string;
+    this.management = (listening.management ?? '') as string;
+    // The service waits only one second for Cassandra before it listens. On a busy machine, connecting takes longer.
+    if (!this.logs().some(({ reason }) => reason === STILL_CONNECTING)) return;
+    await this.waitForLog(
+      ({ msg, reason }) => /^storage (serves again|does not serve)$/.test(msg) && reason !== STILL_CONNECTING,
+      timeoutMs,
+    );
   }
 }

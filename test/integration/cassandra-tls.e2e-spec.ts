@@ -44,7 +44,7 @@ const write = (service: KaskProcess, value: string | Buffer = 'Ada'): Promise<Re
 
 /** The reason for which it never became ready. */
 async function refusal(service: KaskProcess): Promise<string> {
-  const reason = await untilNotReady(service, /^(?!.*no attempt has ended yet)/);
+  const reason = await untilNotReady(service, /^not connected to Cassandra/);
   expect((await read(service)).status).toBe(503);
   return reason;
 }

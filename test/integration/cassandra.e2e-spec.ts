@@ -5,7 +5,7 @@ import { PROTOCOL } from '../harness/cassandra/node-client.js';
 import { eventually } from '../harness/cassandra/poll.js';
 import { sharedCassandra } from '../harness/cassandra/shared-cluster.js';
 import { CqlProxy, type Execution } from '../harness/cql-proxy.js';
-import { KaskProcess, type LogLine } from '../harness/kask.js';
+import { KaskProcess, type LogLine, STILL_CONNECTING } from '../harness/kask.js';
 import { metric } from '../harness/metrics.js';
 import { readiness, untilNotReady, untilReady } from '../harness/readiness.js';
 
@@ -71,7 +71,28 @@ describe('a table of the Go service', () => {
   }
 
   it('makes the service ready at once', async () => {
-    expect(await readiness(kask)).toEqual({ status: 200, reason: undefined });
+    // This holds only if connecting takes less than a second, so a busy machine may need several starts.
+    await eventually(async () => {
+      const service = await start();
+      const answer = await readiness(service);
+      await service.kill();
+      expect(lines(service, 'ERROR')).toEqual([]);
+      expect(answer).toEqual({ status: 200, reason: undefined });
+    }, 45_000);
+  });
+
+  it('is used after a connection that takes longer than the start of the service', async () => {
+    const proxy = await CqlProxy.start(hosts[0] as string, port);
+    // Connecting takes more than three round trips, and the service waits for it for one second.
+    proxy.delayMs = 400;
+    try {
+      const service = await start({ hosts: ['127.0.0.1'], port: proxy.port });
+      await request(service.origin).post(service.path('slow')).send('Ada').expect(201);
+      expect(lines(service, 'ERROR')).toMatchObject([{ reason: STILL_CONNECTING }]);
+      await service.kill();
+    } finally {
+      await proxy.stop();
+    }
   });
 
   it.each(['', 'USING TTL 1000'])('has rows of other writers, which are read: %s', async (using) => {
@@ -308,9 +329,8 @@ describe('the readiness probe names a missing table, which kask schema apply cre
     const service = await start({ keyspace: `New_${id}` });
     const expected = `Cassandra has no usable session table: table "New_${id}"."values" is missing; run kask schema apply`;
     expect(await readiness(service)).toEqual({ status: 503, reason: expected });
-    expect(lines(service, 'ERROR').map(({ msg, reason }) => ({ msg, reason }))).toEqual([
-      { msg: 'storage does not serve', reason: expected },
-    ]);
+    const errors = lines(service, 'ERROR').filter(({ reason }) => reason !== STILL_CONNECTING);
+    expect(errors).toMatchObject([{ msg: 'storage does not serve', reason: expected }]);
     await session(service).expect(503).expect('Retry-After', '1');
 
     await applySchema({ keyspace: `New_${id}` });

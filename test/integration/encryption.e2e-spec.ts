@@ -228,8 +228,9 @@ describe('under load', () => {
     const service = await start(['value a', 'row a']);
     await put(service, MARK, VALUE).expect(201);
     writeFileSync(keyFile('keys-0'), 'value a: MARKEDSECRET\n');
-    const line = await service.waitForLog(({ level }) => level === 'ERROR');
+    const line = await service.waitForLog(({ faults }) => faults !== undefined);
     expect(line).toMatchObject({
+      level: 'ERROR',
       msg: 'cannot use the new encryption keys: the old ones stay in use',
       faults: ['line 1: the secret is not the base64 of 32 bytes'],
     });
