@@ -8,7 +8,7 @@ import { Guardian } from './guardian.js';
 import { REPOSITORY } from './repository.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
-/** The reason that the service logs if it listens before its first attempt to connect has ended. */
+/** Logged as `reason` if the service listens before its first attempt to connect has ended. */
 export const STILL_CONNECTING = 'not connected to Cassandra: no attempt has ended yet';
 
 export type LogLine = Record<string, unknown> & { msg: string; level: string };
@@ -146,7 +146,10 @@ export class KaskProcess {
     await this.exited;
   }
 
-  /** Reads the log, because a request for the readiness would appear in the metrics that tests check. */
+  /**
+   * Waits until the service listens, and then for the result of its first attempt to connect. The service logs a late failure
+   * only after ten seconds. Polling the readiness would be faster, but the log needs no TLS options and no socket path.
+   */
   private async untilStarted(timeoutMs: number): Promise<void> {
     const listening = await this.waitForLog(({ msg }) => msg === 'listening', timeoutMs);
     this.origin = listening.origin as string;

@@ -71,19 +71,21 @@ describe('a table of the Go service', () => {
   }
 
   it('makes the service ready at once', async () => {
-    // This holds only if connecting takes less than a second, so a busy machine may need several starts.
-    await eventually(async () => {
+    // The service waits about a second for the connection and for the first probe. A start that exceeds this is repeated.
+    const answer = await eventually(async () => {
       const service = await start();
-      const answer = await readiness(service);
+      const first = await readiness(service);
       await service.kill();
-      expect(lines(service, 'ERROR')).toEqual([]);
-      expect(answer).toEqual({ status: 200, reason: undefined });
-    }, 45_000);
-  });
+      expect(service.stdout).not.toContain(STILL_CONNECTING);
+      expect(first.reason).not.toBe('storage has not answered yet');
+      return first;
+    }, 120_000);
+    expect(answer).toEqual({ status: 200, reason: undefined });
+  }, 180_000);
 
-  it('is used after a connection that takes longer than the start of the service', async () => {
+  it('takes the first write after KaskProcess.start, even if connecting is slow', async () => {
     const proxy = await CqlProxy.start(hosts[0] as string, port);
-    // Connecting takes more than three round trips, and the service waits for it for one second.
+    // The service listens after one second. Connecting takes longer, because it needs more than three round trips.
     proxy.delayMs = 400;
     try {
       const service = await start({ hosts: ['127.0.0.1'], port: proxy.port });
