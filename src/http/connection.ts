@@ -45,6 +45,8 @@ export interface ConnectionOptions {
   closed: Record<CloseReason, number>;
 }
 
+const isUnread = (stream?: Socket | ServerResponse) => stream?.writableEnded && !stream.writableFinished;
+
 /** The connection of a client, from before its TLS handshake until it is closed. */
 export class HttpConnection implements LimitedConnection {
   requestsInFlight = 0;
@@ -167,7 +169,7 @@ export class HttpConnection implements LimitedConnection {
 
   /** Has to be called at intervals: a timer for each response would cost CPU time on every request. */
   closeIfSlowReader(now: number): void {
-    const written = [this.socket, this.current].find((each) => each?.writableEnded && !each.writableFinished);
+    const written = [this.socket, this.current].find(isUnread);
     if (!written) this.unread = undefined;
     else if (this.unread?.written !== written) this.unread = { written, since: now };
     else if (now - this.unread.since >= READ_TIMEOUT_MS) this.close('slow_reader');

@@ -85,13 +85,14 @@ export class HttpConnections {
     for (const connection of this.open) connection.closeIfIdleSince(Infinity);
   }
 
-  /** Has to be called every second. */
+  /** Has to be called every second. Requests wait while it runs, so it reads the clocks only once. */
   closeOverdue(): void {
     const now = performance.now();
+    const unixMs = Date.now();
     for (const connection of this.open) {
       connection.closeIfIdleSince(now - MAX_IDLE_MS);
       connection.closeIfSlowReader(now);
-      const untrustedMs = Date.now() - connection.trustedUntil;
+      const untrustedMs = unixMs - connection.trustedUntil;
       if (untrustedMs < 0) continue;
       connection.closeAfterNextResponse();
       if (untrustedMs >= UNTRUSTED_MS) connection.socket.destroy();
