@@ -45,6 +45,7 @@ export interface ConnectionOptions {
   closed: Record<CloseReason, number>;
 }
 
+/** Whether the service has ended the stream, but the client has not read all of it. */
 const isUnread = (stream?: Socket | ServerResponse) => stream?.writableEnded && !stream.writableFinished;
 
 /** The connection of a client, from before its TLS handshake until it is closed. */

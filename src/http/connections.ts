@@ -85,8 +85,9 @@ export class HttpConnections {
     for (const connection of this.open) connection.closeIfIdleSince(Infinity);
   }
 
-  /** Has to be called every second. Requests wait while it runs, so it reads the clocks only once. */
+  /** Closes idle, slow and no longer trusted connections. Has to be called every second. */
   closeOverdue(): void {
+    // The loop blocks requests, so it does not read the clocks for each connection.
     const now = performance.now();
     const unixMs = Date.now();
     for (const connection of this.open) {
