@@ -244,7 +244,7 @@ describe('a wiki that cannot read sessions', () => {
     const response = await fetch(`${wiki.url}/index.php`, { headers });
     expect([response.status, response.headers.getSetCookie()]).toEqual([
       200,
-      [expect.stringMatching(/^testwiki_session=(?!a)/)],
+      [expect.stringMatching(/^testwiki_session=(?!a{32})\w{32};/)],
     ]);
     await wiki.stop();
   });
