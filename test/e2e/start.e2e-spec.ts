@@ -40,6 +40,17 @@ describe('the service', () => {
     expect(kask.stderr).not.toContain('undici');
   });
 
+  it.each([
+    ['embedded', embedded],
+    ['cassandra', cassandra],
+  ])('does not use WebAssembly with storage: %s', async (_, settings) => {
+    const script = `const original = WebAssembly;
+      Object.defineProperty(globalThis, 'WebAssembly', { get: () => (console.error(new Error('used')), original) });`;
+    const kask = await KaskProcess.start(settings(), { env: { NODE_OPTIONS: importOf(script) } });
+    await kask.stop();
+    expect(kask.stderr).toBe('');
+  });
+
   it('runs with the Node.js flags of its first line', async () => {
     const main = readFileSync(path.join(REPOSITORY, 'dist/main.js'), 'utf8');
     const flags = /^#!.* node (--.+)/.exec(main)?.[1]?.split(' ') ?? ['no flags'];
