@@ -64,7 +64,7 @@ await build({
     'import.meta.url': 'bundleUrl',
     // Nest's console logger is off, but its date format would take 7 MiB of memory. So Kask must not format dates with Intl.
     'Intl.DateTimeFormat': 'Object',
-    // `long`, a package of cassandra-driver, then calculates in JavaScript. V8's WebAssembly compiler would take 1.5 MiB.
+    // Without WebAssembly, `long` (a dependency of cassandra-driver) calculates in JavaScript. This saves 1.5 MiB of memory.
     WebAssembly: 'undefined',
   },
   banner: { js: BANNER },

@@ -43,7 +43,7 @@ describe('the service', () => {
   it.each([
     ['embedded', embedded],
     ['cassandra', cassandra],
-  ])('does not use WebAssembly with storage: %s', async (_, settings) => {
+  ])('starts without WebAssembly with storage: %s', async (_, settings) => {
     const script = `const original = WebAssembly;
       Object.defineProperty(globalThis, 'WebAssembly', { get: () => (console.error(new Error('used')), original) });`;
     const kask = await KaskProcess.start(settings(), { env: { NODE_OPTIONS: importOf(script) } });
