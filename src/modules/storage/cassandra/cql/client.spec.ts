@@ -490,6 +490,23 @@ describe('a node that is deprioritized while a request waits for another', () =>
   });
 });
 
+describe('a request whose deadline passes while the process is paused', () => {
+  it.each<[string, (node: FakeNode) => unknown]>([
+    ['retried', (node) => node.close()],
+    ['hedged', () => pass(HEDGE_MS)],
+  ])('is not %s', async (_, cause) => {
+    const [first] = await connect(3);
+    first.answer = hang;
+    const result = failureOf(execute());
+    const now = performance.now.bind(performance);
+    jest.spyOn(performance, 'now').mockImplementation(() => now() + TIMEOUT_MS);
+    await cause(first);
+    await pass(TIMEOUT_MS);
+    expect(counts()).toEqual([1, 0, 0]);
+    expect(await result).toBeInstanceOf(errors.NoHostAvailableError);
+  });
+});
+
 describe('a request that waits for every datacenter', () => {
   const remove = (): Promise<unknown> => execute({ statement: DELETE });
 

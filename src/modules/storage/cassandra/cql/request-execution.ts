@@ -76,7 +76,7 @@ export class RequestExecution extends Expiring {
     // A coordinator forwards a write to one random node of each other datacenter. If that node hangs, the coordinator seems
     // slow, but may choose another one the next time.
     const node = this.nextNode() ?? (hedgePolicy.isGlobal ? plan[attempts.length % plan.length] : undefined);
-    if (!node) return;
+    if (!node || this.isLate) return;
     this.hedgeDelayMs *= hedgePolicy.budget.backoff;
     shared.wheel.add(this, performance.now() + this.hedgeDelayMs);
     if (!hedgePolicy.takeToken()) return this.suspectSilentNode();
@@ -126,10 +126,15 @@ export class RequestExecution extends Expiring {
     return untried.find(({ health }) => !health.isDeprioritized) ?? untried[0];
   }
 
-  /** Returns whether there was a further node. */
+  /** An attempt after the deadline would time out at once, and count against a healthy node and its connection. */
+  private get isLate(): boolean {
+    return performance.now() >= this.deadline;
+  }
+
+  /** Returns whether the request was sent to a further node. */
   private retry(): boolean {
     const node = this.nextNode();
-    if (!node) return false;
+    if (!node || this.isLate) return false;
     this.shared.options.onRetry?.();
     this.request.observer?.retried(node.address);
     this.sendTo(node);
