@@ -236,9 +236,9 @@ async function slowdownByConnections(few: KaskProcess, many: KaskProcess): Promi
   );
   const ratios: number[] = [];
   for (let round = 0; round < ROUNDS_WITH_CONNECTIONS; round++) {
-    const { p99Ms: fewMs } = await measure(few, traffic, SECONDS);
-    const { p99Ms: manyMs } = await measure(many, traffic, SECONDS);
-    ratios.push(manyMs / fewMs);
+    const p99Ms = new Map<KaskProcess, number>();
+    for (const kask of shuffled([few, many])) p99Ms.set(kask, (await measure(kask, traffic, SECONDS)).p99Ms);
+    ratios.push(p99Ms.get(many)! / p99Ms.get(few)!);
   }
   for (const socket of sockets) socket.destroy();
   return median(ratios);
