@@ -55,6 +55,9 @@ interface Options {
   help?: boolean;
 }
 
+/** A line of a table, by column title. */
+type Cells = Record<string, string>;
+
 interface RunningPeer {
   name: string;
   kask: KaskProcess;
@@ -120,7 +123,7 @@ async function run(): Promise<void> {
     ];
     await preloadWith(references[0] as Peer);
     const lines: string[][] = [];
-    const peaks: string[][] = [];
+    const perBuild = new Map<string, Cells>(builds.map(({ name }) => [name, {}]));
     for (const tls of [undefined, keyPair]) {
       const rows = ROWS.filter(({ name, traffic }) => isChosen(name) && traffic.isTls === (tls && true));
       if (rows.length === 0) continue;
@@ -130,15 +133,17 @@ async function run(): Promise<void> {
       );
       lines.push(...(await compare(running, goProcesses, rows)));
       for (const { name, kask } of running)
-        peaks.push([tls ? `${name}, with TLS` : name, withVerdict(peakMib([kask.pid]), 0, 100)]);
+        perBuild.get(name)![tls ? 'Peak MiB, TLS' : 'Peak MiB'] = withVerdict(peakMib([kask.pid]), 0, 100);
       await KaskProcess.killAll();
     }
     const sections = [
       `Measured on ${new Date().toISOString().slice(0, 10)} with Node.js ${process.version}.`,
     ];
-    if (lines.length > 0)
-      sections.push(table(HEAD, lines), table(['Peak memory under these loads', 'MiB'], peaks));
-    if (isChosen('process')) for (const build of builds) sections.push(await measureProcess(build));
+    if (lines.length > 0) sections.push(table(HEAD, lines));
+    if (isChosen('process'))
+      for (const build of builds) Object.assign(perBuild.get(build.name)!, await measureProcess(build));
+    const buildLines = [...perBuild].map(([name, cells]) => [name, ...Object.values(cells)]);
+    sections.push(table(['Build', ...Object.keys(perBuild.get('kask')!)], buildLines));
     const results = sections.join('\n\n');
     console.log(results);
     if (options.write) await writePage(results);
@@ -174,7 +179,7 @@ async function compare(builds: RunningPeer[], references: KaskProcess[], rows: R
         roundsOf(peer).push(await measure(peer, row.traffic, row.seconds ?? SECONDS));
     }
     for (const { name, kask } of builds) {
-      const title = withName(row.title, name);
+      const title = name === 'kask' ? row.title : `${row.title} (${name})`;
       lines.push(resultsOf({ ...row, title }, roundsOf(kask), references.map(roundsOf)));
       process.stderr.write(`${lines.at(-1)?.join('  ')}\n`);
     }
@@ -182,16 +187,12 @@ async function compare(builds: RunningPeer[], references: KaskProcess[], rows: R
   return lines;
 }
 
-function withName(title: string, buildName: string): string {
-  return buildName === 'kask' ? title : `${title} (${buildName})`;
-}
-
 async function warmUp(kask: KaskProcess, traffic: Traffic, attacks: number): Promise<void> {
   for (let i = 0; i < attacks; i++) await send(kask, traffic, WARM_UP.seconds);
 }
 
 /** Start time and idle CPU time of new processes, and the latency beside many open connections. */
-async function measureProcess({ name, start }: Peer): Promise<string> {
+async function measureProcess({ start }: Peer): Promise<Cells> {
   const processes: KaskProcess[] = [];
   const startMs: number[] = [];
   for (let round = 0; round < 3; round++) {
@@ -208,17 +209,11 @@ async function measureProcess({ name, start }: Peer): Promise<string> {
   );
   const idleMs = await Promise.all(processes.map((kask) => idleCpuMs(kask, IDLE_SECONDS)));
   await Promise.all(processes.map((kask) => kask.kill()));
-  return table(
-    [withName('Process', name), ''],
-    [
-      ['start to first answer, ms', withVerdict(median(startMs), 0, 600)],
-      ['CPU time when idle, ms/s', withVerdict(median(idleMs), 1, 2)],
-      [
-        `p99 with ${OPEN_CONNECTIONS} open connections, to that with ${SATURATED.connections}`,
-        withVerdict(slowdown, 2, MAX_P99),
-      ],
-    ],
-  );
+  return {
+    'First answer, ms': withVerdict(median(startMs), 0, 600),
+    'Idle CPU, ms/s': withVerdict(median(idleMs), 1, 2),
+    [`p99, ${OPEN_CONNECTIONS} / ${SATURATED.connections} connections`]: withVerdict(slowdown, 2, MAX_P99),
+  };
 }
 
 /** Opens idle connections to `many`, and returns the median ratio of its p99 to that of `few`. */

@@ -16,8 +16,6 @@ const STYLE = `
   .panel { fill: #f3f5f7 }
   .box { fill: #fff; stroke: #c5ccd3 }
   .line { fill: none; stroke: #818b98; stroke-width: 1.5 }
-  .lighter { opacity: 0.6 }
-  .lightest { opacity: 0.35 }
   .lost { stroke-dasharray: 5 4 }
   .kask { fill: #0a62c9 }
   .on-kask { fill: #fff }
@@ -214,51 +212,42 @@ interface Ratios {
   p99: number;
 }
 
-/** Reads the table that `npm run bench -- --write` writes: `| Load | CPU | µs | p50 | ms | p99 | ms |`. */
+/** Reads the first table that `npm run bench -- --write` writes: `| Load | CPU | µs | p50 | ms | p99 | ms |`. */
 function readRatios(): Ratios[] {
   const [, results = ''] = readFileSync(PERFORMANCE, 'utf8').split(/<!-- \/?results -->/);
-  return results.split('\n').flatMap((line) => {
+  const table = results.split('\n\n').find((block) => block.startsWith('|')) ?? '';
+  return table.split('\n').flatMap((line) => {
     const [, load = '', cpu, , p50, , p99] = line.split('|').map((cell) => cell.trim());
     const ratios = { cpu: parseFloat(cpu ?? ''), p50: parseFloat(p50 ?? ''), p99: parseFloat(p99 ?? '') };
     return Object.values(ratios).some(Number.isNaN) ? [] : [{ load, ...ratios }];
   });
 }
 
-/** Bars for Kask, and a line at 1 for the Go service. */
+/** A column of bars for each measure, with a line at 1 for the Go service. */
 function performance(rows: Ratios[]): Picture {
-  const [left, top, rowHeight] = [356, 72, 56];
-  const scale = 412 / Math.max(1.2, ...rows.flatMap(({ cpu, p50, p99 }) => [cpu, p50, p99]));
-  const reference = Math.round(left + scale);
-  const measures = [
-    ['cpu', 'CPU per request', 'kask'],
-    ['p50', 'p50 latency', 'kask lighter'],
-    ['p99', 'p99 latency', 'kask lightest'],
-  ] as const;
+  const [left, top, rowHeight, columnWidth] = [320, 34, 21, 160];
+  const scale = 116 / Math.max(1.2, ...rows.flatMap(({ cpu, p50, p99 }) => [cpu, p50, p99]));
   const bottom = top + rows.length * rowHeight;
+  const column = (x: number, measure: 'cpu' | 'p50' | 'p99', title: string): string[] => [
+    text(x - 34, 22, title, 'bold'),
+    ...rows.flatMap((row, i) => [
+      text(x - 34, top + 12 + i * rowHeight, row[measure].toFixed(2), 'small'),
+      `<rect x="${x}" y="${top + i * rowHeight}" width="${Math.round(row[measure] * scale)}" height="14" rx="3" class="kask"/>`,
+    ]),
+    path(`M${Math.round(x + scale)} ${top - 4}V${bottom}`, 'line lost'),
+  ];
   return {
     title: 'Kask compared with the Go service',
     description: rows
       .map(({ load, cpu, p50, p99 }) => `${load}: CPU per request ${cpu}, p50 ${p50}, p99 ${p99}.`)
       .join(' '),
-    height: bottom,
+    height: bottom + 6,
     shapes: [
-      text(16, 28, 'Shorter is better', 'small'),
-      ...measures.flatMap(([, name, style], i) => [
-        `<rect x="${left + i * 148}" y="16" width="14" height="14" rx="3" class="${style}"/>`,
-        text(left + 20 + i * 148, 28, name, 'small'),
-      ]),
-      text(reference, 56, 'Go service = 1', 'small middle'),
-      ...rows.flatMap(({ load, ...ratios }, i) => [
-        text(16, top + 24 + i * rowHeight, load),
-        ...measures.flatMap(([measure, , style], j) => {
-          const y = top + i * rowHeight + j * 14;
-          return [
-            `<rect x="${left}" y="${y}" width="${Math.round(ratios[measure] * scale)}" height="12" rx="3" class="${style}"/>`,
-            text(left - 6, y + 11, ratios[measure].toFixed(2), 'small end'),
-          ];
-        }),
-      ]),
-      path(`M${reference} 62V${bottom - 10}`, 'line lost'),
+      text(16, 22, 'Shorter is better. Dashed line: Go.', 'small'),
+      ...rows.map(({ load }, i) => text(16, top + 12 + i * rowHeight, load, 'small')),
+      ...column(left, 'cpu', 'CPU per request'),
+      ...column(left + columnWidth, 'p50', 'p50 latency'),
+      ...column(left + 2 * columnWidth, 'p99', 'p99 latency'),
     ],
   };
 }
