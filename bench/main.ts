@@ -210,9 +210,13 @@ async function measureProcess({ start }: Peer): Promise<Cells> {
   const idleMs = await Promise.all(processes.map((kask) => idleCpuMs(kask, IDLE_SECONDS)));
   await Promise.all(processes.map((kask) => kask.kill()));
   return {
-    'First answer, ms': withVerdict(median(startMs), 0, 600),
+    'Start, ms': withVerdict(median(startMs), 0, 600),
     'Idle CPU, ms/s': withVerdict(median(idleMs), 1, 2),
-    [`p99, ${OPEN_CONNECTIONS} / ${SATURATED.connections} connections`]: withVerdict(slowdown, 2, MAX_P99),
+    [`p99 ratio, ${OPEN_CONNECTIONS} to ${SATURATED.connections} connections`]: withVerdict(
+      slowdown,
+      2,
+      MAX_P99,
+    ),
   };
 }
 

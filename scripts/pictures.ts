@@ -225,8 +225,8 @@ function readRatios(): Ratios[] {
 
 /** A column of bars for each measure, with a line at 1 for the Go service. */
 function performance(rows: Ratios[]): Picture {
-  const [left, top, rowHeight, columnWidth] = [320, 34, 21, 160];
-  const scale = 116 / Math.max(1.2, ...rows.flatMap(({ cpu, p50, p99 }) => [cpu, p50, p99]));
+  const [left, top, rowHeight, columnWidth] = [316, 34, 21, 180];
+  const scale = 112 / Math.max(1.2, ...rows.flatMap(({ cpu, p50, p99 }) => [cpu, p50, p99]));
   const bottom = top + rows.length * rowHeight;
   const column = (x: number, measure: 'cpu' | 'p50' | 'p99', title: string): string[] => [
     text(x - 34, 22, title, 'bold'),
@@ -243,7 +243,7 @@ function performance(rows: Ratios[]): Picture {
       .join(' '),
     height: bottom + 6,
     shapes: [
-      text(16, 22, 'Shorter is better. Dashed line: Go.', 'small'),
+      text(16, 22, 'Dashed line: Go service = 1', 'small'),
       ...rows.map(({ load }, i) => text(16, top + 12 + i * rowHeight, load, 'small')),
       ...column(left, 'cpu', 'CPU per request'),
       ...column(left + columnWidth, 'p50', 'p50 latency'),
