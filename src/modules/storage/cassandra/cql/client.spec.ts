@@ -450,37 +450,36 @@ describe('a request to a node that does not answer', () => {
 });
 
 describe('a node that is deprioritized while a request waits for another', () => {
-  it.each<[string, (first: FakeNode, attempt: Attempt) => unknown]>([
+  let first: FakeNode, second: FakeNode, third: FakeNode;
+  let waiting: Attempt;
+  let result: Promise<unknown>;
+
+  beforeEach(async () => {
+    [first, second, third] = await connect(3);
+    first.answer = (attempt) => (waiting = attempt);
+    result = failureOf(execute());
+    first.answer = succeed;
+    second.answer = fail(REFUSAL);
+    await executeTimes(30);
+  });
+
+  it.each<[string, () => unknown]>([
     ['a hedge', () => pass(HEDGE_MS)],
-    ['a retry after an error', (_, attempt) => attempt.failed(REFUSAL)],
+    ['a retry after an error', () => waiting.failed(REFUSAL)],
     [
       'a retry after the other node is deprioritized too',
-      (first) => {
+      () => {
         first.answer = fail(REFUSAL);
         return executeTimes(30);
       },
     ],
   ])('is skipped by %s', async (_, cause) => {
-    const [first, second, third] = await connect(3);
-    let waiting!: Attempt;
-    first.answer = (attempt) => (waiting = attempt);
-    const result = failureOf(execute());
-    first.answer = succeed;
-    second.answer = fail(REFUSAL);
-    await executeTimes(30);
-    await cause(first, waiting);
+    await cause();
     expect([second, third].map(({ requests }) => requests.includes(waiting.request))).toEqual([false, true]);
     expect(await result).toBe('row');
   });
 
   it('gets the retry if no healthy node is left for the request', async () => {
-    const [first, second, third] = await connect(3);
-    let waiting!: Attempt;
-    first.answer = (attempt) => (waiting = attempt);
-    const result = failureOf(execute());
-    first.answer = succeed;
-    second.answer = fail(REFUSAL);
-    await executeTimes(30);
     second.answer = succeed;
     third.answer = (attempt) => attempt.request === waiting.request || attempt.failed(REFUSAL);
     waiting.failed(REFUSAL);
