@@ -28,7 +28,8 @@ const TICK_MS = 5;
 export class Load {
   /** By session, the number of the last write that was acknowledged. */
   readonly latest = new Map<string, number>();
-  readonly deleted: string[] = [];
+  /** By session, the answer to its DELETE, such as `202 delete_pending`. */
+  readonly deleted = new Map<string, string>();
   /** Sessions that were written and not deleted, oldest first. */
   private readonly sessions: string[] = [];
   private readonly inWrites = new Set<string>();
@@ -81,7 +82,7 @@ export class Load {
     if (this.inWrites.has(session)) return false;
     this.inWrites.add(session);
     const value = ++Load.writeCount;
-    const isStored = await this.request('POST', session, 201);
+    const isStored = (await this.request('POST', session, 201)).status === 201;
     if (isStored) this.latest.set(session, value);
     this.inWrites.delete(session);
     return isStored;
@@ -89,19 +90,19 @@ export class Load {
 
   private async delete(): Promise<void> {
     const session = this.sessions.shift() as string;
-    this.deleted.push(session);
+    this.deleted.set(session, 'no answer yet');
     this.latest.delete(session);
-    await this.request('DELETE', session, 204);
+    this.deleted.set(session, reasonOf(await this.request('DELETE', session, 204)));
   }
 
-  private async request(method: string, session: string, expected: number): Promise<boolean> {
+  private async request(method: string, session: string, expected: number): Promise<Reply> {
     const at = performance.now();
     const body = method === 'POST' ? Buffer.alloc(VALUE_BYTES, `${Load.writeCount} `) : undefined;
     const reply = await send(this.services.url(session), { method, body, timeoutMs: CLIENT_TIMEOUT_MS });
-    const isDeleted = reply.status === 404 && this.deleted.includes(session);
+    const isDeleted = reply.status === 404 && this.deleted.has(session);
     const failure = reply.status === expected || isDeleted ? undefined : `${method} ${reasonOf(reply)}`;
     this.samples.push({ at, durationMs: reply.durationMs, datacenter: this.datacenter, failure });
-    return failure === undefined;
+    return reply;
   }
 
   private anySession(from = 0): string {

@@ -96,9 +96,12 @@ export class Stage {
   async untilDeletedEverywhere(): Promise<void> {
     for (const kask of this.pools.flatMap(({ processes }) => processes))
       await eventually(async () => expect(await metric(kask, 'kask_pending_deletes')).toBe(0), 60_000);
-    const deleted = this.loads.flatMap((load) => load.deleted);
-    for (const url of deleted.flatMap((session) => this.pools.map((pool) => pool.url(session))))
-      await eventually(async () => expect((await send(url)).status).toBe(404), 10_000);
+    for (const [session, answerToDelete] of this.loads.flatMap((load) => [...load.deleted]))
+      for (const url of this.pools.map((pool) => pool.url(session)))
+        await eventually(async () => {
+          const { status } = await send(url);
+          expect({ session, answerToDelete, status }).toEqual({ session, answerToDelete, status: 404 });
+        }, 10_000);
   }
 
   /** Checks that clients read the latest value of every session in the datacenter where they have written it. */
