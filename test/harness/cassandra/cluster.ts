@@ -36,6 +36,8 @@ const MEMORY = '/dev/shm';
 const MEMORY_BYTES = 4 * 1024 ** 3;
 /** As in production. A keyspace with more replicas than nodes would be unavailable. */
 const REPLICAS = 3;
+/** Runs a command at the lowest priority. `chrt` is not enough: Linux first divides the CPU among autogroups, and each node has its own. */
+const LOW_PRIORITY = ['sh', '-c', 'echo 19 >/proc/self/autogroup; exec chrt --idle 0 "$@"', 'sh'];
 
 /** Cassandra nodes on loopback addresses, which end with the tests. */
 export class CassandraCluster {
@@ -74,7 +76,7 @@ export class CassandraCluster {
     const settings = { seeds: addresses, yaml: options.yaml ?? {}, ...access };
     const nodes = plans.map((plan) => {
       const files = writeNodeFiles(path.join(directory, plan.name), plan, settings);
-      const priority = options.isPolite && commandExists('chrt') ? ['chrt', '--idle', '0'] : [];
+      const priority = options.isPolite && commandExists('chrt') ? LOW_PRIORITY : [];
       const command = [...priority, java, ...javaArguments(files, classPath, plans.length, options.jvm)];
       return new CassandraNode(plan, files, command, options.partitions ? groupOf(plan.address) : undefined);
     });
