@@ -9,6 +9,7 @@ const VALUE = Buffer.from('a');
 const PLAIN = { ttlSeconds: 60 };
 const CONDITIONAL = { ttlSeconds: 60, condition: 'any' } as const;
 const REJECTED = { kind: 'unavailable' };
+const TIMEOUT_MS = 2_500;
 
 describe('MeasuredSessionStore', () => {
   let registry: Registry;
@@ -22,7 +23,7 @@ describe('MeasuredSessionStore', () => {
       set: () => new Promise(() => undefined),
       delete: () => Promise.resolve(OK),
     } as unknown as SessionStore;
-    store = new MeasuredSessionStore(inner, new Metrics(registry));
+    store = new MeasuredSessionStore(inner, new Metrics(registry), TIMEOUT_MS);
   });
 
   it.each([
@@ -54,19 +55,22 @@ describe('ConcurrencyLimit', () => {
   let rejected: number;
   /** Start times of the operations in progress. */
   let queue: number[];
+  /** Operations that have timed out. The storage still executes them before the others. */
+  let abandoned: number;
 
   beforeEach(() => {
     now = 0;
     jest.spyOn(performance, 'now').mockImplementation(() => now);
-    limit = new ConcurrencyLimit();
+    limit = new ConcurrencyLimit(TIMEOUT_MS);
     rejected = 0;
     queue = [];
+    abandoned = 0;
   });
   afterEach(() => jest.restoreAllMocks());
 
   /**
    * Simulates a storage that completes `capacity` operations a second, each after at least `latencyMs`, while clients start
-   * `demand` a second. Returns how many a second complete within the time limit of a request.
+   * `demand` a second. Returns how many a second complete within 1 s.
    */
   function load(
     seconds: number,
@@ -83,7 +87,9 @@ describe('ConcurrencyLimit', () => {
           queue.push(now);
         }
       }
-      for (due += (capacity * STEP_MS) / 1_000; due >= 1 && now - (queue[0] ?? now) >= latencyMs; due--) {
+      for (; now - (queue[0] ?? now) >= TIMEOUT_MS; abandoned++) limit.end(now - (queue.shift() as number));
+      for (due += (capacity * STEP_MS) / 1_000; due >= 1 && abandoned > 0; due--) abandoned--;
+      for (; due >= 1 && now - (queue[0] ?? now) >= latencyMs; due--) {
         const durationMs = now - (queue.shift() as number);
         if (durationMs <= 1_000) completedInTime++;
         limit.end(durationMs);
@@ -98,8 +104,8 @@ describe('ConcurrencyLimit', () => {
     expect([rejected, limit.max]).toEqual([0, 1_024]);
   });
 
-  it('rejects nothing because of a high latency at a low load', () => {
-    load(60, { capacity: 5_000, demand: 100, latencyMs: 900 });
+  it.each([900, 1_900])('rejects nothing because of a latency of %d ms at a low load', (latencyMs) => {
+    load(60, { capacity: 5_000, demand: 100, latencyMs });
     expect(rejected).toBe(0);
   });
 
@@ -121,6 +127,20 @@ describe('ConcurrencyLimit', () => {
   it.each([500, 2_000, 10_000])('keeps the throughput near a capacity of %d/s under overload', (capacity) => {
     load(10, { capacity, demand: 3 * capacity, latencyMs: 10 });
     expect(load(30, { capacity, demand: 3 * capacity, latencyMs: 10 })).toBeGreaterThan(0.9 * capacity);
+  });
+
+  it.each([
+    { capacity: 80, demand: 100 },
+    { capacity: 100, demand: 300 },
+  ])('keeps the throughput near $capacity/s at a low demand of $demand/s', (rates) => {
+    load(20, { ...rates, latencyMs: 10 });
+    expect(load(30, { ...rates, latencyMs: 10 })).toBeGreaterThan(0.9 * rates.capacity);
+  });
+
+  it('returns to 1,024 after an outage, even at a low load', () => {
+    load(60, { capacity: 0, demand: 1_000, latencyMs: 10 });
+    load(240, { capacity: 5_000, demand: 100, latencyMs: 10 });
+    expect(limit.max).toBe(1_024);
   });
 
   it('falls to 64 at least, and recovers within seconds', () => {

@@ -15,8 +15,11 @@ type Result = WriteResult['outcome'] | StorageErrorKind | 'error' | 'refused';
 
 /** Counts and times the operations of another store, and rejects those above a concurrency limit. */
 export class MeasuredSessionStore extends SessionStore {
-  private readonly limit = new ConcurrencyLimit();
-  /** Conditional writes wait for each other and for other datacenters. A limit of their own keeps them from blocking the rest. */
+  private readonly limit = new ConcurrencyLimit(this.timeoutMs);
+  /**
+   * Conditional writes wait for each other and for other datacenters. A limit of their own keeps them from blocking the rest.
+   * It ignores the timeout, because writes to one contended key time out without any overload.
+   */
   private readonly conditionalLimit = new ConcurrencyLimit();
   /** By the name that metrics use. Deletes have no limit: they are few and small, and clients do not repeat a logout. */
   private readonly operations = {
@@ -32,6 +35,7 @@ export class MeasuredSessionStore extends SessionStore {
   constructor(
     private readonly store: SessionStore,
     metrics: Metrics,
+    private readonly timeoutMs: number,
   ) {
     super();
     this.register(metrics);
@@ -130,8 +134,10 @@ const MIN_LIMIT = 64;
 const MAX_LIMIT = 2_048;
 const INCREASE = 1.05;
 const DECREASE = 0.8;
-/** The limit changes only if this share of it was used: otherwise latency says nothing about the limit. */
+/** The limit counts as used from this share on. Latency says little about a limit that is not used. */
 const USED_SHARE = 0.9;
+/** An unused limit falls if the mean duration exceeds this share of the timeout. At low request rates, timeouts keep it unused. */
+const TIMEOUT_SHARE = 0.8;
 /** The limit is adjusted after at least so much time and so many operations. */
 const WINDOW_MS = 100;
 const WINDOW_OPERATIONS = 20;
@@ -144,7 +150,7 @@ const DRIFT = 1.01;
 
 /**
  * Adapts the number of concurrent operations to what the storage sustains. Operations above it would only queue, and all
- * clients would time out (Little's law). The limit falls while most operations are slow, and rises while they are not. Both
+ * clients would time out (Little's law). A used limit falls while most operations are slow, and rises while they are not. Both
  * steps are factors, because an additive increase takes minutes to recover from an outage.
  */
 export class ConcurrencyLimit {
@@ -156,6 +162,9 @@ export class ConcurrencyLimit {
   private slow = 0;
   private totalMs = 0;
   private usualMs = MIN_SLOW_MS / SLOW_FACTOR;
+
+  /** `timeoutMs` is the time limit of an operation. Without it, an unused limit never falls. */
+  constructor(private readonly timeoutMs = Infinity) {}
 
   get isReached(): boolean {
     return this.running >= this.max;
@@ -175,14 +184,20 @@ export class ConcurrencyLimit {
   }
 
   private adjust(): void {
-    if (this.mostRunning >= this.max * USED_SHARE) {
-      const areMostSlow = this.slow * 2 > this.ended;
-      const max = Math.round(this.max * (areMostSlow ? DECREASE : INCREASE));
-      this.max = Math.min(Math.max(max, MIN_LIMIT), MAX_LIMIT);
-    }
-    this.usualMs = Math.min(this.usualMs * DRIFT, this.totalMs / this.ended);
+    const meanMs = this.totalMs / this.ended;
+    this.max = Math.min(Math.max(Math.round(this.nextLimit(meanMs)), MIN_LIMIT), MAX_LIMIT);
+    this.usualMs = Math.min(this.usualMs * DRIFT, meanMs);
     this.windowStart = performance.now();
     this.ended = this.slow = this.totalMs = 0;
     this.mostRunning = this.running;
+  }
+
+  private nextLimit(meanMs: number): number {
+    const { max, mostRunning } = this;
+    const areMostSlow = this.slow * 2 > this.ended;
+    if (meanMs > this.timeoutMs * TIMEOUT_SHARE) return Math.min(max, mostRunning) * DECREASE;
+    if (mostRunning >= max * USED_SHARE) return max * (areMostSlow ? DECREASE : INCREASE);
+    // An unused limit recovers slowly, because operations are also fast while they fail without a connection.
+    return max < INITIAL_LIMIT && !areMostSlow ? max + 1 : max;
   }
 }

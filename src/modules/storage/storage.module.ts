@@ -1,9 +1,10 @@
 import { type DynamicModule, Module, type Provider, type Type } from '@nestjs/common';
-import type { Settings } from '../../config/settings.js';
+import { Settings } from '../../config/settings.js';
 import { Metrics } from '../metrics/metrics.js';
 import { MeasuredSessionStore } from './measured-session-store.js';
 import { EncryptionKeyFiles } from './places/encryption-keys.js';
 import { SessionStore } from './session-store.js';
+import { storageTimeoutMs } from './storage-timeout.js';
 
 /** Provides the SessionStore that the setting `storage` selects. */
 @Module({})
@@ -12,8 +13,9 @@ export class StorageModule {
     const [Store, ...dependencies] = await (storage === 'cassandra' ? cassandra() : embedded());
     const sessionStore: Provider = {
       provide: SessionStore,
-      inject: [Store, Metrics],
-      useFactory: (store: SessionStore, metrics: Metrics) => new MeasuredSessionStore(store, metrics),
+      inject: [Store, Metrics, Settings],
+      useFactory: (store: SessionStore, metrics: Metrics, settings: Settings) =>
+        new MeasuredSessionStore(store, metrics, storageTimeoutMs(settings)),
     };
     return {
       module: StorageModule,
