@@ -36,8 +36,14 @@ const MEMORY = '/dev/shm';
 const MEMORY_BYTES = 4 * 1024 ** 3;
 /** As in production. A keyspace with more replicas than nodes would be unavailable. */
 const REPLICAS = 3;
-/** Runs a command at the lowest priority. `chrt` is not enough: Linux first divides the CPU among autogroups, and each node has its own. */
-const LOW_PRIORITY = ['sh', '-c', 'echo 19 >/proc/self/autogroup; exec chrt --idle 0 "$@"', 'sh'];
+/**
+ * Runs its arguments at the lowest priority. `chrt` is not enough: Linux first divides the CPU among autogroups, and each node has
+ * its own. Without CAP_SYS_ADMIN, Linux accepts only one change of an autogroup in 100 ms.
+ */
+const LOW_PRIORITY = `
+for attempt in $(seq 20); do echo 19 >/proc/self/autogroup && break; sleep 0.1; done 2>/dev/null
+exec chrt --idle 0 "$@"
+`;
 
 /** Cassandra nodes on loopback addresses, which end with the tests. */
 export class CassandraCluster {
@@ -76,7 +82,7 @@ export class CassandraCluster {
     const settings = { seeds: addresses, yaml: options.yaml ?? {}, ...access };
     const nodes = plans.map((plan) => {
       const files = writeNodeFiles(path.join(directory, plan.name), plan, settings);
-      const priority = options.isPolite && commandExists('chrt') ? LOW_PRIORITY : [];
+      const priority = options.isPolite && commandExists('chrt') ? ['sh', '-c', LOW_PRIORITY, 'sh'] : [];
       const command = [...priority, java, ...javaArguments(files, classPath, plans.length, options.jvm)];
       return new CassandraNode(plan, files, command, options.partitions ? groupOf(plan.address) : undefined);
     });
