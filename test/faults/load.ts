@@ -1,3 +1,4 @@
+import { eventually } from '../harness/cassandra/poll.js';
 import { type Reply, send } from '../harness/send.js';
 import type { ServicePool } from './service-pool.js';
 
@@ -44,8 +45,12 @@ export class Load {
     private readonly samples: Sample[],
   ) {}
 
-  async start(requestsPerSecond: number): Promise<void> {
-    for (let i = 0; i < SESSIONS; i++) await this.create();
+  /** Call this before `start`, while the cluster is healthy. */
+  async createSessions(): Promise<void> {
+    for (let i = 0; i < SESSIONS; i++) await eventually(async () => expect(await this.create()).toBe(true));
+  }
+
+  start(requestsPerSecond: number): void {
     const started = performance.now();
     let sent = 0;
     this.timer = setInterval(() => {
@@ -72,9 +77,11 @@ export class Load {
     else await this.delete();
   }
 
-  private async create(): Promise<void> {
+  private async create(): Promise<boolean> {
     const session = `session${Load.sessionCount++}`;
-    if (await this.write(session)) this.sessions.push(session);
+    const isStored = await this.write(session);
+    if (isStored) this.sessions.push(session);
+    return isStored;
   }
 
   /** Not concurrently for the same session: either of the values could be the latest. */

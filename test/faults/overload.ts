@@ -3,15 +3,17 @@ import type { KaskProcess } from '../harness/kask.js';
 import { residentMib } from '../harness/process-memory.js';
 import { send } from '../harness/send.js';
 import { Load } from './load.js';
-import type { Scenario } from './scenario.js';
-import type { Stage } from './stage.js';
+import { NO_FAILURE, type Scenario } from './scenario.js';
+import { REQUESTS_PER_SECOND, type Stage } from './stage.js';
 
 const OVERLOAD = 3;
 const MIN_GOODPUT = 0.8;
+/** Timeouts for each served request. */
+const MAX_TIMEOUTS = 0.1;
 const MAX_HEALTH_MS = 1_000;
 const MAX_GROWTH_MIB = 64;
-/** Enough to keep the slowed nodes busy. */
-const CLIENTS = 96;
+/** Clients that measure the peak. On a slow machine, the requests of many more clients all time out. */
+const CLIENTS = 24;
 const PEAK_MS = 10_000;
 const SETTLE_MS = 10_000;
 
@@ -25,11 +27,15 @@ export function overload(): Scenario {
   return {
     name: 'overload',
     title: 'Three times the requests that the nodes can serve',
+    prepare: (stage) => {
+      excess = new Load('eqiad', stage.services.eqiad, stage.samples);
+      return excess.createSessions();
+    },
     fail: async (stage) => {
       void slowDown(stage, end.signal);
       peak = await measurePeak(stage);
-      excess = new Load('eqiad', stage.services.eqiad, stage.samples);
-      await excess.start(OVERLOAD * peak);
+      // The peak does not include the usual load, which the nodes serve at the same time.
+      excess.start(OVERLOAD * (peak + REQUESTS_PER_SECOND) - REQUESTS_PER_SECOND);
       await sleep(SETTLE_MS);
       started = performance.now();
       health = watch(stage.services.eqiad.processes[0] as KaskProcess, end.signal);
@@ -42,11 +48,15 @@ export function overload(): Scenario {
     recoversWithinMs: 60_000,
     verify: async ({ samples }) => {
       const { slowestMs, growthMib, endedAt } = await health;
-      const served = samples.filter(
-        ({ at, datacenter, failure }) => at > started && at < endedAt && datacenter === 'eqiad' && !failure,
+      const measured = samples.filter(
+        ({ at, datacenter }) => at > started && at < endedAt && datacenter === 'eqiad',
       );
-      const goodput = (served.length * 1_000) / (endedAt - started);
-      console.log({ peak, goodput, slowestMs, growthMib });
+      const perSecond = (pattern: RegExp): number =>
+        (measured.filter(({ failure = '' }) => pattern.test(failure)).length * 1_000) / (endedAt - started);
+      const [goodput, rejected, timeouts] = [perSecond(NO_FAILURE), perSecond(/ 503 /), perSecond(/ 504 /)];
+      console.log({ peak, goodput, rejected, timeouts, slowestMs, growthMib });
+      expect(rejected).toBeGreaterThan(0);
+      expect(timeouts / goodput).toBeLessThan(MAX_TIMEOUTS);
       expect(goodput / peak).toBeGreaterThan(MIN_GOODPUT);
       expect(slowestMs).toBeLessThan(MAX_HEALTH_MS);
       expect(growthMib).toBeLessThan(MAX_GROWTH_MIB);
@@ -54,13 +64,13 @@ export function overload(): Scenario {
   };
 }
 
-/** Lets the nodes run for a tenth of the time: else the clients, on the same processors, would be the bottleneck. */
+/** Lets the nodes run for a third of the time: else the clients, on the same processors, would be the bottleneck. */
 async function slowDown({ cluster, eqiad }: Stage, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     for (const node of eqiad) cluster.freeze(node);
-    await sleep(90);
+    await sleep(65);
     for (const node of eqiad) cluster.thaw(node);
-    await sleep(10);
+    await sleep(35);
   }
 }
 

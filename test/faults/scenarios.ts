@@ -129,14 +129,16 @@ export const SCENARIOS: Scenario[] = [
   {
     name: 'service-first',
     title: 'The service starts before Cassandra',
-    fail: async (stage) => {
-      await killAll(stage);
-      await forAll(stage.pools, async (pool) => {
-        const [previous] = pool.processes;
-        await pool.start();
-        if (previous) await pool.stop(previous);
-      });
-    },
+    // A process that ends while all nodes are down loses its pending deletes (ADR 0006).
+    fail: (stage) =>
+      stage.allowLostDeletes(async () => {
+        await killAll(stage);
+        await forAll(stage.pools, async (pool) => {
+          const [previous] = pool.processes;
+          await pool.start();
+          if (previous) await pool.stop(previous);
+        });
+      }),
     lastsMs: NODE_FAILURE_MS,
     repair: (stage) => restart(stage, stage.cluster.nodes),
   },

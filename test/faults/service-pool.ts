@@ -31,9 +31,9 @@ export class ServicePool {
     await this.probe();
   }
 
-  /** The URL of a session at the process whose turn it is. If none is ready, requests go to any. */
+  /** Returns the URL of a session at the next ready process. If none is ready, uses the newest, because older ones may be draining. */
   url(session: string): string {
-    const candidates = this.ready.size > 0 ? [...this.ready] : this.processes;
+    const candidates = this.ready.size > 0 ? [...this.ready] : this.processes.slice(-1);
     return (candidates[this.requests++ % candidates.length] as KaskProcess).url(session);
   }
 

@@ -15,7 +15,7 @@ import { ServicePool } from './service-pool.js';
 const NODES = 3;
 const KEYSPACE = 'sessions';
 const TABLES = ['values', 'moved', 'atomic'];
-const REQUESTS_PER_SECOND = 50;
+export const REQUESTS_PER_SECOND = 50;
 /** New nodes need the CPU to compile their code. On a slow machine, a failure at that time makes the remaining replicas time out. */
 const WARM_UP_REQUESTS = 3_000;
 /** The settings of tables and nodes that docs/run/cassandra.md recommends. */
@@ -62,7 +62,8 @@ export class Stage {
       await cluster.execute(`ALTER TABLE ${KEYSPACE}."${table}" WITH ${SPECULATION}`);
     for (const pool of stage.pools) await pool.start();
     await stage.untilHealthy();
-    await Promise.all(stage.loads.map((load) => load.start(REQUESTS_PER_SECOND)));
+    await Promise.all(stage.loads.map((load) => load.createSessions()));
+    for (const load of stage.loads) load.start(REQUESTS_PER_SECOND);
     await eventually(() => expect(stage.samples.length).toBeGreaterThan(WARM_UP_REQUESTS));
     return stage;
   }
@@ -102,6 +103,15 @@ export class Stage {
           const { status } = await send(url);
           expect({ session, answerToDelete, status }).toEqual({ session, answerToDelete, status: 404 });
         }, 10_000);
+  }
+
+  /** Runs an action that may lose pending deletes. Later checks skip its deletes that were not answered with 204. */
+  async allowLostDeletes(action: () => Promise<void>): Promise<void> {
+    const earlier = new Set(this.loads.flatMap(({ deleted }) => [...deleted.keys()]));
+    await action();
+    for (const { deleted } of this.loads)
+      for (const [session, answer] of deleted)
+        if (!earlier.has(session) && !answer.startsWith('204')) deleted.delete(session);
   }
 
   /** Checks that clients read the latest value of every session in the datacenter where they have written it. */
