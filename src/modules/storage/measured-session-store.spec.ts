@@ -20,7 +20,8 @@ describe('MeasuredSessionStore', () => {
     const inner = {
       get: ({ key }: Row) =>
         key === 'broken' ? Promise.reject(new StorageError('timeout', 'late')) : Promise.resolve(undefined),
-      set: () => new Promise(() => undefined),
+      set: ({ key }: Row) =>
+        key === 'broken' ? Promise.reject(new StorageError('timeout', 'late')) : new Promise(() => undefined),
       delete: () => Promise.resolve(OK),
     } as unknown as SessionStore;
     store = new MeasuredSessionStore(inner, new Metrics(registry), TIMEOUT_MS);
@@ -37,6 +38,20 @@ describe('MeasuredSessionStore', () => {
     expect(await store.delete(rowOf('key'), { condition: 'any' })).toBe(OK);
     const counts = await registry.getSingleMetricAsString('kask_storage_operations_total');
     expect(counts).toContain(`{operation="${options === PLAIN ? 'set' : 'set_if'}",result="refused"} 1`);
+  });
+
+  it('lowers the limit after timeouts, except that of conditional writes', async () => {
+    let now = performance.now();
+    const clock = jest.spyOn(performance, 'now').mockImplementation(() => now);
+    const writes = [PLAIN, CONDITIONAL].flatMap((options) =>
+      Array.from({ length: 20 }, () => store.set(rowOf('broken'), VALUE, options)),
+    );
+    now += TIMEOUT_MS;
+    await Promise.allSettled(writes);
+    clock.mockRestore();
+    const metrics = await registry.metrics();
+    expect(metrics).toContain('kask_storage_operations_limit 64');
+    expect(metrics).toContain('kask_storage_conditional_writes_limit 1024');
   });
 
   it('counts operations by result, and their durations', async () => {
@@ -139,8 +154,18 @@ describe('ConcurrencyLimit', () => {
 
   it('returns to 1,024 after an outage, even at a low load', () => {
     load(60, { capacity: 0, demand: 1_000, latencyMs: 10 });
-    load(240, { capacity: 5_000, demand: 100, latencyMs: 10 });
+    load(15, { capacity: 5_000, demand: 100, latencyMs: 10 });
     expect(limit.max).toBe(1_024);
+  });
+
+  it('does not rise while the storage is unavailable', () => {
+    load(60, { capacity: 0, demand: 1_000, latencyMs: 10 });
+    for (const start of queue.splice(0)) limit.end(now - start);
+    for (const end = now + 10_000; now < end; now += 10) {
+      limit.begin();
+      limit.end(0, true);
+    }
+    expect(limit.max).toBe(64);
   });
 
   it('falls to 64 at least, and recovers within seconds', () => {

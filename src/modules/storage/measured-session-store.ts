@@ -118,7 +118,7 @@ class Operation {
       throw error;
     } finally {
       const durationMs = performance.now() - start;
-      this.limit?.end(durationMs);
+      this.limit?.end(durationMs, result === 'unavailable');
       this.count(result);
       this.durations.observe(durationMs / 1000);
     }
@@ -136,7 +136,7 @@ const INCREASE = 1.05;
 const DECREASE = 0.8;
 /** The limit counts as used from this share on. Latency says little about a limit that is not used. */
 const USED_SHARE = 0.9;
-/** An unused limit falls if the mean duration exceeds this share of the timeout. At low request rates, timeouts keep it unused. */
+/** Even an unused limit falls if the mean duration exceeds this share of the timeout. At low rates, operations time out before the limit is reached. */
 const TIMEOUT_SHARE = 0.8;
 /** The limit is adjusted after at least so much time and so many operations. */
 const WINDOW_MS = 100;
@@ -151,7 +151,7 @@ const DRIFT = 1.01;
 /**
  * Adapts the number of concurrent operations to what the storage sustains. Operations above it would only queue, and all
  * clients would time out (Little's law). A used limit falls while most operations are slow, and rises while they are not. Both
- * steps are factors, because an additive increase takes minutes to recover from an outage.
+ * steps are factors, because an additive increase takes minutes to recover from an outage. For an unused limit, see ADR 0021.
  */
 export class ConcurrencyLimit {
   max = INITIAL_LIMIT;
@@ -161,6 +161,7 @@ export class ConcurrencyLimit {
   private ended = 0;
   private slow = 0;
   private totalMs = 0;
+  private wasUnavailable = false;
   private usualMs = MIN_SLOW_MS / SLOW_FACTOR;
 
   /** `timeoutMs` is the time limit of an operation. Without it, an unused limit never falls. */
@@ -175,7 +176,8 @@ export class ConcurrencyLimit {
     if (this.running > this.mostRunning) this.mostRunning = this.running;
   }
 
-  end(durationMs: number): void {
+  end(durationMs: number, isUnavailable = false): void {
+    this.wasUnavailable ||= isUnavailable;
     this.running--;
     this.ended++;
     this.totalMs += durationMs;
@@ -189,6 +191,7 @@ export class ConcurrencyLimit {
     this.usualMs = Math.min(this.usualMs * DRIFT, meanMs);
     this.windowStart = performance.now();
     this.ended = this.slow = this.totalMs = 0;
+    this.wasUnavailable = false;
     this.mostRunning = this.running;
   }
 
@@ -197,7 +200,8 @@ export class ConcurrencyLimit {
     const areMostSlow = this.slow * 2 > this.ended;
     if (meanMs > this.timeoutMs * TIMEOUT_SHARE) return Math.min(max, mostRunning) * DECREASE;
     if (mostRunning >= max * USED_SHARE) return max * (areMostSlow ? DECREASE : INCREASE);
-    // An unused limit recovers slowly, because operations are also fast while they fail without a connection.
-    return max < INITIAL_LIMIT && !areMostSlow ? max + 1 : max;
+    // Operations also end fast while the storage is unavailable.
+    if (areMostSlow || this.wasUnavailable || max >= INITIAL_LIMIT) return max;
+    return Math.min(max * INCREASE, INITIAL_LIMIT);
   }
 }
