@@ -33,9 +33,9 @@ export function overload(): Scenario {
     },
     fail: async (stage) => {
       void slowDown(stage, end.signal);
-      peak = await measurePeak(stage);
-      // The peak does not include the usual load, which the nodes serve at the same time.
-      excess.start(OVERLOAD * (peak + REQUESTS_PER_SECOND) - REQUESTS_PER_SECOND);
+      // The nodes serve the usual load at the same time.
+      peak = (await measurePeak(stage)) + REQUESTS_PER_SECOND;
+      excess.start(OVERLOAD * peak - REQUESTS_PER_SECOND);
       await sleep(SETTLE_MS);
       started = performance.now();
       health = watch(stage.services.eqiad.processes[0] as KaskProcess, end.signal);

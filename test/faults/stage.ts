@@ -105,13 +105,13 @@ export class Stage {
         }, 10_000);
   }
 
-  /** Runs an action that may lose pending deletes. Later checks skip its deletes that were not answered with 204. */
+  /** Runs an action that may lose pending deletes. Later checks skip the deletes that got 503 or 504 during the action. */
   async allowLostDeletes(action: () => Promise<void>): Promise<void> {
-    const earlier = new Set(this.loads.flatMap(({ deleted }) => [...deleted.keys()]));
+    const earlier = new Map(this.loads.flatMap(({ deleted }) => [...deleted]));
     await action();
     for (const { deleted } of this.loads)
       for (const [session, answer] of deleted)
-        if (!earlier.has(session) && !answer.startsWith('204')) deleted.delete(session);
+        if (answer !== earlier.get(session) && /^50[34]/.test(answer)) deleted.delete(session);
   }
 
   /** Checks that clients read the latest value of every session in the datacenter where they have written it. */
