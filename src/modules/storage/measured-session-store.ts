@@ -136,7 +136,7 @@ const INCREASE = 1.05;
 const DECREASE = 0.8;
 /** The limit counts as used from this share on. Latency says little about a limit that is not used. */
 const USED_SHARE = 0.9;
-/** Even an unused limit falls if the mean duration exceeds this share of the timeout. At low rates, operations time out before the limit is reached. */
+/** Even an unused limit falls if the mean duration exceeds this share of the timeout (ADR 0021). */
 const TIMEOUT_SHARE = 0.8;
 /** The limit is adjusted after at least so much time and so many operations. */
 const WINDOW_MS = 100;
@@ -151,7 +151,7 @@ const DRIFT = 1.01;
 /**
  * Adapts the number of concurrent operations to what the storage sustains. Operations above it would only queue, and all
  * clients would time out (Little's law). A used limit falls while most operations are slow, and rises while they are not. Both
- * steps are factors, because an additive increase takes minutes to recover from an outage. For an unused limit, see ADR 0021.
+ * steps are factors, because an additive increase takes minutes to recover from an outage.
  */
 export class ConcurrencyLimit {
   max = INITIAL_LIMIT;
