@@ -16,6 +16,7 @@ const MAX_GROWTH_MIB = 64;
 const CLIENTS = 24;
 const PEAK_MS = 10_000;
 const SETTLE_MS = 10_000;
+const LOST_CONNECTION = /connection to Cassandra was lost|no Cassandra node can be reached/;
 
 /** More requests than the Cassandra nodes of eqiad can serve. Kask has to reject the excess and serve the rest. */
 export function overload(): Scenario {
@@ -24,6 +25,7 @@ export function overload(): Scenario {
   let excess: Load;
   let health: Promise<Health>;
   let started: number;
+  let slowedDownAt: number;
   return {
     name: 'overload',
     title: 'Three times the requests that the nodes can serve',
@@ -32,6 +34,7 @@ export function overload(): Scenario {
       return excess.createSessions();
     },
     fail: async (stage) => {
+      slowedDownAt = Date.now();
       void slowDown(stage, end.signal);
       // The nodes serve the usual load at the same time.
       peak = (await measurePeak(stage)) + REQUESTS_PER_SECOND;
@@ -46,7 +49,7 @@ export function overload(): Scenario {
       await excess.stop();
     },
     recoversWithinMs: 60_000,
-    verify: async ({ samples }) => {
+    verify: async ({ samples, services }) => {
       const { slowestMs, growthMib, endedAt } = await health;
       const measured = samples.filter(
         ({ at, datacenter }) => at > started && at < endedAt && datacenter === 'eqiad',
@@ -55,6 +58,10 @@ export function overload(): Scenario {
         (measured.filter(({ failure = '' }) => pattern.test(failure)).length * 1_000) / (endedAt - started);
       const [goodput, rejected, timeouts] = [perSecond(NO_FAILURE), perSecond(/ 503 /), perSecond(/ 504 /)];
       console.log({ peak, goodput, rejected, timeouts, slowestMs, growthMib });
+      // The figures omit the first seconds, in which most answers are overdue.
+      expect(
+        services.eqiad.problemsSince(slowedDownAt).find((line) => LOST_CONNECTION.test(line)),
+      ).toBeUndefined();
       expect(rejected).toBeGreaterThan(0);
       expect(timeouts / goodput).toBeLessThan(MAX_TIMEOUTS);
       expect(goodput / peak).toBeGreaterThan(MIN_GOODPUT);

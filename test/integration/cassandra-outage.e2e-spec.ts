@@ -10,7 +10,7 @@ import { StatusRecord } from '../harness/status-record.js';
 jest.setTimeout(300_000);
 
 const QUERY_TIMEOUT_MS = 1000;
-/** A connection is closed after this many requests without an answer. */
+/** A connection to a silent node is closed after this many requests without an answer. */
 const UNANSWERED = 64;
 
 let cluster: CassandraCluster;

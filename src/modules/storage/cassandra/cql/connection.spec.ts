@@ -48,6 +48,7 @@ beforeEach(async () => {
 });
 
 afterEach(async () => {
+  jest.restoreAllMocks();
   closing.abort();
   connection?.close();
   await node.stop();
@@ -312,20 +313,28 @@ describe('an answer that is late', () => {
     await Promise.all(again.map((each) => each.value()));
   });
 
-  it('ends the connection when more than 64 are late', async () => {
-    await openPrepared();
-    holdExecutions();
-    const ended = end();
-    const waiting = execute();
-    const late = Array.from({ length: 64 }, () => execute({ timeoutMs: SHORT_MS }));
-    for (const each of late) expect(isTimeout(await each.failure())).toBe(true);
-    expect(connection.error).toBeUndefined();
-    const last = execute({ timeoutMs: SHORT_MS });
-    expect(isTimeout(await last.failure())).toBe(true);
-    expect(await ended).toBeInstanceOf(ConnectionLost);
-    expect(await waiting.failure()).toBeInstanceOf(ConnectionLost);
-    for (const each of [...late, last, waiting]) expect(each.outcomes).toHaveLength(1);
-  });
+  it.each([
+    { state: 'answers', silentMs: 0, maxLate: 1_024 },
+    { state: 'is silent', silentMs: LONG_MS + 1, maxLate: 64 },
+  ])(
+    'ends the connection to a node that $state when more than $maxLate are late',
+    async ({ silentMs, maxLate }) => {
+      await openPrepared();
+      const now = performance.now.bind(performance);
+      jest.spyOn(performance, 'now').mockImplementation(() => now() + silentMs);
+      holdExecutions();
+      const ended = end();
+      const waiting = execute();
+      const late = Array.from({ length: maxLate }, () => execute({ timeoutMs: SHORT_MS }));
+      for (const each of late) expect(isTimeout(await each.failure())).toBe(true);
+      expect(connection.error).toBeUndefined();
+      const last = execute({ timeoutMs: SHORT_MS });
+      expect(isTimeout(await last.failure())).toBe(true);
+      expect((await ended).message).toMatch(`left ${maxLate} requests without an answer`);
+      expect(await waiting.failure()).toBeInstanceOf(ConnectionLost);
+      for (const each of [...late, last, waiting]) expect(each.outcomes).toHaveLength(1);
+    },
+  );
 
   it('fails a request whose deadline has already passed', async () => {
     await openPrepared();

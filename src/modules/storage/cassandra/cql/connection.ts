@@ -11,10 +11,10 @@ import { Expiring, type TimerWheel } from './timer-wheel.js';
 /** The protocol allows over 32,000. */
 const MAX_IN_FLIGHT = 2048;
 /**
- * More overdue answers than this mean that the connection is dead. Each of them occupies a stream. After an error on stream 0, the
- * answer never comes.
+ * More overdue answers than this end the connection. Each occupies a stream, after an error on stream 0 for ever.
+ * The limit is high for a node that still answers, because an overloaded node needs many seconds to accept a new connection.
  */
-const MAX_OVERDUE = 64;
+const MAX_OVERDUE = { silent: 64, answering: MAX_IN_FLIGHT / 2 };
 /** The connection counts as busy while the node leaves more bytes than this unread. */
 const MAX_UNSENT_BYTES = 8 * 1024 * 1024;
 const UNPREPARED: number = types.responseErrorCodes.unprepared;
@@ -92,7 +92,7 @@ export class Connection {
   private readonly prepared = new Map<Statement, Buffer>();
   private readonly preparing = new Map<Statement, Promise<void>>();
   private heartbeat: NodeJS.Timeout | undefined;
-  private hasReceived = false;
+  private receivedAt = performance.now();
 
   /** `address` is `host:port`. */
   constructor(
@@ -145,7 +145,7 @@ export class Connection {
   /** The chunk may be overwritten afterwards. */
   receive(chunk: Buffer): void {
     if (this.error) return;
-    this.hasReceived = true;
+    this.receivedAt = performance.now();
     try {
       this.reader.read(chunk);
     } catch (error) {
@@ -265,19 +265,22 @@ export class Connection {
     const { receiver } = stream;
     stream.receiver = undefined;
     receiver?.failed(this.timeout());
-    if (++this.overdue > MAX_OVERDUE)
-      this.close(new ConnectionLost(`${this.address} left ${MAX_OVERDUE} requests without an answer`));
+    const max = this.isSilent() ? MAX_OVERDUE.silent : MAX_OVERDUE.answering;
+    if (++this.overdue > max)
+      this.close(new ConnectionLost(`${this.address} left ${max} requests without an answer`));
+  }
+
+  private isSilent(): boolean {
+    return performance.now() - this.receivedAt > this.options.heartbeatMs;
   }
 
   /** TCP alone notices the death of a node only after many minutes. */
   private async test(): Promise<void> {
-    const wasSilent = !this.hasReceived;
-    this.hasReceived = false;
-    if (!wasSilent) return;
+    if (!this.isSilent()) return;
     const deadline = performance.now() + this.options.heartbeatMs;
     await this.send(OPCODE.options, Buffer.alloc(0), { deadline, read: () => undefined }).catch(() => {
       // An error that the node answers shows that it lives.
-      if (!this.hasReceived) this.close(new ConnectionLost(`${this.address} is silent`));
+      if (this.isSilent()) this.close(new ConnectionLost(`${this.address} is silent`));
     });
   }
 
