@@ -154,7 +154,7 @@ describe('a node that is frozen', () => {
       const statuses = await Promise.all(
         Array.from({ length: UNANSWERED + 10 }, async () => (await get()).status),
       );
-      // Probes and heartbeats count as well. Requests that wait when the connection is closed get 503.
+      // The connection is closed when a probe times out after five seconds of silence.
       expect(statuses).toContain(504);
       expect(statuses.filter((status) => status !== 503 && status !== 504)).toEqual([]);
       await untilNotReady(kask, /^not connected to Cassandra/);

@@ -33,10 +33,13 @@ const STATEMENTS = statementsFor('sessions.values');
 let options: NodeOptions;
 let closing: AbortController;
 let connection: Connection;
+let skippedMs: number;
+const realNow = performance.now.bind(performance);
 
 beforeEach(async () => {
   node = await MisbehavingNode.start();
   closing = new AbortController();
+  skippedMs = 0;
   options = {
     connectTimeoutMs: LONG_MS,
     heartbeatMs: LONG_MS,
@@ -103,6 +106,12 @@ const untilClosed = (): Promise<void> =>
   eventually(() => Promise.resolve(expect(node.openConnections).toBe(0)));
 const end = (): Promise<Error> => new Promise((resolve) => (connection.onEnd = resolve));
 const isTimeout = (error: unknown): boolean => error instanceof errors.OperationTimedOutError;
+
+/** Moves `performance.now()` forward, but no timer. */
+function advanceClock(ms: number): void {
+  skippedMs += ms;
+  jest.spyOn(performance, 'now').mockImplementation(() => realNow() + skippedMs);
+}
 
 async function turns(): Promise<void> {
   for (let i = 0; i < 20; i++) await new Promise((resolve) => setImmediate(resolve));
@@ -314,14 +323,15 @@ describe('an answer that is late', () => {
   });
 
   it.each([
-    { state: 'answers', silentMs: 0, maxLate: 1_024 },
-    { state: 'is silent', silentMs: LONG_MS + 1, maxLate: 64 },
+    { state: 'answers', silentMs: LONG_MS / 2, maxLate: 1_024 },
+    { state: 'is silent', silentMs: LONG_MS, maxLate: 64 },
   ])(
     'ends the connection to a node that $state when more than $maxLate are late',
     async ({ silentMs, maxLate }) => {
       await openPrepared();
-      const now = performance.now.bind(performance);
-      jest.spyOn(performance, 'now').mockImplementation(() => now() + silentMs);
+      advanceClock(LONG_MS);
+      await execute().value();
+      advanceClock(silentMs);
       holdExecutions();
       const ended = end();
       const waiting = execute();
@@ -512,6 +522,22 @@ describe('a silent connection', () => {
     });
     await eventually(() => Promise.resolve(expect(heartbeats).toBeGreaterThan(3)));
     expect(connection.error).toBeUndefined();
+  });
+
+  it('stays open if it is busy and an answer arrived during a pause of the process', async () => {
+    const intervals = jest.spyOn(globalThis, 'setInterval');
+    await openPrepared();
+    const [heartbeat] = intervals.mock.calls.find(([, ms]) => ms === LONG_MS) as [() => void];
+    const held = holdExecutions();
+    const [first] = Array.from({ length: 2_048 }, () => execute({ timeoutMs: 2 * LONG_MS }));
+    await untilLength(held, 2_048);
+    node.answer((held[0] as Held).message, node.lastConnection);
+    advanceClock(LONG_MS);
+    heartbeat();
+    await first?.value();
+    await turns();
+    expect(connection.error).toBeUndefined();
+    expect(node.messages.filter(({ opcode }) => opcode === OPCODE.options)).toEqual([]);
   });
 
   it('is closed if the node does not answer the heartbeat', async () => {

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as afterReads, setTimeout as sleep } from 'node:timers/promises';
 import { errors, types } from 'cassandra-driver';
 import { ConnectionLost } from './errors.js';
 import { FrameReader } from './frame-reader.js';
@@ -11,7 +11,7 @@ import { Expiring, type TimerWheel } from './timer-wheel.js';
 /** The protocol allows over 32,000. */
 const MAX_IN_FLIGHT = 2048;
 /**
- * More overdue answers than this end the connection. Each occupies a stream, after an error on stream 0 for ever.
+ * More overdue answers than this end the connection. Each occupies a stream. After an error on stream 0, the answer never comes.
  * The limit is high for a node that still answers, because an overloaded node needs many seconds to accept a new connection.
  */
 const MAX_OVERDUE = { silent: 64, answering: MAX_IN_FLIGHT / 2 };
@@ -276,6 +276,8 @@ export class Connection {
 
   /** TCP alone notices the death of a node only after many minutes. */
   private async test(): Promise<void> {
+    // After a pause of the process, timers run before the answers that have arrived are read.
+    await afterReads();
     if (!this.isSilent()) return;
     const deadline = performance.now() + this.options.heartbeatMs;
     await this.send(OPCODE.options, Buffer.alloc(0), { deadline, read: () => undefined }).catch(() => {
