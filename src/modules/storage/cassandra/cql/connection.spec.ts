@@ -346,6 +346,15 @@ describe('an answer that is late', () => {
     },
   );
 
+  it('does not count a later pause of the process as silence of the node', async () => {
+    await openPrepared();
+    holdExecutions();
+    const late = Array.from({ length: 65 }, () => execute({ timeoutMs: SHORT_MS }));
+    advanceClock(LONG_MS);
+    for (const each of late) expect(isTimeout(await each.failure())).toBe(true);
+    expect(connection.error).toBeUndefined();
+  });
+
   it('fails a request whose deadline has already passed', async () => {
     await openPrepared();
     holdExecutions();
@@ -509,6 +518,21 @@ describe('requests fail', () => {
 });
 
 describe('a silent connection', () => {
+  /** Resolves with the function that the heartbeat's timer calls. */
+  async function openWithHeartbeat(): Promise<() => void> {
+    const intervals = jest.spyOn(globalThis, 'setInterval');
+    await openPrepared();
+    return intervals.mock.calls.find(([, ms]) => ms === LONG_MS)![0];
+  }
+
+  it('gets a heartbeat even if an answer has just arrived', async () => {
+    const heartbeat = await openWithHeartbeat();
+    heartbeat();
+    await turns();
+    await execute().value();
+    expect(node.messages.map(({ opcode }) => opcode)).toEqual([OPCODE.options, OPCODE.execute]);
+  });
+
   it.each<[string, (message: ClientMessage, from: ClientConnection) => boolean | void]>([
     ['an answer', () => true],
     ['an error', (message, from) => from.replyError(message, 0x1001, 'overloaded')],
@@ -525,9 +549,7 @@ describe('a silent connection', () => {
   });
 
   it('stays open if it is busy and an answer arrived during a pause of the process', async () => {
-    const intervals = jest.spyOn(globalThis, 'setInterval');
-    await openPrepared();
-    const [heartbeat] = intervals.mock.calls.find(([, ms]) => ms === LONG_MS) as [() => void];
+    const heartbeat = await openWithHeartbeat();
     const held = holdExecutions();
     const [first] = Array.from({ length: 2_048 }, () => execute({ timeoutMs: 2 * LONG_MS }));
     await untilLength(held, 2_048);
@@ -537,7 +559,33 @@ describe('a silent connection', () => {
     await first?.value();
     await turns();
     expect(connection.error).toBeUndefined();
-    expect(node.messages.filter(({ opcode }) => opcode === OPCODE.options)).toEqual([]);
+  });
+
+  it('stays open if it is busy and the process pauses just before a heartbeat is sent', async () => {
+    const heartbeat = await openWithHeartbeat();
+    holdExecutions();
+    for (let i = 0; i < 2_048; i++) execute({ timeoutMs: 3 * LONG_MS });
+    heartbeat();
+    advanceClock(LONG_MS);
+    await turns();
+    expect(connection.error).toBeUndefined();
+  });
+
+  it('gives the node one interval to answer a heartbeat, also after a pause of the process', async () => {
+    const heartbeat = await openWithHeartbeat();
+    node.on(OPCODE.options, () => false);
+    holdExecutions();
+    advanceClock(LONG_MS);
+    heartbeat();
+    advanceClock(LONG_MS);
+    await turns();
+    // A timeout shows that the timer wheel has turned.
+    await execute({ timeoutMs: SHORT_MS }).failure();
+    expect(connection.error).toBeUndefined();
+    advanceClock(LONG_MS);
+    await execute({ timeoutMs: SHORT_MS }).failure();
+    await turns();
+    expect(connection.error?.message).toMatch(/is silent$/);
   });
 
   it('is closed if the node does not answer the heartbeat', async () => {

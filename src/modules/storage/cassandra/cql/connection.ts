@@ -26,7 +26,7 @@ export interface ConnectionOptions {
   statements: readonly Statement[];
   /** For opening a connection, and for preparing a statement. */
   connectTimeoutMs: number;
-  /** A connection is tested after this time without data, and closed after the same time without an answer. */
+  /** The interval of heartbeats, and their timeout. A node is silent after this time without data. */
   heartbeatMs: number;
   wheel: TimerWheel;
 }
@@ -265,24 +265,24 @@ export class Connection {
     const { receiver } = stream;
     stream.receiver = undefined;
     receiver?.failed(this.timeout());
-    const max = this.isSilent() ? MAX_OVERDUE.silent : MAX_OVERDUE.answering;
+    const max = this.isSilentAt(stream.dueAt) ? MAX_OVERDUE.silent : MAX_OVERDUE.answering;
     if (++this.overdue > max)
       this.close(new ConnectionLost(`${this.address} left ${max} requests without an answer`));
   }
 
-  private isSilent(): boolean {
-    return performance.now() - this.receivedAt > this.options.heartbeatMs;
+  /** The socket must have been read since `time`. Otherwise a pause of the process counts as silence of the node. */
+  private isSilentAt(time: number): boolean {
+    return time - this.receivedAt > this.options.heartbeatMs;
   }
 
   /** TCP alone notices the death of a node only after many minutes. */
   private async test(): Promise<void> {
-    // After a pause of the process, timers run before the answers that have arrived are read.
+    const startedAt = performance.now();
     await afterReads();
-    if (!this.isSilent()) return;
     const deadline = performance.now() + this.options.heartbeatMs;
     await this.send(OPCODE.options, Buffer.alloc(0), { deadline, read: () => undefined }).catch(() => {
       // An error that the node answers shows that it lives.
-      if (this.isSilent()) this.close(new ConnectionLost(`${this.address} is silent`));
+      if (this.isSilentAt(startedAt)) this.close(new ConnectionLost(`${this.address} is silent`));
     });
   }
 
