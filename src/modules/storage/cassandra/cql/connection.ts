@@ -278,6 +278,7 @@ export class Connection {
   /** TCP alone notices the death of a node only after many minutes. */
   private async test(): Promise<void> {
     const startedAt = performance.now();
+    // After a pause of the process, timers run before the answers that have arrived are read.
     await afterReads();
     const deadline = performance.now() + this.options.heartbeatMs;
     await this.send(OPCODE.options, Buffer.alloc(0), { deadline, read: () => undefined }).catch(() => {
