@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { connect } from 'node:net';
+import { connect, Socket } from 'node:net';
 import { auth, errors } from 'cassandra-driver';
 import {
   type ClientConnection,
@@ -514,6 +514,18 @@ describe('requests fail', () => {
     node.lastConnection.socket.resume();
     await eventually(async () => expect(await execute({ key: 'other' }).value()).toBeUndefined());
     expect(attempts.every((attempt) => attempt.outcomes.length === 1)).toBe(true);
+  });
+});
+
+describe('a control message', () => {
+  it('is written without waiting for the end of the turn', async () => {
+    await openPrepared();
+    const write = jest.spyOn(Socket.prototype, 'write');
+    const deadline = performance.now() + LONG_MS;
+    const answer = connection.send(OPCODE.options, Buffer.alloc(0), { deadline, read: () => undefined });
+    const writesAtOnce = write.mock.calls.length;
+    await answer;
+    expect(writesAtOnce).toBe(1);
   });
 });
 

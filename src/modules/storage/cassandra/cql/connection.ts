@@ -138,7 +138,8 @@ export class Connection {
       const stream = this.takeStream({ read, answered, failed: reject }, deadline);
       if (!stream) return reject(this.busy());
       this.writer.message(stream.id, opcode, body);
-      this.writer.flushLater();
+      // Flushes at once, because the timeout also runs while the process is paused.
+      this.writer.flush();
     });
   }
 
