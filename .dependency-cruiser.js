@@ -16,7 +16,7 @@ const FOLDERS = [
   'modules/(health|docs)/',
   '(app[.]module|application)[.]ts',
   'commands/',
-  '(kask|main)[.]ts',
+  'main[.]ts',
 ].map((folder) => `^src/${folder}`);
 
 /** @type {import('dependency-cruiser').IConfiguration} */

@@ -1,15 +1,7 @@
-import markdown from '@eslint/markdown';
 import tseslint from 'typescript-eslint';
-import prose from './scripts/prose.js';
 
 export default tseslint.config(
   { ignores: ['dist', 'data', '.cache', 'coverage', 'clients/*/dist'] },
-  { files: ['**/*.md'], plugins: { markdown }, language: 'markdown/gfm' },
-  {
-    files: ['**/*.{md,ts,js}'],
-    plugins: { prose },
-    rules: { 'prose/readable': 'error' },
-  },
   {
     files: ['**/*.ts'],
     extends: [...tseslint.configs.recommendedTypeChecked],
@@ -39,10 +31,6 @@ export default tseslint.config(
           selector:
             ':matches(FunctionDeclaration, :not(MethodDefinition[kind="constructor"]) > FunctionExpression)[params.length>3]',
           message: 'More than three positional arguments: use an options object.',
-        },
-        {
-          selector: 'MemberExpression[object.name="Intl"][property.name="DateTimeFormat"]',
-          message: 'Intl.DateTimeFormat does not work in the bundle (ADR 0019).',
         },
       ],
     },

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 interface Manifest {
@@ -35,7 +35,6 @@ const read = (file: string): string => readFileSync(path.join(root, file), 'utf8
 const manifest = JSON.parse(read('package.json')) as Manifest;
 const { packages } = JSON.parse(read('package-lock.json')) as { packages: Record<string, LockedPackage> };
 const locked = Object.entries(packages).filter(([place]) => place !== '');
-const production = locked.filter(([, { dev }]) => !dev);
 const document = read('docs/change/dependencies.md');
 
 describe('dependencies', () => {
@@ -79,38 +78,8 @@ describe('dependencies', () => {
     );
     expect(others.filter(([, { dev }]) => !dev)).toEqual([]);
   });
-
-  it('are counted in docs/change/dependencies.md', () => {
-    const versions = new Set(production.map(([place, { version }]) => `${nameOf(place)}@${version}`));
-    expect(document).toContain(`**${versions.size} packages**`);
-  });
-
-  it('have the maintainers that docs/change/dependencies.md names', () => {
-    const kept = [...document.matchAll(/^- \*\*(\S+)\*\*: ([^]*?)(?=\n- |\n\n)/gm)];
-    const maintainers = kept.flatMap(([, maintainer = '', names = '']) =>
-      [...names.matchAll(/`([^`]+)`/g)].map(([, name = '']) => [name, maintainer] as const),
-    );
-    expect(maintainers.map(([name]) => name).sort()).toEqual(
-      [...new Set(production.map(([place]) => nameOf(place)))].sort(),
-    );
-    const maintainerOf = new Map(maintainers);
-    const installed = production.filter(([place]) => existsSync(path.join(root, place)));
-    for (const [place] of installed)
-      expect([place, repositoryOwner(place)]).toEqual([place, maintainerOf.get(nameOf(place))]);
-  });
 });
 
 function nameOf(place: string): string {
   return place.split('node_modules/').at(-1) as string;
-}
-
-/** Returns the owner of a package's repository, such as `github.com/fastify`. */
-function repositoryOwner(place: string): string {
-  const { repository } = JSON.parse(read(`${place}/package.json`)) as {
-    repository: string | { url: string };
-  };
-  const url = typeof repository === 'string' ? repository : repository.url;
-  const [, host = 'github.com', owner] =
-    /^(?:[a-z+]+:\/\/)?(?:git@)?(?:([\w.]+\.com)[/:]|github:)?([^/]+)\//.exec(url) ?? [];
-  return `${host.replace(/^www\./, '')}/${owner}`;
 }

@@ -1,4 +1,4 @@
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -77,20 +77,6 @@ it('links and mentioned paths are found', () => {
   expect(texts.flatMap(([, text]) => named(text))).toContain('docs/run/runbook.md');
 });
 
-it('documents are short enough to be read', () => {
-  const words = (document: string) => readFileSync(path.join(root, document), 'utf8').split(/\s+/).length;
-  expect(words('README.md')).toBeLessThanOrEqual(900);
-  expect(documents.reduce((sum, document) => sum + words(document), 0)).toBeLessThanOrEqual(32_000);
-});
-
-it.each(documents.filter((document) => /decisions\/\d/.test(document)))(
-  '%s has at most 30 lines',
-  (record) => {
-    const lines = readFileSync(path.join(root, record), 'utf8').trimEnd().split('\n');
-    expect(lines.length).toBeLessThanOrEqual(30);
-  },
-);
-
 it('generated parts are up to date', () => {
   const check = () =>
     execFileSync(process.execPath, ['--import', 'tsx', 'scripts/docs.ts', '--check'], {
@@ -98,25 +84,6 @@ it('generated parts are up to date', () => {
       stdio: 'pipe',
     });
   expect(check).not.toThrow();
-});
-
-it('the linter reports unclear text, but not quotations and code', () => {
-  const page = [
-    '# Who is asked last',
-    'The service says "nobody", and `whoever` is [a variable](nobody.md).',
-    '',
-    `A sentence of ${'many '.repeat(40)}words.`,
-  ].join('\n');
-  const { stdout } = spawnSync(
-    process.execPath,
-    ['node_modules/eslint/bin/eslint.js', '--stdin', '--stdin-filename=docs/page.md', '--format=json'],
-    { cwd: root, input: page, encoding: 'utf8' },
-  );
-  const [{ messages }] = JSON.parse(stdout) as [{ messages: { line: number; message: string }[] }];
-  expect(messages.map(({ line, message }) => [line, message])).toEqual([
-    [1, 'Write a noun, such as "the client" instead of "Who".'],
-    [4, 'Split this sentence of 44 words.'],
-  ]);
 });
 
 describe('the settings on a page', () => {

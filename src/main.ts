@@ -1,53 +1,77 @@
-#!/usr/bin/env -S MALLOC_TRIM_THRESHOLD_=524288 node --max-semi-space-size=2 --v8-pool-size=1 --nomemory-reducer
-// Sets up V8 and runs the bundle of kask.ts (ADR 0019). ADR 0020 explains the first line.
-// Linux before 5.1 reads only 127 bytes of it.
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { fileURLToPath } from 'node:url';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext, Script } from 'node:vm';
+#!/usr/bin/env node
+import 'reflect-metadata';
+import { constants } from 'node:os';
+import {
+  type Action,
+  type CommandContext,
+  parseCommandLine,
+  USAGE,
+  UsageError,
+} from './commands/command-line.js';
+import { StopSignals } from './commands/stop-signals.js';
+import { ExitCode } from './commands/terminal.js';
+import { buildInfo } from './config/build-info.js';
+import { InvalidSettings, SettingsSource } from './config/settings-source.js';
 
-const BUNDLE = fileURLToPath(new URL('kask.cjs', import.meta.url));
-const CODE_CACHE = `${BUNDLE}.cache`;
-const require = createRequire(BUNDLE);
-
-// V8 changes its flags with each version. The image has Node.js 26.
-if (/^v2[46]\./.test(process.version)) saveMemory();
-// Node.js finds the source map only for a file that it loads itself.
-const { runCommand } = (
-  process.sourceMapsEnabled ? require(BUNDLE) : loadWithCodeCache()
-) as typeof import('./kask.js');
-// Connections and timers that are still open must not keep the process running.
-process.exit(await runCommand(process.argv.slice(2)));
-
-function saveMemory(): void {
-  // The default of 64 KiB lasts for so many requests that only a major collection frees it.
-  Buffer.poolSize = 8 * 1024;
-  // The compilers Sparkplug and Maglev take memory, and save no CPU time in a process that runs for days.
-  setFlagsFromString('--no-sparkplug --no-maglev');
-  // After a burst of connections, V8 would create the objects of each later request in the old generation.
-  setFlagsFromString('--no-allocation-site-pretenuring');
-  // By default, the heap may grow fourfold between major collections.
-  setFlagsFromString('--heap-growing-percent=30');
-  // http/temporary-buffers.ts calls `gc`. The flag adds that function only to new contexts.
-  setFlagsFromString('--expose-gc');
-  globalThis.gc = runInNewContext('gc') as typeof gc;
-  // Functions that run only at the start would otherwise get type feedback, which takes memory.
-  setFlagsFromString('--invocation-count-for-feedback-allocation=100');
-  // Frees the bytecode of functions that have not run for two major collections, instead of six.
-  setFlagsFromString('--bytecode-old-age=2');
+interface CommandModule {
+  /** Resolves with the exit code. */
+  run(context: CommandContext): Promise<number> | number;
 }
 
-/** Loads the bundle with the code cache of the build. V8 ignores a cache from another Node.js version. */
-function loadWithCodeCache(): unknown {
-  const script = new Script(`(function (module, require, __filename) {${readFileSync(BUNDLE, 'utf8')}\n})`, {
-    filename: BUNDLE,
-    cachedData: existsSync(CODE_CACHE) ? readFileSync(CODE_CACHE) : undefined,
-  });
-  // scripts/bundle.js sets this variable.
-  if (process.env.WRITE_KASK_CODE_CACHE === '1')
-    process.on('exit', () => writeFileSync(CODE_CACHE, script.createCachedData()));
-  const module = { exports: {} };
-  (script.runInThisContext() as (...args: unknown[]) => void)(module, require, BUNDLE);
-  return module.exports;
+/** Imports only the command that runs: most start faster without Nest and the driver of Cassandra. */
+const COMMANDS: Record<Exclude<Action, 'help' | 'version'>, () => Promise<CommandModule>> = {
+  serve: () => import('./commands/serve.js'),
+  'check-config': () => import('./commands/check-config.js'),
+  'hash-key': () => import('./commands/hash-key.js'),
+  pool: () => import('./commands/pool.js'),
+  depool: () => import('./commands/pool.js'),
+  top: () => import('./commands/top.js'),
+  doctor: () => import('./commands/doctor.js'),
+  'schema print': () => import('./commands/schema.js'),
+  'schema apply': () => import('./commands/schema.js'),
+  'schema check': () => import('./commands/schema.js'),
+  'namespace list': () => import('./commands/namespace.js'),
+  'namespace empty': () => import('./commands/namespace.js'),
+  import: () => import('./commands/import.js'),
+};
+
+// Connections and timers that are still open must not keep the process running.
+process.exit(await main(process.argv.slice(2)).catch(reportError));
+
+/** Runs the command that the arguments name. Resolves with the exit code. */
+async function main(argv: string[]): Promise<number> {
+  const signals = new StopSignals();
+  const line = parseCommandLine(argv);
+  const { action } = line;
+  if (action === 'help') return print(USAGE);
+  if (action === 'version') return print(`kask ${buildInfo.version} (${buildInfo.go_version})\n`);
+  const command = await COMMANDS[action]();
+  const context = { ...line, source: new SettingsSource(line.config, process.env), signals };
+  if (action === 'serve') return command.run(context);
+  // The first signal lets an import finish, and stops every other command at once.
+  const stop = action === 'import' ? signals.second : signals.first;
+  return Promise.race([
+    printAll(() => command.run(context)),
+    stop.then((signal) => 128 + constants.signals[signal]),
+  ]);
+}
+
+/** Waits for the output of a command too: process.exit() discards what a slow pipe has not accepted yet. */
+async function printAll(run: () => Promise<number> | number): Promise<number> {
+  // The reader of a pipe may exit early, as `head` does.
+  for (const output of [process.stdout, process.stderr]) output.on('error', () => undefined);
+  const exitCode = await run();
+  await new Promise((resolve) => process.stdout.write('', resolve));
+  return exitCode;
+}
+
+function print(text: string): number {
+  process.stdout.write(text);
+  return ExitCode.ok;
+}
+
+function reportError(error: unknown): number {
+  process.stderr.write(`kask: ${error instanceof Error ? error.message : String(error)}\n`);
+  if (error instanceof UsageError) return ExitCode.usage;
+  return error instanceof InvalidSettings ? ExitCode.configuration : ExitCode.internalError;
 }

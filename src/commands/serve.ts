@@ -1,5 +1,4 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { setFlagsFromString } from 'node:v8';
 import type { Logger } from 'pino';
 import type { Application } from '../application.js';
 import { DRAIN_SHARE, type Settings } from '../config/settings.js';
@@ -24,7 +23,6 @@ export async function run({ source, signals }: CommandContext): Promise<number> 
       return 0;
     }
     const application = await starting;
-    tuneOptimizer();
     application.metrics.counts('kask_log_lines_dropped_total', 'Lost log lines, by output', () =>
       Object.entries(outputs.dropped).map(([output, value]) => ({ labels: { output }, value })),
     );
@@ -32,15 +30,6 @@ export async function run({ source, signals }: CommandContext): Promise<number> 
   } finally {
     await outputs.end();
   }
-}
-
-/** Makes V8 optimize sooner on Node.js 24 and 26. Call it after the start, or V8 optimizes functions that never run again. */
-function tuneOptimizer(): void {
-  if (!/^v2[46]\./.test(process.version)) return;
-  // By default, V8 optimizes a function after 10,000 calls, which takes long at the request rate of a pod.
-  setFlagsFromString('--invocation-count-for-turbofan=1000');
-  // A request calls many small functions. By default, V8 inlines at most 920 bytes of bytecode into a function.
-  setFlagsFromString('--max-inlined-bytecode-size-cumulative=1500');
 }
 
 /** Imports its modules late, like `start`: they load Nest, and mistakes in the settings are reported before that. */

@@ -1,13 +1,4 @@
-// Each rule is imported from its own file: the index of class-validator loads 300 more, which takes a tenth of the time
-// and memory of a start.
-import { ArrayNotEmpty } from 'class-validator/cjs/decorator/array/ArrayNotEmpty.js';
-import { IsIn } from 'class-validator/cjs/decorator/common/IsIn.js';
-import { IsOptional } from 'class-validator/cjs/decorator/common/IsOptional.js';
-import { ValidateBy } from 'class-validator/cjs/decorator/common/ValidateBy.js';
-import { Max } from 'class-validator/cjs/decorator/number/Max.js';
-import { Min } from 'class-validator/cjs/decorator/number/Min.js';
-import { IsArray } from 'class-validator/cjs/decorator/typechecker/IsArray.js';
-import { IsInt } from 'class-validator/cjs/decorator/typechecker/IsInt.js';
+import { ArrayNotEmpty, IsArray, IsIn, IsInt, IsOptional, Max, Min, ValidateBy } from 'class-validator';
 
 export type SectionClass = new () => object;
 

@@ -1,4 +1,4 @@
-import { Validator } from 'class-validator/cjs/validation/Validator.js';
+import { validateSync } from 'class-validator';
 import { type Findings, quote, Unusable, type Written } from './findings.js';
 import { keysOf, NUMBER, type SectionClass, type Setting, settingsOf } from './schema.js';
 import { Settings } from './settings.js';
@@ -73,7 +73,7 @@ export class SettingsReader {
   private validate(section: object, parent: string): void {
     const settings = settingsOf(section.constructor as SectionClass);
     // By default class-validator refuses an object without rules, such as a section that contains only sections.
-    for (const { property } of new Validator().validateSync(section, { forbidUnknownValues: false })) {
+    for (const { property } of validateSync(section, { forbidUnknownValues: false })) {
       const path = join(parent, property);
       const { expected, secret } = settings.get(property)!;
       this.findings.fault(path, describe(this.findings.written.get(path), secret), expected);

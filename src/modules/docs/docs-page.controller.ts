@@ -1,14 +1,15 @@
 import { readFileSync } from 'node:fs';
 import { Controller, Get, Header } from '@nestjs/common';
 import { Settings } from '../../config/settings.js';
-import { withBaseUri } from './openapi.controller.js';
+import { apiReference } from './api-reference.js';
+import { OWN_DOCUMENT, withBaseUri } from './openapi.controller.js';
 
 /** Allows no inline script or style, no other origin, and no form that the browser submits by itself. */
 const CONTENT_SECURITY_POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; " +
   "base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/** Serves the page at /docs. `npm run build` adds the API reference to its HTML. */
+/** Serves the page at /docs. */
 @Controller('docs')
 export class DocsPageController {
   private readonly html: string;
@@ -16,7 +17,11 @@ export class DocsPageController {
   private readonly script = read('page.js');
 
   constructor({ base_uri }: Settings) {
-    this.html = withBaseUri(read('page.html'), base_uri);
+    const reference = apiReference(readFileSync(OWN_DOCUMENT, 'utf8'));
+    this.html = withBaseUri(
+      read('page.html').replace('<!-- api-reference.ts -->', () => reference),
+      base_uri,
+    );
   }
 
   @Get()

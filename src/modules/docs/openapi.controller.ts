@@ -4,7 +4,7 @@ import { installedFile } from '../../config/build-info.js';
 import { Settings } from '../../config/settings.js';
 
 /** test/e2e/openapi.e2e-spec.ts compares this document with the running service. */
-const OWN_DOCUMENT = installedFile('openapi/kask.yaml');
+export const OWN_DOCUMENT = installedFile('openapi/kask.yaml');
 
 /** Serves the OpenAPI document: our own, or the one that `openapi_spec` names. */
 @Controller('openapi')
