@@ -3,7 +3,7 @@ const FOLDERS = [
   'config/',
   'logging/',
   'modules/metrics/',
-  'tracing/',
+  'modules/tracing/',
   'http/',
   // The contract of a store, which all stores share.
   'modules/storage/(?!storage[.]module)[^/]+[.]ts',

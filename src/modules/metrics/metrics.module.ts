@@ -1,5 +1,5 @@
 import { Global, Module } from '@nestjs/common';
-import { collectDefaultMetrics, Registry } from 'prom-client';
+import { collectDefaultMetrics, register, Registry } from 'prom-client';
 import { Metrics } from './metrics.js';
 
 /**
@@ -16,7 +16,6 @@ const EVENT_LOOP_SAMPLING_MS = 500;
 export class MetricsModule {}
 
 function createRegistry(): Registry {
-  const registry = new Registry();
-  collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: EVENT_LOOP_SAMPLING_MS });
-  return registry;
+  collectDefaultMetrics({ eventLoopMonitoringPrecision: EVENT_LOOP_SAMPLING_MS });
+  return register;
 }

@@ -3,7 +3,7 @@ import type { HttpConnection } from '../../http/connection.js';
 import { HEADERS } from '../../http/headers.js';
 import { type Problem, PROBLEM_CONTENT_TYPE, PROBLEM_TYPES } from '../../http/problem.js';
 import { NOT_LISTED } from '../../http/transient-items.js';
-import type { RequestTrace } from '../../tracing/request-trace.js';
+import type { RequestTrace } from '../tracing/request-trace.js';
 import type { Namespace } from '../namespaces/namespaces.js';
 import type { Session } from '../storage/session-store.js';
 

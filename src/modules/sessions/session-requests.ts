@@ -12,7 +12,7 @@ import { BaseUri, type SessionTarget } from '../../http/request-target.js';
 import { dropBody } from '../../http/temporary-buffers.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { SessionHash } from '../../logging/session-hash.js';
-import { Tracer } from '../../tracing/tracer.js';
+import { Tracer } from '../tracing/tracer.js';
 import { AccessGuard } from '../access/access.guard.js';
 import { Metrics } from '../metrics/metrics.js';
 import { Namespaces } from '../namespaces/namespaces.js';

@@ -1,5 +1,5 @@
 import { Module } from '@nestjs/common';
-import { Tracer } from '../../tracing/tracer.js';
+import { Tracer } from '../tracing/tracer.js';
 import { NamespacesModule } from '../namespaces/namespaces.module.js';
 import { BufferBudget } from './buffer-budget.js';
 import { RequestBodies } from './request-bodies.js';

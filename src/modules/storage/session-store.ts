@@ -1,4 +1,4 @@
-import type { RequestTrace } from '../../tracing/request-trace.js';
+import type { RequestTrace } from '../tracing/request-trace.js';
 
 /** Health probes read this key, or keys that begin with it. No session is expected there. */
 export const PROBE_KEY = 'kask:probe';

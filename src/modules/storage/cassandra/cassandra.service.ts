@@ -5,7 +5,7 @@ import { Client, type Host, types } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../config/cassandra-settings.js';
 import { defaultTable, tablesOf } from '../../../config/namespaces.js';
 import { Settings } from '../../../config/settings.js';
-import type { RequestTrace } from '../../../tracing/request-trace.js';
+import type { RequestTrace } from '../../tracing/request-trace.js';
 import { Metrics } from '../../metrics/metrics.js';
 import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs } from '../storage-timeout.js';

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { Injectable } from '@nestjs/common';
-import type { RequestTrace } from '../../../tracing/request-trace.js';
+import type { RequestTrace } from '../../tracing/request-trace.js';
 import { Metrics, samplesBy } from '../../metrics/metrics.js';
 import {
   type Condition,

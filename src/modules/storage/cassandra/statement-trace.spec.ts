@@ -1,5 +1,5 @@
-import { RequestTrace } from '../../../tracing/request-trace.js';
-import type { Span } from '../../../tracing/span.js';
+import { RequestTrace } from '../../tracing/request-trace.js';
+import type { Span } from '../../tracing/span.js';
 import { StorageError } from '../storage-error.js';
 import { StatementTrace } from './statement-trace.js';
 import { statementsFor, type TableStatements } from './statements.js';

@@ -1,6 +1,6 @@
 import { types } from 'cassandra-driver';
-import type { RequestTrace } from '../../../tracing/request-trace.js';
-import type { Span } from '../../../tracing/span.js';
+import type { RequestTrace } from '../../tracing/request-trace.js';
+import type { Span } from '../../tracing/span.js';
 import { StorageError } from '../storage-error.js';
 import type { RequestObserver, Statement } from './cql/statement.js';
 

@@ -2,8 +2,8 @@ import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import type { Counter } from 'prom-client';
-import { buildInfo } from '../config/build-info.js';
-import type { Settings } from '../config/settings.js';
+import { buildInfo } from '../../config/build-info.js';
+import type { Settings } from '../../config/settings.js';
 import { exportRequest } from './otlp.js';
 import type { Attributes, Span } from './span.js';
 

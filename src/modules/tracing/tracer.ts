@@ -1,8 +1,8 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { PinoLogger } from 'nestjs-pino';
-import { Settings } from '../config/settings.js';
-import { Metrics } from '../modules/metrics/metrics.js';
+import { Settings } from '../../config/settings.js';
+import { Metrics } from '../metrics/metrics.js';
 import { RequestTrace, type TracedServer } from './request-trace.js';
 import { SpanExporter } from './span-exporter.js';
 import { parseTraceContext } from './trace-context.js';
