@@ -8,7 +8,8 @@ const FOLDERS = [
   // The contract of a store, which all stores share.
   'modules/storage/(?!storage[.]module)[^/]+[.]ts',
   'modules/storage/cassandra/cql/',
-  'modules/storage/(cassandra|embedded|places)/',
+  'modules/storage/(cassandra|embedded|encryption)/',
+  'modules/storage/moves/',
   'modules/storage/storage[.]module[.]ts',
   'modules/access/',
   'modules/namespaces/',

@@ -2,11 +2,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { PinoLogger } from 'nestjs-pino';
-import { Registry } from 'prom-client';
-import { Settings } from '../src/config/settings.js';
-import { Metrics } from '../src/modules/metrics/metrics.js';
-import { EmbeddedSessionStore } from '../src/modules/storage/embedded/embedded-session-store.js';
+import type { EmbeddedSessionStore } from '../src/modules/storage/embedded/embedded-session-store.js';
+import { openEmbeddedStore } from '../test/harness/storage-module.js';
 import { rowOf } from '../test/harness/stored-sessions.js';
 import { median } from './report.js';
 
@@ -34,11 +31,7 @@ try {
 }
 
 async function createStore(size: number): Promise<EmbeddedSessionStore> {
-  const store = new EmbeddedSessionStore(
-    Object.assign(new Settings(), { embedded: { path: path.join(directory, String(size)) } }),
-    new Metrics(new Registry()),
-    new PinoLogger({ pinoHttp: { level: 'silent' } }),
-  );
+  const store = await openEmbeddedStore(path.join(directory, String(size)));
   for (let written = 0; written < size; written += WRITTEN_AT_ONCE)
     await Promise.all(
       Array.from({ length: WRITTEN_AT_ONCE }, (_, i) =>

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { StoredSessions } from '../../src/modules/storage/places/stored-sessions.js';
+import type { StoredSessions } from '../../src/modules/storage/moves/stored-sessions.js';
 import { type Condition, MISS, OK, UNMET } from '../../src/modules/storage/session-store.js';
 import { type OpenSessions, withStore } from './session-store-contract.js';
 

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { StoredSessions } from '../../src/modules/storage/places/stored-sessions.js';
+import type { StoredSessions } from '../../src/modules/storage/moves/stored-sessions.js';
 import { MISS, type Row, type SessionStore } from '../../src/modules/storage/session-store.js';
 
 export interface Opened<Store> {

@@ -1,14 +1,14 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { PinoLogger } from 'nestjs-pino';
-import { Registry } from 'prom-client';
 import { Settings } from '../../src/config/settings.js';
-import { Metrics } from '../../src/modules/metrics/metrics.js';
-import { EncryptionKeyFiles } from '../../src/modules/storage/places/encryption-keys.js';
-import { StoredSessions } from '../../src/modules/storage/places/stored-sessions.js';
+import { ConcurrencyLimits } from '../../src/modules/storage/concurrency-limit.js';
+import { EncryptionKeyFiles } from '../../src/modules/storage/encryption/encryption-keys.js';
+import { StoredSessions } from '../../src/modules/storage/moves/stored-sessions.js';
 import type { Row, SessionStore } from '../../src/modules/storage/session-store.js';
+import { storageMetrics } from '../../src/modules/storage/storage.metrics.js';
 import { KeyFileWriter } from './key-file-writer.js';
+import { storageTestingModule } from './storage-module.js';
 
 export const TABLES = ['kask.values', 'kask.other'] as const;
 
@@ -27,38 +27,36 @@ export interface Places extends TestPlace {
 
 /** Opens the sessions of one namespace as several processes do, each with its own settings. */
 export class SessionProcesses {
-  /** The metrics of the process that was opened last. */
-  registry = new Registry();
-  private readonly directory = mkdtempSync(path.join(tmpdir(), 'kask-places-'));
+  private readonly directory = mkdtempSync(path.join(tmpdir(), 'kask-keys-'));
   private readonly writer = new KeyFileWriter();
-  private readonly opened: EncryptionKeyFiles[] = [];
   private fileCount = 0;
 
-  constructor(
+  private constructor(
     private readonly store: SessionStore,
-    private readonly tables: readonly [string, string] = TABLES,
+    private readonly tables: readonly [string, string],
+    private readonly keyFiles: EncryptionKeyFiles,
   ) {}
 
+  /** The processes share the store and their metrics. */
+  static async on(
+    store: SessionStore,
+    tables: readonly [string, string] = TABLES,
+  ): Promise<SessionProcesses> {
+    const providers = [EncryptionKeyFiles, ConcurrencyLimits, ...storageMetrics];
+    const module = await storageTestingModule({ providers }).compile();
+    return new SessionProcesses(store, tables, module.get(EncryptionKeyFiles));
+  }
+
   open({ previous, ...place }: Places = {}, settings: Partial<Settings> = {}): StoredSessions {
-    this.registry = new Registry();
-    const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
-    const keyFiles = new EncryptionKeyFiles(new Metrics(this.registry), logger);
-    this.opened.push(keyFiles);
     const until = previous?.until ?? '2000-01-01';
     return new StoredSessions(
       { ...this.locate(place), previous: previous && { ...this.locate(previous), until } },
-      { store: this.store, keyFiles, settings: Object.assign(new Settings(), settings) },
+      { store: this.store, keyFiles: this.keyFiles, settings: Object.assign(new Settings(), settings) },
     );
   }
 
-  /** Opens a further namespace, without encryption, in the process that was opened last. */
-  openUnencryptedNamespace(): StoredSessions {
-    const dependencies = { store: this.store, keyFiles: this.opened.at(-1)!, settings: new Settings() };
-    return new StoredSessions({ ...this.locate({}), previous: undefined }, dependencies);
-  }
-
   close(): void {
-    for (const keyFiles of this.opened) keyFiles.onApplicationShutdown();
+    this.keyFiles.onApplicationShutdown();
     rmSync(this.directory, { recursive: true });
   }
 

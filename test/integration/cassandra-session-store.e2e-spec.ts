@@ -11,7 +11,7 @@ import { PendingDeletes } from '../../src/modules/storage/cassandra/pending-dele
 import { Timestamps } from '../../src/modules/storage/cassandra/timestamps.js';
 import { sharedCassandra, uniqueKeyspace } from '../harness/cassandra/shared-cluster.js';
 import { conditionalWritesContract } from '../contract/conditional-writes-contract.js';
-import { ENCRYPTED, MOVING, sessionsIn } from '../contract/placed-sessions.js';
+import { ENCRYPTED, MOVING, sessionsIn } from '../contract/encrypted-and-moving-sessions.js';
 import { type OpenStore, rowsContract, sessionStoreContract } from '../contract/session-store-contract.js';
 
 rowsContract('Cassandra', open);

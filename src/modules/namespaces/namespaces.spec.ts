@@ -1,41 +1,63 @@
-import { namespacesOf } from '../../config/namespaces.js';
-import { Settings } from '../../config/settings.js';
-import type { StoredSessions } from '../storage/places/stored-sessions.js';
-import type { WriteResult } from '../storage/session-store.js';
-import { Namespace } from './namespaces.js';
-import type { RecentWrites } from './recent-writes.js';
+import { register } from 'prom-client';
+import { storageTestingModule } from '../../../test/harness/storage-module.js';
+import { NamespaceSettings } from '../../config/namespace-settings.js';
+import { EmbeddedSessionStore } from '../storage/embedded/embedded-session-store.js';
+import { OK, type Row, SessionStore, UNMET, type WriteResult } from '../storage/session-store.js';
+import { StorageModule } from '../storage/storage.module.js';
+import { type Namespace, Namespaces } from './namespaces.js';
+import { NamespacesModule } from './namespaces.module.js';
+
+/** Returns the namespaces `one` and `two`, both with these limits. */
+async function namespacesWith(
+  limits: Partial<NamespaceSettings>,
+  store: Partial<SessionStore>,
+): Promise<[Namespace, Namespace]> {
+  const own = (name: string) => Object.assign(new NamespaceSettings(), { keys: [name] }, limits);
+  const imports = [StorageModule.register('embedded'), NamespacesModule];
+  const module = await storageTestingModule({ imports }, { namespaces: { one: own('one'), two: own('two') } })
+    .overrideProvider(EmbeddedSessionStore)
+    .useValue({})
+    .overrideProvider(SessionStore)
+    .useValue(store)
+    .compile();
+  return module.get(Namespaces).all.slice(0, 2) as [Namespace, Namespace];
+}
+
+const operations = (): Promise<string> => register.getSingleMetricAsString('kask_namespace_operations_total');
 
 it.each<[string, () => Promise<WriteResult>]>([
   ['fails', () => Promise.reject(new Error('the storage is unavailable'))],
-  ['does not meet its condition', () => Promise.resolve({ outcome: 'unmet' })],
+  ['does not meet its condition', () => Promise.resolve(UNMET)],
 ])('a write that %s does not use the budget', async (_, set) => {
-  const config = { ...namespacesOf(new Settings())[0]!, write_bytes_per_second: 10 };
-  const namespace = new Namespace(config, { set } as unknown as StoredSessions, {} as RecentWrites);
+  const [namespace] = await namespacesWith({ write_bytes_per_second: 10 }, { set });
   for (let i = 0; i < 3; i++)
-    await namespace.set('key', Buffer.alloc(100), { ttlSeconds: 1 }).catch(() => undefined);
+    await namespace.set('one', Buffer.alloc(100), { ttlSeconds: 1 }).catch(() => undefined);
   expect(() => namespace.requireBudget(100)).not.toThrow();
 });
 
 it('a renewal that the budget refuses is not counted as a write', async () => {
-  const config = { ...namespacesOf(new Settings())[0]!, write_bytes_per_second: 10 };
-  const sessions = { set: () => Promise.resolve({ outcome: 'ok' }) } as unknown as StoredSessions;
-  const namespace = new Namespace(config, sessions, { record: () => undefined } as unknown as RecentWrites);
-  await namespace.set('key', Buffer.alloc(1_000), { ttlSeconds: 1 });
-  await expect(namespace.renew('key', { ttlSeconds: 1 })).rejects.toMatchObject({ problem: 'over_budget' });
-  expect(namespace.operations).toMatchObject({ set: { over_budget: 0 }, touch: { over_budget: 1 } });
+  const [namespace] = await namespacesWith(
+    { write_bytes_per_second: 10 },
+    { set: () => Promise.resolve(OK) },
+  );
+  await namespace.set('one', Buffer.alloc(1_000), { ttlSeconds: 1 });
+  await expect(namespace.renew('one', { ttlSeconds: 1 })).rejects.toMatchObject({ problem: 'over_budget' });
+  expect(await operations()).toContain('{namespace="one",operation="set",result="over_budget"} 0');
+  expect(await operations()).toContain('{namespace="one",operation="touch",result="over_budget"} 1');
 });
 
 it('a namespace with max_concurrent refuses further reads, but no deletes and nothing of another namespace', async () => {
-  const config = { ...namespacesOf(new Settings())[0]!, max_concurrent: 1 };
-  const namespaceWith = (get: () => Promise<undefined>): Namespace => {
-    const sessions = { get, delete: () => Promise.resolve({ outcome: 'ok' }) } as unknown as StoredSessions;
-    return new Namespace(config, sessions, { forget: () => undefined } as unknown as RecentWrites);
-  };
-  const busy = namespaceWith(() => new Promise(() => undefined));
-  const other = namespaceWith(() => Promise.resolve(undefined));
-  for (let i = 0; i < 17; i++) busy.get('key', {}).catch(() => undefined);
-  await expect(busy.get('key', {})).rejects.toMatchObject({ problem: 'over_budget' });
-  expect(await busy.delete('key', {})).toEqual({ outcome: 'ok' });
-  expect(await other.get('key', {})).toBeUndefined();
-  expect([busy, other].map(({ operations }) => operations.get.over_budget)).toEqual([1, 0]);
+  const [busy, other] = await namespacesWith(
+    { max_concurrent: 1 },
+    {
+      get: ({ key }: Row) => (key === 'one' ? new Promise(() => undefined) : Promise.resolve(undefined)),
+      delete: () => Promise.resolve(OK),
+    },
+  );
+  for (let i = 0; i < 17; i++) busy.get('one', {}).catch(() => undefined);
+  await expect(busy.get('one', {})).rejects.toMatchObject({ problem: 'over_budget' });
+  expect(await busy.delete('one', {})).toEqual(OK);
+  expect(await other.get('two', {})).toBeUndefined();
+  expect(await operations()).toContain('{namespace="one",operation="get",result="over_budget"} 1\n');
+  expect(await operations()).toContain('{namespace="two",operation="get",result="over_budget"} 0');
 });

@@ -3,9 +3,8 @@ import { KeyPattern } from '../../config/key-pattern.js';
 import { type NamespaceConfig, namespacesOf } from '../../config/namespaces.js';
 import { Settings } from '../../config/settings.js';
 import { Problem } from '../../http/problem.js';
-import { Metrics, samplesBy, Tally } from '../metrics/metrics.js';
-import { EncryptionKeyFiles } from '../storage/places/encryption-keys.js';
-import { StoredSessions } from '../storage/places/stored-sessions.js';
+import { EncryptionKeyFiles } from '../storage/encryption/encryption-keys.js';
+import { StoredSessions } from '../storage/moves/stored-sessions.js';
 import {
   type DeleteOptions,
   type ReadOptions,
@@ -15,27 +14,17 @@ import {
   type SetOptions,
   type WriteResult,
 } from '../storage/session-store.js';
+import { NamespaceMetrics, type Operation } from './namespaces.metrics.js';
 import { OperationLimit } from './operation-limit.js';
 import { RecentWrites } from './recent-writes.js';
 import { WriteBudget } from './write-budget.js';
-
-/** Upper bounds of histogram buckets, in bytes. */
-const BYTES = [256, 1024, 4096, 16384, 65536, 262144, 1048576, 4194304];
 
 /**
  * The sessions of one namespace, with its limits and metrics. Each request counts as one operation, although the storage may
  * need several.
  */
 export class Namespace {
-  readonly budget: WriteBudget | undefined;
-  readonly operations: Record<'get' | 'set' | 'touch' | 'delete', Record<string, number>> = {
-    get: { ok: 0, miss: 0, error: 0, over_budget: 0 },
-    set: { ok: 0, unmet: 0, error: 0, over_budget: 0 },
-    touch: { ok: 0, miss: 0, unmet: 0, error: 0, over_budget: 0 },
-    delete: { ok: 0, pending: 0, unmet: 0, error: 0 },
-  };
-  readonly comparedWrites = { changed: 0, unchanged: 0 };
-  readonly valueBytes = { read: new Tally(BYTES), written: new Tally(BYTES) };
+  private readonly budget: WriteBudget | undefined;
   private readonly patterns: readonly KeyPattern[] | undefined;
   private readonly limit: OperationLimit | undefined;
 
@@ -43,7 +32,9 @@ export class Namespace {
     readonly config: NamespaceConfig,
     private readonly sessions: StoredSessions,
     private readonly recentWrites: RecentWrites,
+    private readonly metrics: NamespaceMetrics,
   ) {
+    metrics.initialize(config);
     const { keys, write_bytes_per_second, max_concurrent } = config;
     this.patterns = keys?.map((pattern) => new KeyPattern(pattern));
     this.budget = write_bytes_per_second > 0 ? new WriteBudget(write_bytes_per_second) : undefined;
@@ -67,7 +58,7 @@ export class Namespace {
   requireBudget(bytes: number, operation: 'set' | 'touch' = 'set'): void {
     const seconds = this.budget?.secondsUntil(bytes) ?? 0;
     if (seconds === 0) return;
-    this.operations[operation].over_budget!++;
+    this.metrics.operations.inc({ namespace: this.name, operation, result: 'over_budget' });
     throw new Problem('over_budget', `The write budget of the namespace ${this.name} is used up`, {
       'retry-after': String(Math.ceil(seconds)),
     });
@@ -108,16 +99,18 @@ export class Namespace {
   }
 
   private recordWrite(key: string, value: Buffer): void {
-    this.valueBytes.written.observe(value.length);
-    const compared = this.recentWrites.record(key, value, this.name);
-    if (compared) this.comparedWrites[compared]++;
+    const namespace = this.name;
+    this.metrics.valueBytes.observe({ namespace, direction: 'written' }, value.length);
+    const compared = this.recentWrites.record(key, value, namespace);
+    if (compared) this.metrics.comparedWrites.inc({ namespace, result: compared });
   }
 
   /** Counts the outcome of an operation. Deletes have no limit: they are few and small, and clients do not repeat a logout. */
   private async run<T extends Session | WriteResult | undefined>(
-    name: keyof Namespace['operations'],
+    name: Operation,
     operation: () => Promise<T>,
   ): Promise<T> {
+    const namespace = this.name;
     let outcome = 'over_budget';
     const start = (): Promise<T> => {
       outcome = 'error';
@@ -127,10 +120,11 @@ export class Namespace {
       const result = await (this.limit && name !== 'delete' ? this.limit.run(start) : start());
       if (!result) outcome = 'miss';
       else outcome = 'outcome' in result ? result.outcome : 'ok';
-      if (result && 'value' in result) this.valueBytes.read.observe(result.value.length);
+      if (result && 'value' in result)
+        this.metrics.valueBytes.observe({ namespace, direction: 'read' }, result.value.length);
       return result;
     } finally {
-      this.operations[name][outcome]!++;
+      this.metrics.operations.inc({ namespace, operation: name, result: outcome });
     }
   }
 }
@@ -145,13 +139,12 @@ export class Namespaces {
     store: SessionStore,
     keyFiles: EncryptionKeyFiles,
     writes: RecentWrites,
-    metrics: Metrics,
+    metrics: NamespaceMetrics,
   ) {
     const dependencies = { store, keyFiles, settings };
     const namespaces = namespacesOf(settings).map(
-      (config) => new Namespace(config, new StoredSessions(config, dependencies), writes),
+      (config) => new Namespace(config, new StoredSessions(config, dependencies), writes, metrics),
     );
-    exposeMetrics(namespaces, metrics);
     // The namespace with all other keys below a path comes last.
     this.all = namespaces.sort((a, b) => Number(!a.config.keys) - Number(!b.config.keys));
   }
@@ -160,35 +153,4 @@ export class Namespaces {
   of(baseUri: string, key: string): Namespace {
     return this.all.find((each) => each.config.base_uri === baseUri && each.has(key))!;
   }
-}
-
-function exposeMetrics(namespaces: readonly Namespace[], metrics: Metrics): void {
-  metrics.counts('kask_namespace_operations_total', 'Operations on sessions, by namespace and result', () =>
-    namespaces.flatMap(({ name: namespace, operations }) =>
-      Object.entries(operations).flatMap(([operation, results]) =>
-        Object.entries(results).map(([result, value]) => ({
-          labels: { namespace, operation, result },
-          value,
-        })),
-      ),
-    ),
-  );
-  metrics.counts(
-    'kask_namespace_compared_writes_total',
-    'Writes to recently written sessions, by whether they changed the value',
-    () =>
-      namespaces.flatMap(({ name: namespace, comparedWrites }) =>
-        Object.entries(comparedWrites).map(([result, value]) => ({ labels: { namespace, result }, value })),
-      ),
-  );
-  metrics.histogram('kask_namespace_value_bytes', 'Size of the values that clients read and write', () =>
-    namespaces.flatMap(({ name: namespace, valueBytes }) =>
-      Object.entries(valueBytes).map(([direction, tally]) => ({ labels: { namespace, direction }, tally })),
-    ),
-  );
-  const budgets = namespaces.flatMap(({ name, budget }) => (budget ? [[name, budget.bytesPerSecond]] : []));
-  if (budgets.length === 0) return;
-  metrics.gauge('kask_namespace_budget_bytes_per_second', 'Write budget of this process, on average', () =>
-    samplesBy('namespace', Object.fromEntries(budgets) as Record<string, number>),
-  );
 }

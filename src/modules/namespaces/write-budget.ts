@@ -8,7 +8,7 @@ export class WriteBudget {
   private available: number;
   private filledAt = performance.now();
 
-  constructor(readonly bytesPerSecond: number) {
+  constructor(private readonly bytesPerSecond: number) {
     this.burst = bytesPerSecond * BURST_SECONDS;
     this.available = this.burst;
   }

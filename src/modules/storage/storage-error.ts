@@ -13,3 +13,10 @@ export class StorageError extends Error {
     super(reason, options);
   }
 }
+
+/** The concurrency limit has rejected an operation before it reached the storage. */
+export class OverloadError extends StorageError {
+  constructor() {
+    super('unavailable', 'too many storage operations are in progress');
+  }
+}

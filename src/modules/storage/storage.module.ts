@@ -1,26 +1,30 @@
 import { type DynamicModule, Module, type Provider, type Type } from '@nestjs/common';
-import { Settings } from '../../config/settings.js';
-import { Metrics } from '../metrics/metrics.js';
+import type { Settings } from '../../config/settings.js';
+import { ConcurrencyLimits } from './concurrency-limit.js';
+import { EncryptionKeyFiles } from './encryption/encryption-keys.js';
+import { BACKING_STORE, LimitedSessionStore } from './limited-session-store.js';
 import { MeasuredSessionStore } from './measured-session-store.js';
-import { EncryptionKeyFiles } from './places/encryption-keys.js';
 import { SessionStore } from './session-store.js';
-import { storageTimeoutMs } from './storage-timeout.js';
+import { storageMetrics } from './storage.metrics.js';
 
 /** Provides the SessionStore that the setting `storage` selects. */
 @Module({})
 export class StorageModule {
   static async register(storage: Settings['storage']): Promise<DynamicModule> {
     const [Store, ...dependencies] = await (storage === 'cassandra' ? cassandra() : embedded());
-    const sessionStore: Provider = {
-      provide: SessionStore,
-      inject: [Store, Metrics, Settings],
-      useFactory: (store: SessionStore, metrics: Metrics, settings: Settings) =>
-        new MeasuredSessionStore(store, metrics, storageTimeoutMs(settings)),
-    };
     return {
       module: StorageModule,
       global: true,
-      providers: [Store, ...dependencies, sessionStore, EncryptionKeyFiles],
+      providers: [
+        { provide: SessionStore, useClass: MeasuredSessionStore },
+        LimitedSessionStore,
+        ConcurrencyLimits,
+        { provide: BACKING_STORE, useExisting: Store },
+        Store,
+        ...dependencies,
+        EncryptionKeyFiles,
+        ...storageMetrics,
+      ],
       exports: [SessionStore, EncryptionKeyFiles],
     };
   }
@@ -49,5 +53,6 @@ async function cassandra(): Promise<StoreWithDependencies> {
 
 async function embedded(): Promise<StoreWithDependencies> {
   const { EmbeddedSessionStore } = await import('./embedded/embedded-session-store.js');
-  return [EmbeddedSessionStore];
+  const { embeddedMetrics } = await import('./embedded/embedded.metrics.js');
+  return [EmbeddedSessionStore, ...embeddedMetrics];
 }

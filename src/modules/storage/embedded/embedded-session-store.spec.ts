@@ -2,15 +2,13 @@ import fs, { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { PinoLogger } from 'nestjs-pino';
-import { Registry } from 'prom-client';
+import { register } from 'prom-client';
 import { eventually } from '../../../../test/harness/cassandra/poll.js';
+import { openEmbeddedStore } from '../../../../test/harness/storage-module.js';
 import { rowOf } from '../../../../test/harness/stored-sessions.js';
-import { Settings } from '../../../config/settings.js';
-import { Metrics } from '../../metrics/metrics.js';
 import { OK } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
-import { EmbeddedSessionStore } from './embedded-session-store.js';
+import type { EmbeddedSessionStore } from './embedded-session-store.js';
 import { type Environment, openEnvironment } from './environment.js';
 
 const DAY = { ttlSeconds: 86_400 };
@@ -21,11 +19,10 @@ const MEBIBYTE = 1024 * 1024;
 
 describe('EmbeddedSessionStore', () => {
   let directory: string;
-  let registry: Registry;
   let store: EmbeddedSessionStore;
-  beforeEach(() => {
+  beforeEach(async () => {
     directory = mkdtempSync(path.join(tmpdir(), 'kask-store-'));
-    store = openStore();
+    store = await openEmbeddedStore(directory);
   });
   afterEach(async () => {
     jest.restoreAllMocks();
@@ -33,22 +30,13 @@ describe('EmbeddedSessionStore', () => {
     rmSync(directory, { recursive: true });
   });
 
-  function openStore(settings: object = {}): EmbeddedSessionStore {
-    registry = new Registry();
-    return new EmbeddedSessionStore(
-      Object.assign(new Settings(), { embedded: { path: directory }, ...settings }),
-      new Metrics(registry),
-      new PinoLogger({ pinoHttp: { level: 'silent' } }),
-    );
-  }
-
   /** Closes the store, opens its file, and opens the store again. */
   async function inFile<T>(act: (environment: Environment) => T): Promise<T> {
     await store.onApplicationShutdown();
     const environment = openEnvironment(directory);
     const result = await environment.root.transaction(() => act(environment));
     await environment.root.close();
-    store = openStore();
+    store = await openEmbeddedStore(directory);
     return result;
   }
 
@@ -59,14 +47,14 @@ describe('EmbeddedSessionStore', () => {
     }));
 
   async function metric(name: string): Promise<number> {
-    return Number(new RegExp(`^${name} (.*)$`, 'm').exec(await registry.metrics())?.[1]);
+    return Number(new RegExp(`^${name} (.*)$`, 'm').exec(await register.metrics())?.[1]);
   }
 
   it('writes all pending sessions before it closes', async () => {
     const writes = Array.from({ length: 1_000 }, (_, i) => store.set(rowOf(`key${i}`), VALUE, DAY));
     await store.onApplicationShutdown();
     await Promise.all(writes);
-    store = openStore();
+    store = await openEmbeddedStore(directory);
     expect(await metric('kask_embedded_sessions')).toBe(1_000);
     expect((await store.get(rowOf('key999')))?.value).toEqual(VALUE);
   });
@@ -75,7 +63,7 @@ describe('EmbeddedSessionStore', () => {
     const row = { table: 'kask.values', key: 'key' };
     await store.set(row, VALUE, DAY);
     await store.onApplicationShutdown();
-    store = openStore({ cassandra: { keyspace: 'kask', table: 'main' } });
+    store = await openEmbeddedStore(directory, { cassandra: { keyspace: 'kask', table: 'main' } });
     expect((await store.get(row))?.value).toEqual(VALUE);
   });
 
@@ -84,7 +72,7 @@ describe('EmbeddedSessionStore', () => {
     await expect(store.get(rowOf('key'))).rejects.toThrow(StorageError);
     await expect(store.set(rowOf('key'), VALUE, DAY)).rejects.toThrow(StorageError);
     await expect(store.probe()).rejects.toThrow(StorageError);
-    store = openStore();
+    store = await openEmbeddedStore(directory);
   });
 
   describe('the expiry index', () => {

@@ -1,8 +1,9 @@
 import path from 'node:path';
 import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
+import { Counter } from 'prom-client';
 import { Settings } from '../../../config/settings.js';
-import { Metrics } from '../../metrics/metrics.js';
 import {
   type DeleteOptions,
   isMet,
@@ -42,20 +43,15 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
 
   constructor(
     settings: Settings,
-    metrics: Metrics,
+    @InjectMetric('kask_embedded_expired_total') expired: Counter,
     private readonly logger: PinoLogger,
   ) {
     super();
     this.timeoutMs = storageTimeoutMs(settings);
     this.environment = openEnvironment(path.resolve(settings.embedded.path));
     this.commits = new GroupCommit(this.environment);
-    const { sessions, expiries } = this.environment;
-    metrics.gauge(
-      'kask_embedded_sessions',
-      'Sessions in the file, including expired ones that are not deleted yet',
-      () => (sessions.getStats() as { entryCount: number }).entryCount,
-    );
-    this.sweeper = new ExpirySweeper(expiries, (change) => this.write(change), metrics, logger);
+    const { expiries } = this.environment;
+    this.sweeper = new ExpirySweeper(expiries, (change) => this.write(change), expired, logger);
   }
 
   // eslint-disable-next-line @typescript-eslint/require-await -- an exception has to become a rejection
@@ -112,6 +108,11 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
 
   async probe(): Promise<void> {
     await this.get({ table: '', key: PROBE_KEY });
+  }
+
+  /** Expired sessions count until they are deleted. */
+  countSessions(): number {
+    return (this.environment.sessions.getStats() as { entryCount: number }).entryCount;
   }
 
   async onApplicationShutdown(): Promise<void> {

@@ -1,6 +1,5 @@
 import type { PinoLogger } from 'nestjs-pino';
 import type { Counter } from 'prom-client';
-import type { Metrics } from '../../metrics/metrics.js';
 import type { Environment } from './environment.js';
 import type { Change } from './group-commit.js';
 import { indexKey } from './record.js';
@@ -16,16 +15,13 @@ export class ExpirySweeper {
   private isStopped = false;
   private isFailing = false;
   private maxSessions = MAX_SESSIONS;
-  private readonly expired: Counter;
 
   constructor(
     private readonly expiries: Environment['expiries'],
     private readonly write: (change: Change<number>) => Promise<number>,
-    metrics: Metrics,
+    private readonly expired: Counter,
     private readonly logger: PinoLogger,
-  ) {
-    this.expired = metrics.counter('kask_embedded_expired_total', 'Expired sessions that were deleted');
-  }
+  ) {}
 
   /** Resolves when the current step has ended. */
   async stop(): Promise<void> {

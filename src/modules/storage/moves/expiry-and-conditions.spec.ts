@@ -2,12 +2,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { PinoLogger } from 'nestjs-pino';
-import { Registry } from 'prom-client';
+import { openEmbeddedStore } from '../../../../test/harness/storage-module.js';
 import { type Places, SessionProcesses } from '../../../../test/harness/stored-sessions.js';
-import { Settings } from '../../../config/settings.js';
-import { Metrics } from '../../metrics/metrics.js';
-import { EmbeddedSessionStore } from '../embedded/embedded-session-store.js';
+import type { EmbeddedSessionStore } from '../embedded/embedded-session-store.js';
 import { type Condition, MISS, OK, PENDING, UNMET } from '../session-store.js';
 import type { StoredSessions } from './stored-sessions.js';
 
@@ -27,12 +24,10 @@ describe('StoredSessions', () => {
   let processes: SessionProcesses;
   let passedMs: number;
 
-  beforeEach(() => {
-    directory = mkdtempSync(path.join(tmpdir(), 'kask-places-'));
-    const settings = Object.assign(new Settings(), { embedded: { path: directory } });
-    const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
-    inner = new EmbeddedSessionStore(settings, new Metrics(new Registry()), logger);
-    processes = new SessionProcesses(inner);
+  beforeEach(async () => {
+    directory = mkdtempSync(path.join(tmpdir(), 'kask-moves-'));
+    inner = await openEmbeddedStore(directory);
+    processes = await SessionProcesses.on(inner);
     passedMs = 0;
     const { now } = Date;
     jest.spyOn(Date, 'now').mockImplementation(() => now() + passedMs);

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { register } from 'prom-client';
 import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
 import { type Places, SessionProcesses, TABLES } from '../../../../test/harness/stored-sessions.js';
 import { type Row, rowId } from '../session-store.js';
@@ -22,9 +23,9 @@ describe('StoredSessions', () => {
   let cassandra: SimulatedCassandra;
   let processes: SessionProcesses;
 
-  beforeEach(() => {
+  beforeEach(async () => {
     cassandra = new SimulatedCassandra();
-    processes = new SessionProcesses(cassandra.openStore());
+    processes = await SessionProcesses.on(cassandra.openStore());
   });
   afterEach(() => processes.close());
 
@@ -49,7 +50,7 @@ describe('StoredSessions', () => {
     await set(open(ENCRYPTED), 'value');
     const other = open({ keys: 'value b, row a' });
     await expect(other.get(KEY)).rejects.toMatchObject({ code: 'unknown_key' });
-    const failures = await processes.registry.getSingleMetricAsString('kask_encryption_unopenable_total');
+    const failures = await register.getSingleMetricAsString('kask_encryption_unopenable_total');
     expect(failures).toContain('{reason="unknown_key"} 1');
     await set(other, 'new');
     expect(await get(other)).toBe('new');
@@ -61,17 +62,17 @@ describe('StoredSessions', () => {
     expect(await get(sessions)).toBe('one');
     await set(sessions, 'two');
     expect(await get(sessions)).toBe('two');
-    const reads = await processes.registry.getSingleMetricAsString('kask_encryption_reads_total');
+    const reads = await register.getSingleMetricAsString('kask_encryption_reads_total');
     expect(reads).toContain('{row="unencrypted",key="none"} 0');
     for (const key of ['a', 'b']) expect(reads).toContain(`{row="a",key="${key}"} 1`);
   });
 
   it('counts unencrypted reads if another namespace is encrypted', async () => {
     open(ENCRYPTED);
-    const sessions = processes.openUnencryptedNamespace();
+    const sessions = open({});
     await set(sessions, 'value');
     await get(sessions);
-    const reads = await processes.registry.getSingleMetricAsString('kask_encryption_reads_total');
+    const reads = await register.getSingleMetricAsString('kask_encryption_reads_total');
     expect(reads).toContain('{row="unencrypted",key="none"} 1');
   });
 

@@ -1,5 +1,7 @@
 import { longestTtl, type NamespaceConfig } from '../../../config/namespaces.js';
 import type { Settings } from '../../../config/settings.js';
+import { DecryptionError } from '../encryption/encrypted-row.js';
+import type { EncryptionKeyFiles } from '../encryption/encryption-keys.js';
 import {
   type Condition,
   type DeleteOptions,
@@ -13,8 +15,7 @@ import {
 } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs, withTimeout } from '../storage-timeout.js';
-import type { EncryptionKeyFiles } from './encryption-keys.js';
-import { DecryptionError, type Place, rowsOf, type SessionRow } from './rows.js';
+import { type Place, rowsOf, type SessionRow } from './session-rows.js';
 
 type Location = Pick<NamespaceConfig, 'table' | 'key_file' | 'previous'>;
 
@@ -63,8 +64,6 @@ export class StoredSessions {
 
   get(key: string, options?: ReadOptions): Promise<Session | undefined> {
     const rows = rowsOf(key, this.places);
-    // Without any key file, there is nothing to decrypt or to count.
-    if (rows.length === 1 && !this.keyFiles.counters) return this.store.get(rows[0]!, options);
     return this.withTimeLimit(rows, this.find(rows, options));
   }
 
@@ -188,13 +187,13 @@ export class StoredSessions {
   }
 
   private decrypt(row: SessionRow, stored: Buffer): Buffer {
-    const { counters } = this.keyFiles;
+    const { reads, failures } = this.keyFiles;
     try {
       const { value, keyName } = row.decrypt(stored);
-      counters?.reads.inc({ row: row.name, key: keyName });
+      reads.inc({ row: row.name, key: keyName });
       return value;
     } catch (error) {
-      if (error instanceof DecryptionError) counters?.failures.inc({ reason: error.code });
+      if (error instanceof DecryptionError) failures.inc({ reason: error.code });
       throw error;
     }
   }

@@ -1,11 +1,11 @@
 import { createHmac, createSecretKey, type KeyObject } from 'node:crypto';
 import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
-import type { Counter } from 'prom-client';
+import { Counter, register } from 'prom-client';
 import { FileWatch } from '../../../config/file-watch.js';
 import { type NamedSecret, readEncryptionKeys } from '../../../config/key-files.js';
 import { NOT_ENCRYPTED } from '../../../config/namespace-settings.js';
-import { Metrics } from '../../metrics/metrics.js';
 
 /** The first byte occurs in no UTF-8 text, the second is the format. */
 const MAGIC = Buffer.from([0xff, 0x01]);
@@ -34,11 +34,6 @@ export interface EncryptionKeys {
 /** Values of the labels in metrics for sessions that are not encrypted. */
 export const UNENCRYPTED = { row: 'unencrypted', key: 'none' };
 
-interface Counters {
-  readonly reads: Counter<'row' | 'key'>;
-  readonly failures: Counter<'reason'>;
-}
-
 /** The current keys of a file. */
 export interface EncryptionKeyFile {
   keys: EncryptionKeys;
@@ -47,13 +42,12 @@ export interface EncryptionKeyFile {
 /** Reloads key files when they change, and has the metrics of decryption. */
 @Injectable()
 export class EncryptionKeyFiles implements OnApplicationShutdown {
-  /** Undefined if nothing is encrypted. */
-  counters: Counters | undefined;
   private readonly files = new Map<string, EncryptionKeyFile>();
   private readonly watches: FileWatch[] = [];
 
   constructor(
-    private readonly metrics: Metrics,
+    @InjectMetric('kask_encryption_reads_total') readonly reads: Counter,
+    @InjectMetric('kask_encryption_unopenable_total') readonly failures: Counter,
     private readonly logger: PinoLogger,
   ) {}
 
@@ -66,6 +60,7 @@ export class EncryptionKeyFiles implements OnApplicationShutdown {
     const { keys, faults } = readKeys(path);
     if (!keys) throw new Error(`${path}: ${faults.join('; ')}`);
     const file = { keys };
+    if (this.files.size === 0) this.exposeMetrics();
     this.initializeReads(keys);
     this.files.set(path, file);
     this.watches.push(watch);
@@ -92,24 +87,14 @@ export class EncryptionKeyFiles implements OnApplicationShutdown {
 
   /** Starts the counters at 0, which also shows that this process has the keys. */
   private initializeReads({ rows, values }: EncryptionKeys): void {
-    const { reads } = (this.counters ??= this.registerCounters());
-    for (const { name: row } of rows) for (const { name: key } of values) reads.inc({ row, key }, 0);
+    for (const { name: row } of rows) for (const { name: key } of values) this.reads.inc({ row, key }, 0);
   }
 
-  private registerCounters(): Counters {
-    const reads = this.metrics.counter(
-      'kask_encryption_reads_total',
-      'Sessions read, by the names of the row secret and of the value key',
-      ['row', 'key'],
-    );
-    const failures = this.metrics.counter(
-      'kask_encryption_unopenable_total',
-      'Sessions that could not be decrypted',
-      ['reason'],
-    );
-    reads.inc(UNENCRYPTED, 0);
-    for (const reason of ['unknown_key', 'damaged']) failures.inc({ reason }, 0);
-    return { reads, failures };
+  private exposeMetrics(): void {
+    register.registerMetric(this.reads);
+    register.registerMetric(this.failures);
+    this.reads.inc(UNENCRYPTED, 0);
+    for (const reason of ['unknown_key', 'damaged']) this.failures.inc({ reason }, 0);
   }
 }
 

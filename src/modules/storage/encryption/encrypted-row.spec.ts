@@ -1,6 +1,6 @@
 import { createSecretKey, hkdfSync, randomBytes } from 'node:crypto';
 import { deriveValueKey, hkdfExpand } from './encryption-keys.js';
-import { EncryptedRow } from './rows.js';
+import { EncryptedRow } from './encrypted-row.js';
 
 const VALUE = Buffer.from('JSON.5e1f.{"user":"Ada"}');
 const secret = (fill: number) => createSecretKey(Buffer.alloc(32, fill));

@@ -2,9 +2,9 @@ import { type Places, SessionProcesses } from '../harness/stored-sessions.js';
 import type { OpenSessions, OpenStore } from './session-store-contract.js';
 
 /** The sessions of a namespace with these places in a store. */
-export function sessionsIn(opened: OpenStore, places: Places = {}): OpenSessions {
+export async function sessionsIn(opened: OpenStore, places: Places = {}): Promise<OpenSessions> {
   const { store, tables, expiryToleranceMs, close } = opened;
-  const processes = new SessionProcesses(store, tables);
+  const processes = await SessionProcesses.on(store, tables);
   return {
     store: processes.open(places),
     expiryToleranceMs,

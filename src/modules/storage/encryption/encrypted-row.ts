@@ -1,80 +1,19 @@
 import { createCipheriv, createDecipheriv, createHmac, randomFillSync } from 'node:crypto';
 import type { NamedSecret } from '../../../config/key-files.js';
 import type { Row } from '../session-store.js';
-import {
-  type EncryptionKeyFile,
-  HEADER_BYTES,
-  hkdfExpand,
-  UNENCRYPTED,
-  type ValueKey,
-} from './encryption-keys.js';
+import { HEADER_BYTES, hkdfExpand, type ValueKey } from './encryption-keys.js';
 
 /**
  * Begins the keys of encrypted rows. A session whose own key begins with it has no unencrypted row: otherwise, a client could read and
  * write encrypted rows by their keys.
  */
-const ROW_PREFIX = 'kask:row:';
+export const ROW_PREFIX = 'kask:row:';
 const ALGORITHM = 'aes-256-gcm';
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
 const VALUE_OFFSET = HEADER_BYTES + NONCE_BYTES;
 /** How much longer an encrypted value is. */
 const OVERHEAD_BYTES = VALUE_OFFSET + TAG_BYTES;
-
-/** The present or the previous place of the sessions of a namespace. */
-export interface Place {
-  readonly table: string;
-  /** Undefined if the sessions are not encrypted. */
-  readonly keyFile: EncryptionKeyFile | undefined;
-  /** When processes start to write there, in milliseconds since the epoch. */
-  readonly writtenFrom: number;
-}
-
-/** A row that may contain a session. */
-export interface SessionRow extends Row, Pick<Place, 'writtenFrom'> {
-  /** The name of the row secret, for metrics. */
-  readonly name: string;
-  encrypt(value: Buffer): Buffer;
-  /** Returns the value and the name of its encryption key. Throws a DecryptionError. */
-  decrypt(stored: Buffer): { value: Buffer; keyName: string };
-}
-
-/** Returns the rows that may contain a session, in the order of the places. */
-export function rowsOf(session: string, places: readonly Place[]): SessionRow[] {
-  const isReserved = session.startsWith(ROW_PREFIX) && places.some(({ keyFile }) => keyFile);
-  const rows: SessionRow[] = [];
-  for (const { table, keyFile, writtenFrom } of places) {
-    if (!keyFile) {
-      if (!isReserved) rows.push(new PlainRow(session, table, writtenFrom));
-      continue;
-    }
-    const { rows: secrets, values, written } = keyFile.keys;
-    for (const [i, secret] of secrets.entries()) {
-      const from = i < written ? Infinity : writtenFrom;
-      rows.push(new EncryptedRow(session, { table, writtenFrom: from, secret, values }));
-    }
-  }
-  return rows;
-}
-
-/** A row that is not encrypted. Its value is that of the client. */
-class PlainRow implements SessionRow {
-  readonly name = UNENCRYPTED.row;
-
-  constructor(
-    readonly key: string,
-    readonly table: string,
-    readonly writtenFrom: number,
-  ) {}
-
-  encrypt(value: Buffer): Buffer {
-    return value;
-  }
-
-  decrypt(value: Buffer): { value: Buffer; keyName: string } {
-    return { value, keyName: UNENCRYPTED.key };
-  }
-}
 
 /** The stored value has changed, or its key is missing. Clients get 500, because 404 would log users out. */
 export class DecryptionError extends Error {
@@ -90,7 +29,7 @@ export class DecryptionError extends Error {
  * (AES-256-GCM, NIST SP 800-38D). Each session has a derived key of its own, so random nonces do not collide. Header and row key are
  * authenticated, so a value that is copied to another row cannot be decrypted.
  */
-export class EncryptedRow implements SessionRow {
+export class EncryptedRow implements Row {
   readonly table: string;
   readonly key: string;
   readonly name: string;
@@ -99,7 +38,7 @@ export class EncryptedRow implements SessionRow {
 
   constructor(
     private readonly session: string,
-    place: Omit<Place, 'keyFile'> & { secret: NamedSecret; values: readonly ValueKey[] },
+    place: { table: string; writtenFrom: number; secret: NamedSecret; values: readonly ValueKey[] },
   ) {
     const { name, secret } = place.secret;
     this.table = place.table;

@@ -1,0 +1,69 @@
+import { Injectable } from '@nestjs/common';
+import {
+  InjectMetric,
+  makeCounterProvider,
+  makeGaugeProvider,
+  makeHistogramProvider,
+} from '@willsoto/nestjs-prometheus';
+import { Counter, Gauge, Histogram, register } from 'prom-client';
+import type { NamespaceConfig } from '../../config/namespaces.js';
+
+/** The possible results of each operation. */
+const RESULTS = {
+  get: ['ok', 'miss', 'error', 'over_budget'],
+  set: ['ok', 'unmet', 'error', 'over_budget'],
+  touch: ['ok', 'miss', 'unmet', 'error', 'over_budget'],
+  delete: ['ok', 'pending', 'unmet', 'error'],
+};
+
+export type Operation = keyof typeof RESULTS;
+
+/** The metrics that all namespaces share. */
+@Injectable()
+export class NamespaceMetrics {
+  constructor(
+    @InjectMetric('kask_namespace_operations_total') readonly operations: Counter,
+    @InjectMetric('kask_namespace_compared_writes_total') readonly comparedWrites: Counter,
+    @InjectMetric('kask_namespace_value_bytes') readonly valueBytes: Histogram,
+    @InjectMetric('kask_namespace_budget_bytes_per_second') private readonly budget: Gauge,
+  ) {}
+
+  /** Starts the series of a namespace. Without a sample of 0 before the first event, `rate` would miss that event. */
+  initialize({ name: namespace, write_bytes_per_second }: NamespaceConfig): void {
+    for (const [operation, results] of Object.entries(RESULTS))
+      for (const result of results) this.operations.inc({ namespace, operation, result }, 0);
+    for (const result of ['changed', 'unchanged']) this.comparedWrites.inc({ namespace, result }, 0);
+    for (const direction of ['read', 'written']) this.valueBytes.zero({ namespace, direction });
+    if (write_bytes_per_second > 0) {
+      register.registerMetric(this.budget);
+      this.budget.set({ namespace }, write_bytes_per_second);
+    }
+  }
+}
+
+export const namespacesMetrics = [
+  NamespaceMetrics,
+  makeCounterProvider({
+    name: 'kask_namespace_operations_total',
+    help: 'Operations on sessions, by namespace and result',
+    labelNames: ['namespace', 'operation', 'result'],
+  }),
+  makeCounterProvider({
+    name: 'kask_namespace_compared_writes_total',
+    help: 'Writes to recently written sessions, by whether they changed the value',
+    labelNames: ['namespace', 'result'],
+  }),
+  makeHistogramProvider({
+    name: 'kask_namespace_value_bytes',
+    help: 'Size of the values that clients read and write',
+    labelNames: ['namespace', 'direction'],
+    buckets: [256, 1024, 4096, 16384, 65536, 262144, 1048576, 4194304],
+  }),
+  // NamespaceMetrics registers it if a namespace has a budget.
+  makeGaugeProvider({
+    name: 'kask_namespace_budget_bytes_per_second',
+    help: 'Write budget of this process, on average',
+    labelNames: ['namespace'],
+    registers: [],
+  }),
+];

@@ -1,0 +1,96 @@
+import { Injectable } from '@nestjs/common';
+import { Settings } from '../../config/settings.js';
+import { storageTimeoutMs } from './storage-timeout.js';
+
+const INITIAL_LIMIT = 1_024;
+const MIN_LIMIT = 64;
+const MAX_LIMIT = 2_048;
+const INCREASE = 1.05;
+const DECREASE = 0.8;
+/** The limit counts as used from this share on. Latency says little about a limit that is not used. */
+const USED_SHARE = 0.9;
+/** Even an unused limit falls if the mean duration exceeds this share of the timeout (ADR 0021). */
+const TIMEOUT_SHARE = 0.8;
+/** The limit is adjusted after at least so much time and so many operations. */
+const WINDOW_MS = 100;
+const WINDOW_OPERATIONS = 20;
+/** An operation is slow if it takes this many times the usual duration; always above the maximum, never below the minimum. */
+const SLOW_FACTOR = 2;
+const MIN_SLOW_MS = 100;
+const MAX_SLOW_MS = 500;
+/** Lets the usual duration rise by 1 % a window, so that it follows a storage that has become slower for good. */
+const DRIFT = 1.01;
+
+/**
+ * Adapts the number of concurrent operations to what the storage sustains. Operations above it would only queue, and all
+ * clients would time out (Little's law). A used limit falls while most operations are slow, and rises while they are not. Both
+ * steps are factors, because an additive increase takes minutes to recover from an outage.
+ */
+export class ConcurrencyLimit {
+  max = INITIAL_LIMIT;
+  private running = 0;
+  private mostRunning = 0;
+  private windowStart = performance.now();
+  private ended = 0;
+  private slow = 0;
+  private totalMs = 0;
+  private wasUnavailable = false;
+  private usualMs = MIN_SLOW_MS / SLOW_FACTOR;
+
+  /** `timeoutMs` is the time limit of an operation. Without it, an unused limit never falls. */
+  constructor(private readonly timeoutMs = Infinity) {}
+
+  get isReached(): boolean {
+    return this.running >= this.max;
+  }
+
+  begin(): void {
+    this.running++;
+    if (this.running > this.mostRunning) this.mostRunning = this.running;
+  }
+
+  end(durationMs: number, isUnavailable = false): void {
+    this.wasUnavailable ||= isUnavailable;
+    this.running--;
+    this.ended++;
+    this.totalMs += durationMs;
+    if (durationMs > Math.min(Math.max(SLOW_FACTOR * this.usualMs, MIN_SLOW_MS), MAX_SLOW_MS)) this.slow++;
+    if (this.ended >= WINDOW_OPERATIONS && performance.now() - this.windowStart >= WINDOW_MS) this.adjust();
+  }
+
+  private adjust(): void {
+    const meanMs = this.totalMs / this.ended;
+    this.max = Math.min(Math.max(Math.round(this.nextLimit(meanMs)), MIN_LIMIT), MAX_LIMIT);
+    this.usualMs = Math.min(this.usualMs * DRIFT, meanMs);
+    this.windowStart = performance.now();
+    this.ended = this.slow = this.totalMs = 0;
+    this.wasUnavailable = false;
+    this.mostRunning = this.running;
+  }
+
+  private nextLimit(meanMs: number): number {
+    const { max, mostRunning } = this;
+    const areMostSlow = this.slow * 2 > this.ended;
+    if (meanMs > this.timeoutMs * TIMEOUT_SHARE) return Math.min(max, mostRunning) * DECREASE;
+    if (mostRunning >= max * USED_SHARE) return max * (areMostSlow ? DECREASE : INCREASE);
+    // Operations also end fast while the storage is unavailable.
+    if (areMostSlow || this.wasUnavailable || max >= INITIAL_LIMIT) return max;
+    return Math.min(max * INCREASE, INITIAL_LIMIT);
+  }
+}
+
+/** The concurrency limits of this process. */
+@Injectable()
+export class ConcurrencyLimits {
+  /** For reads, and for writes without a condition. */
+  readonly plain: ConcurrencyLimit;
+  /**
+   * Conditional writes wait for each other and for other datacenters. A limit of their own keeps them from blocking the rest.
+   * It ignores the timeout, because writes to one contended key time out without any overload.
+   */
+  readonly conditional = new ConcurrencyLimit();
+
+  constructor(settings: Settings) {
+    this.plain = new ConcurrencyLimit(storageTimeoutMs(settings));
+  }
+}

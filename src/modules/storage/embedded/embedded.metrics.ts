@@ -1,0 +1,14 @@
+import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
+import { EmbeddedSessionStore } from './embedded-session-store.js';
+
+export const embeddedMetrics = [
+  makeGaugeProvider({
+    name: 'kask_embedded_sessions',
+    help: 'Sessions in the file, including expired ones that are not deleted yet',
+    inject: [EmbeddedSessionStore],
+    collect(store: EmbeddedSessionStore) {
+      this.set(store.countSessions());
+    },
+  }),
+  makeCounterProvider({ name: 'kask_embedded_expired_total', help: 'Expired sessions that were deleted' }),
+];

@@ -1,0 +1,45 @@
+import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
+import { ConcurrencyLimits } from './concurrency-limit.js';
+
+export const storageMetrics = [
+  makeCounterProvider({
+    name: 'kask_storage_operations_total',
+    help: 'Storage operations by result',
+    labelNames: ['operation', 'result'],
+  }),
+  makeHistogramProvider({
+    name: 'kask_storage_operation_duration_seconds',
+    help: 'Duration of storage operations, failed ones included',
+    labelNames: ['operation'],
+    buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1],
+  }),
+  makeGaugeProvider({
+    name: 'kask_storage_operations_limit',
+    help: 'Concurrent reads and writes allowed; more are rejected. Adapts to the latency of the storage',
+    inject: [ConcurrencyLimits],
+    collect(limits: ConcurrencyLimits) {
+      this.set(limits.plain.max);
+    },
+  }),
+  makeGaugeProvider({
+    name: 'kask_storage_conditional_writes_limit',
+    help: 'Concurrent conditional writes and renewals allowed; more are rejected. Adapts to the latency of the storage',
+    inject: [ConcurrencyLimits],
+    collect(limits: ConcurrencyLimits) {
+      this.set(limits.conditional.max);
+    },
+  }),
+  // EncryptionKeyFiles registers these two if there is a key file.
+  makeCounterProvider({
+    name: 'kask_encryption_reads_total',
+    help: 'Sessions read, by the names of the row secret and of the value key',
+    labelNames: ['row', 'key'],
+    registers: [],
+  }),
+  makeCounterProvider({
+    name: 'kask_encryption_unopenable_total',
+    help: 'Sessions that could not be decrypted',
+    labelNames: ['reason'],
+    registers: [],
+  }),
+];
