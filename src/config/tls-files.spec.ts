@@ -46,6 +46,9 @@ beforeAll(() => {
     readFileSync(file('one.crl'), 'utf8') + readFileSync(file('two.crl'), 'utf8'),
   );
   writeFileSync(file('broken.crl'), readFileSync(file('one.crl'), 'utf8').replace(/\n.{20}/, '\nAAAA'));
+  // More elements than the parser accepts by default.
+  two.revoke({ certificate: file('two.crt'), key: file('two.key') }, 3_500);
+  makeList('long', two);
   mkdirSync(file('folder'));
 });
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -121,6 +124,7 @@ describe('client certificates', () => {
     `${CA}, client_crl: DIR/both.crl, min_version: 1.3`,
     'client_auth: none, min_version: "1.2"',
     'client_ca: DIR/one.crt, client_auth: required, client_crl: DIR/late.crl',
+    'client_ca: DIR/two.crt, client_auth: required, client_crl: DIR/long.crl',
   ])('are configured by %s', (settings) => expect(clients(settings)).toMatchObject(VALID));
 
   it.each([

@@ -139,13 +139,19 @@ function checkRevocationLists(authorities: string, pem: string, findings: Findin
   }
 }
 
+/** A long list takes seconds to parse, and each scrape of the metrics needs its expiry. */
+let lastParsed: { pem: string; lists: RevocationList[] } | undefined;
+
 /** Throws if a text has no revocation list, or an invalid one. */
 function revocationListsIn(pem: string): RevocationList[] {
+  if (lastParsed?.pem === pem) return lastParsed.lists;
   const blocks = revocationListBlocks(pem);
   if (blocks.length === 0) throw new Error('no revocation list');
   createSecureContext({ crl: blocks });
   const encoded = blocks.map((block) => block.replace(/-----.*-----/g, ''));
-  return encoded.map((base64) => parseRevocationList(Buffer.from(base64, 'base64')));
+  const lists = encoded.map((base64) => parseRevocationList(Buffer.from(base64, 'base64')));
+  lastParsed = { pem, lists };
+  return lists;
 }
 
 function readCertificates(path: string, file: string | undefined, findings: Findings): string | undefined {

@@ -160,12 +160,13 @@ export class CertificateAuthority {
     return at;
   }
 
-  revoke({ certificate }: KeyPair): void {
+  revoke({ certificate }: KeyPair, entries = 1): void {
     const { raw } = new X509Certificate(readFileSync(certificate));
     const { tbsCertificate } = AsnParser.parse(raw, x509.Certificate);
     const userCertificate = tbsCertificate.serialNumber;
     const revocationDate = new x509.Time(Date.now() - DAY_MS);
-    this.revoked.push(new x509.RevokedCertificate({ userCertificate, revocationDate }));
+    const entry = new x509.RevokedCertificate({ userCertificate, revocationDate });
+    this.revoked.push(...Array.from({ length: entries }, () => entry));
   }
 
   private issue(file: string, { commonName, subjects, usage, days = DAYS }: Request): KeyPair {
