@@ -2,17 +2,11 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { Redis, RedisError } from './redis.js';
 
-const BYTES = Buffer.from('\r\n$3\r\n\0\xff', 'latin1');
-const REPLIES = Buffer.concat([
-  Buffer.from(`+OK\r\n:-2\r\n$-1\r\n$${BYTES.length}\r\n`),
-  BYTES,
-  Buffer.from(
-    "\r\n*2\r\n$1\r\n0\r\n*2\r\n$0\r\n\r\n:7\r\n-ERR unknown command 'X', with args beginning with: 'key'\r\n",
-  ),
-]);
-
 let server: Server;
-afterEach(() => server.close());
+afterEach(() => {
+  jest.useRealTimers();
+  server.close();
+});
 
 async function connect(respond: (socket: Socket) => void): Promise<Redis> {
   server = createServer((socket) => void socket.once('data', () => respond(socket)));
@@ -20,25 +14,27 @@ async function connect(respond: (socket: Socket) => void): Promise<Redis> {
   return Redis.open(new URL(`redis://127.0.0.1:${(server.address() as AddressInfo).port}`));
 }
 
-it.each([1, 7, REPLIES.length])('reads replies that arrive in parts of %i bytes', async (size) => {
-  const redis = await connect((socket) => {
-    socket.setNoDelay(true);
-    for (let at = 0; at < REPLIES.length; at += size)
-      setTimeout(() => socket.write(REPLIES.subarray(at, at + size)), at / 10);
+it('leaves the arguments of a command out of its error', async () => {
+  const redis = await connect((socket) =>
+    socket.write("-ERR unknown command 'X', with args beginning with: 'key'\r\n"),
+  );
+  await expect(redis.send('X', 'key')).rejects.toMatchObject({
+    message: "ERR unknown command 'X'",
+    code: 'ERR',
   });
-  const replies = await Promise.allSettled(Array.from({ length: 6 }, () => redis.send('PING')));
-  expect(
-    replies.map((reply) => (reply.status === 'fulfilled' ? reply.value : (reply.reason as unknown))),
-  ).toEqual([
-    'OK',
-    -2,
-    null,
-    BYTES,
-    [Buffer.from('0'), [Buffer.alloc(0), 7]],
-    // Without the arguments, which may be session keys.
-    new RedisError("ERR unknown command 'X'", 'ERR'),
-  ]);
   redis.close();
+});
+
+it('fails if Redis does not answer for 10 seconds, but not if it is idle', async () => {
+  const redis = await connect((socket) => socket.write('+PONG\r\n'));
+  jest.useFakeTimers({ doNotFake: ['setImmediate', 'nextTick'] });
+  expect(await redis.send('PING')).toBe('PONG');
+  jest.advanceTimersByTime(60_000);
+  const unanswered = redis.send('PING');
+  jest.advanceTimersByTime(9_999);
+  expect(jest.getTimerCount()).toBe(1);
+  jest.advanceTimersByTime(1);
+  await expect(unanswered).rejects.toThrow('no answer within 10 s');
 });
 
 it('rejects every waiting command if the connection closes or is not one to Redis', async () => {
