@@ -3,7 +3,7 @@ import { type NamespaceConfig, namespacesOf } from '../config/namespaces.js';
 import type { Settings } from '../config/settings.js';
 import { StorageError } from '../modules/storage/storage-error.js';
 import type { CommandContext } from './command-line.js';
-import { type ImportOptions, importOptionsOf } from './import/import-options.js';
+import { type GivenImportOptions, type ImportOptions, importOptionsOf } from './import/import-options.js';
 import { ImportProgress } from './import/import-progress.js';
 import {
   describeCounts,
@@ -22,11 +22,11 @@ import { ExitCode, fail, ok, Terminal, warn } from './terminal.js';
 
 const RUN_AGAIN = 'run the same command again';
 const PERMISSIONS =
-  'see KASK_IMPORT_PASSWORD in kask --help; the user needs +auth +info +select +scan +getrange +pttl and ~*';
+  'see KASK_IMPORT_PASSWORD in kask import --help; the user needs +auth +info +select +scan +getrange +pttl and ~*';
 
 /** Copies the sessions of a Redis into the storage of the service. */
-export async function run({ source, signals, ...line }: CommandContext): Promise<number> {
-  const options = importOptionsOf(line.options);
+export async function run({ source, signals }: CommandContext, given: GivenImportOptions): Promise<number> {
+  const options = importOptionsOf(given);
   const { settings } = source.load();
   const terminal = new Terminal();
   try {

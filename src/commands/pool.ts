@@ -3,7 +3,7 @@ import { type CommandContext, UsageError } from './command-line.js';
 import { ExitCode } from './terminal.js';
 
 /** Creates or removes the file that makes the running service not ready. */
-export function run({ source, action }: CommandContext): number {
+export function run({ source }: CommandContext, action: 'pool' | 'depool'): number {
   // The other settings may be invalid, or name secrets that the operator cannot read.
   const file = source.loadPartly().depool_file;
   if (!file) throw new UsageError(`'${action}' needs the setting depool_file`);

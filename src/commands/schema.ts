@@ -9,7 +9,7 @@ import {
   sessionSchemas,
 } from '../modules/storage/cassandra/schema/session-schema.js';
 import { qualified, quoted } from '../modules/storage/cassandra/statements.js';
-import { type Action, type CommandContext, UsageError } from './command-line.js';
+import type { CommandContext } from './command-line.js';
 import { reportCassandraError } from './cassandra-error.js';
 import { schemaFindings } from './schema-findings.js';
 import { ExitCode, fail, ok, Terminal } from './terminal.js';
@@ -17,18 +17,19 @@ import { ExitCode, fail, ok, Terminal } from './terminal.js';
 /** The oldest supported release of Cassandra. Later ones accept its CQL, which `schema print` writes without a cluster. */
 const OLDEST_RELEASE = '4.0';
 
-type Replicas = Record<string, number>;
+/** The number of replicas, by datacenter. */
+export type Replicas = Record<string, number>;
+type Action = 'print' | 'apply' | 'check';
 
 /** Prints, creates or checks the keyspaces and tables of sessions. */
-export async function run({ source, action, options }: CommandContext): Promise<number> {
-  const replicas = replicasOf(options.datacenter);
+export async function run({ source }: CommandContext, action: Action, replicas?: Replicas): Promise<number> {
   const { settings } = source.load();
   const terminal = new Terminal();
   if (settings.storage !== 'cassandra') {
     terminal.report(fail('storage', `${settings.storage}, which has no schema`, 'set storage: cassandra'));
     return ExitCode.configuration;
   }
-  if (action === 'schema print' && replicas)
+  if (action === 'print' && replicas)
     return print(sessionSchemas(settings, { replicas, release: OLDEST_RELEASE }));
   terminal.showProgress(`connecting to ${settings.cassandra.hosts.join(', ')} …`);
   try {
@@ -38,16 +39,6 @@ export async function run({ source, action, options }: CommandContext): Promise<
   } catch (error) {
     return reportCassandraError(error, settings.cassandra, terminal);
   }
-}
-
-function replicasOf(options?: readonly string[]): Replicas | undefined {
-  if (!options) return undefined;
-  const entries = options.map((option) => {
-    const [, name, replicas] = /^(.+)=([1-9]\d?)$/.exec(option) ?? [];
-    if (!name) throw new UsageError("Option '--datacenter' needs NAME=REPLICAS, such as eqiad=3; see --help");
-    return [name, Number(replicas)] as const;
-  });
-  return Object.fromEntries(entries);
 }
 
 function print(schemas: readonly SessionSchema[]): number {
@@ -73,8 +64,8 @@ class SchemaCommand {
       return ExitCode.faults;
     }
     const schemas = sessionSchemas(settings, { ...facts, replicas });
-    if (action === 'schema print') return print(schemas);
-    if (action === 'schema apply') await this.createMissing(schemas.filter(({ isPrevious }) => !isPrevious));
+    if (action === 'print') return print(schemas);
+    if (action === 'apply') await this.createMissing(schemas.filter(({ isPrevious }) => !isPrevious));
     const live = await readLiveSchema(client, schemas);
     for (const finding of schemaFindings(live, schemas, settings.cassandra.local_dc))
       terminal.report(finding);

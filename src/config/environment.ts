@@ -6,9 +6,9 @@ import { likelySetting, notASetting, REMOVED_SETTINGS } from './unknown-names.js
 
 /** Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named `kask-cassandra`. */
 const SERVICE_LINK = /^(tcp|udp|sctp):\/\//;
-/** Variables that Kubernetes sets for Services, and those of tests and of `kask import`. */
+/** Variables that Kubernetes sets for Services, and those of tests and of the command line. */
 const OTHER_VARIABLES =
-  /^KASK_(PORT(_.*)?|(.+_)?SERVICE_(HOST|PORT(_.*)?)|.+_PORT_\d+_.*|TEST_.*|IMPORT_(PASSWORD|HMAC_KEY)(_FILE)?)$/;
+  /^KASK_(CONFIG|PORT(_.*)?|(.+_)?SERVICE_(HOST|PORT(_.*)?)|.+_PORT_\d+_.*|TEST_.*|IMPORT_(PASSWORD|HMAC_KEY)(_FILE)?)$/;
 
 export function variableOf(path: string): string {
   return `KASK_${path.replaceAll('.', '_').toUpperCase()}`;

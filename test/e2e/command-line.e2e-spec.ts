@@ -47,7 +47,7 @@ describe('the command line', () => {
 
   it.each([
     ['--version', /^kask \d+\.\d+\.\d+ \(node v\d+/],
-    ['--help', /^Usage: kask .*--config FILE.*\/etc\/kask\/config\.yaml/s],
+    ['--help', /^Usage: kask .*--config <file>.*\/etc\/kask\/config\.yaml/s],
   ])('prints text for %s', (option, text) => {
     expect(kask(option)).toEqual({ status: 0, stdout: expect.stringMatching(text), stderr: '' });
   });

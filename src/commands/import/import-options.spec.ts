@@ -1,10 +1,12 @@
-import { type GivenOptions, UsageError } from '../command-line.js';
-import { importOptionsOf } from './import-options.js';
+import { UsageError } from '../command-line.js';
+import { type GivenImportOptions, importOptionsOf } from './import-options.js';
 
 const from = 'redis://localhost';
+const optionsOf = (given: Partial<GivenImportOptions>) =>
+  importOptionsOf({ from, match: 'PHPREDIS_SESSION:*', values: 'bytes', ...given });
 
-it('copies the sessions of phpredis by default', () => {
-  expect(importOptionsOf({ from })).toMatchObject({
+it('keeps names and values by default', () => {
+  expect(optionsOf({ from })).toMatchObject({
     match: 'PHPREDIS_SESSION:*',
     strip: '',
     add: '',
@@ -15,7 +17,7 @@ it('copies the sessions of phpredis by default', () => {
 
 it.each(['redis://cache1:6380/2', 'rediss://reader@cache1/', 'redis://[::1]:7000', 'unix:/run/redis.sock'])(
   'accepts %s',
-  (address) => expect(importOptionsOf({ from: address }).from.href).toBe(address),
+  (address) => expect(optionsOf({ from: address }).from.href).toBe(address),
 );
 
 it.each([
@@ -27,20 +29,17 @@ it.each([
   'redis://cache1?db=1',
   'unix:socket',
 ])('refuses "%s"', (address) =>
-  expect(() => importOptionsOf({ from: address })).toThrow("'import' needs '--from redis://"),
+  expect(() => optionsOf({ from: address })).toThrow("'import' needs '--from redis://"),
 );
 
-it.each<[GivenOptions, string]>([
+it.each<[Partial<GivenImportOptions>, string]>([
   [{ from: 'redis://:secret@localhost' }, "'--from' must not contain a password"],
   [{ from, strip: 'x' }, "'--match' must begin with the prefix of '--strip'"],
-  [{ from, rate: 'fast' }, "Option '--rate' needs a whole number from 1 to 9999999"],
-  [{ from, state: '' }, "Option '--state' needs the path of a file"],
-  [{ from, values: 'json' }, "Option '--values' needs one of bytes, signed, mediawiki-php, mediawiki-json"],
   [{ from, values: 'signed' }, "'--values signed' needs the secret in KASK_IMPORT_HMAC_KEY"],
   [{ from, ca: 'ca.pem' }, "'--ca', '--cert' and '--key' need '--from rediss://…'"],
   [{ from: 'rediss://localhost', cert: 'a' }, "'--cert' and '--key' need each other"],
   [{ from: 'rediss://localhost', ca: '/absent' }, 'The file of --ca cannot be read (ENOENT)'],
 ])('refuses %j', (given, message) => {
-  expect(() => importOptionsOf(given)).toThrow(UsageError);
-  expect(() => importOptionsOf(given)).toThrow(message);
+  expect(() => optionsOf(given)).toThrow(UsageError);
+  expect(() => optionsOf(given)).toThrow(message);
 });

@@ -1,7 +1,22 @@
 import { readText } from '../../config/files.js';
-import { type GivenOptions, UsageError } from '../command-line.js';
+import { UsageError } from '../command-line.js';
 import type { RedisCredentials } from './redis.js';
-import { type Conversion, VALUE_FORMATS } from './session-value.js';
+import type { Conversion } from './session-value.js';
+
+/** The options of `kask import`, as commander parses them. */
+export interface GivenImportOptions {
+  from: string;
+  match: string;
+  strip?: string;
+  add?: string;
+  values: Conversion['format'];
+  state?: string;
+  rate?: number;
+  dryRun?: boolean;
+  ca?: string;
+  cert?: string;
+  key?: string;
+}
 
 export interface ImportOptions {
   from: URL;
@@ -21,8 +36,8 @@ export interface ImportOptions {
 }
 
 /** Checks the options of the command line, and reads the secrets from the environment. Throws a UsageError. */
-export function importOptionsOf(given: GivenOptions): ImportOptions {
-  const { match = 'PHPREDIS_SESSION:*', strip = '', add = '', state, rate, ca, cert, key } = given;
+export function importOptionsOf(given: GivenImportOptions): ImportOptions {
+  const { match, strip = '', add = '', state, rate, ca, cert, key } = given;
   const from = redisAddress(given.from);
   check(match.startsWith(strip), "'--match' must begin with the prefix of '--strip'");
   check((cert === undefined) === (key === undefined), "'--cert' and '--key' need each other");
@@ -30,10 +45,8 @@ export function importOptionsOf(given: GivenOptions): ImportOptions {
     from.protocol === 'rediss:' || !(ca ?? cert),
     "'--ca', '--cert' and '--key' need '--from rediss://…'",
   );
-  check(state !== '', "Option '--state' needs the path of a file");
-  check(/^[1-9]\d{0,6}$/.test(rate ?? '1'), "Option '--rate' needs a whole number from 1 to 9999999");
   return {
-    ...{ from, match, strip, add, state },
+    ...{ from, match, strip, add, state, rate },
     credentials: {
       password: secretOf('KASK_IMPORT_PASSWORD'),
       ca: ca && contentOf(ca, '--ca'),
@@ -41,12 +54,11 @@ export function importOptionsOf(given: GivenOptions): ImportOptions {
       key: key && contentOf(key, '--key'),
     },
     conversion: conversionOf(given.values),
-    rate: rate === undefined ? undefined : Number(rate),
-    isDryRun: given['dry-run'] ?? false,
+    isDryRun: given.dryRun ?? false,
   };
 }
 
-function redisAddress(text = ''): URL {
+function redisAddress(text: string): URL {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   check(!url?.password, "'--from' must not contain a password: every user of this machine can read it there");
   const isValid = /^(rediss?:\/\/[^/?#]+(\/\d{0,5})?|unix:\/[^?#]+)$/.test(text);
@@ -54,9 +66,7 @@ function redisAddress(text = ''): URL {
   return url;
 }
 
-function conversionOf(values = 'bytes'): Conversion {
-  const format = VALUE_FORMATS.find((each) => each === values);
-  if (!format) throw usage(`Option '--values' needs one of ${VALUE_FORMATS.join(', ')}`);
+function conversionOf(format: Conversion['format']): Conversion {
   const hmacKey = secretOf('KASK_IMPORT_HMAC_KEY') ?? '';
   check(format !== 'signed' || hmacKey !== '', "'--values signed' needs the secret in KASK_IMPORT_HMAC_KEY");
   return { format, hmacKey };
@@ -80,5 +90,5 @@ function check(condition: boolean, message: string): void {
 }
 
 function usage(message: string): UsageError {
-  return new UsageError(`${message}; see --help`);
+  return new UsageError(`${message}; see kask import --help`);
 }

@@ -1,0 +1,179 @@
+import { Command, InvalidArgumentError, Option } from 'commander';
+import { buildInfo } from '../config/build-info.js';
+import { likelySpelling } from '../config/unknown-names.js';
+import type { CommandContext } from './command-line.js';
+import type { GivenImportOptions } from './import/import-options.js';
+import { VALUE_FORMATS } from './import/session-value.js';
+import type { Replicas } from './schema.js';
+
+/**
+ * Runs the task of a command, which resolves with the exit code. Each task imports its module, because most commands start
+ * faster without Nest and the driver of Cassandra.
+ * @param stopAt the signal that ends the process without waiting for the task; the first by default
+ */
+export type Run = (
+  task: (context: CommandContext) => Promise<number>,
+  stopAt?: 'first' | 'second' | 'never',
+) => Promise<void>;
+
+const IMPORT_HELP = `
+The password is in KASK_IMPORT_PASSWORD, or in the file that
+KASK_IMPORT_PASSWORD_FILE names. See docs/run/import.md.`;
+
+/** Defines all commands and options. Parsing throws a CommanderError instead of ending the process. */
+export function createProgram(run: Run): Command {
+  const config = new Option('--config <file>', 'the settings; KASK_CONFIG changes the default')
+    .default(process.env.KASK_CONFIG || '/etc/kask/config.yaml')
+    .argParser(parsePath);
+  const program = new Command('kask')
+    .description('Session storage. Without a command, kask runs the service.')
+    .addOption(config)
+    .option('--check-config', 'check the settings, print them, and exit')
+    .option('--hash-key', 'print the hash that logs show for the session key on standard input')
+    .version(`kask ${buildInfo.version} (${buildInfo.go_version})`, '--version', 'print the version')
+    .configureHelp({
+      showGlobalOptions: true,
+      visibleGlobalOptions: ({ parent }) => (parent ? [config] : []),
+    })
+    .configureOutput({ outputError: (text, write) => write(text.replace(/^error:/, 'kask:')) })
+    .showHelpAfterError('(see --help)')
+    .exitOverride();
+  addOperatorCommands(program, run);
+  addSchemaCommands(program, run);
+  addNamespaceCommands(program, run);
+  addImportCommand(program, run);
+  addService(program, run);
+  return program;
+}
+
+/** Rewrites `-config` to `--config`: the Go service accepts its options with one dash too. */
+export function withLongOptions(args: string[]): string[] {
+  return args.map((text) => text.replace(/^-(?=(config|check-config|hash-key|version|help)(=|$))/, '--'));
+}
+
+/** Has to be called last, because commands inherit `allowExcessArguments` when they are added. */
+function addService(program: Command, run: Run): void {
+  program
+    .helpCommand(true)
+    .allowExcessArguments()
+    .hook('preAction', () => checkCommand(program))
+    .action(({ checkConfig, hashKey }: { checkConfig?: true; hashKey?: true }) => {
+      if (checkConfig) return run(async (context) => (await import('./check-config.js')).run(context));
+      if (hashKey) return run(async (context) => (await import('./hash-key.js')).run(context));
+      return run(async (context) => (await import('./serve.js')).run(context), 'never');
+    });
+}
+
+/** Commander does not report unknown commands of a program that has an action of its own. */
+function checkCommand(program: Command): void {
+  const [name] = program.args;
+  if (name === undefined) return;
+  const { checkConfig, hashKey } = program.opts();
+  // Does not quote the argument: after --hash-key, it may be a session key.
+  if (checkConfig || hashKey)
+    program.error(
+      `error: '${checkConfig ? '--check-config' : '--hash-key'}' cannot be combined with a command`,
+    );
+  const names = program.commands.map((command) => command.name());
+  if (names.includes(name)) return;
+  const likely = likelySpelling(name, names);
+  program.error(`error: unknown command '${name}'${likely ? `\n(Did you mean ${likely}?)` : ''}`);
+}
+
+function addOperatorCommands(program: Command, run: Run): void {
+  program
+    .command('depool')
+    .description('take the running service out of load balancing (needs the setting depool_file)')
+    .action(() => run(async (context) => (await import('./pool.js')).run(context, 'depool')));
+  program
+    .command('pool')
+    .description('undo depool')
+    .action(() => run(async (context) => (await import('./pool.js')).run(context, 'pool')));
+  program
+    .command('top')
+    .description('list the most frequently written sessions, as hashes (needs the setting management)')
+    .action(() => run(async (context) => (await import('./top.js')).run(context)));
+  program
+    .command('doctor')
+    .description('check everything that the service needs, and print how to correct faults')
+    .action(() => run(async (context) => (await import('./doctor.js')).run(context)));
+}
+
+function addSchemaCommands(program: Command, run: Run): void {
+  const schema = program.command('schema').description('print, apply or check the schema of Cassandra');
+  for (const [action, description] of [
+    ['print', 'print the CQL that creates the tables'],
+    ['apply', 'create keyspaces and tables that are missing'],
+    ['check', 'compare the schema of the cluster with the recommended one'],
+  ] as const)
+    schema
+      .command(action)
+      .description(description)
+      .option(
+        '--datacenter <name=replicas>',
+        'a datacenter and its number of replicas; repeat it for each (default: all of the cluster, with 3 replicas)',
+        addDatacenter,
+      )
+      .action(({ datacenter }: { datacenter?: Replicas }) =>
+        run(async (context) => (await import('./schema.js')).run(context, action, datacenter)),
+      );
+}
+
+function addNamespaceCommands(program: Command, run: Run): void {
+  const namespace = program.command('namespace').description('list or empty namespaces');
+  namespace
+    .command('list')
+    .description('show the table, size and requests of each namespace')
+    .action(() => run(async (context) => (await import('./namespace.js')).list(context)));
+  namespace
+    .command('empty')
+    .description('end all sessions of namespaces, in all datacenters (see docs/run/log-out.md)')
+    .argument('[names...]', 'the namespaces; without any, the error lists them')
+    .option('--yes', 'do not ask')
+    .action((names: string[], { yes = false }: { yes?: boolean }) =>
+      run(async (context) => (await import('./namespace.js')).empty(context, names, yes)),
+    );
+}
+
+function addImportCommand(program: Command, run: Run): void {
+  program
+    .command('import')
+    .description('copy sessions from Redis, with their remaining TTL')
+    // Has no parser, because commander quotes an invalid argument, and this one may contain a password.
+    .requiredOption(
+      '--from <url>',
+      'redis://[user@]host[:port][/database], rediss://… for TLS, or unix:/path',
+    )
+    .option('--match <glob>', 'copy only these names', 'PHPREDIS_SESSION:*')
+    .option('--strip <prefix>', 'remove this prefix from names')
+    .option('--add <prefix>', 'add this prefix to names')
+    .addOption(new Option('--values <format>', 'how to store values').choices(VALUE_FORMATS).default('bytes'))
+    .option('--state <file>', 'save the progress in this file, and continue from it', parsePath)
+    .option('--rate <number>', 'copy at most this many sessions per second', parseRate)
+    .option('--dry-run', 'only read and count')
+    .option('--ca <file>', 'the authorities of the certificate of Redis, in PEM')
+    .option('--cert <file>', 'a client certificate, in PEM')
+    .option('--key <file>', 'its private key, in PEM')
+    .addHelpText('after', IMPORT_HELP)
+    // The first signal lets the import save its progress.
+    .action((options: GivenImportOptions) =>
+      run(async (context) => (await import('./import.js')).run(context, options), 'second'),
+    );
+}
+
+function parsePath(text: string): string {
+  if (text === '') throw new InvalidArgumentError('Expected the path of a file.');
+  return text;
+}
+
+function parseRate(text: string): number {
+  if (!/^[1-9]\d{0,6}$/.test(text))
+    throw new InvalidArgumentError('Expected a whole number from 1 to 9999999.');
+  return Number(text);
+}
+
+function addDatacenter(text: string, earlier?: Replicas): Replicas {
+  const [, name, replicas] = /^(.+)=([1-9]\d?)$/.exec(text) ?? [];
+  if (!name) throw new InvalidArgumentError('Expected a name and a number, such as eqiad=3.');
+  return { ...earlier, [name]: Number(replicas) };
+}

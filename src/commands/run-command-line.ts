@@ -1,0 +1,41 @@
+import { constants } from 'node:os';
+import { CommanderError } from 'commander';
+import { InvalidSettings, SettingsSource } from '../config/settings-source.js';
+import { UsageError } from './command-line.js';
+import { createProgram, withLongOptions } from './program.js';
+import { StopSignals } from './stop-signals.js';
+import { ExitCode } from './terminal.js';
+
+/** Runs the command that the arguments name. Resolves with the exit code. */
+export async function runCommandLine(args: string[]): Promise<number> {
+  const signals = new StopSignals();
+  let exitCode: number = ExitCode.ok;
+  const program = createProgram(async (task, stopAt = 'first') => {
+    const source = new SettingsSource(program.opts<{ config: string }>().config, process.env);
+    const run = () => task({ source, signals });
+    if (stopAt === 'never') exitCode = await run();
+    else exitCode = await Promise.race([printAll(run), signals[stopAt].then(exitCodeOf)]);
+  });
+  return program.parseAsync(withLongOptions(args), { from: 'user' }).then(() => exitCode, reportError);
+}
+
+/** Waits for the output of a command too: process.exit() discards what a slow pipe has not accepted yet. */
+async function printAll(run: () => Promise<number>): Promise<number> {
+  // The reader of a pipe may exit early, as `head` does.
+  for (const output of [process.stdout, process.stderr]) output.on('error', () => undefined);
+  const exitCode = await run();
+  await new Promise((resolve) => process.stdout.write('', resolve));
+  return exitCode;
+}
+
+function exitCodeOf(signal: NodeJS.Signals): number {
+  return 128 + constants.signals[signal];
+}
+
+function reportError(error: unknown): number {
+  // Commander has printed the help, the version or the mistake.
+  if (error instanceof CommanderError) return error.exitCode === 0 ? ExitCode.ok : ExitCode.usage;
+  process.stderr.write(`kask: ${error instanceof Error ? error.message : String(error)}\n`);
+  if (error instanceof UsageError) return ExitCode.usage;
+  return error instanceof InvalidSettings ? ExitCode.configuration : ExitCode.internalError;
+}
