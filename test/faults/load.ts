@@ -16,10 +16,8 @@ export interface Sample {
 }
 
 const VALUE_BYTES = 2_000;
-/** `npm run faults` plays all scenarios and measures latency, which takes a machine with nothing else to do. */
-export const PLAYS_ALL = process.env.KASK_TEST_FAULTS === 'all';
-/** MediaWiki's client gives up after 3 s. Two cores that start three nodes delay the clients themselves by seconds. */
-const CLIENT_TIMEOUT_MS = PLAYS_ALL ? 3_000 : 20_000;
+/** Two cores that start three nodes delay the clients themselves by seconds. */
+const CLIENT_TIMEOUT_MS = 20_000;
 const SESSIONS = 200;
 /** The oldest sessions are only read and deleted: a concurrent write could create a deleted session again. */
 const READ_ONLY = 25;
@@ -64,6 +62,20 @@ export class Load {
   async stop(): Promise<void> {
     clearInterval(this.timer);
     await Promise.all(this.running);
+  }
+
+  /** Checks that clients read the latest value of every session that was not deleted. */
+  async expectLatestValues(): Promise<void> {
+    for (const [session, value] of [...this.latest])
+      await eventually(async () => {
+        const { status, body } = await send(this.services.url(session));
+        if (this.deleted.has(session)) return;
+        // A write without an answer may have replaced the value.
+        expect([session, status, parseInt(body.toString()) >= value]).toEqual([session, 200, true]);
+      }, 10_000);
+    process.stdout.write(
+      `${this.datacenter}: ${this.latest.size} sessions kept, ${this.deleted.size} deleted\n`,
+    );
   }
 
   /** The mix of production: 75 % reads, 24 % writes and renewals, 1 % deletes. */

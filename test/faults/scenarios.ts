@@ -27,8 +27,8 @@ export const SCENARIOS: Scenario[] = [
     fail: ({ cluster, eqiad }) => cluster.kill(eqiad[0]),
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster, eqiad }) => cluster.restart(eqiad[0]),
+    verify: (stage) => stage.expectLatestValues(),
     allowed: NO_FAILURES,
-    keepsLatency: true,
   },
   {
     name: 'two-killed',
@@ -44,8 +44,8 @@ export const SCENARIOS: Scenario[] = [
     fail: ({ cluster, eqiad }) => Promise.resolve(cluster.freeze(eqiad[0])),
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster, eqiad }) => Promise.resolve(cluster.thaw(eqiad[0])),
+    verify: (stage) => stage.expectLatestValues(),
     allowed: NO_FAILURES,
-    keepsLatency: true,
   },
   {
     name: 'unavailable-coordinator',
@@ -56,8 +56,8 @@ export const SCENARIOS: Scenario[] = [
     },
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster }) => cluster.heal(),
+    verify: (stage) => stage.expectLatestValues(),
     allowed: NO_FAILURES,
-    keepsLatency: true,
   },
   {
     name: 'datacenter-killed',

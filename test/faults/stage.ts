@@ -116,17 +116,7 @@ export class Stage {
 
   /** Checks that clients read the latest value of every session in the datacenter where they have written it. */
   async expectLatestValues(): Promise<void> {
-    for (const [i, { latest }] of this.loads.entries())
-      for (const [session, value] of [...latest])
-        await eventually(async () => {
-          const { status, body } = await send(this.pools[i]!.url(session));
-          if (!latest.has(session)) return;
-          // A write without an answer may have replaced the value.
-          expect([session, status, parseInt(body.toString()) >= value]).toEqual([session, 200, true]);
-        }, 10_000);
-    const count = (sessions: 'latest' | 'deleted'): number =>
-      this.loads.reduce((sum, load) => sum + [...load[sessions]].length, 0);
-    process.stdout.write(`${count('latest')} sessions kept, ${count('deleted')} deleted\n`);
+    for (const load of this.loads) await load.expectLatestValues();
   }
 
   private poolIn(datacenter: Datacenter): ServicePool {

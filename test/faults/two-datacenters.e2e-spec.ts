@@ -1,9 +1,10 @@
-import { PLAYS_ALL } from './load.js';
 import { play } from './scenario.js';
 import { ALWAYS_PLAYED, SCENARIOS } from './scenarios.js';
 import { Stage } from './stage.js';
 
 jest.setTimeout(300_000);
+
+const PLAYS_ALL = process.env.KASK_TEST_FAULTS === 'all';
 
 /** `npm run faults` plays all scenarios, the full test suite only some. */
 describe('two datacenters under load', () => {
