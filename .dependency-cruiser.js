@@ -7,7 +7,6 @@ const FOLDERS = [
   'http/',
   // The contract of a store, which all stores share.
   'modules/storage/(?!storage[.]module)[^/]+[.]ts',
-  'modules/storage/cassandra/cql/',
   'modules/storage/(cassandra|embedded|encryption)/',
   'modules/storage/moves/',
   'modules/storage/storage[.]module[.]ts',
@@ -30,12 +29,6 @@ export default {
       from: { path: folder },
       to: { path: FOLDERS.slice(i + 1), pathNot: folder },
     })),
-    {
-      name: 'the CQL client stands alone',
-      severity: 'error',
-      from: { path: '^src/modules/storage/cassandra/cql/' },
-      to: { path: '^src/', pathNot: '^src/modules/storage/cassandra/cql/' },
-    },
   ],
   options: {
     doNotFollow: { path: 'node_modules' },

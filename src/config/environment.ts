@@ -44,6 +44,13 @@ function valueOf({ isList }: Setting, value: string, file: string | undefined): 
 }
 
 /** Does not quote the path of an unreadable file: it may be the secret itself, in the wrong variable. */
+/** Reads the file of a secret setting again. Returns nothing if no file is named, or if it is empty or unusable. */
+export function currentSecret(path: string): string | undefined {
+  const file = process.env[`${variableOf(path)}_FILE`];
+  const secret = file && readSecret(file);
+  return typeof secret === 'string' && secret !== '' ? secret : undefined;
+}
+
 function readSecret(file: string): Written['value'] {
   const text = readText(file);
   if (text instanceof Unreadable) return new Unusable(`names a file that ${text.reason}`);

@@ -10,8 +10,6 @@ import { StatusRecord } from '../harness/status-record.js';
 jest.setTimeout(300_000);
 
 const QUERY_TIMEOUT_MS = 1000;
-/** A connection to a silent node is closed after this many requests without an answer. */
-const UNANSWERED = 64;
 
 let cluster: CassandraCluster;
 let node: CassandraNode;
@@ -136,7 +134,7 @@ describe('a node that is frozen', () => {
         expect(answer.status).toBe(504);
         expect(answer.headers).not.toHaveProperty('retry-after');
       }
-      // The connection is closed after ten seconds, which a busy machine may notice first.
+      // The connection is closed after a failed heartbeat, which a busy machine may notice first.
       await untilNotReady(kask, /did not answer in time|^not connected/);
       await request(kask.origin).get('/healthz').expect(200);
       await request(kask.origin).get('/healthz/live').expect(200);
@@ -151,10 +149,8 @@ describe('a node that is frozen', () => {
   it('no longer delays requests once its connections are closed', async () => {
     cluster.freeze(node);
     try {
-      const statuses = await Promise.all(
-        Array.from({ length: UNANSWERED + 10 }, async () => (await get()).status),
-      );
-      // The connection is closed when a probe times out after five seconds of silence.
+      const statuses = await Promise.all(Array.from({ length: 74 }, async () => (await get()).status));
+      // The connection is closed when a heartbeat fails, which follows five seconds of silence.
       expect(statuses).toContain(504);
       expect(statuses.filter((status) => status !== 503 && status !== 504)).toEqual([]);
       await untilNotReady(kask, /^not connected to Cassandra/);

@@ -1,14 +1,8 @@
-import { PinoLogger } from 'nestjs-pino';
-import { Registry } from 'prom-client';
 import { CassandraSettings } from '../../src/config/cassandra-settings.js';
 import { NamespaceSettings } from '../../src/config/namespace-settings.js';
 import { Settings } from '../../src/config/settings.js';
-import { Metrics } from '../../src/modules/metrics/metrics.js';
-import { CassandraService } from '../../src/modules/storage/cassandra/cassandra.service.js';
 import { CassandraSessionStore } from '../../src/modules/storage/cassandra/cassandra-session-store.js';
-import { ConditionalWrites } from '../../src/modules/storage/cassandra/conditional-writes.js';
-import { PendingDeletes } from '../../src/modules/storage/cassandra/pending-deletes.js';
-import { Timestamps } from '../../src/modules/storage/cassandra/timestamps.js';
+import { cassandraModule } from '../harness/cassandra/cassandra-module.js';
 import { sharedCassandra, uniqueKeyspace } from '../harness/cassandra/shared-cluster.js';
 import { conditionalWritesContract } from '../contract/conditional-writes-contract.js';
 import { ENCRYPTED, MOVING, sessionsIn } from '../contract/encrypted-and-moving-sessions.js';
@@ -33,20 +27,15 @@ async function open(): Promise<OpenStore> {
   settings.namespaces = {
     moving: Object.assign(new NamespaceSettings(), { keys: ['moving'], table: 'other' }),
   };
-  const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
-  const metrics = new Metrics(new Registry());
-  const cassandra = new CassandraService(settings, metrics, logger);
-  const pendingDeletes = new PendingDeletes(cassandra, settings, metrics, logger);
-  const timestamps = new Timestamps();
-  const conditionalWrites = new ConditionalWrites(cassandra, metrics);
-  await cassandra.onModuleInit();
+  const module = await cassandraModule(settings).compile();
+  await module.init();
   return {
     tables: [`${keyspace.name}.values`, `${keyspace.name}.other`],
-    store: new CassandraSessionStore(cassandra, pendingDeletes, timestamps, conditionalWrites),
+    store: module.get(CassandraSessionStore),
     // Cassandra keeps expiry in whole seconds.
     expiryToleranceMs: 1_000,
     close: async () => {
-      await cassandra.onApplicationShutdown();
+      await module.close();
       await keyspace.drop();
     },
   };

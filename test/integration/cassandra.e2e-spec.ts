@@ -178,7 +178,7 @@ describe('on the wire', () => {
   it('a read uses LOCAL_QUORUM', async () => {
     await request(behind.origin).get(behind.path('read')).expect(404);
     expect(only('SELECT')).toMatchObject({
-      cql: `SELECT value, TTL(value) FROM "${keyspace}"."watched" WHERE key = ?`,
+      cql: `SELECT key, value, TTL(value) AS ttl FROM "${keyspace}"."watched" WHERE key = ?`,
       consistency: LOCAL_QUORUM,
       values: [Buffer.from('read')],
     });
@@ -235,9 +235,9 @@ describe('on the wire', () => {
     const expected = [
       `DELETE FROM "${keyspace}"."watched" WHERE key = ?`,
       `INSERT INTO "${keyspace}"."watched" (key, value) VALUES (?, ?) USING TTL ?`,
-      `SELECT WRITETIME(value) FROM "${keyspace}"."watched" WHERE key = ?`,
-      `SELECT value, TTL(value) FROM "${keyspace}"."watched" WHERE key = ?`,
-      `SELECT value, TTL(value), WRITETIME(value) FROM "${keyspace}"."watched" WHERE key = ?`,
+      `SELECT key, WRITETIME(value) AS written FROM "${keyspace}"."watched" WHERE key = ?`,
+      `SELECT key, value, TTL(value) AS ttl FROM "${keyspace}"."watched" WHERE key = ?`,
+      `SELECT key, value, TTL(value) AS ttl, WRITETIME(value) AS written FROM "${keyspace}"."watched" WHERE key = ?`,
     ];
     // Cassandra may omit a statement here that several connections have prepared in the same millisecond.
     expect(expected).toEqual(expect.arrayContaining(ours));

@@ -1,8 +1,8 @@
-import { lookup } from 'node:dns/promises';
 import { errorCode } from '../../config/files.js';
 import type { CassandraSettings } from '../../config/cassandra-settings.js';
 import type { Settings } from '../../config/settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
+import { addressesOf, addressOf } from '../../modules/storage/cassandra/connect.js';
 import { type NodeVisit, visitNode } from '../../modules/storage/cassandra/operator-client.js';
 import type { LiveNode, LiveSchema } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { connectionFix } from '../connection-fix.js';
@@ -14,7 +14,7 @@ export const MAX_CONNECT_MS = 5_000;
 /** More healthy nodes are counted instead of listed. */
 const MAX_LISTED = 12;
 
-/** Looks up each host with the resolver of this machine, as the driver does. */
+/** Looks up each host with the resolver of this machine, as the service does. */
 export function dnsFindings({ cassandra }: Settings): Promise<Finding[]> {
   return Promise.all(
     cassandra.hosts.map(async (host) => {
@@ -34,22 +34,14 @@ export function dnsFindings({ cassandra }: Settings): Promise<Finding[]> {
 /** Returns the addresses of `cassandra.hosts` and of all other nodes that the cluster has. */
 export async function nodeAddresses(cassandra: CassandraSettings, schema?: LiveSchema): Promise<string[]> {
   const contacts = await Promise.all(cassandra.hosts.map((host) => addressesOf(host).catch(() => [])));
-  const nodes = schema?.nodes.map((node) => addressOf(node, cassandra)) ?? [];
+  const nodes = schema?.nodes.map((node) => addressOf(node)) ?? [];
   return [...new Set([...contacts.flat(), ...nodes])];
-}
-
-function addressOf({ address }: LiveNode, { port }: CassandraSettings): string {
-  return address.slice(0, -`:${port}`.length);
-}
-
-async function addressesOf(host: string): Promise<string[]> {
-  return (await lookup(host, { all: true })).map(({ address }) => address);
 }
 
 /** Connects to the nodes in `cassandra.hosts` and to all other nodes of the cluster, in the same way as the service. */
 export async function nodeFindings({ cassandra }: Settings, cluster: Promise<Cluster>): Promise<Finding[]> {
   const { schema } = await cluster;
-  const nodes = new Map(schema?.nodes.map((node) => [addressOf(node, cassandra), node]));
+  const nodes = new Map(schema?.nodes.map((node) => [addressOf(node), node]));
   const results = await Promise.all(
     (await nodeAddresses(cassandra, schema)).map(async (address) => {
       const node = nodes.get(address);

@@ -1,12 +1,9 @@
 import { randomUUID } from 'node:crypto';
-import { Client } from 'cassandra-driver';
 import { tablesOf } from '../../config/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
-import { cqlClientOptions, driverOptions } from '../../modules/storage/cassandra/client-options.js';
-import { CqlClient } from '../../modules/storage/cassandra/cql/client.js';
-import type { CqlRequest } from '../../modules/storage/cassandra/cql/statement.js';
-import { LocalDatacenterPolicy } from '../../modules/storage/cassandra/local-datacenter.js';
+import { connectionOptions } from '../../modules/storage/cassandra/client-options.js';
+import { LocalClient } from '../../modules/storage/cassandra/local-client.js';
 import { isSessionTable } from '../../modules/storage/cassandra/session-table.js';
 import {
   parseTable,
@@ -25,7 +22,7 @@ import type { Cluster } from './cluster.js';
 const KEY_BYTES = 1_025;
 /** Removes the row if its delete fails. */
 const TTL_SECONDS = 60;
-/** The first attempt prepares the statement, so the median counts. */
+/** The first attempt is slow, so the median counts. */
 const ATTEMPTS = 5;
 
 /** The statements of sessions, and durations above which users notice them. */
@@ -52,14 +49,12 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
     .map((name) => ({ ...parseTable(name), statements: statementsFor(name) }))
     .filter((name) => isSessionTable(schema?.tables.get(qualified(name))?.columns ?? []));
   if (!hasDatacenter || tables.length === 0) return [];
-  const policy = new LocalDatacenterPolicy(cassandra);
-  const driver = new Client(driverOptions(cassandra, policy));
-  let client: CqlClient | undefined;
+  let client: LocalClient | undefined;
   try {
-    await driver.connect();
-    const statements = tables.map((table) => table.statements);
-    client = new CqlClient(driver, cqlClientOptions(cassandra, policy.localDc, statements));
-    await client.connect();
+    client = await LocalClient.connect(cassandra, {
+      connection: connectionOptions(cassandra),
+      tables: tables.map((table) => table.statements),
+    });
     const key = `kask:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.');
     const findings: Finding[] = [];
     for (const operation of OPERATIONS)
@@ -69,13 +64,12 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
     const reason = explain(error);
     return [fail('sessions', reason, connectionFix(reason, cassandra.tls !== undefined))];
   } finally {
-    client?.close();
-    await driver.shutdown().catch(() => undefined);
+    await client?.close();
   }
 }
 
 interface Attempt {
-  client: CqlClient;
+  client: LocalClient;
   key: string;
   settings: Settings;
 }
@@ -121,14 +115,13 @@ async function measure(
   { statements }: Table,
   { client, key, settings }: Attempt,
 ): Promise<number> {
-  const values: CqlRequest['values'] =
-    statement === 'set' ? [key, Buffer.from('kask doctor'), TTL_SECONDS] : [key];
+  const values = statement === 'set' ? [key, Buffer.from('kask doctor'), TTL_SECONDS] : [key];
   const timeoutMs = storageTimeoutMs(settings);
   const durations: number[] = [];
   while (durations.length < ATTEMPTS) {
     const startedAt = performance.now();
-    const request = { statement: statements[statement], values, timestamp: Date.now() * 1000 };
-    await client.execute(request, startedAt + timeoutMs);
+    const request = { statement: statements[statement], key, values, timestamp: Date.now() * 1000 };
+    await client.coordinators.execute(request, startedAt + timeoutMs);
     durations.push(performance.now() - startedAt);
   }
   return durations.sort((a, b) => a - b)[Math.floor(ATTEMPTS / 2)] as number;

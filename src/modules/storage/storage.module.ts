@@ -36,6 +36,7 @@ type StoreWithDependencies = [Type<SessionStore>, ...Provider[]];
 
 async function cassandra(): Promise<StoreWithDependencies> {
   const { CassandraService } = await import('./cassandra/cassandra.service.js');
+  const { cassandraMetrics } = await import('./cassandra/cassandra.metrics.js');
   const { CassandraSessionStore } = await import('./cassandra/cassandra-session-store.js');
   const { ClusterClock } = await import('./cassandra/cluster-clock.js');
   const { ConditionalWrites } = await import('./cassandra/conditional-writes.js');
@@ -48,6 +49,7 @@ async function cassandra(): Promise<StoreWithDependencies> {
     ClusterClock,
     Timestamps,
     CassandraService,
+    ...cassandraMetrics,
   ];
 }
 

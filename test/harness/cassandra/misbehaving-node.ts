@@ -1,9 +1,10 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
+import { createServer as createTlsServer, type TlsOptions } from 'node:tls';
+import { inet, int, prepared, rows, sessionRows, short, string, textSet, TYPE, VOID } from './results.js';
 
 /** A message of the client. */
 export interface ClientMessage {
-  version: number;
   stream: number;
   opcode: number;
   body: Buffer;
@@ -13,11 +14,8 @@ export interface ClientMessage {
 
 export interface Execution {
   statement: 'get' | 'set' | 'delete';
-  consistency: number;
   key: string;
   value?: Buffer;
-  ttlSeconds?: number;
-  timestamp: bigint;
 }
 
 /** Replaces the correct answer to a message. If it returns `true`, the correct answer follows. */
@@ -30,35 +28,52 @@ export const OPCODE = {
   authenticate: 0x03,
   options: 0x05,
   supported: 0x06,
+  query: 0x07,
   result: 0x08,
   prepare: 0x09,
   execute: 0x0a,
-  event: 0x0c,
-  authChallenge: 0x0e,
+  register: 0x0b,
   authResponse: 0x0f,
   authSuccess: 0x10,
 };
 
 const HEADER_BYTES = 9;
 
+export interface NodeOptions {
+  address?: string;
+  port?: number;
+  datacenter?: string;
+  tls?: TlsOptions;
+}
+
 /**
- * A server that speaks as much of version 4 of the protocol as the statements of a session need, and breaks its rules when a
- * test asks for it. Rows are kept in a map.
+ * A server that speaks as much of version 4 of the protocol as the driver and the statements of a session need, and breaks
+ * its rules when a test asks for it. Rows are kept in a map.
  */
 export class MisbehavingNode {
   readonly messages: ClientMessage[] = [];
   readonly connections: ClientConnection[] = [];
   readonly rows = new Map<string, Buffer>();
+  peers: MisbehavingNode[] = [];
   private readonly behaviours = new Map<number, Behaviour>();
 
-  private constructor(private readonly server: Server) {
-    server.on('connection', (socket: Socket) => this.connections.push(new ClientConnection(this, socket)));
+  private constructor(
+    private readonly server: Server,
+    readonly address: string,
+    readonly datacenter: string,
+  ) {}
+
+  static async start(options: NodeOptions = {}): Promise<MisbehavingNode> {
+    const { address = '127.0.0.1', port = 0, datacenter = 'eqiad', tls } = options;
+    const accept = (socket: Socket): void => node.accept(socket);
+    const server = tls ? createTlsServer(tls, accept) : createServer(accept);
+    const node = new MisbehavingNode(server, address, datacenter);
+    await once(server.listen(port, address), 'listening');
+    return node;
   }
 
-  static async start(): Promise<MisbehavingNode> {
-    const server = createServer();
-    await once(server.listen(0, '127.0.0.1'), 'listening');
-    return new MisbehavingNode(server);
+  accept(socket: Socket): void {
+    this.connections.push(new ClientConnection(this, socket));
   }
 
   get port(): number {
@@ -102,19 +117,48 @@ export class MisbehavingNode {
   answer(message: ClientMessage, connection: ClientConnection): void {
     const { opcode, body, execution } = message;
     if (opcode === OPCODE.options) connection.reply(message, OPCODE.supported, short(0));
-    if (opcode === OPCODE.startup) connection.reply(message, OPCODE.ready);
-    // The id of a statement is its text.
+    if (opcode === OPCODE.startup || opcode === OPCODE.register) connection.reply(message, OPCODE.ready);
+    if (opcode === OPCODE.authResponse) connection.reply(message, OPCODE.authSuccess, int(-1));
+    if (opcode === OPCODE.query) connection.reply(message, OPCODE.result, this.query(String(body)));
     if (opcode === OPCODE.prepare)
-      connection.reply(message, OPCODE.result, Buffer.concat([int(4), shortBytes(body.subarray(4))]));
+      connection.reply(message, OPCODE.result, prepared(String(body.subarray(4))));
     if (execution) connection.reply(message, OPCODE.result, this.execute(execution));
   }
 
+  private query(cql: string): Buffer {
+    const { text } = TYPE;
+    if (cql.includes('system.local')) return describeNodes([this]);
+    if (cql.includes('system.peers')) return describeNodes(this.peers);
+    if (!cql.includes('system_schema.columns')) return rows({ key: text }, []);
+    return rows({ column_name: text, type: text, kind: text }, [
+      ['key', 'text', 'partition_key'],
+      ['value', 'blob', 'regular'],
+    ]);
+  }
+
   private execute({ statement, key, value }: Execution): Buffer {
-    if (statement === 'get') return rowsOf(this.rows.get(key));
+    if (statement === 'get') return sessionRows(key, this.rows.get(key));
     if (statement === 'set' && value) this.rows.set(key, value);
     else this.rows.delete(key);
-    return int(1);
+    return VOID;
   }
+}
+
+function describeNodes(nodes: readonly MisbehavingNode[]): Buffer {
+  const { text } = TYPE;
+  return rows(
+    {
+      rpc_address: TYPE.inet,
+      data_center: text,
+      release_version: text,
+      partitioner: text,
+      tokens: TYPE.textSet,
+    },
+    nodes.map(({ address, datacenter }) => {
+      const token = address.replaceAll('.', '');
+      return [inet(address), datacenter, '5.0.6', 'Murmur3Partitioner', textSet(token)];
+    }),
+  );
 }
 
 export class ClientConnection {
@@ -129,8 +173,8 @@ export class ClientConnection {
     socket.on('error', () => undefined).on('close', () => (this.isOpen = false));
   }
 
-  reply({ stream }: Pick<ClientMessage, 'stream'>, opcode: number, body?: Buffer, flags = 0): void {
-    this.write(frame(stream, opcode, body, flags));
+  reply({ stream }: Pick<ClientMessage, 'stream'>, opcode: number, body?: Buffer): void {
+    this.write(frame(stream, opcode, body));
   }
 
   replyError(to: ClientMessage, code: number, message = 'as the test wants it', details?: Buffer): void {
@@ -154,63 +198,26 @@ export class ClientConnection {
       this.unread = this.unread.subarray(end);
       const opcode = head.readUInt8(4);
       const execution = opcode === OPCODE.execute ? readExecution(body) : undefined;
-      const [version, stream] = [head.readUInt8(0), head.readInt16BE(2)];
-      this.node.receive({ version, stream, opcode, body, execution }, this);
+      this.node.receive({ stream: head.readInt16BE(2), opcode, body, execution }, this);
     }
   }
 }
 
-export function frame(stream: number, opcode: number, body: Buffer = Buffer.alloc(0), flags = 0): Buffer {
+export function frame(stream: number, opcode: number, body: Buffer = Buffer.alloc(0)): Buffer {
   const head = Buffer.alloc(HEADER_BYTES);
   head.writeUInt8(0x84, 0);
-  head.writeUInt8(flags, 1);
   head.writeInt16BE(stream, 2);
   head.writeUInt8(opcode, 4);
   head.writeInt32BE(body.length, 5);
   return Buffer.concat([head, body]);
 }
 
-/** The result of a SELECT of value and TTL: no row for `undefined`, and one without a value for `null`. */
-export function rowsOf(value: Buffer | null | undefined, ttlSeconds = 0): Buffer {
-  const head = [int(2), int(0x04), int(2)];
-  if (value === undefined) return Buffer.concat([...head, int(0)]);
-  const ttl = ttlSeconds > 0 ? Buffer.concat([int(4), int(ttlSeconds)]) : int(-1);
-  return Buffer.concat([...head, int(1), value ? Buffer.concat([int(value.length), value]) : int(-1), ttl]);
-}
-
 function readExecution(body: Buffer): Execution {
   let at = 0;
   const bytes = (length: number): Buffer => body.subarray(at, (at += length));
   const cql = bytes(bytes(2).readUInt16BE()).toString();
-  const consistency = bytes(2).readUInt16BE();
-  bytes(1);
+  bytes(3); // consistency and flags
   const values = Array.from({ length: bytes(2).readUInt16BE() }, () => bytes(bytes(4).readInt32BE()));
   const statement = cql.startsWith('SELECT') ? 'get' : cql.startsWith('INSERT') ? 'set' : 'delete';
-  return {
-    statement,
-    consistency,
-    key: String(values[0]),
-    ...(statement === 'set' && { value: values[1], ttlSeconds: values[2]?.readInt32BE() }),
-    timestamp: bytes(8).readBigInt64BE(),
-  };
-}
-
-export function int(value: number): Buffer {
-  const buffer = Buffer.alloc(4);
-  buffer.writeInt32BE(value);
-  return buffer;
-}
-
-export function short(value: number): Buffer {
-  const buffer = Buffer.alloc(2);
-  buffer.writeUInt16BE(value);
-  return buffer;
-}
-
-export function string(text: string): Buffer {
-  return shortBytes(Buffer.from(text));
-}
-
-export function shortBytes(bytes: Buffer): Buffer {
-  return Buffer.concat([short(bytes.length), bytes]);
+  return { statement, key: String(values[0]), value: values[1] };
 }

@@ -1,7 +1,6 @@
 import { PinoLogger } from 'nestjs-pino';
-import { Registry } from 'prom-client';
+import { Counter } from 'prom-client';
 import { Settings } from '../../../src/config/settings.js';
-import { Metrics } from '../../../src/modules/metrics/metrics.js';
 import type { CassandraService } from '../../../src/modules/storage/cassandra/cassandra.service.js';
 import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session-store.js';
 import type { ConditionalWrites } from '../../../src/modules/storage/cassandra/conditional-writes.js';
@@ -39,7 +38,8 @@ export class SimulatedCassandra {
   openStore(): CassandraSessionStore {
     const service = this as unknown as CassandraService;
     const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
-    const pendingDeletes = new PendingDeletes(service, new Settings(), new Metrics(new Registry()), logger);
+    const events = new Counter({ name: 'events', help: 'events', labelNames: ['event'], registers: [] });
+    const pendingDeletes = new PendingDeletes(service, new Settings(), events, logger);
     return new CassandraSessionStore(service, pendingDeletes, new Timestamps(), {} as ConditionalWrites);
   }
 }

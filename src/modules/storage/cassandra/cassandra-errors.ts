@@ -1,6 +1,5 @@
 import { errors, types } from 'cassandra-driver';
 import { StorageError } from '../storage-error.js';
-import { cannotReadRoles, isTooLarge, isTtlTooLong } from './cql/errors.js';
 
 const code = types.responseErrorCodes;
 const UNAUTHORIZED: number = code.unauthorized;
@@ -27,11 +26,33 @@ const TIMEOUT = new Map<number, string>([
   [code.writeTimeout, 'replicas did not answer a write in time; it may have been applied'],
 ]);
 
+/** Faults of the statement. No other node would accept it either. */
+const PERMANENT = new Set<number>([
+  code.protocolError,
+  code.syntaxError,
+  code.configError,
+  code.alreadyExists,
+  code.functionFailure,
+]);
+
+/** The limits are half a commit log segment, a frame, a message and a guardrail. Wordings differ between versions. */
+const TOO_LARGE =
+  /oversized mutation|mutation of .+ is too large|request is too big|cql message of size .+ exceeds|guardrail column_\w*value_size violated/i;
+const TTL_TOO_LONG = /^ttl is too large|with ttl of \d+ seconds exceeds/;
+const ROLES_UNREADABLE = /^Unable to perform auth/;
+
 /** Messages of OpenSSL and of `checkNodeIdentity` for a certificate that does not pass verification. */
 const UNVERIFIED =
   /self-signed certificate|unable to (verify|get)|certificate (has expired|is not yet valid|purpose)|too weak|the certificate of node/;
 const HOW_TO_CONNECT_UNVERIFIED =
   'to connect without verification, set enable_host_verification: false in cassandra.tls, the default of the Go service';
+
+/** A node has sent the answer to another request. The message names neither key. */
+export class MixedUpAnswer extends Error {
+  constructor() {
+    super('a Cassandra node sent the answer to another request');
+  }
+}
 
 /**
  * Converts an error of the driver into a StorageError. An error that is not the fault of the cluster is returned unchanged.
@@ -69,6 +90,36 @@ export function isRefusal(error: unknown): boolean {
   return error instanceof errors.AuthenticationError ? !cannotReadRoles(error) : isMissingGrant(error);
 }
 
+function isTooLarge({ message }: Error): boolean {
+  return TOO_LARGE.test(message);
+}
+
+function isTtlTooLong({ message }: Error): boolean {
+  return TTL_TOO_LONG.test(message);
+}
+
+/**
+ * Returns whether the node cannot read `system_auth`. It then answers with the error codes of a missing permission and of a
+ * wrong password; only the message differs.
+ */
+function cannotReadRoles({ message }: Error): boolean {
+  return ROLES_UNREADABLE.test(message);
+}
+
+/** Returns whether another node may succeed where one has failed with this error. */
+export function isRetryable(error: Error): boolean {
+  if (error instanceof errors.ResponseError) {
+    if (error.code === UNAUTHORIZED) return cannotReadRoles(error);
+    return !PERMANENT.has(error.code) && !isTooLarge(error) && !isTtlTooLong(error);
+  }
+  return (
+    error instanceof errors.NoHostAvailableError ||
+    error instanceof errors.BusyConnectionError ||
+    error instanceof errors.OperationTimedOutError ||
+    isOfConnection(error)
+  );
+}
+
 /** Returns the error of one node when all have failed: preferably an answer, else a timeout, else a lost connection. */
 function fromNodes(error: errors.NoHostAvailableError): StorageError {
   const inner = Object.values(innerErrors(error)).filter((each) => each instanceof Error);
@@ -100,14 +151,18 @@ function reasonOf(error: Error): string | undefined {
   if (error instanceof errors.BusyConnectionError) return 'every connection to Cassandra is busy';
   if (error instanceof errors.AuthenticationError)
     return cannotReadRoles(error) ? UNREADABLE_ROLES : WRONG_CREDENTIALS;
-  // The driver has no class for errors of its sockets and pools.
-  const isOfConnection =
-    'isSocketError' in error || 'syscall' in error || error.message === 'No connection available';
-  return isOfConnection ? 'a connection to Cassandra was lost' : undefined;
+  if (error instanceof MixedUpAnswer) return error.message;
+  return isOfConnection(error) ? 'a connection to Cassandra was lost' : undefined;
 }
 
-function innerErrors({ innerErrors = {} }: errors.NoHostAvailableError): Record<string, unknown> {
-  return innerErrors as Record<string, unknown>;
+/** The driver has no class for errors of its sockets and pools. */
+function isOfConnection(error: Error): boolean {
+  return 'isSocketError' in error || 'syscall' in error || error.message === 'No connection available';
+}
+
+/** Returns the error of each node by its address. Some are texts. */
+export function innerErrors(error: errors.NoHostAvailableError): Record<string, unknown> {
+  return (error.innerErrors ?? {}) as Record<string, unknown>;
 }
 
 function messageOf(error: unknown): string {

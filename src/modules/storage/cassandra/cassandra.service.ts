@@ -1,30 +1,31 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { type Client, type ClientOptions, type Host, types } from 'cassandra-driver';
 import { PinoLogger } from 'nestjs-pino';
-import { Client, type Host, types } from 'cassandra-driver';
+import { Counter } from 'prom-client';
 import type { CassandraSettings } from '../../../config/cassandra-settings.js';
 import { defaultTable, tablesOf } from '../../../config/namespaces.js';
 import { Settings } from '../../../config/settings.js';
 import type { RequestTrace } from '../../tracing/request-trace.js';
-import { Metrics } from '../../metrics/metrics.js';
 import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs } from '../storage-timeout.js';
 import { explain } from './cassandra-errors.js';
-import { type CassandraCounters, type Clients, registerCassandraMetrics } from './cassandra-metrics.js';
-import { cqlClientOptions, driverOptions } from './client-options.js';
-import { CqlClient } from './cql/client.js';
-import type { Statement } from './cql/statement.js';
+import { connectionOptions } from './client-options.js';
 import {
   executeTransaction,
   type TransactionRequest,
   type TransactionResult,
 } from './lightweight-transaction.js';
-import { datacentersOf, LocalDatacenterPolicy, stopRating } from './local-datacenter.js';
+import { LocalClient, type NodeCounts } from './local-client.js';
+import { datacentersOf } from './local-datacenter.js';
 import { requireSessionTable } from './session-table.js';
 import { StatementTrace } from './statement-trace.js';
 import {
   parseTable,
   type SessionRow,
+  type Statement,
+  STATEMENT_NAMES,
   type StatementRequest,
   statementsFor,
   type TableStatements,
@@ -49,7 +50,7 @@ export type Limits = RunOptions & { readonly deadline: number };
 
 /**
  * Connects to Cassandra in the background, so that the service can start before the cluster. The driver reconnects to single
- * nodes by itself. When all nodes were down, both clients are replaced.
+ * nodes by itself. When all nodes were down, its client is replaced.
  */
 @Injectable()
 export class CassandraService implements OnModuleInit, OnApplicationShutdown {
@@ -58,9 +59,9 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   readonly defaultTable: string;
   private readonly settings: CassandraSettings;
   private readonly tables: ReadonlyMap<string, TableStatements>;
-  private readonly counters: CassandraCounters;
+  private readonly connection: ClientOptions;
   private readonly stopped = new AbortController();
-  private clients: Clients | undefined;
+  private client: LocalClient | undefined;
   /** Without a connection, the current attempt or the next one. */
   private connecting: Promise<void> | undefined;
   private connectionError = notConnected('no attempt has ended yet');
@@ -69,14 +70,17 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
 
   constructor(
     settings: Settings,
-    metrics: Metrics,
     private readonly logger: PinoLogger,
+    @InjectMetric('kask_cassandra_hedges_total') private readonly hedges: Counter<'operation'>,
+    @InjectMetric('kask_cassandra_next_tries_total') private readonly retries: Counter,
+    @InjectMetric('kask_cassandra_put_aside_total') private readonly deprioritizations: Counter,
   ) {
     this.settings = settings.cassandra;
     this.timeoutMs = storageTimeoutMs(settings);
     this.defaultTable = defaultTable(settings);
     this.tables = new Map(tablesOf(settings).map((table) => [table, statementsFor(table)]));
-    this.counters = registerCassandraMetrics(metrics, this.settings, () => this.clients);
+    this.connection = connectionOptions(this.settings);
+    for (const operation of STATEMENT_NAMES) hedges.inc({ operation }, 0);
   }
 
   async onModuleInit(): Promise<void> {
@@ -88,10 +92,7 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   /** Does not wait for outstanding answers, unlike `Client.shutdown`. */
   async onApplicationShutdown(): Promise<void> {
     this.stopped.abort();
-    await Promise.race([
-      this.clients && close(this.clients),
-      sleep(START_STOP_MS, undefined, { ref: false }),
-    ]);
+    await Promise.race([this.client?.close(), sleep(START_STOP_MS, undefined, { ref: false })]);
   }
 
   /** Resolves with the row that a read finds. Rejects with a StorageError if the cluster is at fault. */
@@ -104,45 +105,55 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   /** Rejects with a StorageError of kind `timeout` if it is unknown whether a write was applied. */
   runConditional(request: TransactionRequest, { deadline, trace }: Limits): Promise<TransactionResult> {
     const run = async (observer?: StatementTrace): Promise<TransactionResult> => {
-      const { driver } = this.clients ?? (await this.reconnected(deadline));
-      return executeTransaction(driver, this.statementOf(request), { ...request, observer, deadline });
+      const { coordinators } = this.client ?? (await this.reconnected(deadline));
+      const { row, values } = request;
+      const bound = { statement: this.statementOf(request), key: row.key, values, observer };
+      return executeTransaction(coordinators.queryPlan(bound), bound, deadline);
     };
     return trace ? this.traced(request, trace, run) : run();
   }
 
   /** Throws a StorageError that explains what is wrong with the session tables. Resolves if no node answers. */
   async requireTables(): Promise<void> {
-    if (!this.clients) return;
+    if (!this.client || this.connectedHosts().length === 0) return;
     try {
-      await this.requireTablesOf(this.clients.driver);
+      await this.requireTablesOf(this.client.driver);
     } catch (error) {
       if (error instanceof StorageError) throw error;
     }
   }
 
-  /** Returns the nodes of the local datacenter to which the driver is connected. */
+  /** Returns the nodes of the local datacenter that take requests. */
   connectedHosts(): readonly Host[] {
-    return this.clients?.driver.getState().getConnectedHosts() ?? [];
+    return this.client?.coordinators.available().map(({ host }) => host) ?? [];
+  }
+
+  counts(): NodeCounts {
+    return this.client?.counts() ?? { hosts: 0, hostsUp: 0, deprioritized: 0, connections: 0, inFlight: 0 };
   }
 
   /** Returns the first row that this node, and no other, answers. */
   async queryNode(host: Host, cql: string, timeoutMs: number): Promise<types.Row> {
-    if (!this.clients) throw this.connectionError;
-    const options = { host, prepare: false, consistency: types.consistencies.one, readTimeout: timeoutMs };
-    return (await this.clients.driver.execute(cql, [], options)).first();
+    if (!this.client) throw this.connectionError;
+    const options = { host, consistency: types.consistencies.one, readTimeout: timeoutMs };
+    return (await this.client.driver.execute(cql, [], options)).first();
   }
 
-  private execute(request: StatementRequest, deadline: number): Promise<SessionRow | undefined> {
-    if (!this.clients) return this.reconnected(deadline).then(() => this.execute(request, deadline));
-    const { row, values = [], timestamp, observer } = request;
+  private async execute(request: StatementRequest, deadline: number): Promise<SessionRow | undefined> {
+    const { coordinators } = this.client ?? (await this.reconnected(deadline));
+    const {
+      row: { key },
+      values = [],
+      timestamp,
+      observer,
+    } = request;
     const statement = this.statementOf(request);
-    return this.clients.cqlClient.execute(
-      { statement, values: [row.key, ...values], timestamp, observer },
-      deadline,
-    );
+    const bound = { statement, key, values: [key, ...values], timestamp, observer };
+    const row = await coordinators.execute(bound, deadline);
+    return row && statement.readRow?.(row);
   }
 
-  private statementOf({ row, statement }: StatementRequest | TransactionRequest): Statement<SessionRow> {
+  private statementOf({ row, statement }: StatementRequest | TransactionRequest): Statement {
     return this.tables.get(row.table)![statement];
   }
 
@@ -167,14 +178,14 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /** Waits for a new connection, because it usually follows soon after all have broken at the same time. */
-  private async reconnected(deadline: number): Promise<Clients> {
-    while (!this.clients) {
+  private async reconnected(deadline: number): Promise<LocalClient> {
+    while (!this.client) {
       const waitMs = Math.min(this.lostAt + MAX_WAIT_MS, deadline) - performance.now();
       if (waitMs <= 0 || this.stopped.signal.aborted) throw this.connectionError;
       // The timer keeps the process alive while it starts: nothing else may be open then.
       await Promise.race([this.connecting, sleep(waitMs)]);
     }
-    return this.clients;
+    return this.client;
   }
 
   /** Resolves after one attempt. If it failed, `connecting` is then the next one. */
@@ -182,11 +193,11 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
     if (delayMs > 0) await sleep(delayMs, undefined, { ref: false });
     if (this.stopped.signal.aborted) return;
     try {
-      const clients = await this.openClients();
-      if (this.stopped.signal.aborted) return await close(clients);
-      this.clients = clients;
+      const client = await this.openClient();
+      if (this.stopped.signal.aborted) return await client.close();
+      this.client = client;
       this.connectedAt = performance.now();
-      this.watch(clients);
+      this.watch(client);
     } catch (error) {
       this.connectionError = error instanceof StorageError ? error : notConnected(this.reasonOf(error));
       this.logger.debug({ msg: 'connecting to Cassandra failed', reason: this.connectionError.message });
@@ -194,28 +205,28 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
     }
   }
 
-  /** Uses new clients each time, so that host names are resolved again. */
-  private async openClients(): Promise<Clients> {
-    const { counters, settings } = this;
-    const policy = new LocalDatacenterPolicy(settings);
-    const driver = new Client(driverOptions(settings, policy));
+  /** Uses a new client each time, so that host names are resolved again. */
+  private async openClient(): Promise<LocalClient> {
+    const client: LocalClient = await LocalClient.connect(this.settings, {
+      connection: this.connection,
+      tables: [...this.tables.values()],
+      onHedge: ({ name }) => this.hedges.inc({ operation: name }),
+      onRetry: () => this.retries.inc(),
+      onHealthChange: (...change) => this.logHealth(...change),
+      onMixedUpAnswer: (node) => {
+        this.logger.error({ msg: 'Cassandra node sent the answer to another request', node });
+        // The next wrong answer may be "no row", which has no key to check.
+        this.replace(client, 'answers were mixed up');
+      },
+    });
     try {
-      await driver.connect();
-      driver.hosts.forEach(stopRating);
-      await this.requireTablesOf(driver);
-      const cqlClient = new CqlClient(driver, {
-        ...cqlClientOptions(settings, policy.localDc, [...this.tables.values()]),
-        onHedge: ({ name }) => counters.hedges.inc({ operation: name }),
-        onRetry: () => counters.retries.inc(),
-        onHealthChange: (...change) => this.logHealth(...change),
-      });
-      await cqlClient.connect();
-      this.logConnected(driver, policy.localDc);
-      return { driver, cqlClient };
+      await this.requireTablesOf(client.driver);
     } catch (error) {
-      void abandon(driver);
+      void client.close();
       throw error;
     }
+    this.logConnected(client);
+    return client;
   }
 
   /** A node that requires TLS closes an unencrypted connection without a reason. */
@@ -225,7 +236,7 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
     return isHungUp ? `${reason} (set cassandra.tls if the nodes require TLS)` : reason;
   }
 
-  private logConnected(driver: Client, datacenter: string): void {
+  private logConnected({ driver, datacenter }: LocalClient): void {
     const hosts = driver.hosts.values();
     if (!this.settings.local_dc)
       this.logger.warn({
@@ -237,49 +248,35 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
 
   private logHealth(node: string, isDeprioritized: boolean, reason: string): void {
     if (!isDeprioritized) return this.logger.info({ msg: 'Cassandra node recovered', node, reason });
-    this.counters.deprioritizations.inc();
+    this.deprioritizations.inc();
     this.logger.warn({ msg: 'Cassandra node deprioritized after repeated failures', node, reason });
   }
 
-  private watch({ driver }: Clients): void {
-    driver.on('hostUp', (host: Host) => {
-      stopRating(host);
-      this.logger.info({ msg: 'Cassandra node is up', node: host.address });
-    });
-    driver.on('hostDown', ({ address: node }: Host) => {
+  private watch(client: LocalClient): void {
+    // The driver does not reconnect once its last node is lost: see LocalDatacenterPolicy.
+    const replaceIfLost = (): void => {
+      if (!client.isConnected) this.replace(client, 'no node is up');
+    };
+    client.driver.on('hostUp', ({ address: node }: Host) =>
+      this.logger.info({ msg: 'Cassandra node is up', node }),
+    );
+    client.driver.on('hostDown', ({ address: node }: Host) => {
       this.logger.warn({ msg: 'Cassandra node is down', node });
-      this.replaceIfLost(driver);
+      replaceIfLost();
     });
-    this.replaceIfLost(driver);
+    replaceIfLost();
   }
 
-  /** The driver does not reconnect once its last node is lost: see LocalDatacenterPolicy. */
-  private replaceIfLost(driver: Client): void {
-    const { clients } = this;
-    if (clients?.driver !== driver || driver.getState().getConnectedHosts().length > 0) return;
-    this.clients = undefined;
-    this.connectionError = notConnected('no node is up');
+  private replace(client: LocalClient, reason: string): void {
+    if (this.client !== client) return;
+    this.client = undefined;
+    this.connectionError = notConnected(reason);
     this.lostAt = performance.now();
-    void close(clients).catch(() => undefined);
+    void client.close();
     this.connecting = this.connect(this.lostAt - this.connectedAt > STABLE_MS ? 0 : RECONNECT_MS);
   }
 }
 
-async function close({ driver, cqlClient }: Clients): Promise<void> {
-  cqlClient.close();
-  await driver.shutdown();
-}
-
 function notConnected(reason: string): StorageError {
   return new StorageError('unavailable', 'not connected to Cassandra', { cause: new Error(reason) });
-}
-
-/** If connecting has failed, `shutdown` does nothing, and the driver may continue to reconnect in the background. */
-async function abandon(driver: Client): Promise<void> {
-  const { controlConnection } = driver as unknown as {
-    controlConnection: { reset(): Promise<void>; shutdown(): void };
-  };
-  await driver.shutdown().catch(() => undefined);
-  await controlConnection.reset().catch(() => undefined);
-  controlConnection.shutdown(); // last, because `reset` revokes it
 }

@@ -1,9 +1,5 @@
-import { Client } from 'cassandra-driver';
-import { MisbehavingNode, OPCODE } from '../../../../test/harness/cassandra/misbehaving-node.js';
 import { checkNodeIdentity } from './client-options.js';
 
-const QUERY = 0x07;
-const OVERLOADED = 0x1001;
 const ADDRESS = '10.64.0.7';
 const NAMES = ['sessionstore1001.eqiad.wmnet', '10.64.0.1', '*.codfw.wmnet'];
 
@@ -55,33 +51,4 @@ it('the error contains the names of the certificate', () => {
     'the certificate of node 10.64.0.7 is for DNS:other.example.org: ' +
       'neither its address nor a name in cassandra.hosts or cassandra.tls.server_names',
   );
-});
-
-describe('the driver', () => {
-  let node: MisbehavingNode;
-  let client: Client;
-
-  beforeEach(async () => {
-    node = await MisbehavingNode.start();
-    client = new Client({
-      contactPoints: [`127.0.0.1:${node.port}`],
-      localDataCenter: 'eqiad',
-      protocolOptions: { maxVersion: 4 },
-    });
-  });
-  afterEach(async () => {
-    await node.stop();
-    await client.shutdown();
-  });
-
-  it('sends nothing on stream 0, where Cassandra reports that some request has waited too long', async () => {
-    node.on(OPCODE.startup, (message, from) => {
-      node.answer(message, from);
-      for (let i = 0; i < 2; i++) from.replyError({ ...message, stream: 0 }, OVERLOADED);
-    });
-    node.on(QUERY, (message, from) => from.replyError(message, 0));
-    await expect(client.connect()).rejects.toThrow();
-    expect(node.messages.map(({ stream }) => stream)).not.toContain(0);
-    expect(node.messages.at(-1)?.opcode).toBe(QUERY);
-  });
 });

@@ -1,75 +1,43 @@
 import { readFileSync } from 'node:fs';
-import { checkServerIdentity, type PeerCertificate } from 'node:tls';
-import { auth, type ClientOptions, policies } from 'cassandra-driver';
+import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
+import { auth, type DseClientOptions } from 'cassandra-driver';
 import { buildInfo } from '../../../config/build-info.js';
-import type { CassandraSettings } from '../../../config/cassandra-settings.js';
+import type { AuthenticationSettings, CassandraSettings } from '../../../config/cassandra-settings.js';
+import { currentSecret } from '../../../config/environment.js';
 import { readText } from '../../../config/files.js';
-import { PROBE_KEY } from '../session-store.js';
-import { toStorageError } from './cassandra-errors.js';
-import type { CqlClientOptions } from './cql/client.js';
 import './driver-streams.js';
-import type { LocalDatacenterPolicy } from './local-datacenter.js';
-import { STATEMENT_NAMES, type TableStatements } from './statements.js';
 
-/** The driver's default would leave a node unused for up to 10 minutes after its return. */
-const RECONNECT_MS = { min: 250, max: 2_000 };
-const HEARTBEAT_MS = 5_000;
 /** The driver would first try the versions of DataStax Enterprise. */
 const PROTOCOL_VERSION = 4;
 
-export function driverOptions(settings: CassandraSettings, policy: LocalDatacenterPolicy): ClientOptions {
-  const { min, max } = RECONNECT_MS;
+/** Options for every client of the driver. The password file and the files of TLS are read for each connection. */
+export function connectionOptions(settings: CassandraSettings): DseClientOptions {
+  const { port, authentication, connect_timeout_ms: timeoutMs } = settings;
   return {
-    ...connectionOptions(settings),
-    contactPoints: policy.contactPoints,
-    pooling: { heartBeatInterval: HEARTBEAT_MS },
-    policies: {
-      loadBalancing: new policies.loadBalancing.TokenAwarePolicy(policy),
-      reconnection: new policies.reconnection.ExponentialReconnectionPolicy(min, max, false),
-    },
-    queryOptions: { prepare: true, isIdempotent: true, fetchSize: 0 },
-  };
-}
-
-export function cqlClientOptions(
-  settings: CassandraSettings,
-  localDatacenter: string,
-  tables: readonly TableStatements[],
-): CqlClientOptions {
-  return {
-    ...nodeOptions(settings),
-    statements: STATEMENT_NAMES.flatMap((name) => tables.map((table) => table[name])),
-    localDatacenter,
-    probe: { statement: tables[0]!.get, values: [PROBE_KEY] },
-    convertError: toStorageError,
-  };
-}
-
-/** Options for one connection of the CQL client. */
-export function nodeOptions(settings: CassandraSettings) {
-  return {
-    tls: tlsOptions(settings),
-    authentication: authProvider(settings),
-    connectTimeoutMs: settings.connect_timeout_ms,
-    heartbeatMs: HEARTBEAT_MS,
-    name: 'kask',
-    version: buildInfo.version,
-  };
-}
-
-/** Options for every connection of the driver. */
-export function connectionOptions(settings: CassandraSettings): ClientOptions {
-  const { port, connect_timeout_ms: timeoutMs } = settings;
-  return {
+    // Shown in `system_views.clients`.
+    applicationName: 'kask',
+    applicationVersion: buildInfo.version,
     protocolOptions: { port, maxVersion: PROTOCOL_VERSION },
-    authProvider: authProvider(settings),
+    authProvider: authentication && new ReloadingAuthProvider(authentication),
     sslOptions: tlsOptions(settings),
     socketOptions: { connectTimeout: timeoutMs, readTimeout: timeoutMs },
   };
 }
 
-function authProvider({ authentication }: CassandraSettings): auth.AuthProvider | undefined {
-  return authentication && new auth.PlainTextAuthProvider(authentication.username, authentication.password);
+/** Keeps the last password while its file is empty or cannot be read. */
+class ReloadingAuthProvider extends auth.PlainTextAuthProvider {
+  private lastPassword: string;
+
+  constructor(private readonly settings: AuthenticationSettings) {
+    super(settings.username, settings.password);
+    this.lastPassword = settings.password;
+  }
+
+  override newAuthenticator(endpoint: string, name: string): auth.Authenticator {
+    this.lastPassword = currentSecret('cassandra.authentication.password') ?? this.lastPassword;
+    const provider = new auth.PlainTextAuthProvider(this.settings.username, this.lastPassword);
+    return provider.newAuthenticator(endpoint, name);
+  }
 }
 
 /** Returns whether nodes without a valid certificate are refused. */
@@ -77,14 +45,25 @@ export function verifiesNodes({ tls }: CassandraSettings): boolean {
   return tls !== undefined && (tls.enable_host_verification ?? true);
 }
 
-function tlsOptions(settings: CassandraSettings) {
+export function tlsOptions(settings: CassandraSettings) {
   const { tls, hosts } = settings;
   if (!tls) return undefined;
   const names = [...hosts, ...(tls.server_names ?? [])];
   const isVerified = verifiesNodes(settings);
+  let context: SecureContext | undefined;
   return {
-    ca: isVerified ? readFileSync(tls.ca) : readIfPossible(tls.ca),
-    ...(tls.cert && tls.key && { cert: readFileSync(tls.cert), key: readFileSync(tls.key) }),
+    /** Keeps the last context while the files are unusable, for example between the renewal of certificate and key. */
+    get secureContext(): SecureContext {
+      try {
+        context = createSecureContext({
+          ca: isVerified ? readFileSync(tls.ca) : readIfPossible(tls.ca),
+          ...(tls.cert && tls.key && { cert: readFileSync(tls.cert), key: readFileSync(tls.key) }),
+        });
+      } catch (error) {
+        if (!context) throw error;
+      }
+      return context;
+    },
     // The driver does not verify certificates by default.
     rejectUnauthorized: isVerified,
     checkServerIdentity: (address: string, certificate: PeerCertificate) =>

@@ -1,8 +1,7 @@
 import { type Host, types } from 'cassandra-driver';
-import type { PinoLogger } from 'nestjs-pino';
-import { Registry } from 'prom-client';
-import { Metrics } from '../../metrics/metrics.js';
-import type { CassandraService } from './cassandra.service.js';
+import { register } from 'prom-client';
+import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
+import { CassandraService } from './cassandra.service.js';
 import { ClusterClock } from './cluster-clock.js';
 import { Timestamps } from './timestamps.js';
 
@@ -19,8 +18,7 @@ let nodes: FakeNode[];
 let startedAt: number;
 let measurements: number;
 let timestamps: Timestamps;
-let registry: Registry;
-let lines: { level: string; msg: string }[];
+let lines: LoggedLine[];
 let clock: ClusterClock;
 
 const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
@@ -35,14 +33,18 @@ async function query(node: FakeNode): Promise<types.Row> {
   return { get: () => now } as unknown as types.Row;
 }
 
-function start(): void {
+async function start(): Promise<void> {
   const cassandra = {
     connectedHosts: () => nodes as unknown as Host[],
     queryNode: (host: Host) => query(host as unknown as FakeNode),
-  } as unknown as CassandraService;
-  const log = (level: string) => (fields: { msg: string }) => void lines.push({ level, ...fields });
-  const logger = { info: log('info'), warn: log('warn'), error: log('error') } as unknown as PinoLogger;
-  clock = new ClusterClock(cassandra, timestamps, new Metrics(registry), logger);
+  };
+  const module = await cassandraModule(undefined, lines)
+    .overrideProvider(CassandraService)
+    .useValue(cassandra)
+    .overrideProvider(Timestamps)
+    .useValue(timestamps)
+    .compile();
+  clock = module.get(ClusterClock);
   clock.onApplicationBootstrap();
 }
 
@@ -52,7 +54,6 @@ beforeEach(() => {
   nodes = [{ aheadMs: 0 }, { aheadMs: 0 }, { aheadMs: 0 }];
   measurements = 0;
   timestamps = new Timestamps();
-  registry = new Registry();
   lines = [];
 });
 
@@ -62,7 +63,7 @@ afterEach(() => {
 });
 
 async function offset(): Promise<number> {
-  const samples = (await registry.getSingleMetric('kask_clock_offset_seconds')?.get())?.values ?? [];
+  const samples = (await register.getSingleMetric('kask_clock_offset_seconds')?.get())?.values ?? [];
   return samples[0]?.value as number;
 }
 
@@ -71,7 +72,7 @@ const untilConfirmed = (): Promise<void> => jest.advanceTimersByTimeAsync(12_500
 
 describe('the offset of the clock', () => {
   it('is measured at the start and every ten seconds', async () => {
-    start();
+    await start();
     await jest.advanceTimersByTimeAsync(60_000);
     expect(measurements).toBe(6 * nodes.length);
     expect(await offset()).toBeCloseTo(0, 3);
@@ -83,7 +84,7 @@ describe('the offset of the clock', () => {
     ['behind', -5_000, -5],
   ])('is logged as an error if it is %s the nodes by more than a second', async (where, shift, seconds) => {
     jest.setSystemTime(NOON + shift);
-    start();
+    await start();
     await untilConfirmed();
     expect(await offset()).toBeCloseTo(seconds, 2);
     expect(lines).toEqual([
@@ -97,7 +98,7 @@ describe('the offset of the clock', () => {
 
   it('is logged as a warning once a minute if it is more than 100 ms', async () => {
     jest.setSystemTime(NOON + 300);
-    start();
+    await start();
     await jest.advanceTimersByTimeAsync(130_000);
     expect(lines).toHaveLength(3);
     expect(lines[0]).toMatchObject({
@@ -107,7 +108,7 @@ describe('the offset of the clock', () => {
   });
 
   it('is logged only after a second measurement, which follows soon', async () => {
-    start();
+    await start();
     await untilConfirmed();
     nodes = [{ aheadMs: -9_000 }];
     await jest.advanceTimersByTimeAsync(8_000);
@@ -125,14 +126,14 @@ describe('the offset of the clock', () => {
 
   it('is not affected by one node with a wrong clock', async () => {
     nodes = [{ aheadMs: 0 }, { aheadMs: 60_000 }, { aheadMs: 0 }];
-    start();
+    await start();
     await untilConfirmed();
     expect(await offset()).toBeCloseTo(0, 2);
   });
 
   it('is not affected by slow answers', async () => {
     nodes = [{ aheadMs: 0 }, { aheadMs: 700, delayMs: 60 }, { aheadMs: 700, delayMs: 400 }];
-    start();
+    await start();
     await untilConfirmed();
     expect(await offset()).toBeCloseTo(0, 2);
     nodes.shift();
@@ -144,14 +145,14 @@ describe('the offset of the clock', () => {
     jest.setSystemTime(NOON + 3_600_000);
     timestamps.next();
     jest.setSystemTime(NOON);
-    start();
+    await start();
     await untilConfirmed();
     expect(await offset()).toBeGreaterThan(3_500);
   });
 
   it('is unknown while no node answers', async () => {
     nodes = [{ aheadMs: -9_000, isDown: true }];
-    start();
+    await start();
     await untilConfirmed();
     expect([await offset(), lines]).toEqual([NaN, []]);
     nodes = [{ aheadMs: -9_000 }];

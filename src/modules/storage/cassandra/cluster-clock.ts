@@ -1,7 +1,6 @@
 import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
 import type { types } from 'cassandra-driver';
 import { PinoLogger } from 'nestjs-pino';
-import { Metrics } from '../../metrics/metrics.js';
 import { CassandraService } from './cassandra.service.js';
 import { Timestamps } from './timestamps.js';
 
@@ -38,14 +37,12 @@ export class ClusterClock implements OnApplicationBootstrap, OnApplicationShutdo
   constructor(
     private readonly cassandra: CassandraService,
     private readonly timestamps: Timestamps,
-    metrics: Metrics,
     private readonly logger: PinoLogger,
-  ) {
-    metrics.gauge(
-      'kask_clock_offset_seconds',
-      'How far our timestamps are ahead of the clocks of the Cassandra nodes',
-      () => this.offsetMs / 1000,
-    );
+  ) {}
+
+  /** How far our timestamps are ahead. NaN before the first measurement. */
+  get offsetSeconds(): number {
+    return this.offsetMs / 1000;
   }
 
   onApplicationBootstrap(): void {

@@ -1,9 +1,9 @@
-import { Registry } from 'prom-client';
+import { register } from 'prom-client';
+import { cassandraModule } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { rowOf } from '../../../../test/harness/stored-sessions.js';
-import { Metrics } from '../../metrics/metrics.js';
 import { type Condition, OK, UNMET, type WriteResult } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
-import type { CassandraService } from './cassandra.service.js';
+import { CassandraService } from './cassandra.service.js';
 import { ConditionalWrites } from './conditional-writes.js';
 import type { TransactionRequest, TransactionResult } from './lightweight-transaction.js';
 import type { SessionRow, StatementRequest } from './statements.js';
@@ -48,12 +48,11 @@ class SimulatedCluster {
 describe('ConditionalWrites', () => {
   let cluster: SimulatedCluster;
   let writes: ConditionalWrites;
-  let registry: Registry;
 
-  beforeEach(() => {
+  beforeEach(async () => {
     cluster = new SimulatedCluster();
-    registry = new Registry();
-    writes = new ConditionalWrites(cluster as unknown as CassandraService, new Metrics(registry));
+    const module = await cassandraModule().overrideProvider(CassandraService).useValue(cluster).compile();
+    writes = module.get(ConditionalWrites);
   });
 
   const set = (condition: Condition, value = C): Promise<WriteResult> =>
@@ -127,13 +126,13 @@ describe('ConditionalWrites', () => {
   it('counts the outcomes, from 0', async () => {
     const name = 'kask_cassandra_conditional_writes_total';
     const counts = async (): Promise<number[]> =>
-      (await registry.getSingleMetric(name)!.get()).values.map(({ value }) => value);
+      (await register.getSingleMetric(name)!.get()).values.map(({ value }) => value);
     expect(await counts()).toEqual([0, 0, 0, 0, 0]);
     await set('absent');
     await set('absent');
     cluster.error = new StorageError('timeout', 'late');
     await set('any').catch(() => undefined);
-    const metrics = await registry.getSingleMetricAsString(name);
+    const metrics = await register.getSingleMetricAsString(name);
     for (const outcome of ['applied', 'unmet', 'unknown'])
       expect(metrics).toContain(`{outcome="${outcome}"} 1`);
   });

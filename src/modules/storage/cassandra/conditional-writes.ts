@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { Injectable } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { Counter } from 'prom-client';
 import type { RequestTrace } from '../../tracing/request-trace.js';
-import { Metrics, samplesBy } from '../../metrics/metrics.js';
 import {
   type Condition,
   type DeleteOptions,
@@ -63,15 +64,13 @@ interface Turn extends Limits {
 @Injectable()
 export class ConditionalWrites {
   private readonly queues = new Map<string, Queue>();
-  private readonly outcomes = { applied: 0, unmet: 0, overtaken: 0, unknown: 0, failed: 0 };
 
   constructor(
     private readonly cassandra: CassandraService,
-    metrics: Metrics,
+    @InjectMetric('kask_cassandra_conditional_writes_total') private readonly outcomes: Counter<'outcome'>,
   ) {
-    metrics.counts('kask_cassandra_conditional_writes_total', 'Lightweight transactions by outcome', () =>
-      samplesBy('outcome', this.outcomes),
-    );
+    for (const outcome of ['applied', 'unmet', 'overtaken', 'unknown', 'failed'])
+      outcomes.inc({ outcome }, 0);
   }
 
   set(row: Row, value: Buffer, options: Conditional<SetOptions>): Promise<WriteResult> {
@@ -138,18 +137,18 @@ export class ConditionalWrites {
     if (typeof condition !== 'function') {
       if (agreed && !isMet(condition, agreed.value)) return { isApplied: false, value: agreed.value };
       const result = await execute(COMPARISONS[condition]);
-      this.outcomes[result.isApplied ? 'applied' : 'unmet']++;
+      this.outcomes.inc({ outcome: result.isApplied ? 'applied' : 'unmet' });
       return result;
     }
     let value = agreed ? agreed.value : await this.read(turn);
     if (!agreed && !isMet(condition, value)) value = await this.readAgreed(turn);
     while (value && condition(value)) {
       const result = await execute({ operator: 'Equal', value });
-      this.outcomes[result.isApplied ? 'applied' : 'overtaken']++;
+      this.outcomes.inc({ outcome: result.isApplied ? 'applied' : 'overtaken' });
       if (result.isApplied) return { isApplied: true, value };
       value = result.value;
     }
-    this.outcomes.unmet++;
+    this.outcomes.inc({ outcome: 'unmet' });
     return { isApplied: false, value };
   }
 
@@ -186,7 +185,7 @@ export class ConditionalWrites {
       return result;
     } catch (error) {
       const isTimeout = error instanceof StorageError && error.kind === 'timeout';
-      this.outcomes[isTimeout && request.statement !== 'getSerial' ? 'unknown' : 'failed']++;
+      this.outcomes.inc({ outcome: isTimeout && request.statement !== 'getSerial' ? 'unknown' : 'failed' });
       throw error;
     }
   }

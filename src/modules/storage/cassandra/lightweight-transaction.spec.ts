@@ -1,5 +1,4 @@
-import { type Client, errors, types } from 'cassandra-driver';
-import { rowOf } from '../../../../test/harness/stored-sessions.js';
+import { errors, types } from 'cassandra-driver';
 import { executeTransaction, type TransactionResult } from './lightweight-transaction.js';
 import { statementsFor } from './statements.js';
 
@@ -8,28 +7,27 @@ const { serial, eachQuorum } = types.consistencies;
 const STATEMENTS = statementsFor('sessions.values');
 const STORED = Buffer.from('a');
 
-/** Executes a transaction with a driver that gives these answers. */
+/** Executes a transaction on nodes that give these answers. */
 function execute(
   answers: (object | Error | null)[],
   statement: 'updateIfEqual' | 'getSerial' = 'updateIfEqual',
 ): Promise<TransactionResult> {
-  const driver = {
-    execute: () => {
+  const node = {
+    address: 'node:9042',
+    execute: (): Promise<types.Row | undefined> => {
       const answer = answers.shift();
       if (answer === undefined) return new Promise(() => undefined);
       if (answer instanceof Error) return Promise.reject(answer);
       const row = answer && { get: (name: string) => (answer as Record<string, unknown>)[name] };
-      return Promise.resolve({ info: { queriedHost: 'node:9042', triedHosts: {} }, first: () => row });
+      return Promise.resolve((row ?? undefined) as types.Row | undefined);
     },
-  } as unknown as Client;
-  const deadline = performance.now() + 100;
-  return executeTransaction(driver, STATEMENTS[statement], {
-    statement,
-    row: rowOf('key'),
-    values: [],
-    deadline,
-  });
+  };
+  const request = { statement: STATEMENTS[statement], key: 'key', values: [] };
+  return executeTransaction([node, node, node, node], request, performance.now() + 100);
 }
+
+beforeEach(() => jest.useFakeTimers());
+afterEach(() => jest.useRealTimers());
 
 const response = (number: number, details: object = {}): Error =>
   Object.assign(new errors.ResponseError(number, 'for a test'), details);
@@ -53,6 +51,11 @@ describe('executeTransaction', () => {
     expect(await execute([error, error, { '[applied]': true }])).toMatchObject({ isApplied: true });
   });
 
+  it('tries another coordinator if one sees too few replicas to decide', async () => {
+    const error = response(code.unavailableException, { consistencies: serial });
+    expect(await execute([error, { '[applied]': true }])).toMatchObject({ isApplied: true });
+  });
+
   it.each([
     ['too few replicas to decide', response(code.unavailableException, { consistencies: serial })],
     ['a node that is starting', response(code.isBootstrapping)],
@@ -73,7 +76,7 @@ describe('executeTransaction', () => {
     ['a lost connection', Object.assign(new Error('reset'), { isSocketError: true })],
   ])('reports that a write may have been applied after %s', async (_, error) => {
     const reason = expect.stringMatching(/^(?!.*applied.*applied).*; it may have been applied$/) as string;
-    await expect(execute([error])).rejects.toMatchObject({ kind: 'timeout', reason });
+    await expect(execute([error, { '[applied]': true }])).rejects.toMatchObject({ kind: 'timeout', reason });
   });
 
   it('never reports that a read may have been applied', async () => {
@@ -83,7 +86,9 @@ describe('executeTransaction', () => {
   });
 
   it('rejects at the deadline', async () => {
-    await expect(execute([])).rejects.toMatchObject({ kind: 'timeout' });
+    const failure = execute([]).catch((error: unknown) => error);
+    await jest.advanceTimersByTimeAsync(100);
+    expect(await failure).toMatchObject({ kind: 'timeout' });
   });
 
   it('reports a value that is too large, and rethrows errors that are bugs', async () => {

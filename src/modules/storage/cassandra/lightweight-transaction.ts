@@ -1,19 +1,15 @@
-import { type Client, errors, policies, types } from 'cassandra-driver';
-import { countTemporaryBytes } from '../../../http/temporary-buffers.js';
+import { errors, types } from 'cassandra-driver';
 import type { Row } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
 import { withTimeout } from '../storage-timeout.js';
-import { toStorageError } from './cassandra-errors.js';
-import { isRetryable } from './cql/errors.js';
-import type { Statement } from './cql/statement.js';
-import type { StatementTrace } from './statement-trace.js';
-import type { ConditionalName } from './statements.js';
+import { isRetryable, toStorageError } from './cassandra-errors.js';
+import type { Coordinator } from './coordinators/coordinator.js';
+import type { BoundStatement, ConditionalName } from './statements.js';
 
 export interface TransactionRequest {
   readonly statement: ConditionalName;
   readonly row: Row;
-  readonly values: readonly unknown[];
-  readonly observer?: StatementTrace;
+  readonly values: unknown[];
 }
 
 export interface TransactionResult {
@@ -39,56 +35,36 @@ const NOT_STARTED = new Set<number>([
 const MAX_ATTEMPTS = 3;
 const MAY_BE_APPLIED = 'it may have been applied';
 
-/** If too few replicas can decide, the transaction has not started, and another node may see more of them. */
-class RetryPolicy extends policies.retry.RetryPolicy {
-  override onUnavailable(
-    ...args: Parameters<policies.retry.RetryPolicy['onUnavailable']>
-  ): policies.retry.DecisionInfo {
-    const [, consistency] = args;
-    return consistency === types.consistencies.serial ? super.onUnavailable(...args) : this.rethrowResult();
-  }
-
-  override onReadTimeout(): policies.retry.DecisionInfo {
-    return this.rethrowResult();
-  }
-}
-
-const OPTIONS = {
-  serialConsistency: types.consistencies.serial,
-  // The second execution of a transaction can fail because of the first one.
-  isIdempotent: false,
-  retry: new RetryPolicy(),
-};
-
 /**
- * Executes a lightweight transaction, or a read that sees their results. Uses the driver, because they are rare. Rejects with a
- * StorageError of kind `timeout` if it is unknown whether a write was applied. The deadline is one of `performance.now()`.
+ * Executes a lightweight transaction, or a read that sees their results. The second execution of a transaction can fail because
+ * of the first one, so the next node of the plan follows only if it has not started. Rejects with a StorageError of kind
+ * `timeout` if it is unknown whether a write was applied. The deadline is one of `performance.now()`.
  */
 export async function executeTransaction(
-  driver: Client,
-  { cql, consistency }: Statement,
-  { statement, values, observer, deadline }: TransactionRequest & { deadline: number },
+  plan: readonly Pick<Coordinator, 'address' | 'execute'>[],
+  request: BoundStatement,
+  deadline: number,
 ): Promise<TransactionResult> {
-  for (let attempt = 1; ; attempt++) {
-    const timeoutMs = Math.ceil(deadline - performance.now());
+  let failure: Error = new errors.NoHostAvailableError({});
+  for (const [attempt, node] of plan.slice(0, MAX_ATTEMPTS).entries()) {
+    if (attempt > 0) request.observer?.retried(node.address);
     try {
-      const pending = driver.execute(cql, [...values], { ...OPTIONS, consistency, readTimeout: timeoutMs });
-      const result = await withTimeout(pending, timeoutMs, 'Cassandra did not answer in time');
-      observer?.answered(result.info.queriedHost, Object.keys(result.info.triedHosts).length);
-      return resultOf(result.first());
+      const timeoutMs = Math.ceil(deadline - performance.now());
+      const pending = node.execute({ request, deadline });
+      const row = await withTimeout(pending, timeoutMs, 'Cassandra did not answer in time');
+      request.observer?.answered(node.address);
+      return resultOf(row);
     } catch (error) {
-      const isNotStarted = error instanceof errors.ResponseError && NOT_STARTED.has(error.code);
-      // The driver chooses another coordinator for the next attempt.
-      if (attempt < MAX_ATTEMPTS && isNotStarted && isRetryable(error)) continue;
-      throw statement === 'getSerial' ? toStorageError(error as Error) : toWriteError(error as Error);
+      failure = error as Error;
+      if (mayBeApplied(failure) || !isRetryable(failure) || performance.now() >= deadline) break;
     }
   }
+  throw request.statement.name === 'getSerial' ? toStorageError(failure) : toWriteError(failure);
 }
 
 /** There is no row if a read finds no session, and no column `value` if a condition on it holds. */
-function resultOf(row: types.Row | null): TransactionResult {
+function resultOf(row: types.Row | undefined): TransactionResult {
   const value = (row?.get('value') as Buffer | null | undefined) ?? undefined;
-  countTemporaryBytes(value?.length ?? 0);
   return { isApplied: row?.get('[applied]') === true, value };
 }
 
@@ -103,6 +79,7 @@ function toWriteError(error: Error): Error {
 
 function mayBeApplied(error: Error): boolean {
   if (error instanceof errors.ResponseError) {
+    // If too few replicas can decide, the transaction has not started, and another node may see more of them.
     const { consistencies } = error as { consistencies?: number };
     return error.code === UNAVAILABLE ? consistencies !== SERIAL : !NOT_STARTED.has(error.code);
   }

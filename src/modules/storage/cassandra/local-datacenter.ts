@@ -1,6 +1,5 @@
-import { lookup } from 'node:dns/promises';
-import { type Client, type EmptyCallback, type Host, type HostMap, policies } from 'cassandra-driver';
-import type { CassandraSettings } from '../../../config/cassandra-settings.js';
+import { type Client, type EmptyCallback, type Host, type HostMap, policies, types } from 'cassandra-driver';
+import { addressOf } from './connect.js';
 
 type Node = Pick<Host, 'address' | 'datacenter'>;
 
@@ -8,14 +7,16 @@ type Node = Pick<Host, 'address' | 'datacenter'>;
  * Restricts the driver to the nodes of one datacenter: `cassandra.local_dc` or, if that is not set, the datacenter of the
  * contact points. The driver's own option leaves a connection open at each attempt when the datacenter does not exist.
  */
-export class LocalDatacenterPolicy extends policies.loadBalancing.DCAwareRoundRobinPolicy {
-  declare localDc: string;
+export class LocalDatacenterPolicy extends policies.loadBalancing.RoundRobinPolicy {
   /** Given to the driver, and emptied once it has connected. */
   readonly contactPoints: string[];
 
-  constructor(private readonly settings: Pick<CassandraSettings, 'hosts' | 'port' | 'local_dc'>) {
-    super(settings.local_dc as string);
-    this.contactPoints = [...settings.hosts];
+  constructor(
+    contactPoints: readonly string[],
+    public datacenter: string | undefined,
+  ) {
+    super();
+    this.contactPoints = [...contactPoints];
   }
 
   /**
@@ -24,43 +25,31 @@ export class LocalDatacenterPolicy extends policies.loadBalancing.DCAwareRoundRo
    * again, and CassandraService replaces the client instead.
    */
   override init(client: Client, hosts: HostMap, callback: EmptyCallback): void {
+    this.datacenter ??= datacenterOf(this.contactPoints, hosts.values());
     this.contactPoints.length = 0;
-    chooseDatacenter(this.settings, hosts.values()).then(
-      (datacenter) => {
-        this.localDc = datacenter;
-        super.init(client, hosts, callback);
-      },
-      (error: Error) => callback(error),
-    );
+    super.init(client, hosts, callback);
+  }
+
+  override getDistance(host: Host): types.distance {
+    return host.datacenter === this.datacenter ? types.distance.local : types.distance.ignored;
   }
 }
 
 /** If the contact points are in several datacenters, the first in the file decides, so all services choose the same one. */
-export async function chooseDatacenter(
-  { hosts, port, local_dc: configured }: Pick<CassandraSettings, 'hosts' | 'port' | 'local_dc'>,
-  nodes: readonly Node[],
-): Promise<string> {
+export function datacenterOf(contactPoints: readonly string[], nodes: readonly Node[]): string | undefined {
+  const contacts = contactPoints.map((address) => nodes.find((node) => addressOf(node) === address));
+  return (contacts.find((node) => node !== undefined) ?? nodes[0])?.datacenter;
+}
+
+/** Returns the name, or throws if the cluster has no such datacenter. */
+export function requireDatacenter(name: string | undefined, nodes: readonly Node[]): string {
   const datacenters = datacentersOf(nodes);
-  if (configured !== undefined) {
-    if (datacenters.includes(configured)) return configured;
-    throw new Error(
-      `cassandra.local_dc is ${configured}, but the datacenters of the cluster are: ${datacenters.join(', ')}`,
-    );
-  }
-  const found = await Promise.all(hosts.map((host) => lookup(host, { all: true }).catch(() => [])));
-  const contacts = found
-    .flat()
-    .map(({ address }) => nodes.find((node) => node.address === `${address}:${port}`));
-  return (contacts.find((node) => node !== undefined) ?? nodes[0])?.datacenter ?? '';
+  if (name !== undefined && datacenters.includes(name)) return name;
+  throw new Error(
+    `cassandra.local_dc is ${name}, but the datacenters of the cluster are: ${datacenters.join(', ')}`,
+  );
 }
 
 export function datacentersOf(nodes: readonly Pick<Host, 'datacenter'>[]): string[] {
   return [...new Set(nodes.map((node) => node.datacenter))].sort();
-}
-
-/** The driver wakes the process five times a second for each node, to rate it for a load balancing policy that Kask does not use. */
-export function stopRating(host: Host): void {
-  clearInterval(
-    (host as unknown as { _healthResponseCountTimer?: NodeJS.Timeout })._healthResponseCountTimer,
-  );
 }

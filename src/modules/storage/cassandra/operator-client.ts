@@ -2,12 +2,13 @@ import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { connect as connectTcp } from 'node:net';
 import { connect as connectTls, TLSSocket } from 'node:tls';
-import { Client, policies } from 'cassandra-driver';
+import { Client, errors, policies } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../config/cassandra-settings.js';
-import { connectionOptions, nodeOptions } from './client-options.js';
-import { openConnection } from './cql/open-connection.js';
-import { TimerWheel } from './cql/timer-wheel.js';
+import { innerErrors } from './cassandra-errors.js';
+import { connectionOptions, tlsOptions } from './client-options.js';
+import { connect } from './connect.js';
 
+const { AllowListPolicy, RoundRobinPolicy } = policies.loadBalancing;
 const SCHEMA_CHANGE_MS = 30_000;
 
 /** Calls `use` with a client that reaches every node of every datacenter, and closes it afterwards. */
@@ -16,18 +17,17 @@ export async function withOperatorClient<T>(
   use: (client: Client) => Promise<T>,
 ): Promise<T> {
   const options = connectionOptions(settings);
-  const client = new Client({
+  const client = await connect(settings, (contactPoints) => ({
     ...options,
-    contactPoints: settings.hosts,
+    contactPoints: [...contactPoints],
     protocolOptions: {
       ...options.protocolOptions,
       maxSchemaAgreementWaitSeconds: SCHEMA_CHANGE_MS / 1000,
     },
-    policies: { loadBalancing: new policies.loadBalancing.RoundRobinPolicy() },
+    policies: { loadBalancing: new RoundRobinPolicy() },
     queryOptions: { prepare: false, readTimeout: SCHEMA_CHANGE_MS, isIdempotent: true },
-  });
+  }));
   try {
-    await client.connect();
     return await use(client);
   } finally {
     await client.shutdown().catch(() => undefined);
@@ -50,25 +50,51 @@ export async function visitNode(
   host: string,
   timeoutMs: number,
 ): Promise<NodeVisit> {
-  const { port } = settings;
-  const options = { ...nodeOptions(settings), connectTimeoutMs: timeoutMs, wheel: new TimerWheel(10) };
   const signal = AbortSignal.timeout(timeoutMs);
+  try {
+    const visit = await measureHandshakes(settings, host, signal);
+    const aborted = once(signal, 'abort').then(() => signal.throwIfAborted());
+    await Promise.race([logIn(settings, host), aborted]);
+    return visit;
+  } catch (error) {
+    if (signal.aborted) throw new Error(`no answer within ${timeoutMs} ms`, { cause: error });
+    const [inner] = error instanceof errors.NoHostAvailableError ? Object.values(innerErrors(error)) : [];
+    throw inner instanceof Error ? inner : error;
+  }
+}
+
+/** Opens a socket and sends nothing on it. The driver reports neither durations nor certificates. */
+async function measureHandshakes(
+  settings: CassandraSettings,
+  host: string,
+  signal: AbortSignal,
+): Promise<NodeVisit> {
+  const { port } = settings;
+  const tls = settings.tls && { ...tlsOptions(settings) };
   const startedAt = performance.now();
-  const socket = options.tls ? connectTls({ host, port, ...options.tls }) : connectTcp({ host, port });
+  const socket = tls ? connectTls({ host, port, ...tls }) : connectTcp({ host, port });
   try {
     await once(socket, 'connect', { signal });
     const tcpMs = performance.now() - startedAt;
-    if (options.tls) await once(socket, 'secureConnect', { signal });
-    const tlsMs = performance.now() - startedAt - tcpMs;
-    await openConnection({ host, port, socket }, { ...options, statements: [] }, signal);
     if (!(socket instanceof TLSSocket)) return { tcpMs };
+    await once(socket, 'secureConnect', { signal });
+    const tlsMs = performance.now() - startedAt - tcpMs;
     const { subjectaltname: names, valid_to } = socket.getPeerCertificate();
     return { tcpMs, tlsMs, names, expiresAt: Date.parse(valid_to) };
-  } catch (error) {
-    throw signal.aborted ? new Error(`no answer within ${timeoutMs} ms`) : error;
   } finally {
     socket.on('error', () => undefined).destroy();
   }
+}
+
+async function logIn(settings: CassandraSettings, host: string): Promise<void> {
+  const client = new Client({
+    ...connectionOptions(settings),
+    contactPoints: [host],
+    policies: { loadBalancing: new AllowListPolicy(new RoundRobinPolicy(), [`${host}:${settings.port}`]) },
+    isMetadataSyncEnabled: false,
+  });
+  await client.connect();
+  await client.shutdown();
 }
 
 /** The certificate of a node, and whether it meets the settings, regardless of `enable_host_verification`. */
@@ -89,7 +115,7 @@ export async function readNodeCertificate(
   host: string,
   timeoutMs: number,
 ): Promise<NodeCertificate> {
-  const { tls } = nodeOptions(settings);
+  const tls = tlsOptions(settings);
   const unverified = { rejectUnauthorized: false, checkServerIdentity: () => undefined };
   const socket = connectTls({ host, port: settings.port, ...tls, ...unverified });
   try {

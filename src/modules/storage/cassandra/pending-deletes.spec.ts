@@ -1,11 +1,10 @@
-import type { PinoLogger } from 'nestjs-pino';
-import { Registry } from 'prom-client';
+import { register } from 'prom-client';
+import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { rowOf } from '../../../../test/harness/stored-sessions.js';
 import { Settings } from '../../../config/settings.js';
-import { Metrics } from '../../metrics/metrics.js';
 import { OK, PENDING } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
-import type { CassandraService, RunOptions } from './cassandra.service.js';
+import { CassandraService, type RunOptions } from './cassandra.service.js';
 import { PendingDeletes } from './pending-deletes.js';
 import type { StatementName, StatementRequest } from './statements.js';
 
@@ -32,16 +31,13 @@ const hang: Answer = async (attempt) => {
 describe('PendingDeletes', () => {
   let answers: Partial<Record<StatementName, Answer>>;
   let attempts: Attempt[];
-  let registry: Registry;
-  let logs: { level: string; msg: string }[];
+  let logs: LoggedLine[];
   let deletes: PendingDeletes;
 
-  beforeEach(() => {
-    jest.useFakeTimers();
+  beforeEach(async () => {
     answers = { delete: refuse };
     attempts = [];
     logs = [];
-    registry = new Registry();
     const run = (
       request: StatementRequest,
       { deadline = performance.now() + TIMEOUT_MS }: RunOptions = {},
@@ -52,13 +48,12 @@ describe('PendingDeletes', () => {
       attempts.push(attempt);
       return (answers[statement] ?? succeed)(attempt);
     };
-    const log = (level: string) => (fields: { msg: string }) => void logs.push({ level, ...fields });
-    deletes = new PendingDeletes(
-      { run, timeoutMs: TIMEOUT_MS } as unknown as CassandraService,
-      Object.assign(new Settings(), { shutdown_timeout_ms: 400 }),
-      new Metrics(registry),
-      { info: log('info'), warn: log('warn'), error: log('error') } as unknown as PinoLogger,
-    );
+    const module = await cassandraModule(Object.assign(new Settings(), { shutdown_timeout_ms: 400 }), logs)
+      .overrideProvider(CassandraService)
+      .useValue({ run, timeoutMs: TIMEOUT_MS })
+      .compile();
+    deletes = module.get(PendingDeletes);
+    jest.useFakeTimers();
   });
   afterEach(() => {
     jest.useRealTimers();
@@ -78,7 +73,7 @@ describe('PendingDeletes', () => {
   const statements = (): string[] => attempts.map(({ statement }) => statement);
 
   async function metric(name: string): Promise<number | Record<string, number>> {
-    const { values } = (await registry.getSingleMetric(name)!.get()) as {
+    const { values } = (await register.getSingleMetric(name)!.get()) as {
       values: { labels: { event?: string }; value: number }[];
     };
     if (!values[0]?.labels.event) return values[0]!.value;

@@ -1,9 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
+import { Counter } from 'prom-client';
 import { Settings } from '../../../config/settings.js';
 import { stackWithoutMessage } from '../../../logging/error-stack.js';
-import { Metrics, samplesBy } from '../../metrics/metrics.js';
 import { OK, PENDING, type Row, rowId, type WriteResult } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
 import { isMissingGrant } from './cassandra-errors.js';
@@ -45,7 +46,6 @@ interface PendingDelete {
 export class PendingDeletes implements OnApplicationShutdown {
   /** By row, the oldest first. */
   private readonly pending = new Map<string, PendingDelete>();
-  private readonly events = { remembered: 0, done: 0, dropped: 0 };
   private readonly shutdownMs: number;
   /** The last attempt timed out: a datacenter is silent, and Cassandra has not noticed it yet. */
   private isSilent = false;
@@ -60,21 +60,20 @@ export class PendingDeletes implements OnApplicationShutdown {
   constructor(
     private readonly cassandra: CassandraService,
     settings: Settings,
-    metrics: Metrics,
+    @InjectMetric('kask_pending_deletes_total') private readonly events: Counter<'event'>,
     private readonly logger: PinoLogger,
   ) {
     this.shutdownMs = Math.min(MAX_SHUTDOWN_MS, settings.shutdown_timeout_ms * MAX_SHUTDOWN_SHARE);
-    metrics.counts('kask_pending_deletes_total', 'Pending deletes by event', () =>
-      samplesBy('event', this.events),
-    );
-    metrics.gauge(
-      'kask_pending_deletes',
-      'Deletes that are repeated until every datacenter acknowledges them',
-      () => this.pending.size,
-    );
-    metrics.gauge('kask_pending_deletes_oldest_seconds', 'Age of the oldest pending delete', () =>
-      this.oldestSeconds(),
-    );
+    for (const event of ['remembered', 'done', 'dropped']) events.inc({ event }, 0);
+  }
+
+  get count(): number {
+    return this.pending.size;
+  }
+
+  oldestSeconds(): number {
+    const [oldest] = this.pending.values();
+    return oldest ? (performance.now() - oldest.since) / 1000 : 0;
   }
 
   /** Rejects if the local datacenter does not acknowledge the delete either. The delete is repeated in that case too. */
@@ -133,7 +132,7 @@ export class PendingDeletes implements OnApplicationShutdown {
     if (previous && previous.timestamp > timestamp) return;
     this.pending.set(id, { row, timestamp, since: previous?.since ?? performance.now() });
     if (previous) return;
-    this.events.remembered++;
+    this.events.inc({ event: 'remembered' });
     if (this.pending.size > MAX_PENDING) this.dropOldest();
     if (this.pending.size > 1) return;
     this.remindedAt = performance.now();
@@ -148,7 +147,7 @@ export class PendingDeletes implements OnApplicationShutdown {
   private dropOldest(): void {
     const [oldest] = this.pending.keys();
     this.pending.delete(oldest as string);
-    this.events.dropped++;
+    this.events.inc({ event: 'dropped' });
     const now = performance.now();
     if (now - this.droppedLoggedAt < REMINDER_MS) return;
     this.droppedLoggedAt = now;
@@ -167,7 +166,7 @@ export class PendingDeletes implements OnApplicationShutdown {
 
   private remove({ row }: PendingDelete): void {
     this.pending.delete(rowId(row));
-    this.events.done++;
+    this.events.inc({ event: 'done' });
     if (this.pending.size > 0) return;
     clearTimeout(this.timer);
     this.logger.info({ msg: 'no delete is pending any more' });
@@ -230,11 +229,6 @@ export class PendingDeletes implements OnApplicationShutdown {
       oldest_seconds: Math.round(this.oldestSeconds()),
       reason: this.lastReason,
     });
-  }
-
-  private oldestSeconds(): number {
-    const [oldest] = this.pending.values();
-    return oldest ? (performance.now() - oldest.since) / 1000 : 0;
   }
 }
 

@@ -2,7 +2,7 @@ import { types } from 'cassandra-driver';
 import type { RequestTrace } from '../../tracing/request-trace.js';
 import type { Span } from '../../tracing/span.js';
 import { StorageError } from '../storage-error.js';
-import type { RequestObserver, Statement } from './cql/statement.js';
+import type { RequestObserver, Statement } from './statements.js';
 
 const { one, localQuorum, eachQuorum, serial } = types.consistencies;
 const LEVELS: Partial<Record<types.consistencies, string>> = {

@@ -1,7 +1,5 @@
 import { types } from 'cassandra-driver';
-import { countTemporaryBytes } from '../../../http/temporary-buffers.js';
 import type { Row, Session } from '../session-store.js';
-import type { Columns, CqlRequest, Statement } from './cql/statement.js';
 
 export const STATEMENT_NAMES = [
   'get',
@@ -16,8 +14,44 @@ export type StatementName = (typeof STATEMENT_NAMES)[number];
 export type ConditionalName =
   'getSerial' | 'updateIfEqual' | 'updateIfNotEqual' | 'deleteIfEqual' | 'deleteIfNotEqual';
 
+export interface Statement {
+  /** Used in metrics. */
+  readonly name: string;
+  readonly cql: string;
+  /** The replicas of a row depend on its keyspace. */
+  readonly keyspace: string;
+  readonly consistency: types.consistencies;
+  readonly serialConsistency?: types.consistencies;
+  /** The columns with which its result begins. A plain write has none. */
+  readonly columns?: readonly string[];
+  readonly readRow?: (row: types.Row) => SessionRow | undefined;
+}
+
+/** A statement with its values. */
+export interface BoundStatement {
+  readonly statement: Statement;
+  /** The partition key, which is also one of the values. */
+  readonly key: string;
+  readonly values: unknown[];
+  /**
+   * The write time, in microseconds since the epoch. Each attempt sends the same one, so a write that two nodes execute
+   * has the effect of one. Reads do not need it.
+   */
+  readonly timestamp?: number;
+  readonly observer?: RequestObserver;
+}
+
+/** Called with the address (`host:port`) of a node. */
+export interface RequestObserver {
+  /** The request is also sent to this node, because another one is slow. */
+  hedged(address: string): void;
+  /** The request is sent to this node, because another one failed. */
+  retried(address: string): void;
+  answered(address: string): void;
+}
+
 /** One execution of a statement for a row. */
-export interface StatementRequest extends Pick<CqlRequest, 'timestamp' | 'observer'> {
+export interface StatementRequest extends Pick<BoundStatement, 'timestamp' | 'observer'> {
   readonly statement: StatementName;
   readonly row: Row;
   /** For `set`, the value and its TTL in seconds; 0 means no expiry, whatever the default of the table. */
@@ -31,8 +65,8 @@ export interface SessionRow extends Partial<Session> {
 }
 
 /** The statements for a table. */
-export type TableStatements = Readonly<Record<StatementName | ConditionalName, Statement<SessionRow>>>;
-type Template = Omit<Statement<SessionRow>, 'name' | 'keyspace'>;
+export type TableStatements = Readonly<Record<StatementName | ConditionalName, Statement>>;
+type Template = Omit<Statement, 'name' | 'keyspace'>;
 
 export function statementsFor(table: string): TableStatements {
   const { keyspace } = parseTable(table);
@@ -42,6 +76,19 @@ export function statementsFor(table: string): TableStatements {
     { name, keyspace, ...template },
   ]);
   return Object.fromEntries(statements) as TableStatements;
+}
+
+/**
+ * Returns whether a result can be the answer to this request. Every read selects the key, so that a mixed-up answer never
+ * gives one user the session of another. The answer to a write must not look like an absent row either.
+ */
+export function isAnswerTo(
+  { statement: { columns }, key }: BoundStatement,
+  result: types.ResultSet,
+): boolean {
+  if (!columns) return !result.columns;
+  if (columns.some((name, i) => result.columns?.[i]?.name !== name)) return false;
+  return columns[0] !== 'key' || result.rows.every((row) => row.key === key);
 }
 
 /**
@@ -58,22 +105,25 @@ function sessionStatements(table: string): Record<StatementName, Template> {
   const remove = `DELETE FROM ${name} WHERE key = ?`;
   return {
     get: {
-      cql: `SELECT value, TTL(value) FROM ${name} WHERE key = ?`,
+      cql: `SELECT key, value, TTL(value) AS ttl FROM ${name} WHERE key = ?`,
       consistency: localQuorum,
+      columns: ['key', 'value', 'ttl'],
       readRow: readSession,
     },
     getWritten: {
-      cql: `SELECT value, TTL(value), WRITETIME(value) FROM ${name} WHERE key = ?`,
+      cql: `SELECT key, value, TTL(value) AS ttl, WRITETIME(value) AS written FROM ${name} WHERE key = ?`,
       consistency: localQuorum,
-      readRow: (columns) => {
-        const session = readSession(columns);
-        return session && { ...session, writtenAt: columns.bigint() };
+      columns: ['key', 'value', 'ttl', 'written'],
+      readRow: (row) => {
+        const session = readSession(row);
+        return session && { ...session, ...readWriteTime(row) };
       },
     },
     getWriteTime: {
-      cql: `SELECT WRITETIME(value) FROM ${name} WHERE key = ?`,
+      cql: `SELECT key, WRITETIME(value) AS written FROM ${name} WHERE key = ?`,
       consistency: localQuorum,
-      readRow: (columns) => ({ writtenAt: columns.bigint() }),
+      columns: ['key', 'written'],
+      readRow: readWriteTime,
     },
     set: { cql: `INSERT INTO ${name} (key, value) VALUES (?, ?) USING TTL ?`, consistency: localQuorum },
     delete: { cql: remove, consistency: eachQuorum },
@@ -82,10 +132,13 @@ function sessionStatements(table: string): Record<StatementName, Template> {
   };
 }
 
-function readSession(columns: Columns): SessionRow | undefined {
-  const value = columns.blob();
-  countTemporaryBytes(value?.length ?? 0);
-  return value && { value, ttlSeconds: columns.int() ?? 0 };
+function readSession(row: types.Row): SessionRow | undefined {
+  const value = row.value as Buffer | null;
+  return value ? { value, ttlSeconds: (row.ttl as number | null) ?? 0 } : undefined;
+}
+
+function readWriteTime(row: types.Row): SessionRow {
+  return { writtenAt: (row.written as types.Long | null)?.toNumber() };
 }
 
 /**
@@ -100,12 +153,17 @@ function conditionalStatements(table: string): Record<ConditionalName, Template>
   const { serial, eachQuorum } = types.consistencies;
   const update = `UPDATE ${name} USING TTL ? SET value = ? WHERE key = ?`;
   const remove = `DELETE FROM ${name} WHERE key = ?`;
+  const write = { consistency: eachQuorum, serialConsistency: serial, columns: ['[applied]'] };
   return {
-    getSerial: { cql: `SELECT value FROM ${name} WHERE key = ?`, consistency: serial },
-    updateIfEqual: { cql: `${update} IF value = ?`, consistency: eachQuorum },
-    updateIfNotEqual: { cql: `${update} IF value != ?`, consistency: eachQuorum },
-    deleteIfEqual: { cql: `${remove} IF value = ?`, consistency: eachQuorum },
-    deleteIfNotEqual: { cql: `${remove} IF value != ?`, consistency: eachQuorum },
+    getSerial: {
+      cql: `SELECT key, value FROM ${name} WHERE key = ?`,
+      consistency: serial,
+      columns: ['key', 'value'],
+    },
+    updateIfEqual: { cql: `${update} IF value = ?`, ...write },
+    updateIfNotEqual: { cql: `${update} IF value != ?`, ...write },
+    deleteIfEqual: { cql: `${remove} IF value = ?`, ...write },
+    deleteIfNotEqual: { cql: `${remove} IF value != ?`, ...write },
   };
 }
 

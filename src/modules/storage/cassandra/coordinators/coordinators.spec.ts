@@ -1,28 +1,32 @@
 import { EventEmitter } from 'node:events';
-import { type Client, errors, types } from 'cassandra-driver';
-import { CqlClient } from './client.js';
-import type { Attempt } from './connection.js';
-import { ConnectionLost } from './errors.js';
-import type { Endpoint } from './open-connection.js';
-import type { CqlRequest, Statement } from './statement.js';
-
-jest.mock('./open-connection.js', () => ({ openConnection: (endpoint: Endpoint) => mockOpen(endpoint) }));
+import { type Client, errors, type QueryOptions, types } from 'cassandra-driver';
+import type { BoundStatement, Statement } from '../statements.js';
+import { Coordinators } from './coordinators.js';
 
 const code = types.responseErrorCodes;
 const TIMEOUT_MS = 2_000;
-/** The first hedge, and the tick that it may be late. */
-const HEDGE_MS = 50 + 20;
+/** The delay of the first hedge. */
+const HEDGE_MS = 50;
 const { localQuorum, eachQuorum } = types.consistencies;
 const READ: Statement = {
   name: 'read',
   cql: 'SELECT',
   keyspace: 'sessions',
   consistency: localQuorum,
-  readRow: () => 'row',
+  columns: ['value'],
 };
 const DELETE: Statement = { name: 'delete', cql: 'DELETE', keyspace: 'sessions', consistency: eachQuorum };
-const PROBE: CqlRequest = { statement: READ, values: ['probe'], timestamp: 0 };
+const PROBE: BoundStatement = { statement: READ, key: 'probe', values: ['probe'] };
+const LOST = Object.assign(new Error('Socket was closed'), { isSocketError: true });
 const REFUSAL = new errors.ResponseError(code.unavailableException, 'refused');
+
+/** A call of `driver.execute`. */
+interface Attempt {
+  /** The bound values, by which tests tell requests apart. */
+  request: unknown[];
+  answered(value: string): void;
+  failed(error: Error): void;
+}
 
 type Answer = (attempt: Attempt) => void;
 const succeed: Answer = (attempt) => attempt.answered('row');
@@ -32,54 +36,53 @@ const fail =
   (attempt) =>
     attempt.failed(error);
 
-/** A node, and the connection that the client has to it. */
+/** A host of the driver, and what the driver answers for it. */
 class FakeNode {
   answer: Answer = succeed;
-  isUp = true;
-  openError: Error | undefined;
-  connectionsOpened = 0;
+  isDown = false;
   /** Without probes. */
-  readonly requests: CqlRequest[] = [];
-  readonly inFlight = 0;
-  readonly error = undefined;
-  onEnd: ((error: ConnectionLost) => void) | undefined;
-  private waiting: Attempt[] = [];
+  readonly requests: unknown[][] = [];
+  readonly timestamps: unknown[] = [];
+  sent = 0;
+  private readonly waiting = new Set<Attempt>();
 
   constructor(
     readonly address: string,
     readonly datacenter: string,
   ) {}
 
-  execute(attempt: Attempt): void {
-    if (attempt.request !== PROBE) this.requests.push(attempt.request);
-    const late = new errors.OperationTimedOutError('late', this.address);
-    const timer = setTimeout(() => attempt.failed(late), attempt.deadline - performance.now());
-    const end = (): void => {
-      clearTimeout(timer);
-      this.waiting = this.waiting.filter((each) => each !== waiting);
-    };
-    const waiting: Attempt = {
-      request: attempt.request,
-      deadline: attempt.deadline,
-      answered: (row) => (end(), attempt.answered(row)),
-      failed: (error) => (end(), attempt.failed(error)),
-      nodeDeprioritized: () => attempt.nodeDeprioritized?.(),
-    };
-    this.waiting.push(waiting);
-    this.answer(waiting);
+  isUp(): boolean {
+    return !this.isDown;
+  }
+
+  execute(cql: string, request: unknown[], { readTimeout, timestamp }: QueryOptions): Promise<object> {
+    this.sent++;
+    if (request !== PROBE.values) this.requests.push(request);
+    this.timestamps.push(timestamp);
+    const columns = cql === READ.cql ? [{ name: 'value' }] : null;
+    return new Promise((resolve, reject) => {
+      const late = new errors.OperationTimedOutError('late', this.address);
+      const timer = setTimeout(() => attempt.failed(late), readTimeout);
+      const end = (): void => {
+        clearTimeout(timer);
+        this.waiting.delete(attempt);
+      };
+      const attempt: Attempt = {
+        request,
+        answered: (value) => (end(), resolve({ columns, first: () => value })),
+        failed: (error) => (end(), reject(error)),
+      };
+      this.waiting.add(attempt);
+      this.answer(attempt);
+    });
   }
 
   answerWaiting(): void {
     for (const attempt of this.waiting) attempt.answered('late row');
   }
 
-  deprioritize(): void {
-    for (const attempt of this.waiting) attempt.nodeDeprioritized?.();
-  }
-
-  close(error = new ConnectionLost('the connection was closed')): void {
-    for (const attempt of this.waiting) attempt.failed(error);
-    this.onEnd?.(error);
+  close(): void {
+    for (const attempt of this.waiting) attempt.failed(LOST);
   }
 }
 
@@ -88,22 +91,10 @@ let replicas: FakeNode[] | null;
 /** By datacenter. */
 let factors: Record<string, string>;
 let driver: EventEmitter;
-let client: CqlClient;
+let client: Coordinators;
 let hedges: string[];
 let retries: number;
 let healthChanges: string[];
-
-async function mockOpen({ host, port }: Endpoint): Promise<FakeNode> {
-  const node = nodes.find(({ address }) => address === `${host}:${port}`) as FakeNode;
-  node.connectionsOpened++;
-  await Promise.resolve();
-  if (node.openError) throw node.openError;
-  return node;
-}
-
-function hostOf(node: FakeNode) {
-  return { address: node.address, datacenter: node.datacenter, isUp: () => node.isUp };
-}
 
 function addNodes(count: number, datacenter = 'eqiad'): FakeNode[] {
   const added = Array.from(
@@ -111,20 +102,18 @@ function addNodes(count: number, datacenter = 'eqiad'): FakeNode[] {
     (_, i) => new FakeNode(`10.0.0.${nodes.length + i}:9042`, datacenter),
   );
   nodes.push(...added);
+  for (const node of added) driver.emit('hostAdd', node);
   return added;
 }
 
-async function connect(count: number): Promise<[FakeNode, FakeNode, FakeNode]> {
-  const added = addNodes(count);
-  replicas = added;
-  await client.connect();
-  await jest.advanceTimersByTimeAsync(0);
-  return added as [FakeNode, FakeNode, FakeNode];
+function connect(count: number): [FakeNode, FakeNode, FakeNode] {
+  replicas = addNodes(count);
+  return replicas as [FakeNode, FakeNode, FakeNode];
 }
 
-function execute(request: Partial<CqlRequest> = {}): Promise<unknown> {
+function execute(request: Partial<BoundStatement> = {}): Promise<unknown> {
   return client.execute(
-    { statement: READ, values: ['key'], timestamp: 1, ...request },
+    { statement: READ, key: 'key', values: ['key'], timestamp: 1, ...request },
     performance.now() + TIMEOUT_MS,
   );
 }
@@ -145,18 +134,15 @@ beforeEach(() => {
   retries = 0;
   healthChanges = [];
   driver = Object.assign(new EventEmitter(), {
-    hosts: { values: () => nodes.map(hostOf) },
+    hosts: { values: () => nodes },
+    execute: (cql: string, values: unknown[], options: QueryOptions) =>
+      (options.host as unknown as FakeNode).execute(cql, values, options),
     metadata: { keyspaces: { sessions: { strategyOptions: factors } } },
     getReplicas: (keyspace: string, key: Buffer) =>
       keyspace === 'sessions' && String(key) === 'key' ? replicas : null,
   });
-  client = new CqlClient(driver as unknown as Client, {
-    name: 'test',
-    version: '1',
-    connectTimeoutMs: 1_000,
-    heartbeatMs: 1_000,
-    statements: [READ, DELETE],
-    localDatacenter: 'eqiad',
+  client = new Coordinators(driver as unknown as Client, {
+    datacenter: 'eqiad',
     probe: PROBE,
     convertError: (error) => error,
     onHedge: ({ name }) => hedges.push(name),
@@ -171,84 +157,92 @@ afterEach(() => {
   jest.useRealTimers();
 });
 
-describe('connections', () => {
-  it('exist to each node of the local datacenter, and to no other', async () => {
+describe('the nodes in use', () => {
+  it('are those of the local datacenter', async () => {
     addNodes(2, 'codfw');
-    await connect(2);
+    connect(2);
+    replicas = null;
     await executeTimes(10);
-    expect(client.connections).toBe(2);
-    expect(nodes.map((node) => node.connectionsOpened)).toEqual([0, 0, 1, 1]);
-  });
-
-  it('fail with the reason of each node', async () => {
-    const [first, second] = addNodes(2) as [FakeNode, FakeNode];
-    first.openError = new Error('refused');
-    second.openError = new Error('still starting');
-    await client.connect();
-    expect(await failureOf(execute())).toMatchObject({
-      innerErrors: {
-        [first.address]: { message: 'refused' },
-        [second.address]: { message: 'still starting' },
-      },
-    });
+    expect(counts()).toEqual([0, 0, 5, 5]);
   });
 
   it('follow the driver when it finds or removes a node', async () => {
-    const [first] = await connect(1);
-    const [found] = addNodes(1) as [FakeNode];
-    driver.emit('hostAdd', hostOf(found));
-    driver.emit('hostUp', hostOf(found));
-    await pass(0);
-    driver.emit('hostRemove', hostOf(first));
+    const [first] = connect(1);
+    addNodes(1);
+    driver.emit('hostRemove', first);
     await executeTimes(3);
-    expect([client.connections, counts(), found.connectionsOpened]).toEqual([1, [0, 3], 1]);
+    expect(counts()).toEqual([0, 3]);
   });
 
-  it('are retried after 0.25 s, 0.5 s and so on while the driver considers the node up', async () => {
-    const [node] = addNodes(1) as [FakeNode];
-    node.openError = new Error('refused');
-    await client.connect();
-    const opened: number[] = [];
-    for (const ms of [249, 1, 499, 1, 999, 1]) {
-      await pass(ms);
-      opened.push(node.connectionsOpened);
-    }
-    expect(opened).toEqual([1, 2, 2, 3, 3, 4]);
-    node.openError = undefined;
-    await pass(2_000);
-    expect(await execute()).toBe('row');
+  it('omit a node while the driver considers it down', async () => {
+    const [first] = connect(2);
+    first.isDown = true;
+    await executeTimes(4);
+    first.isDown = false;
+    await executeTimes(4);
+    expect([counts(), retries]).toEqual([[2, 6], 0]);
   });
 
-  it('are not retried while the node is down, but when the driver reports it up', async () => {
-    const [node] = await connect(1);
-    node.isUp = false;
-    expect(await execute()).toBe('row');
-    node.close();
-    await pass(10_000);
-    expect(node.connectionsOpened).toBe(1);
-    node.isUp = true;
-    driver.emit('hostUp', hostOf(node));
+  it('are none after the end, whatever the driver reports', async () => {
+    connect(1);
+    client.close();
+    addNodes(1);
+    expect(await failureOf(execute())).toBeInstanceOf(errors.NoHostAvailableError);
+    expect(jest.getTimerCount()).toBe(0);
+  });
+});
+
+describe('a silent node', () => {
+  const HEARTBEAT_MS = 5_000;
+
+  async function load(seconds: number): Promise<void> {
+    for (let i = 0; i < seconds * 10; i++, await pass(100)) void failureOf(execute());
+  }
+
+  it.each([1, 3])(
+    'of %i gets neither requests nor probes, so the driver tests its connection',
+    async (count) => {
+      const [first] = connect(count);
+      first.answer = hang;
+      await load(6);
+      const { sent } = first;
+      await load(HEARTBEAT_MS / 1000 + 1);
+      expect(first.sent).toBe(sent);
+    },
+  );
+
+  it('gets requests again after a late answer', async () => {
+    const [node] = connect(1);
+    node.answer = hang;
+    await load(9);
+    node.answer = succeed;
+    node.answerWaiting();
     await pass(0);
     expect(await execute()).toBe('row');
   });
 
-  it('are closed with the client, which then opens no other', async () => {
-    const [node] = await connect(1);
+  it('is not one whose answers are all late', async () => {
+    const [node] = connect(1);
+    node.answer = (attempt) => setTimeout(() => attempt.answered('row'), 2 * TIMEOUT_MS);
+    await load(20);
+    expect(counts()).toEqual([200]);
+  });
+
+  it('is not an idle one that has left an earlier request without an answer', async () => {
+    const [node] = connect(1);
     node.answer = hang;
-    const running = failureOf(execute());
-    client.close();
-    expect(await running).toBeInstanceOf(errors.NoHostAvailableError);
-    driver.emit('hostUp', hostOf(node));
-    await pass(10_000);
-    expect([client.connections, node.connectionsOpened]).toEqual([0, 1]);
-    expect(await failureOf(execute())).toBeInstanceOf(errors.NoHostAvailableError);
+    void failureOf(execute());
+    node.answer = succeed;
+    await execute();
+    await pass(9_000);
+    expect(await execute()).toBe('row');
   });
 });
 
 describe('requests are sent', () => {
   it('to the replicas of the local datacenter in turn, and only then to other nodes', async () => {
     const remote = addNodes(2, 'codfw');
-    const local = await connect(4);
+    const local = connect(4);
     replicas = [...remote, ...local.slice(0, 2)];
     await executeTimes(10);
     expect(counts()).toEqual([0, 0, 5, 5, 0, 0]);
@@ -258,7 +252,7 @@ describe('requests are sent', () => {
   });
 
   it('to all nodes in turn while the replicas are unknown', async () => {
-    await connect(3);
+    connect(3);
     replicas = null;
     await executeTimes(30);
     expect(counts()).toEqual([10, 10, 10]);
@@ -268,14 +262,14 @@ describe('requests are sent', () => {
     ['2', [30, 0, 0]],
     ['3', [10, 10, 10]],
   ])('to all of three nodes only if each is a replica: replication factor %s', async (eqiad, expected) => {
-    replicas = (await connect(3)).slice(0, 1);
+    replicas = connect(3).slice(0, 1);
     factors.eqiad = eqiad;
     await executeTimes(30);
     expect(counts()).toEqual(expected);
   });
 
   it('to a deprioritized node only if all others fail, until it recovers', async () => {
-    const [first, ...others] = await connect(3);
+    const [first, ...others] = connect(3);
     first.answer = fail(REFUSAL);
     await executeTimes(30);
     expect([counts()[0], client.deprioritizedNodes]).toEqual([5, 1]);
@@ -311,14 +305,17 @@ describe('a request that fails on a node', () => {
       ] as const
     ).map((name): [string, Error] => [name, response(code[name])]),
     ['unreadable permissions', response(code.unauthorized, 'Unable to perform authorization of permissions')],
-    ['a lost connection', new ConnectionLost('lost')],
+    ['a lost connection', LOST],
+    ['a node without a connection', new errors.NoHostAvailableError({})],
+    ['a late answer to PREPARE', new errors.OperationTimedOutError('late', 'a')],
     ['a busy connection', new errors.BusyConnectionError('a', 2048, 1)],
   ])('is retried unchanged on the next node after: %s', async (_, error) => {
-    const [first, second, third] = await connect(3);
+    const [first, second, third] = connect(3);
     first.answer = second.answer = fail(error);
     expect(await execute()).toBe('row');
     expect([counts(), retries]).toEqual([[1, 1, 1], 2]);
     expect(third.requests[0]).toBe(first.requests[0]);
+    expect(third.timestamps).toEqual([1]);
   });
 
   it.each<[string, Error]>([
@@ -332,14 +329,14 @@ describe('a request that fails on a node', () => {
     ['a protocol error', response(code.protocolError)],
     ['a fault of this program', new TypeError('fault')],
   ])('is not retried after: %s', async (_, error) => {
-    const [first] = await connect(2);
+    const [first] = connect(2);
     first.answer = fail(error);
     expect(await failureOf(execute())).toBe(error);
     expect(counts()).toEqual([1, 0]);
   });
 
   it('rejects with all errors after three nodes have refused it', async () => {
-    await connect(5);
+    connect(5);
     for (const node of nodes) node.answer = fail(REFUSAL);
     const failure = (await failureOf(execute())) as errors.NoHostAvailableError;
     expect(Object.values(failure.innerErrors as object)).toEqual([REFUSAL, REFUSAL, REFUSAL]);
@@ -347,8 +344,8 @@ describe('a request that fails on a node', () => {
   });
 
   it('does not deprioritize a node that has lost its connection', async () => {
-    const [first] = await connect(2);
-    first.answer = fail(new ConnectionLost('lost'));
+    const [first] = connect(2);
+    first.answer = fail(LOST);
     await executeTimes(30);
     expect(client.deprioritizedNodes).toBe(0);
   });
@@ -364,12 +361,12 @@ describe('a request to a node that does not answer', () => {
   }
 
   it('is hedged after the delay, and the first answer counts', async () => {
-    const [first, second] = await connect(3);
+    const [first, second] = connect(3);
     first.answer = second.answer = hang;
     const result = execute();
     await pass(49);
     expect(counts()).toEqual([1, 0, 0]);
-    await pass(21);
+    await pass(1);
     expect(counts()).toEqual([1, 1, 0]);
     expect(second.requests[0]).toBe(first.requests[0]);
     first.answerWaiting();
@@ -380,7 +377,7 @@ describe('a request to a node that does not answer', () => {
   });
 
   it('rejects at its deadline if no node answers, and deprioritizes none', async () => {
-    await connect(3);
+    connect(3);
     for (const node of nodes) node.answer = hang;
     const failures = Array.from({ length: 30 }, () => failureOf(execute()));
     await pass(TIMEOUT_MS);
@@ -392,7 +389,7 @@ describe('a request to a node that does not answer', () => {
   });
 
   it('still waits for the first node if the second refuses', async () => {
-    const [first, second] = await connect(2);
+    const [first, second] = connect(2);
     first.answer = hang;
     second.answer = fail(REFUSAL);
     const result = execute();
@@ -402,7 +399,7 @@ describe('a request to a node that does not answer', () => {
   });
 
   it('is not hedged without tokens, but retried once the node is deprioritized', async () => {
-    const [first] = await connect(3);
+    const [first] = connect(3);
     first.answer = hang;
     const results = Array.from({ length: 120 }, () => execute());
     await pass(HEDGE_MS);
@@ -415,7 +412,7 @@ describe('a request to a node that does not answer', () => {
   });
 
   it('is retried without tokens if the node is silent while others answer', async () => {
-    const [first] = await connect(3);
+    const [first] = connect(3);
     await useAllTokens();
     for (const node of nodes) node.answer = node === first ? hang : succeed;
     const results: Promise<unknown>[] = [];
@@ -424,7 +421,7 @@ describe('a request to a node that does not answer', () => {
   });
 
   it('is not a failure of the node if the others are as slow', async () => {
-    await connect(3);
+    connect(3);
     await useAllTokens();
     for (const node of nodes) node.answer = (attempt) => setTimeout(() => attempt.answered('row'), 900);
     const results: Promise<unknown>[] = [];
@@ -435,7 +432,7 @@ describe('a request to a node that does not answer', () => {
   });
 
   it('is a failure of the node if another one has answered other requests in the meantime', async () => {
-    const [first, second] = await connect(2);
+    const [first, second] = connect(2);
     first.answer = hang;
     for (let i = 0; i < 5; i++) {
       second.answer = hang;
@@ -444,6 +441,8 @@ describe('a request to a node that does not answer', () => {
       second.answerWaiting();
       second.answer = succeed;
       await Promise.all([...failures, pass(TIMEOUT_MS)]);
+      first.answerWaiting();
+      await pass(0);
     }
     expect(healthChanges[0]).toMatch(first.address);
   });
@@ -455,7 +454,7 @@ describe('a node that is deprioritized while a request waits for another', () =>
   let result: Promise<unknown>;
 
   beforeEach(async () => {
-    [first, second, third] = await connect(3);
+    [first, second, third] = connect(3);
     first.answer = (attempt) => (waiting = attempt);
     result = failureOf(execute());
     first.answer = succeed;
@@ -475,6 +474,7 @@ describe('a node that is deprioritized while a request waits for another', () =>
     ],
   ])('is skipped by %s', async (_, cause) => {
     await cause();
+    await pass(0);
     expect([second, third].map(({ requests }) => requests.includes(waiting.request))).toEqual([false, true]);
     expect(await result).toBe('row');
   });
@@ -494,7 +494,7 @@ describe('a request whose deadline passes while the process is paused', () => {
     ['retried', (node) => node.close()],
     ['hedged', () => pass(HEDGE_MS)],
   ])('is not %s', async (_, cause) => {
-    const [first] = await connect(3);
+    const [first] = connect(3);
     first.answer = hang;
     const result = failureOf(execute());
     const now = performance.now.bind(performance);
@@ -510,11 +510,11 @@ describe('a request that waits for every datacenter', () => {
   const remove = (): Promise<unknown> => execute({ statement: DELETE });
 
   it('is sent to the same nodes again while none answers, and deprioritizes none', async () => {
-    const [, second] = await connect(3);
+    const [, second] = connect(3);
     for (const node of nodes) node.answer = hang;
     for (let i = 0; i < 6; i++) {
       const result = remove();
-      await pass(100 + 110 + 121 + 133 + 4 * 20);
+      await pass(100 + 110 + 121 + 133 + 4);
       second.answerWaiting();
       await result;
     }
@@ -523,7 +523,7 @@ describe('a request that waits for every datacenter', () => {
   });
 
   it('is not sent again to nodes that refuse it', async () => {
-    await connect(2);
+    connect(2);
     for (const node of nodes) node.answer = fail(REFUSAL);
     await failureOf(remove());
     expect(counts()).toEqual([1, 1]);
@@ -531,7 +531,7 @@ describe('a request that waits for every datacenter', () => {
 });
 
 it('reports hedges, retries and the answer to the observer of a request', async () => {
-  const [first, second, third] = await connect(3);
+  const [first, second, third] = connect(3);
   first.answer = fail(REFUSAL);
   second.answer = hang;
   const events: string[] = [];

@@ -18,7 +18,7 @@ const SHORTEST_MS = 2 ** -4;
  * most 4 % of local requests are hedged. The saved tokens suffice to notice a node that hangs. Each hedge of a request comes
  * later than the one before by the factor `backoff`.
  *
- * Requests that wait for every datacenter are rare and may need several hedges, see `RequestExecution.expire`.
+ * Requests that wait for every datacenter are rare and may need several hedges, see `RequestExecution.hedge`.
  */
 const BUDGETS = {
   local: { firstDelayMs: 50, tokensPerAnswer: 0.04, maxTokens: 10, backoff: 1.5 },

@@ -1,10 +1,8 @@
-import { errors } from 'cassandra-driver';
-import type { Attempt } from './connection.js';
-import { isRetryable } from './errors.js';
+import { errors, type types } from 'cassandra-driver';
+import { isRetryable } from '../cassandra-errors.js';
+import type { BoundStatement, Statement } from '../statements.js';
+import type { Attempt, Coordinator } from './coordinator.js';
 import type { HedgePolicy } from './hedge-policy.js';
-import type { CqlNode } from './node.js';
-import type { CqlRequest, Statement } from './statement.js';
-import { Expiring, type TimerWheel } from './timer-wheel.js';
 
 /** A node is suspected if it has answered nothing for this time. Slow nodes, and pauses of garbage collectors, answer sooner. */
 const SILENCE_MS = 500;
@@ -18,15 +16,27 @@ export interface ExecutionOptions {
   onRetry?: () => void;
 }
 
-/** State that all requests of a client share. */
+/** State that all requests share. */
 export interface SharedState {
   readonly options: ExecutionOptions;
-  readonly wheel: TimerWheel;
-  readonly hedgePolicies: Map<Statement, HedgePolicy>;
   lastAnswerAt: number;
-  lastAnswerFrom?: CqlNode;
+  lastAnswerFrom?: Coordinator;
   /** Send time of the latest request that was answered. */
   answeredSentAt: number;
+}
+
+interface PlannedRequest {
+  readonly request: BoundStatement;
+  /** A time of `performance.now()`. */
+  readonly deadline: number;
+  readonly plan: readonly Coordinator[];
+  readonly hedgePolicy: HedgePolicy;
+}
+
+interface SentAttempt extends Attempt {
+  readonly node: Coordinator;
+  readonly sentAt: number;
+  error?: Error;
 }
 
 const isTimeout = (error?: Error): boolean => error instanceof errors.OperationTimedOutError;
@@ -35,60 +45,77 @@ const isTimeout = (error?: Error): boolean => error instanceof errors.OperationT
  * Sends a request to one node after the other until one answers. After an error, the next node follows at once. After a
  * delay without an answer, the next node gets the request as well (a hedge), and the first answer counts.
  */
-export class RequestExecution extends Expiring {
-  deadline = 0;
+export class RequestExecution {
   private readonly startedAt = performance.now();
-  private readonly hedgePolicy: HedgePolicy;
   private hedgeDelayMs: number;
   /** In the order in which they were sent. */
-  private readonly attempts: NodeAttempt[] = [];
+  private readonly attempts: SentAttempt[] = [];
   private waiting = 0;
   private refusals = 0;
   private isOver = false;
-  private resolve!: (row: unknown) => void;
+  private timer: NodeJS.Timeout | undefined;
+  private resolve!: (row: types.Row | undefined) => void;
   private reject!: (error: Error) => void;
 
   constructor(
     private readonly shared: SharedState,
-    readonly request: CqlRequest,
-    private readonly plan: readonly CqlNode[],
+    private readonly planned: PlannedRequest,
   ) {
-    super();
-    this.hedgePolicy = shared.hedgePolicies.get(request.statement) as HedgePolicy;
-    this.hedgeDelayMs = this.hedgePolicy.delayMs;
+    this.hedgeDelayMs = planned.hedgePolicy.delayMs;
   }
 
-  run(deadline: number): Promise<unknown> {
+  run(): Promise<types.Row | undefined> {
     return new Promise((resolve, reject) => {
       this.resolve = resolve;
       this.reject = reject;
-      this.deadline = deadline;
-      this.shared.wheel.add(this, this.startedAt + this.hedgeDelayMs);
-      const [node] = this.plan;
-      if (node) this.sendTo(node);
-      else this.giveUp();
+      const [node] = this.planned.plan;
+      if (!node) return this.giveUp();
+      this.hedgeIn(this.hedgeDelayMs);
+      this.sendTo(node);
     });
   }
 
-  /** Hedges the request, as no node has answered for longer than usual. */
-  override expire(): void {
-    const { attempts, hedgePolicy, plan, request, shared } = this;
+  /** Sets the one timer of the request: to the next hedge, or to the deadline if that comes first. */
+  private hedgeIn(delayMs: number): void {
+    const leftMs = this.planned.deadline - performance.now();
+    this.timer =
+      delayMs < leftMs
+        ? setTimeout(() => this.hedge(), Math.ceil(delayMs))
+        : setTimeout(() => this.timeOut(), Math.ceil(Math.max(leftMs, 0)));
+  }
+
+  private hedge(): void {
+    const { hedgePolicy, plan, request } = this.planned;
     // A coordinator forwards a write to one random node of each other datacenter. If that node hangs, the coordinator seems
     // slow, but may choose another one the next time.
-    const node = this.nextNode() ?? (hedgePolicy.isGlobal ? plan[attempts.length % plan.length] : undefined);
-    if (!node || this.isLate) return;
+    const node =
+      this.nextNode() ?? (hedgePolicy.isGlobal ? plan[this.attempts.length % plan.length] : undefined);
+    if (!node || this.isLate) return this.hedgeIn(Infinity);
     this.hedgeDelayMs *= hedgePolicy.budget.backoff;
-    shared.wheel.add(this, performance.now() + this.hedgeDelayMs);
+    this.hedgeIn(this.hedgeDelayMs);
     if (!hedgePolicy.takeToken()) return this.suspectSilentNode();
-    shared.options.onHedge?.(request.statement);
+    this.shared.options.onHedge?.(request.statement);
     request.observer?.hedged(node.address);
     this.sendTo(node);
   }
 
-  answered(attempt: NodeAttempt, row: unknown): void {
+  private sendTo(node: Coordinator): void {
+    const { request, deadline } = this.planned;
+    const onDeprioritized = (): void => this.nodeDeprioritized(attempt);
+    const attempt: SentAttempt = { request, deadline, onDeprioritized, node, sentAt: performance.now() };
+    this.attempts.push(attempt);
+    this.waiting++;
+    node.execute(attempt).then(
+      (row) => this.answered(attempt, row),
+      (error: Error) => this.failed(attempt, error),
+    );
+  }
+
+  private answered(attempt: SentAttempt, row: types.Row | undefined): void {
     if (this.isOver) return;
     this.end();
-    const { hedgePolicy, request, shared } = this;
+    const { shared } = this;
+    const { hedgePolicy, request } = this.planned;
     shared.lastAnswerAt = performance.now();
     shared.lastAnswerFrom = attempt.node;
     shared.answeredSentAt = Math.max(shared.answeredSentAt, attempt.sentAt);
@@ -96,39 +123,37 @@ export class RequestExecution extends Expiring {
     const sentAt = hedgePolicy.isGlobal ? attempt.sentAt : this.startedAt;
     hedgePolicy.recordLatency(shared.lastAnswerAt - sentAt);
     request.observer?.answered(attempt.node.address);
-    attempt.node.lastAnswerAt = shared.lastAnswerAt;
     attempt.node.health.recordSuccess();
-    for (let i = 0; this.attempts[i] !== attempt; i++) this.recordFailure(this.attempts[i] as NodeAttempt);
+    for (let i = 0; this.attempts[i] !== attempt; i++) this.recordFailure(this.attempts[i] as SentAttempt);
     this.resolve(row);
   }
 
-  failed(error: Error): void {
+  private failed(attempt: SentAttempt, error: Error): void {
     if (this.isOver) return;
+    attempt.error = error;
     this.waiting--;
-    if (!isTimeout(error)) {
-      if (!isRetryable(error)) return this.rejectWith(error);
-      if (error instanceof errors.ResponseError) this.refusals++;
-      if (this.refusals < MAX_REFUSALS && this.retry()) return;
-    }
+    if (!isRetryable(error)) return this.rejectWith(error);
+    if (error instanceof errors.ResponseError) this.refusals++;
+    if (this.refusals < MAX_REFUSALS && this.retry()) return;
     if (this.waiting === 0) this.giveUp();
   }
 
   /** Retries without a token, because more requests may wait for the node than there are tokens. */
-  nodeDeprioritized(attempt: NodeAttempt): void {
+  private nodeDeprioritized(attempt: SentAttempt): void {
     if (this.isOver || attempt !== this.attempts.at(-1)) return;
     // A deprioritized node gets the retry only if no other attempt can still succeed.
     if (this.waiting === 1 || !this.nextNode()?.health.isDeprioritized) this.retry();
   }
 
   /** Returns the next untried node, and prefers a healthy one. The health of a node can change after the plan is made. */
-  private nextNode(): CqlNode | undefined {
-    const untried = this.plan.filter((node) => this.attempts.every((attempt) => attempt.node !== node));
+  private nextNode(): Coordinator | undefined {
+    const untried = this.planned.plan.filter((node) => this.attempts.every((each) => each.node !== node));
     return untried.find(({ health }) => !health.isDeprioritized) ?? untried[0];
   }
 
-  /** An attempt after the deadline would time out at once, and count against a healthy node and its connection. */
+  /** An attempt after the deadline would time out at once, and count against a healthy node. */
   private get isLate(): boolean {
-    return performance.now() >= this.deadline;
+    return performance.now() >= this.planned.deadline;
   }
 
   /** Returns whether the request was sent to a further node. */
@@ -136,40 +161,41 @@ export class RequestExecution extends Expiring {
     const node = this.nextNode();
     if (!node || this.isLate) return false;
     this.shared.options.onRetry?.();
-    this.request.observer?.retried(node.address);
+    this.planned.request.observer?.retried(node.address);
     this.sendTo(node);
     return true;
   }
 
-  private sendTo(node: CqlNode): void {
-    const attempt = new NodeAttempt(this, node);
-    this.attempts.push(attempt);
-    this.waiting++;
-    node.execute(attempt);
+  private timeOut(): void {
+    for (const attempt of this.attempts) {
+      const { address } = attempt.node;
+      attempt.error ??= new errors.OperationTimedOutError(`${address} did not answer in time`, address);
+    }
+    this.giveUp();
   }
 
   private giveUp(): void {
+    const failures = this.attempts.map(({ node, error }) => [node.address, error]);
+    this.rejectWith(new errors.NoHostAvailableError(Object.fromEntries(failures)));
     const { lastAnswerAt, lastAnswerFrom } = this.shared;
     for (const attempt of this.attempts) {
       // Without an answer from another node, the cluster or the network is slow, not the node.
       const isSlowAlone = lastAnswerAt > this.startedAt && lastAnswerFrom !== attempt.node;
       if (isSlowAlone && isTimeout(attempt.error)) this.recordFailure(attempt);
     }
-    const failures = this.attempts.map(({ node, error }) => [node.address, error]);
-    this.rejectWith(new errors.NoHostAvailableError(Object.fromEntries(failures)));
   }
 
   /** Records a failure without a hedge, when there are no tokens: the node is silent while other nodes answer later requests. */
   private suspectSilentNode(): void {
-    const attempt = this.attempts.at(-1) as NodeAttempt;
+    const attempt = this.attempts.at(-1) as SentAttempt;
     const hasHung =
       performance.now() - attempt.sentAt > SILENCE_MS && attempt.node.lastAnswerAt < attempt.sentAt;
     if (hasHung && this.shared.answeredSentAt > attempt.sentAt) this.recordFailure(attempt);
   }
 
   /** Records a failure that another node did not have. Lost connections and slow remote datacenters do not count. */
-  private recordFailure({ node, error }: NodeAttempt): void {
-    if (this.hedgePolicy.isGlobal) return;
+  private recordFailure({ node, error }: SentAttempt): void {
+    if (this.planned.hedgePolicy.isGlobal) return;
     if (!error) node.health.recordFailure('it was silent until another node had answered');
     else if (isTimeout(error) || error instanceof errors.ResponseError)
       node.health.recordFailure(this.shared.options.convertError(error).message);
@@ -182,33 +208,6 @@ export class RequestExecution extends Expiring {
 
   private end(): void {
     this.isOver = true;
-    this.shared.wheel.remove(this);
-  }
-}
-
-/** The request on one node. */
-class NodeAttempt implements Attempt {
-  readonly sentAt = performance.now();
-  readonly request = this.execution.request;
-  readonly deadline = this.execution.deadline;
-  isRepeated = false;
-  error: Error | undefined;
-
-  constructor(
-    private readonly execution: RequestExecution,
-    readonly node: CqlNode,
-  ) {}
-
-  answered(row: unknown): void {
-    this.execution.answered(this, row);
-  }
-
-  failed(error: Error): void {
-    this.error = error;
-    this.execution.failed(error);
-  }
-
-  nodeDeprioritized(): void {
-    this.execution.nodeDeprioritized(this);
+    clearTimeout(this.timer);
   }
 }

@@ -1,0 +1,94 @@
+import type { Provider, Type } from '@nestjs/common';
+import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
+import { Settings } from '../../../config/settings.js';
+import { CassandraService } from './cassandra.service.js';
+import { verifiesNodes } from './client-options.js';
+import { ClusterClock } from './cluster-clock.js';
+import { PendingDeletes } from './pending-deletes.js';
+
+/** docs/run/metrics.md describes them. */
+export const cassandraMetrics: Provider[] = [
+  makeCounterProvider({
+    name: 'kask_cassandra_hedges_total',
+    help: 'Requests that were also sent to a second node because the first was slow',
+    labelNames: ['operation'],
+  }),
+  makeCounterProvider({
+    name: 'kask_cassandra_next_tries_total',
+    help: 'Requests that were sent to another node because one had failed',
+  }),
+  makeCounterProvider({
+    name: 'kask_cassandra_put_aside_total',
+    help: 'Times that a node was deprioritized after repeated failures',
+  }),
+  makeCounterProvider({
+    name: 'kask_cassandra_conditional_writes_total',
+    help: 'Lightweight transactions by outcome',
+    labelNames: ['outcome'],
+  }),
+  makeCounterProvider({
+    name: 'kask_pending_deletes_total',
+    help: 'Pending deletes by event',
+    labelNames: ['event'],
+  }),
+  gaugeOf(CassandraService, {
+    name: 'kask_cassandra_hosts',
+    help: 'Cassandra nodes that the driver knows',
+    read: (cassandra) => cassandra.counts().hosts,
+  }),
+  gaugeOf(CassandraService, {
+    name: 'kask_cassandra_hosts_up',
+    help: 'Cassandra nodes that the driver considers up',
+    read: (cassandra) => cassandra.counts().hostsUp,
+  }),
+  gaugeOf(CassandraService, {
+    name: 'kask_cassandra_nodes_put_aside',
+    help: 'Cassandra nodes that are deprioritized after repeated failures',
+    read: (cassandra) => cassandra.counts().deprioritized,
+  }),
+  gaugeOf(CassandraService, {
+    name: 'kask_cassandra_connections',
+    help: 'Open connections to Cassandra',
+    read: (cassandra) => cassandra.counts().connections,
+  }),
+  gaugeOf(CassandraService, {
+    name: 'kask_cassandra_requests_in_flight',
+    help: 'Requests that wait for an answer of Cassandra',
+    read: (cassandra) => cassandra.counts().inFlight,
+  }),
+  gaugeOf(Settings, {
+    name: 'kask_cassandra_tls_verified',
+    help: '0 if nodes are not verified, or connections not encrypted',
+    read: ({ cassandra }) => (verifiesNodes(cassandra) ? 1 : 0),
+  }),
+  gaugeOf(PendingDeletes, {
+    name: 'kask_pending_deletes',
+    help: 'Deletes that are repeated until every datacenter acknowledges them',
+    read: (deletes) => deletes.count,
+  }),
+  gaugeOf(PendingDeletes, {
+    name: 'kask_pending_deletes_oldest_seconds',
+    help: 'Age of the oldest pending delete',
+    read: (deletes) => deletes.oldestSeconds(),
+  }),
+  gaugeOf(ClusterClock, {
+    name: 'kask_clock_offset_seconds',
+    help: 'How far our timestamps are ahead of the clocks of the Cassandra nodes',
+    read: (clock) => clock.offsetSeconds,
+  }),
+];
+
+/** Provides a gauge that is read from another provider at each scrape. */
+function gaugeOf<T>(
+  source: Type<T>,
+  { name, help, read }: { name: string; help: string; read: (source: T) => number },
+): Provider {
+  return makeGaugeProvider({
+    name,
+    help,
+    inject: [source],
+    collect(instance: T) {
+      this.set(read(instance));
+    },
+  });
+}

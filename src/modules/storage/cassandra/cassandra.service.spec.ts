@@ -1,0 +1,197 @@
+import { promises as dns } from 'node:dns';
+import { once } from 'node:events';
+import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import type { TLSSocket } from 'node:tls';
+import { inspect } from 'node:util';
+import type { TestingModule } from '@nestjs/testing';
+import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
+import { MisbehavingNode, OPCODE } from '../../../../test/harness/cassandra/misbehaving-node.js';
+import { eventually } from '../../../../test/harness/cassandra/poll.js';
+import { rows, sessionRows, string, TYPE, VOID } from '../../../../test/harness/cassandra/results.js';
+import { CertificateAuthority } from '../../../../test/harness/certificates.js';
+import { CassandraSettings } from '../../../config/cassandra-settings.js';
+import { Settings } from '../../../config/settings.js';
+import { CassandraService } from './cassandra.service.js';
+import { ClusterClock } from './cluster-clock.js';
+
+const KEY = 'MWSession:ada';
+const OTHER_KEY = 'MWSession:bob';
+const VALUE = Buffer.from('Ada');
+const row = { table: 'kask.values', key: KEY };
+
+let node: MisbehavingNode;
+let app: TestingModule;
+let cassandra: CassandraService;
+let lines: LoggedLine[];
+let directory: string;
+
+async function start(settings: Partial<CassandraSettings> = {}): Promise<void> {
+  const all = Object.assign(new CassandraSettings(), { hosts: [node.address], port: node.port }, settings);
+  app = await cassandraModule(Object.assign(new Settings(), { cassandra: all }), lines)
+    .overrideProvider(ClusterClock)
+    .useValue({})
+    .compile();
+  await app.init();
+  cassandra = app.get(CassandraService);
+  await eventually(read);
+}
+
+const read = () => cassandra.run({ statement: 'get', row });
+const write = (value = VALUE) => cassandra.run({ statement: 'set', row, values: [value, 0], timestamp: 1 });
+
+/** Resolves when a request has succeeded on a new connection. */
+async function reconnect(): Promise<void> {
+  const before = node.connections.length;
+  for (const connection of node.connections) connection.cut();
+  await eventually(read, 20_000);
+  expect(node.connections.length).toBeGreaterThan(before);
+}
+
+beforeEach(async () => {
+  lines = [];
+  directory = mkdtempSync(path.join(tmpdir(), 'kask-'));
+  node = await MisbehavingNode.start();
+});
+
+afterEach(async () => {
+  await app.close();
+  await node.stop();
+  rmSync(directory, { recursive: true });
+  jest.restoreAllMocks();
+  expect(JSON.stringify(lines)).not.toContain('MWSession');
+});
+
+it('prepares the statements before the first request, and opens one connection', async () => {
+  await start();
+  const prepares = (): number => node.messages.filter(({ opcode }) => opcode === OPCODE.prepare).length;
+  expect([prepares(), node.executions().length]).toEqual([5, 1]);
+  await write();
+  expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });
+  expect([prepares(), node.connections.length]).toEqual([5, 1]);
+});
+
+describe('the answer to another request', () => {
+  const { text, blob, int, bigint } = TYPE;
+  const time = Buffer.alloc(8);
+  const limits = () => ({ deadline: performance.now() + 20_000 });
+  const run = (statement: 'getWritten' | 'getWriteTime') => () => cassandra.run({ statement, row });
+  const runConditional = (statement: 'getSerial' | 'deleteIfEqual') => () =>
+    cassandra.runConditional({ statement, row, values: [KEY] }, limits());
+
+  it.each<[string, () => Promise<unknown>, Buffer]>([
+    ['another key for a read', read, sessionRows(OTHER_KEY, VALUE)],
+    [
+      'another key for the read of a renewal',
+      run('getWritten'),
+      rows({ key: text, value: blob, ttl: int, written: bigint }, [[OTHER_KEY, VALUE, null, time]]),
+    ],
+    [
+      'another key for a write time',
+      run('getWriteTime'),
+      rows({ key: text, written: bigint }, [[OTHER_KEY, time]]),
+    ],
+    ['another key for a serial read', runConditional('getSerial'), sessionRows(OTHER_KEY, VALUE)],
+    ['a write time for a read', read, rows({ key: text, written: bigint }, [[KEY, time]])],
+    ['no result for a read', read, VOID],
+    ['a result for a write', write, sessionRows(KEY, undefined)],
+    ['a session for a transaction', runConditional('deleteIfEqual'), sessionRows(OTHER_KEY, VALUE)],
+  ])('is refused, and its connection replaced: %s', async (_, request, answer) => {
+    await start();
+    const connection = node.lastConnection;
+    node.on(OPCODE.execute, (message, from) => from.reply(message, OPCODE.result, answer));
+    const error = await request().catch((failure: unknown) => failure);
+    expect(error).toMatchObject({ reason: expect.stringContaining('answer to another request') as string });
+    expect(inspect(error, { depth: null })).not.toContain('MWSession');
+    node.behave(OPCODE.execute);
+    await eventually(read);
+    await eventually(() => expect(connection.isOpen).toBe(false));
+  });
+});
+
+it('sends no further values while a node leaves 32 MiB without an answer', async () => {
+  await start();
+  node.on(OPCODE.execute, () => undefined);
+  const unanswered = write(Buffer.alloc(32 * 1024 * 1024 + 1)).catch(() => undefined);
+  await expect(write()).rejects.toMatchObject({ reason: 'every connection to Cassandra is busy' });
+  node.lastConnection.cut();
+  await unanswered;
+});
+
+it('resolves host names with the resolver of the system', async () => {
+  const lookup = jest.spyOn(dns, 'lookup');
+  lookup.mockResolvedValue([{ address: node.address, family: 4 }] as never);
+  await start({ hosts: ['cassandra.invalid'] });
+  expect(node.executions()).toHaveLength(1);
+});
+
+it.each([
+  ['eqiad', 0],
+  ['codfw', 2],
+])('uses only local_dc behind an address that balances, starting in %s', async (_, first) => {
+  const others = [
+    await MisbehavingNode.start({ address: '127.0.0.2', port: node.port }),
+    await MisbehavingNode.start({ address: '127.0.0.3', port: node.port, datacenter: 'codfw' }),
+  ] as const;
+  const [nodes, remote] = [[node, ...others], others[1]];
+  for (const each of nodes) each.peers = nodes.filter((peer) => peer !== each);
+  let connections = 0;
+  const balancer = createServer((socket) => (connections++ === 0 ? nodes[first]! : remote).accept(socket));
+  await once(balancer.listen(node.port, '127.0.0.9'), 'listening');
+  try {
+    await start({ hosts: ['127.0.0.9'], local_dc: 'eqiad' });
+    expect(
+      cassandra
+        .connectedHosts()
+        .map(({ address }) => address)
+        .sort(),
+    ).toEqual([node, others[0]].map(({ address, port }) => `${address}:${port}`));
+    for (const connection of node.connections) connection.cut();
+    await eventually(() => expect(node.openConnections).toBe(1));
+    for (let i = 0; i < 10; i++) await read();
+    expect([remote.executions(), remote.openConnections, connections]).toEqual([[], 0, 1]);
+  } finally {
+    await Promise.all(others.map((each) => each.stop()));
+    balancer.close();
+  }
+});
+
+it('logs in with the current password, and with the last one while its file is missing', async () => {
+  const file = path.join(directory, 'password');
+  writeFileSync(file, 'first\n');
+  jest.replaceProperty(process, 'env', { KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE: file });
+  node.on(OPCODE.startup, (message, from) => from.reply(message, OPCODE.authenticate, string('Password')));
+  const password = () =>
+    String(node.messages.findLast(({ opcode }) => opcode === OPCODE.authResponse)?.body)
+      .split('\0')
+      .at(-1);
+  await start({ authentication: { username: 'kask', password: 'first' } });
+  expect(password()).toBe('first');
+  writeFileSync(file, 'second\n');
+  await reconnect();
+  expect(password()).toBe('second');
+  rmSync(file);
+  await reconnect();
+  expect(password()).toBe('second');
+});
+
+it('presents the current certificate, and the last one while it does not fit its key', async () => {
+  const authority = CertificateAuthority.create(directory, 'CA');
+  const server = authority.issueServer('server', { addresses: ['127.0.0.1'] });
+  const [used, renewed] = [authority.issueClient('first'), authority.issueClient('renewed')];
+  const [ca, cert, key] = [authority.certificate, server.certificate, server.key].map((file) =>
+    readFileSync(file),
+  );
+  await node.stop();
+  node = await MisbehavingNode.start({ tls: { ca, cert, key, requestCert: true } });
+  const name = () => (node.lastConnection.socket as TLSSocket).getPeerCertificate().subject.CN;
+  await start({ tls: { ca: authority.certificate, cert: used.certificate, key: used.key } });
+  copyFileSync(renewed.certificate, used.certificate);
+  await reconnect();
+  expect(name()).toBe('first');
+  copyFileSync(renewed.key, used.key);
+  await reconnect();
+  expect(name()).toBe('renewed');
+});
