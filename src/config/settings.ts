@@ -122,7 +122,7 @@ export class LogSettings {
 }
 
 export class TracingSettings {
-  /** Collector that receives traces by OTLP over HTTP. Without it there are no traces. */
+  /** Collector that receives traces by OTLP over HTTP. Replaces `OTEL_EXPORTER_OTLP_ENDPOINT`. */
   @Text({
     expected: 'an `http` or `https` URL without credentials, query and fragment',
     accepts: isTracingEndpoint,

@@ -1,10 +1,10 @@
-import { createServer, type Server } from 'node:http';
+import { createServer, type IncomingHttpHeaders, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { eventually } from './cassandra/poll.js';
 
 interface KeyValue {
   key: string;
-  value: { stringValue?: string; intValue?: string };
+  value: { stringValue?: string; intValue?: string | number };
 }
 
 interface EncodedSpan {
@@ -39,6 +39,8 @@ export interface ReceivedSpan extends Omit<EncodedSpan, 'attributes' | 'events'>
 
 /** Receives traces in OTLP/HTTP with JSON, in place of a collector. */
 export class OtlpReceiver {
+  /** The headers of each request, whatever its response. */
+  readonly requests: IncomingHttpHeaders[] = [];
   readonly bodies: string[] = [];
   readonly spans: ReceivedSpan[] = [];
   /** Status of the responses. Undefined for no response. */
@@ -49,6 +51,7 @@ export class OtlpReceiver {
       let body = '';
       request.setEncoding('utf8').on('data', (text: string) => (body += text));
       request.on('end', () => {
+        this.requests.push(request.headers);
         if (this.status === undefined) return;
         if (this.status === 200) this.take(body);
         response.writeHead(this.status, { 'content-type': 'application/json' }).end('{}');

@@ -33,13 +33,15 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 
-const embedded = (tracing: object, more: object = {}): Promise<KaskProcess> =>
-  KaskProcess.start({
-    storage: 'embedded',
-    embedded: { path: path.join(directory, 'data') },
-    tracing: { endpoint: receiver.endpoint, ...tracing },
-    ...more,
-  });
+const embedded = (tracing: object, env: Record<string, string> = {}): Promise<KaskProcess> =>
+  KaskProcess.start(
+    {
+      storage: 'embedded',
+      embedded: { path: path.join(directory, 'data') },
+      tracing: { endpoint: receiver.endpoint, ...tracing },
+    },
+    { env },
+  );
 
 /** Headers with a trace id that ends with these two digits. */
 const calledBy = (digits: string, flags = '01') => ({
@@ -209,7 +211,7 @@ describe('a collector', () => {
   };
 
   it('that does not respond delays neither requests nor the shutdown, and dropped spans are counted', async () => {
-    const kask = await embedded({ sample_ratio: 1 });
+    const kask = await embedded({ sample_ratio: 1 }, { OTEL_EXPORTER_OTLP_TIMEOUT: '600000' });
     receiver.status = undefined;
     await burst(kask, 60);
     expect(await metric(kask, 'kask_spans_dropped_total')).toBe(3_000 - 2_048);
@@ -217,20 +219,36 @@ describe('a collector', () => {
     receiver.status = 200;
   });
 
-  it('receives the spans of an outage afterwards, and the outage is logged once', async () => {
+  it('receives the spans of a short outage afterwards', async () => {
+    const kask = await embedded({ sample_ratio: 1 });
+    const [requests, spans] = [receiver.requests.length, receiver.spans.length];
+    receiver.status = 503;
+    await burst(kask, 1);
+    await eventually(
+      () => Promise.resolve(expect(receiver.requests.length).toBeGreaterThan(requests)),
+      20_000,
+    );
+    receiver.status = 200;
+    await eventually(() => Promise.resolve(expect(receiver.spans).toHaveLength(spans + 50)), 30_000);
+    expect(await metric(kask, 'kask_spans_dropped_total')).toBe(0);
+    await kask.stop();
+  });
+
+  it('loses the spans of a long outage, which are counted, and the outage is logged once', async () => {
     const away = await OtlpReceiver.start();
     const { endpoint } = away;
     await away.stop();
-    const kask = await embedded({ endpoint, sample_ratio: 1 });
+    const kask = await embedded({ endpoint, sample_ratio: 1 }, { OTEL_EXPORTER_OTLP_TIMEOUT: '2000' });
     await burst(kask, 4);
     await kask.waitForLog(
       ({ msg, reason }) => msg === 'traces cannot be exported' && reason === 'ECONNREFUSED',
     );
+    await eventually(async () => expect(await metric(kask, 'kask_spans_dropped_total')).toBe(200), 30_000);
     const back = await OtlpReceiver.start(Number(new URL(endpoint).port));
-    await eventually(() => Promise.resolve(expect(back.spans).toHaveLength(200)), 30_000);
+    await burst(kask, 1);
+    await eventually(() => Promise.resolve(expect(back.spans).toHaveLength(50)), 30_000);
     await kask.waitForLog(({ msg }) => msg === 'traces are exported again');
     expect(kask.logs().filter(({ msg }) => msg.startsWith('traces'))).toHaveLength(2);
-    expect(await metric(kask, 'kask_spans_dropped_total')).toBe(0);
     await kask.stop();
     await back.stop();
   });

@@ -1,5 +1,12 @@
-import { CLIENT, randomHex, SERVER, Span, type Trace } from './span.js';
-import type { TraceContext } from './trace-context.js';
+import {
+  type Attributes,
+  ROOT_CONTEXT,
+  type Span,
+  SpanKind,
+  SpanStatusCode,
+  trace,
+  type Tracer,
+} from '@opentelemetry/api';
 
 export interface RequestOutcome {
   method: string;
@@ -16,67 +23,62 @@ export interface RequestOutcome {
   session: string | undefined;
 }
 
-export interface TracedServer {
-  address: string;
-  port: number | undefined;
-  /** Is called with each span that has ended. */
-  report: (span: Span) => void;
-}
-
 /** The methods of the semantic conventions (https://opentelemetry.io/docs/specs/semconv/http/http-spans/). */
 const METHODS = new Set(['GET', 'HEAD', 'POST', 'PUT', 'DELETE', 'CONNECT', 'OPTIONS', 'TRACE', 'PATCH']);
 
-/** The trace of one request: a span for the request itself, and one for each statement that it sends to Cassandra. */
+/**
+ * The trace of one request: a span for the request itself, and one for each statement that it sends to Cassandra. Names and
+ * attributes must not contain a session key, so spans have neither URLs nor error messages.
+ */
 export class RequestTrace {
-  private readonly trace: Trace;
-  private readonly span: Span;
-
+  /**
+   * @param epochMs the Unix time at which `performance.now()` was 0. The SDK would read the clock for each span, in whole
+   * milliseconds, and a statement could then seem to end after its request.
+   */
   constructor(
-    private readonly server: TracedServer,
-    startedAt: number,
-    caller?: TraceContext,
-  ) {
-    const epochMs = Date.now() - performance.now();
-    this.trace = { id: caller?.traceId ?? randomHex(16), state: caller?.state, epochMs };
-    this.span = new Span(this.trace, SERVER, caller?.spanId);
-    this.span.startedAt = startedAt;
-  }
+    private readonly tracer: Tracer,
+    private readonly span: Span,
+    private readonly epochMs: number,
+  ) {}
 
   get traceId(): string {
-    return this.trace.id;
+    return this.span.spanContext().traceId;
   }
 
   /** Begins the span of a request to another service. */
   beginClient(name: string): Span {
-    const span = new Span(this.trace, CLIENT, this.span.id);
-    span.name = name;
-    return span;
+    const parent = trace.setSpan(ROOT_CONTEXT, this.span);
+    return this.tracer.startSpan(name, { kind: SpanKind.CLIENT, startTime: this.now() }, parent);
   }
 
-  endClient(span: Span): void {
-    span.endedAt = performance.now();
-    this.server.report(span);
+  addEvent(span: Span, name: string, attributes: Attributes): void {
+    span.addEvent(name, attributes, this.now());
+  }
+
+  /** @param errorType undefined after a success */
+  endSpan(span: Span, errorType: string | undefined): void {
+    if (errorType !== undefined)
+      span
+        .setAttribute('error.type', errorType)
+        .setStatus({ code: SpanStatusCode.ERROR, message: errorType });
+    span.end(this.now());
   }
 
   end({ method, route, status, version, scheme, problem, session }: RequestOutcome): void {
-    const { span } = this;
-    const { address, port, report } = this.server;
     const isKnown = METHODS.has(method);
-    span.name = `${isKnown ? method : 'HTTP'} ${route}`;
-    if (status >= 500) span.error = problem ?? String(status);
-    span.attributes = {
+    this.span.updateName(`${isKnown ? method : 'HTTP'} ${route}`).setAttributes({
       'http.route': route,
-      'server.address': address,
-      'server.port': port,
       'http.request.method': isKnown ? method : '_OTHER',
       'http.request.method_original': isKnown ? undefined : method,
       'http.response.status_code': status,
       'url.scheme': scheme,
       'network.protocol.version': version,
-      'error.type': span.error,
       'kask.session': session,
-    };
-    span.endedAt = performance.now();
-    report(span);
+    });
+    this.endSpan(this.span, status >= 500 ? (problem ?? String(status)) : undefined);
+  }
+
+  private now(): number {
+    return this.epochMs + performance.now();
   }
 }

@@ -1,32 +1,46 @@
 import type { IncomingHttpHeaders } from 'node:http';
-import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import { type Attributes, SpanKind } from '@opentelemetry/api';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
+import { Counter } from 'prom-client';
 import { Settings } from '../../config/settings.js';
-import { Metrics } from '../metrics/metrics.js';
-import { RequestTrace, type TracedServer } from './request-trace.js';
-import { SpanExporter } from './span-exporter.js';
-import { parseTraceContext } from './trace-context.js';
+import { isAutomaticInstrumentationLoaded } from './automatic-instrumentation.js';
+import { RequestTrace } from './request-trace.js';
+import type { TracingSdk } from './tracing-sdk.js';
 
-const DEFAULT_SAMPLE_RATIO = 0.01;
+/** How long the shutdown waits for the export of the last spans, in milliseconds. */
+const FLUSH_TIMEOUT_MS = 500;
 
-/** Decides which requests are traced: those that the caller traces, and a share of those without a trace context. */
+/** Begins the traces of requests. */
 @Injectable()
-export class Tracer implements OnApplicationShutdown {
-  /** Undefined without `tracing.endpoint`. Then no request is traced. */
-  private readonly exporter: SpanExporter | undefined;
-  private readonly sampleRatio: number;
-  private readonly server: TracedServer;
+export class Tracer implements OnModuleInit, OnApplicationShutdown {
+  /** Undefined while tracing is off. */
+  private sdk: TracingSdk | undefined;
+  private readonly server: Attributes;
 
-  constructor(settings: Settings, metrics: Metrics, { logger }: PinoLogger) {
-    const { tracing, listen_socket, listen_address, listen_port } = settings;
-    const dropped = metrics.counter('kask_spans_dropped_total', 'Spans that could not be exported');
-    this.exporter = tracing && new SpanExporter(settings, dropped, logger);
-    this.sampleRatio = tracing?.sample_ratio ?? DEFAULT_SAMPLE_RATIO;
+  constructor(
+    private readonly settings: Settings,
+    @InjectMetric('kask_spans_dropped_total') private readonly dropped: Counter,
+    private readonly logger: PinoLogger,
+  ) {
+    const { listen_socket, listen_address, listen_port } = settings;
     this.server = {
-      address: listen_socket ?? listen_address,
-      port: listen_socket === undefined && listen_port > 0 ? listen_port : undefined,
-      report: (span) => this.exporter?.add(span),
+      'server.address': listen_socket ?? listen_address,
+      'server.port': listen_socket === undefined && listen_port > 0 ? listen_port : undefined,
     };
+  }
+
+  async onModuleInit(): Promise<void> {
+    if (isAutomaticInstrumentationLoaded())
+      this.logger.warn({
+        msg: 'automatic instrumentation is loaded: it exports URLs, which contain session keys; remove it from this process',
+      });
+    if (!isTracingOn(this.settings)) return;
+    // Imported on demand, because the SDK costs memory and start time.
+    const { TracingSdk } = await import('./tracing-sdk.js');
+    this.sdk = new TracingSdk(this.settings, this.dropped, this.logger);
   }
 
   /**
@@ -35,13 +49,23 @@ export class Tracer implements OnApplicationShutdown {
    * @param startedAt of `performance.now()`
    */
   begin(headers: IncomingHttpHeaders, startedAt: number): RequestTrace | undefined {
-    if (!this.exporter) return undefined;
-    const caller = parseTraceContext(headers);
-    const isSampled = caller ? caller.isSampled : Math.random() < this.sampleRatio;
-    return isSampled ? new RequestTrace(this.server, startedAt, caller) : undefined;
+    if (!this.sdk) return undefined;
+    const { tracer } = this.sdk;
+    const epochMs = Date.now() - performance.now();
+    const options = { kind: SpanKind.SERVER, startTime: epochMs + startedAt, attributes: this.server };
+    const span = tracer.startSpan('HTTP', options, this.sdk.contextOf(headers));
+    return span.isRecording() ? new RequestTrace(tracer, span, epochMs) : undefined;
   }
 
   async onApplicationShutdown(): Promise<void> {
-    await this.exporter?.end();
+    if (this.sdk) await Promise.race([this.sdk.shutDown(), sleep(FLUSH_TIMEOUT_MS)]);
   }
+}
+
+function isTracingOn({ tracing }: Settings): boolean {
+  const variable = (name: string): string => process.env[name]?.trim().toLowerCase() ?? '';
+  if (variable('OTEL_SDK_DISABLED') === 'true' || variable('OTEL_TRACES_EXPORTER') === 'none') return false;
+  return Boolean(
+    tracing ?? (variable('OTEL_EXPORTER_OTLP_TRACES_ENDPOINT') || variable('OTEL_EXPORTER_OTLP_ENDPOINT')),
+  );
 }

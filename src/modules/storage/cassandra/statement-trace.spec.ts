@@ -1,5 +1,10 @@
+import {
+  BasicTracerProvider,
+  InMemorySpanExporter,
+  type ReadableSpan,
+  SimpleSpanProcessor,
+} from '@opentelemetry/sdk-trace-base';
 import { RequestTrace } from '../../tracing/request-trace.js';
-import type { Span } from '../../tracing/span.js';
 import { StorageError } from '../storage-error.js';
 import { StatementTrace } from './statement-trace.js';
 import { statementsFor, type TableStatements } from './statements.js';
@@ -7,12 +12,15 @@ import { statementsFor, type TableStatements } from './statements.js';
 const statements = statementsFor('kask.values');
 
 describe('the span of a statement', () => {
-  let spans: Span[];
+  let spans: ReadableSpan[];
   let request: RequestTrace;
   beforeEach(() => {
-    spans = [];
-    const report = (span: Span): void => void spans.push(span);
-    request = new RequestTrace({ address: 'localhost', port: 1, report }, 0);
+    const exporter = new InMemorySpanExporter();
+    const tracer = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).getTracer(
+      'test',
+    );
+    spans = exporter.getFinishedSpans();
+    request = new RequestTrace(tracer, tracer.startSpan('request'), performance.timeOrigin);
   });
 
   const begin = (name: keyof TableStatements): StatementTrace =>
@@ -36,8 +44,8 @@ describe('the span of a statement', () => {
     expect(spans[0]?.attributes).toMatchObject({
       'db.operation.name': verb,
       'cassandra.consistency.level': level,
-      'kask.serial_consistency_level': serialLevel,
     });
+    expect(spans[0]?.attributes['kask.serial_consistency_level']).toBe(serialLevel);
   });
 
   it('has the node that answered, and an event for each further node', () => {
@@ -52,7 +60,7 @@ describe('the span of a statement', () => {
       'kask.attempts': 3,
       'cassandra.speculative_execution.count': 1,
     });
-    expect(spans[0]?.events.map(({ name, attributes }) => [name, attributes['server.address']])).toEqual([
+    expect(spans[0]?.events.map(({ name, attributes }) => [name, attributes?.['server.address']])).toEqual([
       ['hedge', '192.0.2.2'],
       ['next try', '2001:db8::3'],
     ]);
@@ -61,7 +69,9 @@ describe('the span of a statement', () => {
   it('has the kind of a StorageError, and nothing of any other error', () => {
     begin('set').end(new StorageError('timeout', 'no answer'));
     begin('set').end(new Error('the key'));
-    expect(spans.map(({ error }) => error)).toEqual(['timeout', 'error']);
-    expect(JSON.stringify(spans)).not.toContain('the key');
+    expect(spans.map(({ status }) => status.message)).toEqual(['timeout', 'error']);
+    expect(
+      JSON.stringify(spans.map(({ status, attributes, events }) => [status, attributes, events])),
+    ).not.toContain('the key');
   });
 });

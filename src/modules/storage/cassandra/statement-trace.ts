@@ -1,6 +1,6 @@
+import type { Span } from '@opentelemetry/api';
 import { types } from 'cassandra-driver';
 import type { RequestTrace } from '../../tracing/request-trace.js';
-import type { Span } from '../../tracing/span.js';
 import { StorageError } from '../storage-error.js';
 import type { RequestObserver, Statement } from './statements.js';
 
@@ -35,12 +35,12 @@ export class StatementTrace implements RequestObserver {
   hedged(address: string): void {
     this.attempts++;
     this.hedges++;
-    this.span.addEvent('hedge', serverOf(address));
+    this.request.addEvent(this.span, 'hedge', serverOf(address));
   }
 
   retried(address: string): void {
     this.attempts++;
-    this.span.addEvent('next try', serverOf(address));
+    this.request.addEvent(this.span, 'next try', serverOf(address));
   }
 
   /** The driver reports the number of attempts at the end. */
@@ -53,8 +53,7 @@ export class StatementTrace implements RequestObserver {
     const { span, table, statement, address } = this;
     const [keyspace, name] = table.split('.');
     const isConditional = statement.cql.includes(' IF value ');
-    if (error !== undefined) span.error = error instanceof StorageError ? error.kind : 'error';
-    span.attributes = {
+    span.setAttributes({
       'db.system.name': 'cassandra',
       'db.operation.name': this.verb,
       'db.namespace': keyspace,
@@ -64,9 +63,9 @@ export class StatementTrace implements RequestObserver {
       'cassandra.speculative_execution.count': this.hedges,
       'kask.attempts': this.attempts,
       ...(address !== undefined && serverOf(address)),
-      'error.type': span.error,
-    };
-    this.request.endClient(span);
+    });
+    const errorType = error instanceof StorageError ? error.kind : 'error';
+    this.request.endSpan(span, error === undefined ? undefined : errorType);
   }
 }
 

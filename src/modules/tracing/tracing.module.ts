@@ -1,0 +1,6 @@
+import { Module } from '@nestjs/common';
+import { Tracer } from './tracer.js';
+import { tracingMetrics } from './tracing.metrics.js';
+
+@Module({ providers: [Tracer, ...tracingMetrics], exports: [Tracer] })
+export class TracingModule {}

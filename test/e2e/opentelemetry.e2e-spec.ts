@@ -1,0 +1,84 @@
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { EmbeddedStore, get } from '../harness/embedded-store.js';
+import type { KaskProcess } from '../harness/kask.js';
+import { OtlpReceiver } from '../harness/otlp-receiver.js';
+import { REPOSITORY } from '../harness/repository.js';
+
+const MARK = 'MARKEDSESSIONKEY';
+const store = EmbeddedStore.forEachTest();
+
+describe('the variables of OpenTelemetry', () => {
+  let receiver: OtlpReceiver;
+  beforeEach(async () => (receiver = await OtlpReceiver.start()));
+  afterEach(() => receiver.stop());
+
+  /** Reads a session three times. The shutdown exports the spans. */
+  async function readWith(settings: Record<string, unknown>, env: Record<string, string>): Promise<void> {
+    const kask = await store.start(settings, { env });
+    for (let i = 0; i < 3; i++) await get(kask, MARK);
+    expect(await kask.stop()).toBe(0);
+  }
+
+  it('turn tracing on and configure it, and no session key is exported', async () => {
+    const env = {
+      OTEL_EXPORTER_OTLP_ENDPOINT: receiver.endpoint,
+      OTEL_EXPORTER_OTLP_HEADERS: 'x-tenant=wiki',
+      OTEL_SERVICE_NAME: 'sessions',
+      OTEL_RESOURCE_ATTRIBUTES: 'deployment.environment.name=staging',
+      OTEL_TRACES_SAMPLER: 'always_on',
+      OTEL_BSP_MAX_EXPORT_BATCH_SIZE: '1',
+    };
+    await readWith({}, env);
+    expect(receiver.requests.map((headers) => headers['x-tenant'])).toEqual(['wiki', 'wiki', 'wiki']);
+    expect(receiver.spans[0]).toMatchObject({
+      name: 'GET /sessions/v1/:key',
+      resource: { 'service.name': 'sessions', 'deployment.environment.name': 'staging' },
+    });
+    expect(receiver.bodies.join('')).not.toContain(MARK);
+  });
+
+  it('give way to the settings', async () => {
+    const env = { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://127.0.0.1:1', OTEL_TRACES_SAMPLER: 'always_off' };
+    await readWith({ tracing: { endpoint: receiver.endpoint, sample_ratio: 1 } }, env);
+    expect(receiver.spans).toHaveLength(3);
+  });
+
+  it.each<Record<string, string>>([{ OTEL_SDK_DISABLED: 'true' }, { OTEL_TRACES_EXPORTER: 'none' }])(
+    'turn tracing off with %j',
+    async (env) => {
+      await readWith({ tracing: { endpoint: receiver.endpoint, sample_ratio: 1 } }, env);
+      expect(receiver.requests).toEqual([]);
+    },
+  );
+});
+
+describe('automatic instrumentation', () => {
+  const warnings = (kask: KaskProcess) =>
+    kask
+      .logs()
+      .filter(({ level, msg }) => level === 'WARNING' && msg.startsWith('automatic instrumentation'));
+
+  it.each([
+    [
+      'registers a tracer provider',
+      `const { BasicTracerProvider } = require('@opentelemetry/sdk-trace-base');
+       require('@opentelemetry/api').trace.setGlobalTracerProvider(new BasicTracerProvider());`,
+    ],
+    [
+      'wraps the HTTP server',
+      `const { prototype } = require('node:http').Server;
+       const { emit } = prototype;
+       prototype.emit = function (...args) { return emit.apply(this, args); };`,
+    ],
+  ])('that %s causes a warning, although tracing is off', async (_, script) => {
+    const agent = path.join(store.directory, 'agent.cjs');
+    writeFileSync(agent, script);
+    const env = { NODE_OPTIONS: `--require ${agent}`, NODE_PATH: path.join(REPOSITORY, 'node_modules') };
+    expect(warnings(await store.start({}, { env }))).toHaveLength(1);
+  });
+
+  it('is not confused with the tracing of Kask', async () => {
+    expect(warnings(await store.start({ tracing: { endpoint: 'http://127.0.0.1:1' } }))).toEqual([]);
+  });
+});
