@@ -2,7 +2,13 @@ import { readText, Unreadable } from './files.js';
 import { type Findings, Unusable, type Written } from './findings.js';
 import { allSettings, type Setting } from './schema.js';
 import { Settings } from './settings.js';
-import { likelySetting, notASetting, REMOVED_SETTINGS } from './unknown-names.js';
+import {
+  likelySetting,
+  notASetting,
+  REFUSED_SETTINGS,
+  REMOVED_SETTINGS,
+  reportRefusedSetting,
+} from './unknown-names.js';
 
 /** Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named `kask-cassandra`. */
 const SERVICE_LINK = /^(tcp|udp|sctp):\/\//;
@@ -58,6 +64,7 @@ function readSecret(file: string): Written['value'] {
 }
 
 function reportUnknown(variable: string, paths: readonly string[], findings: Findings): void {
+  if (REFUSED_SETTINGS.map(variableOf).includes(variable)) return reportRefusedSetting(variable, findings);
   const isRemoved = REMOVED_SETTINGS.some((path) => variableOf(path) === variable);
   const likely = likelySetting(variable.replace('KASK_', ''), paths);
   findings.warn(

@@ -14,15 +14,11 @@ row first: ${secret(3)}
 `;
 
 describe('an encryption key file', () => {
-  it.each([
-    ['row before', ['first', 'before'], 0],
-    ['next-row second', ['second', 'first'], 1],
-  ])('with a line `%s` looks rows up in the order %j', (line, rows, written) => {
-    const { keys, faults } = parseEncryptionKeys(`${FILE}${line}: ${secret(4)}`.replaceAll('\n', '\r\n'));
+  it('has value keys in the order of their lines, and a row secret', () => {
+    const { keys, faults } = parseEncryptionKeys(FILE.replaceAll('\n', '\r\n'));
     expect(faults).toEqual([]);
     expect(keys?.values.map(({ name }) => name)).toEqual(['2027-01', '2026-07']);
-    expect(keys?.rows.map(({ name }) => name)).toEqual(rows);
-    expect(keys?.written).toBe(written);
+    expect(keys?.row.name).toBe('first');
   });
 
   it.each([
@@ -31,15 +27,14 @@ describe('an encryption key file', () => {
     ['31 bytes', `value a: ${Buffer.alloc(31).toString('base64')}`, [/^line 1: the secret is not/]],
     ['a secret in hexadecimal', `${FILE}value a: ${'5e'.repeat(32)}`, [/^line 6: the secret is not/]],
     ['a secret without a name', secret(1), [/^line 1 is not `value NAME/]],
-    ['an unknown kind', `${FILE}old-row a: ${secret(9)}`, [/^line 6 is not `value NAME/]],
+    ['an unknown kind', `${FILE}next-row a: ${secret(9)}`, [/^line 6 is not `value NAME/]],
     ['two names of one secret', `${FILE}value a: ${secret(1)}`, ['line 6: the same secret as in line 2']],
-    ['a secret for two purposes', `${FILE}row a: ${secret(1)}`, ['line 6: the same secret as in line 2']],
+    ['a secret for two purposes', `${FILE}value a: ${secret(3)}`, ['line 6: the same secret as in line 5']],
     ['a name of two secrets', `${FILE}value 2027-01: ${secret(9)}`, ['line 6: the same name as in line 2']],
-    ['a name of two rows', `${FILE}next-row first: ${secret(9)}`, ['line 6: the same name as in line 5']],
     [
-      'two next rows',
-      `${FILE}next-row a: ${secret(8)}\nnext-row b: ${secret(9)}`,
-      ['there is more than one `next-row` line'],
+      'two row secrets',
+      `${FILE}row second: ${secret(9)}`,
+      [/^there is more than one `row` line; use `previous`/],
     ],
   ])('is refused with %s', (_, text, expected) => {
     const { keys, faults } = parseEncryptionKeys(text);

@@ -5,7 +5,7 @@ import { errorCode, readText, Unreadable } from './files.js';
 /** Size of a SHA-256 digest. A shorter secret can be guessed, and a longer one is no stronger. */
 const SECRET_BYTES = 32;
 const BASE64_SECRET = /^[A-Za-z0-9+/]{43}=$/;
-const KEY_LINE = /^(value|row|next-row) ([\w.-]{1,32}): *(\S+)$/;
+const KEY_LINE = /^(value|row) ([\w.-]{1,32}): *(\S+)$/;
 
 /** A key file is used only without faults. Faults name lines and never quote them. */
 export interface KeyFile<Keys> {
@@ -23,10 +23,8 @@ export interface NamedSecret {
 export interface EncryptionSecrets {
   /** The first one encrypts; the others decrypt older values. */
   values: NamedSecret[];
-  /** In the order in which rows are looked up, the newest first. */
-  rows: NamedSecret[];
-  /** Index of the one in `rows` that names new rows: the first, unless that is a `next-row`. */
-  written: number;
+  /** Hashes session keys into the keys of rows. */
+  row: NamedSecret;
 }
 
 interface KeyLine extends NamedSecret {
@@ -39,11 +37,11 @@ export function readEncryptionKeys(file: string): KeyFile<EncryptionSecrets> {
   return text instanceof Unreadable ? { faults: [`the file ${text.reason}`] } : parseEncryptionKeys(text);
 }
 
-/** Returns whether two key files have a row secret in common: sessions would then be in the same rows. */
+/** Returns whether two key files have the same row secret: sessions would then be in the same rows. */
 export function haveCommonRows(one: string, two: string): boolean {
   if (one === two) return true;
-  const [rows, others] = [one, two].map((file) => readEncryptionKeys(file).keys?.rows ?? []);
-  return rows!.some(({ secret }) => others!.some((other) => other.secret.equals(secret)));
+  const [row, other] = [one, two].map((file) => readEncryptionKeys(file).keys?.row);
+  return row !== undefined && other !== undefined && row.secret.equals(other.secret);
 }
 
 /** Reads `log_key_file`: text or bytes, without a newline at the end. */
@@ -68,22 +66,23 @@ export function parseEncryptionKeys(text: string): KeyFile<EncryptionSecrets> {
     else lines.push(parsed);
   }
   const ofKind = (kind: string) => lines.filter((line) => line.kind === kind);
-  const [values, rows, next] = [ofKind('value'), ofKind('row'), ofKind('next-row')];
+  const [values, rows] = [ofKind('value'), ofKind('row')];
   // A line that cannot be read may be the one that seems to be missing.
   if (faults.length === 0) {
     if (values.length === 0) faults.push('there is no `value` line');
     if (rows.length === 0) faults.push('there is no `row` line');
   }
-  if (next.length > 1) faults.push('there is more than one `next-row` line');
+  if (rows.length > 1)
+    faults.push('there is more than one `row` line; use `previous` to change the row secret');
   faults.push(...lines.flatMap((line, index) => duplicatesOf(line, lines.slice(0, index))));
   if (faults.length > 0) return { faults };
-  return { keys: { values, rows: [...next, ...rows], written: next.length }, faults };
+  return { keys: { values, row: rows[0]! }, faults };
 }
 
 function parseKeyLine(line: string, number: number): KeyLine | string {
   const [, kind, name, secret] = KEY_LINE.exec(line) ?? [];
   if (!kind || !name || !secret)
-    return `line ${number} is not \`value NAME: SECRET\`, \`row NAME: SECRET\` or \`next-row NAME: SECRET\``;
+    return `line ${number} is not \`value NAME: SECRET\` or \`row NAME: SECRET\``;
   if (!BASE64_SECRET.test(secret)) return `line ${number}: the secret is not the base64 of 32 bytes`;
   return { number, kind, name, secret: createSecretKey(Buffer.from(secret, 'base64')) };
 }
@@ -92,9 +91,7 @@ function parseKeyLine(line: string, number: number): KeyLine | string {
 function duplicatesOf(line: KeyLine, earlier: readonly KeyLine[]): string[] {
   const faults: string[] = [];
   const sameSecret = earlier.find(({ secret }) => secret.equals(line.secret));
-  const sameName = earlier.find(
-    ({ name, kind }) => name === line.name && (kind === 'value') === (line.kind === 'value'),
-  );
+  const sameName = earlier.find(({ name, kind }) => name === line.name && kind === line.kind);
   if (sameSecret) faults.push(`line ${line.number}: the same secret as in line ${sameSecret.number}`);
   if (sameName) faults.push(`line ${line.number}: the same name as in line ${sameName.number}`);
   return faults;

@@ -83,17 +83,17 @@ describe('settings of namespaces are refused', () => {
     [
       'a move to the present place',
       `previous: {table: values, until: ${UNTIL}}`,
-      'previous is where the sessions are now; expected another table, or a key_file with other row secrets',
+      'previous is where the sessions are now; expected another table, or a key_file with another row secret',
     ],
     [
       'a move without a previous place',
       `previous: {until: ${UNTIL}}`,
-      'previous is where the sessions are now; expected another table, or a key_file with other row secrets',
+      'previous is where the sessions are now; expected another table, or a key_file with another row secret',
     ],
     [
-      'a move to a key file with the same row secrets',
+      'a move to a key file with the same row secret',
       `{encryption: {key_file: KEYS/keys1}, previous: {key_file: KEYS/same-rows, until: ${UNTIL}}}`,
-      'previous is where the sessions are now; expected another table, or a key_file with other row secrets',
+      'previous is where the sessions are now; expected another table, or a key_file with another row secret',
     ],
     [
       'two moves after each other',
@@ -114,11 +114,6 @@ describe('settings of namespaces are refused', () => {
       'a table whose keyspace changes unnoticed',
       `{cassandra: {keyspace: new}, previous: {table: old.values, until: ${UNTIL}}, namespaces: {a: {keys: [a], table: a}}}`,
       'namespaces.a.table is a without a keyspace, while previous.table is in another one; expected old.a, if its sessions stay there',
-    ],
-    [
-      'a previous place besides the older settings',
-      `{encryption: {key_file: KEYS/keys1, read_unencrypted_until: 9999-12-31}, previous: {table: old, until: ${UNTIL}}}`,
-      'encryption.read_unencrypted_until is set together with previous; expected only previous',
     ],
     [
       'a maximum TTL below the default',
@@ -146,11 +141,6 @@ describe('settings of namespaces are refused', () => {
       'namespaces has 33 names; expected at most 32 besides other',
     ],
     [
-      'writes with encryption that cannot be read yet',
-      'encryption: {key_file: KEYS/keys1, seal_from: 2027-01-31, read_unencrypted_until: 2027-01-30}',
-      'encryption.seal_from is "2027-01-31"; expected a time not after encryption.read_unencrypted_until: sessions written in between cannot be read',
-    ],
-    [
       'an unknown namespace of a client',
       'authorization: {clients: {a: {may: [read], namespaces: [b]}}}',
       'authorization.clients.a.namespaces has "b"; expected a list of other',
@@ -163,7 +153,7 @@ describe('settings of namespaces are refused', () => {
     ['max_ttl', '{max_ttl: 5, namespaces: {a: {base_uri: /x}}}'],
     [
       'encryption.key_file',
-      '{encryption: {read_unencrypted_until: 9999-12-31}, namespaces: {a: {keys: [a], key_file: KEYS/keys1}}}',
+      '{encryption: {key_file: [a, b]}, namespaces: {a: {keys: [a], key_file: KEYS/keys1}}}',
     ],
     ['previous.until', '{previous: {table: values}}'],
     ['namespaces.a.previous.until', '{namespaces: {a: {keys: [a], previous: {table: b, until: soon}}}}'],
@@ -222,20 +212,6 @@ namespaces: {a: {keys: [a]}}`);
   });
 });
 
-describe('the older settings of encryption', () => {
-  const settings = (times: string) => load(`encryption: {key_file: KEYS/keys1, ${times}}`).load().settings;
-
-  it('mean a previous place without encryption', () => {
-    const { encryption, previous } = settings('seal_from: 2027-01-01, read_unencrypted_until: 9999-12-31');
-    expect(previous).toEqual({ key_file: 'none', until: '2027-01-01' });
-    expect(encryption).toEqual({ key_file: join(directory, 'keys1') });
-  });
-
-  it('have no effect later', () => {
-    expect(settings('seal_from: 2020-01-01, read_unencrypted_until: 2020-02-01').previous).toBeUndefined();
-  });
-});
-
 it.each([
   [
     'an atomic namespace moves',
@@ -251,11 +227,6 @@ it.each([
     'a pattern never applies, because an earlier namespace gets its keys',
     'namespaces: {sessions: {keys: ["*:MWSession:*"]}, locks: {keys: ["*:MWSession:*:lock"]}}',
     'namespaces.locks.keys has "*:MWSession:*:lock", but namespaces.sessions.keys comes first and has "*:MWSession:*": move locks before sessions',
-  ],
-  [
-    'the time of the older settings has passed',
-    'encryption: {key_file: KEYS/keys1, read_unencrypted_until: 2020-02-01}',
-    'encryption.read_unencrypted_until has passed: remove it and encryption.seal_from',
   ],
 ])('there is a warning if %s', (_title, yaml, warning) =>
   expect(load(yaml).load().warnings).toContain(warning),

@@ -1,7 +1,7 @@
 import { type Findings, quote } from './findings.js';
 import { haveCommonRows } from './key-files.js';
 import { KeyPattern } from './key-pattern.js';
-import { type NamespaceSettings, NOT_ENCRYPTED } from './namespace-settings.js';
+import type { NamespaceSettings } from './namespace-settings.js';
 import { type NamespaceConfig, namespacesOf, OTHER_NAMESPACE, type Place } from './namespaces.js';
 import type { Settings } from './settings.js';
 
@@ -26,7 +26,6 @@ type PlaceSetting = keyof typeof SETTINGS_OF_OTHER;
  */
 export function checkNamespaces(settings: Settings, findings: Findings): void {
   const { namespaces = {} } = settings;
-  replaceOldNames(settings, findings);
   checkOther(namespaces[OTHER_NAMESPACE], findings);
   if ([...findings.wrong].some((path) => COMPARED.test(path))) return;
   const all = namespacesOf(settings);
@@ -53,24 +52,6 @@ export function checkNamespaces(settings: Settings, findings: Findings): void {
     if (atomic && previous)
       findings.warn(`namespaces.${name}`, 'is atomic: writes are refused while previous is set');
   }
-}
-
-/** Before `previous` existed, `encryption` had settings of its own to encrypt existing sessions. */
-function replaceOldNames(settings: Settings, findings: Findings): void {
-  const { encryption } = settings;
-  const { seal_from = '1970-01-01', read_unencrypted_until = '1970-01-01' } = encryption ?? {};
-  const expected =
-    'a time not after encryption.read_unencrypted_until: sessions written in between cannot be read';
-  if (Date.parse(seal_from) > Date.parse(read_unencrypted_until))
-    findings.fault('encryption.seal_from', `is ${quote(seal_from)}`, expected);
-  else if (Date.parse(read_unencrypted_until) > Date.now()) {
-    if (settings.previous)
-      findings.fault('encryption.read_unencrypted_until', 'is set together with previous', 'only previous');
-    settings.previous ??= { key_file: NOT_ENCRYPTED, until: seal_from };
-  } else if (encryption?.read_unencrypted_until)
-    findings.warn('encryption.read_unencrypted_until', 'has passed: remove it and encryption.seal_from');
-  delete encryption?.seal_from;
-  delete encryption?.read_unencrypted_until;
 }
 
 function checkOther(own: NamespaceSettings | undefined, findings: Findings): void {
@@ -196,7 +177,7 @@ function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], findi
       findings.fault(
         path,
         'is where the sessions are now',
-        'another table, or a key_file with other row secrets',
+        'another table, or a key_file with another row secret',
       );
     return;
   }

@@ -269,7 +269,6 @@ describe('settings', () => {
     ['tls: {cert: /c, key: ""}', 'tls.key'],
     ['tls: {key: /k}', 'tls.cert'],
     ['management: {listen_port: 1}', 'management.listen_address'],
-    ['encryption: {seal_from: 2027-01-31, read_unencrypted_until: 2027-02-28}', 'encryption.key_file'],
     ['cassandra: {authentication: {username: kask}}', 'cassandra.authentication.password'],
     ['cassandra: {authentication: {password: kask}}', 'cassandra.authentication.username'],
     ['cassandra: {tls: {ca: /ca, cert: /c}}', 'cassandra.tls.key'],
@@ -649,8 +648,8 @@ describe('key files', () => {
       return (error as InvalidSettings).faults;
     }
   };
-  const encrypted = (encryption: object) =>
-    messages({ encryption: { key_file: write(KEYS, 'keys'), ...encryption } });
+  const encrypted = (encryption: object, previous?: object) =>
+    messages({ encryption: { key_file: write(KEYS, 'keys'), ...encryption }, previous });
 
   it('are checked, and not shown', () => {
     const [keys, log] = [write(`value a: ${SECRET}x\nrow`, 'keys'), write('short', 'log')];
@@ -679,10 +678,18 @@ describe('key files', () => {
       (time) => [time, false],
     ),
   ])('may be used from %s: %s', (time, isValid) => {
-    const fault = `encryption.read_unencrypted_until is "${time}"; expected a date`;
-    expect(encrypted({ read_unencrypted_until: time })).toEqual(
+    const fault = `previous.until is "${time}"; expected a date`;
+    expect(encrypted({}, { key_file: 'none', until: time })).toEqual(
       isValid ? [] : [expect.stringContaining(fault)],
     );
+  });
+
+  it.each(['seal_from', 'read_unencrypted_until'])('are refused with the removed setting %s', (name) => {
+    const fault = 'was removed; expected previous.key_file: none and previous.until in its place';
+    const variable = `KASK_ENCRYPTION_${name.toUpperCase()}`;
+    const yaml = `encryption: {key_file: ${write(KEYS, 'keys')}, ${name}: 2027-01-31}`;
+    expect(faults(yaml)).toEqual([`encryption.${name} ${fault}`]);
+    expect(faults('', { [variable]: '2027-01-31' })).toEqual([`${variable} ${fault}`]);
   });
 });
 

@@ -2,7 +2,7 @@ import { isHost, isTracingEndpoint, listenAddress, parseSyslogAddress } from './
 import { AuthorizationSettings } from './authorization-settings.js';
 import { CassandraSettings } from './cassandra-settings.js';
 import { basePath, NamespaceSettings, PreviousSettings } from './namespace-settings.js';
-import { Flag, Fraction, NamedSections, OneOf, Section, Text, Timestamp, WholeNumber } from './schema.js';
+import { Flag, Fraction, NamedSections, OneOf, Section, Text, WholeNumber } from './schema.js';
 
 // `npm run docs` copies the description of each setting to docs/run/configuration.md.
 
@@ -88,14 +88,6 @@ export class EncryptionSettings {
   /** Keys that encrypt sessions, and secrets that replace session keys. Without it both are stored as they are. */
   @Text({ expected: 'the path of a key file', required: true })
   key_file!: string;
-
-  /** Older form of `previous.until`. */
-  @Timestamp()
-  seal_from?: string;
-
-  /** Older form of `previous.key_file: none`, which has no effect after this time. */
-  @Timestamp()
-  read_unencrypted_until?: string;
 }
 
 export class SyslogSettings {

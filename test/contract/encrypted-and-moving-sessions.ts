@@ -17,8 +17,8 @@ export async function sessionsIn(opened: OpenStore, places: Places = {}): Promis
 
 export const ENCRYPTED: Places = { keys: 'value a, row a' };
 
-/** During a move from another table, where sessions were not encrypted, and with a new row secret. */
+/** During a move from another table, where sessions were not encrypted. */
 export const MOVING: Places = {
-  keys: 'value a, next-row b, row a',
+  keys: 'value a, row a',
   previous: { isInOtherTable: true },
 };

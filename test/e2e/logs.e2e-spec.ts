@@ -159,7 +159,7 @@ describe('at level debug', () => {
     const log_key_file = path.join(directory, 'key');
     new KeyFileWriter().write(key_file, ['value a', 'row a']);
     writeFileSync(log_key_file, 'x'.repeat(32), { mode: 0o600 });
-    return { encryption: { key_file, read_unencrypted_until: '9999-12-31' }, log_key_file };
+    return { encryption: { key_file }, previous: { key_file: 'none', until: '2000-01-01' }, log_key_file };
   }
 
   it.each([

@@ -7,7 +7,7 @@ export class KeyFileWriter {
 
   /** `lines` are without secrets, such as `value a`. Replaces the file in one step, as Kubernetes does. */
   write(file: string, lines: readonly string[]): void {
-    const text = lines.map((line) => `${line}: ${this.secretOf(line.replace('next-', ''))}\n`).join('');
+    const text = lines.map((line) => `${line}: ${this.secretOf(line)}\n`).join('');
     writeFileSync(`${file}.new`, text, { mode: 0o600 });
     renameSync(`${file}.new`, file);
   }

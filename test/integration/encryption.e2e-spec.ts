@@ -13,7 +13,6 @@ jest.setTimeout(120_000);
 
 const MARK = 'MARKEDSESSIONKEY';
 const VALUE = 'JSON.MARKEDSESSIONVALUE.{}';
-const FUTURE = '9999-12-31';
 
 const { hosts, port, datacenter } = sharedCassandra();
 const client = new Client({
@@ -44,12 +43,12 @@ afterEach(async () => {
 const keyFile = (name: string): string => path.join(directory, name);
 
 /** Starts a process with its own key file. */
-async function start(lines: string[] | undefined, window = {}, more = {}): Promise<KaskProcess> {
+async function start(lines: string[] | undefined, more = {}): Promise<KaskProcess> {
   const file = keyFile(`keys-${services.length}`);
   if (lines) keyFiles.write(file, lines);
   const service = await KaskProcess.start({
     cassandra: { hosts, port, keyspace: keyspace.name, local_dc: datacenter },
-    ...(lines && { encryption: { key_file: file, ...window } }),
+    ...(lines && { encryption: { key_file: file } }),
     ...more,
   });
   services.push(service);
@@ -99,7 +98,7 @@ describe('a dump', () => {
   it('of the embedded store contains neither session keys nor values', async () => {
     const data = path.join(directory, 'data');
     const embedded = { storage: 'embedded', embedded: { path: data } };
-    const service = await start(['value a', 'row a'], {}, embedded);
+    const service = await start(['value a', 'row a'], embedded);
     for (let i = 0; i < 20; i++) await put(service, `${MARK}${i}`, VALUE).expect(201);
     expect((await get(service, `${MARK}7`).expect(200)).body).toEqual(Buffer.from(VALUE));
     const file = readFileSync(path.join(data, 'data.mdb'));
@@ -181,36 +180,48 @@ describe('under load', () => {
 
   const aWhile = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 2_000));
 
-  it('processes with and without encryption see the same sessions', async () => {
-    const bare = await start(undefined);
-    await put(bare, MARK, VALUE).expect(201);
-    const window = { read_unencrypted_until: FUTURE };
-    const keys = ['value a', 'row a'];
-    const sealFrom = [12_000, 16_000].map((ms) => Date.now() + ms) as [number, number];
-    const [one, other] = [
-      await start(keys, { ...window, seal_from: new Date(sealFrom[0]).toISOString() }),
-      await start(keys, { ...window, seal_from: new Date(sealFrom[1]).toISOString() }),
-    ];
+  /** Moves the sessions of `before` under load, with two processes that begin to write to the new rows at different times. */
+  async function move(before: KaskProcess, key_file: string, lines: string[]) {
+    await put(before, MARK, VALUE).expect(201);
+    const untils = [12_000, 16_000].map((ms) => Date.now() + ms) as [number, number];
+    const startWith = (until: number) =>
+      start(lines, { previous: { key_file, until: new Date(until).toISOString() } });
+    const [one, other] = [await startWith(untils[0]), await startWith(untils[1])];
     const tally = await underLoad([one, other], async () => {
-      while (!(await dump()).some(({ key }) => key.startsWith('kask:row:'))) await aWhile();
-      while (Date.now() < sealFrom[1]) await aWhile();
+      while (Date.now() < untils[1]) await aWhile();
       await aWhile();
     });
     expect(tally.wrong).toEqual([]);
     expect(tally.requests).toBeGreaterThan(50);
     expect((await get(one, MARK).expect(200)).body).toEqual(Buffer.from(VALUE));
-    const metrics = await request(one.origin).get('/metrics');
-    expect(metrics.text).toMatch(/kask_encryption_reads_total\{row="unencrypted",key="none"\} [1-9]/);
+    return { one, other, metrics: (await request(one.origin).get('/metrics')).text };
+  }
+
+  it('processes with and without encryption see the same sessions', async () => {
+    const { other, metrics } = await move(await start(undefined), 'none', ['value a', 'row a']);
+    expect((await dump()).some(({ key }) => key.startsWith('kask:row:'))).toBe(true);
+    expect(metrics).toMatch(/kask_encryption_reads_total\{row="unencrypted",key="none"\} [1-9]/);
     await remove(other, MARK).expect(204);
     expect((await dump()).filter(({ key }) => key === MARK)).toEqual([]);
+  });
+
+  it('processes with the old and the new row secret see the same sessions', async () => {
+    const before = await start(['value a', 'row a']);
+    const { one, other, metrics } = await move(before, keyFile('keys-0'), ['value b', 'row b']);
+    expect(metrics).toMatch(/kask_encryption_reads_total\{row="a",key="a"\} [1-9]/);
+    expect(metrics).toMatch(/kask_encryption_reads_total\{row="b",key="b"\} [1-9]/);
+    await put(one, 'moved', VALUE).expect(201);
+    await get(await start(['value b', 'row b']), 'moved').expect(200);
+    await remove(other, MARK).expect(204);
+    await get(before, MARK).expect(404);
   });
 
   it('processes before and after a key rotation see the same sessions', async () => {
     const first = ['value a', 'row a'];
     const [one, other] = [await start(first), await start(first)];
     const steps = [
-      ['value a', 'value b', 'next-row b', 'row a'],
-      ['value b', 'value a', 'row b', 'row a'],
+      ['value a', 'value b', 'row a'],
+      ['value b', 'value a', 'row a'],
     ];
     const tally = await underLoad([one, other], async () => {
       for (const lines of steps) for (const service of [one, other]) await change(service, lines);
@@ -220,7 +231,7 @@ describe('under load', () => {
     expect(tally.requests).toBeGreaterThan(50);
 
     await put(one, MARK, VALUE).expect(201);
-    await change(one, ['value b', 'row b']);
+    await change(one, ['value b', 'row a']);
     expect((await get(one, MARK).expect(200)).body).toEqual(Buffer.from(VALUE));
   });
 
@@ -237,6 +248,15 @@ describe('under load', () => {
     expect(service.stdout).not.toContain('MARKEDSECRET');
     await get(service, MARK).expect(200);
   });
+
+  it('a key file with another row secret leaves the old keys in use', async () => {
+    const service = await start(['value a', 'row a']);
+    await put(service, MARK, VALUE).expect(201);
+    keyFiles.write(keyFile('keys-0'), ['value a', 'row b']);
+    const line = await service.waitForLog(({ faults }) => faults !== undefined);
+    expect(line.faults).toEqual(['the row secret has changed; use `previous` to change it']);
+    await get(service, MARK).expect(200);
+  });
 });
 
 describe('the settings', () => {
@@ -247,14 +267,15 @@ describe('the settings', () => {
     const service = KaskProcess.spawn({
       storage: 'embedded',
       embedded: { path: path.join(directory, 'data') },
-      encryption: { key_file: keyFile('keys'), seal_from: '2027-02-31', read_unencrypted_until: 'soon' },
+      encryption: { key_file: keyFile('keys') },
+      previous: { key_file: 'none', until: 'soon' },
       log_key_file: keyFile('log'),
     });
     expect(await service.exited).toBe(78);
     for (const fault of [
       'line 3 is not',
       'line 2: the same secret as in line 1',
-      'encryption.read_unencrypted_until is "soon"; expected a date',
+      'previous.until is "soon"; expected a date',
       'the secret is shorter than 32 bytes',
     ])
       expect(service.stderr).toContain(fault);
@@ -265,7 +286,7 @@ describe('the settings', () => {
   it('cause a warning for a key file that every user may read', async () => {
     const log = keyFile('log');
     writeFileSync(log, 'x'.repeat(32), { mode: 0o644 });
-    const service = await start(['value a', 'row a'], {}, { log_key_file: log });
+    const service = await start(['value a', 'row a'], { log_key_file: log });
     expect(service.logs()).toContainEqual(
       expect.objectContaining({
         level: 'WARNING',

@@ -17,9 +17,9 @@ main_app:
       value: UTC
 config:
   shutdown_delay_ms: 10000
-  encryption:
-    seal_from: 2027-01-31
-    read_unencrypted_until: 9999-12-31
+  previous:
+    key_file: none
+    until: 2027-01-31
 secrets:
   cassandra:
     username: kask

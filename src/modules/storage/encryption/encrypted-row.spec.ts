@@ -8,7 +8,7 @@ const [current, old] = ['current', 'old'].map((name, i) => deriveValueKey({ name
 const rowSecret = { name: 'a', secret: secret(9) };
 
 const rowOf = (session: string, keys = [current!, old!]): EncryptedRow =>
-  new EncryptedRow(session, { table: 'kask.values', secret: rowSecret, values: keys, writtenFrom: 0 });
+  new EncryptedRow(session, { table: 'kask.values', row: rowSecret, values: keys, writtenFrom: 0 });
 const row = rowOf('enwiki:MWSession:x');
 
 describe('EncryptedRow', () => {

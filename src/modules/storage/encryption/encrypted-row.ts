@@ -1,7 +1,6 @@
 import { createCipheriv, createDecipheriv, createHmac, randomFillSync } from 'node:crypto';
-import type { NamedSecret } from '../../../config/key-files.js';
 import type { Row } from '../session-store.js';
-import { HEADER_BYTES, hkdfExpand, type ValueKey } from './encryption-keys.js';
+import { type EncryptionKeys, HEADER_BYTES, hkdfExpand, type ValueKey } from './encryption-keys.js';
 
 /**
  * Begins the keys of encrypted rows. A session whose own key begins with it has no unencrypted row: otherwise, a client could read and
@@ -38,9 +37,9 @@ export class EncryptedRow implements Row {
 
   constructor(
     private readonly session: string,
-    place: { table: string; writtenFrom: number; secret: NamedSecret; values: readonly ValueKey[] },
+    place: { table: string; writtenFrom: number } & EncryptionKeys,
   ) {
-    const { name, secret } = place.secret;
+    const { name, secret } = place.row;
     this.table = place.table;
     this.key = ROW_PREFIX + createHmac('sha256', secret).update(session).digest('base64url');
     this.name = name;

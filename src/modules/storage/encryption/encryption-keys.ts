@@ -25,10 +25,8 @@ export interface ValueKey {
 export interface EncryptionKeys {
   /** The first one encrypts; the others decrypt older values. */
   readonly values: readonly ValueKey[];
-  /** Secrets for the keys of rows, in the order in which all processes look up rows: the newest first. */
-  readonly rows: readonly NamedSecret[];
-  /** Index in `rows` of the secret for writes: the first, unless that is a `next-row`. */
-  readonly written: number;
+  /** Hashes session keys into the keys of rows. */
+  readonly row: NamedSecret;
 }
 
 /** Values of the labels in metrics for sessions that are not encrypted. */
@@ -75,19 +73,22 @@ export class EncryptionKeyFiles implements OnApplicationShutdown {
   /** An invalid file leaves the old keys in use. */
   private reload(path: string, file: EncryptionKeyFile): void {
     const { keys, faults } = readKeys(path);
-    if (!keys) {
+    // With another row secret, this process would find no session, and its deletes would miss them.
+    if (keys && !keys.row.secret.equals(file.keys.row.secret))
+      faults.push('the row secret has changed; use `previous` to change it');
+    if (!keys || faults.length > 0) {
       this.logger.error({ msg: 'cannot use the new encryption keys: the old ones stay in use', faults });
       return;
     }
     file.keys = keys;
     this.initializeReads(keys);
-    const [values, rows] = [keys.values, keys.rows].map((each) => each.map(({ name }) => name).join(', '));
-    this.logger.info({ msg: 'encryption keys reloaded', values, rows });
+    const values = keys.values.map(({ name }) => name).join(', ');
+    this.logger.info({ msg: 'encryption keys reloaded', values, row: keys.row.name });
   }
 
   /** Starts the counters at 0, which also shows that this process has the keys. */
-  private initializeReads({ rows, values }: EncryptionKeys): void {
-    for (const { name: row } of rows) for (const { name: key } of values) this.reads.inc({ row, key }, 0);
+  private initializeReads({ row, values }: EncryptionKeys): void {
+    for (const { name: key } of values) this.reads.inc({ row: row.name, key }, 0);
   }
 
   private exposeMetrics(): void {

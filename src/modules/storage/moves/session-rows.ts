@@ -25,15 +25,8 @@ export function rowsOf(session: string, places: readonly Place[]): SessionRow[] 
   const isReserved = session.startsWith(ROW_PREFIX) && places.some(({ keyFile }) => keyFile);
   const rows: SessionRow[] = [];
   for (const { table, keyFile, writtenFrom } of places) {
-    if (!keyFile) {
-      if (!isReserved) rows.push(new PlainRow(session, table, writtenFrom));
-      continue;
-    }
-    const { rows: secrets, values, written } = keyFile.keys;
-    for (const [i, secret] of secrets.entries()) {
-      const from = i < written ? Infinity : writtenFrom;
-      rows.push(new EncryptedRow(session, { table, writtenFrom: from, secret, values }));
-    }
+    if (keyFile) rows.push(new EncryptedRow(session, { table, writtenFrom, ...keyFile.keys }));
+    else if (!isReserved) rows.push(new PlainRow(session, table, writtenFrom));
   }
   return rows;
 }

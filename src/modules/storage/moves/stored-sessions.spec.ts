@@ -94,7 +94,8 @@ describe('StoredSessions', () => {
     it('moves a session when it is renewed after `until`', async () => {
       const { previous, ...place } = places;
       await set(open(previous!), 'old');
-      await openEarly(places).renew(KEY, DAY);
+      expect((await openEarly(places).renew(KEY, DAY)).session?.value.toString()).toBe('old');
+      expect(await get(open(previous!))).toBe('old');
       expect(await get(open(place))).toBeUndefined();
       expect((await open(places).renew(KEY, DAY)).session?.value.toString()).toBe('old');
       expect(await get(open(place))).toBe('old');
@@ -169,21 +170,20 @@ describe('StoredSessions', () => {
     });
   });
 
-  it.each([
-    ['encrypts it with the new key', 'value b, value a, row a', 'value b, row a'],
-    ['moves it to the new row', 'value a, row b, row a', 'value a, row b'],
-    ['does not move it to an announced row', 'value a, next-row b, row a', 'value a, row a'],
-  ])('after a change of the key file, a renewal of a session %s', async (_, during, after) => {
+  it('encrypts a session with the new value key when it is renewed', async () => {
     await set(open(ENCRYPTED), 'one');
-    expect((await open({ keys: during }).renew(KEY, DAY)).session?.value.toString()).toBe('one');
-    expect(await get(open({ keys: after }))).toBe('one');
+    const { session } = await open({ keys: 'value b, value a, row a' }).renew(KEY, DAY);
+    expect(session?.value.toString()).toBe('one');
+    expect(await get(open({ keys: 'value b, row a' }))).toBe('one');
   });
 
   it('never returns a value that was replaced before the read, with processes in all phases', async () => {
     cassandra.beforeEach = () => sleep(Math.random() * 4);
-    const phases = ['value a, value b, next-row b, row a', 'value b, value a, row b, row a'];
-    const all = phases.flatMap((keys) => [openEarly, open].map((each) => each({ keys, previous: {} })));
-    expect(await staleReads(all)).toEqual([]);
+    const phases = ['value a, value b', 'value b, value a'].map((values) => ({
+      keys: `${values}, row b`,
+      previous: { keys: `${values}, row a` },
+    }));
+    expect(await staleReads(phases.flatMap((places) => [openEarly(places), open(places)]))).toEqual([]);
   });
 
   it('does not give clients access to encrypted rows by their keys', async () => {
