@@ -6,8 +6,6 @@ import { LogKey, SessionHash } from '../../logging/session-hash.js';
 /** Writes are counted in the current window and the one before. */
 const WINDOW_MS = 600_000;
 const MAX_SESSIONS_PER_WINDOW = 8_192;
-/** Sessions that remain after an eviction. Evicting one at a time is slow: V8 skips all removed entries to find the first one. */
-const KEPT_SESSIONS = 7_680;
 const MAX_SHOWN = 50;
 
 /** The sessions that are rewritten most. */
@@ -71,7 +69,7 @@ export class RecentWrites {
     current.sessions.delete(id);
     current.sessions.set(id, session);
     if (current.sessions.size === MAX_SESSIONS_PER_WINDOW)
-      for (const old of [...current.sessions.keys()].slice(0, -KEPT_SESSIONS)) current.sessions.delete(old);
+      current.sessions.delete(current.sessions.keys().next().value!);
     if (before === undefined) return undefined;
     return before === session.checksum ? 'unchanged' : 'changed';
   }
@@ -109,8 +107,7 @@ export class RecentWrites {
   }
 
   private idOf(key: string, namespace: string): string {
-    // V8 would keep all parts of a template string in memory. `join` copies them into one string.
-    return [this.sessionHash.of(key) ?? this.processKey.hash(key), namespace].join(' ');
+    return `${this.sessionHash.of(key) ?? this.processKey.hash(key)} ${namespace}`;
   }
 
   private rotate(): void {

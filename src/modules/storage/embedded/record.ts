@@ -1,4 +1,3 @@
-import { countTemporaryBytes } from '../../../http/temporary-buffers.js';
 import type { Row } from '../session-store.js';
 
 /**
@@ -32,7 +31,6 @@ export function encodeRecord({ value, expiresAt, indexedAt }: StoredSession): Bu
 }
 
 export function decodeRecord(record: Buffer): StoredSession {
-  countTemporaryBytes(record.length);
   return {
     value: record.subarray(HEADER_BYTES),
     expiresAt: readTime(record, EXPIRES_AT),
