@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { randomInt } from 'node:crypto';
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -13,6 +13,8 @@ const VEGETA = path.join(DIRECTORY, 'vegeta');
 const TARGETS = path.join(DIRECTORY, 'targets');
 const RESULTS = path.join(DIRECTORY, 'results');
 const KEYS = 10_000;
+/** Time for starting vegeta and opening connections. What happens in it is not measured. */
+const OPENING_MS = 200;
 
 const run = promisify(execFile);
 
@@ -29,6 +31,7 @@ export interface Traffic {
 }
 
 export interface Figures {
+  perSecond: number;
   cpuMicros: number;
   p50Ms: number;
   p99Ms: number;
@@ -42,6 +45,7 @@ interface Result {
 
 /** Builds the load generator and the Go reference. Needs Go. */
 export async function buildPrograms(): Promise<string> {
+  mkdirSync(DIRECTORY, { recursive: true });
   const env = { ...process.env, GOBIN: DIRECTORY };
   await run('go', ['install', VEGETA_PACKAGE], { env });
   const reference = path.join(DIRECTORY, 'go-reference');
@@ -73,8 +77,8 @@ export async function send(peer: KaskProcess, traffic: Traffic, seconds: number)
 }
 
 export async function measure(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<Figures> {
-  const sending = send(peer, traffic, openingMs(traffic) / 1_000 + seconds);
-  await sleep(openingMs(traffic));
+  const sending = send(peer, traffic, OPENING_MS / 1_000 + seconds);
+  await sleep(OPENING_MS);
   const start = Date.now();
   const before = cpuSeconds(peer.pid);
   await sending;
@@ -82,7 +86,14 @@ export async function measure(peer: KaskProcess, traffic: Traffic, seconds: numb
   const results = (await readResults()).filter(({ sentAt }) => sentAt >= start);
   const latencies = results.map(({ latencyMs }) => latencyMs).sort((a, b) => a - b);
   const percentile = (share: number): number => latencies[Math.floor(latencies.length * share)] as number;
-  return { cpuMicros: cpuMicros / results.length, p50Ms: percentile(0.5), p99Ms: percentile(0.99) };
+  const lastSentAt = results.reduce((last, { sentAt }) => Math.max(last, sentAt), start);
+  const firstSentAt = results.reduce((first, { sentAt }) => Math.min(first, sentAt), lastSentAt);
+  return {
+    perSecond: (results.length / (lastSentAt - firstSentAt)) * 1_000,
+    cpuMicros: cpuMicros / results.length,
+    p50Ms: percentile(0.5),
+    p99Ms: percentile(0.99),
+  };
 }
 
 /** Returns the items in a random order. Each order is equally likely, which a sort with a random comparison does not achieve. */
@@ -90,20 +101,6 @@ export function shuffled<T>(items: readonly T[]): T[] {
   const result: T[] = [];
   for (const item of items) result.splice(randomInt(result.length + 1), 0, item);
   return result;
-}
-
-/** CPU time of an idle process, in milliseconds per second. */
-export async function idleCpuMs({ pid }: KaskProcess, seconds: number): Promise<number> {
-  await sleep(1_000); // until the connections of the last requests are closed
-  const before = cpuSeconds(pid);
-  await sleep(seconds * 1_000);
-  return ((cpuSeconds(pid) - before) / seconds) * 1_000;
-}
-
-/** Time for starting vegeta and opening connections. What happens in it is not measured. */
-function openingMs({ isTls, closesConnections }: Traffic): number {
-  // Requests queue up during the first 32 handshakes, and all services need up to 500 ms to catch up.
-  return isTls && !closesConnections ? 600 : 200;
 }
 
 function targetsOf(peer: KaskProcess, traffic: Traffic, count: number): string[] {

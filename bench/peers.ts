@@ -1,14 +1,32 @@
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
 import { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import type { KeyPair } from '../test/harness/certificates.js';
 import { KaskProcess } from '../test/harness/kask.js';
+import { nodeRelease } from '../test/harness/node-release.js';
+import { REPOSITORY } from '../test/harness/repository.js';
 
 const DATACENTER = 'eqiad';
 const KEYSPACE = 'kask_bench';
 
-/** A service that is measured. With a key pair, it speaks TLS. */
-export interface Peer {
-  name: string;
-  start: (tls?: KeyPair) => Promise<KaskProcess>;
+/** Starts a service that is measured. With a key pair, it speaks TLS. */
+export type Peer = (tls?: KeyPair) => Promise<KaskProcess>;
+
+interface Runtime {
+  /** The path of the binary of Node.js. */
+  node: string;
+  version: string;
+  /** The value of NODE_OPTIONS. */
+  options: string;
+}
+
+/** Returns the Node.js of the image. Downloads it the first time. */
+export async function imageRuntime(): Promise<Runtime> {
+  const dockerfile = readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8');
+  const [, version] = /^ARG BASE_IMAGE=\S*node:([\d.]+)/m.exec(dockerfile) ?? [];
+  if (!version) throw new Error('The Dockerfile names no release of Node.js');
+  const [, options = ''] = /^[^#\n]*\bNODE_OPTIONS="(.*?)"/m.exec(dockerfile) ?? [];
+  return { node: await nodeRelease(version), version, options };
 }
 
 /** With optimized code and a periodic commit log, as in production. The small nodes of the tests would be a bottleneck. */
@@ -25,26 +43,18 @@ export async function startCassandra(): Promise<CassandraCluster> {
 /** The Go reference, with its default settings and with one thread, as Kask has. */
 export function goReferences(program: string, { contactPoints }: CassandraCluster): Peer[] {
   const flags = [`-hosts=${contactPoints.join()}`, `-dc=${DATACENTER}`, `-keyspace=${KEYSPACE}`];
-  const peer = (name: string, env: Record<string, string>): Peer => ({
-    name,
-    start: (tls) => {
-      const files = tls ? [`-cert=${tls.certificate}`, `-key=${tls.key}`] : [];
-      return KaskProcess.start({}, { program: () => [program, ...flags, ...files], env });
-    },
+  const environments: Record<string, string>[] = [{}, { GOMAXPROCS: '1' }];
+  return environments.map((env) => (tls) => {
+    const files = tls ? [`-cert=${tls.certificate}`, `-key=${tls.key}`] : [];
+    return KaskProcess.start({}, { program: () => [program, ...flags, ...files], env });
   });
-  return [peer('go', {}), peer('go-1', { GOMAXPROCS: '1' })];
 }
 
-/** `main` is the path of another build's `dist/main.js`. */
-export function kaskOnCassandra({ contactPoints }: CassandraCluster, name = 'kask', main?: string): Peer {
+export function kaskOnCassandra({ node, options }: Runtime, { contactPoints }: CassandraCluster): Peer {
   const cassandra = { hosts: contactPoints, keyspace: KEYSPACE, local_dc: DATACENTER };
-  const program = main === undefined ? undefined : (file: string) => [main, '--config', file];
-  return {
-    name,
-    start: (tls) =>
-      KaskProcess.start(
-        { cassandra, ...(tls && { tls: { cert: tls.certificate, key: tls.key } }) },
-        { program },
-      ),
-  };
+  return (tls) =>
+    KaskProcess.start(
+      { cassandra, ...(tls && { tls: { cert: tls.certificate, key: tls.key } }) },
+      { under: [node], env: { NODE_OPTIONS: options } },
+    );
 }

@@ -1,8 +1,6 @@
 // Draws the pictures in docs/images for `npm run docs`.
-import { readFileSync } from 'node:fs';
 import { type ProblemName, PROBLEMS } from '../src/http/problem.js';
 
-const PERFORMANCE = new URL('../docs/change/performance.md', import.meta.url);
 const WIDTH = 800;
 
 /** The accent colour marks Kask. The background makes a picture readable on a page with the other colour scheme. */
@@ -204,61 +202,10 @@ function datacenterLost(): Picture {
   };
 }
 
-/** Kask compared with the Go service, which is 1. */
-interface Ratios {
-  load: string;
-  cpu: number;
-  p50: number;
-  p99: number;
-}
-
-/** Reads the first table that `npm run bench -- --write` writes: `| Load | CPU | µs | p50 | ms | p99 | ms |`. */
-function readRatios(): Ratios[] {
-  const [, results = ''] = readFileSync(PERFORMANCE, 'utf8').split(/<!-- \/?results -->/);
-  const table = results.split('\n\n').find((block) => block.startsWith('|')) ?? '';
-  return table.split('\n').flatMap((line) => {
-    const [, load = '', cpu, , p50, , p99] = line.split('|').map((cell) => cell.trim());
-    const ratios = { cpu: parseFloat(cpu ?? ''), p50: parseFloat(p50 ?? ''), p99: parseFloat(p99 ?? '') };
-    return Object.values(ratios).some(Number.isNaN) ? [] : [{ load, ...ratios }];
-  });
-}
-
-/** A column of bars for each measure, with a line at 1 for the Go service. */
-function performance(rows: Ratios[]): Picture {
-  const [left, top, rowHeight, columnWidth] = [316, 34, 21, 180];
-  const scale = 112 / Math.max(1.2, ...rows.flatMap(({ cpu, p50, p99 }) => [cpu, p50, p99]));
-  const bottom = top + rows.length * rowHeight;
-  const column = (x: number, measure: 'cpu' | 'p50' | 'p99', title: string): string[] => [
-    text(x - 34, 22, title, 'bold'),
-    ...rows.flatMap((row, i) => [
-      text(x - 34, top + 12 + i * rowHeight, row[measure].toFixed(2), 'small'),
-      `<rect x="${x}" y="${top + i * rowHeight}" width="${Math.round(row[measure] * scale)}" height="14" rx="3" class="kask"/>`,
-    ]),
-    path(`M${Math.round(x + scale)} ${top - 4}V${bottom}`, 'line lost'),
-  ];
-  return {
-    title: 'Kask compared with the Go service',
-    description: rows
-      .map(({ load, cpu, p50, p99 }) => `${load}: CPU per request ${cpu}, p50 ${p50}, p99 ${p99}.`)
-      .join(' '),
-    height: bottom + 6,
-    shapes: [
-      text(16, 22, 'Dashed line: Go service = 1', 'small'),
-      ...rows.map(({ load }, i) => text(16, top + 12 + i * rowHeight, load, 'small')),
-      ...column(left, 'cpu', 'CPU per request'),
-      ...column(left + columnWidth, 'p50', 'p50 latency'),
-      ...column(left + 2 * columnWidth, 'p99', 'p99 latency'),
-    ],
-  };
-}
-
-const ratios = readRatios();
 const pictures = {
   architecture: architecture(),
   request: request(),
   'datacenter-lost': datacenterLost(),
-  // The page has no table before the first run of the benchmark.
-  ...(ratios.length > 0 && { performance: performance(ratios) }),
 };
 
 /** The pictures as SVG, by file. */
