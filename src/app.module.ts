@@ -1,40 +1,38 @@
 import { type DynamicModule, Module } from '@nestjs/common';
-import { LoggerModule } from 'nestjs-pino';
-import type { Logger } from 'pino';
-import { Settings } from './config/settings.js';
-import { SettingsSource } from './config/settings-source.js';
+import { ConfigModule } from './config/config.module.js';
+import type { Settings } from './config/settings.js';
+import type { SettingsSource } from './config/settings-source.js';
 import { HttpModule } from './http/http.module.js';
+import { TlsModule } from './http/tls.module.js';
+import { type Log, LoggingModule } from './logging/logging.module.js';
 import { AccessModule } from './modules/access/access.module.js';
 import { DocsModule } from './modules/docs/docs.module.js';
 import { HealthModule } from './modules/health/health.module.js';
 import { MetricsModule } from './modules/metrics/metrics.module.js';
-import { TopModule } from './modules/namespaces/top.module.js';
 import { SessionsModule } from './modules/sessions/sessions.module.js';
 import { StorageModule } from './modules/storage/storage.module.js';
 
-@Module({})
+export interface AppOptions {
+  settings: Settings;
+  source: SettingsSource;
+  log: Log;
+}
+
+@Module({ imports: [HttpModule, AccessModule, MetricsModule] })
 export class AppModule {
-  static with(settings: Settings, source: SettingsSource, logger: Logger): DynamicModule {
+  static register({ settings, source, log }: AppOptions): DynamicModule {
+    // Modules share the instance of a dynamic module only if they import the same object.
+    const storage = StorageModule.register(settings.storage);
     return {
       module: AppModule,
-      global: true,
       imports: [
-        // pino-http would log URLs, which contain session keys.
-        LoggerModule.forRoot({ pinoHttp: { logger }, forRoutes: [] }),
-        MetricsModule,
-        HttpModule,
-        AccessModule,
-        StorageModule.register(settings.storage),
-        HealthModule,
+        ConfigModule.forRoot(settings, source),
+        LoggingModule.forRoot(log),
+        SessionsModule.register(settings, storage),
+        HealthModule.register(storage),
         DocsModule.register(settings),
-        SessionsModule,
-        ...(settings.management ? [TopModule] : []),
+        ...(settings.tls ? [TlsModule] : []),
       ],
-      providers: [
-        { provide: Settings, useValue: settings },
-        { provide: SettingsSource, useValue: source },
-      ],
-      exports: [Settings, SettingsSource],
     };
   }
 }

@@ -1,63 +1,175 @@
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { type AddressInfo, connect } from 'node:net';
+import { get as httpGet, type IncomingMessage, type Server } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { Writable } from 'node:stream';
-import { setTimeout as sleep } from 'node:timers/promises';
+import {
+  type CallHandler,
+  Controller,
+  type ExecutionContext,
+  Get,
+  type INestApplication,
+  type ModuleMetadata,
+  Param,
+} from '@nestjs/common';
+import { APP_GUARD, APP_INTERCEPTOR, ModuleRef } from '@nestjs/core';
+import { Test } from '@nestjs/testing';
+import { makeGaugeProvider } from '@willsoto/nestjs-prometheus';
+import type { FastifyReply } from 'fastify';
+import { register } from 'prom-client';
 import request from 'supertest';
-import { type Application, createApplication } from './application.js';
+import { AppModule } from './app.module.js';
 import { SettingsSource } from './config/settings-source.js';
 import { Settings } from './config/settings.js';
+import { createFastifyAdapter } from './http/fastify-adapter.js';
+import { SESSIONS_PATH } from './http/request-target.js';
+import { HttpServers } from './http/servers.js';
 import { createLogger } from './logging/logger.js';
-import { BufferBudget } from './modules/sessions/buffer-budget.js';
-import { PENDING, SessionStore } from './modules/storage/session-store.js';
+import { Requires } from './modules/access/access.decorators.js';
+import { Session } from './modules/sessions/session.decorator.js';
+import { type SessionAddress, SessionsService } from './modules/sessions/sessions.service.js';
+import { OK, PENDING, SessionStore } from './modules/storage/session-store.js';
 import { StorageError } from './modules/storage/storage-error.js';
 
 const MARK = 'MARKEDSESSIONKEY';
 
+const store = {
+  get: jest.fn(),
+  set: jest.fn(),
+  renew: jest.fn(),
+  delete: jest.fn(),
+  probe: () => Promise.resolve(),
+};
+let app: INestApplication<Server>;
+let directory: string;
+let output = '';
+const logger = createLogger(
+  { log_level: 'debug', service_name: 'kask' },
+  { write: (line) => (output += line) },
+);
+
+/** Starts the application on `store`, with what a maintainer has added. */
+async function start(added: ModuleMetadata = {}, written: object = {}): Promise<void> {
+  const embedded = { path: directory };
+  const defaults = { storage: 'embedded', embedded, listen_address: '127.0.0.1', listen_port: 0 };
+  const settings = Object.assign(new Settings(), defaults, written);
+  const imports = [AppModule.register({ settings, source: new SettingsSource('none', {}), log: { logger } })];
+  const module = await Test.createTestingModule({ ...added, imports })
+    .overrideProvider(SessionStore)
+    .useValue(store)
+    .compile();
+  app = await module
+    .createNestApplication<typeof app>(createFastifyAdapter(settings), { bodyParser: false })
+    .init();
+  await app.get(HttpServers).listen();
+  output = '';
+}
+
+const http = () => request(app.getHttpServer());
+const ask = (method: 'get' | 'head' | 'post' | 'put' | 'patch' | 'delete') =>
+  http()
+    [method](`/v1/${MARK}`)
+    .send(/^(post|put)$/.test(method) ? 'value' : undefined);
+
+beforeEach(() => {
+  directory = mkdtempSync(path.join(tmpdir(), 'kask-application-'));
+  const session = { value: Buffer.from('value'), ttlSeconds: 60 };
+  store.get.mockReset().mockResolvedValue(session);
+  for (const write of [store.set, store.renew, store.delete])
+    write.mockReset().mockResolvedValue({ ...OK, session });
+});
+afterEach(async () => {
+  await app.get(HttpServers).drain(0);
+  await app.close();
+  register.clear();
+  rmSync(directory, { recursive: true });
+});
+
+describe('an ordinary change to the application', () => {
+  const METHODS = ['get', 'head', 'post', 'put', 'patch', 'delete'] as const;
+
+  @Controller(SESSIONS_PATH)
+  class MoreRoutes {
+    constructor(private readonly modules: ModuleRef) {}
+
+    @Get(':key/ttl')
+    @Requires('read')
+    async ttl(@Session() session: SessionAddress): Promise<number> {
+      return (await this.modules.get(SessionsService, { strict: false }).read(session)).ttlSeconds;
+    }
+
+    @Get(':key/without-permission')
+    echo(@Param('key') key: string): string {
+      return key;
+    }
+  }
+
+  it('a global guard refuses requests for sessions, before the storage is used', async () => {
+    await start({ providers: [{ provide: APP_GUARD, useValue: { canActivate: () => false } }] });
+    for (const method of METHODS) await ask(method).expect(403);
+    for (const operation of [store.get, store.set, store.renew, store.delete])
+      expect(operation).not.toHaveBeenCalled();
+  });
+
+  it('a global interceptor runs for sessions', async () => {
+    const intercept = (context: ExecutionContext, next: CallHandler) => {
+      context.switchToHttp().getResponse<FastifyReply>().header('intercepted', 'yes');
+      return next.handle();
+    };
+    await start({ providers: [{ provide: APP_INTERCEPTOR, useValue: { intercept } }] });
+    for (const method of METHODS) await ask(method).expect('intercepted', 'yes');
+  });
+
+  it('a new route is served beside the others, with the decoded key', async () => {
+    await start({ controllers: [MoreRoutes] });
+    await http().get('/v1/a%2Fb/ttl').expect(200, '60');
+    await http().get('/v1/a%2Fb').expect(200, Buffer.from('value'));
+    await http().get('/v1/a%2F%253A/without-permission').expect(200, 'a/%3A');
+  });
+
+  it('a new route is refused until it names a permission', async () => {
+    const authorization = { clients: { 'spiffe://a/b': { may: ['read', 'write', 'delete', 'metrics'] } } };
+    await start({ controllers: [MoreRoutes] }, { authentication: 'required', authorization });
+    const get = (route: string) =>
+      http().get(`/v1/key/${route}`).set('x-forwarded-client-cert', 'URI=spiffe://a/b');
+    await get('ttl').expect(200);
+    await get('without-permission').expect(403);
+  });
+});
+
+it.each(['/sessions/key', '/%73essions/key', 'http://host/sessions/key'])(
+  "does not serve a session at the router's own path %s",
+  async (target) => {
+    await start();
+    const { port } = app.getHttpServer().address() as AddressInfo;
+    const [response] = (await once(httpGet({ host: '127.0.0.1', port, path: target }), 'response')) as [
+      IncomingMessage,
+    ];
+    expect(response.resume().statusCode).toBe(404);
+    expect(store.get).not.toHaveBeenCalled();
+  },
+);
+
+it('logs why another route has failed', async () => {
+  const fail = (): never => {
+    throw new Error(MARK);
+  };
+  await start({
+    providers: [makeGaugeProvider({ name: 'kask_broken', help: 'Cannot be read', collect: fail })],
+  });
+  await http().get(`/metrics?${MARK}`).set('x-request-id', 'r1').expect(500);
+  const reason = expect.stringMatching(/^Error\n {4}at .*fail/) as string;
+  expect(JSON.parse(output)).toMatchObject({ level: 'ERROR', request_id: 'r1', route: '/metrics', reason });
+  expect(output).not.toContain(MARK);
+});
+
 describe('a store that fails', () => {
-  let app: Application;
-  let directory: string;
-  let failure: unknown;
-  let output = '';
+  beforeEach(() => start());
 
-  beforeAll(async () => {
-    directory = mkdtempSync(path.join(tmpdir(), 'kask-application-'));
-    const settings = Object.assign(new Settings(), {
-      storage: 'embedded',
-      embedded: { path: directory },
-      log_level: 'debug',
-      listen_address: '127.0.0.1',
-      listen_port: 0,
-    });
-    const destination = new Writable({
-      write: (chunk: Buffer, _encoding, done) => {
-        output += String(chunk);
-        done();
-      },
-    });
-    app = await createApplication(
-      settings,
-      new SettingsSource('none', {}),
-      createLogger(settings, destination),
-    );
-    const store = app.nest.get(SessionStore);
-    // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- anything may be thrown
-    const fail = (): Promise<never> => Promise.reject(failure);
-    Object.assign(store, { get: fail, set: fail, delete: fail });
-    await app.nest.init();
-    await app.nest.getHttpAdapter().getInstance().ready();
-    await app.servers.listen();
-  });
-  beforeEach(() => (output = ''));
-  afterAll(async () => {
-    await app.servers.close();
-    await app.nest.close();
-    rmSync(directory, { recursive: true });
-  });
-
-  const ask = (method: 'get' | 'put' | 'delete') =>
-    request(app.servers.main)[method](`/v1/${MARK}`).send('value');
+  function failWith(failure: unknown): void {
+    for (const operation of [store.get, store.set, store.delete]) operation.mockRejectedValue(failure);
+  }
 
   it.each([
     ['an unexpected error', new TypeError(`what is ${MARK}?`), /^TypeError\n {4}at .*application\.spec\.ts/],
@@ -67,7 +179,7 @@ describe('a store that fails', () => {
   ])(
     'with %s: answers 500, and logs the location of the error, not its message',
     async (_, thrown, reason) => {
-      failure = thrown;
+      failWith(thrown);
       const { body, headers } = await ask('get').expect(500);
       expect(headers['content-type']).toBe('application/problem+json');
       expect(body).toEqual({
@@ -87,7 +199,7 @@ describe('a store that fails', () => {
     ['timeout', 504, undefined],
     ['too_large', 413, undefined],
   ] as const)('because of %s: answers %i', async (kind, status, retryAfter) => {
-    failure = new StorageError(kind, 'the reason', { cause: new Error(MARK) });
+    failWith(new StorageError(kind, 'the reason', { cause: new Error(MARK) }));
     for (const method of ['get', 'put', 'delete'] as const) {
       output = '';
       const { body, headers } = await ask(method).expect(status);
@@ -99,10 +211,8 @@ describe('a store that fails', () => {
   });
 
   it('answers 202 to a delete that is pending, and describes it like a problem', async () => {
-    const store = app.nest.get(SessionStore);
-    const remove = jest.spyOn(store, 'delete').mockResolvedValueOnce(PENDING);
+    store.delete.mockResolvedValue(PENDING);
     const { body, headers } = await ask('delete').expect(202);
-    remove.mockRestore();
     expect(headers['content-type']).toBe('application/json');
     expect(body).toEqual({
       type: 'https://www.mediawiki.org/wiki/Kask/errors/delete_pending',
@@ -111,33 +221,5 @@ describe('a store that fails', () => {
         'The session is deleted in this datacenter. The service repeats the delete until all have acknowledged it',
       instance: '/v1/:key',
     });
-  });
-
-  it('logs why another route has failed', async () => {
-    const fail = (): never => {
-      throw new Error(MARK);
-    };
-    app.metrics.gauge('kask_broken', 'Cannot be read', fail);
-    await request(app.servers.main).get(`/metrics?${MARK}`).set('x-request-id', 'r1').expect(500);
-    const reason = expect.stringMatching(/^Error\n {4}at fail/) as string;
-    expect(JSON.parse(output)).toMatchObject({ level: 'ERROR', request_id: 'r1', route: '/metrics', reason });
-    expect(output).not.toContain(MARK);
-  });
-
-  it('reserves no memory for a client that has disconnected before the response', async () => {
-    const reserve = jest.spyOn(app.nest.get(BufferBudget), 'reserve');
-    const { port } = app.servers.main.address() as AddressInfo;
-    const client = connect(port, '127.0.0.1');
-    const get = jest.fn(async () => {
-      client.destroy();
-      while (app.connections.requestsInFlight > 0) await sleep(5);
-      return { value: Buffer.from('value'), ttlSeconds: 0 };
-    });
-    Object.assign(app.nest.get(SessionStore), { get });
-    client.write(`GET /v1/${MARK} HTTP/1.1\r\nHost: a\r\n\r\n`);
-    while (get.mock.results.length === 0) await sleep(5);
-    await get.mock.results[0]?.value;
-    await sleep(5);
-    expect(reserve).not.toHaveBeenCalled();
   });
 });

@@ -1,10 +1,7 @@
 import { ConnectionLimits, type LimitedConnection } from './connection-limits.js';
-import { NOT_LISTED } from './transient-items.js';
 
 class FakeConnection implements LimitedConnection {
   isBusy = false;
-  limitIndex = NOT_LISTED;
-  addressIndex = NOT_LISTED;
   idleSince = performance.now();
   isClosed = false;
 
@@ -51,7 +48,7 @@ describe('the total limit', () => {
     expect(limits.admit(new FakeConnection())).toBe(true);
   });
 
-  it('compares 64 connections for each new one, from the whole list', () => {
+  it('compares 64 connections for each new one, and all in turn', () => {
     const limits = new ConnectionLimits(6_400);
     const checked: number[] = [];
     open(limits, 6_400).forEach((each, i) =>
@@ -59,7 +56,8 @@ describe('the total limit', () => {
     );
     expect(limits.admit(new FakeConnection())).toBe(false);
     expect(checked).toHaveLength(64);
-    expect(Math.max(...checked) - Math.min(...checked)).toBeGreaterThanOrEqual(6_300);
+    for (let i = 1; i < 100; i++) limits.admit(new FakeConnection());
+    expect(new Set(checked).size).toBe(6_400);
   });
 });
 

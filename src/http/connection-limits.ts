@@ -2,7 +2,6 @@ import { readFileSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { isLoopback } from '../config/addresses.js';
 import type { Settings } from '../config/settings.js';
-import { addTo, removeFrom } from './transient-items.js';
 
 /** File descriptors that are not available to clients: connections to Cassandra, files and logs need them. */
 export const OTHER_DESCRIPTORS = 256;
@@ -17,9 +16,6 @@ export interface LimitedConnection {
   readonly isBusy: boolean;
   /** When a request began or ended last, or the connection was opened: a time of `performance.now()`. */
   readonly idleSince: number;
-  /** Used by ConnectionLimits only, and `NOT_LISTED` at first. */
-  limitIndex: number;
-  addressIndex: number;
   close(reason: 'full'): void;
 }
 
@@ -30,8 +26,8 @@ export interface LimitedConnection {
  * choose any of them.
  */
 export class ConnectionLimits {
-  private readonly open: LimitedConnection[] = [];
-  private readonly byAddress = new Map<string, LimitedConnection[]>();
+  private readonly open = new Set<LimitedConnection>();
+  private readonly byAddress = new Map<string, Set<LimitedConnection>>();
 
   /** @param maxPerAddress 0 for no limit. Loopback never has one: all clients behind a proxy on this host share it. */
   constructor(
@@ -43,34 +39,33 @@ export class ConnectionLimits {
   admit(connection: LimitedConnection): boolean {
     const { address = '' } = connection;
     const ofAddress = this.byAddress.get(address);
-    if (ofAddress && ofAddress.length >= this.maxPerAddress && !this.makeRoom(ofAddress)) return false;
-    if (this.open.length >= this.max && !this.makeRoom(this.open)) return false;
-    addTo(this.open, connection, 'limitIndex');
+    if (ofAddress && ofAddress.size >= this.maxPerAddress && !this.makeRoom(ofAddress)) return false;
+    if (this.open.size >= this.max && !this.makeRoom(this.open)) return false;
+    this.open.add(connection);
     if (this.maxPerAddress === 0 || address === '' || isLoopback(address)) return true;
-    // makeRoom may have removed the last connection of this address, and with it the list.
-    const others = this.byAddress.get(address) ?? [];
-    addTo(others, connection, 'addressIndex');
-    this.byAddress.set(address, others);
+    // makeRoom may have removed the last connection of this address, and with it the set.
+    this.byAddress.set(address, (this.byAddress.get(address) ?? new Set()).add(connection));
     return true;
   }
 
   /** Has to be called when a connection is closed. */
   remove(connection: LimitedConnection): void {
     const { address = '' } = connection;
-    removeFrom(this.open, connection, 'limitIndex');
+    this.open.delete(connection);
     const ofAddress = this.byAddress.get(address);
     if (!ofAddress) return;
-    removeFrom(ofAddress, connection, 'addressIndex');
-    if (ofAddress.length === 0) this.byAddress.delete(address);
+    ofAddress.delete(connection);
+    if (ofAddress.size === 0) this.byAddress.delete(address);
   }
 
-  private makeRoom(connections: LimitedConnection[]): boolean {
-    const { length } = connections;
-    const start = Math.floor(Math.random() * length);
-    const step = Math.max(1, Math.floor(length / MAX_COMPARED));
+  private makeRoom(connections: Set<LimitedConnection>): boolean {
     let oldest: LimitedConnection | undefined;
-    for (let i = 0; i < Math.min(length, MAX_COMPARED); i++) {
-      const connection = connections[(start + i * step) % length] as LimitedConnection;
+    let compared = 0;
+    for (const connection of connections) {
+      if (compared++ === Math.min(connections.size, MAX_COMPARED)) break;
+      // Moves it to the end, so that the next call compares other connections.
+      connections.delete(connection);
+      connections.add(connection);
       if (!connection.isBusy && (!oldest || connection.idleSince < oldest.idleSince)) oldest = connection;
     }
     if (!oldest) return false;

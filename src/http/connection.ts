@@ -2,10 +2,9 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream';
 import { TLSSocket } from 'node:tls';
+import type { Counter } from 'prom-client';
 import type { LimitedConnection } from './connection-limits.js';
 import type { Problem } from './problem.js';
-import { collectTemporaryBuffers } from './temporary-buffers.js';
-import { NOT_LISTED } from './transient-items.js';
 
 /**
  * Maximum requests per connection that have arrived and are not answered. Reading stops while a request waits, so only
@@ -21,6 +20,12 @@ const READ_TIMEOUT_MS = 30_000;
  * connection while the client still writes, and it might never see the response.
  */
 const LINGER_MS = 5_000;
+
+/** The connection stays open after a refused request whose body has at most this many bytes. */
+const MAX_DISCARDED_BYTES = 64 * 1024;
+
+/** Event of a response whose request may be served now. */
+const TURN = Symbol('turn');
 
 /** Why the service closed a connection: the values of the label `reason` of `kask_http_connections_closed_total`. */
 export const CLOSE_REASONS = [
@@ -42,7 +47,7 @@ export interface ConnectionOptions {
   isManagement: boolean;
   isKeepAliveOff: boolean;
   /** Counts closed connections by reason. */
-  closed: Record<CloseReason, number>;
+  closed: Counter<'reason'>;
 }
 
 /** Whether the service has ended the stream, but the client has not read all of it. */
@@ -52,30 +57,26 @@ const isUnread = (stream?: Socket | ServerResponse) => stream?.writableEnded && 
 export class HttpConnection implements LimitedConnection {
   requestsInFlight = 0;
   idleSince = performance.now();
-  /** The index in HttpConnections. */
-  openIndex = NOT_LISTED;
-  limitIndex = NOT_LISTED;
-  addressIndex = NOT_LISTED;
   /** Expiry of the client certificate, in milliseconds since the epoch. */
   trustedUntil = Infinity;
   /** Undefined on a Unix socket. */
   readonly address: string | undefined;
-  readonly isTls: boolean;
   /** Whether the connection was opened on the management port. */
   readonly isManagement: boolean;
-  /** Stops reading the current request body, if there is one, and answers its request with this problem. */
-  abortBody: ((problem: Problem) => void) | undefined = undefined;
 
   private isKeepAliveOff: boolean;
   private isPipelined = false;
   /** The response that is being made, or was made last; undefined if the connection is idle. Pipelined requests wait behind it. */
-  private current: ServerResponse | undefined = undefined;
+  private current: ServerResponse | undefined;
   /** The response to the request that arrived last; undefined if the connection is idle. */
-  private latest: ServerResponse | undefined = undefined;
+  private latest: ServerResponse | undefined;
+  /** Why the body of the current request will not arrive, and the reader that waits for it. */
+  private bodyFault: Problem | undefined;
+  private abortBody: ((problem: Problem) => void) | undefined;
   /** The response to bytes that could not be parsed. The connection is closed after it. */
-  private finalResponse: string | undefined = undefined;
+  private finalResponse: string | undefined;
   /** A complete response that the client has not read yet, and when a check first found it. */
-  private unread: { written: ServerResponse | Socket; since: number } | undefined = undefined;
+  private unread: { written: ServerResponse | Socket; since: number } | undefined;
 
   /** @param socket is replaced by the TLS socket after the handshake */
   constructor(
@@ -83,7 +84,6 @@ export class HttpConnection implements LimitedConnection {
     private readonly options: ConnectionOptions,
   ) {
     this.address = socket.remoteAddress;
-    this.isTls = options.isTls;
     this.isManagement = options.isManagement;
     this.isKeepAliveOff = options.isKeepAliveOff;
   }
@@ -96,38 +96,55 @@ export class HttpConnection implements LimitedConnection {
 
   /** Whether the client has shown a certificate, or may still do so in a handshake that has begun. */
   get mayHaveCertificate(): boolean {
-    if (!this.isTls) return false;
+    if (!this.options.isTls) return false;
     return !(this.socket instanceof TLSSocket) || this.socket.getPeerX509Certificate() !== undefined;
   }
 
-  /**
-   * Calls `start` when the previous response is sent. Node emits pipelined requests all at once, but a read after a write
-   * has to see it (RFC 9112 section 9.3.2). Calls `onEnd` when this response is sent, or its client has disconnected.
-   */
-  begin(response: ServerResponse, start: () => void, onEnd?: () => void): void {
+  /** Has to be called when a request arrives. */
+  begin(response: ServerResponse): void {
     this.requestsInFlight++;
     this.idleSince = performance.now();
-    // `close` can be emitted twice: by Node 24 or 26, and by startNext. `once` would cost more CPU time.
-    let hasEnded = false;
-    response.on('close', () => {
-      if (hasEnded) return;
-      hasEnded = true;
-      onEnd?.();
-      this.end();
-    });
+    response.once('close', () => this.end());
     if (this.requestsInFlight > 1) this.stopReading();
     const previous = this.latest;
     this.latest = response;
     if (this.isKeepAliveOff) response.shouldKeepAlive = false;
-    if (!previous || previous.closed) this.startNext(response, start);
-    else previous.once('close', () => this.startNext(response, start));
+    if (!previous || previous.closed) this.startNext(response);
+    else previous.once('close', () => this.startNext(response));
   }
 
   /**
-   * Closes the connection after a response whose request body is incomplete. Only the sending side is closed at first, so that
-   * the client can send the rest of the body (RFC 9112 section 9.6). That rest must be read with `dropBody`.
+   * Calls `start` when the previous response is sent. Node emits pipelined requests all at once, but a read after a write
+   * has to see it (RFC 9112 section 9.3.2).
    */
-  closeAfterBody(body: IncomingMessage, response: ServerResponse): void {
+  awaitTurn(response: ServerResponse, start: () => void): void {
+    if (this.current === response) start();
+    else response.once(TURN, start);
+  }
+
+  /** Calls back if the body of the current request is malformed or too slow, even if that was found before this call. */
+  onBodyFault(abort: (problem: Problem) => void): void {
+    if (this.bodyFault) abort(this.bodyFault);
+    else this.abortBody = abort;
+  }
+
+  /** Reports a fault to the reader of the current body. Returns false unless a request with an incomplete body awaits its response. */
+  failBody(problem: Problem): boolean {
+    const { current } = this;
+    if (!current || current.req.complete || current.headersSent) return false;
+    current.shouldKeepAlive = false;
+    this.bodyFault ??= problem;
+    this.abortBody?.(problem);
+    return true;
+  }
+
+  /**
+   * Drops the unread body of a request; call it before an error response. If the body may be large, the connection is closed after
+   * the response: only its sending side at first, so that the client can send the rest (RFC 9112 section 9.6).
+   */
+  discardBody(body: IncomingMessage, response: ServerResponse): void {
+    const { 'transfer-encoding': coding, 'content-length': length = 0 } = body.resume().headers;
+    if (body.complete || (coding === undefined && Number(length) <= MAX_DISCARDED_BYTES)) return;
     response.shouldKeepAlive = false;
     const { socket } = this;
     const closeBoth = socket.destroySoon.bind(socket);
@@ -157,18 +174,18 @@ export class HttpConnection implements LimitedConnection {
 
   close(reason: CloseReason): void {
     if (this.socket.destroyed) return;
-    this.options.closed[reason]++;
+    this.options.closed.inc({ reason });
     this.socket.destroy();
   }
 
   /** Closes the connection if its last request was before `time` (of `performance.now()`). */
   closeIfIdleSince(time: number): void {
     if (this.requestsInFlight > 0 || this.idleSince > time) return;
-    if (this.socket.writable) this.options.closed.idle++;
+    if (this.socket.writable) this.options.closed.inc({ reason: 'idle' });
     this.socket.destroySoon();
   }
 
-  /** Has to be called at intervals: a timer for each response would cost CPU time on every request. */
+  /** Has to be called at intervals. */
   closeIfSlowReader(now: number): void {
     const written = [this.socket, this.current].find(isUnread);
     if (!written) this.unread = undefined;
@@ -200,15 +217,15 @@ export class HttpConnection implements LimitedConnection {
 
   private end(): void {
     this.requestsInFlight--;
+    this.abortBody = undefined;
     this.idleSince = performance.now();
     // Without its last request and response, an idle connection needs 40 % less heap.
     if (this.latest?.closed && this.latest.req.complete) this.current = this.latest = undefined;
     if (this.requestsInFlight === 1) this.socket.resume();
     if (this.finalResponse !== undefined && this.requestsInFlight === 0) this.writeFinalResponse();
-    collectTemporaryBuffers();
   }
 
-  private startNext(response: ServerResponse, start: () => void): void {
+  private startNext(response: ServerResponse): void {
     if (response.closed) return;
     if (!this.socket.writable) {
       // Requests after the last response are dropped (RFC 9112 section 9.6). Node closes only the response that has the
@@ -219,7 +236,7 @@ export class HttpConnection implements LimitedConnection {
       this.socket.end(this.finalResponse);
     } else {
       this.current = response;
-      start();
+      response.emit(TURN);
     }
   }
 

@@ -4,25 +4,30 @@ import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'n
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { connect as connectTls } from 'node:tls';
+import { Counter } from 'prom-client';
 import { createCertificates } from '../../test/harness/certificates.js';
-import { longLivedMib } from '../../test/harness/process-memory.js';
 import type { HttpConnection } from './connection.js';
 import { ConnectionLimits } from './connection-limits.js';
 import { HttpConnections } from './connections.js';
+import { Problem } from './problem.js';
 import { createServer } from './server.js';
+
+const createConnections = () =>
+  new HttpConnections(new Counter({ name: 'closed', help: 'Closed', labelNames: ['reason'], registers: [] }));
 
 /** A connection without a server: requests are answered when the test says so. */
 function fakeConnection() {
   const methods = { destroy: jest.fn(), end: jest.fn(), pause: jest.fn(), resume: jest.fn() };
   const socket = Object.assign(new EventEmitter(), { writable: true, writableEnded: false, ...methods });
-  const connection = new HttpConnections().of({ socket: socket as unknown as Socket });
+  const connection = createConnections().of({ socket: socket as unknown as Socket });
   const send = (start = jest.fn()) => {
     const response = Object.assign(new EventEmitter(), {
       closed: false,
       writableEnded: false,
       req: { complete: true },
     });
-    connection.begin(response as unknown as ServerResponse, start);
+    connection.begin(response as unknown as ServerResponse);
+    connection.awaitTurn(response as unknown as ServerResponse, start);
     return { response, start };
   };
   return { socket, connection, send };
@@ -30,12 +35,13 @@ function fakeConnection() {
 
 /** A server that lets the listener answer each request in its turn. */
 async function listen(start: (connection: HttpConnection, ...request: Parameters<RequestListener>) => void) {
-  const connections = new HttpConnections();
+  const connections = createConnections();
   const server = createServer().listen(0, '127.0.0.1');
   connections.track(server, { isManagement: false });
   server.on('request', (request, response) => {
     const connection = connections.of(request);
-    connection.begin(response, () => start(connection, request, response));
+    connection.begin(response);
+    connection.awaitTurn(response, () => start(connection, request, response));
   });
   await once(server, 'listening');
   return { connections, server, port: (server.address() as AddressInfo).port };
@@ -119,7 +125,7 @@ describe('the end of a TLS handshake', () => {
   beforeEach(async () => {
     const [cert, key] = [readFileSync(files.serverCertificate), readFileSync(files.serverKey)];
     server = createServer({ cert, key, ca, requestCert: true });
-    connections = new HttpConnections();
+    connections = createConnections();
     connections.track(server, { isManagement: false });
     await once(server.listen(0, host), 'listening');
   });
@@ -175,19 +181,39 @@ describe('the end of a TLS handshake', () => {
   });
 });
 
-it('keeps no closed connection in memory', () => {
+it('forgets a closed connection', () => {
   const server = new EventEmitter();
-  const limits = new ConnectionLimits(100, 50);
-  new HttpConnections().track(server as Server, { limits, isManagement: false });
-  const open: EventEmitter[] = [];
-  const accept = (i: number): void => {
-    open[i % 32]?.emit('close');
-    const socket = new EventEmitter();
-    const fields = Array<number>(100).fill(0.5);
-    server.emit('connection', Object.assign(socket, { remoteAddress: '10.0.0.1', fields }));
-    open[i % 32] = socket;
-  };
-  expect(longLivedMib(50_000, accept)).toBeLessThan(5);
+  const connections = createConnections();
+  connections.track(server as Server, { limits: new ConnectionLimits(100, 50), isManagement: false });
+  const socket = Object.assign(new EventEmitter(), { remoteAddress: '10.0.0.1' });
+  server.emit('connection', socket);
+  expect(connections.count).toBe(1);
+  socket.emit('close');
+  expect(connections.count).toBe(0);
+});
+
+describe('a fault in a body', () => {
+  const problem = new Problem('request_timeout');
+
+  it.each(['before', 'after'])('reaches a reader that starts %s it', (order) => {
+    const { connection, send } = fakeConnection();
+    const abort = jest.fn();
+    send().response.req.complete = false;
+    if (order === 'before') connection.onBodyFault(abort);
+    expect(connection.failBody(problem)).toBe(true);
+    if (order === 'after') connection.onBodyFault(abort);
+    expect(abort.mock.calls).toEqual([[problem]]);
+  });
+
+  it('does not reach the reader of the request before', () => {
+    const { connection, send } = fakeConnection();
+    const abort = jest.fn();
+    send();
+    connection.onBodyFault(abort);
+    send().response.req.complete = false;
+    expect(connection.failBody(problem)).toBe(false);
+    expect(abort).not.toHaveBeenCalled();
+  });
 });
 
 describe('a connection', () => {
@@ -231,7 +257,7 @@ describe('a connection', () => {
 
   it('waits once for the rest of a discarded body, however often idle connections are closed', async () => {
     const { connections, server, port } = await listen((connection, request, response) => {
-      connection.closeAfterBody(request, response);
+      connection.discardBody(request, response);
       response.end();
     });
     const client = connect({ port, host: '127.0.0.1', allowHalfOpen: true }).resume();

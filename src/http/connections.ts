@@ -2,9 +2,10 @@ import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { Injectable } from '@nestjs/common';
-import { CLOSE_REASONS, type CloseReason, HttpConnection } from './connection.js';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import type { Counter } from 'prom-client';
+import { CLOSE_REASONS, HttpConnection } from './connection.js';
 import type { ConnectionLimits } from './connection-limits.js';
-import { addTo, removeFrom } from './transient-items.js';
 
 /** Idle connections are closed after this time, in milliseconds. Proxies should close theirs earlier. */
 const MAX_IDLE_MS = 72_000;
@@ -16,18 +17,16 @@ const MAX_IDLE_MS = 72_000;
 const UNTRUSTED_IDLE_MS = 5_000;
 const UNTRUSTED_MS = 9_000;
 
-/**
- * Property of a socket. V8 would keep the values of a `WeakMap`, and so all closed connections, until the next major garbage
- * collection.
- */
-const CONNECTION = Symbol('connection');
+const CONNECTIONS = new WeakMap<Socket, HttpConnection>();
 
-type ClientSocket = Socket & { [CONNECTION]?: HttpConnection };
+export function isOnManagementPort({ socket }: { socket: Socket }): boolean {
+  return CONNECTIONS.get(socket)?.isManagement ?? false;
+}
 
 /** `_parent` is the TCP socket. Node.js does not document it, but a search by addresses would miss a socket after a reset. */
-type SecureSocket = TLSSocket & ClientSocket & { _parent: ClientSocket };
+type SecureSocket = TLSSocket & { _parent: Socket };
 
-interface PortOptions {
+export interface PortOptions {
   limits?: ConnectionLimits;
   isManagement: boolean;
 }
@@ -38,18 +37,21 @@ interface PortOptions {
  */
 @Injectable()
 export class HttpConnections {
-  /** How many connections the service has closed. */
-  readonly closed = Object.fromEntries(CLOSE_REASONS.map((each) => [each, 0])) as Record<CloseReason, number>;
-  private readonly open: HttpConnection[] = [];
+  private readonly open = new Set<HttpConnection>();
   private isKeepAliveOff = false;
+
+  /** @param closed counts the connections that the service has closed */
+  constructor(@InjectMetric('kask_http_connections_closed_total') readonly closed: Counter<'reason'>) {
+    for (const reason of CLOSE_REASONS) closed.inc({ reason }, 0);
+  }
 
   /** Includes connections during their TLS handshake. */
   get count(): number {
-    return this.open.length;
+    return this.open.size;
   }
 
   get requestsInFlight(): number {
-    return this.open.reduce((sum, connection) => sum + connection.requestsInFlight, 0);
+    return [...this.open].reduce((sum, connection) => sum + connection.requestsInFlight, 0);
   }
 
   /** Adds the connections of a server that does not listen yet. */
@@ -61,13 +63,13 @@ export class HttpConnections {
   }
 
   /** The connection of a request. */
-  of({ socket }: { socket: ClientSocket }): HttpConnection {
-    return socket[CONNECTION] ?? this.add(socket, 'encrypted' in socket, { isManagement: false });
+  of({ socket }: { socket: Socket }): HttpConnection {
+    return CONNECTIONS.get(socket) ?? this.add(socket, 'encrypted' in socket, { isManagement: false });
   }
 
   /** Whether the connection is open for requests. With TLS it is not before the end of the handshake. */
-  has(socket: ClientSocket): boolean {
-    return socket[CONNECTION] !== undefined;
+  has(socket: Socket): boolean {
+    return CONNECTIONS.has(socket);
   }
 
   /** The next response on each connection closes it, so that clients connect again, to another instance. */
@@ -87,7 +89,6 @@ export class HttpConnections {
 
   /** Closes idle, slow and no longer trusted connections. Has to be called every second. */
   closeOverdue(): void {
-    // The loop blocks requests, so it does not read the clocks for each connection.
     const now = performance.now();
     const unixMs = Date.now();
     for (const connection of this.open) {
@@ -114,20 +115,20 @@ export class HttpConnections {
     }
   }
 
-  private add(socket: ClientSocket, isTls: boolean, { limits, isManagement }: PortOptions): HttpConnection {
+  private add(socket: Socket, isTls: boolean, { limits, isManagement }: PortOptions): HttpConnection {
     const connection = new HttpConnection(socket, {
       isTls,
       isManagement,
       isKeepAliveOff: this.isKeepAliveOff,
       closed: this.closed,
     });
-    socket[CONNECTION] = connection;
+    CONNECTIONS.set(socket, connection);
     if (limits && !limits.admit(connection)) {
       connection.close('refused');
     } else if (!socket.closed) {
-      addTo(this.open, connection, 'openIndex');
+      this.open.add(connection);
       socket.on('close', () => {
-        removeFrom(this.open, connection, 'openIndex');
+        this.open.delete(connection);
         limits?.remove(connection);
       });
     }
@@ -137,7 +138,7 @@ export class HttpConnections {
   private endHandshake(socket: SecureSocket): void {
     const connection = this.of({ socket: socket._parent });
     connection.socket = socket;
-    socket[CONNECTION] = connection;
+    CONNECTIONS.set(socket, connection);
     const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined;
     // Node also sets `authorized` if a client resumes a session of TLS 1.3 in which it had shown no certificate.
     socket.authorized = certificate !== undefined;

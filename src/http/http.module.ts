@@ -1,19 +1,21 @@
-import { Global, Module } from '@nestjs/common';
+import { Module } from '@nestjs/common';
 import { APP_FILTER } from '@nestjs/core';
 import { HttpConnections } from './connections.js';
-import { NestRouter } from './nest-router.js';
+import { HttpHooks } from './http-hooks.js';
+import { httpMetrics } from './http.metrics.js';
 import { ProblemFilter } from './problem.filter.js';
 import { BaseUri } from './request-target.js';
 import { HttpServers } from './servers.js';
 
-@Global()
+/** The servers and their connections, the rules of HTTP, and error responses. */
 @Module({
   providers: [
     BaseUri,
     HttpConnections,
+    HttpHooks,
     HttpServers,
-    NestRouter,
     { provide: APP_FILTER, useClass: ProblemFilter },
+    ...httpMetrics,
   ],
   exports: [BaseUri, HttpConnections],
 })

@@ -1,5 +1,6 @@
 import { HttpException } from '@nestjs/common';
 import { stackWithoutMessage } from '../logging/error-stack.js';
+import { StorageError } from '../modules/storage/storage-error.js';
 
 export const PROBLEM_TYPES = 'https://www.mediawiki.org/wiki/Kask/errors/';
 
@@ -49,17 +50,12 @@ export const NOTHING_AT_PATH = 'There is nothing at this path';
 
 /** An error response (RFC 9457). Clients see its detail and headers, so they must not contain a session key. */
 export class Problem extends Error {
-  /** The document up to the `instance`, the only member that differs between requests. */
-  private readonly head: string;
-
   constructor(
     readonly problem: ProblemName,
     readonly detail: string = PROBLEMS[problem].detail,
     readonly headers: Readonly<Record<string, string>> = {},
   ) {
     super(detail);
-    const { title } = PROBLEMS[problem];
-    this.head = JSON.stringify({ type: PROBLEM_TYPES + problem, title, detail }).slice(0, -1);
   }
 
   get status(): number {
@@ -68,13 +64,16 @@ export class Problem extends Error {
 
   /** The JSON document; `instance` is a URI reference. */
   document(instance: string): string {
-    return `${this.head},"instance":${JSON.stringify(instance)}}\n`;
+    const { problem, detail } = this;
+    const { title } = PROBLEMS[problem];
+    return `${JSON.stringify({ type: PROBLEM_TYPES + problem, title, detail, instance })}\n`;
   }
 }
 
 /** Maps any error to the response that the client gets. */
 export function toProblem(error: unknown): Problem {
   if (error instanceof Problem) return error;
+  if (error instanceof StorageError) return problemOfStorage(error);
   const status = statusOf(error);
   if (status === 404) return new Problem('not_found', NOTHING_AT_PATH);
   const isClientError = status >= 400 && status < 500;
@@ -86,6 +85,12 @@ export function toProblem(error: unknown): Problem {
 /** The reason for the log. The message of an unexpected error may contain a session key, so only its location is logged. */
 export function reasonFor(error: unknown, problem: Problem): string {
   return problem.problem === 'server_error' ? stackWithoutMessage(error) : problem.detail;
+}
+
+/** Each kind of StorageError is also the name of a problem. */
+function problemOfStorage({ kind, reason }: StorageError): Problem {
+  const { status, detail } = PROBLEMS[kind];
+  return new Problem(kind, `${detail}: ${reason}`, status === 503 ? { 'retry-after': '1' } : {});
 }
 
 /** Errors of Fastify have the status in `statusCode`. */

@@ -1,8 +1,12 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage } from 'node:http';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { Problem } from './problem.js';
 
 /** The default of Envoy and Apache. Each field costs much more memory than its bytes. */
 export const MAX_HEADER_FIELDS = 100;
+
+/** In the order of the header `Allow`. */
+const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'];
 
 /** A name, an address or an address in brackets, and a port (RFC 9110 section 4.2.3). */
 const HOST = /^[\w.~!$&'()*+,;=%:[\]-]*$/;
@@ -11,9 +15,12 @@ const HOST = /^[\w.~!$&'()*+,;=%:[\]-]*$/;
  * Checks the rules of HTTP that Node leaves to the application, and throws a Problem if the request breaks one. Such a
  * request closes its connection: a proxy may have read it in another way, and request smuggling would follow.
  */
-export function validateRequest(request: IncomingMessage, response: ServerResponse): void {
+export function validateRequest(
+  { raw: request, originalUrl }: FastifyRequest,
+  { raw: response }: FastifyReply,
+): void {
   const hasTooManyFields = request.rawHeaders.length > 2 * MAX_HEADER_FIELDS;
-  const fault = faultOf(request) ?? hostFault(request);
+  const fault = faultOf(request, originalUrl) ?? hostFault(request);
   if (hasTooManyFields || fault !== undefined) {
     response.shouldKeepAlive = false;
     throw hasTooManyFields ? new Problem('headers_too_large') : new Problem('bad_request', fault);
@@ -22,11 +29,19 @@ export function validateRequest(request: IncomingMessage, response: ServerRespon
   if (request.headers.upgrade !== undefined) response.shouldKeepAlive = false;
 }
 
-function faultOf({ httpVersion, headers, url }: IncomingMessage): string | undefined {
+/** Throws the 405 if the path has routes, but none for the method of the request. */
+export function refuseMethod({ server, method, url }: FastifyRequest, path = url): void {
+  const allowed = METHODS.filter((each) => server.findRoute({ method: each, url: path }));
+  if (allowed.length === 0 || allowed.includes(method)) return;
+  const allow = allowed.join(', ');
+  throw new Problem('method_not_allowed', `${method} is not allowed; ${allow} are`, { allow });
+}
+
+function faultOf({ httpVersion, headers }: IncomingMessage, target: string): string | undefined {
   // Node also accepts `HTTP/2.0`, and a request line without a version as in HTTP/0.9.
   if (httpVersion !== '1.1' && httpVersion !== '1.0') return 'The request is neither HTTP/1.1 nor HTTP/1.0';
   // RFC 9112 section 3.2 allows none. A proxy may remove it and ask for another key than its client did.
-  if (url?.includes('#')) return 'The request target has a fragment';
+  if (target.includes('#')) return 'The request target has a fragment';
   // RFC 9112 section 6.1. Node undoes `chunked` only, ignores an empty list, and accepts codings in HTTP/1.0.
   const coding = headers['transfer-encoding'];
   if (coding === undefined) return undefined;
@@ -36,11 +51,7 @@ function faultOf({ httpVersion, headers, url }: IncomingMessage): string | undef
 
 /** HTTP/1.1 requires one Host, and no version allows more (RFC 9112 section 3.2). `headers` has only the first of several. */
 function hostFault({ httpVersion, rawHeaders, headers }: IncomingMessage): string | undefined {
-  let hosts = 0;
-  for (let i = 0; i < rawHeaders.length; i += 2) {
-    const name = rawHeaders[i] as string;
-    if (name.length === 4 && name.toLowerCase() === 'host') hosts++;
-  }
+  const hosts = rawHeaders.filter((name, i) => i % 2 === 0 && name.toLowerCase() === 'host').length;
   if (hosts > 1) return 'The request has more than one Host header';
   if (hosts === 0) return httpVersion === '1.1' ? 'The request has no Host header' : undefined;
   return HOST.test(headers.host as string) ? undefined : 'The Host header is not a valid host';

@@ -1,6 +1,12 @@
+import type { IncomingMessage } from 'node:http';
 import { Injectable } from '@nestjs/common';
+import type { FastifyRequest } from 'fastify';
 import { namespacesOf } from '../config/namespaces.js';
 import { Settings } from '../config/settings.js';
+import { isOnManagementPort } from './connections.js';
+
+/** The path of SessionsController in the router. Clients use a `base_uri` in its place. */
+export const SESSIONS_PATH = '/sessions/';
 
 /** Endpoints that take precedence over session keys if `base_uri` is `/`. */
 const OTHER_ENDPOINTS = new Set(['/healthz', '/healthz/live', '/healthz/ready', '/metrics', '/openapi']);
@@ -12,10 +18,7 @@ export interface SessionTarget {
   readonly rest: string;
 }
 
-/**
- * Recognizes requests for sessions by the request target as it was sent (RFC 9112 section 3.2). A router would decode `%2F`
- * before it matches, and reject `%zz` before the request is counted.
- */
+/** Recognizes requests for sessions by the request target as it was sent (RFC 9112 section 3.2). */
 @Injectable()
 export class BaseUri {
   private readonly baseUris: readonly string[];
@@ -26,7 +29,25 @@ export class BaseUri {
     this.showsPaths = settings.problem_instance === 'path';
   }
 
-  /** Returns nothing for requests that are not for a session. */
+  /** Returns nothing for requests that are not for a session, and so for all on the management port. */
+  targetOf({ raw, originalUrl }: Pick<FastifyRequest, 'raw' | 'originalUrl'>): SessionTarget | undefined {
+    return isOnManagementPort(raw) ? undefined : this.split(originalUrl);
+  }
+
+  /**
+   * The path that Fastify routes. Every base URI becomes SESSIONS_PATH. The key is encoded once more, because the router decodes it,
+   * and would refuse `%zz` before the request is counted.
+   */
+  routerPathOf(raw: IncomingMessage): string {
+    const originalUrl = raw.url as string;
+    const target = this.targetOf({ raw, originalUrl });
+    if (target) return SESSIONS_PATH + target.rest.replaceAll('%', '%25');
+    // Fastify runs no hooks for targets such as `*`.
+    const path = pathOf(originalUrl);
+    return path.startsWith('/') ? path : '/';
+  }
+
+  /** Returns nothing for a request target outside the base URIs. */
   split(target: string): SessionTarget | undefined {
     const path = pathOf(target);
     const baseUri = this.baseUris.find((each) => path.startsWith(each));
@@ -56,7 +77,7 @@ export function withoutQuery(target: string): string {
 }
 
 /** Proxies may send the absolute form, `http://host/path`. */
-export function pathOf(target: string): string {
+function pathOf(target: string): string {
   if (target.startsWith('/')) return target;
   const scheme = target.indexOf('://');
   if (scheme === -1) return target;

@@ -1,13 +1,15 @@
 import { constants } from 'node:crypto';
-import type { Server } from 'node:http';
 import type { SecureContextOptions, Server as TlsServer, TlsOptions } from 'node:tls';
-import type { Logger } from 'pino';
+import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import { HttpAdapterHost } from '@nestjs/core';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { PinoLogger } from 'nestjs-pino';
+import type { Counter, Gauge } from 'prom-client';
 import { FileWatch } from '../config/file-watch.js';
-import type { TlsSettings } from '../config/settings.js';
+import { Settings, type TlsSettings } from '../config/settings.js';
 import { Findings } from '../config/findings.js';
 import { expiriesOf, readTlsFiles, revocationListBlocks, type TlsFiles } from '../config/tls-files.js';
-import { type Metrics, samplesBy } from '../modules/metrics/metrics.js';
-import type { HttpConnections } from './connections.js';
+import { HttpConnections } from './connections.js';
 
 /**
  * Mozilla's "intermediate" configuration (https://wiki.mozilla.org/Security/Server_Side_TLS) without DHE. Every suite has
@@ -25,71 +27,78 @@ const CIPHERS = [
   'ECDHE-RSA-CHACHA20-POLY1305',
 ].join(':');
 
-/** The TLS options of the server, and the reload of its certificates, key and revocation lists. */
-export class ServerTls {
+/** The options of the server that never change. ServerTls adds the others. */
+export function tlsOptions({ client_auth = 'none' }: TlsSettings): TlsOptions {
+  return {
+    requestCert: client_auth !== 'none',
+    rejectUnauthorized: client_auth === 'required',
+    // Node would copy `ALPNProtocols` for each connection, and that copy keeps 8 KiB of the buffer pool in memory.
+    ALPNCallback: ({ protocols }) => protocols.find((protocol) => protocol === 'http/1.1'),
+  };
+}
+
+/** Gives the server its certificates, key and revocation lists, and reloads them for new connections when the files change. */
+@Injectable()
+export class ServerTls implements OnModuleInit, OnApplicationShutdown {
+  private readonly settings: TlsSettings;
   private readonly watch: FileWatch;
-  private readonly reloads = { ok: 0, failed: 0 };
-  private areFilesValid = true;
   private files: TlsFiles;
 
   constructor(
-    private readonly settings: TlsSettings,
-    metrics: Metrics,
+    { tls }: Settings,
+    private readonly adapterHost: HttpAdapterHost,
+    private readonly connections: HttpConnections,
+    private readonly logger: PinoLogger,
+    @InjectMetric('kask_tls_reloads_total') private readonly reloads: Counter<'result'>,
+    @InjectMetric('kask_tls_files_invalid') private readonly areFilesInvalid: Gauge,
+    @InjectMetric('kask_tls_expiry_timestamp_seconds') private readonly expiries: Gauge<'file'>,
   ) {
-    const { cert, key, client_ca, client_crl } = settings;
+    this.settings = tls as TlsSettings;
+    const { cert, key, client_ca, client_crl } = this.settings;
     this.watch = new FileWatch([cert, key, client_ca, client_crl].filter((path) => path !== undefined));
     const { files, faults } = this.read();
     // The files were valid when the settings were loaded.
     if (!files) throw new Error(`the TLS files have changed and are invalid: ${faults.join('; ')}`);
     this.files = files;
-
-    metrics.counts('kask_tls_reloads_total', 'Reloads of changed TLS files, by result', () =>
-      samplesBy('result', this.reloads),
-    );
-    metrics.gauge('kask_tls_files_invalid', '1 while changed TLS files are invalid, and not used', () =>
-      this.areFilesValid ? 0 : 1,
-    );
-    metrics.gauge(
-      'kask_tls_expiry_timestamp_seconds',
-      'Unix time when the first certificate or revocation list of a file expires',
-      () => [...expiriesOf(this.files)].map(([file, ms]) => ({ labels: { file }, value: ms / 1_000 })),
-    );
+    for (const result of ['ok', 'failed']) reloads.inc({ result }, 0);
   }
 
-  get options(): TlsOptions {
-    const { client_auth = 'none' } = this.settings;
-    return {
-      ...this.contextOptions(),
-      requestCert: client_auth !== 'none',
-      rejectUnauthorized: client_auth === 'required',
-      // Node would copy `ALPNProtocols` for each connection, and that copy keeps 8 KiB of the buffer pool in memory.
-      ALPNCallback: ({ protocols }) => protocols.find((protocol) => protocol === 'http/1.1'),
-    };
+  onModuleInit(): void {
+    this.apply();
+    this.watch.follow(() => this.reload());
   }
 
-  /**
-   * Reloads the files when they change, for new connections. Each secure context has its own keys for session tickets, so a
-   * ticket does not outlive the files that it was issued under.
-   */
-  reloadFor(server: Server, connections: HttpConnections, logger: Logger): void {
-    this.watch.follow(() => {
-      const { files, faults, warnings } = this.read();
-      this.areFilesValid = files !== undefined;
-      if (!files) {
-        this.reloads.failed++;
-        logger.error({ reasons: faults }, 'changed TLS files are invalid, and the previous ones stay in use');
-        return;
-      }
-      const previous = this.files;
-      if (Object.entries(previous).every(([name, pem]) => files[name as keyof TlsFiles] === pem)) return;
-      this.files = files;
-      (server as unknown as TlsServer).setSecureContext(this.contextOptions());
-      this.reloads.ok++;
-      for (const warning of warnings) logger.warn(warning);
-      logger.info('TLS files reloaded');
-      const isTrustChanged = files.clientCa !== previous.clientCa || files.clientCrl !== previous.clientCrl;
-      if (isTrustChanged) connections.closeAuthenticated();
-    });
+  onApplicationShutdown(): void {
+    this.watch.close();
+  }
+
+  private reload(): void {
+    const { files, faults, warnings } = this.read();
+    this.areFilesInvalid.set(files ? 0 : 1);
+    if (!files) {
+      this.reloads.inc({ result: 'failed' });
+      this.logger.error(
+        { reasons: faults },
+        'changed TLS files are invalid, and the previous ones stay in use',
+      );
+      return;
+    }
+    const previous = this.files;
+    if (Object.entries(previous).every(([name, pem]) => files[name as keyof TlsFiles] === pem)) return;
+    this.files = files;
+    this.apply();
+    this.reloads.inc({ result: 'ok' });
+    for (const warning of warnings) this.logger.warn(warning);
+    this.logger.info('TLS files reloaded');
+    const isTrustChanged = files.clientCa !== previous.clientCa || files.clientCrl !== previous.clientCrl;
+    if (isTrustChanged) this.connections.closeAuthenticated();
+  }
+
+  /** Each secure context has its own keys for session tickets, so a ticket does not outlive the files that it was issued under. */
+  private apply(): void {
+    (this.adapterHost.httpAdapter.getHttpServer() as TlsServer).setSecureContext(this.contextOptions());
+    this.expiries.reset();
+    for (const [file, ms] of expiriesOf(this.files)) this.expiries.set({ file }, ms / 1_000);
   }
 
   private read() {

@@ -31,7 +31,7 @@ export function clientErrorHandler(connections: HttpConnections, logger: Logger)
     const { code = '' } = error;
     const tlsFault = isTlsError(code) ? code : connections.has(socket) ? undefined : certificateFault(socket);
     if (tlsFault !== undefined) {
-      connections.closed.tls++;
+      connections.closed.inc({ reason: 'tls' });
       handshakeLines.warn({ msg: 'TLS handshake failed', reason: tlsFault });
       return void socket.destroy();
     }
@@ -43,9 +43,9 @@ export function clientErrorHandler(connections: HttpConnections, logger: Logger)
     // A client that is just sending its first request would take a response for the answer to it.
     if (code === TIMEOUT && socket.bytesRead === 0) return connection.close(reason);
     // The fault is in the body of a request, which is answered like any other.
-    if (connection.abortBody) return connection.abortBody(problem);
+    if (connection.failBody(problem)) return;
     if (!connection.sendFinalResponse(responseText(problem))) return;
-    connections.closed[reason]++;
+    connections.closed.inc({ reason });
     requestLines.warn({
       msg: 'invalid HTTP request',
       status: problem.status,

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type DynamicModule, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { LoggerModule } from 'nestjs-pino';
 import { Settings } from '../../config/settings.js';
 import { createLogger } from '../../logging/logger.js';
+import { LoggingModule } from '../../logging/logging.module.js';
 import { MetricsModule } from '../../modules/metrics/metrics.module.js';
 import { Namespaces } from '../../modules/namespaces/namespaces.js';
 import { NamespacesModule } from '../../modules/namespaces/namespaces.module.js';
@@ -19,14 +19,14 @@ const RETRY_MS = 250;
 class ImportModule {
   static with(settings: Settings): DynamicModule {
     const logger = createLogger({ ...settings, log_level: 'warning' }, process.stderr);
+    const storage = StorageModule.register(settings.storage);
     return {
       module: ImportModule,
       global: true,
       imports: [
-        LoggerModule.forRoot({ pinoHttp: { logger }, forRoutes: [] }),
+        LoggingModule.forRoot({ logger }),
         MetricsModule,
-        StorageModule.register(settings.storage),
-        NamespacesModule,
+        NamespacesModule.register(settings, storage),
       ],
       providers: [{ provide: Settings, useValue: settings }],
       exports: [Settings],

@@ -1,11 +1,21 @@
-import { Global, Module } from '@nestjs/common';
+import { Module } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
+import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
+import { HttpModule } from '../../http/http.module.js';
 import { AccessGuard } from './access.guard.js';
 import { AuthorizationReload } from './authorization-reload.js';
 
-@Global()
 @Module({
-  providers: [AccessGuard, AuthorizationReload, { provide: APP_GUARD, useExisting: AccessGuard }],
-  exports: [AccessGuard],
+  imports: [HttpModule],
+  providers: [
+    AccessGuard,
+    AuthorizationReload,
+    { provide: APP_GUARD, useExisting: AccessGuard },
+    makeCounterProvider({
+      name: 'kask_access_refused_total',
+      help: 'Requests refused because the client is unknown or lacks the permission',
+      labelNames: ['problem'],
+    }),
+  ],
 })
 export class AccessModule {}

@@ -30,13 +30,9 @@ interface Peer {
   cachedBytes: number;
 }
 
-/** Property of a socket. */
-const PEER = Symbol('peer');
-
-type ClientSocket = Socket & { [PEER]?: Peer };
-
 /** Identifies the clients of requests: once for each connection, and for a proxy once for each header. */
 export class ClientIdentification {
+  private readonly peers = new WeakMap<Socket, Peer>();
   private permissions: Permissions;
 
   constructor(private readonly settings: Pick<Settings, 'authorization' | 'listen_socket'>) {
@@ -44,9 +40,9 @@ export class ClientIdentification {
   }
 
   clientOf(request: IncomingMessage): Client {
-    const socket: ClientSocket = request.socket;
-    if (socket[PEER]?.permissions !== this.permissions) socket[PEER] = this.identify(request);
-    const peer = socket[PEER];
+    let peer = this.peers.get(request.socket);
+    if (peer?.permissions !== this.permissions)
+      this.peers.set(request.socket, (peer = this.identify(request)));
     // Node.js joins repeated header fields into one string.
     const header = request.headers['x-forwarded-client-cert'] as string | undefined;
     if (!peer.isProxy || header === undefined) return peer.client;

@@ -40,14 +40,15 @@ describe('Permissions', () => {
     ['xdewiki:', false],
   ])('compares the key %s with the prefixes of a client: %p', (key, expected) => {
     const client = { may: ['read' as const], keys: ['enwiki:MWSession:', 'dewiki:'] };
-    const session = { key, namespace: 'other' };
+    const session = { key, namespace: { name: 'other' } };
     expect(isAllowed(client, 'read', session)).toBe(expected);
     expect(isAllowed(may('read'), 'read', session)).toBe(true);
   });
 
   it('compares the namespace with those of a client', () => {
     const client = { may: ['read' as const], namespaces: ['echo'] };
-    const isAllowedIn = (namespace: string): boolean => isAllowed(client, 'read', { key: 'a', namespace });
+    const isAllowedIn = (name: string): boolean =>
+      isAllowed(client, 'read', { key: 'a', namespace: { name } });
     expect([isAllowedIn('echo'), isAllowedIn('other')]).toEqual([true, false]);
   });
 

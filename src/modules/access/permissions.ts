@@ -35,7 +35,7 @@ export class Permissions {
 
 export interface RequestedSession {
   readonly key: string;
-  readonly namespace: string;
+  readonly namespace: { readonly name: string };
 }
 
 export function isAllowed(
@@ -46,7 +46,7 @@ export function isAllowed(
   if (!may.includes(permission)) return false;
   if (!session) return true;
   const isOwnKey = keys?.some((prefix) => session.key.startsWith(prefix)) ?? true;
-  return isOwnKey && (namespaces?.includes(session.namespace) ?? true);
+  return isOwnKey && (namespaces?.includes(session.namespace.name) ?? true);
 }
 
 /** The path of a URI is case-sensitive, a DNS name is not. */

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { Controller, Get, Header } from '@nestjs/common';
 import { Settings } from '../../config/settings.js';
+import { Public } from '../access/access.decorators.js';
 import { apiReference } from './api-reference.js';
 import { OWN_DOCUMENT, withBaseUri } from './openapi.controller.js';
 
@@ -11,6 +12,7 @@ const CONTENT_SECURITY_POLICY =
 
 /** Serves the page at /docs. */
 @Controller('docs')
+@Public()
 export class DocsPageController {
   private readonly html: string;
   private readonly css = read('page.css');

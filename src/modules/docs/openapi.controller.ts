@@ -2,12 +2,14 @@ import { readFileSync } from 'node:fs';
 import { Controller, Get, Header } from '@nestjs/common';
 import { installedFile } from '../../config/build-info.js';
 import { Settings } from '../../config/settings.js';
+import { Public } from '../access/access.decorators.js';
 
 /** test/e2e/openapi.e2e-spec.ts compares this document with the running service. */
 export const OWN_DOCUMENT = installedFile('openapi/kask.yaml');
 
 /** Serves the OpenAPI document: our own, or the one that `openapi_spec` names. */
 @Controller('openapi')
+@Public()
 export class OpenapiController {
   private readonly document: string;
 

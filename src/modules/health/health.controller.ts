@@ -1,15 +1,16 @@
 import {
+  All,
   type ArgumentsHost,
   Catch,
   Controller,
   type ExceptionFilter,
-  Get,
   ServiceUnavailableException,
   UseFilters,
 } from '@nestjs/common';
 import { HealthCheck, type HealthCheckResult, HealthCheckService } from '@nestjs/terminus';
 import type { FastifyReply } from 'fastify';
 import { type BuildInfo, buildInfo } from '../../config/build-info.js';
+import { Public } from '../access/access.decorators.js';
 import { Readiness } from './readiness.js';
 import { type StorageState, StorageProbe } from './storage-probe.js';
 
@@ -21,7 +22,9 @@ class HealthReportFilter implements ExceptionFilter<ServiceUnavailableException>
   }
 }
 
+/** Answers every method, because load balancers also send OPTIONS and others. */
 @Controller('healthz')
+@Public()
 @UseFilters(HealthReportFilter)
 export class HealthController {
   constructor(
@@ -31,20 +34,20 @@ export class HealthController {
   ) {}
 
   /** Always 200, like the Go service. The state of the storage is that of the last probe. */
-  @Get()
+  @All()
   describe(): BuildInfo & { storage: StorageState } {
     return { ...buildInfo, storage: this.storage.state };
   }
 
   /** 200 if the process answers. An outage of Cassandra must not restart every pod, so the storage is not checked. */
-  @Get('live')
+  @All('live')
   @HealthCheck()
   live(): Promise<HealthCheckResult> {
     return this.health.check([]);
   }
 
   /** 200 if the service should get requests, 503 with the reasons otherwise. */
-  @Get('ready')
+  @All('ready')
   @HealthCheck()
   ready(): Promise<HealthCheckResult> {
     return this.health.check(this.readiness.checks);

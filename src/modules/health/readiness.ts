@@ -2,10 +2,11 @@ import { stat } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, type OnApplicationBootstrap } from '@nestjs/common';
 import { type HealthIndicatorResult, HealthIndicatorService } from '@nestjs/terminus';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
+import type { Gauge } from 'prom-client';
 import { Settings } from '../../config/settings.js';
 import { HttpConnections } from '../../http/connections.js';
-import { Metrics } from '../metrics/metrics.js';
 import { StorageProbe } from './storage-probe.js';
 
 /** `depool_file` is checked, not watched for changes: after a missed change the service would stay depooled. */
@@ -28,9 +29,9 @@ export class Readiness implements OnApplicationBootstrap {
     private readonly connections: HttpConnections,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
-    metrics: Metrics,
+    @InjectMetric('kask_pooled') private readonly pooled: Gauge,
   ) {
-    metrics.gauge('kask_pooled', '0 while the file depool_file exists', () => (this.isDepooled ? 0 : 1));
+    pooled.set(1);
   }
 
   /** The health checks for Terminus. */
@@ -87,6 +88,7 @@ export class Readiness implements OnApplicationBootstrap {
   private setDepooled(isDepooled: boolean, file: string): void {
     if (isDepooled === this.isDepooled || this.isShuttingDown) return;
     this.isDepooled = isDepooled;
+    this.pooled.set(isDepooled ? 0 : 1);
     if (isDepooled) {
       this.connections.disableKeepAlive();
       this.logger.warn({ file }, 'depooled: not ready, still serving');

@@ -1,6 +1,5 @@
 import type { PinoLogger } from 'nestjs-pino';
-import { Registry } from 'prom-client';
-import { Metrics } from '../metrics/metrics.js';
+import { Gauge } from 'prom-client';
 import { StorageError } from '../storage/storage-error.js';
 import type { SessionStore } from '../storage/session-store.js';
 import { StorageProbe } from './storage-probe.js';
@@ -11,25 +10,24 @@ const failWith = (reason: string) => () => Promise.reject(new StorageError('unav
 describe('StorageProbe', () => {
   const store = { probe: jest.fn(succeed) };
   let lines: object[];
-  let registry: Registry;
+  let up: Gauge;
   let probe: StorageProbe;
 
   beforeEach(() => {
     jest.useFakeTimers();
     store.probe.mockClear().mockImplementation(succeed);
     lines = [];
-    registry = new Registry();
+    up = new Gauge({ name: 'up', help: 'Up', registers: [] });
     const log = (line: object): void => void lines.push(line);
     const logger = { error: log, info: log } as unknown as PinoLogger;
-    probe = new StorageProbe(store as unknown as SessionStore, new Metrics(registry), logger);
+    probe = new StorageProbe(store as unknown as SessionStore, up, logger);
   });
   afterEach(() => {
     probe.onApplicationShutdown();
     jest.useRealTimers();
   });
 
-  const isUpInMetrics = async () =>
-    (await registry.getSingleMetric('kask_storage_up')?.get())?.values[0]?.value;
+  const isUpInMetrics = async () => (await up.get()).values[0]?.value;
 
   it('knows the state after the start, with the cause of a failure', async () => {
     expect(probe.state).toEqual({ up: false, reason: 'storage has not answered yet' });
@@ -39,7 +37,7 @@ describe('StorageProbe', () => {
 
     const error = new StorageError('unavailable', 'away', { cause: new Error('node 1 refused') });
     store.probe.mockRejectedValue(error);
-    const other = new StorageProbe(store as unknown as SessionStore, new Metrics(new Registry()), {
+    const other = new StorageProbe(store as unknown as SessionStore, up, {
       error: jest.fn(),
     } as unknown as PinoLogger);
     await other.onApplicationBootstrap();

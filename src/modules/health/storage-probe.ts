@@ -1,7 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
-import { Metrics } from '../metrics/metrics.js';
+import type { Gauge } from 'prom-client';
 import { SessionStore } from '../storage/session-store.js';
 import { StorageError } from '../storage/storage-error.js';
 
@@ -33,13 +34,9 @@ export class StorageProbe implements OnApplicationBootstrap, OnApplicationShutdo
 
   constructor(
     private readonly store: SessionStore,
-    metrics: Metrics,
+    @InjectMetric('kask_storage_up') private readonly up: Gauge,
     private readonly logger: PinoLogger,
-  ) {
-    metrics.gauge('kask_storage_up', '1 if the last probe of the storage succeeded', () =>
-      this.latest?.up ? 1 : 0,
-    );
-  }
+  ) {}
 
   /** Runs before the servers listen, so that the service is ready from its first response on. */
   async onApplicationBootstrap(): Promise<void> {
@@ -67,6 +64,7 @@ export class StorageProbe implements OnApplicationBootstrap, OnApplicationShutdo
     const isFirst = this.latest === undefined;
     this.equalResults = result.up === this.latest?.up ? this.equalResults + 1 : 1;
     this.latest = result;
+    this.up.set(result.up ? 1 : 0);
     const isChange = result.up !== this.state.up;
     const isConfirmed = this.equalResults >= CHANGE_AFTER[result.up ? 'up' : 'down'];
     if (isFirst || !isChange || isConfirmed) this.state = result;

@@ -1,7 +1,5 @@
-import { totalmem } from 'node:os';
 import { Injectable } from '@nestjs/common';
 import { Counter, type Metric, Registry } from 'prom-client';
-import { buildInfo } from '../../config/build-info.js';
 
 /** Upper bounds of the buckets, in seconds; existing dashboards expect these. */
 const SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1];
@@ -60,36 +58,7 @@ export interface LabelledTally {
  */
 @Injectable()
 export class Metrics {
-  httpInFlight = 0;
-  private readonly requests = new Map<string, Map<number, Tally>>();
-
-  constructor(private readonly registry: Registry) {
-    // Without a sample of 0 before the first failure, `rate` would miss that failure.
-    for (const method of ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'])
-      for (const status of [500, 503, 504]) this.requestsWith(method, status);
-    this.counts('http_requests_total', 'Requests under base_uri, by status code', () =>
-      this.requestTallies().map(({ labels, tally }) => ({ labels, value: tally.count })),
-    );
-    this.histogram(
-      'http_request_duration_seconds',
-      'Time from the arrival of a request under base_uri to the end of its response',
-      () => this.requestTallies().filter(({ tally }) => tally.count > 0),
-    );
-    this.gauge(
-      'kask_http_requests_in_flight',
-      'Requests under base_uri without a complete response',
-      () => this.httpInFlight,
-    );
-    this.gauge('kask_memory_limit_bytes', 'Memory limit of the control group, or +Inf', memoryLimit);
-    this.gauge('kask_build_info', 'Version of the service; the value is always 1', () => [
-      { labels: { ...buildInfo }, value: 1 },
-    ]);
-  }
-
-  /** Has to be called at the end of each request under base_uri. */
-  countRequest(method: string, status: number, seconds: number): void {
-    this.requestsWith(method, status).observe(seconds);
-  }
+  constructor(private readonly registry: Registry) {}
 
   /** Registers a gauge that is read at each scrape. */
   gauge(name: string, help: string, read: () => number | Sample[]): void {
@@ -121,29 +90,9 @@ export class Metrics {
     // The registry uses no other members of a metric.
     this.registry.registerMetric({ name: metric.name, get, reset: () => undefined } as unknown as Metric);
   }
-
-  private requestsWith(method: string, status: number): Tally {
-    let byStatus = this.requests.get(method);
-    if (!byStatus) this.requests.set(method, (byStatus = new Map<number, Tally>()));
-    let tally = byStatus.get(status);
-    if (!tally) byStatus.set(status, (tally = new Tally()));
-    return tally;
-  }
-
-  private requestTallies(): LabelledTally[] {
-    return [...this.requests].flatMap(([method, byStatus]) =>
-      [...byStatus].map(([status, tally]) => ({ labels: { code: String(status), method }, tally })),
-    );
-  }
 }
 
 /** Samples of numbers that are kept by the values of one label. */
 export function samplesBy(label: string, numbers: Readonly<Record<string, number>>): Sample[] {
   return Object.entries(numbers).map(([key, value]) => ({ labels: { [label]: key }, value }));
-}
-
-/** libuv returns 0 without a limit, or a number above the memory of the machine, such as 2^64. */
-function memoryLimit(): number {
-  const limit = process.constrainedMemory();
-  return limit > 0 && limit < totalmem() ? limit : Infinity;
 }

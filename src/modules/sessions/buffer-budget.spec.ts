@@ -1,31 +1,29 @@
-import { longLivedMib } from '../../../test/harness/process-memory.js';
+import { EventEmitter } from 'node:events';
+import type { FastifyReply } from 'fastify';
 import { Settings } from '../../config/settings.js';
-import { NOT_LISTED } from '../../http/transient-items.js';
+import type { HttpConnections } from '../../http/connections.js';
 import { BufferBudget } from './buffer-budget.js';
-import type { SessionRequest } from './session-request.js';
 
 const KIBIBYTE = 1_024;
 const MEBIBYTE = 1_048_576;
 
 describe('BufferBudget', () => {
-  let closed: [SessionRequest, string][];
+  let closed: [FastifyReply, string][];
   let budget: BufferBudget;
   beforeEach(() => {
     closed = [];
-    budget = new BufferBudget(Object.assign(new Settings(), { max_value_bytes: 8 * MEBIBYTE }));
+    const settings = Object.assign(new Settings(), { max_value_bytes: 8 * MEBIBYTE });
+    const connections = { of: (request: { connection: unknown }) => request.connection };
+    budget = new BufferBudget(settings, connections as unknown as HttpConnections);
   });
 
   /** A request that waits for its client to send the body or to read the response, or for the storage. */
-  function started(msAgo: number, waitsFor: 'body' | 'reader' | 'storage' = 'reader'): SessionRequest {
-    const request = {
-      reservedBytes: 0,
-      bufferIndex: NOT_LISTED,
-      startedAt: performance.now() - msAgo,
-      raw: { complete: waitsFor !== 'body' },
-      rawResponse: { writableEnded: waitsFor === 'reader' },
-      connection: { close: (reason: string) => closed.push([request, reason]) },
-    } as unknown as SessionRequest;
-    return request;
+  function started(msAgo: number, waitsFor: 'body' | 'reader' | 'storage' = 'reader'): FastifyReply {
+    const connection = { close: (reason: string) => closed.push([reply, reason]) };
+    const req = { complete: waitsFor !== 'body', connection };
+    const raw = Object.assign(new EventEmitter(), { req, writableEnded: waitsFor === 'reader' });
+    const reply = { raw, elapsedTime: msAgo } as unknown as FastifyReply;
+    return reply;
   }
 
   it('has 16 MiB for small values, and then closes the connection of the slowest client', () => {
@@ -58,24 +56,19 @@ describe('BufferBudget', () => {
     expect(closed).toEqual([[slow, 'slow_request']]);
   });
 
-  it('counts a growing value once, until it is released', () => {
+  it('counts a growing value once, until the end of the response', () => {
     const growing = started(1);
     for (let size = KIBIBYTE; size <= 32 * MEBIBYTE; size *= 2)
       expect(budget.reserve(growing, size)).toBe(true);
     expect(budget.reserve(started(1), 65 * KIBIBYTE)).toBe(false);
-    growing.bufferPool?.release(growing);
+    growing.raw.emit('close');
     expect(budget.reserve(started(1), 32 * MEBIBYTE)).toBe(true);
   });
 
-  it('keeps no finished request in memory', () => {
-    const inTransit: SessionRequest[] = [];
-    const serve = (i: number): void => {
-      const finished = inTransit[i % 32];
-      finished?.bufferPool?.release(finished);
-      const request = Object.assign(started(1), { fields: Array<number>(100).fill(0.5) });
-      budget.reserve(request, KIBIBYTE);
-      inTransit[i % 32] = request;
-    };
-    expect(longLivedMib(50_000, serve)).toBeLessThan(5);
+  it('reserves no memory for a client that has disconnected', () => {
+    const disconnected = started(1, 'storage');
+    Object.assign(disconnected.raw, { closed: true });
+    budget.reserve(disconnected, 32 * MEBIBYTE);
+    expect(budget.reserve(started(1), 32 * MEBIBYTE)).toBe(true);
   });
 });

@@ -1,9 +1,9 @@
 import { Injectable } from '@nestjs/common';
+import type { FastifyReply } from 'fastify';
 import { namespacesOf } from '../../config/namespaces.js';
 import { Settings } from '../../config/settings.js';
+import { HttpConnections } from '../../http/connections.js';
 import { Problem } from '../../http/problem.js';
-import { addTo, removeFrom } from '../../http/transient-items.js';
-import type { SessionRequest } from './session-request.js';
 
 /** Values up to this size, in bytes, have a pool of their own, so that they never wait for large ones. */
 export const SMALL_BYTES = 64 * 1024;
@@ -21,63 +21,75 @@ export const TOO_MANY_VALUES = new Problem('unavailable', 'Too many large values
 /** Limits the memory for values in transit: request bodies that are not stored yet, and responses that are not read yet. */
 @Injectable()
 export class BufferBudget {
-  private readonly small = new BufferPool(SMALL_POOL_BYTES, 0);
+  private readonly small: BufferPool;
   private readonly large: BufferPool;
 
-  constructor(settings: Settings) {
-    const max_value_bytes = Math.max(...namespacesOf(settings).map((each) => each.max_value_bytes));
-    this.large = new BufferPool(Math.max(LARGE_POOL_BYTES, 4 * max_value_bytes), LARGE_GRACE_MS);
+  constructor(settings: Settings, connections: HttpConnections) {
+    const maxValueBytes = Math.max(...namespacesOf(settings).map((each) => each.max_value_bytes));
+    this.small = new BufferPool(connections, SMALL_POOL_BYTES, 0);
+    this.large = new BufferPool(connections, Math.max(LARGE_POOL_BYTES, 4 * maxValueBytes), LARGE_GRACE_MS);
   }
 
-  /** Reserves memory for the size that a value has reached. Returns false if there is not enough. */
-  reserve(request: SessionRequest, bytes: number): boolean {
-    const pool = bytes <= SMALL_BYTES ? this.small : this.large;
-    if (request.bufferPool !== pool) request.bufferPool?.release(request);
-    return pool.reserve(request, bytes);
+  /** Reserves memory for the size that a value has reached, until the end of the response. Returns false if there is not enough. */
+  reserve(reply: FastifyReply, bytes: number): boolean {
+    // The client has disconnected, so a reservation would never be released.
+    if (reply.raw.closed) return true;
+    if (!this.small.has(reply) && !this.large.has(reply)) reply.raw.on('close', () => this.release(reply));
+    if (bytes <= SMALL_BYTES) return this.small.reserve(reply, bytes);
+    this.small.release(reply);
+    return this.large.reserve(reply, bytes);
+  }
+
+  release(reply: FastifyReply): void {
+    this.small.release(reply);
+    this.large.release(reply);
   }
 }
 
 class BufferPool {
   private reservedBytes = 0;
-  private readonly requests: SessionRequest[] = [];
+  private readonly reservations = new Map<FastifyReply, number>();
 
   constructor(
+    private readonly connections: HttpConnections,
     private readonly maxBytes: number,
     private readonly graceMs: number,
   ) {}
 
+  has(reply: FastifyReply): boolean {
+    return this.reservations.has(reply);
+  }
+
   /** If the pool is full, closes the connections of the slowest clients. */
-  reserve(request: SessionRequest, bytes: number): boolean {
-    const more = bytes - request.reservedBytes;
+  reserve(reply: FastifyReply, bytes: number): boolean {
+    const more = bytes - (this.reservations.get(reply) ?? 0);
     while (this.reservedBytes + more > this.maxBytes) {
       const slowest = this.slowestClient();
-      if (!slowest || slowest === request) return false;
+      if (!slowest || slowest === reply) return false;
       this.release(slowest);
-      slowest.connection.close(slowest.raw.complete ? 'slow_reader' : 'slow_request');
+      const { req } = slowest.raw;
+      this.connections.of(req).close(req.complete ? 'slow_reader' : 'slow_request');
     }
-    if (request.bufferPool !== this) addTo(this.requests, request, 'bufferIndex');
-    request.bufferPool = this;
-    request.reservedBytes = bytes;
+    this.reservations.set(reply, bytes);
     this.reservedBytes += more;
     return true;
   }
 
-  release(request: SessionRequest): void {
-    removeFrom(this.requests, request, 'bufferIndex');
-    this.reservedBytes -= request.reservedBytes;
-    request.reservedBytes = 0;
-    request.bufferPool = undefined;
+  release(reply: FastifyReply): void {
+    this.reservedBytes -= this.reservations.get(reply) ?? 0;
+    this.reservations.delete(reply);
   }
 
   /** Returns the oldest request whose client has had enough time to send the body or to read the response. */
-  private slowestClient(): SessionRequest | undefined {
-    let slowest: SessionRequest | undefined;
-    let latestStart = performance.now() - this.graceMs;
-    for (const request of this.requests) {
-      const waitsForClient = !request.raw.complete || request.rawResponse.writableEnded;
-      if (!waitsForClient || request.startedAt >= latestStart) continue;
-      slowest = request;
-      latestStart = request.startedAt;
+  private slowestClient(): FastifyReply | undefined {
+    let slowest: FastifyReply | undefined;
+    let longestMs = this.graceMs;
+    for (const reply of this.reservations.keys()) {
+      const { raw, elapsedTime } = reply;
+      const waitsForClient = !raw.req.complete || raw.writableEnded;
+      if (!waitsForClient || elapsedTime <= longestMs) continue;
+      slowest = reply;
+      longestMs = elapsedTime;
     }
     return slowest;
   }

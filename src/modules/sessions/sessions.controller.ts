@@ -1,103 +1,105 @@
-import type { IncomingHttpHeaders } from 'node:http';
-import { Controller, Delete, Get, Patch, Post, Put } from '@nestjs/common';
-import { Problem } from '../../http/problem.js';
-import { BaseUri } from '../../http/request-target.js';
-import { Requires } from '../access/access.guard.js';
-import type { Namespace } from '../namespaces/namespaces.js';
-import { conditionOf, entityTagOf, isNotModified, PRECONDITION_FAILED } from './preconditions.js';
-import { RequestBodies } from './request-bodies.js';
+import { Controller, Delete, Get, Head, HttpCode, HttpStatus, Patch, Post, Put, Res } from '@nestjs/common';
+import type { FastifyReply } from 'fastify';
+import { PROBLEM_TYPES } from '../../http/problem.js';
+import { BaseUri, SESSIONS_PATH } from '../../http/request-target.js';
+import { Requires } from '../access/access.decorators.js';
+import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.js';
+import { isNotModified } from './preconditions.js';
+import { Session } from './session.decorator.js';
+import { DeletionPipe, Parsed, RenewalPipe, TTL_HEADER, WritePipe } from './session.pipes.js';
 import {
-  DELETED,
-  deletePending,
-  described,
-  found,
-  MAX_TTL_HEADER,
-  type SessionRequest,
-  type SessionResponse,
-  stored,
-  TTL_HEADER,
-} from './session-request.js';
+  type Deletion,
+  type Renewal,
+  type SessionAddress,
+  SessionsService,
+  type Write,
+} from './sessions.service.js';
 
-const NOT_FOUND = new Problem('not_found');
-const EMPTY_BODY = new Problem('bad_request', 'The request body is empty');
-const PATCH_WITH_BODY = new Problem('unsupported_media_type', 'PATCH renews the expiry and takes no body');
+/** Has the members of a problem document, but not the media type or the status of an error (ADR 0017). */
+const DELETE_PENDING = {
+  type: `${PROBLEM_TYPES}delete_pending`,
+  title: 'Delete pending',
+  detail:
+    'The session is deleted in this datacenter. The service repeats the delete until all have acknowledged it',
+};
 
-/**
- * Reads and writes sessions. SessionRequests calls these methods by their decorators. SessionsModule lists this class under
- * `providers`: under `controllers`, Nest's router would serve sessions too, also on the management port.
- */
-@Controller()
+/** Serves the sessions under every `base_uri`: Fastify rewrites each of them to SESSIONS_PATH. */
+@Controller(SESSIONS_PATH)
 export class SessionsController {
   constructor(
-    private readonly bodies: RequestBodies,
+    private readonly sessions: SessionsService,
+    private readonly buffers: BufferBudget,
     private readonly baseUri: BaseUri,
   ) {}
 
+  /** The route that Fastify derives from GET would send `Content-Length: 0` with a 304. */
+  @Head(':key')
+  @Requires('read')
+  head(
+    @Session() session: SessionAddress,
+    @Res({ passthrough: true }) reply: FastifyReply,
+  ): Promise<Buffer | void> {
+    return this.read(session, reply);
+  }
+
   @Get(':key')
   @Requires('read')
-  async get({ namespace, key, headers, trace }: SessionRequest): Promise<SessionResponse> {
-    const session = await namespace.get(key, { trace });
-    if (!session) throw NOT_FOUND;
-    const etag = entityTagOf(session.value);
-    return isNotModified(headers, etag) ? described(304, session, etag) : found(session, etag);
+  async read(
+    @Session() session: SessionAddress,
+    @Res({ passthrough: true }) reply: FastifyReply,
+  ): Promise<Buffer | void> {
+    const { value, etag, ttlSeconds } = await this.sessions.read(session);
+    const isUnchanged = isNotModified(reply.request.headers, etag);
+    if (!isUnchanged && !this.buffers.reserve(reply, value.length)) throw TOO_MANY_VALUES;
+    reply.headers({ etag, [TTL_HEADER]: ttlSeconds });
+    return isUnchanged ? void reply.status(HttpStatus.NOT_MODIFIED) : value;
   }
 
   @Post(':key')
   @Requires('write')
-  async post(request: SessionRequest): Promise<SessionResponse> {
-    const { namespace, key, headers, trace } = request;
-    const ttlSeconds = ttlOf(headers, namespace);
-    const condition = conditionOf(headers, namespace.config, { canCreate: true });
-    const value = await this.bodies.read(request, { isValue: true });
-    if (value.length === 0) throw EMPTY_BODY;
-    const { outcome } = await namespace.set(key, value, { ttlSeconds, condition, trace });
-    if (outcome === 'unmet') throw PRECONDITION_FAILED;
-    return stored(entityTagOf(value));
+  async write(
+    @Session() session: SessionAddress,
+    @Parsed(WritePipe) write: Write,
+    @Res({ passthrough: true }) reply: FastifyReply,
+  ): Promise<void> {
+    reply.header('etag', await this.sessions.write(session, write));
   }
 
   /** MediaWiki writes with PUT by default. */
   @Put(':key')
   @Requires('write')
-  put(request: SessionRequest): Promise<SessionResponse> {
-    return this.post(request);
+  @HttpCode(HttpStatus.CREATED)
+  put(
+    @Session() session: SessionAddress,
+    @Parsed(WritePipe) write: Write,
+    @Res({ passthrough: true }) reply: FastifyReply,
+  ): Promise<void> {
+    return this.write(session, write, reply);
   }
 
-  /** Renews the expiry (docs/change/decisions/0013). */
   @Patch(':key')
   @Requires('write')
-  async patch(request: SessionRequest): Promise<SessionResponse> {
-    const { namespace, key, headers, trace } = request;
-    const body = await this.bodies.read(request);
-    if (body.length > 0) throw PATCH_WITH_BODY;
-    const ttlSeconds = ttlOf(headers, namespace);
-    const condition = conditionOf(headers, namespace.config);
-    const { outcome, session } = await namespace.renew(key, { ttlSeconds, condition, trace });
-    if (outcome === 'unmet') throw PRECONDITION_FAILED;
-    if (!session) throw NOT_FOUND;
-    return described(204, session, entityTagOf(session.value));
+  @HttpCode(HttpStatus.NO_CONTENT)
+  async renew(
+    @Session() session: SessionAddress,
+    @Parsed(RenewalPipe) renewal: Renewal,
+    @Res({ passthrough: true }) reply: FastifyReply,
+  ): Promise<void> {
+    const { etag, ttlSeconds } = await this.sessions.renew(session, renewal);
+    reply.headers({ etag, [TTL_HEADER]: ttlSeconds });
   }
 
   @Delete(':key')
   @Requires('delete')
-  async delete(request: SessionRequest): Promise<SessionResponse> {
-    const { namespace, key, headers, trace, raw } = request;
-    await this.bodies.read(request);
-    const { outcome } = await namespace.delete(key, {
-      condition: conditionOf(headers, namespace.config),
-      trace,
-    });
-    if (outcome === 'unmet') throw PRECONDITION_FAILED;
-    return outcome === 'pending' ? deletePending(this.baseUri.instanceOf(raw.url as string)) : DELETED;
+  @HttpCode(HttpStatus.NO_CONTENT)
+  async delete(
+    @Session() session: SessionAddress,
+    @Parsed(DeletionPipe) deletion: Deletion,
+    @Res({ passthrough: true }) reply: FastifyReply,
+  ): Promise<Buffer | void> {
+    if ((await this.sessions.delete(session, deletion)) === 'deleted') return;
+    const instance = this.baseUri.instanceOf(reply.request.originalUrl);
+    reply.status(HttpStatus.ACCEPTED).type('application/json');
+    return Buffer.from(`${JSON.stringify({ ...DELETE_PENDING, instance })}\n`);
   }
-}
-
-/** Throws the 400 if the header has no valid TTL. */
-function ttlOf(headers: IncomingHttpHeaders, { config: { default_ttl, max_ttl } }: Namespace): number {
-  const text = headers[TTL_HEADER];
-  if (text === undefined) return default_ttl;
-  const min = default_ttl === 0 ? 0 : 1;
-  const seconds = /^\d{1,9}$/.test(String(text)) ? Number(text) : NaN;
-  if (seconds >= min && seconds <= max_ttl) return seconds;
-  const detail = `Kask-TTL must be a whole number of seconds from ${min} to ${max_ttl}`;
-  throw new Problem('bad_request', detail, { [MAX_TTL_HEADER]: String(max_ttl) });
 }

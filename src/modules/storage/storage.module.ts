@@ -14,7 +14,6 @@ export class StorageModule {
     const [Store, ...dependencies] = await (storage === 'cassandra' ? cassandra() : embedded());
     return {
       module: StorageModule,
-      global: true,
       providers: [
         { provide: SessionStore, useClass: MeasuredSessionStore },
         LimitedSessionStore,

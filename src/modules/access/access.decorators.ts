@@ -1,0 +1,8 @@
+import { Reflector } from '@nestjs/core';
+import type { Permission } from '../../config/authorization-settings.js';
+
+/** The permission that a client needs for a route. */
+export const Requires = Reflector.createDecorator<Permission>();
+
+/** Opens a route to clients without an identity. AccessGuard refuses a route that has neither decorator. */
+export const Public = Reflector.createDecorator<void, true>({ transform: () => true });

@@ -1,0 +1,14 @@
+import { Controller, Get, Res } from '@nestjs/common';
+import { PrometheusController } from '@willsoto/nestjs-prometheus';
+import type { FastifyReply } from 'fastify';
+import { Requires } from '../access/access.decorators.js';
+
+/** The controller of the library, with the permission that it requires. */
+@Controller()
+export class MetricsController extends PrometheusController {
+  @Get()
+  @Requires('metrics')
+  override index(@Res({ passthrough: true }) reply: FastifyReply): Promise<string> {
+    return super.index(reply);
+  }
+}

@@ -1,0 +1,14 @@
+import { Controller, Get } from '@nestjs/common';
+import { Requires } from '../access/access.decorators.js';
+import { RecentWrites, type Top } from './recent-writes.js';
+
+@Controller('top')
+export class TopController {
+  constructor(private readonly writes: RecentWrites) {}
+
+  @Get()
+  @Requires('metrics')
+  show(): Top {
+    return this.writes.top();
+  }
+}

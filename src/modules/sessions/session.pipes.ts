@@ -1,0 +1,80 @@
+import type { IncomingHttpHeaders } from 'node:http';
+import { createParamDecorator, type ExecutionContext, Injectable, type PipeTransform } from '@nestjs/common';
+import type { FastifyReply } from 'fastify';
+import type { NamespaceConfig } from '../../config/namespaces.js';
+import { Problem } from '../../http/problem.js';
+import { conditionOf } from './preconditions.js';
+import { RequestBodies } from './request-bodies.js';
+import { sessionOf } from './session.decorator.js';
+import type { Deletion, Renewal, Write } from './sessions.service.js';
+
+/** The TTL of a session in seconds, in requests and responses; 0 means that it never expires. */
+export const TTL_HEADER = 'kask-ttl';
+/** The longest TTL that the service accepts, in the response to a write with an invalid one. */
+const MAX_TTL_HEADER = 'kask-max-ttl';
+
+const EMPTY_BODY = new Problem('bad_request', 'The request body is empty');
+const PATCH_WITH_BODY = new Problem('unsupported_media_type', 'PATCH renews the expiry and takes no body');
+
+/**
+ * Passes the request to one of the pipes below. One pipe parses both the headers and the body,
+ * because Nest runs the pipes of different parameters concurrently: invalid headers must be refused before the body is asked for.
+ */
+export const Parsed = createParamDecorator((_: unknown, context: ExecutionContext) => context);
+
+@Injectable()
+export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>> {
+  constructor(private readonly bodies: RequestBodies) {}
+
+  async transform(context: ExecutionContext): Promise<Write> {
+    const reply = context.switchToHttp().getResponse<FastifyReply>();
+    const { headers } = reply.request;
+    const { namespace } = sessionOf(reply.request);
+    const ttlSeconds = ttlOf(headers, namespace.config);
+    const condition = conditionOf(headers, namespace.config, { canCreate: true });
+    const value = await this.bodies.read(reply, namespace, { isValue: true });
+    if (value.length === 0) throw EMPTY_BODY;
+    return { value, ttlSeconds, condition };
+  }
+}
+
+@Injectable()
+export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Renewal>> {
+  constructor(private readonly bodies: RequestBodies) {}
+
+  async transform(context: ExecutionContext): Promise<Renewal> {
+    const reply = context.switchToHttp().getResponse<FastifyReply>();
+    const { headers } = reply.request;
+    const { namespace } = sessionOf(reply.request);
+    const body = await this.bodies.read(reply, namespace);
+    if (body.length > 0) throw PATCH_WITH_BODY;
+    return {
+      ttlSeconds: ttlOf(headers, namespace.config),
+      condition: conditionOf(headers, namespace.config),
+    };
+  }
+}
+
+@Injectable()
+export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Deletion>> {
+  constructor(private readonly bodies: RequestBodies) {}
+
+  async transform(context: ExecutionContext): Promise<Deletion> {
+    const reply = context.switchToHttp().getResponse<FastifyReply>();
+    const { namespace } = sessionOf(reply.request);
+    // The body has no meaning, but a request that turns out to be malformed must change nothing.
+    await this.bodies.read(reply, namespace);
+    return { condition: conditionOf(reply.request.headers, namespace.config) };
+  }
+}
+
+/** Throws the 400 if the header has no valid TTL. */
+function ttlOf(headers: IncomingHttpHeaders, { default_ttl, max_ttl }: NamespaceConfig): number {
+  const text = headers[TTL_HEADER];
+  if (text === undefined) return default_ttl;
+  const min = default_ttl === 0 ? 0 : 1;
+  const seconds = /^\d{1,9}$/.test(String(text)) ? Number(text) : NaN;
+  if (seconds >= min && seconds <= max_ttl) return seconds;
+  const detail = `Kask-TTL must be a whole number of seconds from ${min} to ${max_ttl}`;
+  throw new Problem('bad_request', detail, { [MAX_TTL_HEADER]: String(max_ttl) });
+}
