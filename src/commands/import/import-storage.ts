@@ -4,7 +4,6 @@ import { NestFactory } from '@nestjs/core';
 import { Settings } from '../../config/settings.js';
 import { createLogger } from '../../logging/logger.js';
 import { LoggingModule } from '../../logging/logging.module.js';
-import { MetricsModule } from '../../modules/metrics/metrics.module.js';
 import { Namespaces } from '../../modules/namespaces/namespaces.js';
 import { NamespacesModule } from '../../modules/namespaces/namespaces.module.js';
 import { SessionStore } from '../../modules/storage/session-store.js';
@@ -23,11 +22,7 @@ class ImportModule {
     return {
       module: ImportModule,
       global: true,
-      imports: [
-        LoggingModule.forRoot({ logger }),
-        MetricsModule,
-        NamespacesModule.register(settings, storage),
-      ],
+      imports: [LoggingModule.forRoot({ logger }), NamespacesModule.register(settings, storage)],
       providers: [{ provide: Settings, useValue: settings }],
       exports: [Settings],
     };

@@ -1,7 +1,5 @@
-import { Global, Module } from '@nestjs/common';
+import { Module } from '@nestjs/common';
 import { PrometheusModule } from '@willsoto/nestjs-prometheus';
-import { register } from 'prom-client';
-import { Metrics } from './metrics.js';
 import { MetricsController } from './metrics.controller.js';
 import { processMetrics } from './process.metrics.js';
 import { requestMetrics, RequestMetrics } from './request-metrics.js';
@@ -13,7 +11,6 @@ import { requestMetrics, RequestMetrics } from './request-metrics.js';
 const EVENT_LOOP_SAMPLING_MS = 500;
 
 /** Serves /metrics. Other modules declare their metrics as providers. Labels may only have a bounded number of values. */
-@Global()
 @Module({
   imports: [
     PrometheusModule.register({
@@ -21,12 +18,7 @@ const EVENT_LOOP_SAMPLING_MS = 500;
       defaultMetrics: { enabled: true, config: { eventLoopMonitoringPrecision: EVENT_LOOP_SAMPLING_MS } },
     }),
   ],
-  providers: [
-    RequestMetrics,
-    ...requestMetrics,
-    ...processMetrics,
-    { provide: Metrics, useValue: new Metrics(register) },
-  ],
-  exports: [RequestMetrics, Metrics],
+  providers: [RequestMetrics, ...requestMetrics, ...processMetrics],
+  exports: [RequestMetrics],
 })
 export class MetricsModule {}

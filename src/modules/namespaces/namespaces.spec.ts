@@ -1,6 +1,7 @@
 import { register } from 'prom-client';
 import { storageTestingModule } from '../../../test/harness/storage-module.js';
 import { NamespaceSettings } from '../../config/namespace-settings.js';
+import { Settings } from '../../config/settings.js';
 import { EmbeddedSessionStore } from '../storage/embedded/embedded-session-store.js';
 import { OK, type Row, SessionStore, UNMET, type WriteResult } from '../storage/session-store.js';
 import { StorageModule } from '../storage/storage.module.js';
@@ -13,7 +14,7 @@ async function namespacesWith(
   store: Partial<SessionStore>,
 ): Promise<[Namespace, Namespace]> {
   const own = (name: string) => Object.assign(new NamespaceSettings(), { keys: [name] }, limits);
-  const imports = [StorageModule.register('embedded'), NamespacesModule];
+  const imports = [NamespacesModule.register(new Settings(), StorageModule.register('embedded'))];
   const module = await storageTestingModule({ imports }, { namespaces: { one: own('one'), two: own('two') } })
     .overrideProvider(EmbeddedSessionStore)
     .useValue({})
