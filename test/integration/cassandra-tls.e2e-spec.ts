@@ -151,7 +151,8 @@ describe('a cluster with passwords, and certificates that carry names', () => {
       'Cassandra does not permit this user to use the table: ' +
         'User nobody has no SELECT permission on <table sessions.values> or any of its parents',
     );
-    for (const permission of ['SELECT', 'MODIFY'])
+    // SELECT makes the service ready, so it comes last. The node caches permissions.
+    for (const permission of ['MODIFY', 'SELECT'])
       await cluster.execute(`GRANT ${permission} ON TABLE sessions."values" TO nobody`);
     await untilReady(service);
     expect((await write(service)).status).toBe(201);
