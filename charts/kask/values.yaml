@@ -44,11 +44,11 @@ main_app:
     kask: {}
   requests:
     cpu: 150m
-    memory: 100Mi
+    memory: 150Mi
   # The memory limit also determines the heap size of Node.js and the connection limit.
   limits:
     cpu: '1'
-    memory: 150Mi
+    memory: 200Mi
   # Additional environment variables.
   env: []
   # Additional volumes and their mounts, for example for the socket in log.syslog.

@@ -340,21 +340,24 @@ it('only Secrets contain secrets', () => {
 });
 
 describe('the memory limit', () => {
+  /** The chart replaces the variable, so it has to repeat the flags of the image. */
+  const [, FLAGS] =
+    /^ENV NODE_OPTIONS="(.*)"/m.exec(readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8')) ?? [];
   const heap = (main_app: object, more: object = {}) =>
     chart({ main_app, ...more }).container.env.find(({ name }) => name === 'NODE_OPTIONS')?.value;
 
   it.each([
-    ['150Mi', 64],
-    ['157286400', 64],
+    ['150Mi', 72],
+    ['157286400', 72],
     ['100Mi', 50],
-    ['64Mi', 32],
-    ['256Mi', 96],
-    ['0.4Gi', 236],
-    ['400M', 208],
+    ['64Mi', 48],
+    ['256Mi', 144],
+    ['0.4Gi', 177],
+    ['400M', 149],
     ['1Gi', 256],
     [1.5e9, 256],
   ])('%s gives the heap %d MiB', (memory, mebibytes) => {
-    expect(heap({ limits: { memory } })).toBe(`--max-old-space-size=${mebibytes}`);
+    expect(heap({ limits: { memory } })).toBe(`${FLAGS} --max-old-space-size=${mebibytes}`);
   });
 
   it('can be absent', () => {
@@ -365,7 +368,7 @@ describe('the memory limit', () => {
     ['', { max_value_bytes: 20 * 1024 * 1024 }],
     [' of a namespace', { namespaces: { a: { max_value_bytes: 20 * 1024 * 1024 }, b: {} } }],
   ])('leaves room for large values%s', (_, config) => {
-    expect(heap({ limits: { memory: '450Mi' } }, { config })).toBe('--max-old-space-size=181');
+    expect(heap({ limits: { memory: '500Mi' } }, { config })).toBe(`${FLAGS} --max-old-space-size=172`);
   });
 
   it('limits the connections if it is low', () => {
@@ -388,13 +391,15 @@ describe('the memory limit', () => {
 
   // With a heap of 64 MiB, the service crashes when 4,000 TLS connections send requests at once.
   it.each([
-    ['400Mi', {}, 160],
-    ['400Mi', { limits: { connections: null } }, 160],
-    ['400Mi', { max_value_bytes: 40 * 1024 * 1024 }, 160],
-    ['256Mi', { limits: { connections: 4000 } }, 160],
-    ['2Gi', { limits: { connections: 20_000 } }, 672],
+    ['400Mi', {}, 208],
+    ['400Mi', { limits: { connections: null } }, 208],
+    ['400Mi', { max_value_bytes: 40 * 1024 * 1024 }, 208],
+    ['256Mi', { limits: { connections: 4000 } }, 206],
+    ['2Gi', { limits: { connections: 20_000 } }, 848],
   ])('%s with %j leaves enough heap for a request on each TLS connection', (memory, config, mebibytes) => {
-    expect(heap({ certs, limits: { memory } }, { config })).toBe(`--max-old-space-size=${mebibytes}`);
+    expect(heap({ certs, limits: { memory } }, { config })).toBe(
+      `${FLAGS} --max-old-space-size=${mebibytes}`,
+    );
   });
 
   it('has to be valid', () => {

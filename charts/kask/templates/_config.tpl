@@ -80,9 +80,9 @@
 
 {{/*
 Heap size of Node.js in MiB: the memory limit minus the binary (50 MiB), the request bodies and the response bodies
-(4 x the largest max_value_bytes each, at least 32 MiB each) and the connections (15 KiB each, 70 KiB with TLS), up to 256 MiB.
-Node.js crashes if the heap is full, so a minimum overrides that result. It has room for a request on each connection: 32 MiB plus
-16 MiB per 1,000 connections (32 with TLS), and at least 64 MiB. It is lower only if the memory limit minus the binary is.
+(4 x the largest max_value_bytes each, at least 32 MiB each) and the connections (30 KiB each, 70 KiB with TLS), up to 256 MiB.
+Node.js crashes if the heap is full, so a minimum overrides that result. It has room for a request on each connection: 48 MiB plus
+24 MiB per 1,000 connections (40 with TLS), and at least 72 MiB. It is lower only if the memory limit minus the binary is, and never below 48.
 */}}
 {{- define "kask.heap" -}}
 {{- with include "kask.memoryLimit" . }}
@@ -92,8 +92,8 @@ Node.js crashes if the heap is full, so a minimum overrides that result. It has 
   {{- $value := divf (float64 $largest) 1048576 }}
   {{- $bodies := mulf 2 (maxf 32 (mulf 4 $value)) }}
   {{- $count := ($config.limits).connections | default 4000 | float64 }}
-  {{- $connections := divf (mulf $count (ternary 70 15 (hasKey $config "tls"))) 1024 }}
-  {{- $least := addf 32 (mulf $count (ternary 0.032 0.016 (hasKey $config "tls"))) | max 64 | min (sub (int .) 50) | max 32 }}
+  {{- $connections := divf (mulf $count (ternary 70 30 (hasKey $config "tls"))) 1024 }}
+  {{- $least := addf 48 (mulf $count (ternary 0.04 0.024 (hasKey $config "tls"))) | max 72 | min (sub (int .) 50) | max 48 }}
   {{- subf (float64 .) 50 $bodies $connections | min 256 | max $least }}
 {{- end }}
 {{- end }}

@@ -34,7 +34,8 @@ containers:
         value: {{ include "kask.name" . }}
       {{- with include "kask.heap" . }}
       - name: NODE_OPTIONS
-        value: --max-old-space-size={{ . }}
+        {{- /* This variable replaces that of the image, so it repeats its flag. */}}
+        value: --max-semi-space-size=4 --max-old-space-size={{ . }}
       {{- end }}
       {{- with include "kask.credentialsEnv" . }}
       {{- . | trim | nindent 6 }}
