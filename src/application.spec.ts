@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { get as httpGet, type IncomingMessage, type Server } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import {
@@ -16,7 +16,7 @@ import {
 import { APP_GUARD, APP_INTERCEPTOR, ModuleRef } from '@nestjs/core';
 import { Test } from '@nestjs/testing';
 import { makeGaugeProvider } from '@willsoto/nestjs-prometheus';
-import type { FastifyReply } from 'fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { register } from 'prom-client';
 import request from 'supertest';
 import { AppModule } from './app.module.js';
@@ -110,6 +110,20 @@ describe('an ordinary change to the application', () => {
     for (const method of METHODS) await ask(method).expect(403);
     for (const operation of [store.get, store.set, store.renew, store.delete])
       expect(operation).not.toHaveBeenCalled();
+  });
+
+  it('a guard that waits loses no logout of a client that has disconnected', async () => {
+    const canActivate = async (context: ExecutionContext): Promise<boolean> => {
+      const { raw } = context.switchToHttp().getRequest<FastifyRequest>();
+      client.destroy();
+      await new Promise((resolve) => raw.socket.once('close', resolve));
+      return true;
+    };
+    await start({ providers: [{ provide: APP_GUARD, useValue: { canActivate } }] });
+    const deleted = new Promise((resolve) => store.delete.mockImplementation((row) => (resolve(row), OK)));
+    const client = connect((app.getHttpServer().address() as AddressInfo).port, '127.0.0.1');
+    client.write('DELETE /v1/key HTTP/1.1\r\nHost: a\r\n\r\n');
+    expect(await deleted).toMatchObject({ key: 'key' });
   });
 
   it('a global interceptor runs for sessions', async () => {

@@ -2,9 +2,6 @@ import { maxHeaderSize, METHODS } from 'node:http';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyServerOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
-import { HEADERS } from './headers.js';
-import { toProblem } from './problem.js';
-import { sendProblem } from './problem.filter.js';
 import { BaseUri } from './request-target.js';
 import { createServer } from './server.js';
 import { tlsOptions } from './server-tls.js';
@@ -18,9 +15,6 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
     rewriteUrl: (request) => baseUri.routerPathOf(request),
     // A key that is too long gets a 400 that says so. The router's own limit would make it a 404.
     routerOptions: { maxParamLength: 3 * maxHeaderSize },
-    // Errors before the routing, such as a malformed percent-encoding, do not reach ProblemFilter.
-    frameworkErrors: (error, { originalUrl }, reply) =>
-      sendProblem(toProblem(error), baseUri.instanceOf(originalUrl), reply.headers(HEADERS)),
     return503OnClosing: false,
   };
   const adapter = new FastifyAdapter(options);

@@ -9,7 +9,7 @@ import { HttpConnections, isOnManagementPort } from './connections.js';
 import { HEADERS, requestIdOf } from './headers.js';
 import { NOTHING_AT_PATH, Problem } from './problem.js';
 import { refuseMethod, validateRequest } from './request-rules.js';
-import { BaseUri, SESSIONS_PATH, withoutQuery } from './request-target.js';
+import { BaseUri, isDecodable, SESSIONS_PATH, withoutQuery } from './request-target.js';
 
 const NOT_FOUND = new Problem('not_found', NOTHING_AT_PATH);
 /** Only on the management port, if there is one. */
@@ -46,8 +46,9 @@ export class HttpHooks implements OnModuleInit {
     });
   }
 
-  /** Throws the 404 or 405 of a request outside the base URIs. */
+  /** Throws the 400, 404 or 405 of a request outside the base URIs. */
   private requireRoute(request: FastifyRequest, reply: FastifyReply): void {
+    if (!isDecodable(request.originalUrl)) throw new Problem('bad_request');
     if (this.isServed(request)) {
       if (!request.is404) return;
       refuseMethod(request);

@@ -38,7 +38,11 @@ export class ProblemFilter implements ExceptionFilter {
     // The client must not take the first part of a response for all of it.
     if (reply.raw.headersSent) return void reply.raw.destroy();
     this.connections.of(request.raw).discardBody(request.raw, reply.raw);
-    sendProblem(problem, this.baseUri.instanceOf(request.originalUrl), reply);
+    void reply
+      .code(problem.status)
+      .headers({ ...problem.headers, 'content-type': PROBLEM_CONTENT_TYPE })
+      // For a string Fastify would add a charset, which this media type does not have.
+      .send(Buffer.from(problem.document(this.baseUri.instanceOf(request.originalUrl))));
   }
 
   private log({ headers, routeOptions }: FastifyRequest, reason: string): void {
@@ -46,12 +50,4 @@ export class ProblemFilter implements ExceptionFilter {
     const request_id = requestIdOf(headers);
     this.logger.error({ msg: 'request failed', request_id, route: routeOptions.url, reason });
   }
-}
-
-export function sendProblem(problem: Problem, instance: string, reply: FastifyReply): void {
-  void reply
-    .code(problem.status)
-    .headers({ ...problem.headers, 'content-type': PROBLEM_CONTENT_TYPE })
-    // For a string Fastify would add a charset, which this media type does not have.
-    .send(Buffer.from(problem.document(instance)));
 }

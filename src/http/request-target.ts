@@ -42,9 +42,9 @@ export class BaseUri {
     const originalUrl = raw.url as string;
     const target = this.targetOf({ raw, originalUrl });
     if (target) return SESSIONS_PATH + target.rest.replaceAll('%', '%25');
-    // Fastify runs no hooks for targets such as `*`.
+    // Fastify runs no hooks for targets such as `*` and `/%zz`.
     const path = pathOf(originalUrl);
-    return path.startsWith('/') ? path : '/';
+    return path.startsWith('/') && isDecodable(path) ? path : '/';
   }
 
   /** Returns nothing for a request target outside the base URIs. */
@@ -74,6 +74,16 @@ export class BaseUri {
 export function withoutQuery(target: string): string {
   const query = target.indexOf('?');
   return query === -1 ? target : target.slice(0, query);
+}
+
+/** Whether the percent-encoding of the path is valid UTF-8. */
+export function isDecodable(target: string): boolean {
+  try {
+    decodeURIComponent(withoutQuery(pathOf(target)));
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /** Proxies may send the absolute form, `http://host/path`. */

@@ -97,6 +97,8 @@ const REFUSED: Record<string, string> = {
   'two Hosts in one': `GET ${TARGET} HTTP/1.1\r\nHost: a, b\r\n\r\n`,
   'a Host with a path': `GET ${TARGET} HTTP/1.1\r\nHost: a/b\r\n\r\n`,
   'a Host with a user': `GET ${TARGET} HTTP/1.1\r\nHost: a@b\r\n\r\n`,
+  'no Host, and a path that the router cannot decode': 'GET /%zz HTTP/1.1\r\n\r\n',
+  'no Host, and no path': 'OPTIONS * HTTP/1.1\r\n\r\n',
   'no Host': `GET ${TARGET} HTTP/1.1\r\n\r\n`,
   'a fragment': `GET ${TARGET}#fragment HTTP/1.1\r\n${HOST}\r\n`,
   'HTTP/0.9': `GET ${TARGET}\r\n\r\n`,

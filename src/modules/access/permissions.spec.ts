@@ -52,6 +52,14 @@ describe('Permissions', () => {
     expect([isAllowedIn('echo'), isAllowedIn('other')]).toEqual([true, false]);
   });
 
+  it.each([{ keys: ['a'] }, { namespaces: ['a'] }])(
+    'allows a client with %j only metrics on a route without a key',
+    (limit) => {
+      const client = { ...may('read', 'metrics'), ...limit };
+      expect([isAllowed(client, 'read'), isAllowed(client, 'metrics')]).toEqual([false, true]);
+    },
+  );
+
   it('recognizes proxies', () => {
     expect(permissions.isProxy('envoy.example')).toBe(true);
     expect(permissions.isProxy('scraper.example')).toBe(false);

@@ -44,7 +44,8 @@ export function isAllowed(
   session?: RequestedSession,
 ): boolean {
   if (!may.includes(permission)) return false;
-  if (!session) return true;
+  // A route without `:key` may read any session, so it is closed to clients that are limited to some.
+  if (!session) return permission === 'metrics' || (!keys && !namespaces);
   const isOwnKey = keys?.some((prefix) => session.key.startsWith(prefix)) ?? true;
   return isOwnKey && (namespaces?.includes(session.namespace.name) ?? true);
 }

@@ -21,12 +21,12 @@ export class RequestBodies {
   async read(reply: FastifyReply, namespace: Namespace, { isValue = false } = {}): Promise<Buffer> {
     const { headers, httpVersion, errored } = reply.raw.req;
     const { max_value_bytes } = namespace.config;
-    // Guards and interceptors take time, and events of the request that have passed do not come again.
-    if (errored) throw DISCONNECTED;
     const length = Number(headers['content-length'] ?? 0);
     if (length > max_value_bytes) throw tooLarge(max_value_bytes);
     if (isValue) namespace.requireBudget(length);
     if (length === 0 && headers['transfer-encoding'] === undefined) return Buffer.alloc(0);
+    // Node.js drops the body if the client disconnects while a guard or an interceptor waits.
+    if (errored) throw DISCONNECTED;
     // A client of HTTP/1.0 would take the 100 for the response (RFC 9110 section 10.1.1).
     if (headers.expect?.toLowerCase() === '100-continue' && httpVersion !== '1.0') reply.raw.writeContinue();
     const body = await this.receive(reply, max_value_bytes);
