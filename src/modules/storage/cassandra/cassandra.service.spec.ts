@@ -7,6 +7,7 @@ import path from 'node:path';
 import type { TLSSocket } from 'node:tls';
 import { inspect } from 'node:util';
 import type { TestingModule } from '@nestjs/testing';
+import { Client, type ClientOptions } from 'cassandra-driver';
 import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { MisbehavingNode, OPCODE } from '../../../../test/harness/cassandra/misbehaving-node.js';
 import { eventually } from '../../../../test/harness/cassandra/poll.js';
@@ -67,10 +68,30 @@ afterEach(async () => {
 it('prepares the statements before the first request, and opens one connection', async () => {
   await start();
   const prepares = (): number => node.messages.filter(({ opcode }) => opcode === OPCODE.prepare).length;
-  expect([prepares(), node.executions().length]).toEqual([5, 1]);
+  expect([prepares(), node.executions().length]).toEqual([9, 1]);
   await write();
   expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });
-  expect([prepares(), node.connections.length]).toEqual([5, 1]);
+  expect([prepares(), node.connections.length]).toEqual([9, 1]);
+});
+
+it('serves without waiting for a node that hangs while it connects', async () => {
+  const peers = await Promise.all(
+    ['127.0.0.2', '127.0.0.3'].map((address) => MisbehavingNode.start({ address, port: node.port })),
+  );
+  node.peers = peers;
+  peers[1]!.on(OPCODE.startup, () => undefined);
+  try {
+    await start({ connect_timeout_ms: 3_600_000 });
+    for (let i = 0; i < 3; i++) await write();
+  } finally {
+    await Promise.all(peers.map((peer) => peer.stop()));
+  }
+});
+
+it('leaves the driver no contact points, from which it would connect again by itself', async () => {
+  const connect = jest.spyOn(Client.prototype, 'connect');
+  await start();
+  expect((connect.mock.contexts[0] as { options: ClientOptions }).options.contactPoints).toEqual([]);
 });
 
 describe('the answer to another request', () => {

@@ -4,6 +4,8 @@ import { Client, type ClientOptions, errors, type Host, types } from 'cassandra-
 import type { CassandraSettings } from '../../../config/cassandra-settings.js';
 
 const POLL_MS = 10;
+/** How long the last nodes may take to connect once most have. A node that hangs must not delay the service. */
+const STRAGGLER_MS = 250;
 const OWN_ADDRESS = "SELECT rpc_address FROM system.local WHERE key = 'local'";
 
 /**
@@ -46,18 +48,22 @@ async function resolveHosts(hosts: readonly string[]): Promise<string[]> {
 }
 
 /**
- * Resolves when each node in use is connected or down. Does not use the driver's warm-up: if the first connection breaks
+ * Resolves when each node in use is connected or down, or soon after most are connected. Does not use the driver's warm-up: if the first connection breaks
  * during it, `connect` rejects, `shutdown` does nothing, and the client reconnects for ever.
  */
 async function open(options: ClientOptions, settings: CassandraSettings): Promise<Client> {
   const client = new Client({ ...options, pooling: { ...options.pooling, warmup: false } });
   await client.connect();
-  const isConnecting = (host: Host): boolean =>
-    host.isUp() &&
-    options.policies?.loadBalancing?.getDistance(host) !== types.distance.ignored &&
-    client.getState().getOpenConnections(host) === 0;
-  const deadline = performance.now() + settings.connect_timeout_ms;
-  while (client.hosts.values().some(isConnecting) && performance.now() < deadline) await sleep(POLL_MS);
+  const isUsed = (host: Host): boolean =>
+    host.isUp() && options.policies?.loadBalancing?.getDistance(host) !== types.distance.ignored;
+  let deadline = performance.now() + settings.connect_timeout_ms;
+  while (performance.now() < deadline) {
+    const used = client.hosts.values().filter(isUsed);
+    const connected = used.filter((host) => client.getState().getOpenConnections(host) > 0);
+    if (connected.length === used.length) break;
+    if (connected.length > used.length / 2) deadline = Math.min(deadline, performance.now() + STRAGGLER_MS);
+    await sleep(POLL_MS);
+  }
   return client;
 }
 

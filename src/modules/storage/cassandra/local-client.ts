@@ -5,7 +5,7 @@ import { toStorageError } from './cassandra-errors.js';
 import { connect } from './connect.js';
 import { Coordinators, type CoordinatorsOptions } from './coordinators/coordinators.js';
 import { LocalDatacenterPolicy, requireDatacenter } from './local-datacenter.js';
-import { STATEMENT_NAMES, type TableStatements } from './statements.js';
+import type { TableStatements } from './statements.js';
 
 /** The driver's default would leave a node unused for up to 10 minutes after its return. */
 const RECONNECT_MS = { min: 250, max: 2_000 };
@@ -101,6 +101,6 @@ function driverOptions(connection: ClientOptions, policy: LocalDatacenterPolicy)
  * node hangs. It has no method for this: without values, `execute` prepares a statement and then rejects, before it sends it.
  */
 async function prepare(driver: Client, tables: readonly TableStatements[]): Promise<void> {
-  const statements = tables.flatMap((table) => STATEMENT_NAMES.map((name) => table[name]));
+  const statements = tables.flatMap((table) => Object.values(table));
   await Promise.allSettled(statements.map(({ cql }) => driver.execute(cql, {}, { prepare: true })));
 }
