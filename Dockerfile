@@ -48,8 +48,8 @@ COPY LICENSE /srv/kask/
 COPY openapi /srv/kask/openapi
 COPY config /srv/kask/config
 ENV PATH=/srv/kask:/usr/local/bin:/usr/bin
-# By default, V8 takes 50 MiB more for new objects.
-ENV NODE_OPTIONS="--max-semi-space-size=4"
+# Without these limits, V8 takes up to 150 MiB more. docs/run/capacity.md says when to raise the second.
+ENV NODE_OPTIONS="--max-semi-space-size=4 --max-old-space-size=256"
 WORKDIR /srv/kask
 # A number, because Kubernetes cannot check `runAsNonRoot` for a user name.
 USER 65533:65533

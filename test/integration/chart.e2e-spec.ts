@@ -340,9 +340,11 @@ it('only Secrets contain secrets', () => {
 });
 
 describe('the memory limit', () => {
-  /** The chart replaces the variable, so it has to repeat the flags of the image. */
+  /** The chart replaces the variable, so it has to repeat the other flags of the image. */
   const [, FLAGS] =
-    /^ENV NODE_OPTIONS="(.*)"/m.exec(readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8')) ?? [];
+    /^ENV NODE_OPTIONS="(.*) --max-old-space-size=\d+"/m.exec(
+      readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8'),
+    ) ?? [];
   const heap = (main_app: object, more: object = {}) =>
     chart({ main_app, ...more }).container.env.find(({ name }) => name === 'NODE_OPTIONS')?.value;
 

@@ -34,7 +34,7 @@ containers:
         value: {{ include "kask.name" . }}
       {{- with include "kask.heap" . }}
       - name: NODE_OPTIONS
-        {{- /* This variable replaces that of the image, so it repeats its flag. */}}
+        {{- /* This variable replaces that of the image, so it repeats its first flag. */}}
         value: --max-semi-space-size=4 --max-old-space-size={{ . }}
       {{- end }}
       {{- with include "kask.credentialsEnv" . }}

@@ -68,10 +68,10 @@ afterEach(async () => {
 it('prepares the statements before the first request, and opens one connection', async () => {
   await start();
   const prepares = (): number => node.messages.filter(({ opcode }) => opcode === OPCODE.prepare).length;
-  expect([prepares(), node.executions().length]).toEqual([9, 1]);
+  expect([prepares(), node.executions().length]).toEqual([10, 1]);
   await write();
   expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });
-  expect([prepares(), node.connections.length]).toEqual([9, 1]);
+  expect([prepares(), node.connections.length]).toEqual([10, 1]);
 });
 
 it('serves without waiting for a node that hangs while it connects', async () => {
@@ -81,8 +81,10 @@ it('serves without waiting for a node that hangs while it connects', async () =>
   node.peers = peers;
   peers[1]!.on(OPCODE.startup, () => undefined);
   try {
-    await start({ connect_timeout_ms: 3_600_000 });
+    await start({ connect_timeout_ms: 10_000 });
     for (let i = 0; i < 3; i++) await write();
+    // The driver has not given up its first attempt yet.
+    expect(peers[1]!.connections.map(({ isOpen }) => isOpen)).toEqual([true]);
   } finally {
     await Promise.all(peers.map((peer) => peer.stop()));
   }
