@@ -4,6 +4,7 @@ import path from 'node:path';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
 import { PROBLEM_CONTENT_TYPE, PROBLEMS } from '../../src/http/problem.js';
+import { SESSIONS_PATH } from '../../src/http/request-target.js';
 import { KaskProcess } from '../harness/kask.js';
 import { exchange, type RawAnswer, type RawRequest } from '../harness/raw-http.js';
 
@@ -187,17 +188,17 @@ describe('the document', () => {
     expect(document.openapi).toMatch(/^3\.0\.\d$/);
   });
 
-  it('has the routes of the service, and no other', async () => {
+  it('has the routes of the service, and no other', () => {
     const mapped = services
       .get('managed')!
       .logs()
       .flatMap(({ msg }) => {
         const [, route, method] = /^Mapped \{(.*), (\w+)\} route/.exec(msg) ?? [];
-        return route && method ? [`${method} ${route}`] : [];
+        // The health checks answer every method, and the document describes GET.
+        const operation = `${method?.replace('ALL', 'GET')} ${route?.replace(`${SESSIONS_PATH}:key`, KEY_PATH)}`;
+        return route ? [operation] : [];
       });
-    const { headers } = await exchange(kask.origin, { method: 'OPTIONS', target: `${BASE}key` });
-    const ofSessions = (headers.allow as string).split(', ').map((method) => `${method} ${KEY_PATH}`);
-    expect([...mapped, ...ofSessions].sort()).toEqual(
+    expect(mapped.sort()).toEqual(
       allOperations()
         .map(([name]) => name)
         .sort(),

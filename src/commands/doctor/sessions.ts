@@ -8,6 +8,7 @@ import { isSessionTable } from '../../modules/storage/cassandra/session-table.js
 import {
   parseTable,
   qualified,
+  STATEMENT_NAMES,
   statementsFor,
   type TableName,
   type TableStatements,
@@ -53,7 +54,7 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
   try {
     client = await LocalClient.connect(cassandra, {
       connection: connectionOptions(cassandra),
-      tables: tables.map((table) => table.statements),
+      statements: tables.flatMap(({ statements }) => STATEMENT_NAMES.map((name) => statements[name])),
     });
     const key = `kask:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.');
     const findings: Finding[] = [];

@@ -14,6 +14,7 @@ import { eventually } from '../../../../test/harness/cassandra/poll.js';
 import { rows, sessionRows, string, TYPE, VOID } from '../../../../test/harness/cassandra/results.js';
 import { CertificateAuthority } from '../../../../test/harness/certificates.js';
 import { CassandraSettings } from '../../../config/cassandra-settings.js';
+import { NamespaceSettings } from '../../../config/namespace-settings.js';
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClock } from './cluster-clock.js';
@@ -29,9 +30,9 @@ let cassandra: CassandraService;
 let lines: LoggedLine[];
 let directory: string;
 
-async function start(settings: Partial<CassandraSettings> = {}): Promise<void> {
+async function start(settings: Partial<CassandraSettings> = {}, more: Partial<Settings> = {}): Promise<void> {
   const all = Object.assign(new CassandraSettings(), { hosts: [node.address], port: node.port }, settings);
-  app = await cassandraModule(Object.assign(new Settings(), { cassandra: all }), lines)
+  app = await cassandraModule(Object.assign(new Settings(), { cassandra: all }, more), lines)
     .overrideProvider(ClusterClock)
     .useValue({})
     .compile();
@@ -68,10 +69,16 @@ afterEach(async () => {
 it('prepares the statements before the first request, and opens one connection', async () => {
   await start();
   const prepares = (): number => node.messages.filter(({ opcode }) => opcode === OPCODE.prepare).length;
-  expect([prepares(), node.executions().length]).toEqual([10, 1]);
+  expect([prepares(), node.executions().length]).toEqual([5, 1]);
   await write();
   expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });
-  expect([prepares(), node.connections.length]).toEqual([10, 1]);
+  expect([prepares(), node.connections.length]).toEqual([5, 1]);
+});
+
+it('prepares the conditional statements too, if a namespace is atomic', async () => {
+  const locks = Object.assign(new NamespaceSettings(), { keys: ['lock:*'], atomic: true });
+  await start({}, { namespaces: { locks } });
+  expect(node.messages.filter(({ opcode }) => opcode === OPCODE.prepare)).toHaveLength(10);
 });
 
 it('serves without waiting for a node that hangs while it connects', async () => {

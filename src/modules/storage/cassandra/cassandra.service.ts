@@ -5,7 +5,7 @@ import { type Client, type ClientOptions, type Host, types } from 'cassandra-dri
 import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import type { CassandraSettings } from '../../../config/cassandra-settings.js';
-import { defaultTable, tablesOf } from '../../../config/namespaces.js';
+import { defaultTable, namespacesOf, tablesOf } from '../../../config/namespaces.js';
 import { Settings } from '../../../config/settings.js';
 import type { RequestTrace } from '../../tracing/request-trace.js';
 import { StorageError } from '../storage-error.js';
@@ -59,6 +59,7 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   readonly defaultTable: string;
   private readonly settings: CassandraSettings;
   private readonly tables: ReadonlyMap<string, TableStatements>;
+  private readonly statementsInUse: readonly Statement[];
   private readonly connection: ClientOptions;
   private readonly stopped = new AbortController();
   private client: LocalClient | undefined;
@@ -79,6 +80,11 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
     this.timeoutMs = storageTimeoutMs(settings);
     this.defaultTable = defaultTable(settings);
     this.tables = new Map(tablesOf(settings).map((table) => [table, statementsFor(table)]));
+    const atomic = namespacesOf(settings).filter((namespace) => namespace.atomic);
+    this.statementsInUse = [
+      ...[...this.tables.values()].flatMap((table) => STATEMENT_NAMES.map((name) => table[name])),
+      ...atomic.flatMap(({ table }) => Object.values(this.tables.get(table)!)),
+    ];
     this.connection = connectionOptions(this.settings);
     for (const operation of STATEMENT_NAMES) hedges.inc({ operation }, 0);
   }
@@ -209,7 +215,7 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   private async openClient(): Promise<LocalClient> {
     const client: LocalClient = await LocalClient.connect(this.settings, {
       connection: this.connection,
-      tables: [...this.tables.values()],
+      statements: this.statementsInUse,
       onHedge: ({ name }) => this.hedges.inc({ operation: name }),
       onRetry: () => this.retries.inc(),
       onHealthChange: (...change) => this.logHealth(...change),

@@ -5,7 +5,7 @@ import { toStorageError } from './cassandra-errors.js';
 import { connect } from './connect.js';
 import { Coordinators, type CoordinatorsOptions } from './coordinators/coordinators.js';
 import { LocalDatacenterPolicy, requireDatacenter } from './local-datacenter.js';
-import type { TableStatements } from './statements.js';
+import type { Statement } from './statements.js';
 
 /** The driver's default would leave a node unused for up to 10 minutes after its return. */
 const RECONNECT_MS = { min: 250, max: 2_000 };
@@ -22,7 +22,8 @@ export interface LocalClientOptions extends Omit<
 > {
   /** The result of `connectionOptions`. */
   connection: ClientOptions;
-  tables: readonly TableStatements[];
+  /** The statements to prepare. The first is a read, which also probes deprioritized nodes. */
+  statements: readonly Statement[];
 }
 
 export type NodeCounts = Record<'hosts' | 'hostsUp' | 'deprioritized' | 'connections' | 'inFlight', number>;
@@ -36,7 +37,7 @@ export class LocalClient {
   ) {}
 
   static async connect(settings: CassandraSettings, options: LocalClientOptions): Promise<LocalClient> {
-    const { connection, tables, ...listeners } = options;
+    const { connection, statements, ...listeners } = options;
     let policy: LocalDatacenterPolicy | undefined;
     const driver = await connect(settings, (contactPoints) => {
       policy = new LocalDatacenterPolicy(contactPoints, settings.local_dc);
@@ -44,8 +45,8 @@ export class LocalClient {
     });
     try {
       const datacenter = requireDatacenter(policy?.datacenter, driver.hosts.values());
-      await prepare(driver, tables);
-      const probe = { statement: tables[0]!.get, key: PROBE_KEY, values: [PROBE_KEY] };
+      await prepare(driver, statements);
+      const probe = { statement: statements[0]!, key: PROBE_KEY, values: [PROBE_KEY] };
       const all = { ...listeners, datacenter, probe, convertError: toStorageError };
       return new LocalClient(driver, datacenter, new Coordinators(driver, all));
     } catch (error) {
@@ -100,7 +101,6 @@ function driverOptions(connection: ClientOptions, policy: LocalDatacenterPolicy)
  * Prepares the statements now. The driver would do it at their first use, on a node of its choice, and no hedge helps if that
  * node hangs. It has no method for this: without values, `execute` prepares a statement and then rejects, before it sends it.
  */
-async function prepare(driver: Client, tables: readonly TableStatements[]): Promise<void> {
-  const statements = tables.flatMap((table) => Object.values(table));
+async function prepare(driver: Client, statements: readonly Statement[]): Promise<void> {
   await Promise.allSettled(statements.map(({ cql }) => driver.execute(cql, {}, { prepare: true })));
 }
