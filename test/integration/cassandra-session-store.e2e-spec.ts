@@ -18,6 +18,8 @@ async function open(): Promise<OpenStore> {
   const { hosts, port, datacenter } = sharedCassandra();
   const keyspace = await uniqueKeyspace(['values', 'other']);
   const settings = new Settings();
+  // The contract is not about time: on two busy cores, 300 concurrent writers can exceed the default.
+  settings.request_timeout_ms = 12_000;
   settings.cassandra = Object.assign(new CassandraSettings(), {
     hosts,
     port,
