@@ -46,7 +46,10 @@ describe('the image', () => {
     expect(await image.config()).toEqual({
       User: '65533:65533',
       ExposedPorts: { '8080/tcp': {} },
-      Env: ['PATH=/srv/kask:/usr/local/bin:/usr/bin'],
+      Env: [
+        'PATH=/srv/kask:/usr/local/bin:/usr/bin',
+        'NODE_OPTIONS=--max-semi-space-size=4 --max-old-space-size=256',
+      ],
       WorkingDir: '/srv/kask',
       Entrypoint: ['./kask'],
       Cmd: ['--config', '/etc/kask/config.yaml'],
