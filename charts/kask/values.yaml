@@ -43,7 +43,7 @@ main_app:
     # PEM: cert and key; also client_ca and client_crl to verify client certificates.
     kask: {}
   requests:
-    cpu: 150m
+    cpu: 250m
     memory: 150Mi
   # The memory limit also determines the heap size of Node.js and the connection limit.
   limits:
