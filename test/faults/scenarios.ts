@@ -14,7 +14,7 @@ const NODE_FAILURE_MS = 15_000;
 const OUTAGE_MS = 40_000;
 const PROCESSES = 3;
 /** Time to replace all processes before sessions are written to another table. */
-const MOVE_MS = 20_000;
+const MOVE_MS = 40_000;
 const NO_FAILURES = { eqiad: NO_FAILURE, codfw: NO_FAILURE };
 
 /** Scenarios that are part of `npm run test:all`. */
@@ -100,12 +100,12 @@ export const SCENARIOS: Scenario[] = [
     name: 'service-restarted',
     title: 'The processes of the service are replaced, one after the other',
     prepare: ({ pools }) =>
-      forAll(pools, async (pool) => {
+      inTurn(pools, async (pool) => {
         while (pool.processes.length < PROCESSES) await pool.start();
         await pool.untilReady();
       }),
     fail: ({ pools }) =>
-      forAll(pools, async (pool) => {
+      inTurn(pools, async (pool) => {
         for (const kask of [...pool.processes]) {
           await pool.stop(kask);
           await pool.start();
@@ -166,7 +166,7 @@ export const SCENARIOS: Scenario[] = [
       const until = Date.now() + MOVE_MS;
       stage.moveSessions(until);
       await forAll([stage.eqiad[0], stage.codfw[0]], (node) => stage.cluster.kill(node));
-      await forAll(stage.pools, async (pool) => {
+      await inTurn(stage.pools, async (pool) => {
         const [previous] = pool.processes;
         await pool.start();
         await pool.untilReady();
@@ -214,4 +214,9 @@ async function restartInOrder(stage: Stage, nodes: readonly CassandraNode[]): Pr
 
 async function forAll<T>(items: readonly T[], act: (item: T) => Promise<void>): Promise<void> {
   await Promise.all(items.map(act));
+}
+
+/** For starts of the service: each takes a core for seconds, and the nodes need the other one. */
+async function inTurn<T>(items: readonly T[], act: (item: T) => Promise<void>): Promise<void> {
+  for (const item of items) await act(item);
 }

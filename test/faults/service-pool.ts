@@ -1,4 +1,3 @@
-import { spawnSync } from 'node:child_process';
 import { KaskProcess } from '../harness/kask.js';
 import { readiness, untilReady } from '../harness/readiness.js';
 
@@ -15,12 +14,9 @@ export class ServicePool {
 
   constructor(private readonly settings: () => Record<string, unknown>) {}
 
-  /** Starts at the low priority of the Cassandra nodes: two starts at the usual one would leave them no CPU time for seconds. */
   async start(): Promise<void> {
     const settings = { ...this.settings(), shutdown_delay_ms: SHUTDOWN_DELAY_MS };
-    const kask = await KaskProcess.start(settings, { under: ['chrt', '--idle', '0'] });
-    spawnSync('chrt', ['--all-tasks', '--other', '--pid', '0', String(kask.pid)]);
-    this.processes.push(kask);
+    this.processes.push(await KaskProcess.start(settings));
   }
 
   /** Shuts a process down as a rolling update does. Node.js warns of leaked event listeners on standard error. */
