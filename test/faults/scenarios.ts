@@ -12,7 +12,9 @@ const { localQuorum, quorum } = types.consistencies;
 const NODE_FAILURE_MS = 15_000;
 /** After this time every node knows that the others are gone. */
 const OUTAGE_MS = 40_000;
-const PROCESSES = 3;
+const PROCESSES = 2;
+/** Requests between two replacements, like `minReadySeconds`. The nodes share two cores with the start, and have to catch up. */
+const CATCH_UP_REQUESTS = 1_000;
 /** Time to replace all processes before sessions are written to another table. */
 const MOVE_MS = 40_000;
 const NO_FAILURES = { eqiad: NO_FAILURE, codfw: NO_FAILURE };
@@ -99,17 +101,19 @@ export const SCENARIOS: Scenario[] = [
   {
     name: 'service-restarted',
     title: 'The processes of the service are replaced, one after the other',
-    prepare: ({ pools }) =>
-      inTurn(pools, async (pool) => {
+    prepare: (stage) =>
+      inTurn(stage.pools, async (pool) => {
         while (pool.processes.length < PROCESSES) await pool.start();
         await pool.untilReady();
+        await stage.untilRequests(CATCH_UP_REQUESTS);
       }),
-    fail: ({ pools }) =>
-      inTurn(pools, async (pool) => {
+    fail: (stage) =>
+      inTurn(stage.pools, async (pool) => {
         for (const kask of [...pool.processes]) {
           await pool.stop(kask);
           await pool.start();
           await pool.untilReady();
+          await stage.untilRequests(CATCH_UP_REQUESTS);
         }
       }),
     verify: ({ pools }) =>
@@ -167,10 +171,10 @@ export const SCENARIOS: Scenario[] = [
       stage.moveSessions(until);
       await forAll([stage.eqiad[0], stage.codfw[0]], (node) => stage.cluster.kill(node));
       await inTurn(stage.pools, async (pool) => {
-        const [previous] = pool.processes;
+        const previous = [...pool.processes];
         await pool.start();
         await pool.untilReady();
-        if (previous) await pool.stop(previous);
+        await forAll(previous, (kask) => pool.stop(kask));
       });
       // Every process must know the new place before the first one writes there.
       expect(Date.now()).toBeLessThan(until);

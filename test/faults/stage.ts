@@ -64,7 +64,7 @@ export class Stage {
     await stage.untilHealthy();
     await Promise.all(stage.loads.map((load) => load.createSessions()));
     for (const load of stage.loads) load.start(REQUESTS_PER_SECOND);
-    await eventually(() => expect(stage.samples.length).toBeGreaterThan(WARM_UP_REQUESTS));
+    await stage.untilRequests(WARM_UP_REQUESTS);
     return stage;
   }
 
@@ -82,6 +82,12 @@ export class Stage {
   async untilHealthy(): Promise<void> {
     await Promise.all(this.cluster.nodes.map((node) => untilServes(node, types.consistencies.all)));
     await Promise.all(this.pools.map((pool) => pool.untilReady()));
+  }
+
+  /** Resolves when so many more requests have ended. */
+  async untilRequests(count: number): Promise<void> {
+    const total = this.samples.length + count;
+    await eventually(() => expect(this.samples.length).toBeGreaterThan(total));
   }
 
   /** Gives the sessions of the load a table and a key file of their own, for processes that start from now on. */
