@@ -10,7 +10,7 @@ import { inspect, promisify } from 'node:util';
 import express, { type NextFunction, type Request, type Response } from 'express';
 import session, { type SessionData, type SessionOptions } from 'express-session';
 import { KaskClient, KaskUnavailable } from '../../clients/typescript/src/kask-client.js';
-import { KaskStore } from '../../clients/typescript/src/kask-store.js';
+import { KaskStore, UNSIGNED } from '../../clients/typescript/src/kask-store.js';
 import { CookieJar } from '../harness/cookie-jar.js';
 import { KaskProcess } from '../harness/kask.js';
 import { REPOSITORY } from '../harness/repository.js';
@@ -186,12 +186,26 @@ describe('KaskStore', () => {
     expect(await store.get(SID)).toMatchObject({ user: 'ada' });
   });
 
-  it.each([undefined, '', [], [null], ['', SECRET]])('refuses the secret %j', (secret) => {
+  it.each(
+    [
+      undefined,
+      '',
+      [],
+      [null],
+      [UNSIGNED],
+      ['', SECRET],
+      [SECRET, null],
+      [null, SECRET],
+      [SECRET, undefined],
+      Buffer.alloc(0),
+    ].map((secret) => ({ secret })),
+  )('refuses the secret $secret', ({ secret }) => {
     expect(() => new KaskStore({ client, secret: secret as string })).toThrow('secret');
   });
 
-  it.each([null, 'old'])('reads all sessions while the secret changes from %j', async (old) => {
-    const storeWith = (...secret: (string | null)[]) => promised(new KaskStore({ client, secret }));
+  it.each([UNSIGNED, 'old'] as const)('reads all sessions while the secret changes from %p', async (old) => {
+    const storeWith = (...secret: (string | typeof UNSIGNED)[]) =>
+      promised(new KaskStore({ client, secret }));
     const [before, after] = [storeWith(old, SECRET), storeWith(SECRET, old)];
     for (const [reader, writer] of [[before, after] as const, [after, before] as const]) {
       await writer.set(SID, sessionOf('ada', HOUR_MS));
@@ -421,7 +435,7 @@ describe('the example of a login', () => {
   beforeAll(async () => {
     kask = await startKask();
     const example = path.join(REPOSITORY, 'clients/typescript/examples/login/server.js');
-    const env = { ...process.env, KASK_URL: kask.url(''), PORT: '0' };
+    const env = { ...process.env, KASK_URL: kask.url(''), PORT: '0', SESSION_SECRET: SECRET };
     application = spawn(process.execPath, [example], { env, stdio: ['ignore', 'pipe', 'inherit'] });
     const [line] = (await once(application.stdout as NodeJS.ReadableStream, 'data')) as [Buffer];
     origin = line.toString().trim();

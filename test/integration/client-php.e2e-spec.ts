@@ -23,6 +23,8 @@ const CLIENT = path.join(REPOSITORY, 'clients/php');
 const CALLS = path.join(REPOSITORY, 'test/harness/php-session-calls.php');
 const ID = 'g1mvh4akca3ajnqr21fb70suul3peqlj';
 const SECRET = 'a secret of the application';
+/** Becomes `Signature::None`. */
+const UNSIGNED = { unsigned: true };
 const SIGNATURE = /^hmac-sha256\.[\w+/]{43}=\./;
 
 type Call = [method: string, ...values: string[]];
@@ -31,7 +33,7 @@ type Call = [method: string, ...values: string[]];
 interface Handler {
   url: string;
   prefix?: string;
-  secret?: string | (string | null)[];
+  secret?: unknown;
   atomic?: boolean;
   timeoutMs?: number;
   ca?: string;
@@ -111,6 +113,11 @@ describe('the example application', () => {
     expect((await open(cookies, { logout: '' })).text).toContain('Log in');
     expect((await open(copy)).text).toContain('Log in');
     expect((await fetch(kask.url(keyOf(copy)))).status).toBe(404);
+  });
+
+  it('does not run without a secret', async () => {
+    const env = { SESSION_SECRET: '' };
+    await expect(runPhp([`${CLIENT}/example/index.php`], { env })).rejects.toThrow('ValueError: The secret');
   });
 
   it('sets and renews the TTL from gc_maxlifetime', async () => {
@@ -219,7 +226,7 @@ describe('KaskSessionHandler', () => {
   });
 
   it('treats a value without a valid signature for its key as absent', async () => {
-    for (const secret of ['another', [null, SECRET]]) {
+    for (const secret of ['another', [UNSIGNED, SECRET]]) {
       const results = await callEach(
         [{ ...plain, secret }, 'write', ID, 'user|s:3:"Ada";'],
         [plain, 'validateId', ID],
@@ -237,7 +244,7 @@ describe('KaskSessionHandler', () => {
     ]);
   });
 
-  it.each(['old', null])('reads all sessions while the secret changes from %j', async (old) => {
+  it.each(['old', UNSIGNED])('reads all sessions while the secret changes from %j', async (old) => {
     const before = { ...plain, secret: [old, SECRET] };
     const after = { ...plain, secret: [SECRET, old] };
     const results = await callEach(
@@ -298,7 +305,11 @@ describe('KaskSessionHandler', () => {
     expect(await get(`cart:${ID}`)).toBe('n|i:11;');
   });
 
-  it.each(['', [], [null], ['', SECRET]])('refuses the secret %j', async (secret) => {
+  it.each(
+    ['', false, [], [null], [UNSIGNED], ['', SECRET], [SECRET, null], [null, SECRET], [SECRET, false]].map(
+      (secret) => ({ secret }),
+    ),
+  )('refuses the secret $secret', async ({ secret }) => {
     await expect(call({ ...plain, secret }, ['read', ID])).rejects.toThrow('ValueError: The secret');
   });
 
@@ -393,7 +404,7 @@ describe('KaskSessionHandler with a failing server', () => {
     });
     await once(server.listen(0, '127.0.0.1'), 'listening');
     // The replies are not signed.
-    const secret = [null, SECRET];
+    const secret = [UNSIGNED, SECRET];
     handler = { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/`, secret };
   });
   afterAll(() => server?.close().closeAllConnections());
@@ -482,7 +493,7 @@ describe('KaskSessionHandler with a failing server', () => {
   it('renews a session that a worker read long ago', async () => {
     replies = [{ ...found, headers: { ...headers, 'Kask-TTL': '1' } }, done];
     const script = `require '${CLIENT}/autoload.php';
-      $handler = new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', [null, 's'], ttlSeconds: 1);
+      $handler = new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', [Kask\\Signature::None, 's'], ttlSeconds: 1);
       $handler->read('${ID}');
       usleep(200_000);
       $handler->updateTimestamp('${ID}', 'a|i:1;');`;
@@ -518,7 +529,7 @@ describe('KaskSessionHandler with a failing server', () => {
     replies = [{ ...found, body: 'a|s:6:"secret";' }, found];
     const dump = `require '${CLIENT}/autoload.php';
       $kask = new Kask\\KaskClient($argv[1]);
-      $handler = new Kask\\KaskSessionHandler($kask, 'app:', [null, 'secret']);
+      $handler = new Kask\\KaskSessionHandler($kask, 'app:', [Kask\\Signature::None, 'secret']);
       $handler->read('${ID}');
       var_dump($handler, $kask->get('${ID}'));
       $offline = new Kask\\KaskSessionHandler(new Kask\\KaskClient('http://127.0.0.1:1/'), 'app:', 'secret');

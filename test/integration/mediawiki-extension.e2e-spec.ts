@@ -68,6 +68,17 @@ describe('the MediaWiki extension', () => {
     expect([sent('POST 201'), sent('PATCH 204')]).toEqual([2, 1]);
   });
 
+  it.each(['null', 'false', "''"])('refuses the hmac_key %s', async (key) => {
+    const settings = `${kaskExtension({ url: kask.url('') })} $wgObjectCaches['sessions']['hmac_key'] = ${key};`;
+    await expect(wiki.callClient(settings, [['get', KEY]])).rejects.toThrow('The hmac_key');
+  });
+
+  it('accepts a signed value under another key, as the threat model warns', async () => {
+    await call(['set', KEY, 5, 60]);
+    await fetch(kask.url(`${KEY}2`), { method: 'PUT', body: await (await fetch(kask.url(KEY))).text() });
+    expect(await call(['get', `${KEY}2`])).toEqual([done(5)]);
+  });
+
   it('authenticates with a client certificate', async () => {
     const files = createCertificates({ addresses: ['127.0.0.1'] });
     const service = await KaskProcess.start({
@@ -126,7 +137,7 @@ describe('the MediaWiki extension with a failing service', () => {
     await once(server.listen(0, '127.0.0.1'), 'listening');
     const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
     settings = `${kaskExtension({ url })}
-      $wgObjectCaches['sessions'] = [ 'hmac_key' => '', 'reqTimeout' => 1 ] + $wgObjectCaches['sessions'];`;
+      $wgObjectCaches['sessions'] = [ 'hmac_key' => '', 'allowUnsigned' => true, 'reqTimeout' => 1 ] + $wgObjectCaches['sessions'];`;
   });
   afterAll(() => server?.close().closeAllConnections());
 

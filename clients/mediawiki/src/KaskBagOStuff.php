@@ -2,6 +2,7 @@
 
 namespace MediaWiki\Extension\Kask;
 
+use InvalidArgumentException;
 use Wikimedia\ObjectCache\RESTBagOStuff;
 
 // MediaWiki 1.39 to 1.42 have this class in the global namespace.
@@ -20,10 +21,17 @@ class KaskBagOStuff extends RESTBagOStuff {
 	private array $found = [];
 
 	/**
-	 * @param array $params Those of RESTBagOStuff and KaskHttpClient, and `outagePage`: a text replaces the one of
-	 *  SessionsUnavailable; with `false`, a session that cannot be read counts as absent, as in core
+	 * @param array $params Those of RESTBagOStuff and KaskHttpClient, and
+	 *  - outagePage: a text replaces the one of SessionsUnavailable; with `false`, a session that cannot be read counts
+	 *    as absent, as in core
+	 *  - allowUnsigned: with `true`, `hmac_key` is optional
 	 */
 	public function __construct( array $params ) {
+		// Without a key, core accepts every value. A missing variable must not have this effect.
+		$key = $params['hmac_key'] ?? '';
+		if ( !is_string( $key ) || ( $key === '' && ( $params['allowUnsigned'] ?? false ) !== true ) ) {
+			throw new InvalidArgumentException( 'The hmac_key that signs sessions is missing or empty' );
+		}
 		$this->kask = new KaskHttpClient( $params );
 		$this->outagePage = $params['outagePage'] ?? true;
 		// The Go service before Kask accepts no other method.

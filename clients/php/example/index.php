@@ -1,6 +1,6 @@
 <?php
 
-// A login whose session is stored in Kask: KASK_URL=http://127.0.0.1:8080/sessions/v1/ php -S 127.0.0.1:8000 index.php
+// A login whose session is stored in Kask: SESSION_SECRET=… KASK_URL=http://127.0.0.1:8080/sessions/v1/ php -S 127.0.0.1:8000 index.php
 
 declare(strict_types=1);
 
@@ -11,8 +11,7 @@ use Kask\KaskSessionHandler;
 require __DIR__ . '/../autoload.php';
 
 $kask = new KaskClient(getenv('KASK_URL') ?: 'http://127.0.0.1:8080/sessions/v1/');
-$secret = getenv('SESSION_SECRET') ?: 'only for trying this out';
-(new KaskSessionHandler($kask, 'example:', $secret))->register();
+(new KaskSessionHandler($kask, 'example:', getenv('SESSION_SECRET')))->register();
 
 try {
     session_start(['cookie_httponly' => true, 'cookie_samesite' => 'Lax', 'gc_maxlifetime' => 3600]);

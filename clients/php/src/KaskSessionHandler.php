@@ -41,8 +41,8 @@ final class KaskSessionHandler implements
 
     /**
      * @param string $prefix prefix of the keys, different for each application
-     * @param string|list<?string> $secret signs the sessions; one without a valid signature counts as absent. In a
-     *     list, the first secret signs and all are accepted; null stands for sessions without a signature
+     * @param string|list<string|Signature> $secret signs the sessions; one without a valid signature counts as absent.
+     *     In a list, the first secret signs and all are accepted; Signature::None stands for sessions without a signature
      * @param bool $atomic throws KaskConflict for sessions that changed since they were read; requires an `atomic` namespace
      * @param ?int $ttlSeconds defaults to `session.gc_maxlifetime`
      */

@@ -14,13 +14,15 @@ final readonly class Signer
     /** The scheme, 44 characters of Base64 and a dot. */
     private const HEADER_BYTES = 57;
 
-    /** @var list<?string> the first signs, all are accepted; null stands for values without a signature */
+    /** @var list<string|Signature> the first signs, all are accepted */
     private array $secrets;
 
     public function __construct(#[SensitiveParameter] string|array|bool $secrets)
     {
         $this->secrets = array_values((array) $secrets);
-        if (in_array('', $this->secrets, true) || array_filter($this->secrets, is_string(...)) === []) {
+        $signing = array_filter($this->secrets, static fn (mixed $secret): bool => $secret !== Signature::None);
+        $usable = array_filter($signing, static fn (mixed $secret): bool => is_string($secret) && $secret !== '');
+        if ($signing === [] || $usable !== $signing) {
             throw new ValueError('The secret that signs sessions is missing or empty');
         }
     }
@@ -39,7 +41,7 @@ final readonly class Signer
         $header = $isSigned ? substr($stored, 0, self::HEADER_BYTES) : '';
         $value = substr($stored, strlen($header));
         foreach ($this->secrets as $i => $secret) {
-            if (($secret !== null) === $isSigned && hash_equals(self::header($key, $value, $secret), $header)) {
+            if (is_string($secret) === $isSigned && hash_equals(self::header($key, $value, $secret), $header)) {
                 return [$value, $i === 0];
             }
         }
@@ -49,9 +51,9 @@ final readonly class Signer
     private static function header(
         #[SensitiveParameter] string $key,
         #[SensitiveParameter] string $value,
-        #[SensitiveParameter] ?string $secret,
+        #[SensitiveParameter] string|Signature $secret,
     ): string {
-        return $secret === null
+        return $secret === Signature::None
             ? ''
             : self::SCHEME . base64_encode(hash_hmac('sha256', "$key\0$value", $secret, true)) . '.';
     }

@@ -9,11 +9,13 @@ import {
 } from './kask-client.js';
 import { type Secrets, Signer } from './signer.js';
 
+export { UNSIGNED } from './signer.js';
+
 export interface KaskStoreOptions {
   client: KaskClient;
   /**
    * Signs the stored sessions. A session without a valid signature counts as absent. In a list, the first secret signs and all are
-   * accepted. `null` stands for sessions without a signature.
+   * accepted. `UNSIGNED` stands for sessions without a signature.
    */
   secret: Secrets;
   /** Prefix of the keys, different for each application. Default `sess:`. */

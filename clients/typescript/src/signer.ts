@@ -1,7 +1,12 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 
-/** The first secret signs, and all are accepted. `null` stands for values without a signature. */
-export type Secrets = string | readonly (string | null)[];
+/** In a list of secrets, stands for values without a signature. A symbol, so that no missing variable can turn signatures off. */
+export const UNSIGNED = Symbol('unsigned');
+
+type Secret = string | typeof UNSIGNED;
+
+/** The first secret signs, and all are accepted. */
+export type Secrets = string | readonly Secret[];
 
 export interface Verified {
   value: Uint8Array;
@@ -15,33 +20,34 @@ const HEADER_BYTES = 57;
 
 /** Signs values with HMAC-SHA256 over key and value. The section "Signed sessions" of docs/run/security.md has the format. */
 export class Signer {
-  readonly #secrets: readonly (string | null)[];
+  readonly #secrets: readonly Secret[];
 
   constructor(secrets: Secrets) {
     this.#secrets = [secrets].flat();
+    const signing = this.#secrets.filter((secret) => secret !== UNSIGNED);
     const isUsable =
-      this.#secrets.every((secret) => secret === null || secret) && this.#secrets.some(Boolean);
+      signing.length > 0 && signing.every((secret) => typeof secret === 'string' && secret !== '');
     if (!isUsable) throw new TypeError('The secret that signs sessions is missing or empty');
   }
 
   sign(key: string, text: string): Uint8Array {
     const value = Buffer.from(text);
     const [secret] = this.#secrets;
-    return secret ? Buffer.concat([headerOf(key, value, secret), value]) : value;
+    return typeof secret === 'string' ? Buffer.concat([headerOf(key, value, secret), value]) : value;
   }
 
   /** Returns undefined if no secret matches. */
   verify(key: string, stored: Uint8Array): Verified | undefined {
     const index = this.#secrets.findIndex((secret) => isSignedWith(secret, key, stored));
     if (index < 0) return undefined;
-    const value = this.#secrets[index] === null ? stored : stored.subarray(HEADER_BYTES);
+    const value = this.#secrets[index] === UNSIGNED ? stored : stored.subarray(HEADER_BYTES);
     return { value, isCurrent: index === 0 };
   }
 }
 
-function isSignedWith(secret: string | null, key: string, stored: Uint8Array): boolean {
+function isSignedWith(secret: Secret, key: string, stored: Uint8Array): boolean {
   const header = stored.subarray(0, HEADER_BYTES);
-  if (secret === null) return !Buffer.from(header).toString('latin1').startsWith(SCHEME);
+  if (secret === UNSIGNED) return !Buffer.from(header).toString('latin1').startsWith(SCHEME);
   // timingSafeEqual throws for different lengths.
   return (
     header.length === HEADER_BYTES &&

@@ -1,4 +1,4 @@
-// A login with sessions in Kask. KASK_URL is the URL of the service, and PORT the port of this application.
+// A login with sessions in Kask. SESSION_SECRET is required. KASK_URL is the URL of the service, and PORT the port of this application.
 import { scryptSync, timingSafeEqual } from 'node:crypto';
 import express from 'express';
 import session from 'express-session';
@@ -6,7 +6,7 @@ import { KaskClient, KaskUnavailable } from 'kask-client';
 import { KaskStore } from 'kask-client/express-session';
 
 const { KASK_URL = 'http://127.0.0.1:8080/sessions/v1/', PORT = '3001' } = process.env;
-const secret = process.env.SESSION_SECRET ?? 'only for trying this out';
+const secret = process.env.SESSION_SECRET;
 const store = new KaskStore({ client: new KaskClient({ url: KASK_URL }), secret, prefix: 'login-example:' });
 const passwords = new Map([['ada', hash('correct horse battery staple')]]);
 
