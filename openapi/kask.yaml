@@ -885,7 +885,7 @@ components:
                     enum: ['Request header fields too large']
     ServerError:
       description: >-
-        An internal error, or a session that cannot be decrypted. The log contains the details.
+        An internal error, or a session whose encryption key is missing. The log contains the details.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'

@@ -21,7 +21,13 @@ describe('an encryption key file', () => {
     expect(keys?.row.name).toBe('first');
   });
 
+  it('has the ids of lost keys', () => {
+    const ids = ['0123456789abcdef', '00000000000000ff'];
+    expect(parseEncryptionKeys(FILE + ids.map((id) => `lost: ${id}\n`).join('')).keys?.lost).toEqual(ids);
+  });
+
   it.each([
+    ['a name in place of the id of a lost key', `${FILE}lost: 2026-07`, [/^line 6 is not .*`lost: ID`/]],
     ['nothing', '', ['there is no `value` line', 'there is no `row` line']],
     ['no row', `value a: ${secret(1)}`, ['there is no `row` line']],
     ['31 bytes', `value a: ${Buffer.alloc(31).toString('base64')}`, [/^line 1: the secret is not/]],

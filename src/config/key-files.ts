@@ -6,6 +6,7 @@ import { errorCode, readText, Unreadable } from './files.js';
 const SECRET_BYTES = 32;
 const BASE64_SECRET = /^[A-Za-z0-9+/]{43}=$/;
 const KEY_LINE = /^(value|row) ([\w.-]{1,32}): *(\S+)$/;
+const LOST_LINE = /^lost: *([0-9a-f]{16})$/;
 
 /** A key file is used only without faults. Faults name lines and never quote them. */
 export interface KeyFile<Keys> {
@@ -25,6 +26,8 @@ export interface EncryptionSecrets {
   values: NamedSecret[];
   /** Hashes session keys into the keys of rows. */
   row: NamedSecret;
+  /** Ids of value keys that the operator has declared lost, in hexadecimal. */
+  lost: string[];
 }
 
 interface KeyLine extends NamedSecret {
@@ -59,10 +62,12 @@ export function readLogSecret(file: string): KeyFile<Buffer> {
 export function parseEncryptionKeys(text: string): KeyFile<EncryptionSecrets> {
   const faults: string[] = [];
   const lines: KeyLine[] = [];
+  const lost: string[] = [];
   for (const [index, line] of text.split(/\r?\n/).entries()) {
     if (/^\s*(#.*)?$/.test(line)) continue;
     const parsed = parseKeyLine(line, index + 1);
     if (typeof parsed === 'string') faults.push(parsed);
+    else if ('lostId' in parsed) lost.push(parsed.lostId);
     else lines.push(parsed);
   }
   const ofKind = (kind: string) => lines.filter((line) => line.kind === kind);
@@ -76,13 +81,15 @@ export function parseEncryptionKeys(text: string): KeyFile<EncryptionSecrets> {
     faults.push('there is more than one `row` line; use `previous` to change the row secret');
   faults.push(...lines.flatMap((line, index) => duplicatesOf(line, lines.slice(0, index))));
   if (faults.length > 0) return { faults };
-  return { keys: { values, row: rows[0]! }, faults };
+  return { keys: { values, row: rows[0]!, lost }, faults };
 }
 
-function parseKeyLine(line: string, number: number): KeyLine | string {
+function parseKeyLine(line: string, number: number): KeyLine | { lostId: string } | string {
+  const [, lostId] = LOST_LINE.exec(line) ?? [];
+  if (lostId) return { lostId };
   const [, kind, name, secret] = KEY_LINE.exec(line) ?? [];
   if (!kind || !name || !secret)
-    return `line ${number} is not \`value NAME: SECRET\` or \`row NAME: SECRET\``;
+    return `line ${number} is not \`value NAME: SECRET\`, \`row NAME: SECRET\` or \`lost: ID\` (16 hexadecimal digits)`;
   if (!BASE64_SECRET.test(secret)) return `line ${number}: the secret is not the base64 of 32 bytes`;
   return { number, kind, name, secret: createSecretKey(Buffer.from(secret, 'base64')) };
 }

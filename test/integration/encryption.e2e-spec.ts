@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Client } from 'cassandra-driver';
@@ -108,22 +108,27 @@ describe('a dump', () => {
 });
 
 describe('a value that cannot be decrypted', () => {
-  it('causes 500, not 404, and its session key is not logged', async () => {
+  it('causes 500 until the key in the log is declared lost, and its session key is not logged', async () => {
     const service = await start(['value a', 'row a']);
     await put(service, MARK, VALUE).expect(201);
     const other = await start(['value b', 'row a']);
     const answer = await get(other, MARK).set('X-Request-ID', 'unopenable').expect(500);
     expect(answer.body).toMatchObject({ title: 'Internal server error' });
     const line = await other.waitForLog(({ request_id }) => request_id === 'unopenable');
-    expect(line.reason).toMatch(/^DecryptionError unknown_key\n/);
+    const [, id] = /^DecryptionError unknown_key (\w{16})\n/.exec(String(line.reason)) ?? [];
     expect(other.stdout).not.toContain(MARK);
     const metrics = await request(other.origin).get('/metrics');
     expect(metrics.text).toContain('kask_encryption_unopenable_total{reason="unknown_key"} 1');
 
+    appendFileSync(keyFile('keys-1'), `lost: ${id}\n`);
+    await other.waitForLog(({ lost }) => lost !== undefined);
+    await get(other, MARK).expect(404);
+    await get(service, MARK).expect(200);
+
     const [{ key }] = (await dump()) as [Row];
     const update = `UPDATE ${keyspace.name}."values" SET value = ? WHERE key = ?`;
     await client.execute(update, [Buffer.from(VALUE.repeat(3)), key], { prepare: true });
-    await get(service, MARK).expect(500);
+    await get(service, MARK).expect(404);
     await put(service, MARK, 'anew').expect(201);
     await get(service, MARK).expect(200);
   });

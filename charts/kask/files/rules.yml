@@ -399,7 +399,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: Stored sessions are damaged
-          description: '{{ $value | humanize }} reads failed because values in the table were changed or moved.'
+          description: '{{ $value | humanize }} reads found no session because values in the table were changed or moved.'
           runbook_url: docs/run/runbook.md#kasksessionsdamaged
           dashboard: *dashboard
 

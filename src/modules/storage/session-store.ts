@@ -16,8 +16,13 @@ export interface Session {
   readonly ttlSeconds: number;
 }
 
-/** The precondition of a write. `any` always holds; a function is called with the stored value, and does not hold without one. */
-export type Condition = 'any' | 'absent' | 'present' | ((value: Buffer) => boolean);
+type ValueTest = (value: Buffer) => boolean;
+
+/**
+ * The precondition of a write. `any` always holds; a function is called with the stored value, and does not hold without one.
+ * `absentOr` also holds without one.
+ */
+export type Condition = 'any' | 'absent' | 'present' | ValueTest | { readonly absentOr: ValueTest };
 
 export interface ReadOptions {
   /** Receives a span for each request to a Cassandra node. */
@@ -99,5 +104,6 @@ export function rowId({ table, key }: Row): string {
 export function isMet(condition: Condition, value: Buffer | undefined): boolean {
   if (condition === 'any') return true;
   if (condition === 'absent') return value === undefined;
+  if (typeof condition === 'object') return value === undefined || condition.absentOr(value);
   return value !== undefined && (condition === 'present' || condition(value));
 }

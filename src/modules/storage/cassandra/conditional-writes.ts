@@ -134,7 +134,7 @@ export class ConditionalWrites {
     execute: (comparison: Comparison) => Promise<TransactionResult>,
   ): Promise<TransactionResult> {
     const agreed = agreedSinceArrival(turn);
-    if (typeof condition !== 'function') {
+    if (typeof condition === 'string') {
       if (agreed && !isMet(condition, agreed.value)) return { isApplied: false, value: agreed.value };
       const result = await execute(COMPARISONS[condition]);
       this.outcomes.inc({ outcome: result.isApplied ? 'applied' : 'unmet' });
@@ -142,8 +142,8 @@ export class ConditionalWrites {
     }
     let value = agreed ? agreed.value : await this.read(turn);
     if (!agreed && !isMet(condition, value)) value = await this.readAgreed(turn);
-    while (value && condition(value)) {
-      const result = await execute({ operator: 'Equal', value });
+    while (isMet(condition, value)) {
+      const result = await execute({ operator: 'Equal', value: value ?? null });
       this.outcomes.inc({ outcome: result.isApplied ? 'applied' : 'overtaken' });
       if (result.isApplied) return { isApplied: true, value };
       value = result.value;

@@ -7,8 +7,8 @@ const secret = (fill: number) => createSecretKey(Buffer.alloc(32, fill));
 const [current, old] = ['current', 'old'].map((name, i) => deriveValueKey({ name, secret: secret(i) }));
 const rowSecret = { name: 'a', secret: secret(9) };
 
-const rowOf = (session: string, keys = [current!, old!]): EncryptedRow =>
-  new EncryptedRow(session, { table: 'kask.values', row: rowSecret, values: keys, writtenFrom: 0 });
+const rowOf = (session: string, keys = [current!, old!], table = 'kask.values'): EncryptedRow =>
+  new EncryptedRow(session, { table, row: rowSecret, values: keys, lost: [], writtenFrom: 0 });
 const row = rowOf('enwiki:MWSession:x');
 
 describe('EncryptedRow', () => {
@@ -29,12 +29,12 @@ describe('EncryptedRow', () => {
     const stored = rowOf('enwiki:MWSession:x', [old!]).encrypt(VALUE);
     expect(row.decrypt(stored)).toEqual({ value: VALUE, keyName: 'old' });
     const withoutOld = rowOf('enwiki:MWSession:x', [current!]);
-    expect(() => withoutOld.decrypt(stored)).toThrow(expect.objectContaining({ code: 'unknown_key' }));
+    expect(() => withoutOld.decrypt(stored)).toThrow(expect.objectContaining({ reason: 'unknown_key' }));
   });
 
   it('does not decrypt a value of another row, or one that has changed', () => {
     const stored = row.encrypt(VALUE);
-    const damaged = expect.objectContaining({ code: 'damaged' }) as Error;
+    const damaged = expect.objectContaining({ reason: 'damaged' }) as Error;
     expect(() => rowOf('enwiki:MWSession:y').decrypt(stored)).toThrow(damaged);
     for (let size = 0; size < stored.length; size++)
       expect(() => row.decrypt(stored.subarray(0, size))).toThrow(damaged);
@@ -43,6 +43,11 @@ describe('EncryptedRow', () => {
       changed[bit >> 3]! ^= 1 << (bit & 7);
       expect(() => row.decrypt(changed)).toThrow('cannot be decrypted');
     }
+  });
+
+  it.each(['kask.other', 'other.values'])('does not decrypt a value that was copied to %s', (table) => {
+    const copy = rowOf('enwiki:MWSession:x', [current!], table);
+    expect(() => copy.decrypt(row.encrypt(VALUE))).toThrow(expect.objectContaining({ reason: 'damaged' }));
   });
 
   it('derives the key of a session by HKDF with SHA-256', () => {

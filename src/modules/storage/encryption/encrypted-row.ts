@@ -1,6 +1,6 @@
 import { createCipheriv, createDecipheriv, createHmac, randomFillSync } from 'node:crypto';
 import type { Row } from '../session-store.js';
-import { type EncryptionKeys, HEADER_BYTES, hkdfExpand, type ValueKey } from './encryption-keys.js';
+import { type EncryptionKeys, HEADER_BYTES, hkdfExpand, MAGIC, type ValueKey } from './encryption-keys.js';
 
 /**
  * Begins the keys of encrypted rows. A session whose own key begins with it has no unencrypted row: otherwise, a client could read and
@@ -14,19 +14,28 @@ const VALUE_OFFSET = HEADER_BYTES + NONCE_BYTES;
 /** How much longer an encrypted value is. */
 const OVERHEAD_BYTES = VALUE_OFFSET + TAG_BYTES;
 
-/** The stored value has changed, or its key is missing. Clients get 500, because 404 would log users out. */
+/**
+ * Another process may have an `unknown_key`, so clients get 500, and users stay logged in. For the other reasons, no process can
+ * decrypt the value. Its session counts as absent, because errors would prevent a new login (ADR 0009).
+ */
 export class DecryptionError extends Error {
   override readonly name = 'DecryptionError';
+  /** For the log, where the operator finds the id for a `lost` line of the key file. */
+  readonly code: string;
 
-  constructor(readonly code: 'unknown_key' | 'damaged') {
+  constructor(
+    readonly reason: 'unknown_key' | 'lost_key' | 'damaged',
+    keyId?: string,
+  ) {
     super('a stored value cannot be decrypted');
+    this.code = keyId ? `${reason} ${keyId}` : reason;
   }
 }
 
 /**
  * The key is an HMAC of the session key. The value consists of the header of its encryption key, a nonce, the ciphertext and its tag
- * (AES-256-GCM, NIST SP 800-38D). Each session has a derived key of its own, so random nonces do not collide. Header and row key are
- * authenticated, so a value that is copied to another row cannot be decrypted.
+ * (AES-256-GCM, NIST SP 800-38D). Each session has a derived key of its own, so random nonces do not collide. Header, keyspace, table
+ * and row key are authenticated, so a value that is copied to another row cannot be decrypted.
  */
 export class EncryptedRow implements Row {
   readonly table: string;
@@ -34,6 +43,7 @@ export class EncryptedRow implements Row {
   readonly name: string;
   readonly writtenFrom: number;
   private readonly valueKeys: readonly ValueKey[];
+  private readonly lostKeyIds: readonly string[];
 
   constructor(
     private readonly session: string,
@@ -45,6 +55,7 @@ export class EncryptedRow implements Row {
     this.name = name;
     this.writtenFrom = place.writtenFrom;
     this.valueKeys = place.values;
+    this.lostKeyIds = place.lost;
   }
 
   encrypt(value: Buffer): Buffer {
@@ -63,7 +74,7 @@ export class EncryptedRow implements Row {
   decrypt(stored: Buffer): { value: Buffer; keyName: string } {
     if (stored.length < OVERHEAD_BYTES) throw new DecryptionError('damaged');
     const key = this.valueKeys.find(({ header }) => header.compare(stored, 0, HEADER_BYTES) === 0);
-    if (!key) throw new DecryptionError('unknown_key');
+    if (!key) throw this.errorOfMissingKey(stored);
     const options = { authTagLength: TAG_BYTES };
     const decipher = createDecipheriv(ALGORITHM, this.deriveKey(key), nonceOf(stored), options);
     decipher.setAAD(this.authenticatedData(key));
@@ -77,12 +88,18 @@ export class EncryptedRow implements Row {
     return { value, keyName: key.name };
   }
 
+  private errorOfMissingKey(stored: Buffer): DecryptionError {
+    if (MAGIC.compare(stored, 0, MAGIC.length) !== 0) return new DecryptionError('damaged');
+    const id = stored.toString('hex', MAGIC.length, HEADER_BYTES);
+    return new DecryptionError(this.lostKeyIds.includes(id) ? 'lost_key' : 'unknown_key', id);
+  }
+
   private deriveKey({ pseudorandom }: ValueKey): Buffer {
     return hkdfExpand(pseudorandom, 'value', this.session);
   }
 
   private authenticatedData({ header }: ValueKey): Buffer {
-    return Buffer.concat([header, Buffer.from(this.key)]);
+    return Buffer.concat([header, Buffer.from(`${this.table}\0${this.key}`)]);
   }
 }
 

@@ -8,7 +8,7 @@ import { type NamedSecret, readEncryptionKeys } from '../../../config/key-files.
 import { NOT_ENCRYPTED } from '../../../config/namespace-settings.js';
 
 /** The first byte occurs in no UTF-8 text, the second is the format. */
-const MAGIC = Buffer.from([0xff, 0x01]);
+export const MAGIC = Buffer.from([0xff, 0x01]);
 const ID_BYTES = 8;
 export const HEADER_BYTES = MAGIC.length + ID_BYTES;
 const HKDF_SALT = 'kask sealed value 1';
@@ -27,6 +27,8 @@ export interface EncryptionKeys {
   readonly values: readonly ValueKey[];
   /** Hashes session keys into the keys of rows. */
   readonly row: NamedSecret;
+  /** Ids of lost value keys, in hexadecimal. An id has no effect while its key is in `values`. */
+  readonly lost: readonly string[];
 }
 
 /** Values of the labels in metrics for sessions that are not encrypted. */
@@ -83,7 +85,12 @@ export class EncryptionKeyFiles implements OnApplicationShutdown {
     file.keys = keys;
     this.initializeReads(keys);
     const values = keys.values.map(({ name }) => name).join(', ');
-    this.logger.info({ msg: 'encryption keys reloaded', values, row: keys.row.name });
+    this.logger.info({
+      msg: 'encryption keys reloaded',
+      values,
+      row: keys.row.name,
+      lost: keys.lost.join(', '),
+    });
   }
 
   /** Starts the counters at 0, which also shows that this process has the keys. */
@@ -95,7 +102,7 @@ export class EncryptionKeyFiles implements OnApplicationShutdown {
     register.registerMetric(this.reads);
     register.registerMetric(this.failures);
     this.reads.inc(UNENCRYPTED, 0);
-    for (const reason of ['unknown_key', 'damaged']) this.failures.inc({ reason }, 0);
+    for (const reason of ['unknown_key', 'lost_key', 'damaged']) this.failures.inc({ reason }, 0);
   }
 }
 

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { openEmbeddedStore } from '../../../../test/harness/storage-module.js';
 import { type Places, SessionProcesses } from '../../../../test/harness/stored-sessions.js';
 import type { EmbeddedSessionStore } from '../embedded/embedded-session-store.js';
+import { MAGIC } from '../encryption/encryption-keys.js';
 import { type Condition, MISS, OK, PENDING, UNMET } from '../session-store.js';
 import type { StoredSessions } from './stored-sessions.js';
 
@@ -110,7 +111,7 @@ describe('StoredSessions', () => {
     it('rejects if the value cannot be decrypted, unless the condition does not need it', async () => {
       await open(ONE_ROW).set(KEY, ONE, DAY);
       const store = open({ keys: 'value b, row a' });
-      const error = { code: 'unknown_key' };
+      const error = { reason: 'unknown_key' };
       await expect(store.set(KEY, TWO, { condition: isOne, ...DAY })).rejects.toMatchObject(error);
       await expect(store.delete(KEY, { condition: isOne })).rejects.toMatchObject(error);
       expect(await store.set(KEY, TWO, { condition: 'any', ...DAY })).toBe(OK);
@@ -120,8 +121,9 @@ describe('StoredSessions', () => {
       const store = open(ONE_ROW);
       await store.set(KEY, ONE, DAY);
       const set = inner.set.bind(inner);
+      const withUnknownKey = Buffer.concat([MAGIC, Buffer.alloc(40)]);
       jest.spyOn(inner, 'set').mockImplementation((row, value, options) => {
-        (options.condition as (stored: Buffer) => boolean)(Buffer.from('damaged'));
+        (options.condition as (stored: Buffer) => boolean)(withUnknownKey);
         return set(row, value, options);
       });
       expect(await store.set(KEY, TWO, { condition: isOne, ...DAY })).toBe(OK);

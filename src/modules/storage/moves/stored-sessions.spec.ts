@@ -49,7 +49,7 @@ describe('StoredSessions', () => {
   it('rejects reads of a value with an unknown key until it is overwritten', async () => {
     await set(open(ENCRYPTED), 'value');
     const other = open({ keys: 'value b, row a' });
-    await expect(other.get(KEY)).rejects.toMatchObject({ code: 'unknown_key' });
+    await expect(other.get(KEY)).rejects.toMatchObject({ reason: 'unknown_key' });
     const failures = await register.getSingleMetricAsString('kask_encryption_unopenable_total');
     expect(failures).toContain('{reason="unknown_key"} 1');
     await set(other, 'new');

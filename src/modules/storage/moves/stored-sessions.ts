@@ -1,10 +1,11 @@
 import { longestTtl, type NamespaceConfig } from '../../../config/namespaces.js';
 import type { Settings } from '../../../config/settings.js';
-import { DecryptionError } from '../encryption/encrypted-row.js';
+import { DecryptionError, EncryptedRow } from '../encryption/encrypted-row.js';
 import type { EncryptionKeyFiles } from '../encryption/encryption-keys.js';
 import {
   type Condition,
   type DeleteOptions,
+  isMet,
   MISS,
   type ReadOptions,
   type RenewOptions,
@@ -124,6 +125,7 @@ export class StoredSessions {
   private async find(rows: readonly SessionRow[], options?: ReadOptions): Promise<Session | undefined> {
     for (const row of rows) {
       const stored = await this.store.get(row, options);
+      // Also if the session counts as absent: an older row has a value that was replaced.
       if (stored) return this.decryptSession(row, stored);
     }
     return undefined;
@@ -141,7 +143,7 @@ export class StoredSessions {
       const result = await this.store.renew(row, { ...options, rewrite });
       if (!result.session) continue;
       await this.limitTtl(rows.slice(target + 1), options);
-      return { ...result, session: this.decryptSession(row, result.session) };
+      return this.decryptResult(row, result);
     }
     return MISS;
   }
@@ -167,34 +169,49 @@ export class StoredSessions {
     if (!row || others.length > 0)
       throw new StorageError('unavailable', 'conditional writes are not possible while sessions move');
     let error: unknown;
-    const decrypting = (isMet: (value: Buffer) => boolean) => (stored: Buffer) => {
+    const holds = (stored: Buffer): boolean => {
       error = undefined; // The value that another client has written since may be valid.
       try {
-        return isMet(this.decrypt(row, stored));
+        return isMet(condition, this.decrypt(row, stored));
       } catch (thrown) {
         // If this threw, the store would report a failure of its own.
         error = thrown;
         return false;
       }
     };
-    const result = await write(row, typeof condition === 'function' ? decrypting(condition) : condition);
-    if (error) throw error as Error;
-    return result.session ? { ...result, session: this.decryptSession(row, result.session) } : result;
+    // Even `absent` and `present` depend on an encrypted value: its session may count as absent.
+    const onDecrypted = isMet(condition, undefined) ? { absentOr: holds } : holds;
+    const result = await write(
+      row,
+      row instanceof EncryptedRow && condition !== 'any' ? onDecrypted : condition,
+    );
+    if (error && result.outcome === 'unmet') throw error as Error;
+    return this.decryptResult(row, result);
   }
 
-  private decryptSession(row: SessionRow, { value, ttlSeconds }: Session): Session {
-    return { value: this.decrypt(row, value), ttlSeconds };
+  private decryptResult(row: SessionRow, result: WriteResult): WriteResult {
+    if (!result.session) return result;
+    const session = this.decryptSession(row, result.session);
+    return session ? { ...result, session } : MISS;
   }
 
-  private decrypt(row: SessionRow, stored: Buffer): Buffer {
+  private decryptSession(row: SessionRow, stored: Session): Session | undefined {
+    const value = this.decrypt(row, stored.value);
+    return value && { value, ttlSeconds: stored.ttlSeconds };
+  }
+
+  /** Returns undefined for a value that no process can decrypt. */
+  private decrypt(row: SessionRow, stored: Buffer): Buffer | undefined {
     const { reads, failures } = this.keyFiles;
     try {
       const { value, keyName } = row.decrypt(stored);
       reads.inc({ row: row.name, key: keyName });
       return value;
     } catch (error) {
-      if (error instanceof DecryptionError) failures.inc({ reason: error.code });
-      throw error;
+      if (!(error instanceof DecryptionError)) throw error;
+      failures.inc({ reason: error.reason });
+      if (error.reason === 'unknown_key') throw error;
+      return undefined;
     }
   }
 }
