@@ -176,7 +176,9 @@ describe('under load', () => {
   async function underLoad(processes: KaskProcess[], step: () => Promise<void>): Promise<Tally> {
     const tally: Tally = { requests: 0, wrong: [] };
     let over = false;
-    const clients = ['ada', 'bob', 'eve', 'joe'].map((name) => users(processes, name, () => over, tally));
+    // A busy machine needs longer for enough requests.
+    const isOver = (): boolean => over && tally.requests > 50;
+    const clients = ['ada', 'bob', 'eve', 'joe'].map((name) => users(processes, name, isOver, tally));
     await step();
     over = true;
     await Promise.all(clients);
