@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import type { Server } from 'node:http';
@@ -424,6 +424,7 @@ describe.each([false, true])('express-session with KaskStore, atomic: %s', (atom
 });
 
 describe('the example of a login', () => {
+  const example = path.join(REPOSITORY, 'clients/typescript/examples/login/server.js');
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-login-'));
   let kask: KaskProcess;
   let application: ChildProcess;
@@ -434,7 +435,6 @@ describe('the example of a login', () => {
 
   beforeAll(async () => {
     kask = await startKask();
-    const example = path.join(REPOSITORY, 'clients/typescript/examples/login/server.js');
     const env = { ...process.env, KASK_URL: kask.url(''), PORT: '0', SESSION_SECRET: SECRET };
     application = spawn(process.execPath, [example], { env, stdio: ['ignore', 'pipe', 'inherit'] });
     const [line] = (await once(application.stdout as NodeJS.ReadableStream, 'data')) as [Buffer];
@@ -456,6 +456,11 @@ describe('the example of a login', () => {
     jar.keep(response);
     return `${response.status} ${await response.text()}`;
   }
+
+  it('does not start without a secret', () => {
+    const { stderr } = spawnSync(process.execPath, [example], { env: { PORT: '0' }, timeout: 30_000 });
+    expect(String(stderr)).toContain('The secret that signs sessions is missing');
+  });
 
   it('keeps a user logged in through an outage, until the logout', async () => {
     const login = { user: 'ada', password: 'correct horse battery staple' };
