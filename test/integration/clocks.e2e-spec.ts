@@ -88,8 +88,17 @@ describe('a service with a wrong clock', () => {
       expect(await status(kask, 'delete', 'key')).toBe(204);
       expect(await status(kask, 'get', 'key')).toBe(404);
     }
-    // Timestamps never go back, so they stay ahead of the corrected clock.
-    shift(0);
-    await eventually(async () => expect(await offset()).toBeGreaterThan(10), PATIENCE_MS);
+  });
+
+  it('loses no later write of another process after a jump of an hour', async () => {
+    for (const ms of [3_600_000, 0]) {
+      shift(ms);
+      expect(await status(kask, 'put', 'jump')).toBe(201);
+      // The earlier tests have left the timestamps up to 900 ms ahead.
+      await eventually(async () => {
+        await request(other.url('jump')).put('').send('Bob').expect(201);
+        await request(kask.url('jump')).get('').expect(200, Buffer.from('Bob'));
+      }, PATIENCE_MS);
+    }
   });
 });

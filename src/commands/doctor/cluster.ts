@@ -53,8 +53,7 @@ async function offsetTo(client: Client, host: Host): Promise<number | undefined>
   const query = async (cql: string) =>
     (await client.execute(cql, [], { host, readTimeout: CLOCK_TIMEOUT_MS })).first();
   let offset: number | undefined;
-  for (let i = 0; i < CLOCK_READINGS; i++)
-    offset = (await clockOffset(query, () => Date.now() * 1000)) ?? offset;
+  for (let i = 0; i < CLOCK_READINGS; i++) offset = (await clockOffset(query)) ?? offset;
   return offset;
 }
 

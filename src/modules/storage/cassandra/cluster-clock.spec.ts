@@ -141,15 +141,6 @@ describe('the offset of the clock', () => {
     expect(await offset()).toBeCloseTo(0, 2);
   });
 
-  it('includes that of earlier timestamps after the clock was set forward and back', async () => {
-    jest.setSystemTime(NOON + 3_600_000);
-    timestamps.next();
-    jest.setSystemTime(NOON);
-    await start();
-    await untilConfirmed();
-    expect(await offset()).toBeGreaterThan(3_500);
-  });
-
   it('is unknown while no node answers', async () => {
     nodes = [{ aheadMs: -9_000, isDown: true }];
     await start();
@@ -158,5 +149,29 @@ describe('the offset of the clock', () => {
     nodes = [{ aheadMs: -9_000 }];
     await jest.advanceTimersByTimeAsync(3_000);
     expect(lines).toHaveLength(1);
+  });
+});
+
+describe.each([3_600_000, -3_600_000])('a jump of the clock by %d ms', (jumpMs) => {
+  const errorMs = (): number => Math.abs(timestamps.next() / 1000 - trueTime());
+
+  it('is reported, but not followed, if it leads away from the nodes', async () => {
+    await start();
+    await untilConfirmed();
+    jest.setSystemTime(trueTime() + jumpMs);
+    await jest.advanceTimersByTimeAsync(3_000);
+    expect([errorMs(), await offset()]).toEqual([0, expect.closeTo(jumpMs / 1000, 2)]);
+    expect(lines).toMatchObject([{ level: 'error' }]);
+  });
+
+  it('is followed within a second if it corrects the clock', async () => {
+    jest.setSystemTime(NOON - jumpMs);
+    timestamps = new Timestamps();
+    await start();
+    await untilConfirmed();
+    expect(errorMs()).toBe(Math.abs(jumpMs));
+    jest.setSystemTime(trueTime());
+    await jest.advanceTimersByTimeAsync(1_010);
+    expect(errorMs()).toBe(0);
   });
 });

@@ -4,9 +4,9 @@ import { PinoLogger } from 'nestjs-pino';
 import { CassandraService } from './cassandra.service.js';
 import { Timestamps } from './timestamps.js';
 
-const INTERVAL_MS = 10_000;
-/** Interval until a second measurement confirms a change. */
-const CONFIRM_MS = 1_000;
+/** The clocks are compared at every tenth tick, and at every tick while a change or a jump is not confirmed. */
+const TICK_MS = 1_000;
+const TICKS_PER_MEASUREMENT = 10;
 const READ_TIMEOUT_MS = 2_000;
 const REMIND_MS = 60_000;
 /** In a slower answer, the time at which the clock was read is uncertain. */
@@ -19,11 +19,12 @@ const NOW = 'SELECT toUnixTimestamp(now()) AS now FROM system.local';
 export type ClockState = 'ok' | 'warning' | 'error';
 
 /**
- * Compares the timestamps of our writes with the clocks of the nodes, for the log and a metric. Writes of a process that is
- * behind lose against older writes; writes of a process that is ahead win against newer ones.
+ * Compares the system clock with the clocks of the nodes, for the log and a metric, and to decide whether a jump of it
+ * was a correction. Writes of a process that is behind lose against older writes; writes of a process that is ahead win
+ * against newer ones.
  *
- * Readiness does not depend on it: if the clocks of most nodes are wrong, every process sees an offset, and all of them
- * would stop serving although they agree with each other.
+ * The readiness of a running process does not depend on it: if the clocks of most nodes are wrong, every process sees an
+ * offset, and all of them would stop serving although they agree with each other.
  */
 @Injectable()
 export class ClusterClock implements OnApplicationBootstrap, OnApplicationShutdown {
@@ -31,6 +32,7 @@ export class ClusterClock implements OnApplicationBootstrap, OnApplicationShutdo
   private state: ClockState = 'ok';
   private measuredState: ClockState = 'ok';
   private loggedAt = 0;
+  private ticksLeft = 0;
   private timer: NodeJS.Timeout | undefined;
   private isStopped = false;
 
@@ -40,13 +42,13 @@ export class ClusterClock implements OnApplicationBootstrap, OnApplicationShutdo
     private readonly logger: PinoLogger,
   ) {}
 
-  /** How far our timestamps are ahead. NaN before the first measurement. */
+  /** How far the system clock is ahead. NaN before the first measurement. */
   get offsetSeconds(): number {
     return this.offsetMs / 1000;
   }
 
   onApplicationBootstrap(): void {
-    void this.measure();
+    void this.tick();
   }
 
   onApplicationShutdown(): void {
@@ -54,19 +56,30 @@ export class ClusterClock implements OnApplicationBootstrap, OnApplicationShutdo
     clearTimeout(this.timer);
   }
 
-  private async measure(): Promise<void> {
-    const { cassandra, timestamps } = this;
-    const readings = cassandra.connectedHosts().map((host) =>
-      clockOffset(
-        (cql) => cassandra.queryNode(host, cql, READ_TIMEOUT_MS),
-        () => timestamps.now(),
-      ),
-    );
-    const offsetMs = medianOffset(await Promise.all(readings));
-    if (offsetMs !== undefined) this.update(offsetMs);
+  /** Returns how far the system clock is ahead, in milliseconds, or nothing if no node answers quickly. */
+  async readOffset(): Promise<number | undefined> {
+    const { cassandra } = this;
+    const readings = cassandra
+      .connectedHosts()
+      .map((host) => clockOffset((cql) => cassandra.queryNode(host, cql, READ_TIMEOUT_MS)));
+    return medianOffset(await Promise.all(readings));
+  }
+
+  private async tick(): Promise<void> {
+    const isDue = --this.ticksLeft <= 0;
     const isConfirmed = !Number.isNaN(this.offsetMs) && this.measuredState === this.state;
-    const delayMs = isConfirmed ? INTERVAL_MS : CONFIRM_MS;
-    if (!this.isStopped) this.timer = setTimeout(() => void this.measure(), delayMs).unref();
+    if (isDue || !isConfirmed || this.timestamps.jumpMs !== 0) await this.measure();
+    if (!this.isStopped) this.timer = setTimeout(() => void this.tick(), TICK_MS).unref();
+  }
+
+  private async measure(): Promise<void> {
+    this.ticksLeft = TICKS_PER_MEASUREMENT;
+    const { jumpMs } = this.timestamps;
+    const offsetMs = await this.readOffset();
+    // After another jump, the offset may belong to either time.
+    if (offsetMs === undefined || Math.abs(this.timestamps.jumpMs - jumpMs) > MAX_ROUND_TRIP_MS) return;
+    if (Math.abs(offsetMs) < Math.abs(offsetMs - jumpMs)) this.timestamps.acceptJump();
+    this.update(offsetMs);
   }
 
   /** A change needs two measurements, because a pause of the process during one looks like a wrong clock. */
@@ -91,19 +104,16 @@ export class ClusterClock implements OnApplicationBootstrap, OnApplicationShutdo
   }
 }
 
-/**
- * Returns how far our clock is ahead of that of a node, in milliseconds, or nothing if the node does not answer quickly.
- * `microseconds` reads our clock.
- */
+/** Returns how far the system clock is ahead of that of a node, in milliseconds, or nothing if the node does not answer quickly. */
 export async function clockOffset(
   queryNode: (cql: string) => Promise<types.Row>,
-  microseconds: () => number,
 ): Promise<number | undefined> {
   const sentAt = performance.now();
-  const before = microseconds();
+  const before = Date.now();
   const row = await queryNode(NOW).catch(() => undefined);
-  if (!row || performance.now() - sentAt > MAX_ROUND_TRIP_MS) return undefined;
-  return (before + microseconds()) / 2 / 1000 - Number(row.get('now'));
+  const roundTripMs = performance.now() - sentAt;
+  if (!row || roundTripMs > MAX_ROUND_TRIP_MS) return undefined;
+  return before + roundTripMs / 2 - Number(row.get('now'));
 }
 
 /** Returns the median, so that one node with a wrong clock does not matter. Of two offsets, the smaller one counts. */

@@ -17,17 +17,26 @@ describe('Timestamps', () => {
     expect(timestamps.next()).toBe((NOON + 1) * 1000);
   });
 
-  it('increase even if the clock is set back, until it has caught up', () => {
-    jest.setSystemTime(NOON + HOUR_MS);
+  it('increase even if the clock is adjusted back, until it has caught up', () => {
+    jest.setSystemTime(NOON + 900);
     const ahead = timestamps.next();
     jest.setSystemTime(NOON);
     expect([timestamps.now(), timestamps.next(), timestamps.next()]).toEqual([
-      ahead + 20,
+      (NOON + 900) * 1000 + 20,
       ahead + 20,
       ahead + 40,
     ]);
-    jest.setSystemTime(NOON + 2 * HOUR_MS);
-    expect(timestamps.next()).toBe((NOON + 2 * HOUR_MS) * 1000);
+    jest.advanceTimersByTime(1_000);
+    expect(timestamps.next()).toBe((NOON + 1_000) * 1000);
+  });
+
+  it.each([HOUR_MS, -HOUR_MS])('ignore a jump of the clock by %d ms, and its correction', (jumpMs) => {
+    jest.setSystemTime(NOON + jumpMs);
+    jest.advanceTimersByTime(5);
+    expect([timestamps.jumpMs, timestamps.next()]).toEqual([jumpMs, (NOON + 5) * 1000]);
+    jest.setSystemTime(NOON + 5);
+    jest.advanceTimersByTime(5);
+    expect([timestamps.jumpMs, timestamps.next()]).toEqual([0, (NOON + 10) * 1000]);
   });
 
   it('advance past `earliest` only if it is at most 2 ms ahead', () => {
