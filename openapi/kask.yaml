@@ -924,8 +924,8 @@ components:
                     enum: ['Service unavailable']
     GatewayTimeout:
       description: >-
-        The storage did not respond in time. A write or delete may still have taken effect. After a conditional write, read the
-        value before another attempt. A write that is repeated later can undo a logout.
+        The storage did not respond in time. A write or delete may still have taken effect. Repeat a conditional write until it
+        gets another answer: a read alone may not show it yet. A plain write that is repeated later can undo a logout.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
@@ -985,7 +985,7 @@ components:
           additionalProperties: false
           properties:
             up:
-              description: Whether the last probe of the storage succeeded
+              description: Whether the storage serves, according to the latest probes
               type: boolean
             reason:
               description: Why the last probe failed
