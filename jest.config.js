@@ -39,6 +39,9 @@ const shared = {
 };
 
 const endToEnd = { ...shared, setupFilesAfterEnv: ['<rootDir>/test/harness/leave-nothing-running.ts'] };
+// `npm run faults` plays all scenarios, the full test suite only some of those in two datacenters.
+const faultSuites = process.env.KASK_TEST_FAULTS === 'all' ? '*' : 'two-datacenters';
+
 export default {
   testTimeout: 60_000,
   // Suites mostly wait for the processes that they start: three at a time keep two cores busy.
@@ -62,7 +65,7 @@ export default {
       displayName: 'integration',
       testMatch: ['<rootDir>/test/integration/**/*.e2e-spec.ts'],
     },
-    // Six Cassandra nodes under load. They need the whole machine, so no other suite runs at the same time.
-    { ...endToEnd, displayName: 'faults', testMatch: ['<rootDir>/test/faults/**/*.e2e-spec.ts'] },
+    // Clusters under load. They need the whole machine, so no other suite runs at the same time.
+    { ...endToEnd, displayName: 'faults', testMatch: [`<rootDir>/test/faults/${faultSuites}.e2e-spec.ts`] },
   ],
 };

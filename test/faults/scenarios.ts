@@ -4,7 +4,6 @@ import { untilRefuses, untilServes } from '../harness/cassandra/availability.js'
 import type { CassandraNode } from '../harness/cassandra/node.js';
 import { metric } from '../harness/metrics.js';
 import { send } from '../harness/send.js';
-import { overload } from './overload.js';
 import { NO_FAILURE, PENDING_DELETE, type Scenario } from './scenario.js';
 import type { Stage } from './stage.js';
 
@@ -129,7 +128,6 @@ export const SCENARIOS: Scenario[] = [
     lastsMs: NODE_FAILURE_MS,
     repair: (stage) => restart(stage, stage.cluster.nodes),
   },
-  overload(),
   {
     name: 'service-first',
     title: 'The service starts before Cassandra',

@@ -15,7 +15,7 @@ import { ServicePool } from './service-pool.js';
 const NODES = 3;
 const KEYSPACE = 'sessions';
 const TABLES = ['values', 'moved', 'atomic'];
-export const REQUESTS_PER_SECOND = 50;
+const REQUESTS_PER_SECOND = 50;
 /** New nodes need the CPU to compile their code. On a slow machine, a failure at that time makes the remaining replicas time out. */
 const WARM_UP_REQUESTS = 3_000;
 /** The settings of tables and nodes that docs/run/cassandra.md recommends. */

@@ -6,8 +6,10 @@ describe('ConcurrencyLimit', () => {
   let now: number;
   let limit: ConcurrencyLimit;
   let rejected: number;
-  /** Start times of the operations in progress. */
-  let queue: number[];
+  /** The limits of all processes; `limit` is the first. */
+  let limits: ConcurrencyLimit[];
+  /** The operations in progress, with their start times. */
+  let queue: { start: number; limit: ConcurrencyLimit }[];
   /** Operations that have timed out. The storage still executes them before the others. */
   let abandoned: number;
 
@@ -15,6 +17,7 @@ describe('ConcurrencyLimit', () => {
     now = 0;
     jest.spyOn(performance, 'now').mockImplementation(() => now);
     limit = new ConcurrencyLimit(TIMEOUT_MS);
+    limits = [limit];
     rejected = 0;
     queue = [];
     abandoned = 0;
@@ -32,24 +35,29 @@ describe('ConcurrencyLimit', () => {
     const STEP_MS = 10;
     let completedInTime = 0;
     const end = now + seconds * 1_000;
-    for (let due = 0; now < end; now += STEP_MS) {
-      for (let i = 0; i < (demand * STEP_MS) / 1_000; i++) {
-        if (limit.isReached) rejected++;
-        else {
-          limit.begin();
-          queue.push(now);
-        }
-      }
-      for (; now - (queue[0] ?? now) >= TIMEOUT_MS; abandoned++) limit.end(now - (queue.shift() as number));
+    for (let [due, arrivals, started] = [0, 0, 0]; now < end; now += STEP_MS) {
+      for (arrivals += (demand * STEP_MS) / 1_000; arrivals >= 1; arrivals--)
+        begin(limits[started++ % limits.length]!);
+      for (; oldestMs() >= TIMEOUT_MS; abandoned++) endOldest();
       for (due += (capacity * STEP_MS) / 1_000; due >= 1 && abandoned > 0; due--) abandoned--;
-      for (; due >= 1 && now - (queue[0] ?? now) >= latencyMs; due--) {
-        const durationMs = now - (queue.shift() as number);
-        if (durationMs <= 1_000) completedInTime++;
-        limit.end(durationMs);
-      }
+      for (; due >= 1 && oldestMs() >= latencyMs; due--) if (endOldest() <= 1_000) completedInTime++;
       due = Math.min(due, capacity / 10);
     }
     return completedInTime / seconds;
+  }
+
+  function begin(own: ConcurrencyLimit): void {
+    if (own.isReached) return void rejected++;
+    own.begin();
+    queue.push({ start: now, limit: own });
+  }
+
+  const oldestMs = (): number => now - (queue[0]?.start ?? now);
+
+  function endOldest(): number {
+    const durationMs = oldestMs();
+    queue.shift()!.limit.end(durationMs);
+    return durationMs;
   }
 
   it('does not change while the storage keeps up', () => {
@@ -90,25 +98,31 @@ describe('ConcurrencyLimit', () => {
     expect(load(30, { ...rates, latencyMs: 10 })).toBeGreaterThan(0.9 * rates.capacity);
   });
 
+  it.each([135, 330])('lets eight processes share a capacity of 100/s at a demand of %d/s', (demand) => {
+    limits = Array.from({ length: 8 }, () => new ConcurrencyLimit(TIMEOUT_MS));
+    load(40, { capacity: 100, demand, latencyMs: 10 });
+    expect(load(120, { capacity: 100, demand, latencyMs: 10 })).toBeGreaterThan(90);
+  });
+
   it('returns to 1,024 after an outage, even at a low load', () => {
     load(60, { capacity: 0, demand: 1_000, latencyMs: 10 });
-    load(15, { capacity: 5_000, demand: 100, latencyMs: 10 });
+    load(20, { capacity: 5_000, demand: 100, latencyMs: 10 });
     expect(limit.max).toBe(1_024);
   });
 
   it('does not rise while the storage is unavailable', () => {
     load(60, { capacity: 0, demand: 1_000, latencyMs: 10 });
-    for (const start of queue.splice(0)) limit.end(now - start);
+    while (queue.length > 0) endOldest();
     for (const end = now + 10_000; now < end; now += 10) {
       limit.begin();
       limit.end(0, true);
     }
-    expect(limit.max).toBe(64);
+    expect(limit.max).toBe(8);
   });
 
-  it('falls to 64 at least, and recovers within seconds', () => {
-    load(60, { capacity: 50, demand: 1_000, latencyMs: 10 });
-    expect(limit.max).toBe(64);
+  it('falls to 8 at least, and recovers within seconds', () => {
+    load(60, { capacity: 10, demand: 1_000, latencyMs: 10 });
+    expect(limit.max).toBe(8);
     load(20, { capacity: 100_000, demand: 20_000, latencyMs: 20 });
     rejected = 0;
     load(5, { capacity: 100_000, demand: 10_000, latencyMs: 20 });

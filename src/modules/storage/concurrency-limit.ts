@@ -3,10 +3,13 @@ import { Settings } from '../../config/settings.js';
 import { storageTimeoutMs } from './storage-timeout.js';
 
 const INITIAL_LIMIT = 1_024;
-const MIN_LIMIT = 64;
+/** The storage has to answer this many operations of every process within their timeout, so it has to be small (ADR 0021). */
+const MIN_LIMIT = 8;
 const MAX_LIMIT = 2_048;
 const INCREASE = 1.05;
 const DECREASE = 0.8;
+/** Operations that have timed out still occupy the storage, so the limit has to fall quickly. */
+const DECREASE_AT_TIMEOUT = 0.5;
 /** The limit counts as used from this share on. Latency says little about a limit that is not used. */
 const USED_SHARE = 0.9;
 /** Even an unused limit falls if the mean duration exceeds this share of the timeout (ADR 0021). */
@@ -60,7 +63,7 @@ export class ConcurrencyLimit {
 
   private adjust(): void {
     const meanMs = this.totalMs / this.ended;
-    this.max = Math.min(Math.max(Math.round(this.nextLimit(meanMs)), MIN_LIMIT), MAX_LIMIT);
+    this.max = Math.min(Math.max(Math.ceil(this.nextLimit(meanMs)), MIN_LIMIT), MAX_LIMIT);
     this.usualMs = Math.min(this.usualMs * DRIFT, meanMs);
     this.windowStart = performance.now();
     this.ended = this.slow = this.totalMs = 0;
@@ -71,7 +74,7 @@ export class ConcurrencyLimit {
   private nextLimit(meanMs: number): number {
     const { max, mostRunning } = this;
     const areMostSlow = this.slow * 2 > this.ended;
-    if (meanMs > this.timeoutMs * TIMEOUT_SHARE) return Math.min(max, mostRunning) * DECREASE;
+    if (meanMs > this.timeoutMs * TIMEOUT_SHARE) return Math.min(max, mostRunning) * DECREASE_AT_TIMEOUT;
     if (mostRunning >= max * USED_SHARE) return max * (areMostSlow ? DECREASE : INCREASE);
     // Operations also end fast while the storage is unavailable.
     if (areMostSlow || this.wasUnavailable || max >= INITIAL_LIMIT) return max;
