@@ -2,6 +2,7 @@ import { rmSync } from 'node:fs';
 import request, { type Response } from 'supertest';
 import { CassandraCluster } from '../harness/cassandra/cluster.js';
 import { CASSANDRA_VERSION } from '../harness/cassandra/jars.js';
+import { eventually } from '../harness/cassandra/poll.js';
 import { sharedCassandra } from '../harness/cassandra/shared-cluster.js';
 import { type Certificates, createCertificates } from '../harness/certificates.js';
 import { KaskProcess } from '../harness/kask.js';
@@ -26,9 +27,9 @@ afterEach(async () => {
   await Promise.all(services.splice(0).map((service) => service.stop()));
 });
 
-async function start(cassandra: Record<string, unknown>): Promise<KaskProcess> {
+async function start(cassandra: Record<string, unknown>, more: object = {}): Promise<KaskProcess> {
   const settings = { hosts: cluster.contactPoints, keyspace: 'sessions', local_dc: 'eqiad', ...cassandra };
-  const service = await KaskProcess.start({ cassandra: settings });
+  const service = await KaskProcess.start({ cassandra: settings, ...more });
   services.push(service);
   return service;
 }
@@ -122,13 +123,13 @@ describe('a cluster with passwords, and certificates that carry names', () => {
     expect(await refusal(await start(tls()))).toMatch(/authenti/i);
   });
 
-  it('refuses writes of a role that may only read', async () => {
+  it('refuses writes of a role that may only read, which is not ready', async () => {
     await cluster.execute('INSERT INTO sessions."values" (key, value) VALUES (?, ?)', [
       'key',
       Buffer.from('Ada'),
     ]);
     const service = await start({ ...tls(), ...login('reader') });
-    await untilReady(service);
+    await untilNotReady(service, /User reader has no MODIFY permission on <table sessions.values>/);
     expect((await read(service)).status).toBe(200);
 
     const answer = await write(service);
@@ -145,17 +146,25 @@ describe('a cluster with passwords, and certificates that carry names', () => {
     expect((await read(service)).status).toBe(200);
   });
 
-  it('refuses a role without permissions, until it has them', async () => {
-    const service = await start({ ...tls(), ...login('nobody') });
-    expect(await untilNotReady(service, /permi/)).toBe(
-      'Cassandra does not permit this user to use the table: ' +
-        'User nobody has no SELECT permission on <table sessions.values> or any of its parents',
+  it('refuses a role without permissions, until it has them for all tables', async () => {
+    await cluster.execute('CREATE TABLE sessions.anonymous (key text PRIMARY KEY, value blob)');
+    const service = await start(
+      { ...tls(), ...login('nobody') },
+      { namespaces: { anonymous: { keys: ['anonymous:*'], table: 'anonymous' } } },
     );
-    // SELECT makes the service ready, so it comes last. The node caches permissions.
-    for (const permission of ['MODIFY', 'SELECT'])
-      await cluster.execute(`GRANT ${permission} ON TABLE sessions."values" TO nobody`);
+    const grant = async (table: string): Promise<void> => {
+      for (const permission of ['MODIFY', 'SELECT'])
+        await cluster.execute(`GRANT ${permission} ON TABLE sessions."${table}" TO nobody`);
+    };
+    await untilNotReady(service, /permi/);
+    await grant('values');
+    await eventually(async () => expect((await write(service)).status).toBe(201), 30_000);
+    expect(await untilNotReady(service, /anonymous/)).toBe(
+      'Cassandra does not permit this user to use the table: ' +
+        'User nobody has no SELECT permission on <table sessions.anonymous> or any of its parents',
+    );
+    await grant('anonymous');
     await untilReady(service);
-    expect((await write(service)).status).toBe(201);
   });
 
   it.each(['*.eqiad.test', 'SESSIONSTORE1001.eqiad.test'])(

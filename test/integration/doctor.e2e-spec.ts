@@ -7,10 +7,12 @@ import { createServer as createTlsServer } from 'node:tls';
 import { stringify } from 'yaml';
 import { CassandraCluster } from '../harness/cassandra/cluster.js';
 import { sharedCassandra, type TestKeyspace, uniqueKeyspace } from '../harness/cassandra/shared-cluster.js';
-import { withClient } from '../harness/cassandra/node-client.js';
+import { SERVICE_ROLE, withClient } from '../harness/cassandra/node-client.js';
 import { CertificateAuthority, type Certificates, createCertificates } from '../harness/certificates.js';
 import { KaskProcess } from '../harness/kask.js';
+import { untilReady } from '../harness/readiness.js';
 import { REPOSITORY } from '../harness/repository.js';
+import { send } from '../harness/send.js';
 
 const PASSWORD = 'correct horse battery staple';
 const NODE_NAME = 'sessionstore1001.eqiad.test';
@@ -360,5 +362,42 @@ describe('kask doctor and a cluster with passwords, and certificates that carry 
     expect(await schema(settings('kask', {}, 'wrong'))).toBe(77);
     const elsewhere = settings('kask');
     expect(await schema({ cassandra: { ...elsewhere.cassandra, keyspace: 'other' } }, 'apply')).toBe(77);
+  });
+});
+
+describe('a cluster that forbids EACH_QUORUM', () => {
+  const REASON = 'Cassandra does not allow the consistency level EACH_QUORUM';
+  let cluster: CassandraCluster;
+  let settings: Record<string, unknown>;
+
+  beforeAll(async () => {
+    // Guardrails apply only to roles that are no superusers.
+    const yaml = { write_consistency_levels_disallowed: ['EACH_QUORUM'] };
+    cluster = await CassandraCluster.start({ datacenters: { eqiad: 1 }, authentication: true, yaml });
+    await cluster.createSessionTables('kask');
+    await cluster.createServiceRole('kask', ['values']);
+    settings = {
+      cassandra: { hosts: cluster.contactPoints, local_dc: 'eqiad', authentication: SERVICE_ROLE },
+    };
+  });
+  afterAll(() => cluster?.stop());
+
+  it('is reported with the setting to change', async () => {
+    expect((await doctor(settings)).failures).toEqual([
+      expect.stringMatching(`^delete at EACH_QUORUM: ${REASON} -> .*write_consistency_levels_disallowed`),
+    ]);
+  });
+
+  it('still ends sessions in the local datacenter, and the log has the reason', async () => {
+    const kask = await KaskProcess.start(settings);
+    await untilReady(kask);
+    const statuses: number[] = [];
+    for (const request of [{ method: 'PUT', body: 'Ada' }, { method: 'DELETE' }, {}])
+      statuses.push((await send(kask.url('key'), request)).status);
+    expect(statuses).toEqual([201, 202, 404]);
+    expect(await kask.waitForLog(({ msg }) => /a delete is pending/.test(msg))).toMatchObject({
+      reason: REASON,
+    });
+    await kask.kill();
   });
 });

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { tablesOf } from '../../config/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
+import { explain, NOT_ACCEPTED } from '../../modules/storage/cassandra/cassandra-errors.js';
 import { connectionOptions } from '../../modules/storage/cassandra/client-options.js';
 import { LocalClient } from '../../modules/storage/cassandra/local-client.js';
 import { isSessionTable } from '../../modules/storage/cassandra/session-table.js';
@@ -13,6 +13,7 @@ import {
   type TableName,
   type TableStatements,
 } from '../../modules/storage/cassandra/statements.js';
+import { StorageError } from '../../modules/storage/storage-error.js';
 import { storageTimeoutMs } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
 import { fail, type Finding, ok, warn } from '../terminal.js';
@@ -82,7 +83,9 @@ async function tryOperation(
   attempt: Attempt,
 ): Promise<Finding[]> {
   const { what, slowMs } = operation;
-  const results = await Promise.all(tables.map((table) => measure(operation, table, attempt).catch(explain)));
+  const results = await Promise.all(
+    tables.map((table) => measure(operation, table, attempt).catch(reasonOf)),
+  );
   const reasons = new Set(results.filter((result) => typeof result === 'string'));
   const findings = [...reasons].map((reason) => {
     const failed = tables.filter((_table, i) => results[i] === reason);
@@ -97,11 +100,19 @@ async function tryOperation(
   return [...findings, slowest <= slowMs ? ok(what, found) : warn(what, found, fix)];
 }
 
+/** The service points to this command if a statement is not accepted. The words of the node name no session here. */
+function reasonOf(error: unknown): string {
+  const isNotAccepted = error instanceof StorageError && error.reason === NOT_ACCEPTED;
+  return explain(isNotAccepted ? error.cause : error);
+}
+
 function fixOf(
   reason: string,
   tables: readonly Table[],
   { operation, settings }: { operation: Operation; settings: Settings },
 ): string {
+  if (reason.includes('does not allow the consistency level'))
+    return 'remove it from write_consistency_levels_disallowed or read_consistency_levels_disallowed in cassandra.yaml';
   if (!reason.includes('does not permit'))
     return 'see the findings about nodes, and nodetool status in each datacenter';
   const role = settings.cassandra.authentication?.username ?? '…';

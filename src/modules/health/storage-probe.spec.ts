@@ -75,6 +75,23 @@ describe('StorageProbe', () => {
     expect(states).toBe('uuuuuuuudddddu');
   });
 
+  it('never goes down because the storage is slow, and does not come up either', async () => {
+    await probe.onApplicationBootstrap();
+    const results = {
+      s: succeed,
+      f: failWith('away'),
+      t: () => Promise.reject(new StorageError('timeout', 'late')),
+    };
+    let states = '';
+    for (const result of 'tttttsftftfttss') {
+      store.probe.mockImplementation(results[result as keyof typeof results]);
+      await jest.advanceTimersByTimeAsync(1_000);
+      states += probe.state.up ? 'u' : 'd';
+      expect(await isUpInMetrics()).toBe(result === 's' ? 1 : 0);
+    }
+    expect(states).toBe('uuuuuuuuuuddddu');
+  });
+
   it('logs the begin and the end of an outage, and repeats it once a minute', async () => {
     await probe.onApplicationBootstrap();
     expect(lines).toEqual([]);

@@ -9,10 +9,7 @@ import { StorageError } from '../storage/storage-error.js';
 const INTERVAL_MS = 1_000;
 /** How long the start waits for the first result. */
 const FIRST_RESULT_MS = 900;
-/**
- * How many equal results in a row change the state. A probe that is still running is no failure: otherwise a slow cluster
- * would make all instances unready at once, and nothing would serve the site.
- */
+/** How many equal results in a row change the state. */
 const CHANGE_AFTER = { up: 2, down: 3 };
 /** An outage is logged again after the first time, or after the second if its reason has changed: reasons may alternate. */
 const REPEAT_LOG_MS = 60_000;
@@ -51,13 +48,16 @@ export class StorageProbe implements OnApplicationBootstrap, OnApplicationShutdo
   private async probe(): Promise<void> {
     if (this.isRunning) return;
     this.isRunning = true;
-    const result = await this.store.probe().then(
-      (): StorageState => ({ up: true }),
-      (error: unknown): StorageState => ({ up: false, reason: reasonOf(error) }),
-    );
+    try {
+      await this.store.probe();
+      this.update({ up: true });
+    } catch (error) {
+      // A slow cluster is slow for all processes. If they became unready together, nothing would serve the site.
+      if (this.state.up && error instanceof StorageError && error.isSlowness) this.up.set(0);
+      else this.update({ up: false, reason: reasonOf(error) });
+    }
     this.isRunning = false;
-    this.update(result);
-    this.log(this.state, Date.now());
+    this.log(this.state, performance.now());
   }
 
   private update(result: StorageState): void {

@@ -92,7 +92,7 @@ export abstract class SessionStore {
   /** Stores a session from another store. Every other write or delete of the row wins over it, even an earlier one. */
   abstract import(row: Row, session: Session): Promise<void>;
 
-  /** Reads like a client, and rejects with the StorageError that a client would get. */
+  /** Checks that sessions can be stored and read, and rejects with the StorageError that a client would get. */
   abstract probe(): Promise<void>;
 }
 

@@ -5,12 +5,16 @@ export type StorageErrorKind = 'unavailable' | 'timeout' | 'too_large';
  * contain one: only log it if the request was not for a session.
  */
 export class StorageError extends Error {
+  /** The storage may be reachable and intact, and only too slow or too busy. */
+  readonly isSlowness: boolean;
+
   constructor(
     readonly kind: StorageErrorKind,
     readonly reason: string,
-    options?: ErrorOptions,
+    options: ErrorOptions & { isSlowness?: boolean } = {},
   ) {
     super(reason, options);
+    this.isSlowness = options.isSlowness ?? kind === 'timeout';
   }
 }
 

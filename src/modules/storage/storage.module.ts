@@ -34,22 +34,7 @@ type StoreWithDependencies = [Type<SessionStore>, ...Provider[]];
 // Imported on demand: a service uses either the driver of Cassandra or LMDB, and the other one would cost memory.
 
 async function cassandra(): Promise<StoreWithDependencies> {
-  const { CassandraService } = await import('./cassandra/cassandra.service.js');
-  const { cassandraMetrics } = await import('./cassandra/cassandra.metrics.js');
-  const { CassandraSessionStore } = await import('./cassandra/cassandra-session-store.js');
-  const { ClusterClock } = await import('./cassandra/cluster-clock.js');
-  const { ConditionalWrites } = await import('./cassandra/conditional-writes.js');
-  const { PendingDeletes } = await import('./cassandra/pending-deletes.js');
-  const { Timestamps } = await import('./cassandra/timestamps.js');
-  return [
-    CassandraSessionStore,
-    PendingDeletes,
-    ConditionalWrites,
-    ClusterClock,
-    Timestamps,
-    CassandraService,
-    ...cassandraMetrics,
-  ];
+  return (await import('./cassandra/cassandra.providers.js')).cassandraProviders;
 }
 
 async function embedded(): Promise<StoreWithDependencies> {

@@ -3,13 +3,7 @@ import { Test, type TestingModuleBuilder } from '@nestjs/testing';
 import { PinoLogger } from 'nestjs-pino';
 import { register } from 'prom-client';
 import { Settings } from '../../../src/config/settings.js';
-import { cassandraMetrics } from '../../../src/modules/storage/cassandra/cassandra.metrics.js';
-import { CassandraService } from '../../../src/modules/storage/cassandra/cassandra.service.js';
-import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session-store.js';
-import { ClusterClock } from '../../../src/modules/storage/cassandra/cluster-clock.js';
-import { ConditionalWrites } from '../../../src/modules/storage/cassandra/conditional-writes.js';
-import { PendingDeletes } from '../../../src/modules/storage/cassandra/pending-deletes.js';
-import { Timestamps } from '../../../src/modules/storage/cassandra/timestamps.js';
+import { cassandraProviders } from '../../../src/modules/storage/cassandra/cassandra.providers.js';
 
 export interface LoggedLine {
   level: string;
@@ -22,13 +16,7 @@ export function cassandraModule(settings = new Settings(), lines: LoggedLine[] =
   const log = (level: string) => (fields: { msg: string }) => void lines.push({ level, ...fields });
   const logger = { debug: log('debug'), info: log('info'), warn: log('warn'), error: log('error') };
   const providers: Provider[] = [
-    CassandraSessionStore,
-    PendingDeletes,
-    ConditionalWrites,
-    ClusterClock,
-    Timestamps,
-    CassandraService,
-    ...cassandraMetrics,
+    ...cassandraProviders,
     { provide: Settings, useValue: settings },
     { provide: PinoLogger, useValue: logger },
   ];

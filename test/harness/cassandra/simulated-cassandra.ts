@@ -2,6 +2,7 @@ import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../src/config/settings.js';
 import type { CassandraService } from '../../../src/modules/storage/cassandra/cassandra.service.js';
+import type { CassandraProbe } from '../../../src/modules/storage/cassandra/cassandra-probe.js';
 import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session-store.js';
 import type { ConditionalWrites } from '../../../src/modules/storage/cassandra/conditional-writes.js';
 import { PendingDeletes } from '../../../src/modules/storage/cassandra/pending-deletes.js';
@@ -40,6 +41,7 @@ export class SimulatedCassandra {
     const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
     const events = new Counter({ name: 'events', help: 'events', labelNames: ['event'], registers: [] });
     const pendingDeletes = new PendingDeletes(service, new Settings(), events, logger);
-    return new CassandraSessionStore(service, pendingDeletes, new Timestamps(), {} as ConditionalWrites);
+    const [conditionalWrites, probe] = [{} as ConditionalWrites, {} as CassandraProbe];
+    return new CassandraSessionStore(service, pendingDeletes, new Timestamps(), conditionalWrites, probe);
   }
 }

@@ -5,7 +5,7 @@ import { explain, toStorageError } from './cassandra-errors.js';
 
 const code = types.responseErrorCodes;
 const KEY = 'enwiki:MWSession:secret';
-const TABLE = 'Cassandra does not accept the statement; run kask schema check';
+const TABLE = 'Cassandra does not accept the statement; run kask doctor';
 const TOO_LARGE = 'Cassandra does not take a value of this size';
 const TTL = 'Cassandra does not accept a TTL of this length (default_ttl, or Kask-TTL)';
 const LOST = 'a connection to Cassandra was lost';
@@ -38,6 +38,14 @@ describe('an error of the cluster has a reason', () => {
       'a Cassandra node cannot read roles and permissions',
     ],
     ['invalid', response(code.invalid), TABLE],
+    [
+      'a forbidden consistency level',
+      response(
+        code.invalid,
+        'Guardrail read_consistency_levels violated: Provided values [SERIAL] are not allowed',
+      ),
+      'Cassandra does not allow the consistency level SERIAL',
+    ],
     [
       'a TTL past 2038',
       response(
@@ -112,6 +120,21 @@ it.each<[string, Error]>([
   ['a fault of this program', new TypeError('undefined is not a function')],
 ])('%s is returned unchanged', (_, error) => {
   expect(toStorageError(error)).toBe(error);
+});
+
+it.each<[string, boolean, Error]>([
+  ['a timeout', true, late],
+  ['readTimeout', true, response(code.readTimeout)],
+  ['overloaded', true, response(code.overloaded)],
+  ['a busy connection', true, new errors.BusyConnectionError('a', 2048, 1)],
+  ['late roles', true, response(code.unauthorized, 'Unable to perform authorization: Operation timed out')],
+  ['a timeout beside another answer', true, fromNodes({ a: late, b: response(code.serverError) })],
+  ['roles without replicas', false, response(code.unauthorized, 'Unable to perform authorization: Cannot')],
+  ['unavailableException', false, response(code.unavailableException)],
+  ['a refused connection', false, fromNodes({ a: refused })],
+  ['no node', false, fromNodes({})],
+])('%s counts as slowness: %s', (_, isSlowness, error) => {
+  expect(toStorageError(error)).toMatchObject({ isSlowness });
 });
 
 it('every error code has a reason, except those of faults in this program', () => {

@@ -3,9 +3,11 @@ import { StorageError } from '../storage-error.js';
 
 const code = types.responseErrorCodes;
 const UNAUTHORIZED: number = code.unauthorized;
+const INVALID: number = code.invalid;
+const OVERLOADED: number = code.overloaded;
 const WRONG_CREDENTIALS = 'Cassandra refuses the user name or password';
 const UNREADABLE_ROLES = 'a Cassandra node cannot read roles and permissions';
-const WRONG_TABLE = 'Cassandra does not accept the statement; run kask schema check';
+export const NOT_ACCEPTED = 'Cassandra does not accept the statement; run kask doctor';
 
 /** Errors of the cluster (native protocol v4, section 9). Other codes are faults of this program. */
 const UNAVAILABLE = new Map<number, string>([
@@ -18,8 +20,8 @@ const UNAVAILABLE = new Map<number, string>([
   [code.writeFailure, 'a replica failed while writing; it may have been applied'],
   [code.badCredentials, WRONG_CREDENTIALS],
   [code.unauthorized, 'Cassandra does not permit this user to use the table'],
-  [code.invalid, WRONG_TABLE],
-  [code.unprepared, WRONG_TABLE], // preparing the statement again has failed, because the table was dropped
+  [code.invalid, NOT_ACCEPTED],
+  [code.unprepared, NOT_ACCEPTED], // preparing the statement again has failed, because the table was dropped
 ]);
 const TIMEOUT = new Map<number, string>([
   [code.readTimeout, 'replicas did not answer a read in time'],
@@ -40,6 +42,9 @@ const TOO_LARGE =
   /oversized mutation|mutation of .+ is too large|request is too big|cql message of size .+ exceeds|guardrail column_\w*value_size violated/i;
 const TTL_TOO_LONG = /^ttl is too large|with ttl of \d+ seconds exceeds/;
 const ROLES_UNREADABLE = /^Unable to perform auth/;
+const ROLES_TOO_SLOW = /^Unable to perform auth.* timed out/;
+/** A guardrail can forbid a consistency level, and some servers that speak CQL lack one. */
+const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|SERIAL|ONE)\b/;
 
 /** Messages of OpenSSL and of `checkNodeIdentity` for a certificate that does not pass verification. */
 const UNVERIFIED =
@@ -63,8 +68,16 @@ export function toStorageError(error: Error): Error {
   if (error instanceof errors.OperationTimedOutError)
     return new StorageError('timeout', 'Cassandra did not answer in time', { cause: error });
   if (error instanceof errors.ResponseError) return fromResponse(error);
-  const reason = reasonOf(error);
-  return reason === undefined ? error : new StorageError('unavailable', reason, { cause: error });
+  return unavailable(error, reasonOf(error));
+}
+
+function unavailable(error: Error, reason: string | undefined): Error {
+  if (reason === undefined) return error;
+  const isSlowness =
+    error instanceof errors.BusyConnectionError ||
+    (error instanceof errors.ResponseError && error.code === OVERLOADED) ||
+    ROLES_TOO_SLOW.test(error.message);
+  return new StorageError('unavailable', reason, { cause: error, isSlowness });
 }
 
 /** Returns the messages of all nodes, for probes and logs. They may contain the key if a request for a session has failed. */
@@ -132,7 +145,10 @@ function fromNodes(error: errors.NoHostAvailableError): StorageError {
     converted[0] ??
     new StorageError('unavailable', 'no Cassandra node can be reached');
   const mayNameKey = converted.some((each) => each.kind === 'too_large');
-  return new StorageError(kind, reason, mayNameKey ? {} : { cause: new Error(explain(error)) });
+  return new StorageError(kind, reason, {
+    ...(!mayNameKey && { cause: new Error(explain(error)) }),
+    isSlowness: converted.some((each) => each.isSlowness),
+  });
 }
 
 function fromResponse(error: errors.ResponseError): Error {
@@ -144,7 +160,8 @@ function fromResponse(error: errors.ResponseError): Error {
   if (cannotReadRoles(error)) reason = UNREADABLE_ROLES;
   if (isTtlTooLong(error))
     reason = 'Cassandra does not accept a TTL of this length (default_ttl, or Kask-TTL)';
-  return reason === undefined ? error : new StorageError('unavailable', reason, { cause: error });
+  const level = error.code === INVALID && CONSISTENCY_LEVEL.exec(error.message)?.[1];
+  return unavailable(error, level ? `Cassandra does not allow the consistency level ${level}` : reason);
 }
 
 function reasonOf(error: Error): string | undefined {

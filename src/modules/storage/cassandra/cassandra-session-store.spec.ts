@@ -85,12 +85,3 @@ describe('CassandraSessionStore.delete', () => {
     );
   });
 });
-
-it('CassandraSessionStore.probe reads another row each time, because only some replicas may be down', async () => {
-  const cassandra = new SimulatedCassandra();
-  const keys = new Set<string>();
-  cassandra.beforeEach = ({ row }) => void keys.add(row.key);
-  const store = cassandra.openStore();
-  for (let i = 0; i < 3; i++) await store.probe();
-  expect(keys.size).toBe(3);
-});

@@ -5,7 +5,6 @@ import {
   MISS,
   OK,
   PENDING,
-  PROBE_KEY,
   type ReadOptions,
   type RenewOptions,
   type Row,
@@ -15,6 +14,7 @@ import {
   type WriteResult,
 } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
+import { CassandraProbe } from './cassandra-probe.js';
 import { CassandraService, type Limits } from './cassandra.service.js';
 import { ConditionalWrites } from './conditional-writes.js';
 import { PendingDeletes } from './pending-deletes.js';
@@ -42,6 +42,7 @@ export class CassandraSessionStore extends SessionStore {
     private readonly pendingDeletes: PendingDeletes,
     private readonly timestamps: Timestamps,
     private readonly conditionalWrites: ConditionalWrites,
+    private readonly cassandraProbe: CassandraProbe,
   ) {
     super();
   }
@@ -110,15 +111,8 @@ export class CassandraSessionStore extends SessionStore {
     });
   }
 
-  async probe(): Promise<void> {
-    try {
-      // Another row each time: if only some replicas are down, reads of other rows still succeed.
-      await this.get({ table: this.cassandra.defaultTable, key: `${PROBE_KEY}:${Math.random()}` });
-    } catch (error) {
-      // If a table is missing or wrong, this throws an error that says so.
-      if (error instanceof StorageError && error.kind === 'unavailable') await this.cassandra.requireTables();
-      throw error;
-    }
+  probe(): Promise<void> {
+    return this.cassandraProbe.run();
   }
 
   /**

@@ -1,0 +1,65 @@
+import { Injectable } from '@nestjs/common';
+import { tablesOf } from '../../../config/namespaces.js';
+import { Settings } from '../../../config/settings.js';
+import { PROBE_KEY, type Row } from '../session-store.js';
+import { StorageError } from '../storage-error.js';
+import { CassandraService } from './cassandra.service.js';
+import { ClusterClock, describeOffset } from './cluster-clock.js';
+
+/** Smaller offsets cause an alert, but must not keep processes from starting: the clocks of the nodes may be the wrong ones. */
+const MAX_CLOCK_OFFSET_MS = 60_000;
+/** Older than every session, so that a delete with this timestamp removes nothing. */
+const OLDEST_TIMESTAMP = 1;
+
+/**
+ * Checks that this process can use the cluster. Until its first success, it checks every table, permission and the clock, so
+ * that a rollout stops at the first process with a fault. After that, it reads one row: a fault of one namespace must not
+ * make all running processes unready.
+ */
+@Injectable()
+export class CassandraProbe {
+  private hasSucceeded = false;
+
+  constructor(
+    private readonly cassandra: CassandraService,
+    private readonly clock: ClusterClock,
+    private readonly settings: Settings,
+  ) {}
+
+  /** Rejects with a StorageError whose cause contains no session key. */
+  async run(): Promise<void> {
+    try {
+      if (this.hasSucceeded) await this.read(this.cassandra.defaultTable);
+      else await this.checkEverything();
+      this.hasSucceeded = true;
+    } catch (error) {
+      // If a table is missing or wrong, this throws an error that says so.
+      if (error instanceof StorageError && !error.isSlowness) await this.cassandra.requireTables();
+      throw error;
+    }
+  }
+
+  private async checkEverything(): Promise<void> {
+    const tables = tablesOf(this.settings);
+    await Promise.all(tables.map((table) => this.read(table)));
+    await Promise.all(tables.map((table) => this.write(table)));
+    const offsetMs = (await this.clock.readOffset()) ?? 0;
+    if (Math.abs(offsetMs) > MAX_CLOCK_OFFSET_MS)
+      throw new StorageError('unavailable', `the clock is ${describeOffset(offsetMs)}`);
+  }
+
+  private async read(table: string): Promise<void> {
+    await this.cassandra.run({ statement: 'get', row: randomRow(table) });
+  }
+
+  /** Needs the permission MODIFY, but no other datacenter. */
+  private async write(table: string): Promise<void> {
+    const row = randomRow(table);
+    await this.cassandra.run({ statement: 'deleteLocally', row, timestamp: OLDEST_TIMESTAMP });
+  }
+}
+
+/** Another row each time: if only some replicas are down, reads of other rows still succeed. */
+function randomRow(table: string): Row {
+  return { table, key: `${PROBE_KEY}:${Math.random()}` };
+}

@@ -1,0 +1,22 @@
+import type { Provider, Type } from '@nestjs/common';
+import type { SessionStore } from '../session-store.js';
+import { cassandraMetrics } from './cassandra.metrics.js';
+import { CassandraService } from './cassandra.service.js';
+import { CassandraProbe } from './cassandra-probe.js';
+import { CassandraSessionStore } from './cassandra-session-store.js';
+import { ClusterClock } from './cluster-clock.js';
+import { ConditionalWrites } from './conditional-writes.js';
+import { PendingDeletes } from './pending-deletes.js';
+import { Timestamps } from './timestamps.js';
+
+/** The store, followed by its dependencies. */
+export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
+  CassandraSessionStore,
+  PendingDeletes,
+  ConditionalWrites,
+  CassandraProbe,
+  ClusterClock,
+  Timestamps,
+  CassandraService,
+  ...cassandraMetrics,
+];
