@@ -111,6 +111,31 @@ describe('settings of namespaces are refused', () => {
       'namespaces.a.previous names kask.values, like cassandra.table; expected the key_file of other',
     ],
     [
+      'a move from the table of another path',
+      `namespaces: {a: {base_uri: /x, table: a, previous: {table: values, until: ${UNTIL}}}}`,
+      'namespaces.a.previous names kask.values, like cassandra.table; expected another table, because /x/ would read, overwrite and delete the sessions of /v1/',
+    ],
+    [
+      'a move of all sessions from the table of another path',
+      `{previous: {table: a, until: ${UNTIL}}, namespaces: {a: {base_uri: /x, table: a}}}`,
+      'previous names kask.a, like namespaces.a.table; expected another table, because /v1/ would read, overwrite and delete the sessions of /x/',
+    ],
+    [
+      'moves of two paths from one table, once',
+      `{previous: {table: old, until: ${UNTIL}}, namespaces: {a: {base_uri: /x, table: a, previous: {table: old, until: ${UNTIL}}}, b: {keys: [b]}}}`,
+      'namespaces.a.previous names kask.old, like previous; expected another table, because /x/ would read, overwrite and delete the sessions of /v1/',
+    ],
+    [
+      'a move of all sessions from the table of a namespace',
+      `{previous: {table: a, until: ${UNTIL}}, namespaces: {a: {keys: [a], table: a}}}`,
+      'previous names kask.a, like namespaces.a.table; expected a namespace for the keys that leave a, because previous applies to all keys of other',
+    ],
+    [
+      'a table whose keyspace changes unnoticed while its key file changes',
+      `{cassandra: {keyspace: new}, previous: {table: old.values, until: ${UNTIL}}, namespaces: {a: {keys: [a], table: a, previous: {key_file: KEYS/keys1, until: ${UNTIL}}}}}`,
+      'namespaces.a.table is a without a keyspace, while previous.table is in another one; expected old.a, if its sessions stay there',
+    ],
+    [
       'a table whose keyspace changes unnoticed',
       `{cassandra: {keyspace: new}, previous: {table: old.values, until: ${UNTIL}}, namespaces: {a: {keys: [a], table: a}}}`,
       'namespaces.a.table is a without a keyspace, while previous.table is in another one; expected old.a, if its sessions stay there',
@@ -216,12 +241,7 @@ it.each([
   [
     'an atomic namespace moves',
     `{encryption: {key_file: KEYS/keys1}, previous: {key_file: none, until: ${UNTIL}}, namespaces: {a: {keys: [a], table: a, atomic: true}}}`,
-    'namespaces.a is atomic: writes are refused while previous is set',
-  ],
-  [
-    'a path can read the previous table of another one',
-    `namespaces: {a: {base_uri: /x, table: a, previous: {table: values, until: ${UNTIL}}}}`,
-    'namespaces.a.previous names kask.values, like cassandra.table: until it is removed, /x/ has all sessions of that table',
+    'namespaces.a is atomic: writes and deletes are refused while previous is set',
   ],
   [
     'a pattern never applies, because an earlier namespace gets its keys',

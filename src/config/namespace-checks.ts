@@ -2,7 +2,7 @@ import { type Findings, quote } from './findings.js';
 import { haveCommonRows } from './key-files.js';
 import { KeyPattern } from './key-pattern.js';
 import type { NamespaceSettings } from './namespace-settings.js';
-import { type NamespaceConfig, namespacesOf, OTHER_NAMESPACE, type Place } from './namespaces.js';
+import { type NamespaceConfig, namespacesOf, OTHER_NAMESPACE } from './namespaces.js';
 import type { Settings } from './settings.js';
 
 /** Each namespace adds time series to several metrics, and patterns to match in every request. */
@@ -50,7 +50,7 @@ export function checkNamespaces(settings: Settings, findings: Findings): void {
     const hasOwnPrevious = name === OTHER_NAMESPACE || namespaces[name]?.previous;
     if (hasOwnPrevious) checkPrevious(namespace, all, findings);
     if (atomic && previous)
-      findings.warn(`namespaces.${name}`, 'is atomic: writes are refused while previous is set');
+      findings.warn(`namespaces.${name}`, 'is atomic: writes and deletes are refused while previous is set');
   }
 }
 
@@ -160,7 +160,7 @@ function checkKeyspaces({ cassandra, previous, namespaces = {} }: Settings, find
   const [before, hasKeyspace] = previous?.table?.split('.') ?? [];
   if (!hasKeyspace || before === cassandra.keyspace) return;
   for (const [name, own] of Object.entries(namespaces))
-    if (own.table && !own.table.includes('.') && !own.previous)
+    if (own.table && !own.table.includes('.') && !own.previous?.table)
       findings.fault(
         `namespaces.${name}.table`,
         `is ${own.table} without a keyspace, while previous.table is in another one`,
@@ -169,7 +169,7 @@ function checkKeyspaces({ cassandra, previous, namespaces = {} }: Settings, find
 }
 
 function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], findings: Findings): void {
-  const { base_uri, table, key_file, previous } = namespace;
+  const { table, key_file, previous } = namespace;
   if (!previous) return;
   const path = settingOf(namespace, 'previous');
   if (previous.table === table) {
@@ -183,17 +183,30 @@ function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], findi
   }
   for (const owner of all.filter((each) => each.table === previous.table)) {
     const found = `names ${previous.table}, like ${settingOf(owner, 'table')}`;
-    const expected = reasonAgainstMove(previous, owner);
+    const expected = reasonAgainstPaths(namespace, owner) ?? reasonAgainstMove(namespace, owner);
     if (expected) return findings.fault(path, found, expected);
-    if (owner.base_uri !== base_uri)
-      findings.warn(path, `${found}: until it is removed, ${base_uri} has all sessions of that table`);
+  }
+  // From the end, so that the top-level `previous` is named, not a namespace that inherits it.
+  for (const other of all.filter((each) => each.previous?.table === previous.table).reverse()) {
+    const otherPath = settingOf(other, 'previous');
+    if (findings.wrong.has(otherPath)) return;
+    const expected = reasonAgainstPaths(namespace, other);
+    if (expected) return findings.fault(path, `names ${previous.table}, like ${otherPath}`, expected);
   }
 }
 
-function reasonAgainstMove({ key_file }: Place, owner: NamespaceConfig): string | undefined {
+/** A row has no path, and a move also writes and deletes in the previous table. */
+function reasonAgainstPaths(one: NamespaceConfig, two: NamespaceConfig): string | undefined {
+  if (one.base_uri === two.base_uri) return undefined;
+  return `another table, because ${one.base_uri} would read, overwrite and delete the sessions of ${two.base_uri}`;
+}
+
+function reasonAgainstMove({ name, previous }: NamespaceConfig, owner: NamespaceConfig): string | undefined {
   if (owner.previous) return `a later move, because the sessions of ${owner.name} still move`;
   if (owner.atomic) return `another table, because ${owner.name} is atomic`;
-  return owner.key_file === key_file ? undefined : `the key_file of ${owner.name}`;
+  if (name === OTHER_NAMESPACE)
+    return `a namespace for the keys that leave ${owner.name}, because previous applies to all keys of other`;
+  return owner.key_file === previous?.key_file ? undefined : `the key_file of ${owner.name}`;
 }
 
 /** Returns the path of a setting that says where the sessions of a namespace are. */
