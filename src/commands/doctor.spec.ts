@@ -39,10 +39,10 @@ it('warns if fewer files may be open than limits.connections needs', () => {
 describe('says when sessions have moved', () => {
   const DAY_MS = 86_400_000;
   const now = Date.now();
-  const daysAgo = (days: number) => new Date(now - days * DAY_MS).toISOString();
+  const daysAgo = (days: number, plusMs = 0) => new Date(now - days * DAY_MS + plusMs).toISOString();
   const findingsOf = (settings: object) => previousFindings(Object.assign(new Settings(), settings));
 
-  it('for each previous, after the longest TTL in its table', () => {
+  it('for each previous, after the last renewal in its table and the longest TTL there', () => {
     const namespaces = {
       anonymous: { table: 'anonymous', previous: { table: 'values', until: daysAgo(11) }, max_ttl: 3600 },
       seen: { table: 'seen', key_file: 'none', default_ttl: 31_536_000 },
@@ -52,10 +52,10 @@ describe('says when sessions have moved', () => {
       {
         verdict: 'warn',
         what: 'namespaces.anonymous.previous',
-        found: `not needed since ${daysAgo(1)}`,
+        found: `not needed since ${daysAgo(1, 60_000)}`,
         fix: 'remove namespaces.anonymous.previous',
       },
-      { verdict: 'ok', what: 'previous', found: `needed until ${daysAgo(-1)}` },
+      { verdict: 'ok', what: 'previous', found: `needed until ${daysAgo(-1, 60_000)}` },
     ]);
   });
 

@@ -16,6 +16,12 @@ const tableName = {
 export const NOT_ENCRYPTED = 'none';
 const keyFile = { expected: `the path of a key file, or \`${NOT_ENCRYPTED}\`` };
 
+/**
+ * How long after `until` renewals leave sessions in the previous place. Another process may still write there, because the write is
+ * slow or the clock of that process is behind. A renewal that moves the session and fails halfway would hide that write.
+ */
+export const RENEWALS_STAY_MS = 60_000;
+
 export class PreviousSettings {
   /** Table in which the sessions were before. Default: the same as now. */
   @Text(tableName)
@@ -47,7 +53,7 @@ export class NamespaceSettings {
   @Text(keyFile)
   key_file?: string;
 
-  /** Where its sessions were before they moved. */
+  /** Where the sessions of all its keys were before they moved. */
   @Section(PreviousSettings)
   previous?: PreviousSettings;
 

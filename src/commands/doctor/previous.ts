@@ -1,8 +1,9 @@
+import { RENEWALS_STAY_MS } from '../../config/namespace-settings.js';
 import { longestTtl, namespacesOf } from '../../config/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { type Finding, ok, warn } from '../terminal.js';
 
-/** Reports when each `previous` can be removed: when all sessions that were written there have expired. */
+/** Reports when each `previous` can be removed: when all sessions that were written or renewed there have expired. */
 export function previousFindings(settings: Settings): Finding[] {
   const { namespaces = {} } = settings;
   const neededUntil = new Map<string, number>();
@@ -10,7 +11,7 @@ export function previousFindings(settings: Settings): Finding[] {
     if (!previous) continue;
     const path = namespaces[name]?.previous ? `namespaces.${name}.previous` : 'previous';
     const ttlSeconds = longestTtl(settings, [previous.table]) || Infinity;
-    const lastExpiryMs = Date.parse(previous.until) + ttlSeconds * 1000;
+    const lastExpiryMs = Date.parse(previous.until) + RENEWALS_STAY_MS + ttlSeconds * 1000;
     neededUntil.set(path, Math.max(lastExpiryMs, neededUntil.get(path) ?? 0));
   }
   return [...neededUntil].map(([path, timeMs]) => finding(path, timeMs));

@@ -1,3 +1,4 @@
+import { RENEWALS_STAY_MS } from '../../../config/namespace-settings.js';
 import { longestTtl, type NamespaceConfig } from '../../../config/namespaces.js';
 import type { Settings } from '../../../config/settings.js';
 import { DecryptionError, EncryptedRow } from '../encryption/encrypted-row.js';
@@ -26,11 +27,6 @@ interface Dependencies {
   readonly settings: Settings;
 }
 
-/**
- * How long after `until` renewals leave sessions in the previous place. Another process may still write there, because the write is
- * slow or the clock of that process is behind. A renewal that moves the session and fails halfway would hide that write.
- */
-const RENEWALS_STAY_MS = 60_000;
 /** How much earlier older rows expire. Their TTL is changed after the newer row is written, within the time limit of a request. */
 const EXPIRY_MARGIN_SECONDS = 5;
 
