@@ -187,42 +187,6 @@ describe('under load', () => {
 
   const aWhile = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 2_000));
 
-  /** Moves the sessions of `before` under load, with two processes that begin to write to the new rows at different times. */
-  async function move(before: KaskProcess, key_file: string, lines: string[]) {
-    await put(before, MARK, VALUE).expect(201);
-    const untils = [12_000, 16_000].map((ms) => Date.now() + ms) as [number, number];
-    const startWith = (until: number) =>
-      start(lines, { previous: { key_file, until: new Date(until).toISOString() } });
-    const [one, other] = [await startWith(untils[0]), await startWith(untils[1])];
-    const tally = await underLoad([one, other], async () => {
-      while (Date.now() < untils[1]) await aWhile();
-      await aWhile();
-    });
-    expect(tally.wrong).toEqual([]);
-    expect(tally.requests).toBeGreaterThan(50);
-    expect((await get(one, MARK).expect(200)).body).toEqual(Buffer.from(VALUE));
-    return { one, other, metrics: (await request(one.origin).get('/metrics')).text };
-  }
-
-  it('processes with and without encryption see the same sessions', async () => {
-    const { other, metrics } = await move(await start(undefined), 'none', ['value a', 'row a']);
-    expect((await dump()).some(({ key }) => key.startsWith('kask:row:'))).toBe(true);
-    expect(metrics).toMatch(/kask_encryption_reads_total\{row="unencrypted",key="none"\} [1-9]/);
-    await remove(other, MARK).expect(204);
-    expect((await dump()).filter(({ key }) => key === MARK)).toEqual([]);
-  });
-
-  it('processes with the old and the new row secret see the same sessions', async () => {
-    const before = await start(['value a', 'row a']);
-    const { one, other, metrics } = await move(before, keyFile('keys-0'), ['value b', 'row b']);
-    expect(metrics).toMatch(/kask_encryption_reads_total\{row="a",key="a"\} [1-9]/);
-    expect(metrics).toMatch(/kask_encryption_reads_total\{row="b",key="b"\} [1-9]/);
-    await put(one, 'moved', VALUE).expect(201);
-    await get(await start(['value b', 'row b']), 'moved').expect(200);
-    await remove(other, MARK).expect(204);
-    await get(before, MARK).expect(404);
-  });
-
   it('processes before and after a key rotation see the same sessions', async () => {
     const first = ['value a', 'row a'];
     const [one, other] = [await start(first), await start(first)];

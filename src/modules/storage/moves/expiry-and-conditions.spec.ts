@@ -44,6 +44,16 @@ describe('StoredSessions', () => {
 
   const valueIn = async (store: StoredSessions): Promise<Buffer | undefined> => (await store.get(KEY))?.value;
 
+  it('starts to write to the new place at `until`, without a restart', async () => {
+    const until = new Date(Date.now() + 3_600_000).toISOString();
+    const moving = open({ ...ROTATED, previous: { ...ONE_ROW, until } });
+    await moving.set(KEY, ONE, DAY);
+    passedMs = 3_600_000;
+    await moving.set(KEY, TWO, DAY);
+    expect(await valueIn(open(ONE_ROW))).toEqual(ONE);
+    expect(await valueIn(open({ keys: ROTATED.keys }))).toEqual(TWO);
+  });
+
   describe('with a value in an older row', () => {
     it.each([
       ['a write with a shorter TTL', DAY, {}, (store: StoredSessions) => store.set(KEY, TWO, MINUTE)],

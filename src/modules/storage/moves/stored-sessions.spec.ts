@@ -76,6 +76,19 @@ describe('StoredSessions', () => {
     expect(reads).toContain('{row="unencrypted",key="none"} 1');
   });
 
+  it.each([
+    [{}, 'row="unencrypted",key="none"'],
+    [ENCRYPTED, 'row="a",key="a"'],
+  ])('counts reads during a move from %j by row secret', async (previous, labels) => {
+    await set(open(previous), 'one');
+    const sessions = open({ keys: 'value b, row b', previous });
+    await get(sessions);
+    await set(sessions, 'two');
+    await get(sessions);
+    const reads = await register.getSingleMetricAsString('kask_encryption_reads_total');
+    for (const each of [labels, 'row="b",key="b"']) expect(reads).toContain(`{${each}} 1`);
+  });
+
   describe.each(MOVES)('during a move %s', (_, places) => {
     it('shows the same session to processes before and after `until`', async () => {
       const [early, late] = [openEarly(places), open(places)];

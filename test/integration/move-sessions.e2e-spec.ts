@@ -1,0 +1,242 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { Client } from 'cassandra-driver';
+import { register } from 'prom-client';
+import request from 'supertest';
+import { parse, stringify } from 'yaml';
+import { start } from '../../src/application.js';
+import { SettingsSource } from '../../src/config/settings-source.js';
+import { HttpServers } from '../../src/http/servers.js';
+import { createLogger } from '../../src/logging/logger.js';
+import { PROTOCOL } from '../harness/cassandra/node-client.js';
+import { eventually } from '../harness/cassandra/poll.js';
+import { sharedCassandra, type TestKeyspace, uniqueKeyspace } from '../harness/cassandra/shared-cluster.js';
+import { KeyFileWriter } from '../harness/key-file-writer.js';
+import { fencesOf } from '../harness/manual-blocks.js';
+import { REPOSITORY } from '../harness/repository.js';
+import { type Pair, type Service, Users } from '../harness/users-of-two-services.js';
+
+jest.setTimeout(300_000);
+
+const PAGE = readFileSync(path.join(REPOSITORY, 'docs/run/move-sessions.md'), 'utf8');
+const FENCES = fencesOf(PAGE);
+
+/** Values of `until`. A process depends only on whether that time has come, so no test waits for it. */
+const [PAST, SOON, YEARS_AHEAD] = ['2000-01-01', '9000-01-01', '9999-01-01'];
+const DAY_SECONDS = 86_400;
+
+/** The beginnings of the paths of sessions. */
+const LOCAL = '/v1/enwiki:MWSession:';
+const CENTRAL = '/v1/global:session:centralauth:';
+const TOKEN = '/v1/global:centralauth-token:';
+const ANONYMOUS = '/anonymous/v1/enwiki:MWSession:';
+
+const OWN_TABLE = `namespaces: { centralauth: { keys: ['global:session:centralauth:*'], table: centralauth.values } }`;
+const WITH_TOKENS = OWN_TABLE.replace(']', `, 'global:centralauth-token:*']`);
+const ENCRYPTED = 'encryption: { key_file: /etc/kask/keys }';
+const ANONYMOUS_TABLE = 'namespaces: { anonymous: { base_uri: /anonymous/v1/, table: sessions.anonymous } }';
+
+/** What the page does not show of a recipe. Settings are in YAML. */
+interface Recipe {
+  before: string;
+  after: string;
+  /** The settings of the move in the other direction. */
+  back: string;
+  moves: string[];
+  stays: string[];
+}
+
+const settingsOf = (heading: string): string => FENCES.find((fence) => fence.heading === heading)?.text ?? '';
+
+const RECIPES: Record<string, Recipe> = {
+  'A table of its own': {
+    before: '{}',
+    after: OWN_TABLE,
+    back: settingsOf('Back to the default table'),
+    moves: [CENTRAL],
+    stays: [LOCAL],
+  },
+  'Back to the default table': {
+    before: OWN_TABLE,
+    after: '{}',
+    back: settingsOf('A table of its own'),
+    moves: [CENTRAL],
+    stays: [LOCAL],
+  },
+  'More keys for a table': {
+    before: OWN_TABLE,
+    after: WITH_TOKENS,
+    back: settingsOf('Fewer keys for a table'),
+    moves: [TOKEN],
+    stays: [CENTRAL, LOCAL],
+  },
+  'Fewer keys for a table': {
+    before: WITH_TOKENS,
+    after: OWN_TABLE,
+    back: settingsOf('More keys for a table'),
+    moves: [TOKEN],
+    stays: [CENTRAL, LOCAL],
+  },
+  'Another default keyspace or table': {
+    before: ANONYMOUS_TABLE.replace('sessions.', ''),
+    after: `cassandra: { keyspace: sessions2 }\n${ANONYMOUS_TABLE}`,
+    back: `previous: { table: sessions2.values, until: ${SOON} }\n${ANONYMOUS_TABLE}`,
+    moves: [LOCAL],
+    stays: [ANONYMOUS],
+  },
+  'Encryption on': {
+    before: '{}',
+    after: ENCRYPTED,
+    back: settingsOf('Encryption off'),
+    moves: [LOCAL],
+    stays: [],
+  },
+  'Encryption off': {
+    before: ENCRYPTED,
+    after: '{}',
+    back: settingsOf('Encryption on'),
+    moves: [LOCAL],
+    stays: [],
+  },
+  'A new row secret': {
+    before: ENCRYPTED,
+    after: 'encryption: { key_file: /etc/kask/keys2 }',
+    back: `${ENCRYPTED}\nprevious: { key_file: /etc/kask/keys2, until: ${SOON} }`,
+    moves: [LOCAL],
+    stays: [],
+  },
+};
+
+const { hosts, port, datacenter } = sharedCassandra();
+const client = new Client({
+  contactPoints: hosts,
+  protocolOptions: { port, ...PROTOCOL },
+  localDataCenter: datacenter,
+});
+const directory = mkdtempSync(path.join(tmpdir(), 'kask-moves-'));
+const stops: (() => Promise<void>)[] = [];
+/** The keyspace `sessions` of the page. */
+let first: TestKeyspace;
+/** Stands for both `sessions2` and `centralauth`, which no recipe uses together. */
+let second: TestKeyspace;
+
+beforeAll(async () => {
+  for (const name of ['keys', 'keys2'])
+    new KeyFileWriter().write(path.join(directory, name), ['value a', `row ${name}`]);
+  first = await uniqueKeyspace(['values', 'anonymous']);
+  second = await uniqueKeyspace();
+  await client.connect();
+});
+afterEach(() => Promise.all(stops.splice(0).map((stop) => stop())));
+afterAll(async () => {
+  await client.shutdown();
+  await first.drop();
+  await second.drop();
+  rmSync(directory, { recursive: true });
+});
+
+/** Starts the whole application in this process, which takes a fraction of the CPU time of a new one. */
+async function startService(yaml: string, until = SOON): Promise<Service> {
+  const own = parse(
+    yaml
+      .replaceAll(/until: [\w:-]+/g, `until: ${until}`)
+      .replaceAll(/\bsessions(?=\.)/g, first.name)
+      .replaceAll(/\b(sessions2|centralauth(?=\.))/g, second.name)
+      .replaceAll('/etc/kask', directory),
+  ) as { cassandra?: object };
+  const cassandra = { hosts, port, local_dc: datacenter, keyspace: first.name, ...own.cassandra };
+  const file = path.join(directory, `config-${stops.length}.yaml`);
+  writeFileSync(file, stringify({ ...own, cassandra, listen_address: '127.0.0.1', listen_port: 0 }));
+  const source = new SettingsSource(file, {});
+  const { settings } = source.load();
+  register.clear();
+  const logger = createLogger(settings, { write: () => undefined });
+  const app = await start({ settings, source, log: { logger } });
+  stops.push(async () => {
+    await app.get(HttpServers).drain(0);
+    await app.close();
+  });
+  const service = request(app.getHttpServer());
+  await eventually(() => service.get('/healthz/ready').expect(200), 60_000);
+  return service;
+}
+
+/** Expires every row with a shorter TTL than this. An expired value is a tombstone with its timestamp. */
+async function expireRows(ttlSeconds: number): Promise<void> {
+  for (const table of [`${first.name}."values"`, `${first.name}.anonymous`, `${second.name}."values"`]) {
+    const select = `SELECT key, TTL(value) AS ttl, WRITETIME(value) AS time FROM ${table}`;
+    const expire = `DELETE FROM ${table} USING TIMESTAMP ? WHERE key = ?`;
+    const { rows } = await client.execute(select);
+    for (const { key, time } of rows.filter(({ ttl }) => ttl < ttlSeconds))
+      await client.execute(expire, [time, key], { prepare: true });
+  }
+}
+
+it('runs every recipe, step and way back of the page', () => {
+  expect(FENCES.map(({ heading }) => heading)).toEqual(Object.keys(RECIPES));
+  const section = (heading: string) => PAGE.split(`\n## ${heading}\n`)[1]!.split('\n## ')[0]!;
+  expect(section('Choose the settings').match(/(?<=^### ).*/gm)).toEqual(Object.keys(RECIPES));
+  expect(section('Steps').match(/^\d+\./gm)).toHaveLength(8);
+  expect(section('Go back').match(/(?<=^- \*\*)[^*]+/gm)).toEqual([
+    'Before `until`',
+    'After `until`',
+    'For good',
+  ]);
+});
+
+it.each(Object.entries(RECIPES))('keeps logins and logouts at each step of "%s"', async (heading, recipe) => {
+  const { before, after, back, moves, stays } = recipe;
+  const users = new Users([...moves, ...stays]);
+  const old = await startService(before);
+  const announced = await startService(settingsOf(heading));
+  const postponed = await startService(settingsOf(heading), YEARS_AHEAD);
+  const switched = await startService(settingsOf(heading), PAST);
+  const finished = await startService(after);
+  // Step 6: the users get a longer TTL than ever before, and all other rows expire.
+  const finish = async (pair: Pair, days: number): Promise<void> => {
+    await users.stayLoggedIn(pair[0], days * DAY_SECONDS);
+    await expireRows((days - 1) * DAY_SECONDS);
+    await users.use('step 7', pair);
+  };
+
+  await users.use('before the move', [old, old]);
+  await users.use('step 4', [old, announced]);
+  await users.use('going back before until', [announced, old]);
+  await users.use('step 4 with a later until', [announced, postponed]);
+  await users.use('step 5', [announced, switched]);
+  await users.use('going back after until', [switched, postponed]);
+  await users.use('continuing with a new until', [postponed, announced]);
+  await users.use('step 5 again', [announced, switched]);
+  await finish([switched, finished], 5);
+  expect(await users.kindsFoundBy(old)).toEqual(stays);
+
+  const [announcedBack, switchedBack] = [await startService(back), await startService(back, PAST)];
+  await users.use('going back for good, step 4', [finished, announcedBack]);
+  await users.use('going back for good, step 5', [announcedBack, switchedBack]);
+  await finish([switchedBack, old], 10);
+  expect(await users.kindsFoundBy(finished)).toEqual(stays);
+});
+
+describe('an atomic namespace, while encryption is turned on', () => {
+  const carts = (more = '') =>
+    `namespaces: { carts: { keys: ['cart:*'], table: sessions2.values, atomic: true${more} } }`;
+  const moving = (more?: string) => `${settingsOf('Encryption on')}\n${carts(more)}`;
+
+  it('refuses writes, renewals and deletes, before and after until', async () => {
+    const old = await startService(carts());
+    await old.put('/v1/cart:1').send('one').expect(201);
+    for (const until of [SOON, PAST]) {
+      const service = await startService(moving(), until);
+      await service.put('/v1/cart:1').send('two').expect(503);
+      await service.patch('/v1/cart:1').expect(503);
+      await service.delete('/v1/cart:1').expect(503);
+      await service.get('/v1/cart:1').expect(200, Buffer.from('one'));
+    }
+  });
+
+  it('stays out of the move with its present key_file', async () => {
+    const pair = [await startService(carts()), await startService(moving(', key_file: none'), PAST)] as const;
+    await new Users(['/v1/cart:']).use('after until', pair);
+  });
+});
