@@ -1,5 +1,4 @@
-import { KeyPattern } from '../config/key-pattern.js';
-import { type NamespaceConfig, namespacesOf } from '../config/namespaces.js';
+import { type NamespaceConfig, namespaceFinder, namespacesOf } from '../config/namespaces.js';
 import type { Settings } from '../config/settings.js';
 import { StorageError } from '../modules/storage/storage-error.js';
 import type { CommandContext } from './command-line.js';
@@ -70,9 +69,8 @@ async function importSessions(
 
 /** Sessions are imported below the `base_uri` of the service. There, `other` has all keys that match no pattern. */
 function namespacesByKey(settings: Settings): (key: string) => NamespaceConfig {
-  const namespaces = namespacesOf(settings).filter(({ base_uri }) => base_uri === settings.base_uri);
-  const patterns = namespaces.map(({ keys }) => keys?.map((pattern) => new KeyPattern(pattern)));
-  return (key) => namespaces.find((_, i) => patterns[i]?.some((pattern) => pattern.matches(key)) ?? true)!;
+  const find = namespaceFinder(namespacesOf(settings));
+  return (key) => find(settings.base_uri, key)!;
 }
 
 /** Redis changes its `run_id` at each start. */

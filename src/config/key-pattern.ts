@@ -5,8 +5,8 @@ export class KeyPattern {
   /** Undefined in a pattern without `*`. */
   private readonly end: string | undefined;
 
-  constructor(pattern: string) {
-    const [start = '', ...others] = pattern.split('*');
+  constructor(readonly text: string) {
+    const [start = '', ...others] = text.split('*');
     this.start = start;
     this.end = others.pop();
     this.middle = others;
@@ -24,4 +24,25 @@ export class KeyPattern {
     }
     return position <= key.length - end.length;
   }
+
+  /** Sorts the more specific pattern first: one without `*`, then by the longer start, the longer end, and the longer text between. */
+  compare(other: KeyPattern): number {
+    return (
+      Number(this.end !== undefined) - Number(other.end !== undefined) ||
+      other.start.length - this.start.length ||
+      (other.end?.length ?? 0) - (this.end?.length ?? 0) ||
+      other.middle.join('').length - this.middle.join('').length
+    );
+  }
+
+  /** Whether some key matches both patterns, and neither is more specific. */
+  isAmbiguousWith(other: KeyPattern): boolean {
+    return this.start === other.start && this.end === other.end && this.compare(other) === 0;
+  }
 }
+
+/** Refuses a text such as `enwiki:`, which is meant as a prefix but would match a single key. */
+export const keyPatterns = {
+  expected: 'a list of patterns, in which `*` matches any text: `enwiki:*`, not `enwiki:`',
+  accepts: (text: string) => text.includes('*') || /[^:/._-]$/.test(text),
+};

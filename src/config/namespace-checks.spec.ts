@@ -161,8 +161,13 @@ describe('settings of namespaces are refused', () => {
       'namespaces.a.keys is missing, and other has all other keys below /v1/; expected a list of patterns, or a base_uri of its own',
     ],
     [
+      'patterns of which none is more specific',
+      'namespaces: {a: {keys: ["*:cart:*"]}, b: {keys: ["*:seen:*"]}}',
+      'namespaces.b.keys has "*:seen:*" and namespaces.a.keys has "*:cart:*", which can match the same key; expected a longer text in the pattern that gets such a key',
+    ],
+    [
       'too many namespaces',
-      `namespaces: {${Array.from({ length: 33 }, (_, n) => `n${n}: {keys: [a]}`).join(', ')}, other: {}}`,
+      `namespaces: {${Array.from({ length: 33 }, (_, n) => `n${n}: {keys: [a${n}]}`).join(', ')}, other: {}}`,
       'namespaces has 33 names; expected at most 32 besides other',
     ],
     [
@@ -242,11 +247,6 @@ it.each([
     'an atomic namespace moves',
     `{encryption: {key_file: KEYS/keys1}, previous: {key_file: none, until: ${UNTIL}}, namespaces: {a: {keys: [a], table: a, atomic: true}}}`,
     'namespaces.a is atomic: writes and deletes are refused while previous is set',
-  ],
-  [
-    'a pattern never applies, because an earlier namespace gets its keys',
-    'namespaces: {sessions: {keys: ["*:MWSession:*"]}, locks: {keys: ["*:MWSession:*:lock"]}}',
-    'namespaces.locks.keys has "*:MWSession:*:lock", but namespaces.sessions.keys comes first and has "*:MWSession:*": move locks before sessions',
   ],
 ])('there is a warning if %s', (_title, yaml, warning) =>
   expect(load(yaml).load().warnings).toContain(warning),

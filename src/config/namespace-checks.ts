@@ -112,7 +112,7 @@ function checkPath(base_uri: string, all: NamespaceConfig[], findings: Findings)
     );
 }
 
-/** @param earlier the namespaces before this one, which get the keys that match patterns of both */
+/** @param earlier the namespaces before this one, so that each conflict is reported once */
 function checkPatterns(
   { name, base_uri, keys = [] }: NamespaceConfig,
   earlier: NamespaceConfig[],
@@ -120,11 +120,15 @@ function checkPatterns(
 ): void {
   for (const pattern of keys)
     for (const other of earlier.filter((each) => each.base_uri === base_uri)) {
-      // The `*` in the pattern matches only a `*` of the other one, which then matches all the same keys.
-      const wider = other.keys?.find((each) => new KeyPattern(each).matches(pattern));
-      if (!wider) continue;
-      const found = `has ${quote(pattern)}, but namespaces.${other.name}.keys comes first and has ${quote(wider)}`;
-      return findings.warn(`namespaces.${name}.keys`, `${found}: move ${name} before ${other.name}`);
+      const own = new KeyPattern(pattern);
+      const rival = other.keys?.find((each) => new KeyPattern(each).isAmbiguousWith(own));
+      if (!rival) continue;
+      const found = `has ${quote(pattern)} and namespaces.${other.name}.keys has ${quote(rival)}, which can match the same key`;
+      return findings.fault(
+        `namespaces.${name}.keys`,
+        found,
+        'a longer text in the pattern that gets such a key',
+      );
     }
 }
 

@@ -1,4 +1,5 @@
 import { isBasePath } from './addresses.js';
+import { keyPatterns } from './key-pattern.js';
 import { Flag, Section, Text, TextList, Timestamp, WholeNumber } from './schema.js';
 
 export const basePath = {
@@ -38,7 +39,7 @@ export class PreviousSettings {
 
 export class NamespaceSettings {
   /** Session keys in this namespace. Default: all keys below its `base_uri` that are in no other namespace. */
-  @TextList({ expected: 'a list of patterns, in which `*` matches any text' })
+  @TextList(keyPatterns)
   keys?: string[];
 
   /** Path that precedes its session keys. Default: `base_uri` of the service. */

@@ -1,3 +1,4 @@
+import { KeyPattern } from './key-pattern.js';
 import { NamespaceSettings, NOT_ENCRYPTED, type PreviousSettings } from './namespace-settings.js';
 import type { Settings } from './settings.js';
 
@@ -35,6 +36,21 @@ export function namespacesOf(settings: Settings): NamespaceConfig[] {
     name,
     ...placesOf(own, settings),
   }));
+}
+
+/** Returns the namespace of a session, or undefined if no namespace has that `base_uri`. */
+export type NamespaceFinder = (baseUri: string, key: string) => NamespaceConfig | undefined;
+
+/** The most specific pattern decides. The order of the namespaces must not: Helm and other tools sort YAML maps. */
+export function namespaceFinder(namespaces: readonly NamespaceConfig[]): NamespaceFinder {
+  const patterns = namespaces
+    .flatMap((namespace) =>
+      (namespace.keys ?? []).map((text) => ({ namespace, pattern: new KeyPattern(text) })),
+    )
+    .sort((a, b) => a.pattern.compare(b.pattern));
+  return (baseUri, key) =>
+    patterns.find(({ namespace, pattern }) => namespace.base_uri === baseUri && pattern.matches(key))
+      ?.namespace ?? namespaces.find(({ base_uri, keys }) => base_uri === baseUri && !keys);
 }
 
 function placesOf(

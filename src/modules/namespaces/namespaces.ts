@@ -1,6 +1,10 @@
 import { Injectable } from '@nestjs/common';
-import { KeyPattern } from '../../config/key-pattern.js';
-import { type NamespaceConfig, namespacesOf } from '../../config/namespaces.js';
+import {
+  type NamespaceConfig,
+  type NamespaceFinder,
+  namespaceFinder,
+  namespacesOf,
+} from '../../config/namespaces.js';
 import { Settings } from '../../config/settings.js';
 import { Problem } from '../../http/problem.js';
 import { EncryptionKeyFiles } from '../storage/encryption/encryption-keys.js';
@@ -25,7 +29,6 @@ import { WriteBudget } from './write-budget.js';
  */
 export class Namespace {
   private readonly budget: WriteBudget | undefined;
-  private readonly patterns: readonly KeyPattern[] | undefined;
   private readonly limit: OperationLimit | undefined;
 
   constructor(
@@ -35,19 +38,13 @@ export class Namespace {
     private readonly metrics: NamespaceMetrics,
   ) {
     metrics.initialize(config);
-    const { keys, write_bytes_per_second, max_concurrent } = config;
-    this.patterns = keys?.map((pattern) => new KeyPattern(pattern));
+    const { write_bytes_per_second, max_concurrent } = config;
     this.budget = write_bytes_per_second > 0 ? new WriteBudget(write_bytes_per_second) : undefined;
     this.limit = max_concurrent > 0 ? new OperationLimit(max_concurrent) : undefined;
   }
 
   get name(): string {
     return this.config.name;
-  }
-
-  /** Returns whether the key matches a pattern. A namespace without patterns has all keys. */
-  has(key: string): boolean {
-    return this.patterns?.some((pattern) => pattern.matches(key)) ?? true;
   }
 
   get(key: string, options: ReadOptions): Promise<Session | undefined> {
@@ -133,6 +130,7 @@ export class Namespace {
 @Injectable()
 export class Namespaces {
   readonly all: readonly Namespace[];
+  private readonly find: NamespaceFinder;
 
   constructor(
     settings: Settings,
@@ -142,15 +140,15 @@ export class Namespaces {
     metrics: NamespaceMetrics,
   ) {
     const dependencies = { store, keyFiles, settings };
-    const namespaces = namespacesOf(settings).map(
+    this.all = namespacesOf(settings).map(
       (config) => new Namespace(config, new StoredSessions(config, dependencies), writes, metrics),
     );
-    // The namespace with all other keys below a path comes last.
-    this.all = namespaces.sort((a, b) => Number(!a.config.keys) - Number(!b.config.keys));
+    this.find = namespaceFinder(this.all.map(({ config }) => config));
   }
 
   /** Returns the namespace of a session. `baseUri` is the one in the path of the request. */
   of(baseUri: string, key: string): Namespace {
-    return this.all.find((each) => each.config.base_uri === baseUri && each.has(key))!;
+    const config = this.find(baseUri, key);
+    return this.all.find((each) => each.config === config)!;
   }
 }
