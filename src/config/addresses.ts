@@ -63,14 +63,24 @@ export function listenAddress(text: string): string {
   return interfaces.some((each) => each?.family === 'IPv6') ? '::' : '0.0.0.0';
 }
 
+/** Refuses the separators of `x-forwarded-client-cert`, with which one name could contain another. */
+export function isIdentityUri(name: string): boolean {
+  return /^[a-z][a-z0-9+.-]*:\/\/[^\s*,;"]+$/.test(name);
+}
+
 /** Whether a text is a DNS name or a URI, by which certificates identify clients. */
 export function isIdentity(name: string): boolean {
-  return isHostName(name) || /^[a-z][a-z0-9+.-]*:\/\/[^\s*]+$/.test(name);
+  return isHostName(name) || isIdentityUri(name);
 }
 
 /** Accepts `*` only at the end of a URI with a path, so that a pattern never matches several hosts. */
 export function isIdentityPattern(name: string): boolean {
-  return isIdentity(name) || /^[a-z][a-z0-9+.-]*:\/\/[^\s*/]+\/[^\s*]*\*$/.test(name);
+  return isIdentity(name) || (/:\/\/[^/]+\/.*\*$/.test(name) && isIdentityUri(name.slice(0, -1)));
+}
+
+/** The path of a URI is case-sensitive, a DNS name is not. */
+export function normalizeIdentity(identity: string): string {
+  return isHostName(identity) ? identity.toLowerCase() : identity;
 }
 
 export function isBasePath(path: string): boolean {

@@ -1,4 +1,5 @@
 import { isIdentity, isIdentityPattern } from './addresses.js';
+import { keyPatterns } from './key-pattern.js';
 import { NamedSections, TextList } from './schema.js';
 
 const PERMISSIONS = ['read', 'write', 'delete', 'metrics'] as const;
@@ -9,16 +10,16 @@ export class ClientSettings {
   @TextList({
     expected: `a list of ${PERMISSIONS.join(', ')}`,
     accepts: (text) => PERMISSIONS.some((permission) => permission === text),
-    required: true,
+    canBeEmpty: true,
   })
-  may!: Permission[];
+  may: Permission[] = [];
 
   /** Namespaces that this client may access. Default: every namespace. */
-  @TextList({ expected: 'a list of names in `namespaces`, and `other`' })
+  @TextList({ expected: 'a list of names in `namespaces`, and `other`', canBeEmpty: true })
   namespaces?: string[];
 
-  /** Prefixes of the session keys that this client may access. Default: every key. */
-  @TextList({ expected: 'a list of prefixes of session keys' })
+  /** Session keys that this client may access. Default: every key. */
+  @TextList({ ...keyPatterns, canBeEmpty: true })
   keys?: string[];
 }
 

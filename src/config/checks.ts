@@ -1,6 +1,6 @@
 import { accessSync, constants, statfsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { isLoopback, parseHostAndPort } from './addresses.js';
+import { isLoopback, normalizeIdentity, parseHostAndPort } from './addresses.js';
 import { errorCode, nearestExisting, readText, Unreadable } from './files.js';
 import { type Findings, quote } from './findings.js';
 import { type KeyFile, readEncryptionKeys, readLogSecret } from './key-files.js';
@@ -73,9 +73,18 @@ function checkAccess(settings: Settings, findings: Findings): void {
     return;
   }
   if (!authorization?.clients)
-    findings.fault('authorization.clients', 'is missing', 'clients, because authentication is required');
+    findings.warn('authorization.clients', 'has no client: every request for a session will be refused');
+  checkClientNames(Object.keys(authorization?.clients ?? {}), findings);
   const isLocal = isLoopback(listen_address) || ['0.0.0.0', '::'].includes(listen_address);
   if (!listen_socket && !isLocal && clientAuth === 'none') findings.warnings.push(NO_IDENTITY);
+}
+
+/** Of two spellings of one DNS name, the order in the file would decide which permissions apply. */
+function checkClientNames(names: string[], findings: Findings): void {
+  const identities = names.map(normalizeIdentity);
+  for (const [i, identity] of identities.entries())
+    if (identities.indexOf(identity) < i)
+      findings.fault('authorization.clients', `has ${quote(identity)} in two spellings`, 'each client once');
 }
 
 function checkKeyFiles(settings: Settings, findings: Findings): void {

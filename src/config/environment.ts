@@ -8,6 +8,7 @@ import {
   REFUSED_SETTINGS,
   REMOVED_SETTINGS,
   reportRefusedSetting,
+  restrictsAccess,
 } from './unknown-names.js';
 
 /** Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named `kask-cassandra`. */
@@ -49,14 +50,19 @@ function valueOf({ isList }: Setting, value: string, file: string | undefined): 
   return isList ? value.split(',').map((item) => item.trim()) : value;
 }
 
-/** Does not quote the path of an unreadable file: it may be the secret itself, in the wrong variable. */
+/** Returns the path of the file with a secret setting, if a variable names one. */
+export function secretFile(path: string): string | undefined {
+  return process.env[`${variableOf(path)}_FILE`];
+}
+
 /** Reads the file of a secret setting again. Returns nothing if no file is named, or if it is empty or unusable. */
 export function currentSecret(path: string): string | undefined {
-  const file = process.env[`${variableOf(path)}_FILE`];
+  const file = secretFile(path);
   const secret = file && readSecret(file);
   return typeof secret === 'string' && secret !== '' ? secret : undefined;
 }
 
+/** Does not quote the path of an unreadable file: it may be the secret itself, in the wrong variable. */
 function readSecret(file: string): Written['value'] {
   const text = readText(file);
   if (text instanceof Unreadable) return new Unusable(`names a file that ${text.reason}`);
@@ -67,6 +73,8 @@ function reportUnknown(variable: string, paths: readonly string[], findings: Fin
   if (REFUSED_SETTINGS.map(variableOf).includes(variable)) return reportRefusedSetting(variable, findings);
   const isRemoved = REMOVED_SETTINGS.some((path) => variableOf(path) === variable);
   const likely = likelySetting(variable.replace('KASK_', ''), paths);
+  if (likely && restrictsAccess(likely))
+    return findings.fault(variable, 'is not a setting', `${variableOf(likely)} in its place`);
   findings.warn(
     variable,
     isRemoved ? 'was removed and is ignored' : notASetting(likely && variableOf(likely)),

@@ -10,6 +10,8 @@ export interface Setting {
   /** Secrets are never shown, and can be read from a file that a variable names. */
   secret?: boolean;
   isList?: boolean;
+  /** Whether an empty list or section counts as set, because it allows less than a missing one. */
+  canBeEmpty?: boolean;
   /** The type of a section, or of each section below this setting if there are `names`. */
   section?: SectionClass;
   /** Valid names of sections that the operator names. */
@@ -23,7 +25,7 @@ interface Format {
   accepts: (text: string) => boolean;
 }
 
-type Options = Pick<Setting, 'required' | 'secret'>;
+type Options = Pick<Setting, 'required' | 'secret' | 'canBeEmpty'>;
 type TextOptions = Options & Pick<Setting, 'expected'> & Partial<Format>;
 type NumberOptions = Options & { min: number; max: number; unit?: string };
 
@@ -55,7 +57,12 @@ export function Timestamp(options: Options = {}) {
 }
 
 export function TextList({ accepts = isNotEmpty, ...setting }: TextOptions) {
-  return declare({ ...setting, isList: true }, IsArray(), ArrayNotEmpty(), TextRule(accepts, { each: true }));
+  const rules = [
+    IsArray(),
+    TextRule(accepts, { each: true }),
+    ...(setting.canBeEmpty ? [] : [ArrayNotEmpty()]),
+  ];
+  return declare({ ...setting, isList: true }, ...rules);
 }
 
 export function WholeNumber({ min, max, unit, ...options }: NumberOptions) {
@@ -81,8 +88,8 @@ export function Flag() {
   return declare({ expected: 'true or false', convert }, IsIn([true, false]));
 }
 
-export function Section(section: SectionClass) {
-  return declare({ expected: `a section with ${keysOf(section)}`, section });
+export function Section(section: SectionClass, options: Options = {}) {
+  return declare({ ...options, expected: `a section with ${keysOf(section)}`, section });
 }
 
 /** Declares sections of one type whose names the operator chooses. */

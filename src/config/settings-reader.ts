@@ -44,7 +44,9 @@ export class SettingsReader {
 
   private readValue(setting: Setting, part: Part, isOptional: boolean): unknown {
     if (setting.names) return this.readNamedSections(setting, part);
-    if (setting.section) return this.readSection(setting.section, part, isOptional);
+    const isSet = setting.canBeEmpty && part.content !== undefined;
+    if (setting.section) return this.readSection(setting.section, part, isOptional && !isSet);
+    if (isSet && isEmpty(part.content)) return [];
     const written = this.variables.get(part.path) ?? writtenIn(part, isOptional);
     if (!written) return undefined;
     this.findings.written.set(part.path, written);
@@ -53,6 +55,7 @@ export class SettingsReader {
   }
 
   private readNamedSections({ section, names, expected }: Setting, part: Part): object | undefined {
+    if (isEmpty(part.content)) return undefined;
     const sections = this.childrenOf(part, expected).flatMap(([name, content]) => {
       const child = { path: join(part.path, name), content, isStrict: true };
       if (names!.accepts(name)) return [[name, this.readSection(section!, child)]];
@@ -86,9 +89,13 @@ function writtenIn({ content, isStrict }: Part, isOptional: boolean): Written | 
   if (content === undefined) return undefined;
   const isText = [content].flat().every((item) => typeof item === 'string');
   // Charts render values that are not set as empty text.
-  const isEmpty = content === null || (isText && isOptional && (content as string).length === 0);
-  if (isEmpty) return isStrict ? { value: new Unusable('is empty') } : undefined;
+  if (content === null || (isOptional && isEmpty(content)))
+    return isStrict ? { value: new Unusable('is empty') } : undefined;
   return { value: isText ? (content as string) : new Unusable('is neither a string nor a list of strings') };
+}
+
+function isEmpty(content: unknown): boolean {
+  return content === null || content === '' || (Array.isArray(content) && content.length === 0);
 }
 
 function describe(written: Written | undefined, isSecret = false): string {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describeSettings, InvalidSettings, SettingsSource } from './settings-source.js';
 import { CassandraSettings } from './cassandra-settings.js';
 import { NamespaceSettings } from './namespace-settings.js';
-import { EmbeddedSettings, Settings } from './settings.js';
+import { EmbeddedSettings, isAuthenticationRequired, Settings } from './settings.js';
 
 const CLIENT = 'authorization: {clients: {"spiffe://a/b": {may: [read]}}}';
 const OPEN_TO_ALL = expect.stringMatching(/^authentication: none: every client/) as string;
@@ -299,10 +299,6 @@ describe('related settings', () => {
       'docs_page is true with namespaces.a.base_uri /docs/v1/',
     ],
     [
-      'authentication: required',
-      'authorization.clients is missing; expected clients, because authentication',
-    ],
-    [
       `authentication: none\n${CLIENT}`,
       'authentication is none; expected required, because authorization.clients',
     ],
@@ -357,7 +353,7 @@ describe('sections that the operator names', () => {
 authorization:
   proxies: [spiffe://prod/ns/mesh/sa/gateway, envoy.example]
   clients:
-    spiffe://prod/ns/mw/sa/web: { may: [read, write], keys: ['enwiki:MWSession:'] }
+    spiffe://prod/ns/mw/sa/web: { may: [read, write], keys: ['enwiki:MWSession:*'] }
     spiffe://prod/ns/monitoring/*: { may: [metrics] }
 namespaces:
   sessions: { keys: ['*:MWSession:*'] }
@@ -369,7 +365,7 @@ namespaces:
     expect(settings.authorization).toEqual({
       proxies: ['spiffe://prod/ns/mesh/sa/gateway', 'envoy.example'],
       clients: {
-        'spiffe://prod/ns/mw/sa/web': { may: ['read', 'write'], keys: ['enwiki:MWSession:'] },
+        'spiffe://prod/ns/mw/sa/web': { may: ['read', 'write'], keys: ['enwiki:MWSession:*'] },
         'spiffe://prod/ns/monitoring/*': { may: ['metrics'] },
       },
     });
@@ -391,13 +387,19 @@ namespaces:
       'authorization: {clients: [a]}',
       'authorization.clients is a list; expected sections with may, namespaces, keys, each named by',
     ],
-    [client('a', ''), 'authorization.clients.a.may is missing; expected a list of read, '],
     [client('a', '{may: [rule]}'), 'authorization.clients.a.may is ["rule"]; expected '],
-    [client('a', '{may: []}'), 'authorization.clients.a.may is empty; expected '],
-    ...['[]', '""', '', '~'].map((keys) => [
-      client('a', `{may: [read], keys: ${keys}}`),
-      'authorization.clients.a.keys is empty; expected ',
-    ]),
+    [
+      client('a', '{may: [read], keys: ["central:"]}'),
+      'authorization.clients.a.keys is ["central:"]; expected ',
+    ],
+    [
+      'namespaces: {a: {keys: ["central:"]}}',
+      'namespaces.a.keys is ["central:"]; expected a list of patterns',
+    ],
+    [
+      'authorization: {clients: {a.example: {may: [read]}, A.example: {may: []}}}',
+      'authorization.clients has "a.example" in two spellings',
+    ],
     ...['key', 'Keys', '<<'].map((name) => [
       client('a', `{may: [read], ${name}: [a]}`),
       `authorization.clients.a has the name "${name}"; expected may, namespaces, keys`,
@@ -423,7 +425,45 @@ namespaces:
   });
 });
 
+describe('empty permissions', () => {
+  it.each([
+    'authentication: required',
+    'authorization:',
+    'authorization: {}',
+    'authorization: {clients: }',
+    'authorization: {clients: {}}',
+    'authorization: {clients: []}',
+    'authorization: {proxies: [envoy.example]}',
+  ])('keep the service closed: %s', (yaml) => {
+    const { settings, warnings } = load(yaml);
+    expect(isAuthenticationRequired(settings)).toBe(true);
+    expect(warnings).toEqual([expect.stringMatching(/^authorization\.clients has no client/)]);
+  });
+
+  it.each(['[]', '""', '', '~'])('of a client are empty lists: %j', (empty) => {
+    const clients = `{a: {may: ${empty}, keys: ${empty}, namespaces: ${empty}}, b: }`;
+    expect(value('authorization.clients', `authorization: {clients: ${clients}}`)).toEqual({
+      a: { may: [], keys: [], namespaces: [] },
+      b: { may: [] },
+    });
+  });
+});
+
 describe('a name that is not a setting', () => {
+  it.each<[string, NodeJS.ProcessEnv, string]>([
+    ['authorisation: {}', {}, 'authorization'],
+    ['authentification: required', {}, 'authentication'],
+    ['clients: {a: {may: [read]}}', {}, 'authorization.clients'],
+    ['cassandra: {authorization: {}}', {}, 'authorization'],
+    ['tls: {clientAuth: required}', {}, 'tls.client_auth'],
+    ['client_crl: /crl.pem', {}, 'tls.client_crl'],
+    ['', { KASK_AUTHENTICATON: 'required' }, 'KASK_AUTHENTICATION'],
+  ])('is a fault if it was meant to restrict access: %s %j', (yaml, env, meant) =>
+    expect(faults(yaml, env)).toEqual([
+      expect.stringContaining(`is not a setting; expected ${meant} in its place`),
+    ]),
+  );
+
   const ignored = 'is not a setting and is ignored';
   it.each([
     ['listenPort: 1', `listenPort ${ignored}; did you mean listen_port?`],
@@ -431,13 +471,13 @@ describe('a name that is not a setting', () => {
     ['ttl: 1', `ttl ${ignored}; did you mean default_ttl?`],
     ['TLS: {}', `TLS ${ignored}; did you mean tls?`],
     ['cassandra.port: 1', `cassandra.port ${ignored}; did you mean cassandra.port?`],
-    ['authorisation: {}', `authorisation ${ignored}; did you mean authorization?`],
     ['cassandra: {host: a}', `cassandra.host ${ignored}; did you mean cassandra.hosts?`],
     ['cassandra: {listen_port: 1}', `cassandra.listen_port ${ignored}; did you mean listen_port?`],
     [
       'cassandra: {authentication: {pasword: a}}',
       `cassandra.authentication.pasword ${ignored}; did you mean cassandra.authentication.password?`,
     ],
+    ['cassandra: {auth: a}', `cassandra.auth ${ignored}; did you mean tls.client_auth?`],
     ['replicas: 8', `replicas ${ignored}`],
     ['? [a, b]\n: 1', `(a name that is not shown) ${ignored}`],
     ['"a\\nb": 1', `(a name that is not shown) ${ignored}`],

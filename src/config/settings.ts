@@ -195,11 +195,11 @@ export class Settings {
   @Section(TlsSettings)
   tls?: TlsSettings;
 
-  /** Whether clients must identify themselves. Default: required if `authorization.clients` is set, else none. */
+  /** Whether clients must identify themselves. Default: required if there is a section `authorization`, even an empty one, else none. */
   @OneOf(['none', 'required'])
   authentication?: 'none' | 'required';
 
-  @Section(AuthorizationSettings)
+  @Section(AuthorizationSettings, { canBeEmpty: true })
   authorization?: AuthorizationSettings;
 
   /** Content of `instance` in error responses: the route, or the path, which contains the session key. */
@@ -273,7 +273,7 @@ export class Settings {
 }
 
 export function isAuthenticationRequired({ authentication, authorization }: Settings): boolean {
-  return (authentication ?? (authorization?.clients ? 'required' : 'none')) === 'required';
+  return (authentication ?? (authorization ? 'required' : 'none')) === 'required';
 }
 
 /** Share of `shutdown_timeout_ms` for running requests. PendingDeletes needs up to a quarter afterwards, even if a client stalls. */

@@ -31,9 +31,12 @@ const PARSERS = {
 export function checkTlsFiles({ tls, cassandra, storage, log }: Settings, findings: Findings): void {
   if (tls) readTlsFiles(tls, findings);
   readCertificates('log.syslog.ca', log?.syslog?.ca, findings);
-  if (!cassandra.tls || storage !== 'cassandra') return;
-  checkNodeAuthorities(cassandra.tls, findings);
-  const { cert, key } = cassandra.tls;
+  if (cassandra.tls && storage === 'cassandra') checkCassandraTls(cassandra.tls, findings);
+}
+
+export function checkCassandraTls(tls: CassandraTlsSettings, findings: Findings): void {
+  checkNodeAuthorities(tls, findings);
+  const { cert, key } = tls;
   if (cert && !key) findings.fault('cassandra.tls.key', 'is missing', 'the key of cassandra.tls.cert');
   if (key && !cert)
     findings.fault('cassandra.tls.cert', 'is missing', 'the certificate of cassandra.tls.key');

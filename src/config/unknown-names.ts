@@ -8,11 +8,16 @@ export const REMOVED_SETTINGS = ['cassandra.clock_limit_ms', 'cassandra.data_pat
 /** Former settings that stop the start: if they were ignored, users with unencrypted sessions would be logged out. */
 export const REFUSED_SETTINGS = ['encryption.seal_from', 'encryption.read_unencrypted_until'];
 
+/** Settings that keep clients out. If a misspelt one were ignored, the service would be open. */
+export function restrictsAccess(path: string): boolean {
+  return /^(authentication|authorization|tls\.client_(auth|crl))\b/.test(path);
+}
+
 export function reportRefusedSetting(name: string, findings: Findings): void {
   findings.fault(name, 'was removed', 'previous.key_file: none and previous.until in its place');
 }
 
-/** Warns about a name in a section of the file that is not a setting. */
+/** Reports a name in a section of the file that is not a setting. */
 export function reportUnknownName(
   name: string,
   section: { path: string; type: SectionClass },
@@ -25,6 +30,8 @@ export function reportUnknownName(
   const paths = allSettings(Settings).map(([known]) => known);
   const neighbours = paths.filter((known) => known.startsWith(`${section.path}.`));
   const likely = likelySetting(name, [...neighbours, ...paths]) ?? likelySetting(path, paths);
+  if (likely && restrictsAccess(likely) && likelySpelling(lastPartOf(name), [lastPartOf(likely)]))
+    return findings.fault(path, 'is not a setting', `${likely} in its place`);
   // `{password:hunter2}`, without a space, is a name. Next to a secret, only misspelt settings are shown.
   const isNextToSecret = [...settingsOf(section.type).values()].some(({ secret }) => secret);
   const isShown = /^[\w.-]{1,64}$/.test(name) && (likely !== undefined || !isNextToSecret);
@@ -48,6 +55,10 @@ export function notASetting(likely: string | undefined): string {
 export function likelySpelling(wrong: string, known: readonly string[]): string | undefined {
   const nearest = closest(wrong, known);
   return distance(wrong, nearest) <= Math.max(1, Math.floor(wrong.length / 3)) ? nearest : undefined;
+}
+
+function lastPartOf(path: string): string {
+  return path.slice(path.lastIndexOf('.') + 1).toLowerCase();
 }
 
 function wordsOf(path: string): string {

@@ -24,7 +24,7 @@ const PROXY = 'spiffe://prod/ns/mesh/sa/gateway';
 const authorization = {
   proxies: [PROXY],
   clients: {
-    [WEB]: { may: ['read', 'write', 'delete'], keys: ['enwiki:MWSession:', 'dewiki:'] },
+    [WEB]: { may: ['read', 'write', 'delete'], keys: ['enwiki:MWSession:*', 'dewiki:*'] },
     'spiffe://prod/ns/mediawiki/sa/*': { may: ['read'] },
     'prometheus.example': { may: ['metrics'] },
   },
@@ -129,11 +129,23 @@ const MATRIX: [deployment: keyof typeof DEPLOYMENTS, client: string, caller: Cal
     { certificate: authority.issueClient('cn', 'prometheus.example', { names: [] }) },
     UNKNOWN,
   ],
+  [
+    'mTLS',
+    'with a listed URI as DNS name',
+    { certificate: authority.issueClient('d', 'd', { names: [WEB] }) },
+    UNKNOWN,
+  ],
+  [
+    'mTLS',
+    'with a listed DNS name as URI',
+    { certificate: authority.issueClient('u', 'u', { uris: ['prometheus.example'] }) },
+    UNKNOWN,
+  ],
   ['mTLS', 'that is a proxy', { certificate: proxy }, FORBIDDEN],
   ['mTLS', 'behind a proxy', { certificate: proxy, forwarded: `By=${PROXY};Hash=0a;URI=${WEB}` }, OF_WEB],
   ['sidecar', 'without a header', {}, UNKNOWN],
   ['sidecar', 'with a listed URI', { forwarded: `By=x;Hash=0a;Subject="CN=a,O=b";URI=${WEB};DNS=a` }, OF_WEB],
-  ['sidecar', 'with two headers', { forwarded: [`URI=${WEB}`, 'URI=spiffe://prod/other'] }, FORBIDDEN],
+  ['sidecar', 'with two headers', { forwarded: [`URI=${WEB}`, 'URI=spiffe://prod/other'] }, UNKNOWN],
   ['remote', 'with a forged header', { forwarded: `By=x;Hash=0a;URI=${WEB}` }, UNKNOWN],
   ['socket', 'with a listed URI', { forwarded: `By=x;Hash=0a;URI=${WEB}` }, OF_WEB],
   ['open', 'without a header', {}, EVERYTHING],
@@ -248,9 +260,9 @@ describe('a refused request', () => {
 describe('a reload of authorization', () => {
   const INVALID = 'invalid settings: authorization is unchanged';
   const revoked = { clients: { [JOB]: { may: ['read'] } } };
-  const change = (kask: KaskProcess, changed: unknown): void => {
+  const change = (kask: KaskProcess, changed: unknown, more = {}): void => {
     const settings = parse(readFileSync(kask.configFile, 'utf8')) as object;
-    writeFileSync(kask.configFile, stringify({ ...settings, authorization: changed }));
+    writeFileSync(kask.configFile, stringify({ ...settings, authorization: changed, ...more }));
   };
 
   it('applies to open connections, and ignores invalid settings', async () => {
@@ -275,6 +287,25 @@ describe('a reload of authorization', () => {
     change(kask, authorization);
     while ((await status()) !== 404) await sleep(100);
     connection.destroy();
+    await kask.stop();
+  });
+
+  it('revokes the only client, and a namespace that the same edit adds', async () => {
+    const only = (client: object) => ({ clients: { [WEB]: client } });
+    const kask = await KaskProcess.start({ storage: 'embedded', authorization: only({ may: ['read'] }) });
+    const status = async (key: string): Promise<number> =>
+      (await ask(kask.origin, 'GET', kask.path(key), { forwarded: `URI=${WEB}` })).status;
+    const reload = async (changed: object, more?: object): Promise<number[]> => {
+      const earlier = kask.logs().length;
+      change(kask, changed, more);
+      const isResult = ({ msg }: { msg: string }) => [INVALID, 'authorization reloaded'].includes(msg);
+      while (!kask.logs().slice(earlier).some(isResult)) await sleep(100);
+      return [await status('central:a'), await status('enwiki:a')];
+    };
+    expect(await reload(only({ may: [] }))).toEqual([403, 403]);
+    const namespaces = { central: { keys: ['central:*'] } };
+    expect(await reload(only({ may: ['read'], namespaces: ['other'] }), { namespaces })).toEqual([403, 404]);
+    expect(await reload({ clients: {} })).toEqual([403, 403]);
     await kask.stop();
   });
 

@@ -344,7 +344,7 @@ describe('KaskSessionHandler', () => {
       storage: 'embedded',
       tls: { cert: serverCertificate, key: serverKey, client_ca: ca, client_auth: 'required' },
       authentication: 'required',
-      authorization: { clients: { client: { may: ['read', 'write', 'delete'], keys: ['app:'] } } },
+      authorization: { clients: { client: { may: ['read', 'write', 'delete'], keys: ['app:*'] } } },
     });
     const known = { url: service.url(''), ca, cert, key };
     const results = await callEach(

@@ -4,14 +4,14 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import type { FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
 import type { Counter } from 'prom-client';
-import type { AuthorizationSettings, Permission } from '../../config/authorization-settings.js';
+import type { Permission } from '../../config/authorization-settings.js';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
 import { isOnManagementPort } from '../../http/connections.js';
 import { Problem } from '../../http/problem.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { Public, Requires } from './access.decorators.js';
 import { type Client, ClientIdentification } from './client-identity.js';
-import { isAllowed, type RequestedSession } from './permissions.js';
+import type { RequestedSession } from './permissions.js';
 
 /** Maximum characters of a refused identity in the log: a forwarded header may contain thousands. */
 const MAX_LOGGED_IDENTITY = 512;
@@ -57,13 +57,12 @@ export class AccessGuard implements CanActivate {
 
     const client = this.clients.clientOf(raw);
     if (client.identity === '') throw this.refuse(client, NOT_AUTHORIZED);
-    if (!permission || !client.settings || !isAllowed(client.settings, permission, session))
-      throw this.refuse(client, FORBIDDEN);
+    if (!permission || !client.permissions?.allows(permission, session)) throw this.refuse(client, FORBIDDEN);
     return true;
   }
 
-  reload(authorization: AuthorizationSettings | undefined): void {
-    this.clients?.reload(authorization);
+  reload(settings: Settings): void {
+    this.clients?.reload(settings);
   }
 
   /** Counts each refusal, and logs the first one of a client on a connection. */

@@ -1,6 +1,7 @@
 import { Module } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
+import { reloadRefusedMetric } from '../../config/reload.metrics.js';
 import { HttpModule } from '../../http/http.module.js';
 import { AccessGuard } from './access.guard.js';
 import { AuthorizationReload } from './authorization-reload.js';
@@ -11,6 +12,7 @@ import { AuthorizationReload } from './authorization-reload.js';
     AccessGuard,
     AuthorizationReload,
     { provide: APP_GUARD, useExisting: AccessGuard },
+    reloadRefusedMetric,
     makeCounterProvider({
       name: 'kask_access_refused_total',
       help: 'Requests refused because the client is unknown or lacks the permission',

@@ -2,28 +2,60 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { PinoLogger } from 'nestjs-pino';
-import type { AuthorizationSettings } from '../../config/authorization-settings.js';
+import { Gauge } from 'prom-client';
+import type { Settings } from '../../config/settings.js';
 import { SettingsSource } from '../../config/settings-source.js';
 import type { HttpConnections } from '../../http/connections.js';
 import type { AccessGuard } from './access.guard.js';
 import { AuthorizationReload } from './authorization-reload.js';
 
-it('AuthorizationReload applies a change made while the service starts', async () => {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-authorization-'));
+const allow = (may: string): string => `authorization: {clients: {"spiffe://a/b": {may: [${may}]}}}`;
+
+let directory: string;
+beforeEach(() => {
+  directory = mkdtempSync(path.join(tmpdir(), 'kask-authorization-'));
+  jest.useFakeTimers();
+});
+afterEach(() => {
+  jest.useRealTimers();
+  rmSync(directory, { recursive: true });
+});
+
+/** Changes the file while the service starts. Returns the settings that the guard gets, and the metric. */
+async function change(before: string, after: string): Promise<{ applied?: Settings; refused?: number }> {
   const file = path.join(directory, 'config.yaml');
-  const allow = (may: string) =>
-    writeFileSync(file, `authorization: {clients: {"spiffe://a/b": {may: [${may}]}}}`);
-  allow('read, write');
+  writeFileSync(file, before);
   const source = new SettingsSource(file, {});
   const { settings } = source.load();
-  allow('read');
-  const reloaded = await new Promise<AuthorizationSettings>((resolve) => {
-    const guard = { reload: resolve } as unknown as AccessGuard;
-    const connections = { closeAuthenticated: () => undefined } as unknown as HttpConnections;
-    const logger = { info: () => undefined, warn: () => undefined } as unknown as PinoLogger;
-    new AuthorizationReload(source, guard, connections, settings, logger).onApplicationBootstrap();
+  writeFileSync(file, after);
+  let applied: Settings | undefined;
+  const guard = { reload: (reloaded: Settings) => (applied = reloaded) } as unknown as AccessGuard;
+  const connections = { closeAuthenticated: jest.fn() } as unknown as HttpConnections;
+  const logger = { info: jest.fn(), warn: jest.fn(), error: jest.fn() } as unknown as PinoLogger;
+  const gauge = new Gauge({ name: 'refused', help: 'refused', labelNames: ['file'], registers: [] });
+  const reload = new AuthorizationReload(source, guard, connections, settings, logger, gauge);
+  reload.onApplicationBootstrap();
+  jest.advanceTimersByTime(2_000);
+  reload.onApplicationShutdown();
+  return { applied, refused: (await gauge.get()).values[0]?.value };
+}
+
+describe('AuthorizationReload', () => {
+  it('applies a change made while the service starts', async () => {
+    const { applied, refused } = await change(allow('read, write'), allow('read'));
+    expect([applied?.authorization?.clients?.['spiffe://a/b']?.may, refused]).toEqual([['read'], 0]);
   });
-  source.watch.close();
-  rmSync(directory, { recursive: true });
-  expect(reloaded.clients?.['spiffe://a/b']?.may).toEqual(['read']);
+
+  it('applies a change of the namespaces alone', async () => {
+    const { applied } = await change(allow('read'), `${allow('read')}\nnamespaces: {a: {keys: ["a:*"]}}`);
+    expect(applied?.namespaces).toHaveProperty('a');
+  });
+
+  it.each([
+    ['is invalid', allow('read'), allow('everything')],
+    ['turns authentication off', allow('read'), 'authentication: none'],
+    ['turns authentication on', 'authentication: none', allow('read')],
+  ])('reports a file that %s as refused', async (_, before, after) =>
+    expect(await change(before, after)).toEqual({ applied: undefined, refused: 1 }),
+  );
 });

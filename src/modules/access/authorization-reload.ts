@@ -1,6 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
+import type { Gauge } from 'prom-client';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
 import { SettingsSource } from '../../config/settings-source.js';
 import { HttpConnections } from '../../http/connections.js';
@@ -14,20 +16,21 @@ const RETRY_MS = 5_000;
 export class AuthorizationReload implements OnApplicationBootstrap, OnApplicationShutdown {
   private retry: NodeJS.Timeout | undefined;
   private loggedReason: string | undefined;
-  private authorization: Settings['authorization'];
 
   constructor(
     private readonly source: SettingsSource,
     private readonly guard: AccessGuard,
     private readonly connections: HttpConnections,
-    private readonly settings: Settings,
+    private settings: Settings,
     private readonly logger: PinoLogger,
+    @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
   ) {
-    this.authorization = settings.authorization;
+    isRefused.set({ file: 'settings' }, 0);
   }
 
   onApplicationBootstrap(): void {
-    if (isAuthenticationRequired(this.settings)) this.source.watch.follow(() => this.reload());
+    // Also without authentication: an operator who adds clients has to learn that the service is still open.
+    this.source.watch.follow(() => this.reload());
   }
 
   onApplicationShutdown(): void {
@@ -47,14 +50,17 @@ export class AuthorizationReload implements OnApplicationBootstrap, OnApplicatio
       this.loggedReason = reason;
       this.retry = setTimeout(() => this.reload(), RETRY_MS).unref();
     }
+    this.isRefused.set({ file: 'settings' }, this.loggedReason === undefined ? 0 : 1);
   }
 
   private apply({ settings, warnings }: ReturnType<SettingsSource['load']>): void {
-    const { authorization } = settings;
-    if (!isAuthenticationRequired(settings)) throw new Error('a change of authentication requires a restart');
-    if (isDeepStrictEqual(authorization, this.authorization)) return;
-    this.authorization = authorization;
-    this.guard.reload(authorization);
+    const previous = this.settings;
+    if (isAuthenticationRequired(settings) !== isAuthenticationRequired(previous))
+      throw new Error('a change of authentication requires a restart');
+    this.settings = settings;
+    // Also if `authorization` is unchanged: the names of namespaces in it may stand for other keys now.
+    this.guard.reload(settings);
+    if (isDeepStrictEqual(settings.authorization, previous.authorization)) return;
     this.connections.closeAuthenticated();
     for (const warning of warnings) this.logger.warn(warning);
     this.logger.info('authorization reloaded');

@@ -1,4 +1,5 @@
 import type { IncomingMessage } from 'node:http';
+import { Settings } from '../../config/settings.js';
 import { ClientIdentification } from './client-identity.js';
 
 const WEB = 'spiffe://prod/web';
@@ -15,7 +16,7 @@ interface Connection {
 /** Identifies the clients of requests on one connection. */
 function connect({ subjectAltName, listen_socket, ...socket }: Connection) {
   const getPeerX509Certificate = jest.fn(() => subjectAltName && { subjectAltName });
-  const clients = new ClientIdentification({ authorization, listen_socket });
+  const clients = new ClientIdentification(Object.assign(new Settings(), { authorization, listen_socket }));
   const request = { socket: { ...socket, getPeerX509Certificate } };
   const clientOf = (forwarded?: string) =>
     clients.clientOf({
@@ -62,7 +63,7 @@ describe('ClientIdentification', () => {
     const first = clientOf(`URI=${WEB}`);
     expect(clientOf(`URI=${WEB}`)).toBe(first);
     expect(clientOf('URI=spiffe://prod/other')).not.toBe(first);
-    expect(clientOf()).toMatchObject({ identity: PROXY, settings: undefined });
+    expect(clientOf()).toMatchObject({ identity: PROXY, permissions: undefined });
     expect(getPeerX509Certificate).toHaveBeenCalledTimes(1);
   });
 
@@ -82,8 +83,8 @@ describe('ClientIdentification', () => {
 
   it('applies reloaded settings to open connections', () => {
     const { clientOf, clients } = connect(local);
-    expect(clientOf(`URI=${WEB}`).settings).toBe(authorization.clients[WEB]);
-    clients.reload({ clients: { other: { may: ['read'] } } });
-    expect(clientOf(`URI=${WEB}`).settings).toBeUndefined();
+    expect(clientOf(`URI=${WEB}`).permissions?.allows('read')).toBe(true);
+    clients.reload(new Settings());
+    expect(clientOf(`URI=${WEB}`).permissions).toBeUndefined();
   });
 });

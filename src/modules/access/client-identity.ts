@@ -2,10 +2,9 @@ import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { isLoopback } from '../../config/addresses.js';
-import type { AuthorizationSettings, ClientSettings } from '../../config/authorization-settings.js';
 import type { Settings } from '../../config/settings.js';
 import { type ClientNames, identitiesOf, namesInCertificate, namesInHeader } from './client-names.js';
-import { Permissions } from './permissions.js';
+import { type ClientPermissions, Permissions } from './permissions.js';
 
 /** Maximum size of the clients that are cached for one connection of a proxy: their headers, and an estimate for the rest. */
 const MAX_CACHED_BYTES = 64 * 1024;
@@ -15,7 +14,7 @@ export interface Client {
   /** Empty without a valid certificate that names the client. */
   readonly identity: string;
   /** Undefined if `authorization.clients` does not list the client. */
-  readonly settings: ClientSettings | undefined;
+  readonly permissions: ClientPermissions | undefined;
   isRefusalLogged: boolean;
 }
 
@@ -35,8 +34,8 @@ export class ClientIdentification {
   private readonly peers = new WeakMap<Socket, Peer>();
   private permissions: Permissions;
 
-  constructor(private readonly settings: Pick<Settings, 'authorization' | 'listen_socket'>) {
-    this.permissions = new Permissions(settings.authorization);
+  constructor(private readonly settings: Settings) {
+    this.permissions = new Permissions(settings);
   }
 
   clientOf(request: IncomingMessage): Client {
@@ -50,8 +49,8 @@ export class ClientIdentification {
   }
 
   /** Applies to open connections too. */
-  reload(authorization: AuthorizationSettings | undefined): void {
-    this.permissions = new Permissions(authorization);
+  reload(settings: Settings): void {
+    this.permissions = new Permissions(settings);
   }
 
   private identify(request: IncomingMessage): Peer {
@@ -86,7 +85,7 @@ export class ClientIdentification {
     const isKnown = (identity: string): boolean =>
       this.permissions.of(identity) !== undefined || this.permissions.isProxy(identity);
     const identity = identities.find(isKnown) ?? identities[0] ?? '';
-    return { identity, settings: this.permissions.of(identity), isRefusalLogged: false };
+    return { identity, permissions: this.permissions.of(identity), isRefusalLogged: false };
   }
 }
 

@@ -1,3 +1,5 @@
+import { readFileSync, rmSync } from 'node:fs';
+import { createCertificates } from '../../../test/harness/certificates.js';
 import { identitiesOf, namesInCertificate, namesInHeader } from './client-names.js';
 
 describe('namesInCertificate', () => {
@@ -24,13 +26,10 @@ describe('namesInHeader', () => {
     ['By=spiffe://a;Hash=0a;Subject="CN=x, O=\\"y;z\\"";URI=spiffe://m/w', ['spiffe://m/w'], []],
     ['By=spiffe://a;URI=spiffe://m/w;DNS=a;DNS=b', ['spiffe://m/w'], ['a', 'b']],
     ['by=q;uri=spiffe://m/w', ['spiffe://m/w'], []],
-    ['Hash=0a;Cert="-----BEGIN%20CERTIFICATE-----%0A";URI=', [], []],
+    ['Hash=0a;URI=', [], []],
     ['URI="spiffe://m/w,1;2"', ['spiffe://m/w,1;2'], []],
-    ['URI=spiffe://forged;DNS=forged, By=x;URI=spiffe://real', ['spiffe://real'], []],
     ['Subject="CN=a,URI=spiffe://forged";URI=spiffe://real', ['spiffe://real'], []],
-  ])('reads the last element of %s', (header, uris, dns) =>
-    expect(namesInHeader(header)).toEqual({ uris, dns }),
-  );
+  ])('reads %s', (header, uris, dns) => expect(namesInHeader(header)).toEqual({ uris, dns }));
 
   it.each([
     '',
@@ -45,7 +44,23 @@ describe('namesInHeader', () => {
     'URI="a"b',
     'URI =a',
     'U\0RI=a',
+    'URI=spiffe://forged;DNS=forged, By=x;URI=spiffe://real',
+    'Hash=0a;URI=;DNS=a,URI=spiffe://forged',
+    'Hash=0a;URI=;DNS=a;URI=spiffe://forged',
+    'Hash=0a;DNS=a;URI=spiffe://forged',
+    'Hash=0a;URI=;URI=spiffe://forged',
+    'Hash=0a;URI=;DNS=forged;a=.example',
+    'Hash=0a;Cert="-----BEGIN%20CERTIFICATE-----%0A";URI=spiffe://m/w',
+    'Cert=%',
   ])('rejects %j', (header) => expect(namesInHeader(header)).toBeUndefined());
+
+  it('reads only the certificate if there is one, but none that a name contains', () => {
+    const { directory, clientCertificate } = createCertificates();
+    const pair = `Cert="${encodeURIComponent(readFileSync(clientCertificate, 'utf8'))}"`;
+    rmSync(directory, { recursive: true });
+    expect(namesInHeader(`Hash=0a;${pair};URI=;DNS=a;DNS=forged`)).toEqual({ uris: [], dns: ['client'] });
+    expect(namesInHeader(`Hash=0a;URI=;DNS=a;${pair}`)).toBeUndefined();
+  });
 
   it('takes linear time', () => {
     const started = performance.now();
@@ -61,6 +76,10 @@ describe('identitiesOf', () => {
   it.each([
     ['the URI before DNS names', ['spiffe://x/Y'], ['a'], ['spiffe://x/Y']],
     ['each DNS name in lower case', [], ['A.Example', 'b'], ['a.example', 'b']],
+    ['nothing for a DNS name that is a URI', [], ['spiffe://x/y'], []],
+    ['nothing for a URI that is a DNS name', ['a.example'], ['b'], []],
+    ['nothing for a URI that contains another', ['spiffe://x/y,URI=spiffe://x/z'], [], []],
+    ['nothing for a name that becomes ASCII in lower case', [], ['\u212Aask.example'], []],
     ['nothing for two URIs', ['spiffe://x/y', 'spiffe://x/z'], ['a'], []],
   ])('returns %s', (_, uris, dns, identities) => expect(identitiesOf({ uris, dns })).toEqual(identities));
 });

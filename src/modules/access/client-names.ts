@@ -1,4 +1,5 @@
-import type { X509Certificate } from 'node:crypto';
+import { hash, X509Certificate } from 'node:crypto';
+import { isHostName, isIdentityUri } from '../../config/addresses.js';
 
 /** Names of a client, from its certificate or from a proxy that forwards them. */
 export interface ClientNames {
@@ -10,15 +11,25 @@ export interface ClientNames {
 const ALTERNATIVE_NAME = /([^:,]+):("(?:[^"\\]|\\.)*"|[^,"]*)(?:, |$)/gy;
 
 /** One pair of `x-forwarded-client-cert`, with the separator behind it. */
-const FORWARDED_PAIR = /\s*([A-Za-z]+)=(?:"((?:[^"\\]|\\.)*)"\s*|([^",;]*))([;,]|$)/y;
+const FORWARDED_PAIR = /\s*([A-Za-z]+)=(?:"((?:[^"\\]|\\.)*)"\s*|([^",;]*))(;|$)/y;
+
+/** The order in which Envoy writes the pairs: all others, at most one URI, and DNS names. */
+const FORWARDED_ORDER = /^((?!uri;|dns;)[a-z]+;)*(uri;)?(dns;)*$/i;
+
+/** The names in forwarded certificates, by hash. Parsing one takes longer than a whole request. */
+const forwardedCertificates = new Map<string, ClientNames | undefined>();
+const MAX_FORWARDED_CERTIFICATES = 1_024;
 
 /**
  * The identities that the names stand for: the URI, as in SPIFFE, or else each DNS name. The common name does not count (RFC
- * 9525 section 2). Two URIs are ambiguous: such a certificate identifies no client (SPIFFE X509-SVID section 2).
+ * 9525 section 2). Two URIs are ambiguous: such a certificate identifies no client (SPIFFE X509-SVID section 2). A name has
+ * to have the form of its type: a CA's name constraints for URIs do not apply to `DNS:spiffe://…`.
  */
 export function identitiesOf({ uris, dns }: ClientNames): string[] {
   if (uris.length > 1) return [];
-  return uris.length === 1 ? uris : dns.map((name) => name.toLowerCase());
+  return uris.length === 1
+    ? uris.filter(isIdentityUri)
+    : dns.filter(isHostName).map((name) => name.toLowerCase());
 }
 
 /** Returns undefined if the text is not in the known format, as one name could then hide in another. */
@@ -35,19 +46,42 @@ export function namesInCertificate({
 }
 
 /**
- * Reads `x-forwarded-client-cert` as Envoy writes it: comma-separated elements of semicolon-separated `Key=Value` pairs,
- * with quotes around values that contain a separator. Each proxy appends an element. Only the last one comes from the proxy
- * that we trust; its client could have forged the others. Returns undefined for any other format.
+ * Reads `x-forwarded-client-cert` as Envoy writes it with SANITIZE_SET: one element of semicolon-separated `Key=Value` pairs.
+ * Envoy does not quote names, so a name can look like more pairs, or like another element. Only `Cert` is unambiguous, and
+ * it comes before the names. Returns undefined for any other format.
  */
 export function namesInHeader(header: string): ClientNames | undefined {
-  let names: ClientNames = { uris: [], dns: [] };
+  const pairs = pairsIn(header);
+  if (!pairs || !FORWARDED_ORDER.test(pairs.map(([key]) => `${key};`).join(''))) return undefined;
+  const [, certificate] = pairs.find(([key]) => /^cert$/i.test(key)) ?? [];
+  if (certificate !== undefined) return namesInForwardedCertificate(certificate);
+  const names: ClientNames = { uris: [], dns: [] };
+  for (const [key, value] of pairs) addName(names, key, value);
+  return names;
+}
+
+function pairsIn(header: string): [key: string, value: string][] | undefined {
+  const pairs: [string, string][] = [];
   FORWARDED_PAIR.lastIndex = 0;
   for (;;) {
     const [, key, quoted, plain = '', separator] = FORWARDED_PAIR.exec(header) ?? [];
     if (key === undefined) return undefined;
-    addName(names, key, quoted?.replace(/\\(.)/g, '$1') ?? plain.trim());
-    if (separator === '') return names;
-    if (separator === ',') names = { uris: [], dns: [] };
+    pairs.push([key, quoted?.replace(/\\(.)/g, '$1') ?? plain]);
+    if (separator === '') return pairs;
+  }
+}
+
+/** @param encoded a PEM text with percent-encoding */
+function namesInForwardedCertificate(encoded: string): ClientNames | undefined {
+  const id = hash('sha256', encoded);
+  if (forwardedCertificates.has(id)) return forwardedCertificates.get(id);
+  try {
+    const names = namesInCertificate(new X509Certificate(decodeURIComponent(encoded)));
+    if (forwardedCertificates.size >= MAX_FORWARDED_CERTIFICATES) forwardedCertificates.clear();
+    forwardedCertificates.set(id, names);
+    return names;
+  } catch {
+    return undefined;
   }
 }
 

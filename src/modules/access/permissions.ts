@@ -1,29 +1,37 @@
-import type {
-  AuthorizationSettings,
-  ClientSettings,
-  Permission,
-} from '../../config/authorization-settings.js';
+import { normalizeIdentity } from '../../config/addresses.js';
+import type { ClientSettings, Permission } from '../../config/authorization-settings.js';
+import { KeyPattern } from '../../config/key-pattern.js';
+import {
+  type NamespaceConfig,
+  type NamespaceFinder,
+  namespaceFinder,
+  namespacesOf,
+} from '../../config/namespaces.js';
+import type { Settings } from '../../config/settings.js';
 
 /** The settings in `authorization`, by client identity. */
 export class Permissions {
-  private readonly byIdentity = new Map<string, ClientSettings>();
+  private readonly byIdentity = new Map<string, ClientPermissions>();
   /** For patterns that end in `*`: the text before it. The longest come first. */
-  private readonly byPrefix: [prefix: string, client: ClientSettings][] = [];
+  private readonly byPrefix: [prefix: string, client: ClientPermissions][] = [];
   private readonly proxies: ReadonlySet<string>;
 
-  constructor({ clients = {}, proxies = [] }: AuthorizationSettings = {}) {
-    for (const [identity, client] of Object.entries(clients)) {
+  constructor(settings: Settings) {
+    const { clients = {}, proxies = [] } = settings.authorization ?? {};
+    const findNamespace = namespaceFinder(namespacesOf(settings));
+    for (const [identity, own] of Object.entries(clients)) {
+      const client = new ClientPermissions(own, findNamespace);
       if (identity.endsWith('*')) this.byPrefix.push([identity.slice(0, -1), client]);
-      else this.byIdentity.set(normalize(identity), client);
+      else this.byIdentity.set(normalizeIdentity(identity), client);
     }
     this.byPrefix.sort(([a], [b]) => b.length - a.length);
-    this.proxies = new Set(proxies.map(normalize));
+    this.proxies = new Set(proxies.map(normalizeIdentity));
   }
 
   /** An exact match wins over a pattern, and a longer pattern over a shorter one. */
-  of(identity: string): ClientSettings | undefined {
+  of(identity: string): ClientPermissions | undefined {
     // A pattern matches no more than the rest of a path segment.
-    const matches = ([prefix]: [string, ClientSettings]): boolean =>
+    const matches = ([prefix]: [string, ClientPermissions]): boolean =>
       identity.startsWith(prefix) && !identity.includes('/', prefix.length);
     return this.byIdentity.get(identity) ?? this.byPrefix.find(matches)?.[1];
   }
@@ -35,22 +43,34 @@ export class Permissions {
 
 export interface RequestedSession {
   readonly key: string;
-  readonly namespace: { readonly name: string };
+  readonly namespace: { readonly config: Pick<NamespaceConfig, 'name' | 'base_uri'> };
 }
 
-export function isAllowed(
-  { may, keys, namespaces }: ClientSettings,
-  permission: Permission,
-  session?: RequestedSession,
-): boolean {
-  if (!may.includes(permission)) return false;
-  // A route without `:key` may read any session, so it is closed to clients that are limited to some.
-  if (!session) return permission === 'metrics' || (!keys && !namespaces);
-  const isOwnKey = keys?.some((prefix) => session.key.startsWith(prefix)) ?? true;
-  return isOwnKey && (namespaces?.includes(session.namespace.name) ?? true);
-}
+export class ClientPermissions {
+  private readonly patterns: readonly KeyPattern[] | undefined;
 
-/** The path of a URI is case-sensitive, a DNS name is not. */
-function normalize(identity: string): string {
-  return identity.includes('://') ? identity : identity.toLowerCase();
+  /** @param findNamespace for the namespaces in the same file as these settings */
+  constructor(
+    private readonly settings: ClientSettings,
+    private readonly findNamespace: NamespaceFinder,
+  ) {
+    this.patterns = settings.keys?.map((text) => new KeyPattern(text));
+  }
+
+  allows(permission: Permission, session?: RequestedSession): boolean {
+    const { may, keys, namespaces } = this.settings;
+    if (!may.includes(permission)) return false;
+    // A route without `:key` may read any session, so it is closed to clients that are limited to some.
+    if (!session) return permission === 'metrics' || (!keys && !namespaces);
+    const isOwnKey = this.patterns?.some((pattern) => pattern.matches(session.key)) ?? true;
+    return isOwnKey && this.isInOwnNamespace(session);
+  }
+
+  /** A reloaded file may put the key in another namespace than the running process does. The client needs both. */
+  private isInOwnNamespace({ key, namespace: { config } }: RequestedSession): boolean {
+    const { namespaces } = this.settings;
+    if (!namespaces) return true;
+    const inFile = this.findNamespace(config.base_uri, key);
+    return inFile !== undefined && namespaces.includes(inFile.name) && namespaces.includes(config.name);
+  }
 }
