@@ -224,7 +224,7 @@ mesh:
   image_name: envoy
   image_version: v1.40.0
   public_port: 4101
-  # `required`: clients need a certificate from the CA in ca.crt.
+  # `required`: clients need a certificate from the CA in ca.crt, and permissions in config.authorization.clients.
   client_auth: none
   upstream_timeout: 60s
   # Maximum time without data in a request; empty for the default of Envoy.

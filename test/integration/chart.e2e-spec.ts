@@ -1,11 +1,13 @@
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import type { IncomingMessage } from 'node:http';
+import { get } from 'node:https';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { parse } from 'yaml';
-import { type Certificates, createCertificates } from '../harness/certificates.js';
+import { CertificateAuthority, type Certificates, createCertificates } from '../harness/certificates.js';
 import { ChartRelease, type Container, type PodSpec, type Secrets } from '../harness/chart-release.js';
 import { ENVOY_VERSION, EnvoyProcess } from '../harness/envoy.js';
 import { freePorts } from '../harness/free-ports.js';
@@ -310,7 +312,7 @@ describe('pods restart', () => {
       before,
       { main_app: { certs: { ...before.main_app.certs, cassandra: { ca: 'd' } } } },
     ],
-    ['the first client that is listed', {}, { config: clients(['a:']) }],
+    ['the first client that is listed', {}, { config: clients(['a:*']) }],
   ])('after a change of %s', (_, one, other) => {
     expect(checksum(one)).not.toBe(checksum(other));
   });
@@ -322,9 +324,42 @@ describe('pods restart', () => {
       { main_app: { certs: { ...before.main_app.certs, kask: { cert: 'x', key: 'y' } } } },
     ],
     ['keys', { secrets: { encryption: { keys: 'a' } } }, { secrets: { encryption: { keys: 'b' } } }],
-    ['what a client may', { config: clients(['a:']) }, { config: clients(['b:']) }],
+    ['the last client', { config: clients(['a:*']) }, { config: { authorization: { clients: {} } } }],
+    ['what a client may', { config: clients(['a:*']) }, { config: clients(['b:*']) }],
   ])('but not after a change of %s, which the service reloads', (_, one, other) => {
     expect(checksum(one)).toBe(checksum(other));
+  });
+});
+
+describe('without clients', () => {
+  const mesh = { enabled: true, client_auth: 'required', existingSecret: 'kask-tls' };
+  const management = { enabled: true };
+  const secrets = { tls: { existingSecret: 'kask-tls', clientCaKey: 'ca.crt' } };
+
+  it.each<[string, object]>([
+    ['the sidecar requires certificates', { mesh }],
+    [
+      'the service requires certificates',
+      { management, secrets, config: { tls: { client_auth: 'required' } } },
+    ],
+    ['the clients are empty', { config: { authorization: { clients: {} } } }],
+    ['the clients are null', { config: { authorization: { clients: null } } }],
+  ])('the service stays closed if %s', (_, values) => {
+    expect(checkConfig(chart(values)).settings.authentication).toBe('required');
+  });
+
+  it('the notes have a warning', () => {
+    expect(notes({ mesh }).match(/^WARNING: \S+ \S+/gm)).toEqual(['WARNING: no client']);
+  });
+
+  it('a sidecar that requires certificates cannot be bypassed', () => {
+    const open = { mesh, config: { authentication: 'none' } };
+    expect(chart({ ...open, management }).config).toMatchObject({
+      ...open.config,
+      listen_address: '127.0.0.1',
+    });
+    for (const values of [open, { ...open, management, main_app: { listen_address: '0.0.0.0' } }])
+      expect(() => chart(values)).toThrow(/clients could bypass the sidecar/);
   });
 });
 
@@ -795,9 +830,10 @@ describe('the sidecar', () => {
     const { data } = release.one('ConfigMap', 'kask-production-envoy-config-volume');
     return { release, config: data?.['envoy.yaml'] ?? '' };
   };
-  const startEnvoy = (release: ChartRelease) => {
+  const startEnvoy = (release: ChartRelease, clientCa = certificates.ca) => {
     const { data = {} } = release.one('ConfigMap', 'kask-production-envoy-config-volume');
     const ssl = writeSecret('kask-tls');
+    writeFileSync(path.join(ssl, 'ca.crt'), readFileSync(clientCa));
     for (const [name, content] of Object.entries(data))
       writeFileSync(
         path.join(directory, name),
@@ -874,6 +910,39 @@ describe('the sidecar', () => {
       await envoyProcess.stop();
     }
     await kask.stop();
+  });
+
+  it('lets no name in a certificate pass for another', async () => {
+    const [web, host] = ['spiffe://prod.example/ns/mw/sa/web', 'web.example'];
+    const clients = { [web]: { may: ['read'] }, [host]: { may: ['read'] } };
+    const kask = await KaskProcess.start({ storage: 'embedded', authorization: { clients } });
+    const [port, telemetry, admin] = await freePorts(3);
+    const { release } = envoy({
+      client_auth: 'required',
+      public_port: port,
+      upstream_local_port: Number(new URL(kask.origin).port),
+      telemetry: { port: telemetry },
+      admin: { port: admin },
+    });
+    const authority = CertificateAuthority.create(path.join(directory, 'clients'), 'Clients');
+    const envoyProcess = await startEnvoy(release, authority.certificate);
+    const status = async (names: string[], uris: string[] = []): Promise<number | undefined> => {
+      const { certificate, key } = authority.issueClient('client', 'client', { names, uris });
+      const tls = { cert: readFileSync(certificate), key: readFileSync(key), ca: pem('ca') };
+      const options = { ...tls, servername: 'sessionstore.example.org', agent: false };
+      const request = get(`https://127.0.0.1:${port}${kask.path('a')}`, options);
+      const [response] = (await once(request, 'response')) as [IncomingMessage];
+      return response.resume().statusCode;
+    };
+    try {
+      expect([await status([], [web]), await status([host])]).toEqual([404, 404]);
+      for (const name of [web, `a,URI=${web}`, `a;URI=${web}`, `a;DNS=${host}`, `"${host}"`, `${host} `])
+        expect([name, await status([name])]).toEqual([name, 401]);
+      for (const uri of [host, `spiffe://a/b,URI=${web}`, `;URI=${web}`, `;DNS=${host}`])
+        expect([uri, await status([], [uri])]).toEqual([uri, 401]);
+    } finally {
+      await Promise.all([envoyProcess.stop(), kask.stop()]);
+    }
   });
 
   it('closes the connections of clients when the pod stops', async () => {

@@ -36,10 +36,17 @@
 {{- range list "listen_port" "listen_socket" "management" "depool_file" }}
   {{- if hasKey $.Values.config . }}{{ fail (printf "config.%s cannot be set: the chart sets it itself, from values such as app.port and management" .) }}{{ end }}
 {{- end }}
+{{- /* Does not depend on the listed clients: the service has to stay closed when the last one is removed. */}}
+{{- $needsCertificate := has "required" (list .Values.mesh.client_auth (dig "tls" "client_auth" "none" .Values.config | toString | lower)) }}
+{{- if or $needsCertificate (hasKey .Values.config "authorization") }}{{ $_ := set $config "authentication" "required" }}{{ end }}
 {{- /* The Go service's chart has `public` and `private`, without any effect. */}}
 {{- $config = mustMergeOverwrite $config (deepCopy (omit .Values.config "public" "private")) }}
 {{- if dig "cassandra" "authentication" "password" "" $config }}
   {{- fail "config.cassandra.authentication.password would be readable in a ConfigMap: it belongs in secrets.cassandra" }}
+{{- end }}
+{{- $isOpen := ne (toString $config.authentication | lower) "required" }}
+{{- if and $isOpen (include "kask.sidecarPort" .) (eq .Values.mesh.client_auth "required") (ne $config.listen_address "127.0.0.1") }}
+  {{- fail "clients could bypass the sidecar: mesh.client_auth: required with config.authentication: none needs management.enabled, and no listen_address" }}
 {{- end }}
 {{- toYaml $config }}
 {{- end }}
@@ -104,7 +111,6 @@ password could be guessed from its hash.
 */}}
 {{- define "kask.restartChecksum" -}}
 {{- $config := include "kask.config" . | fromYaml }}
-{{- $isAuthorized := dig "authorization" "clients" false $config | empty | not }}
 {{- $nodes := omit ((.Values.main_app.certs).cassandra | default dict) "key" }}
-{{- toYaml (dict "config" (omit $config "authorization") "isAuthorized" $isAuthorized "nodes" $nodes) | sha256sum }}
+{{- toYaml (dict "config" (omit $config "authorization") "nodes" $nodes) | sha256sum }}
 {{- end }}

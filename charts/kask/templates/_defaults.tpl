@@ -26,14 +26,14 @@ are newer than the installed release. Every file that Helm renders calls this fi
 {{- end }}
 
 {{/*
-Removes null settings and empty sections. Clients and namespaces stay unchanged: the service rejects a null setting there, because a
-default such as "every key" could allow too much.
+Removes null settings and empty sections. `authorization` and `namespaces` stay unchanged, because a default such as
+"every client" or "every key" could allow too much.
 */}}
 {{- define "kask.removeNulls" -}}
 {{- range $name, $value := . }}
   {{- $isSection := kindIs "map" $value }}
-  {{- if and $isSection (not (has $name (list "clients" "namespaces"))) }}{{ include "kask.removeNulls" $value }}{{ end }}
-  {{- if or (kindIs "invalid" $value) (and $isSection (empty $value)) }}{{ $_ := unset $ $name }}{{ end }}
+  {{- if and $isSection (not (has $name (list "authorization" "namespaces"))) }}{{ include "kask.removeNulls" $value }}{{ end }}
+  {{- if or (kindIs "invalid" $value) (and $isSection (empty $value) (ne $name "authorization")) }}{{ $_ := unset $ $name }}{{ end }}
 {{- end }}
 {{- end }}
 

@@ -198,9 +198,9 @@ static_resources:
                 "@type": {{ $hcm }}
                 stat_prefix: ingress_https_{{ .Release.Name }}
                 {{- if eq $mesh.client_auth "required" }}
-                # Replaces the client's x-forwarded-client-cert with the names in the client certificate.
+                # Replaces the client's x-forwarded-client-cert with the client certificate. Envoy would not quote the names in it.
                 forward_client_cert_details: SANITIZE_SET
-                set_current_client_cert_details: {uri: true, dns: true}
+                set_current_client_cert_details: {cert: true}
                 {{- end }}
                 http_protocol_options: {accept_http_10: true}
                 access_log:
