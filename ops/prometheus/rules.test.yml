@@ -70,7 +70,7 @@ tests:
         }
       # The certificate arrived before its key.
       - {
-          series: 'kask_tls_files_invalid{job="kask", datacenter="eqiad", instance="a"}',
+          series: 'kask_reload_refused{job="kask", datacenter="eqiad", instance="a", file="tls"}',
           values: '0x9 1x3 0x166',
         }
       - {
@@ -855,12 +855,12 @@ tests:
               runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
               dashboard: /d/kask?var-job=kask&var-namespace=&var-datacenter=eqiad
 
-  - name: a new certificate cannot be loaded
+  - name: changed permissions cannot be loaded
     interval: 1m
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
       - {
-          series: 'kask_tls_files_invalid{job="kask", datacenter="eqiad", instance="a"}',
+          series: 'kask_reload_refused{job="kask", datacenter="eqiad", instance="a", file="settings"}',
           values: '0x9 1x20 0x30',
         }
     promql_expr_test:
@@ -872,7 +872,7 @@ tests:
       - eval_time: 20m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskTlsReloadFailed", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskReloadRefused", severity="ticket"}', value: 1 }
       - {
           eval_time: 35m,
           expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',

@@ -14,6 +14,7 @@ export class FileWatch {
 
   /** Calls back after a change, once the files have been stable for a second: a certificate and its key change one by one. */
   follow(onChange: () => void): void {
+    if (this.files.length === 0) return;
     let previous = this.reported;
     this.timer = setInterval(() => {
       const current = this.files.map(versionOf).join();

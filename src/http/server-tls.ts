@@ -50,7 +50,7 @@ export class ServerTls implements OnModuleInit, OnApplicationShutdown {
     private readonly connections: HttpConnections,
     private readonly logger: PinoLogger,
     @InjectMetric('kask_tls_reloads_total') private readonly reloads: Counter<'result'>,
-    @InjectMetric('kask_tls_files_invalid') private readonly areFilesInvalid: Gauge,
+    @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
     @InjectMetric('kask_tls_expiry_timestamp_seconds') private readonly expiries: Gauge<'file'>,
   ) {
     this.settings = tls as TlsSettings;
@@ -61,6 +61,7 @@ export class ServerTls implements OnModuleInit, OnApplicationShutdown {
     if (!files) throw new Error(`the TLS files have changed and are invalid: ${faults.join('; ')}`);
     this.files = files;
     for (const result of ['ok', 'failed']) reloads.inc({ result }, 0);
+    isRefused.set({ file: 'tls' }, 0);
   }
 
   onModuleInit(): void {
@@ -74,7 +75,7 @@ export class ServerTls implements OnModuleInit, OnApplicationShutdown {
 
   private reload(): void {
     const { files, faults, warnings } = this.read();
-    this.areFilesInvalid.set(files ? 0 : 1);
+    this.isRefused.set({ file: 'tls' }, files ? 0 : 1);
     if (!files) {
       this.reloads.inc({ result: 'failed' });
       this.logger.error(

@@ -1,5 +1,6 @@
 import { Module } from '@nestjs/common';
 import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
+import { reloadRefusedMetric } from '../config/reload.metrics.js';
 import { HttpModule } from './http.module.js';
 import { ServerTls } from './server-tls.js';
 
@@ -9,10 +10,7 @@ const tlsMetrics = [
     help: 'Reloads of changed TLS files, by result',
     labelNames: ['result'],
   }),
-  makeGaugeProvider({
-    name: 'kask_tls_files_invalid',
-    help: '1 while changed TLS files are invalid, and not used',
-  }),
+  reloadRefusedMetric,
   makeGaugeProvider({
     name: 'kask_tls_expiry_timestamp_seconds',
     help: 'Unix time when the first certificate or revocation list of a file expires',

@@ -1,6 +1,8 @@
 import { hash } from 'node:crypto';
 import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
+import type { Gauge } from 'prom-client';
 import { FileWatch } from '../config/file-watch.js';
 import { readLogSecret } from '../config/key-files.js';
 import { Settings } from '../config/settings.js';
@@ -42,8 +44,10 @@ export class SessionHash implements OnApplicationShutdown {
   constructor(
     { log_key_file: file }: Settings,
     private readonly logger: PinoLogger,
+    @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
   ) {
     if (!file) return;
+    isRefused.set({ file: 'log_key' }, 0);
     this.watch = new FileWatch([file]);
     const { keys: secret } = readLogSecret(file);
     this.key = secret && new LogKey(secret);
@@ -66,6 +70,7 @@ export class SessionHash implements OnApplicationShutdown {
 
   private reload(file: string): void {
     const { keys: secret, faults } = readLogSecret(file);
+    this.isRefused.set({ file: 'log_key' }, secret ? 0 : 1);
     if (!secret)
       return this.logger.error({ msg: 'log key not reloaded: the previous one stays in use', faults });
     this.key = new LogKey(secret);

@@ -449,9 +449,9 @@ describe('changed TLS files', () => {
     const { cert } = files;
     change({ cert: garbage() });
     await untilLogged(NOT_TAKEN_UP);
-    expect(await metrics(shows(client))).toContain('kask_tls_files_invalid 1\n');
+    expect(await metrics(shows(client))).toContain('kask_reload_refused{file="tls"} 1\n');
     change({ cert });
-    while (!(await metrics(shows(client))).includes('kask_tls_files_invalid 0\n')) await sleep(100);
+    while (!(await metrics(shows(client))).includes('kask_reload_refused{file="tls"} 0\n')) await sleep(100);
   });
 
   it.each<[string, () => Partial<typeof files>]>([

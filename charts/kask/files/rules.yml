@@ -377,14 +377,14 @@ groups:
           description: 'tls.{{ $labels.file }} expires in {{ $value | humanizeDuration }}.'
           runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
           dashboard: *dashboard
-      - alert: KaskTlsReloadFailed
-        expr: kask_tls_files_invalid{job="kask"} == 1
-        for: 5m # The files are also invalid while a certificate has arrived, but not its key.
+      - alert: KaskReloadRefused
+        expr: kask_reload_refused{job="kask"} == 1
+        for: 5m # TLS files are also invalid while a certificate has arrived, but not its key.
         labels: { severity: ticket }
         annotations:
-          summary: New TLS files cannot be loaded
-          description: '{{ $labels.instance }} still uses the previous certificates.'
-          runbook_url: docs/run/runbook.md#kasktlsreloadfailed
+          summary: A changed file cannot be used, so a revocation may have no effect
+          description: '{{ $labels.instance }} still uses the previous content ({{ $labels.file }}).'
+          runbook_url: docs/run/runbook.md#kaskreloadrefused
           dashboard: *dashboard
       - alert: KaskEncryptionKeyMissing
         expr: sum by (job, kubernetes_namespace, datacenter) (increase(kask_encryption_unopenable_total{job="kask", reason="unknown_key"}[5m])) > 0

@@ -1,4 +1,5 @@
 import { type DynamicModule, Module } from '@nestjs/common';
+import { reloadRefusedMetric } from '../../config/reload.metrics.js';
 import type { Settings } from '../../config/settings.js';
 import { SessionHash } from '../../logging/session-hash.js';
 import { Namespaces } from './namespaces.js';
@@ -7,7 +8,7 @@ import { RecentWrites } from './recent-writes.js';
 import { TopController } from './top.controller.js';
 
 @Module({
-  providers: [SessionHash, RecentWrites, Namespaces, ...namespacesMetrics],
+  providers: [SessionHash, RecentWrites, Namespaces, reloadRefusedMetric, ...namespacesMetrics],
   exports: [SessionHash, RecentWrites, Namespaces],
 })
 export class NamespacesModule {

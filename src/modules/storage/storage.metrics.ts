@@ -1,7 +1,9 @@
 import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
+import { reloadRefusedMetric } from '../../config/reload.metrics.js';
 import { ConcurrencyLimits } from './concurrency-limit.js';
 
 export const storageMetrics = [
+  reloadRefusedMetric,
   makeCounterProvider({
     name: 'kask_storage_operations_total',
     help: 'Storage operations by result',

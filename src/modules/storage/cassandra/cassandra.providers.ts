@@ -1,4 +1,5 @@
 import type { Provider, Type } from '@nestjs/common';
+import { reloadRefusedMetric } from '../../../config/reload.metrics.js';
 import type { SessionStore } from '../session-store.js';
 import { cassandraMetrics } from './cassandra.metrics.js';
 import { CassandraService } from './cassandra.service.js';
@@ -6,6 +7,7 @@ import { CassandraProbe } from './cassandra-probe.js';
 import { CassandraSessionStore } from './cassandra-session-store.js';
 import { ClusterClock } from './cluster-clock.js';
 import { ConditionalWrites } from './conditional-writes.js';
+import { CredentialFiles } from './credential-files.js';
 import { PendingDeletes } from './pending-deletes.js';
 import { Timestamps } from './timestamps.js';
 
@@ -18,5 +20,7 @@ export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   ClusterClock,
   Timestamps,
   CassandraService,
+  CredentialFiles,
+  reloadRefusedMetric,
   ...cassandraMetrics,
 ];

@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { auth, type DseClientOptions } from 'cassandra-driver';
@@ -55,6 +56,8 @@ export function tlsOptions(settings: CassandraSettings) {
     /** Keeps the last context while the files are unusable, for example between the renewal of certificate and key. */
     get secureContext(): SecureContext {
       try {
+        // Throws for a file without a certificate, which createSecureContext would accept.
+        if (isVerified) new X509Certificate(readFileSync(tls.ca));
         context = createSecureContext({
           ca: isVerified ? readFileSync(tls.ca) : readIfPossible(tls.ca),
           ...(tls.cert && tls.key && { cert: readFileSync(tls.cert), key: readFileSync(tls.key) }),

@@ -2,7 +2,7 @@ import { createHmac, createSecretKey, type KeyObject } from 'node:crypto';
 import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
-import { Counter, register } from 'prom-client';
+import { Counter, type Gauge, register } from 'prom-client';
 import { FileWatch } from '../../../config/file-watch.js';
 import { type NamedSecret, readEncryptionKeys } from '../../../config/key-files.js';
 import { NOT_ENCRYPTED } from '../../../config/namespace-settings.js';
@@ -44,10 +44,12 @@ export interface EncryptionKeyFile {
 export class EncryptionKeyFiles implements OnApplicationShutdown {
   private readonly files = new Map<string, EncryptionKeyFile>();
   private readonly watches: FileWatch[] = [];
+  private readonly refusedPaths = new Set<string>();
 
   constructor(
     @InjectMetric('kask_encryption_reads_total') readonly reads: Counter,
     @InjectMetric('kask_encryption_unopenable_total') readonly failures: Counter,
+    @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
     private readonly logger: PinoLogger,
   ) {}
 
@@ -78,6 +80,9 @@ export class EncryptionKeyFiles implements OnApplicationShutdown {
     // With another row secret, this process would find no session, and its deletes would miss them.
     if (keys && !keys.row.secret.equals(file.keys.row.secret))
       faults.push('the row secret has changed; use `previous` to change it');
+    if (faults.length > 0) this.refusedPaths.add(path);
+    else this.refusedPaths.delete(path);
+    this.isRefused.set({ file: 'encryption' }, Math.min(1, this.refusedPaths.size));
     if (!keys || faults.length > 0) {
       this.logger.error({ msg: 'cannot use the new encryption keys: the old ones stay in use', faults });
       return;
@@ -101,6 +106,7 @@ export class EncryptionKeyFiles implements OnApplicationShutdown {
   private exposeMetrics(): void {
     register.registerMetric(this.reads);
     register.registerMetric(this.failures);
+    this.isRefused.set({ file: 'encryption' }, 0);
     this.reads.inc(UNENCRYPTED, 0);
     for (const reason of ['unknown_key', 'lost_key', 'damaged']) this.failures.inc({ reason }, 0);
   }

@@ -1,0 +1,43 @@
+import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { PinoLogger } from 'nestjs-pino';
+import type { Gauge } from 'prom-client';
+import { currentSecret, secretFile } from '../../../config/environment.js';
+import { FileWatch } from '../../../config/file-watch.js';
+import { Findings } from '../../../config/findings.js';
+import { Settings } from '../../../config/settings.js';
+import { checkCassandraTls } from '../../../config/tls-files.js';
+
+const PASSWORD = 'cassandra.authentication.password';
+
+/** Reports an unusable password file or TLS file when it changes. The driver reads it only for the next connection, maybe weeks later. */
+@Injectable()
+export class CredentialFiles implements OnApplicationShutdown {
+  private readonly watch: FileWatch;
+
+  constructor(
+    private readonly settings: Settings,
+    private readonly logger: PinoLogger,
+    @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
+  ) {
+    const { ca, cert, key } = settings.cassandra.tls ?? {};
+    this.watch = new FileWatch([secretFile(PASSWORD), ca, cert, key].filter((file) => file !== undefined));
+    this.watch.follow(() => this.check());
+    isRefused.set({ file: 'cassandra' }, 0);
+  }
+
+  onApplicationShutdown(): void {
+    this.watch.close();
+  }
+
+  private check(): void {
+    const { tls } = this.settings.cassandra;
+    const findings = new Findings();
+    if (tls) checkCassandraTls(tls, findings);
+    if (secretFile(PASSWORD) && !currentSecret(PASSWORD))
+      findings.fault(PASSWORD, 'is in a file that is empty or cannot be read', 'a password');
+    const { faults } = findings;
+    this.isRefused.set({ file: 'cassandra' }, faults.length > 0 ? 1 : 0);
+    if (faults.length > 0) this.logger.error({ msg: 'changed files for Cassandra are invalid', faults });
+  }
+}

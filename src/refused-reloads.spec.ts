@@ -1,0 +1,87 @@
+import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import type { Provider } from '@nestjs/common';
+import type { TestingModule } from '@nestjs/testing';
+import { register } from 'prom-client';
+import { createCertificates } from '../test/harness/certificates.js';
+import { KeyFileWriter } from '../test/harness/key-file-writer.js';
+import { storageTestingModule } from '../test/harness/storage-module.js';
+import { SessionHash } from './logging/session-hash.js';
+import { tlsOptions } from './modules/storage/cassandra/client-options.js';
+import { CredentialFiles } from './modules/storage/cassandra/credential-files.js';
+import { ConcurrencyLimits } from './modules/storage/concurrency-limit.js';
+import { EncryptionKeyFiles } from './modules/storage/encryption/encryption-keys.js';
+import { storageMetrics } from './modules/storage/storage.metrics.js';
+import { CassandraSettings } from './config/cassandra-settings.js';
+
+const certificates = createCertificates();
+const file = path.join(certificates.directory, 'changing');
+const cassandra = Object.assign(new CassandraSettings(), { tls: { ca: file } });
+let started: TestingModule | undefined;
+
+beforeEach(() => jest.useFakeTimers());
+afterEach(async () => {
+  await started?.close();
+  started = undefined;
+  jest.useRealTimers();
+  delete process.env.KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE;
+});
+afterAll(() => rmSync(certificates.directory, { recursive: true }));
+
+async function start(provider: Provider, settings?: object): Promise<TestingModule> {
+  const providers = [provider, ConcurrencyLimits, ...storageMetrics];
+  return (started = await storageTestingModule({ providers }, settings).compile());
+}
+
+async function refused(): Promise<string[]> {
+  jest.advanceTimersByTime(2_000);
+  const text = await register.getSingleMetricAsString('kask_reload_refused');
+  return text.match(/(?<=file=")\w+(?="} 1)/g) ?? [];
+}
+
+async function expectRefusalWhileEmpty(label: string): Promise<void> {
+  const content = readFileSync(file);
+  expect(await refused()).toEqual([]);
+  writeFileSync(file, '');
+  expect(await refused()).toEqual([label]);
+  writeFileSync(file, content);
+  expect(await refused()).toEqual([]);
+}
+
+describe('kask_reload_refused', () => {
+  it('reports log_key_file', async () => {
+    writeFileSync(file, 'x'.repeat(32));
+    await start(SessionHash, { log_key_file: file });
+    await expectRefusalWhileEmpty('log_key');
+  });
+
+  it('reports a key file, also after another one was reloaded', async () => {
+    const [writer, other] = [new KeyFileWriter(), `${file}-other`];
+    const keyFiles = (await start(EncryptionKeyFiles)).get(EncryptionKeyFiles);
+    for (const each of [file, other]) {
+      writer.write(each, ['value a', 'row a']);
+      keyFiles.open(each);
+    }
+    await expectRefusalWhileEmpty('encryption');
+    writer.write(file, ['value a', 'row another']);
+    writer.write(other, ['value b', 'value a', 'row a']);
+    expect(await refused()).toEqual(['encryption']);
+  });
+
+  it('reports the file with the Cassandra password', async () => {
+    writeFileSync(file, 'hunter2');
+    process.env.KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE = file;
+    await start(CredentialFiles);
+    await expectRefusalWhileEmpty('cassandra');
+  });
+
+  it('reports cassandra.tls.ca, whose previous content stays in use', async () => {
+    copyFileSync(certificates.ca, file);
+    await start(CredentialFiles, { cassandra });
+    await expectRefusalWhileEmpty('cassandra');
+    const options = tlsOptions(cassandra)!;
+    const { secureContext } = options;
+    writeFileSync(file, 'half');
+    expect(options.secureContext).toBe(secureContext);
+  });
+});
