@@ -55,7 +55,7 @@ describe('the SessionStore of StorageModule', () => {
     await Promise.allSettled(writes);
     clock.mockRestore();
     const metrics = await register.metrics();
-    expect(metrics).toContain('kask_storage_operations_limit 64');
+    expect(metrics).toContain('kask_storage_operations_limit 10\n');
     expect(metrics).toContain('kask_storage_conditional_writes_limit 1024');
   });
 
