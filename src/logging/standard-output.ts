@@ -1,5 +1,6 @@
-import { writeSync } from 'node:fs';
+import { constants, openSync, writeSync } from 'node:fs';
 import { Socket } from 'node:net';
+import { isatty } from 'node:tty';
 
 /** Maximum size of the lines that wait for a slow reader. Further lines are dropped. */
 const MAX_WAITING_BYTES = 256 * 1024;
@@ -17,17 +18,13 @@ const NEWLINE = Buffer.from('\n');
 export class StandardOutput {
   /** Number of lines that were lost, in whole or in part. */
   dropped = 0;
+  private readonly fd: number;
   private waiting: Buffer = EMPTY;
   private retry: NodeJS.Timeout | undefined;
   private isLineIncomplete = false;
 
-  constructor(private readonly fd = 1) {
-    try {
-      // An inherited pipe blocks the process while it is full. Opening it as a socket makes it non-blocking.
-      new Socket({ fd, readable: false, writable: true });
-    } catch {
-      // Files and terminals are no sockets, and do not block for long.
-    }
+  constructor(fd = 1) {
+    this.fd = nonBlocking(fd);
     process.once('exit', () => this.flushAtExit());
   }
 
@@ -66,4 +63,18 @@ export class StandardOutput {
     const sleep = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_MS);
     for (this.flush(); this.retry && Date.now() < end; this.flush()) sleep();
   }
+}
+
+/** An inherited pipe or terminal blocks the process while it is full. Returns a descriptor that does not. */
+function nonBlocking(fd: number): number {
+  try {
+    // A terminal is opened again, because the shell shares the mode of the inherited descriptor.
+    if (isatty(fd))
+      return openSync(`/dev/fd/${fd}`, constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
+    // Opening a pipe as a socket makes it non-blocking.
+    new Socket({ fd, readable: false, writable: true });
+  } catch {
+    // A file, which does not block for long, or the terminal of another user.
+  }
+  return fd;
 }
