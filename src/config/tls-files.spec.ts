@@ -2,8 +2,10 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import tls from 'node:tls';
 import { CertificateAuthority } from '../../test/harness/certificates.js';
 import { InvalidSettings, SettingsSource } from './settings-source.js';
+import { serverContextOptions } from './tls-context.js';
 
 let directory: string;
 const file = (name: string) => join(directory, name);
@@ -69,6 +71,32 @@ const identity = (cert: string, key: string) => load(`tls: {cert: DIR/${cert}, k
 const nodes = (settings: string) => load(`cassandra: {tls: {${settings}}}`);
 const clients = (settings: string) => load(`tls: {cert: DIR/one.crt, key: DIR/one.key, ${settings}}`);
 const VALID = { faults: [], warnings: [] };
+
+describe('an OpenSSL that lacks curves, as in FIPS mode,', () => {
+  /** Node.js comes without a FIPS module, so the curves get a name that OpenSSL does not know. */
+  function withoutCurves(names: RegExp): void {
+    const { createSecureContext } = tls;
+    jest
+      .spyOn(tls, 'createSecureContext')
+      .mockImplementation((options) =>
+        createSecureContext({ ...options, ecdhCurve: options?.ecdhCurve?.replace(names, 'unknown') }),
+      );
+  }
+
+  it('serves with the other curves', () => {
+    withoutCurves(/X25519/);
+    expect(identity('one.crt', 'one.key')).toMatchObject(VALID);
+    const files = { cert: readFileSync(file('one.crt'), 'utf8'), key: readFileSync(file('one.key'), 'utf8') };
+    expect(serverContextOptions(files, files).ecdhCurve).toBe('prime256v1:secp384r1');
+  });
+
+  it('is a fault of the settings if no curve is left', () => {
+    withoutCurves(/\w+/g);
+    expect(identity('one.crt', 'one.key').faults).toEqual([
+      expect.stringMatching(/^tls is refused by OpenSSL \(ERR_/),
+    ]);
+  });
+});
 
 describe('the certificate of the service', () => {
   it.each([

@@ -1,18 +1,11 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import type { CassandraTlsSettings } from './cassandra-settings.js';
-import { errorCode, readText, Unreadable } from './files.js';
+import { readText, Unreadable } from './files.js';
 import { type Findings, quote } from './findings.js';
 import { encodedSubject, parseRevocationList, type RevocationList } from './revocation-list.js';
 import type { Settings, TlsSettings } from './settings.js';
-
-/** Contents of the files in the `tls` section, in PEM. */
-export interface TlsFiles {
-  cert: string;
-  key: string;
-  clientCa?: string;
-  clientCrl?: string;
-}
+import { refusalOf, revocationListBlocks, serverContextOptions, type TlsFiles } from './tls-context.js';
 
 const UNVERIFIED_NODES =
   'cassandra.tls.enable_host_verification: false: nodes are not verified, so an attacker in the network can read and change every session; kask doctor lists the steps to verify them';
@@ -73,7 +66,11 @@ export function readTlsFiles(tls: TlsSettings, findings: Findings): TlsFiles | u
   const clientCrl = readPem('tls.client_crl', client_crl, { content: 'revocation lists', findings });
   if (clientCa && clientCrl) checkRevocationLists(clientCa, clientCrl, findings);
   if (!identity || findings.faults.length > faultsBefore) return undefined;
-  return { ...identity, clientCa, clientCrl };
+  const files = { ...identity, clientCa, clientCrl };
+  const refusal = refusalOf(serverContextOptions(files, tls));
+  if (!refusal) return files;
+  findings.fault('tls', `is refused by OpenSSL (${refusal})`, 'an OpenSSL that allows ECDHE and AES-GCM');
+  return undefined;
 }
 
 /** Returns the time at which the first certificate or revocation list in each file expires, in milliseconds. */
@@ -85,11 +82,6 @@ export function expiriesOf({ cert, clientCa, clientCrl }: TlsFiles): [file: stri
     ...(clientCa ? [['client_ca', Math.min(...certificates(clientCa))] as [string, number]] : []),
     ...(clientCrl ? [['client_crl', Math.min(...lists(clientCrl))] as [string, number]] : []),
   ];
-}
-
-/** Splits a PEM text, because Node.js uses only the first revocation list of a text. */
-export function revocationListBlocks(pem: string): string[] {
-  return pem.match(/-----BEGIN X509 CRL-----.*?-----END X509 CRL-----/gs) ?? [];
 }
 
 /** Throws if a text has no certificate, or an invalid one. */
@@ -121,12 +113,8 @@ function readIdentity(
 function whyUnusable(cert: string, key: string): string | undefined {
   // createSecureContext accepts an RSA key with an EC certificate, and handshakes then fail.
   if (!certificatesIn(cert)[0]?.checkPrivateKey(createPrivateKey(key))) return 'do not belong together';
-  try {
-    createSecureContext({ cert, key });
-    return undefined;
-  } catch (error) {
-    return `are refused by OpenSSL (${errorCode(error)})`;
-  }
+  const refusal = refusalOf({ cert, key });
+  return refusal && `are refused by OpenSSL (${refusal})`;
 }
 
 /** OpenSSL refuses every client whose authority has no revocation list, once it has a list of any authority. */

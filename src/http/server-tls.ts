@@ -1,5 +1,4 @@
-import { constants } from 'node:crypto';
-import type { SecureContextOptions, Server as TlsServer, TlsOptions } from 'node:tls';
+import type { Server as TlsServer, TlsOptions } from 'node:tls';
 import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
@@ -8,24 +7,9 @@ import type { Counter, Gauge } from 'prom-client';
 import { FileWatch } from '../config/file-watch.js';
 import { Settings, type TlsSettings } from '../config/settings.js';
 import { Findings } from '../config/findings.js';
-import { expiriesOf, readTlsFiles, revocationListBlocks, type TlsFiles } from '../config/tls-files.js';
+import { serverContextOptions, type TlsFiles } from '../config/tls-context.js';
+import { expiriesOf, readTlsFiles } from '../config/tls-files.js';
 import { HttpConnections } from './connections.js';
-
-/**
- * Mozilla's "intermediate" configuration (https://wiki.mozilla.org/Security/Server_Side_TLS) without DHE. Every suite has
- * forward secrecy and authenticated encryption, so the client may choose the one that its hardware is good at.
- */
-const CIPHERS = [
-  'TLS_AES_128_GCM_SHA256',
-  'TLS_AES_256_GCM_SHA384',
-  'TLS_CHACHA20_POLY1305_SHA256',
-  'ECDHE-ECDSA-AES128-GCM-SHA256',
-  'ECDHE-RSA-AES128-GCM-SHA256',
-  'ECDHE-ECDSA-AES256-GCM-SHA384',
-  'ECDHE-RSA-AES256-GCM-SHA384',
-  'ECDHE-ECDSA-CHACHA20-POLY1305',
-  'ECDHE-RSA-CHACHA20-POLY1305',
-].join(':');
 
 /** The options of the server that never change. ServerTls adds the others. */
 export function tlsOptions({ client_auth = 'none' }: TlsSettings): TlsOptions {
@@ -97,7 +81,8 @@ export class ServerTls implements OnModuleInit, OnApplicationShutdown {
 
   /** Each secure context has its own keys for session tickets, so a ticket does not outlive the files that it was issued under. */
   private apply(): void {
-    (this.adapterHost.httpAdapter.getHttpServer() as TlsServer).setSecureContext(this.contextOptions());
+    const server = this.adapterHost.httpAdapter.getHttpServer() as TlsServer;
+    server.setSecureContext(serverContextOptions(this.files, this.settings));
     this.expiries.reset();
     for (const [file, ms] of expiriesOf(this.files)) this.expiries.set({ file }, ms / 1_000);
   }
@@ -106,22 +91,5 @@ export class ServerTls implements OnModuleInit, OnApplicationShutdown {
     const findings = new Findings();
     const files = readTlsFiles(this.settings, findings);
     return { files, faults: findings.faults, warnings: findings.warnings };
-  }
-
-  private contextOptions(): SecureContextOptions {
-    const { cert, key, clientCa, clientCrl } = this.files;
-    return {
-      cert,
-      key,
-      ca: clientCa,
-      crl: clientCrl && revocationListBlocks(clientCrl),
-      minVersion: this.settings.min_version === '1.3' ? 'TLSv1.3' : 'TLSv1.2',
-      ciphers: CIPHERS,
-      ecdhCurve: 'X25519:prime256v1:secp384r1',
-      honorCipherOrder: false,
-      secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
-      // Without an id, OpenSSL refuses to resume sessions in which a client certificate was verified.
-      sessionIdContext: 'kask',
-    };
   }
 }
