@@ -1,7 +1,7 @@
 import { accessSync, constants, statfsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { isLoopback, normalizeIdentity, parseHostAndPort } from './addresses.js';
-import { errorCode, nearestExisting, readText, Unreadable } from './files.js';
+import { errorCode, nearestExisting, processLimit, readText, Unreadable } from './files.js';
 import { type Findings, quote } from './findings.js';
 import { type KeyFile, readEncryptionKeys, readLogSecret } from './key-files.js';
 import { checkNamespaces } from './namespace-checks.js';
@@ -26,6 +26,7 @@ export function checkSettings(settings: Settings, findings: Findings): void {
   checkNamespaces(settings, findings);
   checkKeyFiles(settings, findings);
   checkEmbeddedDirectory(settings, findings);
+  checkAddressSpace(settings, findings);
   checkOpenApi(settings, findings);
   checkTlsFiles(settings, findings);
 }
@@ -121,6 +122,13 @@ function checkEmbeddedDirectory({ storage, embedded: { path } }: Settings, findi
   const reason = storage === 'embedded' && path ? whyUnwritable(resolve(path)) : undefined;
   const expected = 'the path of a directory on a local disk that this process can write to or create';
   if (reason) findings.fault('embedded.path', `is ${quote(path)}, which ${reason}`, expected);
+}
+
+/** LMDB crashes the process if it cannot map its file. The map has 64 GiB, and Node.js reserves tens of GiB itself. */
+function checkAddressSpace({ storage }: Settings, findings: Findings): void {
+  if (storage !== 'embedded' || (processLimit('address space') ?? Infinity) >= 128 * 1024 ** 3) return;
+  const found = 'is embedded, but the address space of the process is limited';
+  findings.fault('storage', found, 'ulimit -v (LimitAS in systemd) of at least 128 GiB, or unlimited');
 }
 
 function whyUnwritable(directory: string): string | undefined {

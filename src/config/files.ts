@@ -28,6 +28,14 @@ export function nearestExisting(path: string): string {
   }
 }
 
+/** Returns the limit of `ulimit -n`, or that of `ulimit -v` in bytes; undefined if /proc shows none. */
+export function processLimit(resource: 'open files' | 'address space'): number | undefined {
+  const limits = readText('/proc/self/limits');
+  if (typeof limits !== 'string') return undefined;
+  const [, limit] = new RegExp(`^Max ${resource} +(\\d+)`, 'm').exec(limits) ?? [];
+  return limit === undefined ? undefined : Number(limit);
+}
+
 export function errorCode(error: unknown): string {
   return (error as NodeJS.ErrnoException).code ?? 'unknown error';
 }

@@ -1,6 +1,6 @@
-import { readFileSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { isLoopback } from '../config/addresses.js';
+import { processLimit } from '../config/files.js';
 import type { Settings } from '../config/settings.js';
 
 /** File descriptors that are not available to clients: connections to Cassandra, files and logs need them. */
@@ -12,7 +12,7 @@ const MAX_COMPARED = 64;
 export interface LimitedConnection {
   /** Address of the client; undefined on a Unix socket. */
   readonly address: string | undefined;
-  /** Whether the client waits for a response. Other connections may be closed to make room. */
+  /** Whether the service works on a request. Other connections may be closed to make room. */
   readonly isBusy: boolean;
   /** When a request began or ended last, or the connection was opened: a time of `performance.now()`. */
   readonly idleSince: number;
@@ -77,18 +77,8 @@ export class ConnectionLimits {
 
 /** The limits of the settings, lowered to the number of files that the process may open. */
 export function connectionLimits(limits: Settings['limits'], logger: Logger): ConnectionLimits {
-  const possible = Math.max(1, (openFilesLimit() ?? Infinity) - OTHER_DESCRIPTORS);
+  const possible = Math.max(1, (processLimit('open files') ?? Infinity) - OTHER_DESCRIPTORS);
   if (possible < limits.connections)
     logger.warn({ limit: possible }, 'limits.connections is above the limit of open files (ulimit -n)');
   return new ConnectionLimits(Math.min(limits.connections, possible), limits.connections_per_peer);
-}
-
-/** The limit of `ulimit -n`; undefined if /proc does not contain it. */
-export function openFilesLimit(): number | undefined {
-  try {
-    const [, limit] = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];
-    return limit === undefined ? undefined : Number(limit);
-  } catch {
-    return undefined;
-  }
 }

@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { open } from 'lmdb';
 import { EmbeddedStore, get, outcome, put } from '../harness/embedded-store.js';
@@ -52,6 +52,25 @@ describe('the embedded store', () => {
     });
   });
 
+  describe('a limit of the address space', () => {
+    const limitedTo = (gibibytes: number) => [
+      'sh',
+      '-c',
+      `ulimit -v ${gibibytes * 1024 ** 2}; exec "$@"`,
+      'sh',
+    ];
+
+    it.each([[[]], [['--check-config']]])('is refused at 64 GiB, with the arguments %j', async (args) => {
+      const kask = store.spawn({}, { under: limitedTo(64), args });
+      expect(await outcome(kask)).toBe(MISCONFIGURED);
+      expect(kask.stderr).toContain('ulimit -v');
+    });
+
+    it('may be 128 GiB', async () => {
+      expect(await put(await store.start({}, { under: limitedTo(128) }), 'key', 'value')).toBe(201);
+    });
+  });
+
   describe('embedded.path', () => {
     const refused = async (kask: KaskProcess): Promise<string> => {
       expect(await outcome(kask)).toBe(CANNOT_START);
@@ -79,6 +98,11 @@ describe('the embedded store', () => {
       writeFileSync(file, content);
       expect(await refused(store.spawn())).toContain('its data.mdb is not a file of this store');
       expect(readFileSync(file).equals(content)).toBe(true);
+    });
+
+    it('is refused if its lock.mdb cannot be opened', async () => {
+      mkdirSync(path.join(store.directory, 'lock.mdb'));
+      expect(await refused(store.spawn())).toContain('EISDIR');
     });
 
     it.each(['2', '4'])('is refused if its file has the format of another version: %s', async (format) => {

@@ -1,8 +1,8 @@
 import { existsSync, statfsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { nearestExisting } from '../../config/files.js';
+import { nearestExisting, processLimit } from '../../config/files.js';
 import type { Settings } from '../../config/settings.js';
-import { openFilesLimit, OTHER_DESCRIPTORS } from '../../http/connection-limits.js';
+import { OTHER_DESCRIPTORS } from '../../http/connection-limits.js';
 import { fail, type Finding, ok, warn } from '../terminal.js';
 
 /** The same version as `engines` in package.json. */
@@ -20,7 +20,7 @@ export function nodeVersionFinding(): Finding {
   return isOld ? fail('Node.js', node, `use ${OLDEST_NODE.join('.')} or later`) : ok('Node.js', node);
 }
 
-export function openFilesFindings({ limits }: Settings, limit = openFilesLimit()): Finding[] {
+export function openFilesFindings({ limits }: Settings, limit = processLimit('open files')): Finding[] {
   if (limit === undefined) return [];
   const needed = limits.connections + OTHER_DESCRIPTORS;
   const found = `at most ${limit} open files; limits.connections (${limits.connections}) needs ${needed}`;

@@ -41,6 +41,8 @@ export function openEnvironment(directory: string): Environment {
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     checkMagic(directory);
+    // LMDB also crashes the process if it cannot open its lock file.
+    closeSync(openSync(path.join(directory, 'lock.mdb'), 'a+', OPTIONS.permissionsMode));
     root = open<Buffer, Buffer>(directory, OPTIONS);
     return lock(root, directory);
   } catch (error) {
