@@ -924,10 +924,10 @@ tests:
           series: 'kask_namespace_budget_bytes_per_second{job="kask", datacenter="eqiad", instance="a", namespace="other"}',
           values: '1000x60',
         }
-      - series: 'kask_namespace_value_bytes_sum{job="kask", datacenter="eqiad", instance="a", namespace="echo", direction="written"}'
+      - series: 'kask_namespace_budget_used_bytes_total{job="kask", datacenter="eqiad", instance="a", namespace="echo"}'
         values: '0+6000x10 60000+54000x50'
       - {
-          series: 'kask_namespace_value_bytes_sum{job="kask", datacenter="eqiad", instance="a", namespace="other", direction="written"}',
+          series: 'kask_namespace_budget_used_bytes_total{job="kask", datacenter="eqiad", instance="a", namespace="other"}',
           values: '0+6000x60',
         }
     promql_expr_test:

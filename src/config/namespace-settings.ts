@@ -70,7 +70,7 @@ export class NamespaceSettings {
   @WholeNumber({ min: 1, max: 104857600, unit: 'bytes' })
   max_value_bytes?: number;
 
-  /** How much this process may write per second, on average; `0` means no limit. */
+  /** How much this process may write per second, on average, including keys; `0` means no limit. */
   @WholeNumber({ min: 0, max: 1000000000000, unit: 'bytes' })
   write_bytes_per_second = 0;
 

@@ -113,7 +113,7 @@ describe('a write budget', () => {
   beforeAll(async () => {
     const locks = { keys: ['*:lock'], write_bytes_per_second: 1 };
     const seen = { keys: ['*:seen:*'], write_bytes_per_second: 25_000 };
-    const once = { keys: ['once:*'], table: 'once', write_bytes_per_second: 10, atomic: true };
+    const once = { keys: ['once:*'], table: 'once', write_bytes_per_second: 30, atomic: true };
     budgeted = await KaskProcess.start({ storage: 'embedded', namespaces: { locks, seen, once } });
     await send(budgeted, 'POST', `${ALICE}:lock`, BIG);
   });

@@ -444,8 +444,8 @@ groups:
       - alert: KaskBudgetNear
         expr: |
           max by (job, kubernetes_namespace, datacenter, namespace) (
-            rate(kask_namespace_value_bytes_sum{job="kask", direction="written"}[5m])
-            / ignoring (direction) kask_namespace_budget_bytes_per_second{job="kask"}
+            rate(kask_namespace_budget_used_bytes_total{job="kask"}[5m])
+            / kask_namespace_budget_bytes_per_second{job="kask"}
           ) > 0.7
         for: 10m
         labels: { severity: ticket }

@@ -26,6 +26,7 @@ export class NamespaceMetrics {
     @InjectMetric('kask_namespace_compared_writes_total') readonly comparedWrites: Counter,
     @InjectMetric('kask_namespace_value_bytes') readonly valueBytes: Histogram,
     @InjectMetric('kask_namespace_budget_bytes_per_second') private readonly budget: Gauge,
+    @InjectMetric('kask_namespace_budget_used_bytes_total') readonly budgetUsed: Counter,
   ) {}
 
   /** Starts the series of a namespace. Without a sample of 0 before the first event, `rate` would miss that event. */
@@ -36,7 +37,9 @@ export class NamespaceMetrics {
     for (const direction of ['read', 'written']) this.valueBytes.zero({ namespace, direction });
     if (write_bytes_per_second > 0) {
       register.registerMetric(this.budget);
+      register.registerMetric(this.budgetUsed);
       this.budget.set({ namespace }, write_bytes_per_second);
+      this.budgetUsed.inc({ namespace }, 0);
     }
   }
 }
@@ -59,10 +62,16 @@ export const namespacesMetrics = [
     labelNames: ['namespace', 'direction'],
     buckets: [256, 1024, 4096, 16384, 65536, 262144, 1048576, 4194304],
   }),
-  // NamespaceMetrics registers it if a namespace has a budget.
+  // NamespaceMetrics registers these two if a namespace has a budget.
   makeGaugeProvider({
     name: 'kask_namespace_budget_bytes_per_second',
     help: 'Write budget of this process, on average',
+    labelNames: ['namespace'],
+    registers: [],
+  }),
+  makeCounterProvider({
+    name: 'kask_namespace_budget_used_bytes_total',
+    help: 'Bytes that writes and renewals have taken from the write budget',
     labelNames: ['namespace'],
     registers: [],
   }),

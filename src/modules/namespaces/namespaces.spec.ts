@@ -25,6 +25,7 @@ async function namespacesWith(
 }
 
 const operations = (): Promise<string> => register.getSingleMetricAsString('kask_namespace_operations_total');
+const budgetUsed = () => register.getSingleMetricAsString('kask_namespace_budget_used_bytes_total');
 
 it.each<[string, () => Promise<WriteResult>]>([
   ['fails', () => Promise.reject(new Error('the storage is unavailable'))],
@@ -34,6 +35,29 @@ it.each<[string, () => Promise<WriteResult>]>([
   for (let i = 0; i < 3; i++)
     await namespace.set('one', Buffer.alloc(100), { ttlSeconds: 1 }).catch(() => undefined);
   expect(() => namespace.requireBudget(100)).not.toThrow();
+});
+
+it.each([
+  ['long keys', 'k'.repeat(919), 1],
+  ['short keys', 'k'.repeat(19), 10],
+])('the budget counts the key and the row of a write: %s', async (_, key, allowed) => {
+  const set = jest.fn(() => Promise.resolve(OK));
+  const [namespace] = await namespacesWith({ write_bytes_per_second: 100 }, { set });
+  const now = jest.spyOn(performance, 'now').mockReturnValue(performance.now());
+  for (let i = 0; i < 20; i++)
+    await namespace.set(key, Buffer.from('x'), { ttlSeconds: 1 }).catch(() => undefined);
+  now.mockRestore();
+  expect(set).toHaveBeenCalledTimes(allowed);
+  expect(await budgetUsed()).toContain('{namespace="one"} 1000\n');
+});
+
+it('the budget counts the key and the row of a renewal', async () => {
+  const session = { value: Buffer.from('x'), ttlSeconds: 1 };
+  const renew = () => Promise.resolve({ ...OK, session });
+  const [namespace] = await namespacesWith({ write_bytes_per_second: 1 }, { renew });
+  await namespace.renew('k'.repeat(919), { ttlSeconds: 1 });
+  await expect(namespace.renew('one', { ttlSeconds: 1 })).rejects.toMatchObject({ problem: 'over_budget' });
+  expect(await budgetUsed()).toContain('{namespace="one"} 1000\n');
 });
 
 it('a renewal that the budget refuses is not counted as a write', async () => {

@@ -21,7 +21,7 @@ import {
 import { NamespaceMetrics, type Operation } from './namespaces.metrics.js';
 import { OperationLimit } from './operation-limit.js';
 import { RecentWrites } from './recent-writes.js';
-import { WriteBudget } from './write-budget.js';
+import { storedBytes, WriteBudget } from './write-budget.js';
 
 /**
  * The sessions of one namespace, with its limits and metrics. Each request counts as one operation, although the storage may
@@ -62,9 +62,10 @@ export class Namespace {
   }
 
   async set(key: string, value: Buffer, options: SetOptions): Promise<WriteResult> {
+    const bytes = storedBytes(key, value);
     // Checks again: the length may have been unknown before the body, and other writes may have used the budget.
-    this.requireBudget(value.length);
-    this.budget?.take(value.length);
+    this.requireBudget(bytes);
+    this.budget?.take(bytes);
     let isStored = false;
     try {
       const result = await this.run('set', () => this.sessions.set(key, value, options));
@@ -72,15 +73,19 @@ export class Namespace {
       if (isStored) this.recordWrite(key, value);
       return result;
     } finally {
-      if (!isStored) this.budget?.take(-value.length);
+      if (!isStored) this.budget?.take(-bytes);
+      else if (this.budget) this.metrics.budgetUsed.inc({ namespace: this.name }, bytes);
     }
   }
 
   async renew(key: string, options: RenewOptions): Promise<WriteResult> {
     this.requireBudget(0, 'touch');
     const result = await this.run('touch', () => this.sessions.renew(key, options));
-    // The storage has written the value again.
-    if (result.session) this.budget?.take(result.session.value.length);
+    if (!result.session || !this.budget) return result;
+    // The storage has written the session again.
+    const bytes = storedBytes(key, result.session.value);
+    this.budget.take(bytes);
+    this.metrics.budgetUsed.inc({ namespace: this.name }, bytes);
     return result;
   }
 
