@@ -4,6 +4,7 @@ import { get as httpGet, type IncomingMessage, type Server } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import {
   type CallHandler,
   Controller,
@@ -22,6 +23,8 @@ import request from 'supertest';
 import { AppModule } from './app.module.js';
 import { SettingsSource } from './config/settings-source.js';
 import { Settings } from './config/settings.js';
+import { HttpConnection } from './http/connection.js';
+import { HttpConnections } from './http/connections.js';
 import { createFastifyAdapter } from './http/fastify-adapter.js';
 import { SESSIONS_PATH } from './http/request-target.js';
 import { HttpServers } from './http/servers.js';
@@ -235,5 +238,57 @@ describe('a store that fails', () => {
         'The session is deleted in this datacenter. The service repeats the delete until all have acknowledged it',
       instance: '/v1/:key',
     });
+  });
+});
+
+describe('the memory of clients', () => {
+  function send(bytes: string) {
+    const client = connect((app.getHttpServer().address() as AddressInfo).port, '127.0.0.1');
+    client.on('error', () => undefined).write(bytes);
+    return client;
+  }
+
+  /** Resolves when the operation is called, with a function that ends it. */
+  const hang = (operation: jest.Mock, result?: object) =>
+    new Promise<() => void>((called) =>
+      operation.mockImplementationOnce(() => new Promise((resolve) => called(() => resolve(result)))),
+    );
+
+  it('does not include a body that no route reads', async () => {
+    await start();
+    const reading = hang(store.get);
+    const arrived = once(app.getHttpServer(), 'request');
+    send(`GET /v1/key HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n`);
+    const [[incoming], finish] = await Promise.all([arrived as Promise<[IncomingMessage]>, reading]);
+    await nextTurn();
+    expect(incoming.readableLength).toBe(0);
+    finish();
+  });
+
+  it('includes responses other than values', async () => {
+    await start();
+    const reserve = jest.spyOn(HttpConnection.prototype, 'reserveResponse');
+    for (const target of ['/openapi', '/metrics']) {
+      const { headers } = await http().get(target).expect(200);
+      expect(reserve.mock.lastCall?.[0]).toBeCloseTo(Number(headers['content-length']), -2);
+    }
+    reserve.mockRestore();
+  });
+
+  it('includes a value in the storage after its client has disconnected, until the write ends', async () => {
+    await start({}, { max_value_bytes: 2_097_152 });
+    const value = 'x'.repeat(2_097_152);
+    const finishes = [];
+    for (let i = 0; i < 4; i++) {
+      const writing = hang(store.set, OK);
+      const client = send(`PUT /v1/key HTTP/1.1\r\nHost: a\r\nContent-Length: 2097152\r\n\r\n${value}`);
+      finishes.push(await writing);
+      client.resetAndDestroy();
+    }
+    while (app.get(HttpConnections).count > 0) await nextTurn();
+    await http().put('/v1/key').send(value).expect(503);
+    for (const finish of finishes) finish();
+    await nextTurn();
+    await http().put('/v1/key').send(value).expect(201);
   });
 });

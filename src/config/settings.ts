@@ -229,7 +229,7 @@ export class Settings {
 
   /**
    * Maximum size of a session. Cassandra refuses writes above half of its `commitlog_segment_size`, which is 16 MiB by default.
-   * Requests and responses above 64 KiB may take 4 times this size of memory together, and at least 32 MiB.
+   * Requests and responses above 64 KiB may take 4 times this size of memory together, and at least 8 MiB.
    */
   @WholeNumber({ min: 1, max: 104857600, unit: 'bytes' })
   max_value_bytes = 8388608;

@@ -3,8 +3,10 @@ import type { Socket } from 'node:net';
 import { finished } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import type { Counter } from 'prom-client';
+import type { CloseReason } from './close-reasons.js';
 import type { LimitedConnection } from './connection-limits.js';
 import type { Problem } from './problem.js';
+import { type BudgetedConnection, type RequestBudget, RequestMemory } from './request-budget.js';
 
 /**
  * Maximum requests per connection that have arrived and are not answered. Reading stops while a request waits, so only
@@ -27,34 +29,26 @@ const MAX_DISCARDED_BYTES = 64 * 1024;
 /** Event of a response whose request may be served now. */
 const TURN = Symbol('turn');
 
-/** Why the service closed a connection: the values of the label `reason` of `kask_http_connections_closed_total`. */
-export const CLOSE_REASONS = [
-  'idle',
-  'full',
-  'refused',
-  'slow_reader',
-  'slow_request',
-  'headers_too_large',
-  'not_http',
-  'tls',
-  'pipelined',
-] as const;
-
-export type CloseReason = (typeof CLOSE_REASONS)[number];
-
 export interface ConnectionOptions {
   isTls: boolean;
   isManagement: boolean;
   isKeepAliveOff: boolean;
   /** Counts closed connections by reason. */
   closed: Counter<'reason'>;
+  budget: RequestBudget;
+}
+
+/** Calls back when the handler of a request has ended its response, which may be after the client has disconnected. */
+export function afterHandler(response: ServerResponse, callback: () => void): void {
+  if (response.writableEnded) callback();
+  else response.once('prefinish', callback);
 }
 
 /** Whether the service has ended the stream, but the client has not read all of it. */
 const isUnread = (stream?: Socket | ServerResponse) => stream?.writableEnded && !stream.writableFinished;
 
 /** The connection of a client, from before its TLS handshake until it is closed. */
-export class HttpConnection implements LimitedConnection {
+export class HttpConnection implements LimitedConnection, BudgetedConnection {
   requestsInFlight = 0;
   idleSince = performance.now();
   /** Expiry of the client certificate, in milliseconds since the epoch. */
@@ -64,8 +58,12 @@ export class HttpConnection implements LimitedConnection {
   /** Whether the connection was opened on the management port. */
   readonly isManagement: boolean;
 
+  private readonly memory: RequestMemory;
   private isKeepAliveOff: boolean;
-  private isPipelined = false;
+  private hasPaused = false;
+  private isTurnDelayed = false;
+  /** `socket.bytesRead` when the latest request arrived. */
+  private bytesRead = -1;
   /** The response that is being made, or was made last; undefined if the connection is idle. Pipelined requests wait behind it. */
   private current: ServerResponse | undefined;
   /** The response to the request that arrived last; undefined if the connection is idle. */
@@ -86,12 +84,17 @@ export class HttpConnection implements LimitedConnection {
     this.address = socket.remoteAddress;
     this.isManagement = options.isManagement;
     this.isKeepAliveOff = options.isKeepAliveOff;
+    this.memory = new RequestMemory(options.budget, this);
   }
 
-  /** Whether the client waits for a response. At any other time the service waits for the client. */
+  /** Whether the service works on a request, even if its client has disconnected. */
   get isBusy(): boolean {
     const { current } = this;
-    return current !== undefined && !current.closed && current.req.complete && !current.writableEnded;
+    return current !== undefined && current.req.complete && !current.writableEnded;
+  }
+
+  get isWaitingForClient(): boolean {
+    return !this.isBusy && !this.socket.destroyed;
   }
 
   /** Whether the client has shown a certificate, or may still do so in a handshake that has begun. */
@@ -100,17 +103,46 @@ export class HttpConnection implements LimitedConnection {
     return !(this.socket instanceof TLSSocket) || this.socket.getPeerX509Certificate() !== undefined;
   }
 
-  /** Has to be called when a request arrives. */
+  /** Node may send a response before it parses the next request of the same read. */
+  private get isNextPipelined(): boolean {
+    return this.requestsInFlight > 0 || this.socket.bytesRead === this.bytesRead;
+  }
+
+  /** Reserves memory for a request whose head has arrived. Returns false if the request has to be refused. */
+  admit(request: IncomingMessage): boolean {
+    if (!this.socket.writable || this.requestsInFlight >= MAX_IN_FLIGHT) return false;
+    this.memory.keepLatest(this.requestsInFlight);
+    return this.memory.addRequest(request, this.isNextPipelined);
+  }
+
+  /** Reserves memory for the current response, or closes the connection. */
+  reserveResponse(length: number): void {
+    if (!this.memory.addResponse(length)) this.close('memory');
+  }
+
+  /** Has to be called when the socket is closed. Calls back when the service no longer works on a request. */
+  release(callback: () => void): void {
+    const release = (): void => {
+      this.memory.keepLatest(0);
+      callback();
+    };
+    if (this.current) afterHandler(this.current, release);
+    else release();
+  }
+
+  /** Has to be called for each admitted request. */
   begin(response: ServerResponse): void {
+    const isPipelined = this.isNextPipelined;
+    this.bytesRead = this.socket.bytesRead;
     this.requestsInFlight++;
     this.idleSince = performance.now();
     response.once('close', () => this.end());
-    if (this.requestsInFlight > 1) this.stopReading();
+    if (isPipelined) this.stopReading();
     const previous = this.latest;
     this.latest = response;
     if (this.isKeepAliveOff) response.shouldKeepAlive = false;
-    if (!previous || previous.closed) this.startNext(response);
-    else previous.once('close', () => this.startNext(response));
+    if (!previous || previous.closed) this.startNext(response, isPipelined);
+    else previous.once('close', () => this.startNext(response, true));
   }
 
   /**
@@ -118,7 +150,7 @@ export class HttpConnection implements LimitedConnection {
    * has to see it (RFC 9112 section 9.3.2).
    */
   awaitTurn(response: ServerResponse, start: () => void): void {
-    if (this.current === response) start();
+    if (this.current === response && !this.isTurnDelayed) start();
     else response.once(TURN, start);
   }
 
@@ -198,10 +230,9 @@ export class HttpConnection implements LimitedConnection {
    * memory. Node resumes the socket after each request and during a body, so a listener pauses it again.
    */
   private stopReading(): void {
-    if (this.requestsInFlight > MAX_IN_FLIGHT) return this.close('pipelined');
     const { socket } = this;
-    if (!this.isPipelined) socket.on('resume', () => this.keepPaused());
-    this.isPipelined = true;
+    if (!this.hasPaused) socket.on('resume', () => this.keepPaused());
+    this.hasPaused = true;
     socket.pause();
   }
 
@@ -211,7 +242,7 @@ export class HttpConnection implements LimitedConnection {
    */
   private keepPaused(): void {
     const { socket } = this;
-    if (this.requestsInFlight > 1) socket.pause();
+    if (this.requestsInFlight > 1 || this.isTurnDelayed) socket.pause();
     if (socket.isPaused()) socket.emit('pause');
   }
 
@@ -220,12 +251,15 @@ export class HttpConnection implements LimitedConnection {
     this.abortBody = undefined;
     this.idleSince = performance.now();
     // Without its last request and response, an idle connection needs 40 % less heap.
-    if (this.latest?.closed && this.latest.req.complete) this.current = this.latest = undefined;
+    if (this.latest?.closed && this.latest.req.complete && !this.isBusy) {
+      this.current = this.latest = undefined;
+      this.memory.keepLatest(0);
+    }
     if (this.requestsInFlight === 1) this.socket.resume();
     if (this.finalResponse !== undefined && this.requestsInFlight === 0) this.writeFinalResponse();
   }
 
-  private startNext(response: ServerResponse): void {
+  private startNext(response: ServerResponse, isPipelined: boolean): void {
     if (response.closed) return;
     if (!this.socket.writable) {
       // Requests after the last response are dropped (RFC 9112 section 9.6). Node closes only the response that has the
@@ -236,8 +270,20 @@ export class HttpConnection implements LimitedConnection {
       this.socket.end(this.finalResponse);
     } else {
       this.current = response;
-      response.emit(TURN);
+      this.memory.keepLatest(this.requestsInFlight);
+      if (isPipelined) this.delayTurn(response);
     }
+  }
+
+  /** In the same turn of the event loop, all pipelined requests would be served before those of other clients. */
+  private delayTurn(response: ServerResponse): void {
+    this.isTurnDelayed = true;
+    setImmediate(() => {
+      this.isTurnDelayed = false;
+      this.idleSince = performance.now();
+      if (this.requestsInFlight === 1) this.socket.resume();
+      response.emit(TURN);
+    });
   }
 
   /** If the unparsable bytes are in the body of a request that has its response, there is no second one. */

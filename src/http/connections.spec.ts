@@ -3,14 +3,18 @@ import { readFileSync, rmSync } from 'node:fs';
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
+import { pino } from 'pino';
 import { Counter } from 'prom-client';
 import { createCertificates } from '../../test/harness/certificates.js';
+import { RawConnection } from '../../test/harness/raw-http.js';
 import type { HttpConnection } from './connection.js';
 import { ConnectionLimits } from './connection-limits.js';
 import { HttpConnections } from './connections.js';
 import { Problem } from './problem.js';
 import { createServer } from './server.js';
+import { clientErrorHandler } from './unparsable-requests.js';
 
 const createConnections = () =>
   new HttpConnections(new Counter({ name: 'closed', help: 'Closed', labelNames: ['reason'], registers: [] }));
@@ -18,9 +22,16 @@ const createConnections = () =>
 /** A connection without a server: requests are answered when the test says so. */
 function fakeConnection() {
   const methods = { destroy: jest.fn(), end: jest.fn(), pause: jest.fn(), resume: jest.fn() };
-  const socket = Object.assign(new EventEmitter(), { writable: true, writableEnded: false, ...methods });
+  const socket = Object.assign(new EventEmitter(), {
+    writable: true,
+    writableEnded: false,
+    bytesRead: 0,
+    ...methods,
+  });
   const connection = createConnections().of({ socket: socket as unknown as Socket });
-  const send = (start = jest.fn()) => {
+  const send = ({ bytesRead = 1 } = {}) => {
+    const start = jest.fn();
+    socket.bytesRead += bytesRead;
     const response = Object.assign(new EventEmitter(), {
       closed: false,
       writableEnded: false,
@@ -33,11 +44,29 @@ function fakeConnection() {
   return { socket, connection, send };
 }
 
+const cleanUps: (() => unknown)[] = [];
+afterEach(() => cleanUps.splice(0).forEach((cleanUp) => cleanUp()));
+
+async function send(port: number, bytes: string): Promise<RawConnection> {
+  const client = await RawConnection.open(`http://127.0.0.1:${port}`);
+  cleanUps.push(() => client.destroy());
+  client.send(bytes);
+  return client;
+}
+
+const closedFor = async ({ closed }: HttpConnections, reason: string): Promise<number> =>
+  (await closed.get()).values.find(({ labels }) => labels.reason === reason)?.value ?? 0;
+
 /** A server that lets the listener answer each request in its turn. */
-async function listen(start: (connection: HttpConnection, ...request: Parameters<RequestListener>) => void) {
+async function listen(
+  start: (connection: HttpConnection, ...request: Parameters<RequestListener>) => void,
+  limits?: ConnectionLimits,
+) {
   const connections = createConnections();
   const server = createServer().listen(0, '127.0.0.1');
-  connections.track(server, { isManagement: false });
+  cleanUps.push(() => server.close().closeAllConnections());
+  connections.track(server, { limits, isManagement: false });
+  server.on('clientError', clientErrorHandler(connections, pino({ enabled: false })));
   server.on('request', (request, response) => {
     const connection = connections.of(request);
     connection.begin(response);
@@ -54,6 +83,25 @@ describe('pipelined requests', () => {
     response.closed = true;
     socket.writable = false;
     expect(send().start).not.toHaveBeenCalled();
+  });
+
+  it('let other clients have a turn of the event loop between them', async () => {
+    const { send } = fakeConnection();
+    const [first, second] = [send(), send()];
+    first.response.emit('close');
+    expect(second.start).not.toHaveBeenCalled();
+    await nextTurn();
+    expect(second.start).toHaveBeenCalledTimes(1);
+  });
+
+  it('do so too if the previous request of the same read is already answered', async () => {
+    const { socket, send } = fakeConnection();
+    Object.assign(send().response, { closed: true, writableEnded: true }).emit('close');
+    const { start } = send({ bytesRead: 0 });
+    expect(start).not.toHaveBeenCalled();
+    expect(socket.pause).toHaveBeenCalled();
+    await nextTurn();
+    expect(start).toHaveBeenCalledTimes(1);
   });
 
   const padding = 'x'.repeat(2_000);
@@ -88,26 +136,111 @@ describe('pipelined requests', () => {
     expect(mostInFlight).toBeLessThan(100);
   });
 
-  it('close the connection if there are more than 100 of them', () => {
-    const { socket, connection, send } = fakeConnection();
-    const first = send();
-    for (let i = 1; i < 100; i++) send();
-    expect(connection.requestsInFlight).toBe(100);
-    first.response.emit('close');
-    send();
-    expect(socket.destroy).not.toHaveBeenCalled();
-    send();
-    expect(socket.destroy).toHaveBeenCalledTimes(1);
+  it('are served up to 100; the next one gets 503, and the rest is not parsed', async () => {
+    const { server, port } = await listen((_, __, response) => void response.end());
+    const parsed = jest.fn();
+    server.on('request', parsed);
+    const client = await send(port, 'DELETE / HTTP/1.1\r\nHost: a\r\n\r\n'.repeat(1_000));
+    await client.untilEnded();
+    expect(client.rest.match(/(?<=HTTP\/1\.1 )\d+/g)?.join()).toBe(`${'200,'.repeat(100)}503`);
+    expect(parsed).toHaveBeenCalledTimes(100);
+  });
+});
+
+describe('the memory for requests', () => {
+  const request = (fields = '') => `GET / HTTP/1.1\r\nHost: a\r\n${fields}\r\n`;
+  const LARGE = request(`X: ${'x'.repeat(16_000)}\r\n`);
+  const CHUNKED = `${request('Transfer-Encoding: chunked\r\n')}0\r\n\r\n`;
+
+  /** A server whose handlers wait, as for a slow storage. */
+  async function listenSlowly(limits?: ConnectionLimits) {
+    const responses: ServerResponse[] = [];
+    const listening = await listen((_, request, response) => {
+      responses.push(response);
+      request.on('error', () => request.complete || response.end());
+    }, limits);
+    const { server, port, connections } = listening;
+    let refused = 0;
+    server.on('clientError', () => refused++);
+    /** Resolves when the server has started a request of the client, or has refused one. */
+    const open = async (bytes: string) => {
+      const before = responses.length + refused;
+      const client = await send(port, bytes);
+      while (responses.length + refused === before && !client.closed && !client.ended) await nextTurn();
+      return client;
+    };
+    const untilClosed = async () => {
+      while (connections.count > 0) await nextTurn();
+    };
+    return { ...listening, responses, open, untilClosed };
+  }
+
+  it.each([
+    ['pipelined requests', request().repeat(99), 12],
+    ['pipelined bodies', request() + CHUNKED, 4],
+    ['large heads', LARGE, 220],
+  ])('is limited for all connections together, except for ordinary requests: %s', async (_, bytes, count) => {
+    const { open, responses, connections } = await listenSlowly();
+    for (let i = 0; i < count; i++) await open(bytes);
+    expect(await closedFor(connections, 'memory')).toBeGreaterThan(0);
+    const ordinary = await open(request(`X: ${'x'.repeat(2_000)}\r\n`));
+    responses.at(-1)?.end();
+    expect((await ordinary.answer()).status).toBe(200);
+  });
+
+  it('is taken from slow clients, so that other clients may have large heads', async () => {
+    const { open, responses } = await listenSlowly();
+    const unfinished = LARGE.replace('X:', 'Content-Length: 1\r\nX:');
+    const first = await open(unfinished);
+    for (let i = 0; i < 300; i++) await open(unfinished);
+    await first.untilEnded();
+    expect(responses).toHaveLength(301);
+  });
+
+  it('is taken from clients that do not read large responses', async () => {
+    const { port, connections } = await listen((connection, _, response) => {
+      connection.reserveResponse(1_000_000);
+      response.end(Buffer.alloc(16_000_000));
+    });
+    for (let i = 0; i < 3; i++) (await send(port, request())).pause();
+    while ((await closedFor(connections, 'memory')) < 2) await nextTurn();
+  });
+
+  it('is released after each response', async () => {
+    const { port } = await listen((_, __, response) => void response.end());
+    for (let i = 0; i < 220; i++) expect((await (await send(port, LARGE)).answer()).status).toBe(200);
+  });
+
+  it('stays reserved after the client has disconnected, until the handler ends', async () => {
+    const { open, responses, untilClosed } = await listenSlowly();
+    for (let i = 0; i < 220; i++) (await open(LARGE)).reset();
+    await untilClosed();
+    expect(responses.length).toBeLessThan(220);
+    for (const response of responses.splice(0)) response.end();
+    await open(LARGE);
+    expect(responses).toHaveLength(1);
+  });
+
+  it('is limited by counting a closed connection until its handler ends', async () => {
+    const { open, responses, untilClosed } = await listenSlowly(new ConnectionLimits(1));
+    (await open(request())).reset();
+    await untilClosed();
+    await open(request());
+    expect(responses).toHaveLength(1);
+    responses[0]?.end();
+    await open(request());
+    expect(responses).toHaveLength(2);
   });
 });
 
 describe('the response to unparsable bytes', () => {
-  it('is sent once, after all other responses', () => {
+  it('is sent once, after all other responses', async () => {
     const { socket, connection, send } = fakeConnection();
     const [first, second] = [send(), send()];
     expect(connection.sendFinalResponse('400')).toBe(true);
     expect(connection.sendFinalResponse('400')).toBe(false);
     first.response.emit('close');
+    await nextTurn();
     expect(second.start).toHaveBeenCalledTimes(1);
     expect(socket.end).not.toHaveBeenCalled();
     second.response.emit('close');

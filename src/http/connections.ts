@@ -1,11 +1,13 @@
-import type { Server } from 'node:http';
+import type { IncomingMessage, Server } from 'node:http';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { Injectable } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import type { Counter } from 'prom-client';
-import { CLOSE_REASONS, HttpConnection } from './connection.js';
+import { CLOSE_REASONS } from './close-reasons.js';
+import { HttpConnection } from './connection.js';
 import type { ConnectionLimits } from './connection-limits.js';
+import { RequestBudget } from './request-budget.js';
 
 /** Idle connections are closed after this time, in milliseconds. Proxies should close theirs earlier. */
 const MAX_IDLE_MS = 72_000;
@@ -26,6 +28,14 @@ export function isOnManagementPort({ socket }: { socket: Socket }): boolean {
 /** `_parent` is the TCP socket. Node.js does not document it, but a search by addresses would miss a socket after a reset. */
 type SecureSocket = TLSSocket & { _parent: Socket };
 
+/**
+ * Node.js does not document `parser`, and has no other way to stop it. Even on a destroyed socket it would create and keep all
+ * requests of a read, up to 3,000. If `onIncoming` returns -1, it reports the error HPE_CB_HEADERS_COMPLETE instead.
+ */
+type ParsedSocket = Socket & {
+  parser?: { onIncoming: (request: IncomingMessage, keepAlive: boolean) => number } | null;
+};
+
 export interface PortOptions {
   limits?: ConnectionLimits;
   isManagement: boolean;
@@ -38,6 +48,7 @@ export interface PortOptions {
 @Injectable()
 export class HttpConnections {
   private readonly open = new Set<HttpConnection>();
+  private readonly budget = new RequestBudget();
   private isKeepAliveOff = false;
 
   /** @param closed counts the connections that the service has closed */
@@ -60,6 +71,7 @@ export class HttpConnections {
     server.on('connection', (socket: Socket) => this.add(socket, isTls, port));
     if (isTls)
       server.prependListener('secureConnection', (socket: SecureSocket) => this.endHandshake(socket));
+    server.on(isTls ? 'secureConnection' : 'connection', (socket: Socket) => this.limitRequests(socket));
   }
 
   /** The connection of a request. */
@@ -121,6 +133,7 @@ export class HttpConnections {
       isManagement,
       isKeepAliveOff: this.isKeepAliveOff,
       closed: this.closed,
+      budget: this.budget,
     });
     CONNECTIONS.set(socket, connection);
     if (limits && !limits.admit(connection)) {
@@ -129,10 +142,20 @@ export class HttpConnections {
       this.open.add(connection);
       socket.on('close', () => {
         this.open.delete(connection);
-        limits?.remove(connection);
+        // Otherwise a client could start any number of requests by disconnecting after each.
+        connection.release(() => limits?.remove(connection));
       });
     }
     return connection;
+  }
+
+  private limitRequests(socket: ParsedSocket): void {
+    const { parser } = socket;
+    if (!parser) return;
+    const connection = this.of({ socket });
+    const { onIncoming } = parser;
+    parser.onIncoming = (request, keepAlive) =>
+      connection.admit(request) ? onIncoming(request, keepAlive) : -1;
   }
 
   private endHandshake(socket: SecureSocket): void {

@@ -41,7 +41,15 @@ export class HttpHooks implements OnModuleInit {
     fastify.addHook('preParsing', (request, reply, _body, done) => {
       reply.headers(HEADERS);
       validateRequest(request, reply);
-      if (!this.baseUri.targetOf(request)) this.requireRoute(request, reply);
+      const isForSession = this.baseUri.targetOf(request) !== undefined;
+      if (!isForSession) this.requireRoute(request, reply);
+      // No route reads this body. Node would keep it until the response is sent, with 200 bytes for each piece.
+      if (!isForSession || request.method === 'GET' || request.method === 'HEAD') request.raw.resume();
+      done();
+    });
+    fastify.addHook('onSend', (request, _reply, payload, done) => {
+      // Values are in Buffers, and have a budget of their own.
+      if (typeof payload === 'string') this.connections.of(request.raw).reserveResponse(payload.length);
       done();
     });
   }

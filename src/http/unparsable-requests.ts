@@ -2,7 +2,7 @@ import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Logger } from 'pino';
 import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
-import type { CloseReason } from './connection.js';
+import type { CloseReason } from './close-reasons.js';
 import type { HttpConnections } from './connections.js';
 import { HEADERS } from './headers.js';
 import { Problem, PROBLEM_CONTENT_TYPE } from './problem.js';
@@ -14,10 +14,16 @@ interface Fault {
   reason?: CloseReason;
 }
 
+const NO_MEMORY = new Problem('unavailable', 'Too many pipelined requests or large headers are in transit', {
+  'retry-after': '1',
+});
+
 /** By the error codes of Node's HTTP parser. */
 const FAULTS: Record<string, Fault> = {
   HPE_INVALID_EOF_STATE: { problem: new Problem('bad_request', 'The request body ended early') },
   HPE_HEADER_OVERFLOW: { problem: new Problem('headers_too_large'), reason: 'headers_too_large' },
+  // HttpConnections has refused the request.
+  HPE_CB_HEADERS_COMPLETE: { problem: NO_MEMORY, reason: 'memory' },
   [TIMEOUT]: { problem: new Problem('request_timeout'), reason: 'slow_request' },
 };
 const OTHER_FAULT: Fault = { problem: new Problem('bad_request', 'The request could not be read as HTTP') };
@@ -72,7 +78,7 @@ function responseText(problem: Problem): string {
     `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status]}`,
     `content-type: ${PROBLEM_CONTENT_TYPE}`,
     `content-length: ${Buffer.byteLength(document)}`,
-    ...Object.entries(HEADERS).map(([name, value]) => `${name}: ${value}`),
+    ...Object.entries({ ...HEADERS, ...problem.headers }).map(([name, value]) => `${name}: ${value}`),
     'connection: close',
   ];
   return `${head.join('\r\n')}\r\n\r\n${document}`;

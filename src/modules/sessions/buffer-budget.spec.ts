@@ -19,10 +19,14 @@ describe('BufferBudget', () => {
 
   /** A request that waits for its client to send the body or to read the response, or for the storage. */
   function started(msAgo: number, waitsFor: 'body' | 'reader' | 'storage' = 'reader'): FastifyReply {
-    const connection = { close: (reason: string) => closed.push([reply, reason]) };
+    const connection = {
+      close: (reason: string) => closed.push([reply, reason]),
+      failBody: jest.fn(),
+      idleSince: performance.now() - msAgo,
+    };
     const req = { complete: waitsFor !== 'body', connection };
     const raw = Object.assign(new EventEmitter(), { req, writableEnded: waitsFor === 'reader' });
-    const reply = { raw, elapsedTime: msAgo } as unknown as FastifyReply;
+    const reply = { raw, elapsedTime: 60_000 } as unknown as FastifyReply;
     return reply;
   }
 
@@ -63,6 +67,26 @@ describe('BufferBudget', () => {
     expect(budget.reserve(started(1), 65 * KIBIBYTE)).toBe(false);
     growing.raw.emit('close');
     expect(budget.reserve(started(1), 32 * MEBIBYTE)).toBe(true);
+  });
+
+  it('counts the value of a client that has disconnected until the handler ends', () => {
+    const storing = started(1, 'storage');
+    budget.reserve(storing, 32 * MEBIBYTE);
+    storing.raw.emit('close');
+    expect(budget.reserve(started(1), 65 * KIBIBYTE)).toBe(false);
+    storing.raw.emit('prefinish');
+    expect(budget.reserve(started(1), 65 * KIBIBYTE)).toBe(true);
+  });
+
+  it('refuses no value of up to 8 KiB while the storage has all the memory', () => {
+    for (let i = 0; i < 256; i++) budget.reserve(started(1, 'storage'), 64 * KIBIBYTE);
+    expect(budget.reserve(started(1), 9 * KIBIBYTE)).toBe(false);
+    expect(budget.reserve(started(1), 8 * KIBIBYTE)).toBe(true);
+  });
+
+  it('allows one stored value that is larger than the budget', () => {
+    expect(budget.reserve(started(1), 40 * MEBIBYTE)).toBe(true);
+    expect(budget.reserve(started(1), 40 * MEBIBYTE)).toBe(false);
   });
 
   it('reserves no memory for a client that has disconnected', () => {

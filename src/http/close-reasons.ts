@@ -1,0 +1,14 @@
+/** Why the service closed a connection: the values of the label `reason` of `kask_http_connections_closed_total`. */
+export const CLOSE_REASONS = [
+  'idle',
+  'full',
+  'refused',
+  'slow_reader',
+  'slow_request',
+  'headers_too_large',
+  'not_http',
+  'tls',
+  'memory',
+] as const;
+
+export type CloseReason = (typeof CLOSE_REASONS)[number];
