@@ -45,10 +45,10 @@ main_app:
   requests:
     cpu: 250m
     memory: 150Mi
-  # The memory limit also determines the heap size of Node.js and the connection limit.
+  # The memory limit also determines the heap size of Node.js, the connection limit and the maximum size of a value.
   limits:
     cpu: '1'
-    memory: 200Mi
+    memory: 256Mi
   # Additional environment variables.
   env: []
   # Additional volumes and their mounts, for example for the socket in log.syslog.

@@ -384,13 +384,13 @@ describe('the memory limit', () => {
     chart({ main_app, ...more }).container.env.find(({ name }) => name === 'NODE_OPTIONS')?.value;
 
   it.each([
-    ['150Mi', 72],
-    ['157286400', 72],
+    ['150Mi', 100],
+    ['157286400', 100],
     ['100Mi', 50],
     ['64Mi', 48],
-    ['256Mi', 144],
-    ['0.4Gi', 177],
-    ['400M', 149],
+    ['256Mi', 112],
+    ['0.4Gi', 256],
+    ['150M', 93],
     ['1Gi', 256],
     [1.5e9, 256],
   ])('%s gives the heap %d MiB', (memory, mebibytes) => {
@@ -401,38 +401,26 @@ describe('the memory limit', () => {
     expect(heap({ limits: { memory: null } })).toBeUndefined();
   });
 
-  it.each([
-    ['', { max_value_bytes: 20 * 1024 * 1024 }],
-    [' of a namespace', { namespaces: { a: { max_value_bytes: 20 * 1024 * 1024 }, b: {} } }],
-  ])('leaves room for large values%s', (_, config) => {
-    expect(heap({ limits: { memory: '500Mi' } }, { config })).toBe(`${FLAGS} --max-old-space-size=172`);
-  });
-
-  it('limits the connections if it is low', () => {
-    expect(chart().config.limits).toEqual({ connections: 1000 });
-    expect(chart({ main_app: { limits: { memory: '400Mi' } } }).config.limits).toBeUndefined();
-    expect(chart({ config: { limits: { connections: 7 } } }).config.limits).toEqual({ connections: 7 });
+  it('limits the connections and the size of values if it is below 400 MiB', () => {
+    const settings = (memory: string, config = {}) => {
+      const { limits, max_value_bytes } = chart({ main_app: { limits: { memory } }, config }).config;
+      return { limits, max_value_bytes };
+    };
+    expect(settings('399Mi')).toEqual({ limits: { connections: 1000 }, max_value_bytes: 1_048_576 });
+    expect(settings('400Mi')).toEqual({});
+    const own = { limits: { connections: 7 }, max_value_bytes: 8_388_608 };
+    expect(settings('399Mi', own)).toEqual(own);
   });
 
   const certs = { kask: { cert: 'PEM', key: 'PEM' } };
 
-  it.each([
-    ['certs', { certs }, {}],
-    ['config', {}, { tls: { cert: '/cert.pem', key: '/key.pem' } }],
-  ])('has to be higher for 4,000 connections if `%s` turns TLS on', (_, main_app, config) => {
-    const limits = (memory: string) =>
-      chart({ main_app: { ...main_app, limits: { memory } }, config }).config.limits;
-    expect(limits('399Mi')).toEqual({ connections: 1000 });
-    expect(limits('400Mi')).toBeUndefined();
-  });
-
   // With a heap of 64 MiB, the service crashes when 4,000 TLS connections send requests at once.
   it.each([
-    ['400Mi', {}, 208],
-    ['400Mi', { limits: { connections: null } }, 208],
-    ['400Mi', { max_value_bytes: 40 * 1024 * 1024 }, 208],
+    ['400Mi', {}, 320],
+    ['400Mi', { limits: { connections: null } }, 320],
+    ['400Mi', { max_value_bytes: 40 * 1024 * 1024 }, 320],
     ['256Mi', { limits: { connections: 4000 } }, 206],
-    ['2Gi', { limits: { connections: 20_000 } }, 848],
+    ['2Gi', { limits: { connections: 20_000 } }, 1344],
   ])('%s with %j leaves enough heap for a request on each TLS connection', (memory, config, mebibytes) => {
     expect(heap({ certs, limits: { memory } }, { config })).toBe(
       `${FLAGS} --max-old-space-size=${mebibytes}`,

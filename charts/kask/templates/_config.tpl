@@ -28,10 +28,12 @@
     {{- $_ := set $config.cassandra "tls" (mustMergeOverwrite $settings ($config.cassandra.tls | default dict)) }}
   {{- end }}
 {{- end }}
-{{- /* The default of 4,000 connections needs more memory than a small pod has. */}}
+{{- /* The defaults of 4,000 connections and values of 8 MiB need more memory than a small pod has. */}}
 {{- with include "kask.memoryLimit" . }}
-  {{- $hasTls := or (hasKey $config "tls") (hasKey $.Values.config "tls") }}
-  {{- if lt (int .) (ternary 400 256 $hasTls) }}{{ $_ := set $config "limits" (dict "connections" 1000) }}{{ end }}
+  {{- if lt (int .) 400 }}
+    {{- $_ := set $config "limits" (dict "connections" 1000) }}
+    {{- $_ := set $config "max_value_bytes" 1048576 }}
+  {{- end }}
 {{- end }}
 {{- range list "listen_port" "listen_socket" "management" "depool_file" }}
   {{- if hasKey $.Values.config . }}{{ fail (printf "config.%s cannot be set: the chart sets it itself, from values such as app.port and management" .) }}{{ end }}
@@ -86,22 +88,14 @@
 {{- end }}
 
 {{/*
-Heap size of Node.js in MiB: the memory limit minus the binary (50 MiB), the request bodies and the response bodies
-(4 x the largest max_value_bytes each, at least 32 MiB each) and the connections (30 KiB each, 70 KiB with TLS), up to 256 MiB.
-Node.js crashes if the heap is full, so a minimum overrides that result. It has room for a request on each connection: 48 MiB plus
-24 MiB per 1,000 connections (40 with TLS), and at least 72 MiB. It is lower only if the memory limit minus the binary is, and never below 48.
+Heap size of Node.js in MiB. Node.js crashes if the heap is full, so it has room for the worst that each client can do: 64 MiB plus
+48 MiB per 1,000 connections (64 with TLS). It is lower only if the memory limit minus the binary (50 MiB) is, and never below 48.
 */}}
 {{- define "kask.heap" -}}
 {{- with include "kask.memoryLimit" . }}
   {{- $config := include "kask.config" $ | fromYaml }}
-  {{- $largest := $config.max_value_bytes | default 8388608 }}
-  {{- range $config.namespaces }}{{ $largest = max $largest ((.).max_value_bytes | default 0) }}{{ end }}
-  {{- $value := divf (float64 $largest) 1048576 }}
-  {{- $bodies := mulf 2 (maxf 32 (mulf 4 $value)) }}
   {{- $count := ($config.limits).connections | default 4000 | float64 }}
-  {{- $connections := divf (mulf $count (ternary 70 30 (hasKey $config "tls"))) 1024 }}
-  {{- $least := addf 48 (mulf $count (ternary 0.04 0.024 (hasKey $config "tls"))) | max 72 | min (sub (int .) 50) | max 48 }}
-  {{- subf (float64 .) 50 $bodies $connections | min 256 | max $least }}
+  {{- addf 64 (mulf $count (ternary 0.064 0.048 (hasKey $config "tls"))) | min (sub (int .) 50) | max 48 }}
 {{- end }}
 {{- end }}
 

@@ -50,7 +50,7 @@ main_app:
   log_level: info
   cassandra: {keyspace: kask, table: values}
   requests: {cpu: 250m, memory: 150Mi}
-  limits: {cpu: '1', memory: 200Mi}
+  limits: {cpu: '1', memory: 256Mi}
 config: {}
 management: {listen_address: 0.0.0.0, port: 9090}
 secrets:

@@ -1,0 +1,110 @@
+import { once } from 'node:events';
+import { readFileSync, rmSync } from 'node:fs';
+import { connect, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
+import { imageRuntime } from '../../bench/peers.js';
+import { createCertificates } from '../harness/certificates.js';
+import { ChartRelease } from '../harness/chart-release.js';
+import { fetchHelm } from '../harness/helm.js';
+import { KaskProcess } from '../harness/kask.js';
+import { peakMib } from '../harness/process-memory.js';
+import { chunk, exchange, type RawRequest, requestBytes } from '../harness/raw-http.js';
+
+jest.setTimeout(300_000);
+
+const KEY = '/sessions/v1/key';
+const LARGE_KEY = '/sessions/v1/large';
+const CHUNKED = { 'Transfer-Encoding': 'chunked' };
+const SINGLE_BYTES = '1\r\nx\r\n'.repeat(999);
+
+const fields = (count: number, bytes = 0): Record<string, string> =>
+  Object.fromEntries(Array.from({ length: count }, (_, i) => [`X-${i}-`.padEnd(bytes, 'N'), 'value']));
+const text = (request: RawRequest): string => String(requestBytes(request));
+const chunked = (headers = {}) => text({ method: 'PUT', target: KEY, headers: { ...headers, ...CHUNKED } });
+const upload = (bytes: number) => text({ method: 'PUT', target: LARGE_KEY, body: 'x'.repeat(bytes) });
+
+/** Returns what a connection sends. It never reads. */
+type Attack = (maxValueBytes: number) => string;
+
+const ATTACKS: Record<string, Attack> = {
+  'pipelined requests with many fields': () => text({ target: '/openapi', headers: fields(98) }).repeat(99),
+  'thousands of pipelined requests': () => 'GET / HTTP/1.1\r\n\r\n'.repeat(3_500),
+  'pipelined bodies of single bytes': () => text({ target: KEY }) + chunked() + SINGLE_BYTES,
+  'unfinished bodies of single bytes': () => chunked() + SINGLE_BYTES,
+  'large heads': () => chunked(fields(97, 150)),
+  'requests just below every budget, with unfinished trailers': () =>
+    `${chunked(fields(14, 150))}${String(chunk('x'.repeat(8_192)))}0\r\n${`X: ${'x'.repeat(160)}\r\n`.repeat(98)}`,
+  'unfinished values of 64 KiB': () => upload(65_536).slice(0, -1),
+  'writes of the largest value': upload,
+};
+/** Unread responses come only from a part of the connections: from all, they would fill the TCP buffers of the machine. */
+const ALL: Attack[] = [...Object.values(ATTACKS), () => text({ target: LARGE_KEY }).repeat(8)];
+
+const certificates = createCertificates({ addresses: ['127.0.0.1'] });
+const ca = readFileSync(certificates.ca);
+const sockets: Socket[] = [];
+let node: string;
+let kask: KaskProcess;
+
+beforeAll(async () => {
+  await fetchHelm();
+  ({ node } = await imageRuntime());
+});
+afterAll(() => rmSync(certificates.directory, { recursive: true }));
+afterEach(async () => {
+  for (const socket of sockets.splice(0)) socket.destroy();
+  await kask.kill();
+});
+
+/** Starts the service with the Node.js of the image, and with the limits and the heap size of the chart. */
+async function start(hasTls: boolean) {
+  const tls = hasTls ? { cert: certificates.serverCertificate, key: certificates.serverKey } : undefined;
+  const { config, container } = new ChartRelease({ config: { tls } });
+  const { limits, max_value_bytes = 8_388_608 } = config as {
+    limits: { connections: number };
+    max_value_bytes?: number;
+  };
+  const { value = '' } = container.env.find(({ name }) => name === 'NODE_OPTIONS') ?? {};
+  kask = await KaskProcess.start(
+    { storage: 'embedded', limits, max_value_bytes, tls },
+    { under: [node], env: { NODE_OPTIONS: value } },
+  );
+  const { memory } = (container.resources as { limits: { memory: string } }).limits;
+  return { connections: limits.connections, maxValueBytes: max_value_bytes, memoryMib: parseInt(memory) };
+}
+
+/** Sends while the service is stopped, so that it reads all connections in one turn of its event loop. */
+async function attack(connections: number, payloads: Buffer[]): Promise<void> {
+  const { hostname: host, port, protocol } = new URL(kask.origin);
+  const options = { host, port: Number(port), ca };
+  while (sockets.length < connections) {
+    const socket = protocol === 'https:' ? connectTls(options) : connect(options);
+    sockets.push(socket.on('error', () => undefined));
+    await once(socket, protocol === 'https:' ? 'secureConnect' : 'connect');
+  }
+  // The service accepts connections in order.
+  await exchange(kask.origin, { target: '/healthz' }, ca);
+  kask.signal('SIGSTOP');
+  sockets.forEach((socket, i) => socket.pause().write(payloads[i % payloads.length] as Buffer));
+  kask.signal('SIGCONT');
+}
+
+it.each<[title: string, attacks: Attack[], hasTls: boolean]>([
+  ...Object.entries(ATTACKS).map(([title, each]): [string, Attack[], boolean] => [title, [each], false]),
+  ['all of them at once', ALL, false],
+  ['all of them at once, over TLS', ALL, true],
+])(
+  'at the defaults of the chart, the service stays within its memory and serves other clients: %s',
+  async (_, attacks, hasTls) => {
+    const { connections, maxValueBytes, memoryMib } = await start(hasTls);
+    await exchange(kask.origin, { method: 'PUT', target: LARGE_KEY, body: Buffer.alloc(maxValueBytes) }, ca);
+    const payloads = attacks.map((each) => Buffer.from(each(maxValueBytes)));
+    await attack(connections - 10, payloads);
+    for (let i = 0; i < 50; i++) {
+      const session = { target: kask.path(`other${i}`) };
+      const stored = await exchange(kask.origin, { ...session, method: 'PUT', body: 'x'.repeat(2_000) }, ca);
+      expect([stored.status, (await exchange(kask.origin, session, ca)).status]).toEqual([201, 200]);
+    }
+    expect(peakMib([kask.pid])).toBeLessThan(memoryMib);
+  },
+);
