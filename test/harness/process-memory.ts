@@ -10,6 +10,10 @@ export function residentMib(pids: readonly number[]): number {
   return sumMib(pids, 'VmRSS');
 }
 
+export function mappedFilesMib(pids: readonly number[]): number {
+  return sumMib(pids, 'RssFile');
+}
+
 function sumMib(pids: readonly number[], field: string): number {
   const kib = (pid: number): number => {
     const status = readFileSync(`/proc/${pid}/status`, 'utf8');

@@ -7,7 +7,7 @@ import { createCertificates } from '../harness/certificates.js';
 import { ChartRelease } from '../harness/chart-release.js';
 import { fetchHelm } from '../harness/helm.js';
 import { KaskProcess } from '../harness/kask.js';
-import { peakMib } from '../harness/process-memory.js';
+import { mappedFilesMib, peakMib } from '../harness/process-memory.js';
 import { chunk, exchange, type RawRequest, requestBytes } from '../harness/raw-http.js';
 
 jest.setTimeout(300_000);
@@ -81,6 +81,8 @@ async function attack(connections: number, payloads: Buffer[]): Promise<void> {
     const socket = protocol === 'https:' ? connectTls(options) : connect(options);
     sockets.push(socket.on('error', () => undefined));
     await once(socket, protocol === 'https:' ? 'secureConnect' : 'connect');
+    // Without a request, the service would close the connection after 10 s.
+    socket.write(text({ target: '/healthz' }));
   }
   // The service accepts connections in order.
   await exchange(kask.origin, { target: '/healthz' }, ca);
@@ -105,6 +107,7 @@ it.each<[title: string, attacks: Attack[], hasTls: boolean]>([
       const stored = await exchange(kask.origin, { ...session, method: 'PUT', body: 'x'.repeat(2_000) }, ca);
       expect([stored.status, (await exchange(kask.origin, session, ca)).status]).toEqual([201, 200]);
     }
-    expect(peakMib([kask.pid])).toBeLessThan(memoryMib);
+    // At the limit, the kernel drops the pages of files before it ends a process.
+    expect(peakMib([kask.pid]) - mappedFilesMib([kask.pid])).toBeLessThan(memoryMib);
   },
 );
