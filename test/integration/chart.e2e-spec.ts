@@ -414,6 +414,16 @@ describe('the memory limit', () => {
 
   const certs = { kask: { cert: 'PEM', key: 'PEM' } };
 
+  it.each([
+    ['certs', { certs }, {}],
+    ['config', {}, { tls: { cert: '/cert.pem', key: '/key.pem' } }],
+  ])('allows half as many connections if `%s` turns TLS on', (_, main_app, config) => {
+    const limits = (memory: string) =>
+      chart({ main_app: { ...main_app, limits: { memory } }, config }).config.limits;
+    expect(limits('399Mi')).toEqual({ connections: 500 });
+    expect(limits('400Mi')).toBeUndefined();
+  });
+
   // With a heap of 64 MiB, the service crashes when 4,000 TLS connections send requests at once.
   it.each([
     ['400Mi', {}, 320],

@@ -31,7 +31,8 @@
 {{- /* The defaults of 4,000 connections and values of 8 MiB need more memory than a small pod has. */}}
 {{- with include "kask.memoryLimit" . }}
   {{- if lt (int .) 400 }}
-    {{- $_ := set $config "limits" (dict "connections" 1000) }}
+    {{- $hasTls := or (hasKey $config "tls") (hasKey $.Values.config "tls") }}
+    {{- $_ := set $config "limits" (dict "connections" (ternary 500 1000 $hasTls)) }}
     {{- $_ := set $config "max_value_bytes" 1048576 }}
   {{- end }}
 {{- end }}
