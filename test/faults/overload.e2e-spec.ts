@@ -1,39 +1,48 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CassandraCluster } from '../harness/cassandra/cluster.js';
-import { eventually } from '../harness/cassandra/poll.js';
+import { MisbehavingNode, OPCODE } from '../harness/cassandra/misbehaving-node.js';
 import { KaskProcess } from '../harness/kask.js';
 import { readiness, untilReady } from '../harness/readiness.js';
 import { send } from '../harness/send.js';
 
 jest.setTimeout(300_000);
 
-const NODES = 3;
-const REQUESTS_PER_NODE = 33;
-const CAPACITY = NODES * REQUESTS_PER_NODE;
+const ADDRESSES = ['127.0.0.1', '127.0.0.2', '127.0.0.3'];
+const MS_PER_STATEMENT = 30;
+const CAPACITY = (ADDRESSES.length * 1_000) / MS_PER_STATEMENT;
 const PROCESSES = 8;
 const SETTLE_SECONDS = 30;
 const MEASURED_SECONDS = 30;
 const LOST_STORAGE = /storage does not serve|Cassandra node is down/;
 
 const processes: KaskProcess[] = [];
-let cluster: CassandraCluster;
+const nodes: MisbehavingNode[] = [];
 
+// The nodes are simulated: the rate limit of Cassandra does not hold a busy connection to its rate, and without a limit the
+// processors of the machine would be the bottleneck.
 beforeAll(async () => {
-  // The nodes delay requests above this rate, so that the processors of the machine are not the bottleneck.
-  const yaml = {
-    native_transport_rate_limiting_enabled: true,
-    native_transport_max_requests_per_second: REQUESTS_PER_NODE,
-  };
-  cluster = await CassandraCluster.start({ datacenters: { eqiad: NODES }, yaml });
-  await cluster.createSessionTables('sessions');
+  for (const address of ADDRESSES) nodes.push(await MisbehavingNode.start({ address, port: nodes[0]?.port }));
+  for (const node of nodes) {
+    node.peers = nodes.filter((peer) => peer !== node);
+    node.rows.set('session', Buffer.from('Ada'));
+    slowDown(node);
+  }
 });
 afterAll(async () => {
   await Promise.all(processes.map((kask) => kask.kill()));
-  await cluster?.stop();
+  await Promise.all(nodes.map((node) => node.stop()));
 });
 
+/** Lets a node execute one statement at a time, in the order of arrival, also if its client no longer waits. */
+function slowDown(node: MisbehavingNode): void {
+  let busyUntil = 0;
+  node.on(OPCODE.execute, (message, connection) => {
+    busyUntil = Math.max(busyUntil, performance.now()) + MS_PER_STATEMENT;
+    setTimeout(() => node.answer(message, connection), busyUntil - performance.now()).unref();
+  });
+}
+
 async function scaleTo(count: number): Promise<void> {
-  const cassandra = { hosts: cluster.contactPoints, keyspace: 'sessions', local_dc: 'eqiad' };
+  const cassandra = { hosts: ADDRESSES, port: nodes[0]!.port, local_dc: 'eqiad' };
   while (processes.length < count) processes.push(await KaskProcess.start({ cassandra }));
   for (const kask of processes) await untilReady(kask);
 }
@@ -59,8 +68,6 @@ it.each([
   '$count processes stay ready, and serve what they can of $offered reads a second (overload)',
   async (load) => {
     await scaleTo(load.count);
-    const write = () => send(processes[0]!.url('session'), { method: 'PUT', body: 'Ada' });
-    await eventually(async () => expect((await write()).status).toBe(201));
     const earlierLines = processes.map((kask) => kask.logs().length);
 
     const seconds = await read(load.offered, SETTLE_SECONDS + MEASURED_SECONDS);
@@ -72,7 +79,7 @@ it.each([
       `overload, ${load.count} processes, ${load.offered} offered: ${served.toFixed(0)} of ${CAPACITY} ` +
         `served a second; by second: ${servedBySecond.join(' ')}\n`,
     );
-    expect(seconds.flat().filter((status) => ![200, 503, 504].includes(status))).toEqual([]);
+    expect([200, 503, 504]).toEqual(expect.arrayContaining([...new Set(seconds.flat())]));
     const lines = processes.flatMap((kask, i) => kask.logs().slice(earlierLines[i]));
     expect(lines.filter(({ msg }) => LOST_STORAGE.test(msg))).toEqual([]);
     for (const kask of processes) expect((await readiness(kask)).status).toBe(200);
