@@ -60,19 +60,19 @@ describe('a node', () => {
     expect(health.isDeprioritized).toBe(true);
   });
 
-  it('is probed after 200 ms and then each second, and recovers after three successes in a row', async () => {
+  it('is probed after 200 ms and then after 1, 2 and 4 seconds, and recovers after three successes in a row', async () => {
     fail(5);
     await pass(199);
     expect(probes).toBe(0);
-    await pass(2_001);
+    await pass(3_001);
     expect(probes).toBe(3);
     probeSucceeds = true;
-    await pass(1_000);
+    await pass(4_000);
     expect([probes, health.isDeprioritized]).toEqual([4, true]);
     probeSucceeds = false;
     await pass(200);
     probeSucceeds = true;
-    await pass(1_000);
+    await pass(4_000);
     expect(health.isDeprioritized).toBe(true);
     await pass(400);
     expect(health.isDeprioritized).toBe(false);

@@ -2,7 +2,9 @@ const MAX_FAILURES = 5;
 /** Each success cancels this share of a failure. */
 const FAILURES_PER_SUCCESS = 0.25;
 const FIRST_PROBE_MS = 200;
+/** The interval after a failed probe doubles, because the probes of all processes add to the load of an overloaded node. */
 const PROBE_RETRY_MS = 1_000;
+const MAX_PROBE_RETRY_MS = 4_000;
 /** The node recovers after this many successful probes in a row. */
 const PROBES = 3;
 const PROBE_INTERVAL_MS = 200;
@@ -26,6 +28,7 @@ export class NodeHealth {
   isDeprioritized = false;
   private failures = 0;
   private firstProbeMs = FIRST_PROBE_MS;
+  private retryMs = 0;
   private recoveredAt = -Infinity;
   private timer: NodeJS.Timeout | undefined;
   private isClosed = false;
@@ -44,6 +47,7 @@ export class NodeHealth {
     this.firstProbeMs = isRelapse
       ? Math.min(Math.max(this.firstProbeMs * 2, PROBE_RETRY_MS), MAX_FIRST_PROBE_MS)
       : FIRST_PROBE_MS;
+    this.retryMs = 0;
     this.isDeprioritized = true;
     this.options.onChange(true, reason);
     this.probeIn(this.firstProbeMs, PROBES);
@@ -64,7 +68,10 @@ export class NodeHealth {
       () => false,
     );
     if (this.isClosed) return;
-    if (!hasSucceeded) return this.probeIn(PROBE_RETRY_MS, PROBES);
+    if (!hasSucceeded) {
+      this.retryMs = Math.min(this.retryMs * 2 || PROBE_RETRY_MS, MAX_PROBE_RETRY_MS);
+      return this.probeIn(this.retryMs, PROBES);
+    }
     if (probes > 1) return this.probeIn(PROBE_INTERVAL_MS, probes - 1);
     this.isDeprioritized = false;
     this.failures = 0;
