@@ -252,6 +252,12 @@ describe('PendingDeletes', () => {
       await jest.advanceTimersByTimeAsync(1_000);
       expect(attempts.at(-1)?.key).toBe('key3');
     });
+
+    it('is dropped sooner if the keys are long, so that the heap does not run out', async () => {
+      const options = { timestamp: 1, deadline: performance.now() + TIMEOUT_MS };
+      for (let i = 0; i < 8_003; i++) await deletes.delete(rowOf(String(i).padEnd(1_000)), options);
+      expect(await metric('kask_pending_deletes')).toBe(8_000);
+    });
   });
 
   describe('at shutdown', () => {

@@ -19,8 +19,9 @@ const EACH_DATACENTER_SUSPECT_MS = 300;
 const MIN_RETRY_MS = 1_000;
 const MAX_RETRY_MS = 10_000;
 const MAX_CONCURRENT = 64;
-/** About 40 MB with the longest keys. */
+/** Both limits together keep the heap that pending deletes use below 40 MB. The second one counts the characters of keys. */
 const MAX_PENDING = 100_000;
+const MAX_KEY_CHARACTERS = 8_000_000;
 const REMINDER_MS = 60_000;
 /** The last attempts at shutdown take at most this time, and this share of `shutdown_timeout_ms`. */
 const MAX_SHUTDOWN_MS = 5_000;
@@ -46,6 +47,7 @@ interface PendingDelete {
 export class PendingDeletes implements OnApplicationShutdown {
   /** By row, the oldest first. */
   private readonly pending = new Map<string, PendingDelete>();
+  private keyCharacters = 0;
   private readonly shutdownMs: number;
   /** The last attempt timed out: a datacenter is silent, and Cassandra has not noticed it yet. */
   private isSilent = false;
@@ -125,15 +127,18 @@ export class PendingDeletes implements OnApplicationShutdown {
   }
 
   /** A later delete of the same row replaces the earlier one, and keeps its age. */
-  private add(row: Row, timestamp: number, error: StorageError): void {
+  private add({ table, key }: Row, timestamp: number, error: StorageError): void {
     this.recordFailure(error);
+    // A copy, because an encrypted row also keeps its session key.
+    const row = { table, key };
     const id = rowId(row);
     const previous = this.pending.get(id);
     if (previous && previous.timestamp > timestamp) return;
     this.pending.set(id, { row, timestamp, since: previous?.since ?? performance.now() });
     if (previous) return;
     this.events.inc({ event: 'remembered' });
-    if (this.pending.size > MAX_PENDING) this.dropOldest();
+    this.keyCharacters += key.length;
+    while (this.pending.size > MAX_PENDING || this.keyCharacters > MAX_KEY_CHARACTERS) this.dropOldest();
     if (this.pending.size > 1) return;
     this.remindedAt = performance.now();
     this.logger.warn({
@@ -145,13 +150,16 @@ export class PendingDeletes implements OnApplicationShutdown {
   }
 
   private dropOldest(): void {
-    const [oldest] = this.pending.keys();
-    this.pending.delete(oldest as string);
+    const [oldest] = this.pending.values();
+    this.forget(oldest!.row);
     this.events.inc({ event: 'dropped' });
     const now = performance.now();
     if (now - this.droppedLoggedAt < REMINDER_MS) return;
     this.droppedLoggedAt = now;
-    this.logger.error({ msg: 'too many deletes are pending: the oldest are given up', most: MAX_PENDING });
+    this.logger.error({
+      msg: 'too many deletes are pending: the oldest are given up',
+      most: this.pending.size,
+    });
   }
 
   /** After one success, the other pending deletes may succeed too. */
@@ -165,11 +173,16 @@ export class PendingDeletes implements OnApplicationShutdown {
   }
 
   private remove({ row }: PendingDelete): void {
-    this.pending.delete(rowId(row));
+    this.forget(row);
     this.events.inc({ event: 'done' });
     if (this.pending.size > 0) return;
     clearTimeout(this.timer);
     this.logger.info({ msg: 'no delete is pending any more' });
+  }
+
+  private forget(row: Row): void {
+    this.pending.delete(rowId(row));
+    this.keyCharacters -= row.key.length;
   }
 
   private schedule(delayMs: number): void {
