@@ -231,7 +231,7 @@ describe('null in config', () => {
   const values = { secrets: { tls: { existingSecret: 'tls' } }, schema: { enabled: true } };
   const paths = allSettings(Settings).map(([name]) => name);
 
-  it.each(paths.filter((name) => !/\*|^authorization\./.test(name)))('leaves %s at its default', (name) => {
+  it.each(paths.filter((name) => !/\*|^authorization/.test(name)))('leaves %s at its default', (name) => {
     const config = name.split('.').reduceRight<object | null>((value, key) => ({ [key]: value }), null);
     expect(render({ ...values, config })).toEqual(render(values));
   });

@@ -344,12 +344,14 @@ describe('without clients', () => {
     ],
     ['the clients are empty', { config: { authorization: { clients: {} } } }],
     ['the clients are null', { config: { authorization: { clients: null } } }],
+    ['authorization is null', { config: { authorization: null } }],
   ])('the service stays closed if %s', (_, values) => {
     expect(checkConfig(chart(values)).settings.authentication).toBe('required');
   });
 
   it('the notes have a warning', () => {
-    expect(notes({ mesh }).match(/^WARNING: \S+ \S+/gm)).toEqual(['WARNING: no client']);
+    expect(notes({ mesh, management }).match(/^WARNING: \S+ \S+/gm)).toEqual(['WARNING: no client']);
+    expect(notes({ mesh })).toContain('WARNING: /metrics needs a client identity');
   });
 
   it('a sidecar that requires certificates cannot be bypassed', () => {

@@ -33,7 +33,7 @@ Removes null settings and empty sections. `authorization` and `namespaces` stay 
 {{- range $name, $value := . }}
   {{- $isSection := kindIs "map" $value }}
   {{- if and $isSection (not (has $name (list "authorization" "namespaces"))) }}{{ include "kask.removeNulls" $value }}{{ end }}
-  {{- if or (kindIs "invalid" $value) (and $isSection (empty $value) (ne $name "authorization")) }}{{ $_ := unset $ $name }}{{ end }}
+  {{- if and (ne $name "authorization") (or (kindIs "invalid" $value) (and $isSection (empty $value))) }}{{ $_ := unset $ $name }}{{ end }}
 {{- end }}
 {{- end }}
 
