@@ -466,6 +466,10 @@ describe('a name that is not a setting', () => {
 
   const ignored = 'is not a setting and is ignored';
   it.each([
+    [
+      'cassandra: {authentification: {}}',
+      `cassandra.authentification ${ignored}; did you mean cassandra.authentication?`,
+    ],
     ['listenPort: 1', `listenPort ${ignored}; did you mean listen_port?`],
     ['keyspace: a', `keyspace ${ignored}; did you mean cassandra.keyspace?`],
     ['ttl: 1', `ttl ${ignored}; did you mean default_ttl?`],

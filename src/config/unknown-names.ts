@@ -29,7 +29,10 @@ export function reportUnknownName(
   if (REMOVED_SETTINGS.includes(path)) return findings.warn(path, 'was removed and is ignored');
   const paths = allSettings(Settings).map(([known]) => known);
   const neighbours = paths.filter((known) => known.startsWith(`${section.path}.`));
-  const likely = likelySetting(name, [...neighbours, ...paths]) ?? likelySetting(path, paths);
+  let likely = likelySetting(name, [...neighbours, ...paths]) ?? likelySetting(path, paths);
+  // A section, such as `cassandra`, can have an `authentication` of its own.
+  if (likely === 'authentication' && section.path && settingsOf(section.type).has(likely))
+    likely = `${section.path}.${likely}`;
   if (likely && restrictsAccess(likely) && likelySpelling(lastPartOf(name), [lastPartOf(likely)]))
     return findings.fault(path, 'is not a setting', `${likely} in its place`);
   // `{password:hunter2}`, without a space, is a name. Next to a secret, only misspelt settings are shown.
