@@ -19,7 +19,8 @@ beforeEach(async () => {
     .overrideProvider(CassandraService)
     .useValue(cassandra)
     .overrideProvider(ClusterClock)
-    .useValue({ readOffset: () => Promise.resolve(offsetMs) })
+    // The nodes need half a second to answer.
+    .useValue({ readOffset: (maxMs = 0) => Promise.resolve(maxMs > 500 ? offsetMs : undefined) })
     .compile();
   probe = module.get(CassandraProbe);
 });

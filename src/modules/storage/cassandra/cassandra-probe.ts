@@ -33,6 +33,8 @@ export class CassandraProbe {
       else await this.checkEverything();
       this.hasSucceeded = true;
     } catch (error) {
+      // Answers may only be late. If the nodes are gone, the driver closes the connections after a failed heartbeat.
+      if (this.cassandra.isSilent) throw new StorageError('timeout', 'Cassandra did not answer in time');
       // If a table is missing or wrong, this throws an error that says so.
       if (error instanceof StorageError && !error.isSlowness) await this.cassandra.requireTables();
       throw error;
@@ -43,7 +45,8 @@ export class CassandraProbe {
     const tables = tablesOf(this.settings);
     await Promise.all(tables.map((table) => this.read(table)));
     await Promise.all(tables.map((table) => this.write(table)));
-    const offsetMs = (await this.clock.readOffset()) ?? 0;
+    // Even a slow answer is exact enough for this limit.
+    const offsetMs = (await this.clock.readOffset(MAX_CLOCK_OFFSET_MS)) ?? 0;
     if (Math.abs(offsetMs) > MAX_CLOCK_OFFSET_MS)
       throw new StorageError('unavailable', `the clock is ${describeOffset(offsetMs)}`);
   }

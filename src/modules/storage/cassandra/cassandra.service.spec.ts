@@ -17,6 +17,7 @@ import { CassandraSettings } from '../../../config/cassandra-settings.js';
 import { NamespaceSettings } from '../../../config/namespace-settings.js';
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
+import { CassandraProbe } from './cassandra-probe.js';
 import { ClusterClock } from './cluster-clock.js';
 
 const KEY = 'MWSession:ada';
@@ -148,6 +149,18 @@ it('sends no further values while a node leaves 32 MiB without an answer', async
   await expect(write()).rejects.toMatchObject({ reason: 'every connection to Cassandra is busy' });
   node.lastConnection.cut();
   await unanswered;
+});
+
+it('lets the probe report slowness while a silent node keeps its connection, and an outage after that', async () => {
+  await start();
+  const probe = () => app.get(CassandraProbe).run();
+  node.on(OPCODE.execute, () => undefined);
+  await expect(read()).rejects.toMatchObject({ kind: 'timeout' });
+  await eventually(() => expect(cassandra.connectedHosts()).toEqual([]), 30_000);
+  await expect(probe()).rejects.toMatchObject({ isSlowness: true });
+  node.on(OPCODE.startup, (_, connection) => connection.cut());
+  node.lastConnection.cut();
+  await eventually(() => expect(probe()).rejects.toMatchObject({ isSlowness: false }), 30_000);
 });
 
 it('resolves host names with the resolver of the system', async () => {

@@ -89,6 +89,11 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
     for (const operation of STATEMENT_NAMES) hedges.inc({ operation }, 0);
   }
 
+  /** Whether there are connections, but no node has answered for seconds. */
+  get isSilent(): boolean {
+    return this.client?.isConnected === true && this.connectedHosts().length === 0;
+  }
+
   async onModuleInit(): Promise<void> {
     this.connecting = this.connect();
     const waitMs = Math.min(this.settings.connect_timeout_ms, START_STOP_MS);

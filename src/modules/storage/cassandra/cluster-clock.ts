@@ -56,12 +56,12 @@ export class ClusterClock implements OnApplicationBootstrap, OnApplicationShutdo
     clearTimeout(this.timer);
   }
 
-  /** Returns how far the system clock is ahead, in milliseconds, or nothing if no node answers quickly. */
-  async readOffset(): Promise<number | undefined> {
+  /** Returns how far the system clock is ahead, in milliseconds, or nothing if no node answers within `maxRoundTripMs`. */
+  async readOffset(maxRoundTripMs = MAX_ROUND_TRIP_MS): Promise<number | undefined> {
     const { cassandra } = this;
     const readings = cassandra
       .connectedHosts()
-      .map((host) => clockOffset((cql) => cassandra.queryNode(host, cql, READ_TIMEOUT_MS)));
+      .map((host) => clockOffset((cql) => cassandra.queryNode(host, cql, READ_TIMEOUT_MS), maxRoundTripMs));
     return medianOffset(await Promise.all(readings));
   }
 
@@ -107,12 +107,13 @@ export class ClusterClock implements OnApplicationBootstrap, OnApplicationShutdo
 /** Returns how far the system clock is ahead of that of a node, in milliseconds, or nothing if the node does not answer quickly. */
 export async function clockOffset(
   queryNode: (cql: string) => Promise<types.Row>,
+  maxRoundTripMs = MAX_ROUND_TRIP_MS,
 ): Promise<number | undefined> {
   const sentAt = performance.now();
   const before = Date.now();
   const row = await queryNode(NOW).catch(() => undefined);
   const roundTripMs = performance.now() - sentAt;
-  if (!row || roundTripMs > MAX_ROUND_TRIP_MS) return undefined;
+  if (!row || roundTripMs > maxRoundTripMs) return undefined;
   return before + roundTripMs / 2 - Number(row.get('now'));
 }
 
