@@ -1,5 +1,4 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-import { EmbeddedStore } from '../harness/embedded-store.js';
+import { EmbeddedStore, until } from '../harness/embedded-store.js';
 import { NAMESPACES, RacingClients } from '../linearizability/racing-clients.js';
 
 const KILLS = 10;
@@ -12,7 +11,8 @@ describe('the embedded store', () => {
     const services = [(key: string) => kask.url(key)];
     const clients = [true, false, false, false].map((atomic) => new RacingClients({ services, atomic }));
     for (let kills = 0; kills < KILLS; kills++) {
-      await sleep(200 + Math.random() * 800);
+      const goals = clients.map(({ calls }) => calls + 12 + Math.random() * 20);
+      await until(() => Promise.resolve(clients.every(({ calls }, i) => calls > goals[i]!)));
       await kask.kill();
       kask = await store.start({ namespaces: NAMESPACES });
     }

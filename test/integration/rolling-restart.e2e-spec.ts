@@ -20,7 +20,7 @@ it('a rolling restart fails no request of clients that follow readiness', async 
     statuses.push(`${method} ${error ?? status}`);
   };
   const clients = Array.from({ length: CLIENTS }, async (_, client) => {
-    for (let i = 0; !isStopped; i++)
+    for (let i = 0; !isStopped || statuses.length <= 500; i++)
       for (const method of ['PUT', 'GET', 'DELETE']) await request(method, `client${client}:${i}`);
   });
   for (const kask of [...pool.processes]) {
