@@ -296,7 +296,12 @@ export function describeHttpContract(
       ['is too large', `${BASE}expected`, { 'Content-Length': String(MAX_VALUE_BYTES + 1) }, 413],
       ['has an invalid key', `${BASE}%zz`, { 'Content-Length': '11' }, 400],
       ['is outside of the base URI', '/nowhere', { 'Content-Length': '11' }, 404],
-      ['has a refused precondition', `${BASE}plain`, { 'Content-Length': '100000', 'If-Match': '*' }, 400],
+      [
+        'has a refused precondition',
+        `${BASE}plain`,
+        { 'Content-Length': '100000', 'If-None-Match': '*' },
+        400,
+      ],
     ])('get no 100 if the request %s', async (_, target, framing, code) => {
       const headers = { Expect: '100-continue', ...framing };
       expect(await ask({ method: 'PUT', target, headers })).toMatchObject({ status: code });
@@ -412,7 +417,7 @@ export function describeHttpContract(
     it.each<[string, Headers]>([
       ['PUT', CREATE],
       ['POST', CREATE],
-      ['PUT', { 'If-Match': '*' }],
+      ['PUT', seen('as before')],
       ['PATCH', { 'If-Match': '*' }],
       ['DELETE', { 'If-Match': '*' }],
     ])('are refused in a namespace that is not atomic: %s %j', async (method, headers) => {
@@ -422,6 +427,22 @@ export function describeHttpContract(
       const notAtomic = { type: `${TYPES}not_atomic`, title: 'Not atomic' };
       expect(answer).toMatchObject({ status: 400, body: { ...(body as object), ...notAtomic } });
       expect(await get('plain')).toEqual(value('as before'));
+    });
+
+    it.each([
+      ['PUT', 'updated'],
+      ['POST', 'posted'],
+      ['PUT', 'cart:updated'],
+    ])('let %s %s require an existing session in every namespace', async (method, key) => {
+      const update = () => send(method, key, 'later', { 'If-Match': '*' });
+      const absent = problem(412, UNMET, `${BASE}${key}`);
+      expect(await update()).toEqual(absent);
+      await send(method, key, 'first');
+      expect((await update()).status).toBe(201);
+      expect(await get(key)).toEqual(value('later'));
+      await send('DELETE', key);
+      expect(await update()).toEqual(absent);
+      expect((await get(key)).status).toBe(404);
     });
 
     it('let one of many concurrent clients create a session', async () => {

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoredSessions } from '../../src/modules/storage/moves/stored-sessions.js';
-import { MISS, type Row, type SessionStore } from '../../src/modules/storage/session-store.js';
+import { MISS, OK, type Row, type SessionStore, UNMET } from '../../src/modules/storage/session-store.js';
 
 export interface Opened<Store> {
   store: Store;
@@ -185,6 +185,54 @@ export function sessionStoreContract(name: string, open: () => Promise<OpenSessi
           await Promise.all([store.delete(key), store.renew(key, DAY), store.renew(key, FOREVER)]);
           expect(await store.get(key)).toBeUndefined();
         }
+      });
+    });
+
+    describe('replace', () => {
+      it('changes value and TTL, and the later of two wins', async () => {
+        const key = newKey();
+        await store.set(key, FIRST, DAY);
+        // Of two writes with one timestamp, Cassandra would keep the later expiry or the greater value.
+        for (let i = 9; i > 0; i--) {
+          expect(await store.replace(key, Buffer.from([i]), { ttlSeconds: i * 1_000 })).toBe(OK);
+          expect(await valueOf(key)).toEqual(Buffer.from([i]));
+        }
+        expect(await ttlOf(key)).toBeLessThanOrEqual(1_000);
+        await store.set(key, LATER, DAY);
+        expect(await valueOf(key)).toEqual(LATER);
+      });
+
+      it('does not create an absent, deleted or expired session', async () => {
+        const [absent, deleted, expired] = [newKey(), newKey(), newKey()];
+        await store.set(expired, FIRST, SECOND);
+        await store.set(deleted, FIRST, DAY);
+        await store.delete(deleted);
+        await afterSeconds(1);
+        for (const key of [absent, deleted, expired]) {
+          expect(await store.replace(key, LATER, DAY)).toBe(UNMET);
+          expect(await store.get(key)).toBeUndefined();
+        }
+      });
+
+      it('wins over concurrent renewals, and loses to a concurrent delete', async () => {
+        const key = newKey();
+        const replace = () => store.replace(key, LATER, DAY);
+        for (let round = 0; round < 20; round++) {
+          await store.set(key, FIRST, DAY);
+          await Promise.all([store.renew(key, DAY), replace(), store.renew(key, FOREVER)]);
+          expect(await valueOf(key)).toEqual(LATER);
+          await Promise.all([replace(), store.delete(key), replace()]);
+          expect(await store.get(key)).toBeUndefined();
+        }
+      });
+
+      it('wins over a second import', async () => {
+        const key = newKey();
+        await store.import(key, { value: FIRST, ...DAY });
+        await store.replace(key, LATER, DAY);
+        await sleep(100); // Each millisecond makes the timestamp of an import one microsecond later.
+        await store.import(key, { value: FIRST, ...DAY });
+        expect(await valueOf(key)).toEqual(LATER);
       });
     });
 

@@ -66,6 +66,7 @@ export function undecryptableRowsContract(name: string, open: () => Promise<Open
         const failures = await register.getSingleMetricAsString('kask_encryption_unopenable_total');
         expect(failures).toContain(`{reason="${reason}"} 1`);
         expect(await sessions.renew(key, DAY)).toBe(MISS);
+        expect(await sessions.replace(key, NEW, DAY)).toBe(UNMET);
         await sessions.set(key, NEW, DAY);
         expect((await sessions.get(key))?.value).toEqual(NEW);
       });
@@ -93,11 +94,19 @@ export function undecryptableRowsContract(name: string, open: () => Promise<Open
       expect((await processes.open(WITH_KEY).get(key))?.value).toEqual(OLD);
     });
 
+    it('can be replaced if only this process lacks the key', async () => {
+      await store();
+      const sessions = processes.open({ keys: 'value b, row a' });
+      expect(await sessions.replace(key, NEW, DAY)).toBe(OK);
+      expect((await sessions.get(key))?.value).toEqual(NEW);
+    });
+
     it('hides the value that it has replaced in the previous place', async () => {
       await processes.open().set(key, OLD, DAY);
       await processes.open({ ...WITH_KEY, previous: {} }).set(key, NEW, DAY);
       const sessions = processes.open({ ...KEY_LOST, previous: {} });
       expect(await sessions.renew(key, DAY)).toBe(MISS);
+      expect(await sessions.replace(key, NEW, DAY)).toBe(UNMET);
       expect(await sessions.get(key)).toBeUndefined();
     });
 

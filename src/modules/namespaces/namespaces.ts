@@ -68,7 +68,7 @@ export class Namespace {
     this.budget?.take(bytes);
     let isStored = false;
     try {
-      const result = await this.run('set', () => this.sessions.set(key, value, options));
+      const result = await this.run('set', () => this.write(key, value, options));
       isStored = result.outcome === 'ok';
       if (isStored) this.recordWrite(key, value);
       return result;
@@ -98,6 +98,13 @@ export class Namespace {
   async import(key: string, session: Session): Promise<void> {
     if (!this.config.atomic) return this.sessions.import(key, session);
     await this.sessions.set(key, session.value, { ttlSeconds: session.ttlSeconds, condition: 'absent' });
+  }
+
+  /** A row must not get both lightweight transactions and other writes, so each kind of namespace has its own way to require a session. */
+  private write(key: string, value: Buffer, options: SetOptions): Promise<WriteResult> {
+    return options.condition === 'present' && !this.config.atomic
+      ? this.sessions.replace(key, value, options)
+      : this.sessions.set(key, value, options);
   }
 
   private recordWrite(key: string, value: Buffer): void {

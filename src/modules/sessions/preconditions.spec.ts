@@ -59,11 +59,15 @@ describe('isNotModified', () => {
 });
 
 describe('conditionOf', () => {
-  it('is undefined in a namespace that is not atomic, where preconditions are refused', () => {
+  it('is undefined in a namespace that is not atomic, where compare-and-set is refused', () => {
     expect(conditionOf({}, PLAIN, { canCreate: true })).toBeUndefined();
     const refusal = { problem: 'not_atomic', detail: 'The namespace sessions is not declared atomic' };
-    for (const header of ['if-match', 'if-none-match'])
-      expect(() => conditionOf({ [header]: '*' }, PLAIN, { canCreate: true })).toThrow(
+    for (const headers of [
+      { 'if-match': TAG },
+      { 'if-none-match': '*' },
+      { 'if-match': '*', 'if-none-match': '*' },
+    ])
+      expect(() => conditionOf(headers, PLAIN, { canCreate: true })).toThrow(
         expect.objectContaining(refusal),
       );
   });

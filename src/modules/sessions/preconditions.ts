@@ -32,7 +32,7 @@ export function isNotModified(headers: IncomingHttpHeaders, tag: string): boolea
 
 /**
  * The condition of a write. All writes in an atomic namespace are lightweight transactions, so without preconditions it is
- * `any`. Other namespaces refuse preconditions.
+ * `any`. Other namespaces accept only `If-Match: *`, for PUT and POST.
  */
 export function conditionOf(
   headers: IncomingHttpHeaders,
@@ -42,6 +42,7 @@ export function conditionOf(
   const match = headers['if-match'];
   const noneMatch = headers['if-none-match'];
   if (match === undefined && noneMatch === undefined) return atomic ? 'any' : undefined;
+  if (canCreate && match === '*' && noneMatch === undefined) return 'present';
   if (!atomic) throw new Problem('not_atomic', `The namespace ${name} is not declared atomic`);
   if (match === undefined) {
     if (!canCreate) throw NOT_CREATING;

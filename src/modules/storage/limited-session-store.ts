@@ -4,6 +4,7 @@ import {
   type DeleteOptions,
   type ReadOptions,
   type RenewOptions,
+  type ReplaceOptions,
   type Row,
   type Session,
   SessionStore,
@@ -32,6 +33,10 @@ export class LimitedSessionStore extends SessionStore {
   set(row: Row, value: Buffer, options: SetOptions): Promise<WriteResult> {
     const limit = options.condition ? this.limits.conditional : this.limits.plain;
     return runWithin(limit, () => this.store.set(row, value, options));
+  }
+
+  replace(row: Row, value: Buffer, options: ReplaceOptions): Promise<WriteResult> {
+    return runWithin(this.limits.plain, () => this.store.replace(row, value, options));
   }
 
   renew(row: Row, options: RenewOptions): Promise<WriteResult> {

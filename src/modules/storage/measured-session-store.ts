@@ -6,6 +6,7 @@ import {
   type DeleteOptions,
   type ReadOptions,
   type RenewOptions,
+  type ReplaceOptions,
   type Row,
   type Session,
   SessionStore,
@@ -37,6 +38,10 @@ export class MeasuredSessionStore extends SessionStore {
 
   set(row: Row, value: Buffer, options: SetOptions): Promise<WriteResult> {
     return this.measure(options.condition ? 'set_if' : 'set', () => this.store.set(row, value, options));
+  }
+
+  replace(row: Row, value: Buffer, options: ReplaceOptions): Promise<WriteResult> {
+    return this.measure('set', () => this.store.replace(row, value, options));
   }
 
   renew(row: Row, options: RenewOptions): Promise<WriteResult> {

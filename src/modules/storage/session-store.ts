@@ -49,10 +49,17 @@ export interface RenewOptions extends Omit<SetOptions, 'alsoDelete'> {
   readonly rewrite?: (value: Buffer) => { row: Row; value: Buffer } | undefined;
 }
 
+export interface ReplaceOptions extends Pick<SetOptions, 'ttlSeconds' | 'trace'> {
+  /** The row to write, if the session moves. */
+  readonly target?: Row;
+  /** Returns false for a stored value whose session counts as absent. */
+  readonly isSession?: ValueTest;
+}
+
 /** The outcomes are also values of the label `result` in metrics. */
 export interface WriteResult {
   /**
-   * - `miss`: there is no session to renew. `unmet`: the condition does not hold. Neither writes anything.
+   * - `miss`: there is no session to renew or replace. `unmet`: the condition does not hold. Neither writes anything.
    * - `pending`: the session is deleted in the local datacenter. The delete is repeated until every other one has acknowledged it.
    */
   readonly outcome: 'ok' | 'miss' | 'unmet' | 'pending';
@@ -77,8 +84,14 @@ export const PENDING: WriteResult = { outcome: 'pending' };
 export abstract class SessionStore {
   abstract get(row: Row, options?: ReadOptions): Promise<Session | undefined>;
 
-  /** Stores or replaces a session. */
+  /** Stores a session, whether it exists or not. */
   abstract set(row: Row, value: Buffer, options: SetOptions): Promise<WriteResult>;
+
+  /**
+   * Stores a new value only if the row has one, without a compare-and-set. A concurrent delete wins, so this never undoes a
+   * logout; a concurrent renewal loses (ADR 0023). The outcome is `ok`, `miss`, or `unmet` if `isSession` refuses the value.
+   */
+  abstract replace(row: Row, value: Buffer, options: ReplaceOptions): Promise<WriteResult>;
 
   /**
    * Gives a session a new TTL and returns it. A concurrent write or delete wins over a renewal, so a renewal never undoes

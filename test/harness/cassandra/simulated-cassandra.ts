@@ -16,6 +16,7 @@ const TTL_SECONDS = 86_400;
 /** Keeps the write with the latest timestamp for each row, as Cassandra does. Of two with the same one, the delete wins. */
 export class SimulatedCassandra {
   readonly timeoutMs = 2_450;
+  isOnlyDatacenter = false;
   readonly defaultTable = TABLES[0];
   /** By `rowId`. */
   readonly rows = new Map<string, { value: Buffer | undefined; timestamp: number }>();

@@ -1,10 +1,28 @@
 import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
 import { rowOf } from '../../../../test/harness/stored-sessions.js';
-import { OK, PENDING } from '../session-store.js';
+import { OK, PENDING, rowId } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
+import type { Limits } from './cassandra.service.js';
+import type { StatementRequest } from './statements.js';
 
 const KEY = 'enwiki:MWSession:locked:lock';
 const DAY = { ttlSeconds: 86_400 };
+const VALUE = Buffer.from('value');
+
+describe('CassandraSessionStore.replace', () => {
+  it('wins over 49 renewals that it has not seen', async () => {
+    const cassandra = new SimulatedCassandra();
+    const [store, other] = [cassandra.openStore(), cassandra.openStore()];
+    await other.set(rowOf(KEY), Buffer.from('old'), DAY);
+    cassandra.beforeEach = async ({ statement }) => {
+      if (statement !== 'set') return;
+      cassandra.beforeEach = () => undefined;
+      for (let i = 0; i < 49; i++) await other.renew(rowOf(KEY), DAY);
+    };
+    await store.replace(rowOf(KEY), VALUE, DAY);
+    expect((await store.get(rowOf(KEY)))?.value).toEqual(VALUE);
+  });
+});
 
 describe('CassandraSessionStore.delete', () => {
   let cassandra: SimulatedCassandra;
@@ -58,15 +76,66 @@ describe('CassandraSessionStore.delete', () => {
     }
   });
 
-  it('succeeds if the write time cannot be read', async () => {
-    const store = cassandra.openStore();
-    await store.set(rowOf(KEY), Buffer.from('first'), DAY);
-    cassandra.beforeEach = ({ statement }) => {
-      if (statement.startsWith('get')) throw new StorageError('timeout', 'late');
+  it('wins over 1,000 replacements that it has not seen, although its clock is behind', async () => {
+    const [store, other] = [cassandra.openStore(), cassandra.openStore()];
+    cassandra.rows.set(rowId(rowOf(KEY)), { value: VALUE, timestamp: (Date.now() + 30_000) * 1_000 });
+    cassandra.beforeEach = async ({ statement }) => {
+      if (statement !== 'delete') return;
+      cassandra.beforeEach = () => undefined;
+      for (let i = 0; i < 1_000; i++) expect(await other.replace(rowOf(KEY), VALUE, DAY)).toBe(OK);
     };
-    await store.delete(rowOf(KEY));
-    cassandra.beforeEach = () => undefined;
+    expect(await store.delete(rowOf(KEY))).toBe(OK);
     expect(await store.get(rowOf(KEY))).toBeUndefined();
+  });
+
+  it('wins over a replacement that arrives later, from a process whose clock is ahead', async () => {
+    const store = cassandra.openStore();
+    await store.set(rowOf(KEY), VALUE, DAY);
+    clockOffsetMs = 30_000;
+    const other = cassandra.openStore();
+    cassandra.beforeEach = async ({ statement }) => {
+      if (statement !== 'set') return;
+      cassandra.beforeEach = () => undefined;
+      await store.delete(rowOf(KEY));
+    };
+    await other.replace(rowOf(KEY), VALUE, DAY);
+    expect(await store.get(rowOf(KEY))).toBeUndefined();
+  });
+
+  it.each([true, false])(
+    'deletes but fails if the write time cannot be read; one datacenter: %s',
+    async (isOnly) => {
+      cassandra.isOnlyDatacenter = isOnly;
+      const store = cassandra.openStore();
+      await store.set(rowOf(KEY), VALUE, DAY);
+      cassandra.beforeEach = ({ statement }) => {
+        if (statement.startsWith('get')) throw new StorageError('timeout', 'late');
+      };
+      await expect(store.delete(rowOf(KEY))).rejects.toMatchObject({ kind: 'timeout' });
+      cassandra.beforeEach = () => undefined;
+      expect(await store.get(rowOf(KEY))).toBeUndefined();
+    },
+  );
+
+  it('is pending if only the local write time can be read, and then waits less for the other datacenter', async () => {
+    const store = cassandra.openStore();
+    cassandra.rows.set(rowId(rowOf(KEY)), { value: VALUE, timestamp: (Date.now() + 30_000) * 1_000 });
+    cassandra.beforeEach = ({ statement }) => {
+      if (statement === 'getWriteTimeEverywhere') throw new StorageError('timeout', 'late');
+    };
+    jest.spyOn(performance, 'now').mockReturnValue(0);
+    const run = jest.spyOn(cassandra, 'run') as jest.SpyInstance<unknown, [StatementRequest, Limits]>;
+    for (const key of [KEY, 'other']) expect(await store.delete(rowOf(key))).toBe(PENDING);
+    const reads = run.mock.calls.filter(([{ statement }]) => statement === 'getWriteTimeEverywhere');
+    expect(reads.map(([, { deadline }]) => deadline)).toEqual([980, 300]);
+    expect(await store.get(rowOf(KEY))).toBeUndefined();
+  });
+
+  it('reads only at LOCAL_QUORUM if there is no other datacenter', async () => {
+    cassandra.isOnlyDatacenter = true;
+    const run = jest.spyOn(cassandra, 'run');
+    expect(await cassandra.openStore().delete(rowOf(KEY))).toBe(OK);
+    expect(run.mock.calls.map(([{ statement }]) => statement)).toEqual(['getWriteTime', 'delete']);
   });
 
   it.each([KEY, 'other'])('is pending if the delete of one row is: %s', async (pending) => {

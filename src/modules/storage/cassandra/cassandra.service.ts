@@ -94,6 +94,10 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
     return this.client?.isConnected === true && this.connectedHosts().length === 0;
   }
 
+  get isOnlyDatacenter(): boolean {
+    return this.client?.isOnlyDatacenter ?? false;
+  }
+
   async onModuleInit(): Promise<void> {
     this.connecting = this.connect();
     const waitMs = Math.min(this.settings.connect_timeout_ms, START_STOP_MS);

@@ -71,6 +71,8 @@ describe('PendingDeletes', () => {
   }
 
   const statements = (): string[] => attempts.map(({ statement }) => statement);
+  const keysOf = (name: StatementName): Set<string> =>
+    new Set(attempts.filter(({ statement }) => statement === name).map(({ key }) => key));
 
   async function metric(name: string): Promise<number | Record<string, number>> {
     const { values } = (await register.getSingleMetric(name)!.get()) as {
@@ -111,26 +113,17 @@ describe('PendingDeletes', () => {
       answers = { delete: refuse, ...further };
       expect(await remove()).toMatchObject(result);
       await jest.advanceTimersByTimeAsync(1_000);
-      expect(statements()).toEqual(['delete', ...local, 'delete']);
+      const repeated = result === PENDING ? [] : local;
+      expect(statements()).toEqual(['delete', ...local, ...repeated, 'delete']);
       expect(new Set(attempts.map(({ timestamp }) => timestamp)).size).toBe(1);
     });
 
-    it('waits less for a datacenter that was silent before', async () => {
+    it('leaves a fifth of the time for the local datacenter if another one is silent', async () => {
       answers = { delete: hang };
-      const first = remove('first');
+      const result = remove();
       await jest.advanceTimersByTimeAsync(2_000);
-      expect(await first).toBe(PENDING);
+      expect(await result).toBe(PENDING);
       expect(attempts[1]).toMatchObject({ statement: 'deleteLocally', timeoutMs: 500 });
-      void remove('second');
-      await jest.advanceTimersByTimeAsync(300);
-      expect(attempts.slice(2)).toMatchObject([
-        { statement: 'delete', timeoutMs: 300 },
-        { statement: 'deleteLocally', timeoutMs: 2_200 },
-      ]);
-      answers = {};
-      await jest.advanceTimersByTimeAsync(20_000);
-      await remove('third');
-      expect(attempts.at(-1)).toMatchObject({ timeoutMs: 2_000 });
     });
 
     it.each([new TypeError('a bug'), new StorageError('too_large', 'too large')])(
@@ -149,28 +142,27 @@ describe('PendingDeletes', () => {
         .filter(({ statement, key, atMs }) => statement === 'delete' && key === KEY && atMs > fromMs)
         .map(({ atMs }) => Math.round(atMs - fromMs));
 
-    it('is repeated with increasing delays, and soon after another delete has succeeded', async () => {
+    it('is repeated each second', async () => {
       await remove();
       const start = performance.now();
-      await jest.advanceTimersByTimeAsync(56_000);
-      expect(repeats(start)).toEqual([1_000, 3_000, 7_000, 15_000, 25_000, 35_000, 45_000, 55_000]);
-      answers = {};
-      await remove('another');
-      await jest.advanceTimersByTimeAsync(1_000);
-      expect(repeats(start + 56_000)).toEqual([1_000]);
-      expect(await metric('kask_pending_deletes')).toBe(0);
+      await jest.advanceTimersByTimeAsync(3_500);
+      expect(repeats(start)).toEqual([1_000, 2_000, 3_000]);
     });
 
-    it('is not repeated more often than once a second while other deletes succeed', async () => {
-      await remove();
-      const start = performance.now();
-      answers = { delete: (attempt) => (attempt.key === KEY ? refuse : succeed)(attempt) };
-      for (let i = 0; i < 100; i++) {
-        await remove(`other${i}`);
-        await jest.advanceTimersByTimeAsync(100);
-      }
-      expect(repeats(start).length).toBeGreaterThan(4);
-      expect(repeats(start).length).toBeLessThanOrEqual(10);
+    it.each([
+      ['refuses', refuse],
+      ['is silent', hang],
+    ])('takes effect locally as soon as it can, while the other datacenter %s', async (_, answer) => {
+      answers = { delete: refuse, deleteLocally: late };
+      for (let i = 0; i < 200; i++) await remove(`key${i}`);
+      await jest.advanceTimersByTimeAsync(60_000);
+      answers = { delete: answer };
+      attempts = [];
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(keysOf('deleteLocally').size).toBe(200);
+      attempts = [];
+      await jest.advanceTimersByTimeAsync(60_000);
+      expect([keysOf('deleteLocally').size, await metric('kask_pending_deletes')]).toEqual([0, 200]);
     });
 
     it('is repeated alone first, and then with 64 others at a time', async () => {
@@ -195,7 +187,10 @@ describe('PendingDeletes', () => {
     it('does not block others if its replicas stay down', async () => {
       for (const key of ['down', 'up']) await remove(key);
       answers = { delete: (attempt) => (attempt.key === 'down' ? refuse : succeed)(attempt) };
-      await jest.advanceTimersByTimeAsync(10_000);
+      for (let i = 0; i < 100; i++) {
+        await remove(`succeeds${i}`);
+        await jest.advanceTimersByTimeAsync(100);
+      }
       expect(await metric('kask_pending_deletes')).toBe(1);
     });
 
@@ -272,6 +267,18 @@ describe('PendingDeletes', () => {
       await deletes.onApplicationShutdown();
       expect(await metric('kask_pending_deletes_total')).toEqual({ remembered: 100, done: 100, dropped: 0 });
       expect(logs.at(-2)).toMatchObject({ msg: 'trying pending deletes a last time', pending: 100 });
+    });
+
+    it('deletes locally what has failed there, although the other datacenter is silent', async () => {
+      answers = { delete: refuse, deleteLocally: late };
+      for (let i = 0; i < 100; i++) await remove(`key${i}`);
+      answers = { delete: hang };
+      attempts = [];
+      const ended = deletes.onApplicationShutdown();
+      await jest.advanceTimersByTimeAsync(100);
+      await ended;
+      expect(keysOf('deleteLocally').size).toBe(100);
+      expect(logs.at(-1)).toMatchObject({ level: 'error', pending: 100, not_deleted_locally: 0 });
     });
 
     it.each([

@@ -9,15 +9,12 @@ import { OK, PENDING, type Row, rowId, type WriteResult } from '../session-store
 import { StorageError } from '../storage-error.js';
 import { isMissingGrant } from './cassandra-errors.js';
 import { CassandraService, type Limits, type RunOptions } from './cassandra.service.js';
-import type { StatementRequest } from './statements.js';
 
 /** Share of the time limit in which all datacenters can acknowledge a delete. The rest is for the local one alone. */
 const EACH_DATACENTER_SHARE = 0.8;
-/** Shorter limit while a datacenter is silent. The others acknowledge within this time. */
-const EACH_DATACENTER_SUSPECT_MS = 300;
 
-const MIN_RETRY_MS = 1_000;
-const MAX_RETRY_MS = 10_000;
+/** The pause between two rounds of attempts. A round that fails costs few statements, so there is no backoff. */
+const RETRY_MS = 1_000;
 const MAX_CONCURRENT = 64;
 /** Both limits together keep the heap that pending deletes use below 40 MB. The second one counts the characters of keys. */
 const MAX_PENDING = 100_000;
@@ -30,6 +27,8 @@ const MAX_SHUTDOWN_SHARE = 0.25;
 interface DeleteOptions extends Limits {
   /** Microseconds since the epoch. All attempts use it, so that none of them deletes a later write. */
   readonly timestamp: number;
+  /** Why the write time is not known for every datacenter. The delete is then pending without an attempt to reach them all. */
+  readonly readError?: StorageError;
 }
 
 interface PendingDelete {
@@ -37,6 +36,7 @@ interface PendingDelete {
   readonly timestamp: number;
   /** The time of the first failure, of `performance.now()`. */
   readonly since: number;
+  isDeletedLocally: boolean;
 }
 
 /**
@@ -49,9 +49,7 @@ export class PendingDeletes implements OnApplicationShutdown {
   private readonly pending = new Map<string, PendingDelete>();
   private keyCharacters = 0;
   private readonly shutdownMs: number;
-  /** The last attempt timed out: a datacenter is silent, and Cassandra has not noticed it yet. */
-  private isSilent = false;
-  private failedRounds = 0;
+  private rounds = 0;
   private timer: NodeJS.Timeout | undefined;
   private isRetrying = false;
   private isStopped = false;
@@ -79,22 +77,19 @@ export class PendingDeletes implements OnApplicationShutdown {
   }
 
   /** Rejects if the local datacenter does not acknowledge the delete either. The delete is repeated in that case too. */
-  async delete(row: Row, { timestamp, deadline, trace }: DeleteOptions): Promise<WriteResult> {
-    const request = { row, timestamp };
+  async delete(row: Row, { timestamp, readError, deadline, trace }: DeleteOptions): Promise<WriteResult> {
     const start = performance.now();
-    const shareMs = (deadline - start) * EACH_DATACENTER_SHARE;
-    const isSuspect = this.isSilent && this.pending.size > 0;
-    const timeoutMs = isSuspect ? Math.min(shareMs, EACH_DATACENTER_SUSPECT_MS) : shareMs;
+    const eachDeadline = start + (deadline - start) * EACH_DATACENTER_SHARE;
     try {
-      await this.cassandra.run({ statement: 'delete', ...request }, { deadline: start + timeoutMs, trace });
+      if (isWorthRepeating(readError)) throw readError;
+      await this.cassandra.run({ statement: 'delete', row, timestamp }, { deadline: eachDeadline, trace });
     } catch (error) {
       if (!isWorthRepeating(error)) throw error;
-      this.add(row, timestamp, error);
-      await this.deleteLocally(request, { deadline, trace });
+      await this.deleteLocally(this.add(row, timestamp, error), { deadline, trace });
       return PENDING;
     }
     this.acknowledge(row, timestamp);
-    return OK;
+    return readError ? PENDING : OK;
   }
 
   /** Nest closes the connections to Cassandra after this, because this class depends on them. */
@@ -108,16 +103,16 @@ export class PendingDeletes implements OnApplicationShutdown {
     this.logger.error({
       msg: 'ending with deletes that not every datacenter has acknowledged',
       pending: this.pending.size,
+      not_deleted_locally: this.notDeletedLocally().length,
       reason: this.lastReason,
     });
   }
 
-  private async deleteLocally(
-    request: Pick<StatementRequest, 'row' | 'timestamp'>,
-    options: RunOptions,
-  ): Promise<void> {
+  private async deleteLocally(entry: PendingDelete, options?: RunOptions): Promise<void> {
+    const request = { row: entry.row, timestamp: entry.timestamp };
     try {
       await this.cassandra.run({ statement: 'deleteLocally', ...request }, options);
+      entry.isDeletedLocally = true;
     } catch (error) {
       // Cassandra refuses a delete without a quorum before it writes. At consistency level ONE it deletes at every replica that is up.
       if (isWorthRepeating(error) && error.kind === 'unavailable')
@@ -127,26 +122,26 @@ export class PendingDeletes implements OnApplicationShutdown {
   }
 
   /** A later delete of the same row replaces the earlier one, and keeps its age. */
-  private add({ table, key }: Row, timestamp: number, error: StorageError): void {
-    this.recordFailure(error);
+  private add({ table, key }: Row, timestamp: number, error: StorageError): PendingDelete {
+    this.lastReason = error.reason;
     // A copy, because an encrypted row also keeps its session key.
     const row = { table, key };
-    const id = rowId(row);
-    const previous = this.pending.get(id);
-    if (previous && previous.timestamp > timestamp) return;
-    this.pending.set(id, { row, timestamp, since: previous?.since ?? performance.now() });
-    if (previous) return;
+    const previous = this.pending.get(rowId(row));
+    if (previous && previous.timestamp > timestamp) return previous;
+    const entry = { row, timestamp, since: previous?.since ?? performance.now(), isDeletedLocally: false };
+    this.pending.set(rowId(row), entry);
+    if (previous) return entry;
     this.events.inc({ event: 'remembered' });
     this.keyCharacters += key.length;
     while (this.pending.size > MAX_PENDING || this.keyCharacters > MAX_KEY_CHARACTERS) this.dropOldest();
-    if (this.pending.size > 1) return;
+    if (this.pending.size > 1) return entry;
     this.remindedAt = performance.now();
     this.logger.warn({
       msg: 'a delete is pending until every datacenter acknowledges it',
       reason: this.lastReason,
     });
-    this.failedRounds = 0;
-    this.schedule(MIN_RETRY_MS);
+    this.schedule();
+    return entry;
   }
 
   private dropOldest(): void {
@@ -162,14 +157,9 @@ export class PendingDeletes implements OnApplicationShutdown {
     });
   }
 
-  /** After one success, the other pending deletes may succeed too. */
   private acknowledge(row: Row, timestamp: number): void {
-    this.isSilent = false;
     const entry = this.pending.get(rowId(row));
     if (entry && entry.timestamp <= timestamp) this.remove(entry);
-    if (this.pending.size === 0 || this.failedRounds === 0) return;
-    this.failedRounds = 0;
-    this.schedule(MIN_RETRY_MS);
   }
 
   private remove({ row }: PendingDelete): void {
@@ -185,51 +175,54 @@ export class PendingDeletes implements OnApplicationShutdown {
     this.keyCharacters -= row.key.length;
   }
 
-  private schedule(delayMs: number): void {
-    clearTimeout(this.timer);
-    if (!this.isStopped && !this.isRetrying)
-      this.timer = setTimeout(() => void this.runRound(), delayMs).unref();
+  private schedule(): void {
+    if (this.isStopped || this.isRetrying) return;
+    this.timer = setTimeout(() => void this.runRound(), RETRY_MS).unref();
   }
 
-  /** Repeats one delete alone, a different one each round because keys have different replicas. If it succeeds, repeats all. */
   private async runRound(): Promise<void> {
     this.remind();
     this.isRetrying = true;
-    const entries = [...this.pending.values()];
-    const isBack = await this.repeat(entries[this.failedRounds % entries.length] as PendingDelete);
-    this.failedRounds = isBack ? 0 : this.failedRounds + 1;
-    if (isBack) await this.repeatAll();
+    await this.repeatAll();
     this.isRetrying = false;
-    if (this.pending.size > 0) this.schedule(Math.min(MIN_RETRY_MS * 2 ** this.failedRounds, MAX_RETRY_MS));
+    this.rounds++;
+    if (this.pending.size > 0) this.schedule();
   }
 
-  /** Stops when a whole group fails, except at shutdown. */
+  /** The local datacenter comes first, so that a logout does not wait there for the return of another one. */
   private async repeatAll(): Promise<void> {
-    const entries = [...this.pending.values()];
-    for (let i = 0; i < entries.length; i += MAX_CONCURRENT) {
-      const group = entries.slice(i, i + MAX_CONCURRENT);
-      const results = await Promise.all(group.map((entry) => this.repeat(entry)));
-      if (!this.isStopped && !results.includes(true)) return;
-    }
-  }
-
-  /** Resolves with whether every datacenter has acknowledged the delete. */
-  private async repeat(entry: PendingDelete): Promise<boolean> {
-    const { row, timestamp } = entry;
-    try {
+    await this.repeat(this.notDeletedLocally(), (entry) => this.deleteLocally(entry));
+    await this.repeat([...this.pending.values()], async ({ row, timestamp }) => {
       await this.cassandra.run({ statement: 'delete', row, timestamp });
-    } catch (error) {
-      this.recordFailure(error);
-      return false;
-    }
-    this.isSilent = false;
-    if (this.pending.get(rowId(row)) === entry) this.remove(entry);
-    return true;
+      this.acknowledge(row, timestamp);
+    });
   }
 
-  private recordFailure(error: unknown): void {
-    this.isSilent = error instanceof StorageError && error.kind === 'timeout';
-    this.lastReason = error instanceof StorageError ? error.reason : stackWithoutMessage(error);
+  /**
+   * Tries one delete alone, a different one each round because keys have different replicas, and then the others in groups. Stops
+   * when a whole group fails. At shutdown, it tries all.
+   */
+  private async repeat(
+    entries: PendingDelete[],
+    attempt: (entry: PendingDelete) => Promise<void>,
+  ): Promise<void> {
+    const groups =
+      this.isStopped || entries.length === 0 ? [] : [entries.splice(this.rounds % entries.length, 1)];
+    for (let i = 0; i < entries.length; i += MAX_CONCURRENT)
+      groups.push(entries.slice(i, i + MAX_CONCURRENT));
+    for (const group of groups) {
+      const results = await Promise.allSettled(group.map(attempt));
+      const errors = results.flatMap((result) =>
+        result.status === 'rejected' ? [result.reason as unknown] : [],
+      );
+      for (const error of errors)
+        this.lastReason = error instanceof StorageError ? error.reason : stackWithoutMessage(error);
+      if (errors.length === group.length && !this.isStopped) return;
+    }
+  }
+
+  private notDeletedLocally(): PendingDelete[] {
+    return [...this.pending.values()].filter(({ isDeletedLocally }) => !isDeletedLocally);
   }
 
   private remind(): void {

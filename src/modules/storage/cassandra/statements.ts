@@ -5,6 +5,7 @@ export const STATEMENT_NAMES = [
   'get',
   'getWritten',
   'getWriteTime',
+  'getWriteTimeEverywhere',
   'set',
   'delete',
   'deleteLocally',
@@ -96,6 +97,7 @@ export function isAnswerTo(
  * - Reads and writes at LOCAL_QUORUM share at least one replica in the local datacenter, so a user reads what they wrote.
  * - Deletes at EACH_QUORUM take effect in every datacenter before the logout is answered. Cassandra refuses them while a
  *   datacenter has no quorum. The same delete at LOCAL_QUORUM or ONE then still goes to every replica that is up.
+ *   A delete first reads the write time at the same level, to be later than every acknowledged write.
  *
  * The TTL is a bound value. In the text, each TTL would need a prepared statement of its own.
  */
@@ -103,6 +105,11 @@ function sessionStatements(table: string): Record<StatementName, Template> {
   const name = qualified(parseTable(table));
   const { one, localQuorum, eachQuorum } = types.consistencies;
   const remove = `DELETE FROM ${name} WHERE key = ?`;
+  const writeTime = {
+    cql: `SELECT key, WRITETIME(value) AS written FROM ${name} WHERE key = ?`,
+    columns: ['key', 'written'],
+    readRow: readWriteTime,
+  };
   return {
     get: {
       cql: `SELECT key, value, TTL(value) AS ttl FROM ${name} WHERE key = ?`,
@@ -119,12 +126,8 @@ function sessionStatements(table: string): Record<StatementName, Template> {
         return session && { ...session, ...readWriteTime(row) };
       },
     },
-    getWriteTime: {
-      cql: `SELECT key, WRITETIME(value) AS written FROM ${name} WHERE key = ?`,
-      consistency: localQuorum,
-      columns: ['key', 'written'],
-      readRow: readWriteTime,
-    },
+    getWriteTime: { ...writeTime, consistency: localQuorum },
+    getWriteTimeEverywhere: { ...writeTime, consistency: eachQuorum },
     set: { cql: `INSERT INTO ${name} (key, value) VALUES (?, ?) USING TTL ?`, consistency: localQuorum },
     delete: { cql: remove, consistency: eachQuorum },
     deleteLocally: { cql: remove, consistency: localQuorum },

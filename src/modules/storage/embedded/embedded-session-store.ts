@@ -11,6 +11,7 @@ import {
   OK,
   PROBE_KEY,
   type RenewOptions,
+  type ReplaceOptions,
   type Row,
   type Session,
   SessionStore,
@@ -72,6 +73,18 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
       batch.space.reserveForValue(value.length);
       batch.set(key, value, ttlSeconds);
       for (const each of alsoDelete) batch.delete(rowKey(each));
+      return OK;
+    });
+  }
+
+  replace(row: Row, value: Buffer, options: ReplaceOptions): Promise<WriteResult> {
+    const { ttlSeconds, target = row, isSession } = options;
+    return this.write((batch) => {
+      const stored = batch.get(rowKey(row));
+      if (!stored) return MISS;
+      if (isSession?.(stored) === false) return UNMET;
+      batch.space.reserveForValue(value.length);
+      batch.set(rowKey(target), value, ttlSeconds);
       return OK;
     });
   }

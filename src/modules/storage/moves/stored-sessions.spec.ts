@@ -114,6 +114,17 @@ describe('StoredSessions', () => {
       expect(await get(open(place))).toBe('old');
     });
 
+    it('moves a session when it is replaced after `until`, and shows all processes the last value', async () => {
+      const { previous, ...place } = places;
+      const [early, late] = [openEarly(places), open(places)];
+      await set(open(previous!), 'old');
+      for (const [i, writer] of [early, late, early, late].entries()) {
+        await writer.replace(KEY, Buffer.from(`${i}`), DAY);
+        for (const reader of [early, late]) expect(await get(reader)).toBe(`${i}`);
+        expect(await get(open(place))).toBe(i === 0 ? undefined : `${i}`);
+      }
+    });
+
     it('keeps a write that happens during a renewal', async () => {
       const [early, late] = [openEarly(places), open(places)];
       await set(early, 'old');
@@ -142,14 +153,15 @@ describe('StoredSessions', () => {
       expect(await get(late)).toBe('new');
     });
 
-    it('never undoes a delete by a renewal', async () => {
-      const sessions = open(places);
+    it('never undoes a delete by a renewal or a replacement', async () => {
+      const [early, sessions] = [openEarly(places), open(places)];
       const before = open(places.previous!);
       cassandra.beforeEach = () => sleep(Math.random() * 5);
       const race = async (key: string): Promise<void> => {
         await set(before, 'one', key);
         const renew = () => sessions.renew(key, DAY);
-        await Promise.all([renew(), sessions.delete(key), renew()]);
+        const replace = (each: StoredSessions) => each.replace(key, Buffer.from('two'), DAY);
+        await Promise.all([renew(), replace(early), sessions.delete(key), replace(sessions), renew()]);
         expect(await get(sessions, key)).toBeUndefined();
       };
       await Promise.all(Array.from({ length: 100 }, (_, i) => race(`${KEY}${i}`)));

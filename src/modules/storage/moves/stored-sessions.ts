@@ -13,6 +13,7 @@ import {
   type Session,
   type SessionStore,
   type SetOptions,
+  UNMET,
   type WriteResult,
 } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
@@ -83,6 +84,16 @@ export class StoredSessions {
     return this.withTimeLimit(rows, write());
   }
 
+  /** Writes only if the session exists, and never undoes a delete (ADR 0023). The outcome is `ok` or `unmet`. */
+  replace(
+    key: string,
+    value: Buffer,
+    options: Pick<SetOptions, 'ttlSeconds' | 'trace'>,
+  ): Promise<WriteResult> {
+    const rows = rowsOf(key, this.places);
+    return this.withTimeLimit(rows, this.replaceIn(rows, value, options));
+  }
+
   renew(key: string, { ttlSeconds, condition, trace }: RenewOptions): Promise<WriteResult> {
     if (condition)
       return this.writeIf(key, condition, (row, condition) =>
@@ -125,6 +136,30 @@ export class StoredSessions {
       if (stored) return this.decryptSession(row, stored);
     }
     return undefined;
+  }
+
+  /** Moves the session to the row for writes, unless it is in a newer one. */
+  private async replaceIn(
+    rows: readonly SessionRow[],
+    value: Buffer,
+    { ttlSeconds, trace }: RenewOptions,
+  ): Promise<WriteResult> {
+    const written = writtenIndex(rows);
+    for (const [i, row] of rows.entries()) {
+      const index = Math.min(i, written);
+      const target = rows[index]!;
+      const isSession = (stored: Buffer): boolean => isReadable(stored, row);
+      const result = await this.store.replace(row, target.encrypt(value), {
+        ttlSeconds,
+        trace,
+        target,
+        isSession,
+      });
+      if (result.outcome === 'miss') continue;
+      if (result.outcome === 'ok') await this.limitTtl(rows.slice(index + 1), { ttlSeconds, trace });
+      return result;
+    }
+    return UNMET;
   }
 
   /**
@@ -216,6 +251,17 @@ export class StoredSessions {
 function writtenIndex(rows: readonly SessionRow[], time = Date.now()): number {
   const newest = rows.findIndex(({ writtenFrom }) => writtenFrom <= time);
   return newest === -1 ? rows.length - 1 : newest;
+}
+
+/** Whether any process can decrypt the value. Another one may have a key that this one does not know. */
+function isReadable(stored: Buffer, row: SessionRow): boolean {
+  try {
+    row.decrypt(stored);
+    return true;
+  } catch (error) {
+    if (error instanceof DecryptionError) return error.reason === 'unknown_key';
+    throw error;
+  }
 }
 
 /** Returns undefined for a value that cannot be decrypted: the renewal then leaves it as it is. */
