@@ -8,6 +8,7 @@ import {
   type Cluster,
   clockFindings,
   clusterFindings,
+  commitLogFindings,
   readCluster,
   schemaSummary,
 } from './doctor/cluster.js';
@@ -45,6 +46,7 @@ export const CHECKS: readonly Check[] = [
   { name: 'schema', storage: 'cassandra', run: schemaSummary },
   { name: 'sessions', storage: 'cassandra', run: sessionFindings },
   { name: 'clock', storage: 'cassandra', run: clockFindings },
+  { name: 'commit log', storage: 'cassandra', run: commitLogFindings },
 ];
 
 /** Checks everything that a service with these settings needs. */

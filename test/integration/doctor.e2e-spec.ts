@@ -66,6 +66,7 @@ describe('kask doctor', () => {
       `dns ${hosts[0]}`,
       `node ${hosts[0]}`,
       `table "${keyspace.name}"."values"`,
+      'commit log',
     ])
       expect(stdout).toContain(`ok    ${what}: `);
     for (const what of ['write at LOCAL_QUORUM', 'read at LOCAL_QUORUM', 'delete at EACH_QUORUM', 'clock'])

@@ -22,7 +22,7 @@ import { schemaFindings } from '../schema-findings.js';
 import { fail, type Finding, ok, warn } from '../terminal.js';
 
 const READ_TIMEOUT_MS = 10_000;
-const CLOCK_TIMEOUT_MS = 2_000;
+const NODE_TIMEOUT_MS = 2_000;
 /** Per node. The first one is slow, because its code is not compiled yet. */
 const CLOCK_READINGS = 3;
 
@@ -31,6 +31,8 @@ export interface Cluster {
   schema?: LiveSchema;
   /** How far our clock is ahead of the nodes in our datacenter; missing if no node answered quickly. */
   offsetMs?: number;
+  /** `commitlog_sync` of each node in our datacenter; undefined if the role may not read it. */
+  commitLogSyncs?: (string | undefined)[];
   error?: unknown;
 }
 
@@ -43,7 +45,8 @@ export async function readCluster(settings: Settings): Promise<Cluster> {
       .values()
       .filter((host) => host.isUp() && (!local_dc || host.datacenter === local_dc));
     const offsets = await Promise.all(hosts.map((host) => offsetTo(client, host)));
-    return { schema: await readLiveSchema(client, tables), offsetMs: medianOffset(offsets) };
+    const commitLogSyncs = await Promise.all(hosts.map((host) => commitLogSyncOf(client, host)));
+    return { schema: await readLiveSchema(client, tables), offsetMs: medianOffset(offsets), commitLogSyncs };
   });
   const reason = `no answer within ${READ_TIMEOUT_MS / 1000} s`;
   return withTimeout<Cluster>(read, READ_TIMEOUT_MS, reason).catch((error: unknown) => ({ error }));
@@ -51,10 +54,16 @@ export async function readCluster(settings: Settings): Promise<Cluster> {
 
 async function offsetTo(client: Client, host: Host): Promise<number | undefined> {
   const query = async (cql: string) =>
-    (await client.execute(cql, [], { host, readTimeout: CLOCK_TIMEOUT_MS })).first();
+    (await client.execute(cql, [], { host, readTimeout: NODE_TIMEOUT_MS })).first();
   let offset: number | undefined;
   for (let i = 0; i < CLOCK_READINGS; i++) offset = (await clockOffset(query)) ?? offset;
   return offset;
+}
+
+async function commitLogSyncOf(client: Client, host: Host): Promise<string | undefined> {
+  const cql = "SELECT value FROM system_views.settings WHERE name = 'commitlog_sync'";
+  const result = await client.execute(cql, [], { host, readTimeout: NODE_TIMEOUT_MS }).catch(() => undefined);
+  return result?.first()?.value as string | undefined;
 }
 
 export async function clusterFindings(
@@ -93,4 +102,18 @@ export async function clockFindings(_settings: Settings, cluster: Promise<Cluste
   if (state === 'ok') return [ok('clock', found)];
   const fix = 'synchronize the clock of this machine (see chronyc tracking), or those of the nodes';
   return [(state === 'warning' ? warn : fail)('clock', found, fix)];
+}
+
+/** With `periodic`, a node acknowledges a delete before it is on disk. */
+export async function commitLogFindings(_settings: Settings, cluster: Promise<Cluster>): Promise<Finding[]> {
+  const { commitLogSyncs: modes = [] } = await cluster;
+  if (modes.length === 0) return [];
+  if (modes.every((mode) => mode === 'batch' || mode === 'group'))
+    return [ok('commit log', 'logouts are on disk when they are acknowledged')];
+  const found = modes.includes('periodic')
+    ? 'commitlog_sync is periodic'
+    : 'commitlog_sync cannot be read, and its default is periodic';
+  const fix =
+    'after a crash of several nodes, run nodetool repair before clients return; or set commitlog_sync: batch';
+  return [warn('commit log', `${found}: a node that crashes forgets its last logouts`, fix)];
 }
