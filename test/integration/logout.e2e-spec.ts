@@ -78,6 +78,20 @@ describe('a logout while the other datacenter is down', () => {
     await there.stop();
   });
 
+  it('is confirmed only if it holds, when Cassandra pauses and the clock of the writer is ahead', async () => {
+    const timestamp = (Date.now() + 30_000) * 1_000;
+    await cluster.execute(
+      `INSERT INTO sessions."values" (key, value) VALUES ('enwiki:MWSession:ahead', 0x00) USING TIMESTAMP ${timestamp}`,
+    );
+    cluster.freeze(eqiad);
+    const { answer } = await remove('ahead').finally(() => cluster.thaw(eqiad));
+    expect(answer.status).toBe(504);
+    await eventually(async () => expect(await pendingDeletes()).toBe(0), 60_000);
+    expect(await get(here, 'ahead')).toBe(200);
+    await eventually(async () => expect((await remove('ahead')).answer.status).toBe(204), 60_000);
+    expect(await get(here, 'ahead')).toBe(404);
+  });
+
   it('takes effect in this datacenter at once', async () => {
     for (const name of ['silent', 'hurried', 'refused']) expect(await post(name)).toBe(201);
     await cluster.kill(codfw);
@@ -89,6 +103,21 @@ describe('a logout while the other datacenter is down', () => {
     expect(await pendingDeletes()).toBe(2);
     await eventually(async () => expect(await expectPending('refused')).toBeLessThan(SUSPECTED_MS), 60_000);
     expect(await pendingDeletes()).toBe(3);
+  });
+
+  it('takes effect when this datacenter returns from an outage of its own', async () => {
+    expect(await post('interrupted')).toBe(201);
+    await cluster.kill(eqiad);
+    expect((await remove('interrupted')).answer.status).toBeGreaterThanOrEqual(503);
+    await cluster.restart(eqiad);
+    await eventually(async () => expect(await get(here, 'interrupted')).toBe(404), 60_000);
+  });
+
+  it('accepts writes that require a session, and refuses them after a logout', async () => {
+    const update = async (name: string): Promise<number> =>
+      (await request(url(here, name)).put('').set('If-Match', '*').send('Bob')).status;
+    expect(await post('kept')).toBe(201);
+    expect([await update('kept'), await update('silent')]).toEqual([201, 412]);
   });
 
   it('does not delete a later write', async () => expect(await post('refused')).toBe(201));

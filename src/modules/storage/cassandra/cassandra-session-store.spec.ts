@@ -131,6 +131,19 @@ describe('CassandraSessionStore.delete', () => {
     expect(await store.get(rowOf(KEY))).toBeUndefined();
   });
 
+  it('wins over a write from a clock that is ahead, which only the other datacenter has', async () => {
+    cassandra.rows.set(rowId(rowOf(KEY)), { value: VALUE, timestamp: (Date.now() + 30_000) * 1_000 });
+    const run = cassandra.run.bind(cassandra);
+    jest
+      .spyOn(cassandra, 'run')
+      .mockImplementation(async (request) =>
+        request.statement === 'getWriteTime' ? undefined : run(request),
+      );
+    const store = cassandra.openStore();
+    expect(await store.delete(rowOf(KEY))).toBe(OK);
+    expect(await store.get(rowOf(KEY))).toBeUndefined();
+  });
+
   it('reads only at LOCAL_QUORUM if there is no other datacenter', async () => {
     cassandra.isOnlyDatacenter = true;
     const run = jest.spyOn(cassandra, 'run');
