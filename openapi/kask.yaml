@@ -457,8 +457,10 @@ components:
       name: If-Match
       in: header
       description: >-
-        Entity tags, or `*` for any value (RFC 9110 section 13.1.1). The stored value must have one of the tags. Writes accept
-        this header only if the namespace of the key is `atomic`, and not together with If-None-Match.
+        Entity tags, or `*` for any value (RFC 9110 section 13.1.1). The stored value must have one of the tags. POST and
+        PUT accept `*` in every namespace: such a write never restores a session after its DELETE got 204, or 202 in that
+        datacenter. Send it with each write of a session that was read before. Other writes with this header need an `atomic`
+        namespace. No write accepts it together with If-None-Match.
       schema:
         type: string
         pattern: '^(\*|(W/)?"[!#-~]*"( *, *(W/)?"[!#-~]*")*)$'
@@ -560,7 +562,8 @@ components:
         Kask-TTL:
           $ref: '#/components/headers/KaskTtl'
     Deleted:
-      description: The key has no value any more
+      description: >-
+        The key has no value in any datacenter. Renewals and writes with `If-Match: *` do not restore it; other writes do.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
@@ -682,8 +685,8 @@ components:
                     enum: ['Bad request']
     BadWrite:
       description: >-
-        The request is invalid; `detail` contains the reason. With `not_atomic`, the request has a precondition, but the
-        namespace of the key is not declared `atomic` in the configuration.
+        The request is invalid; `detail` contains the reason. With `not_atomic`, the precondition of the request needs
+        a namespace that is declared `atomic` in the configuration.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
@@ -791,7 +794,7 @@ components:
     PreconditionFailed:
       description: >-
         The stored value does not meet the precondition in If-Match or If-None-Match, and has not changed. Before another
-        write, read the value again.
+        write, read the value again. With `If-Match: *`, the session has ended: drop the write.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
@@ -924,8 +927,8 @@ components:
                     enum: ['Service unavailable']
     GatewayTimeout:
       description: >-
-        The storage did not respond in time. A write or delete may still have taken effect. Repeat a conditional write until it
-        gets another answer: a read alone may not show it yet. A plain write that is repeated later can undo a logout.
+        The storage did not respond in time. A write or delete may still have taken effect. Repeat a delete or a conditional
+        write until it gets another answer: a read alone may not show it yet. A repeated write without `If-Match` can undo a logout.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'

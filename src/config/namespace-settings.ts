@@ -78,7 +78,7 @@ export class NamespaceSettings {
   @WholeNumber({ min: 0, max: 2048 })
   max_concurrent = 0;
 
-  /** Whether writes can have preconditions. Needs a table of its own. Must be the same in every process. */
+  /** Whether writes can compare and set values. Not for logins. Needs a table of its own. Must be the same in every process. */
   @Flag()
   atomic = false;
 }

@@ -10,7 +10,11 @@ export const PROBLEM_TYPES = 'https://www.mediawiki.org/wiki/Kask/errors/';
  */
 export const PROBLEMS = {
   bad_request: { status: 400, title: 'Bad request', detail: 'The request was incorrect or malformed' },
-  not_atomic: { status: 400, title: 'Not atomic', detail: 'The namespace does not support preconditions' },
+  not_atomic: {
+    status: 400,
+    title: 'Not atomic',
+    detail: 'The namespace does not support this precondition',
+  },
   not_authorized: { status: 401, title: 'Not authorized', detail: 'Unable to authorize request' },
   forbidden: { status: 403, title: 'Forbidden', detail: 'This client does not have the required permission' },
   not_found: { status: 404, title: 'Not found', detail: 'The value you requested was not found' },

@@ -281,7 +281,7 @@ groups:
 
   - name: kask-logouts
     rules:
-      # MediaWiki ignores failed logouts, so only this alert reports them. Pending logouts get 202 and have their own alerts.
+      # Without our extension, MediaWiki ignores failed logouts, so only this alert reports them. Pending logouts get 202 and have their own alerts.
       - alert: KaskLogoutsFail
         expr: |
           sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", method="DELETE", code=~"499|5.."}[10m]))
