@@ -59,7 +59,7 @@ export class MediaWiki {
   readonly id = 'testwiki';
   readonly admin = { name: 'Ada', password: 'correct horse battery staple' };
   url = '';
-  private server: ChildProcess | undefined;
+  private readonly servers: ChildProcess[] = [];
   private readonly guardian: Guardian;
 
   private constructor(
@@ -84,23 +84,27 @@ export class MediaWiki {
     await this.stop();
     for (const name of LOGS) rmSync(path.join(this.directory, name), { force: true });
     this.configure(settings);
+    this.url = await this.addServer();
+  }
+
+  /** Starts one more server and returns its origin. Each server handles one request at a time. */
+  async addServer(): Promise<string> {
     // Worker processes would survive a killed server.
     const server = spawn(this.release.php, ['-S', '127.0.0.1:0', '-t', this.release.directory], {
       env: { ...process.env, ...this.environment() },
       stdio: ['ignore', 'ignore', 'pipe'],
     });
-    this.server = server;
-    this.guardian.watch([server.pid as number]);
-    this.url = await originOf(server).catch(async (error: unknown) => {
+    this.servers.push(server);
+    this.guardian.watch(this.servers.map(({ pid }) => pid as number));
+    return originOf(server).catch(async (error: unknown) => {
       await this.stop();
       throw error;
     });
   }
 
   async stop(): Promise<void> {
-    const server = this.server;
-    this.server = undefined;
-    if (server?.exitCode === null && server.signalCode === null) {
+    for (const server of this.servers.splice(0)) {
+      if (server.exitCode !== null || server.signalCode !== null) continue;
       server.kill('SIGKILL');
       await once(server, 'exit');
     }
@@ -127,7 +131,7 @@ export class MediaWiki {
 
   /** Runs shell commands in the directory of MediaWiki and returns their output. */
   async runCommands(script: string): Promise<string> {
-    const commands = `php() { ${this.release.php} "$@"; }\n${script}`;
+    const commands = `php() { command ${this.release.php} "$@"; }\n${script}`;
     const options = { cwd: this.release.directory, env: { ...process.env, ...this.environment() } };
     return (await promisify(execFile)('bash', ['-euc', commands], options)).stdout;
   }

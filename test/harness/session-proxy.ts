@@ -15,6 +15,8 @@ export class SessionProxy {
   readonly requests: ProxiedRequest[] = [];
   /** While this is set, each request is answered with this status. */
   failure: number | undefined;
+  /** This many of the next deletes are answered with 504. */
+  failingDeletes = 0;
   private readonly server = createServer((incoming, response) => void this.handle(incoming, response));
 
   private constructor(private readonly service: string) {}
@@ -38,9 +40,12 @@ export class SessionProxy {
     const { method = '', url, headers } = incoming;
     const body = Buffer.concat(await incoming.toArray());
     const record = (status: number) => this.requests.push({ method, sent: body.length, status });
-    if (this.failure) {
-      record(this.failure);
-      response.writeHead(this.failure).end();
+    const isFailingDelete = method === 'DELETE' && this.failingDeletes > 0;
+    if (isFailingDelete) this.failingDeletes -= 1;
+    const failure = isFailingDelete ? 504 : this.failure;
+    if (failure) {
+      record(failure);
+      response.writeHead(failure).end();
       return;
     }
     const forwarded = request(`${this.service}${url}`, { method, headers }, (answer) => {

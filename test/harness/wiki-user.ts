@@ -21,9 +21,9 @@ export class WikiUser {
     private readonly cookies = new CookieJar(),
   ) {}
 
-  /** Returns a browser with the same cookies. */
-  twin(): WikiUser {
-    return new WikiUser(this.wiki, this.cookies.copy());
+  /** Returns a browser with the same cookies, which may use another server of the wiki. */
+  twin(url?: string): WikiUser {
+    return new WikiUser(url ? { url, id: this.wiki.id } : this.wiki, this.cookies.copy());
   }
 
   /** Returns the value of a cookie, whose name follows that of the wiki. */
@@ -64,6 +64,18 @@ export class WikiUser {
 
   read(title: string, query: Record<string, string> = {}): Promise<WikiPage> {
     return this.open(`/index.php?${new URLSearchParams({ title, ...query }).toString()}`);
+  }
+
+  /** Posts to the action API and returns its answer. */
+  async callApi<Answer>(parameters: Record<string, string>): Promise<Answer> {
+    const { html } = await this.open('/api.php', new URLSearchParams({ format: 'json', ...parameters }));
+    return JSON.parse(html) as Answer;
+  }
+
+  async apiToken(type: 'csrf' | 'login'): Promise<string> {
+    type Tokens = { query: { tokens: Record<string, string> } };
+    const { query } = await this.callApi<Tokens>({ action: 'query', meta: 'tokens', type });
+    return query.tokens[`${type}token`] as string;
   }
 
   private submit(page: WikiPage, fieldName: string, entered: Record<string, string>): Promise<WikiPage> {

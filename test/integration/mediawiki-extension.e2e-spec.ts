@@ -1,6 +1,3 @@
-import { once } from 'node:events';
-import { createServer, type Server } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { createCertificates } from '../harness/certificates.js';
 import { Guardian } from '../harness/guardian.js';
 import { KaskProcess } from '../harness/kask.js';
@@ -12,8 +9,8 @@ jest.setTimeout(120_000);
 const KEY = 'testwiki:MWSession:g1mvh4akca3ajnqr21fb70suul3peqlj';
 const DEFAULT_TTL = 86_400;
 const MAX_TTL = 864_000;
-/** Error codes of BagOStuff. */
-const [UNREACHABLE, UNEXPECTED] = [2, 3];
+/** An error code of BagOStuff. */
+const UNREACHABLE = 2;
 
 /** A session as MediaWiki writes it. */
 const session = (expires: number, userId = 1): object => ({ data: { userId }, metadata: { expires } });
@@ -101,127 +98,6 @@ describe('the MediaWiki extension', () => {
     expect(await wiki.callClient(settings(''), [['get', KEY]])).toEqual([failed(UNREACHABLE)]);
     await service.stop();
     await new Guardian(files.directory).finish();
-  });
-});
-
-describe('the MediaWiki extension with a failing service', () => {
-  interface Reply {
-    status: number;
-    body?: string;
-    headers?: Record<string, string>;
-  }
-  let server: Server;
-  let settings: string;
-  let replies: (Reply | 'silence' | 'reset')[] = [];
-  let requests: string[] = [];
-
-  const problem = (status: number, name: string, detail: string): Reply => ({
-    status,
-    body: JSON.stringify({ type: `https://www.mediawiki.org/wiki/Kask/errors/${name}`, detail }),
-  });
-  const found: Reply = { status: 200, body: 'JSON..5', headers: { 'Kask-TTL': '9' } };
-  const absent = problem(404, 'not_found', 'The value you requested was not found');
-  const tooLong: Reply = { status: 400, headers: { 'Kask-Max-TTL': '10' } };
-  const tooLarge = problem(413, 'too_large', 'The value is too large');
-  const pending = problem(202, 'delete_pending', 'Not every datacenter has acknowledged the delete yet');
-  const unavailable = problem(503, 'unavailable', 'Too few replicas');
-
-  beforeAll(async () => {
-    server = createServer((request, response) => {
-      requests.push(String(request.method));
-      request.resume();
-      const reply = replies.shift() ?? 'silence';
-      if (reply === 'reset') request.once('end', () => request.socket.destroy());
-      if (typeof reply !== 'string') response.writeHead(reply.status, reply.headers).end(reply.body);
-    });
-    await once(server.listen(0, '127.0.0.1'), 'listening');
-    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
-    settings = `${kaskExtension({ url })}
-      $wgObjectCaches['sessions'] = [ 'hmac_key' => '', 'allowUnsigned' => true, 'reqTimeout' => 1 ] + $wgObjectCaches['sessions'];`;
-  });
-  afterAll(() => server?.close().closeAllConnections());
-
-  const get = ['get', KEY];
-  const renewal = [get, ['set', KEY, 5, 60]];
-
-  it.each<
-    [title: string, calls: unknown[][], given: typeof replies, last: ClientResult, sent: string, log: string]
-  >([
-    ['repeats a read after a lost connection', [get], ['reset', found], done(5), 'GET GET', ''],
-    [
-      'does not repeat a read after a timeout',
-      [get],
-      ['silence'],
-      failed(UNREACHABLE),
-      'GET',
-      'read a session in Kask: (0)',
-    ],
-    ['fails a read for 503', [get], [unavailable], failed(UNEXPECTED), 'GET', '(503) Too few replicas'],
-    [
-      'fails a read for 404 from a proxy',
-      [get],
-      [{ status: 404 }],
-      failed(UNEXPECTED),
-      'GET',
-      '(404) The response is not from Kask',
-    ],
-    [
-      'logs a failed write',
-      [['set', KEY, 5]],
-      [tooLarge],
-      failed(UNEXPECTED),
-      'POST',
-      'store a session in Kask: (413) The value is too large',
-    ],
-    [
-      'logs a failed logout',
-      [['delete', KEY]],
-      [unavailable],
-      failed(UNEXPECTED),
-      'DELETE',
-      'delete a session in Kask: (503) Too few',
-    ],
-    [
-      'accepts a pending logout',
-      [['delete', KEY]],
-      [pending],
-      done(true),
-      'DELETE',
-      'pending in Kask: Not every datacenter',
-    ],
-    [
-      'does not restore a session that was deleted since it was read',
-      renewal,
-      [found, absent],
-      done(true),
-      'GET PATCH',
-      '',
-    ],
-    [
-      'does not renew a session that has more than half of max_ttl',
-      renewal,
-      [found, tooLong],
-      done(true),
-      'GET PATCH',
-      '',
-    ],
-    [
-      'sends the value to a service without renewals',
-      renewal,
-      [{ ...found, headers: {} }, { status: 201 }],
-      done(true),
-      'GET POST',
-      '',
-    ],
-  ])('%s', async (_title, calls, given, last, sent, log) => {
-    [replies, requests] = [given, []];
-    const logged = wiki.sessionErrors().length;
-    expect((await wiki.callClient(settings, calls)).at(-1)).toEqual(last);
-    expect(requests.join(' ')).toBe(sent);
-    const lines = wiki.sessionErrors().slice(logged).join('\n');
-    expect(lines).toContain(log);
-    expect(log === '' ? lines : '').toBe('');
-    expect(lines).not.toContain('g1mvh4akca3ajnqr21fb70suul3peqlj');
   });
 });
 

@@ -164,6 +164,7 @@ describe.each(['redis', 'database'] as const)('moving from the %s', (from) => {
   it('2: keeps all users logged in during an outage of Kask', async () => {
     await kask.kill();
     expect(await nameOf(staying[0] as WikiUser)).toBe(wiki.admin.name);
+    expect((await (staying[0] as WikiUser).logOut()).text).toContain('you may still be logged in');
     // Only one process at a time can open the embedded store.
     if (from === 'redis') importSessions();
     kask = await start(Number(new URL(kask.origin).port));

@@ -12,13 +12,23 @@ if ( !class_exists( RESTBagOStuff::class ) ) {
 
 /**
  * Stores sessions in Kask. Core's class serializes and signs the values. This class adds their expiry, renews unchanged
- * sessions without sending them, and answers 503 if a session cannot be read.
+ * sessions without sending them, does not restore deleted sessions, and answers 503 if a session cannot be read.
  */
 class KaskBagOStuff extends RESTBagOStuff {
+	/** The keys of core's sessions and of CentralAuth's. Other values, also the locks of sessions, may be created again. */
+	private const SESSION_KEY = '/:MWSession:[^:]+$|^global:session:[^:]+:[^:]+$/';
+
+	/** Static, because the hooks cannot reach a store that is inside another one, such as MultiWriteBagOStuff. */
+	private static int $failedDeletes = 0;
+
 	private KaskHttpClient $kask;
 	private string|bool $outagePage;
-	/** @var array<string,array{string,int}> Hash and TTL in seconds of the values that were read, by key */
+	/** @var array<string,array{string,int}> Hash and TTL in seconds of the sessions that were read and not written since */
+	private array $renewable = [];
+	/** @var array<string,true> Sessions that this request has found and not deleted. A later read does not remove them. */
 	private array $found = [];
+	/** @var array<string,true> Sessions whose delete has failed. It may still take effect, so they are not written. */
+	private array $ending = [];
 
 	/**
 	 * @param array $params Those of RESTBagOStuff and KaskHttpClient, and
@@ -44,9 +54,14 @@ class KaskBagOStuff extends RESTBagOStuff {
 		parent::__construct( $forced + $params + [ 'serialization_type' => 'JSON' ] );
 	}
 
+	/** Returns how many deletes Kask has not confirmed in this request. */
+	public static function countFailedDeletes(): int {
+		return self::$failedDeletes;
+	}
+
 	/** @inheritDoc */
 	protected function doGet( $key, $flags = 0, &$casToken = null ): mixed {
-		unset( $this->found[$key] );
+		unset( $this->renewable[$key] );
 		try {
 			$value = parent::doGet( $key, $flags, $casToken );
 		} catch ( KaskRequestFailed $failure ) {
@@ -56,10 +71,14 @@ class KaskBagOStuff extends RESTBagOStuff {
 			}
 			return $this->fail( $failure );
 		}
+		if ( $value === false || !self::isSession( $key ) ) {
+			return $value;
+		}
+		$this->found[$key] = true;
 		$ttlSeconds = $this->kask->receivedTtlSeconds;
 		// A service that does not send the TTL does not support renewals. 0 means that the value never expires.
-		if ( $value !== false && $ttlSeconds > 0 ) {
-			$this->found[$key] = [ self::hash( $value ), $ttlSeconds ];
+		if ( $ttlSeconds > 0 ) {
+			$this->renewable[$key] = [ self::hash( $value ), $ttlSeconds ];
 			// A renewal changes the expiry in Kask and not the one in the value.
 			if ( self::hasExpiry( $value ) ) {
 				$value['metadata']['expires'] = time() + $ttlSeconds;
@@ -70,10 +89,17 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	/** @inheritDoc */
 	protected function doSet( $key, $value, $exptime = 0, $flags = 0 ): bool {
-		[ $hash, $storedTtlSeconds ] = $this->found[$key] ?? [ null, null ];
-		unset( $this->found[$key] );
+		if ( isset( $this->ending[$key] ) ) {
+			return false;
+		}
+		[ $hash, $storedTtlSeconds ] = $this->renewable[$key] ?? [ null, null ];
+		unset( $this->renewable[$key] );
 		$isRenewal = self::hash( $value ) === $hash;
-		$this->kask->prepareWrite( $this->getExpirationAsTTL( $exptime ), $isRenewal ? $storedTtlSeconds : null );
+		$this->kask->prepareWrite(
+			$this->getExpirationAsTTL( $exptime ),
+			$isRenewal ? $storedTtlSeconds : null,
+			isset( $this->found[$key] )
+		);
 		try {
 			return parent::doSet( $key, $value, $exptime, $flags );
 		} catch ( KaskRequestFailed $failure ) {
@@ -83,10 +109,14 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	/** @inheritDoc */
 	protected function doDelete( $key, $flags = 0 ): bool {
-		unset( $this->found[$key] );
+		unset( $this->renewable[$key], $this->found[$key], $this->ending[$key] );
 		try {
 			return parent::doDelete( $key, $flags );
 		} catch ( KaskRequestFailed $failure ) {
+			self::$failedDeletes++;
+			if ( self::isSession( $key ) ) {
+				$this->ending[$key] = true;
+			}
 			return $this->fail( $failure );
 		}
 	}
@@ -94,6 +124,10 @@ class KaskBagOStuff extends RESTBagOStuff {
 	private function fail( KaskRequestFailed $failure ): bool {
 		$this->setLastError( $failure->getCode() === 0 ? self::ERR_UNREACHABLE : self::ERR_UNEXPECTED );
 		return false;
+	}
+
+	private static function isSession( string $key ): bool {
+		return preg_match( self::SESSION_KEY, $key ) === 1;
 	}
 
 	/**

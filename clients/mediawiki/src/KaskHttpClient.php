@@ -26,6 +26,7 @@ class KaskHttpClient {
 	private ?TelemetryHeadersInterface $telemetry;
 	private int $ttlSeconds = 0;
 	private ?int $storedTtlSeconds = null;
+	private bool $mustExist = false;
 	private int $maxTtlSeconds = PHP_INT_MAX;
 
 	/**
@@ -64,10 +65,12 @@ class KaskHttpClient {
 	 *
 	 * @param int $ttlSeconds 0 stands for the default of the service
 	 * @param int|null $storedTtlSeconds If Kask has the same value already: the TTL that it has there
+	 * @param bool $mustExist With `true`, Kask drops the write if the session has been deleted or has expired
 	 */
-	public function prepareWrite( int $ttlSeconds, ?int $storedTtlSeconds ): void {
+	public function prepareWrite( int $ttlSeconds, ?int $storedTtlSeconds, bool $mustExist ): void {
 		$this->ttlSeconds = $ttlSeconds;
 		$this->storedTtlSeconds = $storedTtlSeconds;
+		$this->mustExist = $mustExist;
 	}
 
 	/**
@@ -81,6 +84,8 @@ class KaskHttpClient {
 		$isWrite = isset( $request['body'] );
 		if ( $isWrite && $this->storedTtlSeconds !== null ) {
 			$request = [ 'method' => 'PATCH', 'body' => null ] + $request;
+		} elseif ( $isWrite && $this->mustExist ) {
+			$request['headers']['if-match'] = '*';
 		}
 		$response = $isWrite ? $this->write( $request ) : $this->send( $request );
 		$this->receivedTtlSeconds = $response->seconds( 'kask-ttl' );
@@ -93,9 +98,13 @@ class KaskHttpClient {
 		if ( $response->isSuccess( $request['method'] ) ) {
 			return [ 200, '', [], $response->body, '' ];
 		}
-		if ( $response->isAbsence() ) {
-			// Another request has deleted the session that this one renews. It stays deleted, so that a logout holds.
-			return [ $isWrite ? 200 : 404, '', [], '', '' ];
+		if ( $isWrite && $this->mustExist && ( $response->isAbsence() || $response->isFailedPrecondition() ) ) {
+			$this->logger->info( 'Dropped a write to Kask: the session has ended since this request read it' );
+			// For any other status core would log the key.
+			return [ 200, '', [], '', '' ];
+		}
+		if ( !$isWrite && $response->isAbsence() ) {
+			return [ 404, '', [], '', '' ];
 		}
 		$this->logger->error( 'Failed to {action} a session in Kask: ({code}) {detail}', [
 			'action' => self::ACTIONS[$request['method']],
@@ -130,9 +139,14 @@ class KaskHttpClient {
 	private function send( array $request ): KaskResponse {
 		$response = $this->exchange( $request );
 		$isBroken = $response->status === 0 && curl_errno( $this->curl ) !== CURLE_OPERATION_TIMEDOUT;
-		return $isBroken && $request['method'] === 'GET'
-			? $this->exchange( $request, [ CURLOPT_FRESH_CONNECT => true ] )
-			: $response;
+		$isRepeated = match ( $request['method'] ) {
+			'GET' => $isBroken,
+			// A logout is worth a second timeout.
+			'DELETE' => $response->status === 0 || $response->status >= 500,
+			default => false,
+		};
+		// A new connection may reach another process of Kask.
+		return $isRepeated ? $this->exchange( $request, [ CURLOPT_FRESH_CONNECT => true ] ) : $response;
 	}
 
 	private function exchange( array $request, array $options = [] ): KaskResponse {

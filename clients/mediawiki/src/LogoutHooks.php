@@ -1,0 +1,55 @@
+<?php
+
+namespace MediaWiki\Extension\Kask;
+
+use ApiUsageException;
+use ErrorPageError;
+use MediaWiki\Session\BotPasswordSessionProvider;
+use MediaWiki\Session\Session;
+
+/**
+ * Stops a logout whose delete Kask does not confirm. Core ignores the result of the delete: it reports success and clears
+ * the cookies, without which the user cannot try again.
+ *
+ * The parameters have no types, because the namespaces of their classes depend on the version of MediaWiki.
+ */
+class LogoutHooks {
+	/** @param \User $user */
+	public static function onUserLogout( $user ): void {
+		$session = $user->getRequest()->getSession();
+		// In the other cases core leaves the session as it is.
+		if ( $session->canSetUser() && $session->getUser()->equals( $user ) ) {
+			self::endSession( $session );
+		}
+	}
+
+	/**
+	 * Covers bot passwords, whose logout does not run the hook UserLogout. The API has checked the token at this point.
+	 *
+	 * @param \ApiBase $module
+	 */
+	public static function onApiCheckCanExecute( $module ): void {
+		if ( $module->getModulePath() !== 'logout' ) {
+			return;
+		}
+		$session = $module->getRequest()->getSession();
+		if ( $session->getProvider() instanceof BotPasswordSessionProvider ) {
+			self::endSession( $session );
+		}
+	}
+
+	/** Deletes the session before core does. Core then sends no second delete. */
+	private static function endSession( Session $session ): void {
+		// The cookies do not change until this variable goes out of scope.
+		$delay = $session->delaySave();
+		$failedBefore = KaskBagOStuff::countFailedDeletes();
+		$session->unpersist();
+		if ( KaskBagOStuff::countFailedDeletes() === $failedBefore ) {
+			return;
+		}
+		$session->persist();
+		throw MW_ENTRY_POINT === 'api'
+			? ApiUsageException::newWithMessage( null, 'apierror-kask-logout-unconfirmed' )
+			: new ErrorPageError( 'kask-logout-unconfirmed-title', 'kask-logout-unconfirmed-text' );
+	}
+}

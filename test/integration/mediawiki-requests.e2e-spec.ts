@@ -1,0 +1,228 @@
+import { once } from 'node:events';
+import { createServer, type Server } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { type ClientResult, kaskExtension, MediaWiki } from '../harness/mediawiki.js';
+
+jest.setTimeout(120_000);
+
+const KEY = 'testwiki:MWSession:g1mvh4akca3ajnqr21fb70suul3peqlj';
+const DROPPED = 'Dropped a write';
+/** Error codes of BagOStuff. */
+const [UNREACHABLE, UNEXPECTED] = [2, 3];
+
+const done = (result: unknown): ClientResult => ({ result, error: 0 });
+const failed = (error: number): ClientResult => ({ result: false, error });
+
+let wiki: MediaWiki;
+
+beforeAll(async () => {
+  wiki = await MediaWiki.install('1.39');
+});
+afterAll(() => wiki?.remove());
+
+describe('the MediaWiki extension with a failing service', () => {
+  interface Reply {
+    status: number;
+    body?: string;
+    headers?: Record<string, string>;
+  }
+  let server: Server;
+  let settings: string;
+  let replies: (Reply | 'silence' | 'reset')[] = [];
+  let requests: string[] = [];
+
+  const problem = (status: number, name: string, detail: string): Reply => ({
+    status,
+    body: JSON.stringify({ type: `https://www.mediawiki.org/wiki/Kask/errors/${name}`, detail }),
+  });
+  const found: Reply = { status: 200, body: 'JSON..5', headers: { 'Kask-TTL': '9' } };
+  const absent = problem(404, 'not_found', 'The value you requested was not found');
+  const tooLong: Reply = { status: 400, headers: { 'Kask-Max-TTL': '10' } };
+  const tooLarge = problem(413, 'too_large', 'The value is too large');
+  const pending = problem(202, 'delete_pending', 'Not every datacenter has acknowledged the delete yet');
+  const ended = problem(412, 'precondition_failed', 'The session does not exist');
+  const [created, deleted] = [{ status: 201 }, { status: 204 }];
+  const unavailable = problem(503, 'unavailable', 'Too few replicas');
+
+  beforeAll(async () => {
+    server = createServer((request, response) => {
+      requests.push(`${request.method}${request.headers['if-match'] ?? ''}`);
+      request.resume();
+      const reply = replies.shift() ?? 'silence';
+      if (reply === 'reset') request.once('end', () => request.socket.destroy());
+      if (typeof reply !== 'string') response.writeHead(reply.status, reply.headers).end(reply.body);
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
+    settings = `${kaskExtension({ url })}
+      $wgObjectCaches['sessions'] = [ 'hmac_key' => '', 'allowUnsigned' => true, 'reqTimeout' => 1 ] + $wgObjectCaches['sessions'];`;
+  });
+  afterAll(() => server?.close().closeAllConnections());
+
+  const get = ['get', KEY];
+  const renewal = [get, ['set', KEY, 5, 60]];
+
+  const set = ['set', KEY, 6, 60];
+  const remove = ['delete', KEY];
+  const change = (key: string): unknown[][] => [
+    ['get', key],
+    ['set', key, 6, 60],
+  ];
+
+  // In `sent`, a star marks a request with `If-Match: *`.
+  it.each<
+    [title: string, calls: unknown[][], given: typeof replies, last: ClientResult, sent: string, log: string]
+  >([
+    ['repeats a read after a lost connection', [get], ['reset', found], done(5), 'GET GET', ''],
+    [
+      'does not repeat a read after a timeout',
+      [get],
+      ['silence'],
+      failed(UNREACHABLE),
+      'GET',
+      'read a session in Kask: (0)',
+    ],
+    ['fails a read for 503', [get], [unavailable], failed(UNEXPECTED), 'GET', '(503) Too few replicas'],
+    [
+      'fails a read for 404 from a proxy',
+      [get],
+      [{ status: 404 }],
+      failed(UNEXPECTED),
+      'GET',
+      '(404) The response is not from Kask',
+    ],
+    [
+      'logs a failed write',
+      [['set', KEY, 5]],
+      [tooLarge],
+      failed(UNEXPECTED),
+      'POST',
+      'store a session in Kask: (413) The value is too large',
+    ],
+    [
+      'logs a failed logout',
+      [['delete', KEY]],
+      [unavailable, unavailable],
+      failed(UNEXPECTED),
+      'DELETE DELETE',
+      'delete a session in Kask: (503) Too few',
+    ],
+    [
+      'accepts a pending logout',
+      [['delete', KEY]],
+      [pending],
+      done(true),
+      'DELETE',
+      'pending in Kask: Not every datacenter',
+    ],
+    [
+      'does not restore a session that was deleted since it was read',
+      renewal,
+      [found, absent],
+      done(true),
+      'GET PATCH',
+      DROPPED,
+    ],
+    [
+      'does not renew a session that has more than half of max_ttl',
+      renewal,
+      [found, tooLong],
+      done(true),
+      'GET PATCH',
+      '',
+    ],
+    [
+      'sends the value to a service without renewals',
+      renewal,
+      [{ ...found, headers: {} }, { status: 201 }],
+      done(true),
+      'GET POST*',
+      '',
+    ],
+    ['repeats a delete after 503', [remove], [unavailable, deleted], done(true), 'DELETE DELETE', ''],
+    ['repeats a delete after a timeout', [remove], ['silence', deleted], done(true), 'DELETE DELETE', ''],
+    [
+      'drops each write of an ended session',
+      [get, set, set],
+      [found, ended, ended],
+      done(true),
+      'GET POST* POST*',
+      DROPPED,
+    ],
+    [
+      'drops a write after a read that finds nothing any more',
+      [get, get, set],
+      [found, absent, ended],
+      done(true),
+      'GET GET POST*',
+      DROPPED,
+    ],
+    [
+      'drops a write after a dropped renewal',
+      [...renewal, set],
+      [found, absent, ended],
+      done(true),
+      'GET PATCH POST*',
+      DROPPED,
+    ],
+    [
+      'keeps the precondition with a shorter TTL',
+      [get, set],
+      [found, tooLong, created],
+      done(true),
+      'GET POST* POST*',
+      '',
+    ],
+    [
+      'fails a write for 412 from a proxy',
+      [get, set],
+      [found, { status: 412 }],
+      failed(UNEXPECTED),
+      'GET POST*',
+      '(412)',
+    ],
+    ['creates a new session', [get, set], [absent, created], done(true), 'GET POST', ''],
+    [
+      'creates a session after its own delete',
+      [get, remove, set],
+      [found, deleted, created],
+      done(true),
+      'GET DELETE POST',
+      '',
+    ],
+    [
+      'does not write a session after a failed delete',
+      [get, remove, set],
+      [found, unavailable, unavailable],
+      done(false),
+      'GET DELETE DELETE',
+      '(503)',
+    ],
+    [
+      'protects a session of CentralAuth',
+      change('global:session:centralauth:1f'),
+      [found, created],
+      done(true),
+      'GET POST*',
+      '',
+    ],
+    [
+      'sends no precondition for a seen-time',
+      change('global:echo:seen:alert:time:1'),
+      [found, created],
+      done(true),
+      'GET POST',
+      '',
+    ],
+    ['sends no precondition for a lock', change(`${KEY}:lock`), [found, created], done(true), 'GET POST', ''],
+  ])('%s', async (_title, calls, given, last, sent, log) => {
+    [replies, requests] = [given, []];
+    const logged = wiki.sessionErrors().length;
+    expect((await wiki.callClient(settings, calls)).at(-1)).toEqual(last);
+    expect(requests.join(' ')).toBe(sent);
+    const lines = wiki.sessionErrors().slice(logged).join('\n');
+    expect(lines).toContain(log);
+    expect(log === '' ? lines : '').toBe('');
+    expect(lines).not.toContain('g1mvh4akca3ajnqr21fb70suul3peqlj');
+  });
+});
