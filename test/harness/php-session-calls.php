@@ -1,6 +1,6 @@
 <?php
 
-// Calls methods of session handlers. Input: {clients: [options of KaskClient], handlers: [[client, prefix, secret, atomic]],
+// Calls methods of session handlers. Input: {clients: [options of KaskClient], handlers: [[client, prefix, secret]],
 // calls: [[handler, method, arguments]]}. Output: an array of results. {"unsigned": true} in a list of secrets is Signature::None.
 
 declare(strict_types=1);
@@ -20,7 +20,6 @@ $handlers = array_map(
         $clients[$it[0]],
         $it[1],
         is_array($it[2]) ? array_map($secretOf, $it[2]) : $it[2],
-        $it[3],
     ),
     $input['handlers'],
 );

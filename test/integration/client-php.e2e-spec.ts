@@ -34,7 +34,6 @@ interface Handler {
   url: string;
   prefix?: string;
   secret?: unknown;
-  atomic?: boolean;
   timeoutMs?: number;
   ca?: string;
   cert?: string;
@@ -45,10 +44,8 @@ interface Handler {
 async function callEach(...calls: [Handler, ...Call][]): Promise<unknown[]> {
   const handlers = [...new Set(calls.map(([handler]) => handler))];
   const input = {
-    clients: handlers.map(({ prefix: _prefix, secret: _secret, atomic: _atomic, ...client }) => client),
-    handlers: handlers.map(({ prefix = 'app:', secret = SECRET, atomic = false }, i) => [
-      ...[i, prefix, secret, atomic],
-    ]),
+    clients: handlers.map(({ prefix: _prefix, secret: _secret, ...client }) => client),
+    handlers: handlers.map(({ prefix = 'app:', secret = SECRET }, i) => [i, prefix, secret]),
     calls: calls.map(([handler, method, ...values]) => [handlers.indexOf(handler), method, values]),
   };
   return JSON.parse(await runPhp([CALLS], { input: JSON.stringify(input) })) as unknown[];
@@ -184,7 +181,6 @@ describe('the example application', () => {
 describe('KaskSessionHandler', () => {
   let kask: KaskProcess;
   let plain: Handler;
-  let atomic: Handler;
   let other: Handler;
 
   const get = async (key: string): Promise<string | undefined> => {
@@ -193,11 +189,9 @@ describe('KaskSessionHandler', () => {
   };
 
   beforeAll(async () => {
-    const namespaces = { carts: { keys: ['cart:*'], table: 'carts', atomic: true } };
-    kask = await KaskProcess.start({ storage: 'embedded', namespaces });
+    kask = await KaskProcess.start({ storage: 'embedded' });
     plain = { url: kask.url('') };
-    atomic = { url: kask.url(''), prefix: 'cart:', atomic: true };
-    other = { ...atomic };
+    other = { ...plain };
   });
   afterAll(() => kask?.stop());
 
@@ -237,11 +231,11 @@ describe('KaskSessionHandler', () => {
     }
     const signedForAnotherKey = await (await fetch(kask.url(`app:${ID}`))).text();
     await fetch(kask.url(`cart:${ID}`), { method: 'PUT', body: signedForAnotherKey });
-    expect(await call(atomic, ['read', ID], ['write', ID, 'n|i:1;'], ['destroy', ID])).toEqual([
+    expect(await call({ ...plain, prefix: 'cart:' }, ['read', ID], ['write', ID, 'n|i:1;'])).toEqual([
       '',
       true,
-      true,
     ]);
+    expect(await get(`cart:${ID}`)).toBe('n|i:1;');
   });
 
   it.each(['old', UNSIGNED])('reads all sessions while the secret changes from %j', async (old) => {
@@ -267,42 +261,97 @@ describe('KaskSessionHandler', () => {
     expect(await get(`app:${ID}`)).toBeUndefined();
   });
 
-  it('throws KaskConflict for a session that changed since it was read, if atomic', async () => {
-    const conflict = { threw: 'Kask\\KaskConflict', status: 412, problem: 'precondition_failed' };
+  const OTHER_ID = 'b'.repeat(32);
+  const open: Call = ['open', '', ''];
+  const read: Call = ['read', ID];
+  const validate: Call = ['validateId', ID];
+  const write: Call = ['write', ID, 'a|i:2;'];
+  const by = (handler: Handler, calls: Call[]) => calls.map((each): [Handler, ...Call] => [handler, ...each]);
+
+  it.each<[title: string, beforeLogout: Call[], afterLogout: Call[]]>([
+    ['has read another session', [read, ['read', OTHER_ID]], []],
+    ['has opened another session', [open, read, ['close'], open, ['read', OTHER_ID]], []],
+    ['has created an id', [read, ['create_sid']], []],
+    ['has written the session', [read, write], []],
+    ['has created the session', [['destroy', ID], read, write], []],
+    ['has dropped a write', [read], [write]],
+    ['has deleted the session', [read, ['destroy', ID]], []],
+    ['has rejected the id', [read], [validate]],
+    ['has accepted the id and then read nothing', [open, validate], [read]],
+  ])('does not restore a session after it %s', async (_title, beforeLogout, afterLogout) => {
     const results = await callEach(
-      [atomic, 'read', ID],
-      [other, 'read', ID],
-      [atomic, 'write', ID, 'of|s:1:"A";'],
-      [other, 'write', ID, 'of|s:1:"B";'],
-      [other, 'read', ID],
-      [atomic, 'destroy', ID],
-      [other, 'write', ID, 'of|s:1:"B";'],
+      [other, 'write', ID, 'a|i:1;'],
+      ...by(plain, beforeLogout),
+      [other, 'destroy', ID],
+      ...by(plain, [...afterLogout, write]),
     );
-    expect(results).toMatchObject(['', '', true, conflict, 'of|s:1:"A";', true, conflict]);
-    expect(await get(`cart:${ID}`)).toBeUndefined();
-    const [refused] = await call({ ...plain, atomic: true }, ['write', ID, 'a|i:1;']);
-    expect(refused).toMatchObject({ threw: 'Kask\\KaskRefused', status: 400, problem: 'not_atomic' });
+    expect([results.at(-1), await get(`app:${ID}`)]).toEqual([true, undefined]);
   });
 
-  it('lets a page start again after a conflict', async () => {
-    await call(atomic, ['read', ID], ['write', ID, 'n|i:1;']);
-    const script = `require '${CLIENT}/autoload.php';
-      $kask = new Kask\\KaskClient($argv[1]);
-      (new Kask\\KaskSessionHandler($kask, 'cart:', '${SECRET}', atomic: true))->register();
-      session_id('${ID}');
-      $options = ['use_cookies' => false, 'cache_limiter' => ''];
-      session_start($options);
-      $_SESSION['n']++;
-      $kask->set('cart:${ID}', (new Kask\\Signer('${SECRET}'))->sign('cart:${ID}', 'n|i:10;'), 60);
-      try {
-        session_write_close();
-      } catch (Kask\\KaskConflict) {
+  it('does not return a session that was deleted after validateId', async () => {
+    const results = await callEach(
+      [other, ...write],
+      ...by(plain, [open, validate]),
+      [other, 'destroy', ID],
+      [plain, ...read],
+    );
+    expect(results).toEqual([true, true, true, true, '']);
+  });
+
+  it('creates a session under an id that a worker has found in an earlier request', async () => {
+    await callEach(
+      [other, 'write', ID, 'a|i:1;'],
+      ...by(plain, [validate, read]),
+      [other, 'destroy', ID],
+      ...by(plain, [read, write]),
+    );
+    expect(await get(`app:${ID}`)).toBe('a|i:2;');
+  });
+
+  describe('under the session functions of PHP', () => {
+    const ADA = 'user|s:3:"Ada";';
+
+    /** Runs a page for the session of Ada. `$logOut()` is her logout in another request. Returns the output and the log. */
+    async function runPage(code: string, settings = ''): Promise<string> {
+      await call(other, ['write', ID, ADA]);
+      const script = `require '${CLIENT}/autoload.php';
+        $handler = fn () => new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', '${SECRET}');
+        $logOut = fn () => $handler()->destroy('${ID}');
+        $handler()->register();
+        $options = ['use_cookies' => false, 'cache_limiter' => '', ${settings}];
+        session_id('${ID}');
         session_start($options);
-        echo 'again ', $_SESSION['n']++;
-        session_write_close();
-      }`;
-    expect(await runPhp(['-r', script, kask.url('')])).toBe('again 10');
-    expect(await get(`cart:${ID}`)).toBe('n|i:11;');
+        ${code}
+        session_write_close();`;
+      const php = ['php', '-d', 'error_log=', '-r', script, kask.url('')];
+      return execFileSync('sh', ['-c', '"$@" 2>&1', 'sh', ...php], { encoding: 'utf8' });
+    }
+
+    it.each([
+      ['changes the session', `$logOut(); $_SESSION['n'] = 1;`, ''],
+      ['changes it without strict mode', `$logOut(); $_SESSION['n'] = 1;`, `'use_strict_mode' => false`],
+      ['changes nothing, without lazy_write', '$logOut();', `'lazy_write' => false`],
+      ['calls session_create_id', `session_create_id(); $logOut(); $_SESSION['n'] = 1;`, ''],
+      ['calls session_regenerate_id', '$logOut(); session_regenerate_id();', ''],
+      ['starts twice', `session_write_close(); session_start(); $logOut(); $_SESSION['n'] = 1;`, ''],
+    ])('keeps a logout during a slow page that %s', async (_title, code, settings) => {
+      const output = await runPage(code, settings);
+      const copiedCookie = await call(other, validate, read);
+      expect(copiedCookie).toEqual([false, '']);
+      expect(output).toBe('Kask: dropped a write, because the session was deleted or has expired\n');
+    });
+
+    it.each([
+      ['a change', ''],
+      ['session_regenerate_id', 'session_regenerate_id(true);'],
+      ['session_destroy', `session_destroy(); session_id('${ID}'); session_start();`],
+    ])('stores the session after %s, with and without strict mode', async (_title, code) => {
+      for (const strict of [true, false]) {
+        const page = `${code} $_SESSION = ['n' => 1]; echo session_id();`;
+        const id = await runPage(page, `'use_strict_mode' => ${strict}`);
+        expect(await get(`app:${id}`)).toBe('n|i:1;');
+      }
+    });
   });
 
   it.each(
@@ -382,9 +431,8 @@ describe('KaskSessionHandler with a failing server', () => {
     detail: 'The value you requested was not found',
   };
   const wrongPath: Reply = { ...absent, detail: 'There is nothing at this path' };
-  const headers = { 'Content-Type': 'application/octet-stream', ETag: '"a"', 'Kask-TTL': '9' };
+  const headers = { 'Content-Type': 'application/octet-stream', 'Kask-TTL': '9' };
   const found: Reply = { status: 200, body: 'a|i:1;', headers };
-  const stored: Reply = { status: 201, headers: { ETag: '"b"' } };
   const done: Reply = { status: 204 };
   const retryAfter = (seconds: number, reply: Reply): Reply => ({
     ...reply,
@@ -437,7 +485,14 @@ describe('KaskSessionHandler with a failing server', () => {
     ['throws for a delete at a wrong path', destroy, [wrongPath], protocolError, 'DELETE'],
     ['throws for an HTML page', read, [{ status: 200, body: '<html>' }], protocolError, 'GET'],
     ['throws for a redirect', read, [{ status: 302 }], protocolError, 'GET'],
-    ['throws for a response without an ETag', write, [{ status: 201 }], protocolError, 'PUT'],
+    [
+      'throws for a response without a TTL',
+      read,
+      [{ ...found, headers: { ...headers, 'Kask-TTL': '' } }],
+      protocolError,
+      'GET',
+    ],
+    ['throws for 412 from a proxy', write, [{ status: 412 }], protocolError, 'PUT'],
     ['throws for 403', read, [{ status: 403, problem: 'forbidden' }], thrown('KaskRefused'), 'GET'],
     [
       'does not wait longer than its timeout',
@@ -461,17 +516,33 @@ describe('KaskSessionHandler with a failing server', () => {
     expect(requests.join(' ')).toBe(expected);
   });
 
-  it.each<[name: string, data: string, replies: typeof replies, result: unknown, requests: string]>([
-    ['retries a write after 503 from Kask', 'a|i:2;', [unavailable, stored], true, 'GET PUT PUT'],
-    ['does not retry a write after 503 from a proxy', 'a|i:2;', [{ status: 503 }], unknownOutcome, 'GET PUT'],
-    ['does not retry a write after 504', 'a|i:2;', [timeout], unknownOutcome, 'GET PUT'],
-    ['retries a delete after 503 from Kask', '', [unavailable, done], true, 'GET DELETE DELETE'],
-    ['does not retry a delete after a closed connection', '', ['reset'], unknownOutcome, 'GET DELETE'],
-  ])('if atomic, %s', async (_title, data, given, result, expected) => {
-    replies = [found, ...given];
-    const results = await call({ ...handler, atomic: true }, read, ['write', ID, data]);
-    expect([results, requests.join(' ')]).toEqual([['a|i:1;', result], expected]);
+  it('does not retry the write of a session that it has read', async () => {
+    for (const failure of [unavailable, timeout, 'reset'] as const) {
+      [replies, requests] = [[found, failure], []];
+      expect(await call(handler, read, write)).toEqual(['a|i:1;', unknownOutcome]);
+      expect(requests).toEqual(['GET', 'PUT']);
+    }
   });
+
+  it.each(['session_destroy()', 'session_regenerate_id(true)', '$_SESSION = []; session_write_close()'])(
+    'throws from %s if Kask does not confirm the delete',
+    async (logout) => {
+      const script = `require '${CLIENT}/autoload.php';
+        (new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', [Kask\\Signature::None, 's']))->register();
+        session_id('${ID}');
+        session_start(['use_cookies' => false, 'cache_limiter' => '']);
+        try {
+          ${logout};
+        } catch (Kask\\KaskUnavailable $failure) {
+          echo $failure->status;
+        }`;
+      for (const failure of [unavailable, timeout]) {
+        [replies, requests] = [[found, found, failure, failure], []];
+        expect(await runPhp(['-r', script, handler.url])).toBe(String(failure.status));
+        expect(requests).toEqual(['GET', 'GET', 'DELETE', 'DELETE']);
+      }
+    },
+  );
 
   it('waits for Retry-After', async () => {
     replies = [retryAfter(1, unavailable), found];
@@ -499,13 +570,6 @@ describe('KaskSessionHandler with a failing server', () => {
       $handler->updateTimestamp('${ID}', 'a|i:1;');`;
     await runPhp(['-r', script, handler.url]);
     expect(requests).toEqual(['GET', 'PATCH']);
-  });
-
-  it('refuses an empty ifMatch instead of writing without a condition', async () => {
-    const script = `require '${CLIENT}/autoload.php';
-      (new Kask\\KaskClient($argv[1]))->set('app:${ID}', 'a|i:1;', 60, ifMatch: '');`;
-    await expect(runPhp(['-r', script, handler.url])).rejects.toThrow('If-Match is empty');
-    expect(requests).toEqual([]);
   });
 
   it('knows that a write without a connection was not applied', async () => {

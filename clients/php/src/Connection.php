@@ -53,8 +53,6 @@ final class Connection
             CURLOPT_PROXY => '',
             CURLOPT_CUSTOMREQUEST => $method,
             CURLOPT_HTTPHEADER => [...array_map(self::line(...), array_keys($headers), $headers), 'Expect:'],
-            // curl repeats requests without a body if a reused connection ends without a response.
-            CURLOPT_FRESH_CONNECT => $value === null && isset($headers['If-Match']),
             CURLOPT_CONNECTTIMEOUT_MS => self::CONNECT_TIMEOUT_MS,
             CURLOPT_TIMEOUT_MS => max(1, $deadlineMs - self::nowMs()),
             CURLOPT_MAXAGE_CONN => self::IDLE_TIMEOUT_SECONDS,
@@ -71,7 +69,7 @@ final class Connection
             curl_setopt_array($this->curl, [
                 CURLOPT_UPLOAD => true,
                 CURLOPT_INFILESIZE => strlen($value),
-                // curl would also repeat a request with CURLOPT_POSTFIELDS.
+                // With CURLOPT_POSTFIELDS, curl repeats the request if a reused connection ends without a response.
                 CURLOPT_READFUNCTION => static function ($curl, $file, int $most) use ($value, &$sent): string {
                     $part = substr($value, $sent, $most);
                     $sent += strlen($part);
@@ -95,10 +93,6 @@ final class Connection
 
     private static function line(string $name, string $content): string
     {
-        if (!ctype_graph($content)) {
-            // curl would omit an empty If-Match, and the write would have no condition.
-            throw new ValueError("$name is empty or contains a space");
-        }
         return "$name: $content";
     }
 }

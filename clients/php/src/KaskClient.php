@@ -40,29 +40,24 @@ final class KaskClient
         $response = $this->request('GET', $key);
         return $response->status === 404
             ? null
-            : new StoredSession($response->body, $response->etag(), $response->ttlSeconds());
+            : new StoredSession($response->body, $response->ttlSeconds());
     }
 
     /**
-     * The conditions require an `atomic` namespace in Kask's configuration.
-     *
-     * @return string the new ETag
-     * @throws KaskConflict if the condition is not met
+     * @param bool $ifExists writes only if the session exists, and so never undoes a logout
+     * @return bool false if nothing was written because of $ifExists
      */
     public function set(
         #[SensitiveParameter] string $key,
         #[SensitiveParameter] string $value,
         int $ttlSeconds,
-        ?string $ifMatch = null,
-        bool $ifAbsent = false,
-    ): string {
+        bool $ifExists = false,
+    ): bool {
         $headers = ['Kask-TTL' => "$ttlSeconds", 'Content-Type' => 'application/octet-stream'];
-        if ($ifMatch !== null) {
-            $headers['If-Match'] = $ifMatch;
-        } elseif ($ifAbsent) {
-            $headers['If-None-Match'] = '*';
+        if ($ifExists) {
+            $headers['If-Match'] = '*';
         }
-        return $this->request('PUT', $key, $headers, $value)->etag();
+        return $this->request('PUT', $key, $headers, $value)->status !== 412;
     }
 
     /** Renews the TTL. Returns false for an absent session. */
@@ -76,11 +71,10 @@ final class KaskClient
      *
      * @return bool false if the delete is pending: the session is deleted in the datacenter of Kask, which repeats the delete
      *     until the others have acknowledged it
-     * @throws KaskConflict if the condition is not met
      */
-    public function delete(#[SensitiveParameter] string $key, ?string $ifMatch = null): bool
+    public function delete(#[SensitiveParameter] string $key): bool
     {
-        return $this->request('DELETE', $key, $ifMatch === null ? [] : ['If-Match' => $ifMatch])->status !== 202;
+        return $this->request('DELETE', $key)->status !== 202;
     }
 
     private function request(
@@ -90,14 +84,12 @@ final class KaskClient
         #[SensitiveParameter] ?string $value = null,
     ): Response {
         $deadlineMs = Connection::nowMs() + $this->timeoutMs;
-        $isConditional = isset($headers['If-Match']) || isset($headers['If-None-Match']);
-        // A repeated write could restore a session that was deleted in between, and a repeated conditional request would
-        // fail because the first one has changed the ETag.
-        $isRepeatable = $method !== 'PUT' && !$isConditional;
+        // A repeated write could undo a later write or a logout.
+        $isRepeatable = $method !== 'PUT';
         for ($try = 1;; $try++) {
             try {
                 $response = $this->connection->send($method, $key, $headers, $value, $deadlineMs);
-                return self::check($method, $isConditional, $response);
+                return self::check($method, $response);
             } catch (KaskUnavailable $unavailable) {
                 $isSafe = $isRepeatable || !$unavailable->outcomeUnknown;
                 $waitMs = ($unavailable->retryAfterMs ?? self::PAUSE_MS) + random_int(0, self::JITTER_MS);
@@ -109,7 +101,7 @@ final class KaskClient
         }
     }
 
-    private static function check(string $method, bool $isConditional, #[SensitiveParameter] Response $response): Response
+    private static function check(string $method, #[SensitiveParameter] Response $response): Response
     {
         $status = $response->status;
         // A proxy may answer 200 with a login page.
@@ -121,13 +113,13 @@ final class KaskClient
         if ($method !== 'PUT' && $response->isAbsence() || $status === 202 && $problem === 'delete_pending') {
             return $response;
         }
+        if ($method === 'PUT' && $status === 412 && $problem === 'precondition_failed') {
+            return $response;
+        }
         $message = "$method failed with status $status" . ($problem === null ? '' : " ($problem)");
         $facts = [$status, $problem, $response->retryAfterMs()];
-        // A 503 from Kask promises that a conditional write was not applied. Any other write may have been.
-        $outcomeUnknown = $method !== 'GET' && !($isConditional && $status === 503 && $problem === 'unavailable');
         throw match (true) {
-            $status >= 500 || $status === 408 => new KaskUnavailable($message, $outcomeUnknown, ...$facts),
-            $status === 412 => new KaskConflict($message, ...$facts),
+            $status >= 500 || $status === 408 => new KaskUnavailable($message, $method !== 'GET', ...$facts),
             $status >= 400 && $status !== 404 && $problem !== null => new KaskRefused($message, ...$facts),
             default => new KaskProtocolError($message, ...$facts),
         };

@@ -22,18 +22,22 @@ final class KaskSessionHandler implements
     private const RENEW_BELOW = 0.9;
     /** An empty session, as written by `php` and `php_binary`, and by `php_serialize`. */
     private const EMPTY = ['', 'a:0:{}'];
+    /** Limits the memory of a long-running worker to a few megabytes. */
+    private const MAX_FOUND = 10_000;
 
     private readonly Signer $signer;
 
-    /** The session that was read or written last. PHP uses one at a time. */
-    private ?string $id = null;
-    /** Null if the session is absent. */
-    private ?string $etag = null;
-    /** Null if the session is absent or has no valid signature. */
-    private ?string $value = null;
-    /** Whether the first secret signed it. */
-    private bool $isCurrent = true;
-    private int $expiresAtMs = 0;
+    /**
+     * The sessions that were read or written, the latest last. They are written only if they still exist.
+     * close() does not clear the list: a worker can use other sessions between a read and its write.
+     *
+     * @var array<string, array{expiresAtMs: int, isCurrent: bool}> isCurrent: whether the first secret signed it
+     */
+    private array $found = [];
+    /** The id that validateId() has accepted for the next read(). */
+    private ?string $validatedId = null;
+    /** The id that create_sid() or read() has last seen without a session. */
+    private ?string $absentId = null;
 
     /** Between open() and read(). */
     private bool $isStarting = false;
@@ -43,7 +47,6 @@ final class KaskSessionHandler implements
      * @param string $prefix prefix of the keys, different for each application
      * @param string|list<string|Signature> $secret signs the sessions; one without a valid signature counts as absent.
      *     In a list, the first secret signs and all are accepted; Signature::None stands for sessions without a signature
-     * @param bool $atomic throws KaskConflict for sessions that changed since they were read; requires an `atomic` namespace
      * @param ?int $ttlSeconds defaults to `session.gc_maxlifetime`
      */
     public function __construct(
@@ -51,7 +54,6 @@ final class KaskSessionHandler implements
         private readonly string $prefix,
         // The type bool is declared only to reject it: without it PHP would convert `true` to '1'.
         #[SensitiveParameter] string|array|bool $secret,
-        private readonly bool $atomic = false,
         private readonly ?int $ttlSeconds = null,
     ) {
         $this->signer = new Signer($secret);
@@ -66,7 +68,8 @@ final class KaskSessionHandler implements
 
     public function open(string $path, string $name): bool
     {
-        $this->id = null;
+        $this->validatedId = null;
+        $this->absentId = null;
         $this->failure = null;
         $this->isStarting = true;
         return true;
@@ -74,9 +77,7 @@ final class KaskSessionHandler implements
 
     public function create_sid(): string
     {
-        $id = bin2hex(random_bytes(32));
-        $this->remember($id, null);
-        return $id;
+        return $this->absentId = bin2hex(random_bytes(32));
     }
 
     public function validateId(#[SensitiveParameter] string $id): bool
@@ -85,8 +86,8 @@ final class KaskSessionHandler implements
             return false;
         }
         try {
-            $this->refresh($id);
-            return $this->value !== null;
+            $this->validatedId = $this->load($id) === null ? null : $id;
+            return $this->validatedId !== null;
         } catch (KaskException $failure) {
             if (!$this->isStarting) {
                 throw $failure;
@@ -103,27 +104,34 @@ final class KaskSessionHandler implements
             $this->failure = null;
             throw $failure;
         }
-        $this->refresh($id);
+        $value = $this->load($id);
+        $this->absentId = $value === null ? $id : null;
+        // The application starts a new session under this id, unless a logout came after validateId().
+        if ($value === null && $this->validatedId !== $id) {
+            unset($this->found[$id]);
+        }
+        $this->validatedId = null;
         $this->isStarting = false;
-        return $this->value ?? '';
+        return $value ?? '';
     }
 
+    /** Drops the write if the session was read or written before, and has ended since. */
     public function write(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
-        $isKnown = $this->id === $id;
-        $etag = $isKnown ? $this->etag : null;
-        $ifMatch = $this->atomic ? $etag : null;
         if (in_array($data, self::EMPTY, true)) {
             // Kask does not store empty values.
-            return $isKnown && $etag === null || $this->delete($id, $ifMatch);
+            return $this->absentId === $id || $this->destroy($id);
         }
-        // After a conflict the session has to be read again.
-        $this->id = null;
+        // Even a failed write may create the session.
+        $this->absentId = null;
         $key = $this->prefix . $id;
         $ttlSeconds = $this->lifetimeSeconds();
-        $ifAbsent = $this->atomic && $etag === null;
-        $etag = $this->kask->set($key, $this->signer->sign($key, $data), $ttlSeconds, $ifMatch, $ifAbsent);
-        $this->remember($id, $etag, $ttlSeconds);
+        if ($this->kask->set($key, $this->signer->sign($key, $data), $ttlSeconds, ifExists: isset($this->found[$id]))) {
+            $this->remember($id, $ttlSeconds, isCurrent: true);
+        } else {
+            // Not a PHP warning: frameworks convert those to exceptions.
+            error_log('Kask: dropped a write, because the session was deleted or has expired');
+        }
         return true;
     }
 
@@ -131,32 +139,34 @@ final class KaskSessionHandler implements
     public function updateTimestamp(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
         $ttlSeconds = $this->lifetimeSeconds();
-        $leftMs = $this->id === $id ? $this->expiresAtMs - Connection::nowMs() : 0;
+        $found = $this->found[$id] ?? null;
+        $leftMs = $found === null ? 0 : $found['expiresAtMs'] - Connection::nowMs();
         if ($data === '' || $leftMs > self::RENEW_BELOW * 1_000 * $ttlSeconds) {
             return true;
         }
         try {
-            if ($this->id !== $id || $this->isCurrent) {
+            if ($found === null || $found['isCurrent']) {
                 $this->kask->touch($this->prefix . $id, $ttlSeconds);
                 return true;
             }
-            // Writes the session with a new signature. Reads it first, to keep a logout or a change since the last read.
-            $this->load($id);
-            return $this->value === null || $this->write($id, $this->value);
+            // Writes the session with a new signature. Reads it first, to keep a change since the last read.
+            $value = $this->load($id);
+            return $value === null || $this->write($id, $value);
         } catch (KaskException) {
             // The session has not expired yet. PHP logs a warning.
             return false;
         }
     }
 
+    /** Throws if Kask does not confirm the delete. */
     public function destroy(#[SensitiveParameter] string $id): bool
     {
-        return $this->delete($id);
+        $this->kask->delete($this->prefix . $id);
+        return true;
     }
 
     public function close(): bool
     {
-        $this->id = null;
         return true;
     }
 
@@ -169,44 +179,35 @@ final class KaskSessionHandler implements
     /** Hides ids and values in error pages and var_dump(). */
     public function __debugInfo(): array
     {
-        return ['prefix' => $this->prefix, 'atomic' => $this->atomic, 'ttlSeconds' => $this->ttlSeconds];
+        return ['prefix' => $this->prefix, 'ttlSeconds' => $this->ttlSeconds];
     }
 
-    /** One read is enough between open() and read(). Long-running workers call neither open() nor close(). */
-    private function refresh(#[SensitiveParameter] string $id): void
+    /** Returns null if the session is absent or has no valid signature. */
+    private function load(#[SensitiveParameter] string $id): ?string
     {
-        if (!$this->isStarting || $this->id !== $id) {
-            $this->load($id);
+        // An id that create_sid() has just returned needs no request.
+        if ($this->isStarting && $this->absentId === $id) {
+            return null;
         }
-    }
-
-    private function load(#[SensitiveParameter] string $id): void
-    {
-        $this->id = null;
         $key = $this->prefix . $id;
         $stored = $this->kask->get($key);
-        $this->remember($id, $stored?->etag, $stored?->ttlSeconds ?? 0);
-        if ($stored !== null) {
-            [$this->value, $this->isCurrent] = $this->signer->verify($key, $stored->value) ?? [null, true];
+        $verified = $stored === null ? null : $this->signer->verify($key, $stored->value);
+        if ($verified === null) {
+            return null;
         }
+        $this->absentId = null;
+        [$value, $isCurrent] = $verified;
+        $this->remember($id, $stored->ttlSeconds, $isCurrent);
+        return $value;
     }
 
-    private function remember(#[SensitiveParameter] string $id, ?string $etag, int $ttlSeconds = 0): void
+    private function remember(#[SensitiveParameter] string $id, int $ttlSeconds, bool $isCurrent): void
     {
-        $this->id = $id;
-        $this->etag = $etag;
-        $this->value = null;
-        $this->isCurrent = true;
-        $this->expiresAtMs = Connection::nowMs() + 1_000 * $ttlSeconds;
-    }
-
-    private function delete(#[SensitiveParameter] string $id, ?string $ifMatch = null): bool
-    {
-        // A failed delete may have been applied.
-        $this->id = null;
-        $this->kask->delete($this->prefix . $id, $ifMatch);
-        $this->remember($id, null);
-        return true;
+        unset($this->found[$id]);
+        $this->found[$id] = ['expiresAtMs' => Connection::nowMs() + 1_000 * $ttlSeconds, 'isCurrent' => $isCurrent];
+        if (count($this->found) > self::MAX_FOUND) {
+            unset($this->found[array_key_first($this->found)]);
+        }
     }
 
     private function lifetimeSeconds(): int

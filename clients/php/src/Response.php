@@ -36,32 +36,19 @@ final readonly class Response
         return $this->status === 404 && $this->problem() === 'not_found' && $this->member('detail') === self::ABSENT;
     }
 
-    public function etag(): string
-    {
-        return $this->matching('etag', '/^[[:graph:]]+$/D');
-    }
-
     public function ttlSeconds(): int
     {
-        return (int) $this->matching('kask-ttl', '/^\d{1,9}$/D');
+        $seconds = $this->headers['kask-ttl'] ?? '';
+        if (preg_match('/^\d{1,9}$/D', $seconds)) {
+            return (int) $seconds;
+        }
+        throw new KaskProtocolError('The response has no kask-ttl: Kask is too old, or a proxy removes headers', $this->status);
     }
 
     public function retryAfterMs(): ?int
     {
         $seconds = $this->headers['retry-after'] ?? '';
         return preg_match('/^\d{1,9}$/D', $seconds) ? 1_000 * (int) $seconds : null;
-    }
-
-    private function matching(string $name, string $pattern): string
-    {
-        $content = $this->headers[$name] ?? '';
-        if (preg_match($pattern, $content)) {
-            return $content;
-        }
-        throw new KaskProtocolError(
-            "The response has no $name: Kask is too old, or a proxy removes headers",
-            $this->status,
-        );
     }
 
     private function member(string $name): mixed

@@ -12,7 +12,6 @@ final readonly class StoredSession
     /** @param int $ttlSeconds remaining TTL; 0 means no expiry */
     public function __construct(
         #[SensitiveParameter] public string $value,
-        public string $etag,
         public int $ttlSeconds,
     ) {
     }
