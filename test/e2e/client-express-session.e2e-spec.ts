@@ -14,6 +14,7 @@ import { KaskStore, UNSIGNED } from '../../clients/typescript/src/kask-store.js'
 import { CookieJar } from '../harness/cookie-jar.js';
 import { KaskProcess } from '../harness/kask.js';
 import { REPOSITORY } from '../harness/repository.js';
+import { SessionProxy } from '../harness/session-proxy.js';
 
 jest.setTimeout(120_000);
 
@@ -28,8 +29,11 @@ const KEY = `sess:${SID}`;
 const SECRET = 'a secret of the application';
 const DEFAULT_TTL = 500;
 const HOUR_MS = 3_600_000;
+const DROPPED = 'Kask: dropped a write, because the session was deleted or has expired';
 
 afterEach(() => jest.restoreAllMocks());
+
+const spyOnWarnings = () => jest.spyOn(console, 'warn').mockImplementation(() => undefined);
 
 function promised(store: KaskStore) {
   return {
@@ -80,6 +84,42 @@ describe('KaskStore', () => {
     }
     await store.destroy(SID);
     expect(await store.get(SID)).toBeNull();
+  });
+
+  it('does not restore a session that it has created', async () => {
+    const warn = spyOnWarnings();
+    const data = sessionOf('ada');
+    await store.set(SID, data);
+    await store.destroy(SID);
+    await store.set(SID, data);
+    await store.set(SID, data);
+    expect(await store.get(SID)).toBeNull();
+    expect(warn.mock.calls).toEqual([[DROPPED], [DROPPED]]);
+  });
+
+  it('copies a session to another id, and does not restore the original', async () => {
+    spyOnWarnings();
+    await store.set(SID, sessionOf('ada'));
+    const data = (await store.get(SID)) as SessionData;
+    await store.set('copy', data);
+    await store.destroy(SID);
+    await store.set(SID, data);
+    expect([await store.get(SID), await store.get('copy')]).toEqual([null, sessionOf('ada')]);
+  });
+
+  it('does not restore a session that is deleted while a renewal signs it again', async () => {
+    spyOnWarnings();
+    await store.set(SID, sessionOf('ada', 60_000));
+    const rotated = promised(new KaskStore({ client, secret: ['new', SECRET] }));
+    const data = (await rotated.get(SID)) as SessionData;
+    data.cookie = sessionOf('ada', HOUR_MS).cookie;
+    const set = jest.spyOn(client, 'set').mockImplementationOnce(async (...call) => {
+      await store.destroy(SID);
+      return client.set(...call);
+    });
+    await rotated.touch(SID, data);
+    expect(set).toHaveBeenCalled();
+    expect(await client.get(KEY)).toBeUndefined();
   });
 
   it('needs no callbacks', async () => {
@@ -242,26 +282,29 @@ describe('KaskStore', () => {
   });
 });
 
-describe.each([false, true])('express-session with KaskStore, atomic: %s', (atomic) => {
+describe('express-session with KaskStore', () => {
   let kask: KaskProcess;
+  let proxy: SessionProxy;
   let client: KaskClient;
   let server: Server;
   let origin: string;
   /** Runs after the session was read, before the route handler. */
-  let beforeHandler: () => Promise<unknown>;
+  let beforeHandler: (request: Request) => Promise<unknown>;
 
   beforeAll(async () => {
-    const namespaces = { sessions: { keys: ['sess:*'], table: 'sessions', atomic } };
-    kask = await KaskProcess.start({ storage: 'embedded', namespaces });
-    client = new KaskClient({ url: kask.url('') });
+    kask = await KaskProcess.start({ storage: 'embedded' });
+    proxy = await SessionProxy.start(kask.origin);
+    client = new KaskClient({ url: proxy.origin + kask.path('') });
   });
   beforeEach(async () => {
     beforeHandler = () => Promise.resolve();
+    proxy.failure = undefined;
     await listen({});
   });
   afterEach(() => server.closeAllConnections());
   afterAll(async () => {
     client?.close();
+    await proxy?.stop();
     await kask?.stop();
   });
 
@@ -278,7 +321,7 @@ describe.each([false, true])('express-session with KaskStore, atomic: %s', (atom
   }
 
   async function listen(options: Partial<SessionOptions>): Promise<void> {
-    server = application(new KaskStore({ client, atomic, secret: SECRET }), options).listen(0, '127.0.0.1');
+    server = application(new KaskStore({ client, secret: SECRET }), options).listen(0, '127.0.0.1');
     await once(server.unref(), 'listening');
     origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   }
@@ -287,7 +330,10 @@ describe.each([false, true])('express-session with KaskStore, atomic: %s', (atom
     const app = express();
     const cookie = { maxAge: HOUR_MS };
     app.use(session({ store, secret: 's', resave: false, saveUninitialized: false, cookie, ...options }));
-    app.use((_request: Request, _response: Response, next: NextFunction) => void beforeHandler().then(next));
+    app.use(
+      (request: Request, _response: Response, next: NextFunction) =>
+        void beforeHandler(request).then(() => next()),
+    );
     app.get('/', ({ session }, response) => void response.json({ user: session.user ?? null }));
     app.post('/login/:user', (request, response, next) => {
       request.session.regenerate((error) => {
@@ -307,6 +353,10 @@ describe.each([false, true])('express-session with KaskStore, atomic: %s', (atom
     app.post('/name/:user', ({ session, params }, response, next) => {
       session.user = params.user;
       session.save((error) => (error ? next(error) : response.sendStatus(204)));
+    });
+    app.post('/unsaved/:user', ({ session, params }, response) => {
+      session.user = params.user;
+      response.json({ user: session.user });
     });
     app.post('/logout', (request, response, next) => {
       request.session.destroy((error) => (error ? next(error) : response.sendStatus(204)));
@@ -356,16 +406,59 @@ describe.each([false, true])('express-session with KaskStore, atomic: %s', (atom
     expect(await visit(jar, '/')).toEqual([200, { user: 'mary' }]);
   });
 
-  it(`${atomic ? 'does not restore' : 'restores'} a session that was deleted during a slow request`, async () => {
+  const reload = ({ session }: Request) => new Promise((resolve) => session.reload(resolve));
+  const save = ({ session }: Request) => new Promise((resolve) => session.save(resolve));
+
+  it.each<{
+    page: string;
+    target: string;
+    options?: Partial<SessionOptions>;
+    before?: (request: Request) => Promise<unknown>;
+    after?: (request: Request) => Promise<unknown>;
+  }>([
+    { page: 'saves the session', target: '/name/slow' },
+    { page: 'changes the session', target: '/unsaved/slow' },
+    { page: 'changes nothing, with resave', target: '/unsaved/ada', options: { resave: true } },
+    { page: 'has saved before', target: '/name/slow', before: save },
+    { page: 'has reloaded before', target: '/name/slow', before: reload },
+    { page: 'fails to reload', target: '/name/slow', after: reload },
+  ])('keeps a logout during a slow page that $page', async ({ target, options = {}, before, after }) => {
+    const warn = spyOnWarnings();
+    await listen(options);
     const jar = await logIn('ada');
-    const other = jar.copy();
-    beforeHandler = async () => {
+    const copy = jar.copy();
+    beforeHandler = async (request) => {
       beforeHandler = () => Promise.resolve();
-      await visit(other, '/logout', 'POST');
+      await before?.(request);
+      await visit(jar, '/logout', 'POST');
+      await after?.(request);
     };
-    const late = await visit(jar, '/name/slow', 'POST');
-    expect(late).toEqual(atomic ? [503, { error: 'KaskConflict' }] : [204, '']);
-    expect(await visit(jar, '/')).toEqual([200, { user: atomic ? null : 'slow' }]);
+    const [status] = await visit(jar, target, 'POST');
+    expect(await visit(copy, '/')).toEqual([200, { user: null }]);
+    expect(status).toBeLessThan(300);
+    expect(warn.mock.calls).toEqual([[DROPPED]]);
+  });
+
+  it('logs in with a new id after a logout in another tab', async () => {
+    const jar = await logIn('ada');
+    const copy = jar.copy();
+    beforeHandler = () => {
+      beforeHandler = () => Promise.resolve();
+      return visit(copy, '/logout', 'POST');
+    };
+    expect(await visit(jar, '/login/grace', 'POST')).toEqual([204, '']);
+    expect(await visit(jar, '/')).toEqual([200, { user: 'grace' }]);
+    expect(await visit(copy, '/')).toEqual([200, { user: null }]);
+  });
+
+  it.each([
+    [503, '/logout', 'KaskUnavailable'],
+    [504, '/logout', 'KaskUnavailable'],
+    [412, '/name/grace', 'KaskConflict'],
+  ])('does not report success if a proxy answers %i during %s', async (status, target, error) => {
+    const jar = await logIn('ada');
+    beforeHandler = () => Promise.resolve((proxy.failure = status));
+    expect(await visit(jar, target, 'POST')).toEqual([503, { error }]);
   });
 
   it.each([false, true])('keeps the cookie if regenerate fails, rolling: %s', async (rolling) => {

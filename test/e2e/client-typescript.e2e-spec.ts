@@ -108,6 +108,15 @@ describe('KaskClient', () => {
     expect(await client.get('cart:new')).toMatchObject({ value: Buffer.from('first') });
   });
 
+  it('writes only an existing session with ifMatch *, in any namespace', async () => {
+    await client.set(KEY, 'first');
+    await client.set(KEY, 'second', { ifMatch: '*' });
+    expect(await client.get(KEY)).toMatchObject({ value: Buffer.from('second') });
+    await client.delete(KEY);
+    expect(await errorOf(client.set(KEY, 'third', { ifMatch: '*' }))).toBeInstanceOf(KaskConflict);
+    expect(await client.get(KEY)).toBeUndefined();
+  });
+
   it('changes a session only in the expected state with ifMatch', async () => {
     const { etag: old } = await client.set('cart:1', 'apples');
     const { etag } = await client.set('cart:1', 'pears', { ifMatch: old });
@@ -353,6 +362,13 @@ describe('KaskClient with a failing server', () => {
     const unavailable = problem(503, 'unavailable');
     for (const call of CONDITIONAL) await CALLS[call](clientOf(await serve([unavailable, success])));
     const error = await errorOf(CALLS.set(clientOf(await serve([unavailable]))));
+    expect(error).toMatchObject({ status: 503, outcomeUnknown: true });
+    expect(requests).toHaveLength(1);
+  });
+
+  it('reports an unknown outcome for set with ifMatch * after 503', async () => {
+    const client = clientOf(await serve([problem(503, 'unavailable'), success]));
+    const error = await errorOf(client.set(KEY, 'value', { ifMatch: '*' }));
     expect(error).toMatchObject({ status: 503, outcomeUnknown: true });
     expect(requests).toHaveLength(1);
   });

@@ -31,7 +31,7 @@ export interface CallOptions {
 }
 
 export interface Condition extends CallOptions {
-  /** Applies the call only if the session has this ETag. Requires an atomic namespace. */
+  /** Applies the call only if the session has this ETag, or exists (`*`). Requires an atomic namespace, except for `set` with `*`. */
   ifMatch?: string;
 }
 
@@ -85,7 +85,9 @@ export class KaskClient {
   /** Stores bytes, or text in UTF-8. */
   async set(key: string, value: Uint8Array | string, options: SetOptions = {}): Promise<{ etag: string }> {
     const headers = { ...headersOf(options), 'content-type': 'application/octet-stream' };
-    const request = { path: this.#path(key), headers, body: value, effect: effectOf(options, 'once') };
+    // Outside of atomic namespaces, a write with `*` may have been applied despite a 503.
+    const effect = options.ifMatch === '*' ? 'once' : effectOf(options, 'once');
+    const request = { path: this.#path(key), headers, body: value, effect };
     const response = await this.#send({ method: 'PUT', ...request }, options);
     return { etag: header(response as KaskResponse, 'etag') };
   }

@@ -1,12 +1,6 @@
 import { callbackify } from 'node:util';
 import session, { type SessionData } from 'express-session';
-import {
-  type KaskClient,
-  KaskConflict,
-  KaskRefused,
-  KaskUnavailable,
-  type SetOptions,
-} from './kask-client.js';
+import { type KaskClient, KaskConflict, KaskRefused, KaskUnavailable } from './kask-client.js';
 import { type Secrets, Signer } from './signer.js';
 
 export { UNSIGNED } from './signer.js';
@@ -22,8 +16,6 @@ export interface KaskStoreOptions {
   prefix?: string;
   /** TTL in seconds for cookies without an expiry. Defaults to `default_ttl` of the service. */
   ttl?: number;
-  /** Writes a session only if it has not changed since it was read. Requires an atomic namespace. Default false. */
-  atomic?: boolean;
   /** Default JSON. */
   serializer?: Serializer;
 }
@@ -37,7 +29,7 @@ type Done = (error?: unknown) => void;
 
 /** The state of a session at its last read or write. */
 interface Stored {
-  etag: string;
+  key: string;
   /** In milliseconds since 1970. Undefined if the service chose the TTL. */
   expiresAt?: number;
   /** Whether the first secret signed it. */
@@ -58,23 +50,14 @@ export class KaskStore extends session.Store {
   readonly #prefix: string;
   readonly #serializer: Serializer;
   readonly #ttl?: number;
-  readonly #atomic: boolean;
   readonly #stored = new WeakMap<object, Stored>();
 
-  constructor({
-    client,
-    secret,
-    prefix = 'sess:',
-    ttl,
-    atomic = false,
-    serializer = JSON,
-  }: KaskStoreOptions) {
+  constructor({ client, secret, prefix = 'sess:', ttl, serializer = JSON }: KaskStoreOptions) {
     super();
     this.#client = client;
     this.#signer = new Signer(secret);
     this.#prefix = prefix;
     this.#ttl = ttl;
-    this.#atomic = atomic;
     this.#serializer = serializer;
   }
 
@@ -82,6 +65,7 @@ export class KaskStore extends session.Store {
     callbackify(() => this.#read(sid))(done);
   }
 
+  /** Drops the write if this session object was read or written before, and the session has ended since. */
   override set(sid: string, session: SessionData, done: Done = ignore): void {
     callbackify(() => this.#write(sid, session))(done);
   }
@@ -126,7 +110,7 @@ export class KaskStore extends session.Store {
     // A renewal does not change the stored expiry of the cookie.
     const expiresAt = Date.now() + stored.ttl * 1000;
     if (session.cookie?.expires && stored.ttl > 0) session.cookie.expires = new Date(expiresAt);
-    this.#stored.set(session, { etag: stored.etag, expiresAt, isCurrent: verified.isCurrent });
+    this.#stored.set(session, { key, expiresAt, isCurrent: verified.isCurrent });
     return session;
   }
 
@@ -144,20 +128,22 @@ export class KaskStore extends session.Store {
     const ttl = this.#ttlOf(session);
     if (ttl === 0) return this.#delete(sid);
     const value = this.#signer.sign(key, this.#serializer.stringify(session));
-    const { etag } = await this.#client.set(key, value, { ttl, ...this.#conditionOf(session) });
-    const expiresAt = ttl && Date.now() + ttl * 1000;
-    this.#stored.set(session, { etag, expiresAt, isCurrent: true });
+    const stored = this.#stored.get(session);
+    const wasStored = stored?.key === key;
+    try {
+      await this.#client.set(key, value, { ttl, ...(wasStored && { ifMatch: '*' }) });
+    } catch (error) {
+      if (!(error instanceof KaskConflict && error.problem === 'precondition_failed')) throw error;
+      return console.warn('Kask: dropped a write, because the session was deleted or has expired');
+    }
+    // A copy under another id must not remove the condition from the original.
+    if (stored && !wasStored) return;
+    this.#stored.set(session, { key, expiresAt: ttl && Date.now() + ttl * 1000, isCurrent: true });
   }
 
   /** A pending delete is a success: the session is gone for the application, and Kask deletes it in the other datacenters. */
   async #delete(sid: string): Promise<void> {
     await this.#client.delete(this.#prefix + sid);
-  }
-
-  #conditionOf(session: SessionData): SetOptions {
-    if (!this.#atomic) return {};
-    const stored = this.#stored.get(session);
-    return stored ? { ifMatch: stored.etag } : { ifAbsent: true };
   }
 
   async #renew(sid: string, session: SessionData): Promise<void> {
@@ -174,7 +160,7 @@ export class KaskStore extends session.Store {
     }
   }
 
-  /** Writes the session with a new signature. Reads it first, to keep a logout or a change since the last read. */
+  /** Writes the session with a new signature. Reads it first, to keep a change since the last read. */
   async #signAgain(sid: string, { cookie }: SessionData): Promise<void> {
     const session = await this.#read(sid);
     if (session) await this.#write(sid, Object.assign(session, { cookie }));
@@ -198,9 +184,7 @@ function isFresh(expiresAt?: number, ttl?: number): boolean {
 
 function isTemporary(error: unknown): boolean {
   return (
-    error instanceof KaskUnavailable ||
-    error instanceof KaskConflict ||
-    (error instanceof KaskRefused && error.problem === 'over_budget')
+    error instanceof KaskUnavailable || (error instanceof KaskRefused && error.problem === 'over_budget')
   );
 }
 

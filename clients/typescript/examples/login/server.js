@@ -26,7 +26,6 @@ app.use(
 
 app.get('/', ({ session }, response) => {
   if (!session.user) return response.send(loginForm(''));
-  // This page only reads the session. A slow page that writes could restore a session after a logout.
   response.send(
     page(`<p>${session.user} is logged in since ${session.since}.</p>
     <form method="post" action="/logout"><button>Log out</button></form>`),
