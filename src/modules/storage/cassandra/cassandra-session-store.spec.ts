@@ -2,8 +2,7 @@ import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated
 import { rowOf } from '../../../../test/harness/stored-sessions.js';
 import { OK, PENDING, rowId } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
-import type { Limits } from './cassandra.service.js';
-import type { StatementRequest } from './statements.js';
+import type { CassandraService } from './cassandra.service.js';
 
 const KEY = 'enwiki:MWSession:locked:lock';
 const DAY = { ttlSeconds: 86_400 };
@@ -124,10 +123,10 @@ describe('CassandraSessionStore.delete', () => {
       if (statement === 'getWriteTimeEverywhere') throw new StorageError('timeout', 'late');
     };
     jest.spyOn(performance, 'now').mockReturnValue(0);
-    const run = jest.spyOn(cassandra, 'run') as jest.SpyInstance<unknown, [StatementRequest, Limits]>;
+    const run = jest.spyOn(cassandra as unknown as CassandraService, 'run');
     for (const key of [KEY, 'other']) expect(await store.delete(rowOf(key))).toBe(PENDING);
     const reads = run.mock.calls.filter(([{ statement }]) => statement === 'getWriteTimeEverywhere');
-    expect(reads.map(([, { deadline }]) => deadline)).toEqual([980, 300]);
+    expect(reads.map(([, limits]) => limits?.deadline)).toEqual([980, 300]);
     expect(await store.get(rowOf(KEY))).toBeUndefined();
   });
 
