@@ -114,7 +114,12 @@ describe('PendingDeletes', () => {
       expect(await remove()).toMatchObject(result);
       await jest.advanceTimersByTimeAsync(1_000);
       const repeated = result === PENDING ? [] : local;
-      expect(statements()).toEqual(['delete', ...local, ...repeated, 'delete']);
+      expect(statements().slice(0, 1 + local.length)).toEqual(['delete', ...local]);
+      expect(
+        statements()
+          .slice(1 + local.length)
+          .sort(),
+      ).toEqual(['delete', ...repeated].sort());
       expect(new Set(attempts.map(({ timestamp }) => timestamp)).size).toBe(1);
     });
 
@@ -165,7 +170,7 @@ describe('PendingDeletes', () => {
       expect([keysOf('deleteLocally').size, await metric('kask_pending_deletes')]).toEqual([0, 200]);
     });
 
-    it('is repeated alone first, and then with 64 others at a time', async () => {
+    it('is repeated in a group of 8 first, and then of 64', async () => {
       for (let i = 0; i < 200; i++) await remove(`key${i}`);
       attempts = [];
       let running = 0;
@@ -180,18 +185,34 @@ describe('PendingDeletes', () => {
       };
       await jest.advanceTimersByTimeAsync(1_100);
       expect(attempts.map(({ key }) => key)).toEqual(Array.from({ length: 200 }, (_, i) => `key${i}`));
-      expect([concurrent[1], Math.max(...concurrent)]).toEqual([1, 64]);
+      expect([concurrent[7], concurrent[8], Math.max(...concurrent)]).toEqual([8, 1, 64]);
       expect(await metric('kask_pending_deletes_total')).toEqual({ remembered: 200, done: 200, dropped: 0 });
     });
 
-    it('does not block others if its replicas stay down', async () => {
-      for (const key of ['down', 'up']) await remove(key);
-      answers = { delete: (attempt) => (attempt.key === 'down' ? refuse : succeed)(attempt) };
-      for (let i = 0; i < 100; i++) {
-        await remove(`succeeds${i}`);
-        await jest.advanceTimersByTimeAsync(100);
-      }
-      expect(await metric('kask_pending_deletes')).toBe(1);
+    it.each(['delete', 'deleteLocally'] as const)(
+      'does not block others if its replicas stay down: %s',
+      async (name) => {
+        answers = { delete: refuse, deleteLocally: late };
+        for (let i = 0; i < 90; i++) await remove(i < 70 ? `down${i}` : `up${i}`);
+        answers[name] = (attempt) => (attempt.key.startsWith('down') ? late : succeed)(attempt);
+        attempts = [];
+        await jest.advanceTimersByTimeAsync(10_000);
+        expect([...keysOf(name)].filter((key) => key.startsWith('up'))).toHaveLength(20);
+      },
+    );
+
+    it('is repeated locally while others wait for a slow datacenter', async () => {
+      for (let i = 0; i < 640; i++) await remove(`key${i}`);
+      answers = {
+        delete: (attempt) =>
+          (attempt.key.endsWith('0') ? hang : attempt.key === KEY ? refuse : succeed)(attempt),
+        deleteLocally: late,
+      };
+      await jest.advanceTimersByTimeAsync(1_000);
+      await remove();
+      attempts = [];
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(keysOf('deleteLocally')).toEqual(new Set([KEY]));
     });
 
     it('is replaced by a later delete of the same key, and keeps its age', async () => {
@@ -245,7 +266,7 @@ describe('PendingDeletes', () => {
       });
       expect(logs.filter(({ level }) => level === 'error')).toMatchObject([{ most: 100_000 }]);
       await jest.advanceTimersByTimeAsync(1_000);
-      expect(attempts.at(-1)?.key).toBe('key3');
+      expect(attempts.at(-8)?.key).toBe('key3');
     });
 
     it('is dropped sooner if the keys are long, so that the heap does not run out', async () => {

@@ -13,8 +13,9 @@ import { CassandraService, type Limits, type RunOptions } from './cassandra.serv
 /** Share of the time limit in which all datacenters can acknowledge a delete. The rest is for the local one alone. */
 const EACH_DATACENTER_SHARE = 0.8;
 
-/** The pause between two rounds of attempts. A round that fails costs few statements, so there is no backoff. */
+/** A round of attempts that fails ends after its first group, so it needs no backoff. */
 const RETRY_MS = 1_000;
+const FIRST_GROUP = 8;
 const MAX_CONCURRENT = 64;
 /** Both limits together keep the heap that pending deletes use below 40 MB. The second one counts the characters of keys. */
 const MAX_PENDING = 100_000;
@@ -23,6 +24,9 @@ const REMINDER_MS = 60_000;
 /** The last attempts at shutdown take at most this time, and this share of `shutdown_timeout_ms`. */
 const MAX_SHUTDOWN_MS = 5_000;
 const MAX_SHUTDOWN_SHARE = 0.25;
+
+const SCOPES = ['locally', 'everywhere'] as const;
+type Scope = (typeof SCOPES)[number];
 
 interface DeleteOptions extends Limits {
   /** Microseconds since the epoch. All attempts use it, so that none of them deletes a later write. */
@@ -36,6 +40,7 @@ interface PendingDelete {
   readonly timestamp: number;
   /** The time of the first failure, of `performance.now()`. */
   readonly since: number;
+  readonly failures: Record<Scope, number>;
   isDeletedLocally: boolean;
 }
 
@@ -49,9 +54,8 @@ export class PendingDeletes implements OnApplicationShutdown {
   private readonly pending = new Map<string, PendingDelete>();
   private keyCharacters = 0;
   private readonly shutdownMs: number;
-  private rounds = 0;
   private timer: NodeJS.Timeout | undefined;
-  private isRetrying = false;
+  private readonly running = new Set<Scope>();
   private isStopped = false;
   private lastReason = '';
   private remindedAt = 0;
@@ -95,10 +99,11 @@ export class PendingDeletes implements OnApplicationShutdown {
   /** Nest closes the connections to Cassandra after this, because this class depends on them. */
   async onApplicationShutdown(): Promise<void> {
     this.isStopped = true;
-    clearTimeout(this.timer);
+    clearInterval(this.timer);
     if (this.pending.size === 0) return;
     this.logger.warn({ msg: 'trying pending deletes a last time', pending: this.pending.size });
-    await Promise.race([this.repeatAll(), sleep(this.shutdownMs, undefined, { ref: false })]);
+    const attempts = Promise.all(SCOPES.map((scope) => this.repeatAll(scope)));
+    await Promise.race([attempts, sleep(this.shutdownMs, undefined, { ref: false })]);
     if (this.pending.size === 0) return;
     this.logger.error({
       msg: 'ending with deletes that not every datacenter has acknowledged',
@@ -128,7 +133,8 @@ export class PendingDeletes implements OnApplicationShutdown {
     const row = { table, key };
     const previous = this.pending.get(rowId(row));
     if (previous && previous.timestamp > timestamp) return previous;
-    const entry = { row, timestamp, since: previous?.since ?? performance.now(), isDeletedLocally: false };
+    const since = previous?.since ?? performance.now();
+    const entry = { row, timestamp, since, failures: { locally: 0, everywhere: 0 }, isDeletedLocally: false };
     this.pending.set(rowId(row), entry);
     if (previous) return entry;
     this.events.inc({ event: 'remembered' });
@@ -140,7 +146,7 @@ export class PendingDeletes implements OnApplicationShutdown {
       msg: 'a delete is pending until every datacenter acknowledges it',
       reason: this.lastReason,
     });
-    this.schedule();
+    if (!this.isStopped) this.timer = setInterval(() => this.startRound(), RETRY_MS).unref();
     return entry;
   }
 
@@ -166,7 +172,7 @@ export class PendingDeletes implements OnApplicationShutdown {
     this.forget(row);
     this.events.inc({ event: 'done' });
     if (this.pending.size > 0) return;
-    clearTimeout(this.timer);
+    clearInterval(this.timer);
     this.logger.info({ msg: 'no delete is pending any more' });
   }
 
@@ -175,50 +181,45 @@ export class PendingDeletes implements OnApplicationShutdown {
     this.keyCharacters -= row.key.length;
   }
 
-  private schedule(): void {
-    if (this.isStopped || this.isRetrying) return;
-    this.timer = setTimeout(() => void this.runRound(), RETRY_MS).unref();
-  }
-
-  private async runRound(): Promise<void> {
+  /** The two scopes do not wait for each other, so that a silent datacenter does not delay a logout in the local one. */
+  private startRound(): void {
     this.remind();
-    this.isRetrying = true;
-    await this.repeatAll();
-    this.isRetrying = false;
-    this.rounds++;
-    if (this.pending.size > 0) this.schedule();
-  }
-
-  /** The local datacenter comes first, so that a logout does not wait there for the return of another one. */
-  private async repeatAll(): Promise<void> {
-    await this.repeat(this.notDeletedLocally(), (entry) => this.deleteLocally(entry));
-    await this.repeat([...this.pending.values()], async ({ row, timestamp }) => {
-      await this.cassandra.run({ statement: 'delete', row, timestamp });
-      this.acknowledge(row, timestamp);
-    });
+    for (const scope of SCOPES) {
+      if (this.running.has(scope)) continue;
+      this.running.add(scope);
+      void this.repeatAll(scope).finally(() => this.running.delete(scope));
+    }
   }
 
   /**
-   * Tries one delete alone, a different one each round because keys have different replicas, and then the others in groups. Stops
-   * when a whole group fails. At shutdown, it tries all.
+   * Stops when a whole group fails, except at shutdown. Deletes with few failures come first: keys have different replicas, and
+   * some may stay down.
    */
-  private async repeat(
-    entries: PendingDelete[],
-    attempt: (entry: PendingDelete) => Promise<void>,
-  ): Promise<void> {
-    const groups =
-      this.isStopped || entries.length === 0 ? [] : [entries.splice(this.rounds % entries.length, 1)];
-    for (let i = 0; i < entries.length; i += MAX_CONCURRENT)
-      groups.push(entries.slice(i, i + MAX_CONCURRENT));
-    for (const group of groups) {
-      const results = await Promise.allSettled(group.map(attempt));
-      const errors = results.flatMap((result) =>
-        result.status === 'rejected' ? [result.reason as unknown] : [],
-      );
-      for (const error of errors)
-        this.lastReason = error instanceof StorageError ? error.reason : stackWithoutMessage(error);
-      if (errors.length === group.length && !this.isStopped) return;
+  private async repeatAll(scope: Scope): Promise<void> {
+    const entries = scope === 'locally' ? this.notDeletedLocally() : [...this.pending.values()];
+    entries.sort((a, b) => a.failures[scope] - b.failures[scope]);
+    for (
+      let size = this.isStopped ? MAX_CONCURRENT : FIRST_GROUP;
+      entries.length > 0;
+      size = MAX_CONCURRENT
+    ) {
+      const results = await Promise.all(entries.splice(0, size).map((entry) => this.repeat(entry, scope)));
+      if (!this.isStopped && !results.includes(true)) return;
     }
+  }
+
+  private async repeat(entry: PendingDelete, scope: Scope): Promise<boolean> {
+    const { row, timestamp } = entry;
+    try {
+      if (scope === 'locally') await this.deleteLocally(entry);
+      else await this.cassandra.run({ statement: 'delete', row, timestamp });
+    } catch (error) {
+      entry.failures[scope]++;
+      this.lastReason = error instanceof StorageError ? error.reason : stackWithoutMessage(error);
+      return false;
+    }
+    if (scope === 'everywhere') this.acknowledge(row, timestamp);
+    return true;
   }
 
   private notDeletedLocally(): PendingDelete[] {
