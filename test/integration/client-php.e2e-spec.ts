@@ -277,6 +277,7 @@ describe('KaskSessionHandler', () => {
     ['has dropped a write', [read], [write]],
     ['has deleted the session', [read, ['destroy', ID]], []],
     ['has rejected the id', [read], [validate]],
+    ['has read nothing in the same request', [open, read], [read]],
     ['has accepted the id and then read nothing', [open, validate], [read]],
   ])('does not restore a session after it %s', async (_title, beforeLogout, afterLogout) => {
     const results = await callEach(
@@ -303,7 +304,7 @@ describe('KaskSessionHandler', () => {
       [other, 'write', ID, 'a|i:1;'],
       ...by(plain, [validate, read]),
       [other, 'destroy', ID],
-      ...by(plain, [read, write]),
+      ...by(plain, [open, read, write]),
     );
     expect(await get(`app:${ID}`)).toBe('a|i:2;');
   });

@@ -107,7 +107,7 @@ final class KaskSessionHandler implements
         $value = $this->load($id);
         $this->absentId = $value === null ? $id : null;
         // The application starts a new session under this id, unless a logout came after validateId().
-        if ($value === null && $this->validatedId !== $id) {
+        if ($value === null && $this->isStarting && $this->validatedId !== $id) {
             unset($this->found[$id]);
         }
         $this->validatedId = null;
