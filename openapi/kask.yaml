@@ -907,7 +907,7 @@ components:
     Unavailable:
       description: >-
         The storage cannot serve the request now, for example because too few replicas are available. The session may still
-        exist, so the user must stay logged in. A write without a precondition may still have taken effect.
+        exist, so the user must stay logged in. A write outside an atomic namespace may still have taken effect.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
