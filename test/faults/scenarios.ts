@@ -17,6 +17,8 @@ const CATCH_UP_REQUESTS = 1_000;
 /** Time to replace all processes before sessions are written to another table. */
 const MOVE_MS = 40_000;
 const NO_FAILURES = { eqiad: NO_FAILURE, codfw: NO_FAILURE };
+/** A delete reads the write time at EACH_QUORUM, and Cassandra does not retry such a read if a replica is silent. */
+const PENDING_DELETES = { eqiad: PENDING_DELETE, codfw: PENDING_DELETE };
 
 /** Scenarios that are part of `npm run test:all`. */
 export const ALWAYS_PLAYED = ['one-frozen', 'unavailable-coordinator', 'datacenters-parted'];
@@ -29,7 +31,7 @@ export const SCENARIOS: Scenario[] = [
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster, eqiad }) => cluster.restart(eqiad[0]),
     verify: (stage) => stage.expectLatestValues(),
-    allowed: NO_FAILURES,
+    allowed: PENDING_DELETES,
   },
   {
     name: 'two-killed',
@@ -46,7 +48,7 @@ export const SCENARIOS: Scenario[] = [
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster, eqiad }) => Promise.resolve(cluster.thaw(eqiad[0])),
     verify: (stage) => stage.expectLatestValues(),
-    allowed: NO_FAILURES,
+    allowed: PENDING_DELETES,
   },
   {
     name: 'unavailable-coordinator',
@@ -58,7 +60,7 @@ export const SCENARIOS: Scenario[] = [
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster }) => cluster.heal(),
     verify: (stage) => stage.expectLatestValues(),
-    allowed: NO_FAILURES,
+    allowed: PENDING_DELETES,
   },
   {
     name: 'datacenter-killed',
@@ -83,7 +85,7 @@ export const SCENARIOS: Scenario[] = [
       await cluster.heal();
       await forAll(cluster.nodes, (node) => untilServes(node, quorum));
     },
-    allowed: { eqiad: PENDING_DELETE, codfw: PENDING_DELETE },
+    allowed: PENDING_DELETES,
   },
   {
     name: 'node-restarted',

@@ -125,8 +125,14 @@ export class Stage {
     for (const load of this.loads) await load.expectLatestValues();
   }
 
-  private poolIn(datacenter: Datacenter): ServicePool {
-    return new ServicePool(() => ({
+  /** Stops the load during an action that has clients of its own. */
+  async withoutLoad(action: () => Promise<void>): Promise<void> {
+    await Promise.all(this.loads.map((load) => load.stop()));
+    await action().finally(() => this.loads.forEach((load) => load.start(REQUESTS_PER_SECOND)));
+  }
+
+  settingsIn(datacenter: Datacenter): Record<string, unknown> {
+    return {
       namespaces: this.namespaces,
       cassandra: {
         hosts: this[datacenter].map((node) => node.address),
@@ -134,6 +140,10 @@ export class Stage {
         local_dc: datacenter,
         authentication: SERVICE_ROLE,
       },
-    }));
+    };
+  }
+
+  private poolIn(datacenter: Datacenter): ServicePool {
+    return new ServicePool(() => this.settingsIn(datacenter));
   }
 }

@@ -1,3 +1,4 @@
+import { playLogouts } from './logouts.js';
 import { play } from './scenario.js';
 import { ALWAYS_PLAYED, SCENARIOS } from './scenarios.js';
 import { Stage } from './stage.js';
@@ -17,4 +18,8 @@ describe('two datacenters under load', () => {
 
   const played = SCENARIOS.filter(({ name }) => PLAYS_ALL || ALWAYS_PLAYED.includes(name));
   it.each(played)('$title ($name)', (scenario) => play(scenario, stage));
+
+  it('A session stays deleted while pages write it (logouts)', async () => {
+    await stage.withoutLoad(() => playLogouts(stage));
+  }, 600_000);
 });
