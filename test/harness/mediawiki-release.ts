@@ -2,10 +2,7 @@ import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { MEDIAWIKI } from './php.js';
 import { REPOSITORY } from './repository.js';
-
-export type MediaWikiVersion = '1.39' | '1.43';
 
 /** A release of MediaWiki, and the PHP that runs it. */
 export interface MediaWikiRelease {
@@ -47,9 +44,8 @@ chmod 755 "$new" "$new/php"
 mv "$new" "$1"
 `;
 
-/** Returns the MediaWiki of this machine (1.39), or unpacks MediaWiki 1.43 the first time, which takes about a minute. */
-export async function mediaWikiRelease(version: MediaWikiVersion): Promise<MediaWikiRelease> {
-  if (version === '1.39') return { php: 'php', directory: MEDIAWIKI };
+/** Returns MediaWiki 1.43. The first call unpacks it, which takes about a minute. */
+export async function mediaWikiRelease(): Promise<MediaWikiRelease> {
   if (!existsSync(CACHE)) await unpack();
   return { php: path.join(CACHE, 'php'), directory: path.join(CACHE, 'usr/share/mediawiki') };
 }

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { Guardian } from './guardian.js';
-import { type MediaWikiRelease, type MediaWikiVersion, mediaWikiRelease } from './mediawiki-release.js';
+import { type MediaWikiRelease, mediaWikiRelease } from './mediawiki-release.js';
 import { runPhp } from './php.js';
 import { REPOSITORY } from './repository.js';
 
@@ -69,8 +69,8 @@ export class MediaWiki {
     this.guardian = new Guardian(directory);
   }
 
-  static async install(version: MediaWikiVersion = '1.43'): Promise<MediaWiki> {
-    const release = await mediaWikiRelease(version);
+  static async install(): Promise<MediaWiki> {
+    const release = await mediaWikiRelease();
     const wiki = new MediaWiki(release, mkdtempSync(path.join(tmpdir(), 'kask-wiki-')));
     await wiki.runInstaller().catch((error: unknown) => {
       void wiki.remove();

@@ -1,7 +1,5 @@
 import { execFile } from 'node:child_process';
 
-export const MEDIAWIKI = '/usr/share/mediawiki';
-
 interface PhpOptions {
   program?: string;
   /** Variables in addition to those of this process. */

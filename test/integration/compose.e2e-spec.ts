@@ -9,7 +9,7 @@ import { sharedCassandra, uniqueKeyspace } from '../harness/cassandra/shared-clu
 import { Guardian } from '../harness/guardian.js';
 import { KaskProcess } from '../harness/kask.js';
 import { originOf } from '../harness/mediawiki.js';
-import { MEDIAWIKI } from '../harness/php.js';
+import { mediaWikiRelease } from '../harness/mediawiki-release.js';
 import { pythonProgram } from '../harness/python-program.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { requestCounts } from '../harness/metrics.js';
@@ -170,13 +170,15 @@ describe('the wiki', () => {
     expect((await new WikiUser({ url, id: 'wiki' }).logIn(NAME, passwordInDocuments())).userName).toBe(NAME);
   });
 
-  function serveWiki(): Promise<string> {
+  async function serveWiki(): Promise<string> {
+    const release = await mediaWikiRelease();
     const place = path.join(REPOSITORY, 'ops/compose/mediawiki');
-    served = spawn('bash', [`${place}/start.sh`, 'php', '-S', '127.0.0.1:0', '-t', MEDIAWIKI], {
+    served = spawn('bash', [`${place}/start.sh`, 'php', '-S', '127.0.0.1:0', '-t', release.directory], {
       env: {
         ...process.env,
         ...services['mediawiki']?.environment,
-        MW_INSTALL_PATH: MEDIAWIKI,
+        PATH: `${path.dirname(release.php)}:${process.env['PATH']}`,
+        MW_INSTALL_PATH: release.directory,
         MW_CONFIG_FILE: `${place}/LocalSettings.php`,
         WIKI_DIRECTORY: directory,
         WIKI_SESSIONS_URL: kask.url(''),

@@ -32,7 +32,7 @@ describe('a user whose session has a missing encryption key', () => {
   beforeAll(async () => {
     writer.write(keyFile, ['value a', 'row a']);
     kask = await KaskProcess.start({ storage: 'embedded', encryption: { key_file: keyFile } });
-    wiki = await MediaWiki.install('1.39');
+    wiki = await MediaWiki.install();
   });
   afterAll(async () => {
     for (const application of applications) application.kill('SIGKILL');

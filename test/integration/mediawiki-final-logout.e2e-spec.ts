@@ -53,7 +53,7 @@ async function nameOf(browser: WikiUser): Promise<string | undefined> {
 const logOutByApi = async (browser: WikiUser): Promise<unknown> =>
   browser.callApi({ action: 'logout', token: await browser.apiToken('csrf') });
 
-describe.each(['1.43', '1.39'] as const)('MediaWiki %s', (version) => {
+describe('MediaWiki', () => {
   let wiki: MediaWiki;
 
   const serve = (client: typeof kaskExtension): Promise<void> =>
@@ -92,7 +92,7 @@ describe.each(['1.43', '1.39'] as const)('MediaWiki %s', (version) => {
   }
 
   beforeAll(async () => {
-    wiki = await MediaWiki.install(version);
+    wiki = await MediaWiki.install();
   }, 300_000);
   afterEach(() => {
     proxy.failingDeletes = 0;

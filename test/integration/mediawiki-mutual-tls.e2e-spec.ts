@@ -34,7 +34,7 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
     directory = mkdtempSync(path.join(tmpdir(), 'kask-mutual-tls-'));
     authority = CertificateAuthority.create(directory, 'Wiki CA');
     const { certificate: cert, key } = authority.issueServer('server', { addresses: ['127.0.0.1'] });
-    wiki = await MediaWiki.install('1.43');
+    wiki = await MediaWiki.install();
     backend = await openBackend('cassandra');
     kask = await KaskProcess.start({
       ...backend.settings,

@@ -18,24 +18,16 @@ interface Seen {
 
 describe.each([
   {
-    version: '1.43',
     client: 'the extension',
     settings: kaskExtension,
     seen: { status: 503, afterwards: 'Ada' },
   },
   {
-    version: '1.39',
-    client: 'the extension',
-    settings: kaskExtension,
-    seen: { status: 503, afterwards: 'Ada' },
-  },
-  {
-    version: '1.43',
     client: "core's client",
     settings: coreClient,
     seen: { status: 200, afterwards: undefined },
   },
-] as const)('MediaWiki $version with $client', ({ version, settings, seen }) => {
+] as const)('MediaWiki with $client', ({ settings, seen }) => {
   let wiki: MediaWiki;
   let backend: SessionBackend;
   let kask: KaskProcess;
@@ -54,7 +46,7 @@ describe.each([
     KaskProcess.start({ ...backend.settings, listen_port: port });
 
   beforeAll(async () => {
-    wiki = await MediaWiki.install(version);
+    wiki = await MediaWiki.install();
     backend = await openBackend('embedded');
     kask = await start();
     proxy = await SessionProxy.start(kask.origin);

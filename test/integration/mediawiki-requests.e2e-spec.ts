@@ -16,7 +16,7 @@ const failed = (error: number): ClientResult => ({ result: false, error });
 let wiki: MediaWiki;
 
 beforeAll(async () => {
-  wiki = await MediaWiki.install('1.39');
+  wiki = await MediaWiki.install();
 });
 afterAll(() => wiki?.remove());
 

@@ -18,16 +18,14 @@ interface Walk {
 const walks = new Map<string, Walk>();
 
 describe.each([
-  { version: '1.43', store: 'cassandra', client: 'the extension', settings: kaskExtension },
-  { version: '1.43', store: 'cassandra', client: "core's client", settings: coreClient },
-  { version: '1.39', store: 'embedded', client: 'the extension', settings: kaskExtension },
+  { store: 'cassandra', client: 'the extension', settings: kaskExtension },
+  { store: 'cassandra', client: "core's client", settings: coreClient },
   {
-    version: '1.39',
     store: 'embedded',
     client: "core's client with its defaults",
     settings: ({ url }: { url: string }) => coreClient({ url, writeMethod: 'PUT', serialization: 'PHP' }),
   },
-] as const)('MediaWiki $version with $client', ({ version, store, client, settings }) => {
+] as const)('MediaWiki with $client', ({ store, client, settings }) => {
   const text = `These words outlive the session ${Date.now()}.`;
   let wiki: MediaWiki;
   let backend: SessionBackend;
@@ -42,7 +40,7 @@ describe.each([
   };
 
   beforeAll(async () => {
-    wiki = await MediaWiki.install(version);
+    wiki = await MediaWiki.install();
     backend = await openBackend(store);
     kask = await KaskProcess.start(backend.settings);
     proxy = await SessionProxy.start(kask.origin);
@@ -97,14 +95,14 @@ describe.each([
   });
 
   it('causes no errors', () => {
-    walks.set(`${version} ${client}`, { all: proxy.requests, renewal });
+    walks.set(client, { all: proxy.requests, renewal });
     const failed = proxy.requests.filter(({ status }) => status >= 400 && status !== 404);
     expect([...failed, ...wiki.sessionErrors(), ...wiki.errors()]).toEqual([]);
   });
 });
 
 describe('the extension', () => {
-  const walk = (client: string): Walk => walks.get(`1.43 ${client}`) as Walk;
+  const walk = (client: string): Walk => walks.get(client) as Walk;
   const sent = (requests: ProxiedRequest[]): number =>
     requests.reduce((sum, request) => sum + request.sent, 0);
 

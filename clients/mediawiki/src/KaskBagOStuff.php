@@ -5,11 +5,6 @@ namespace MediaWiki\Extension\Kask;
 use InvalidArgumentException;
 use Wikimedia\ObjectCache\RESTBagOStuff;
 
-// MediaWiki 1.39 to 1.42 have this class in the global namespace.
-if ( !class_exists( RESTBagOStuff::class ) ) {
-	class_alias( \RESTBagOStuff::class, RESTBagOStuff::class );
-}
-
 /**
  * Stores sessions in Kask. Core's class serializes and signs the values. This class adds their expiry, renews unchanged
  * sessions without sending them, does not restore deleted sessions, and answers 503 if a session cannot be read.

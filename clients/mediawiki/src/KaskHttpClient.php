@@ -34,7 +34,7 @@ class KaskHttpClient {
 	 *  - connTimeout, reqTimeout: in seconds
 	 *  - caBundlePath: trusted authorities; by default those of the system
 	 *  - clientCertPath, clientKeyPath: client certificate and its private key
-	 *  - telemetry: set by MediaWiki 1.43 and later, so that Kask logs the id of the wiki's request
+	 *  - telemetry: set by MediaWiki, so that Kask logs the id of the wiki's request
 	 */
 	public function __construct( array $params ) {
 		$this->telemetry = $params['telemetry'] ?? null;

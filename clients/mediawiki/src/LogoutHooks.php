@@ -2,20 +2,19 @@
 
 namespace MediaWiki\Extension\Kask;
 
-use ApiUsageException;
 use ErrorPageError;
+use MediaWiki\Api\ApiBase;
+use MediaWiki\Api\ApiUsageException;
 use MediaWiki\Session\BotPasswordSessionProvider;
 use MediaWiki\Session\Session;
+use MediaWiki\User\User;
 
 /**
  * Stops a logout whose delete Kask does not confirm. Core ignores the result of the delete: it reports success and clears
  * the cookies, without which the user cannot try again.
- *
- * The parameters have no types, because the namespaces of their classes depend on the version of MediaWiki.
  */
 class LogoutHooks {
-	/** @param \User $user */
-	public static function onUserLogout( $user ): void {
+	public static function onUserLogout( User $user ): void {
 		$session = $user->getRequest()->getSession();
 		// In the other cases core leaves the session as it is.
 		if ( $session->canSetUser() && $session->getUser()->equals( $user ) ) {
@@ -25,10 +24,8 @@ class LogoutHooks {
 
 	/**
 	 * Covers bot passwords, whose logout does not run the hook UserLogout. The API has checked the token at this point.
-	 *
-	 * @param \ApiBase $module
 	 */
-	public static function onApiCheckCanExecute( $module ): void {
+	public static function onApiCheckCanExecute( ApiBase $module ): void {
 		if ( $module->getModulePath() !== 'logout' ) {
 			return;
 		}

@@ -4,7 +4,7 @@ namespace MediaWiki\Extension\Kask;
 
 use MediaWiki\Exception\HttpError;
 
-// MediaWiki 1.39 to 1.43 have this class in the global namespace.
+// MediaWiki 1.43 has this class in the global namespace.
 if ( !class_exists( HttpError::class ) ) {
 	class_alias( \HttpError::class, HttpError::class );
 }
