@@ -2,7 +2,6 @@ import { createCertificates } from '../harness/certificates.js';
 import { Guardian } from '../harness/guardian.js';
 import { KaskProcess } from '../harness/kask.js';
 import { type ClientResult, kaskExtension, MediaWiki } from '../harness/mediawiki.js';
-import { requestCounts } from '../harness/metrics.js';
 
 jest.setTimeout(120_000);
 
@@ -13,7 +12,7 @@ const MAX_TTL = 864_000;
 const UNREACHABLE = 2;
 
 /** A session as MediaWiki writes it. */
-const session = (expires: number, userId = 1): object => ({ data: { userId }, metadata: { expires } });
+const session = (expires: number): object => ({ data: { userId: 1 }, metadata: { expires } });
 const done = (result: unknown): ClientResult => ({ result, error: 0 });
 const failed = (error: number): ClientResult => ({ result: false, error });
 
@@ -50,19 +49,6 @@ describe('the MediaWiki extension', () => {
     expect(await call(['lock', KEY, 0, 300])).toEqual([done(true)]);
     const left = Number((await fetch(kask.url(`${KEY}:lock`))).headers.get('kask-ttl'));
     expect([left > 0, left <= 300]).toEqual([true, true]);
-  });
-
-  it('renews a session without sending it, and returns the new expiry', async () => {
-    const before = await requestCounts(kask);
-    await call(['set', KEY, session(now() + 300), 300]);
-    await call(['get', KEY], ['set', KEY, session(now() + 5_000), 5_000]);
-    const [{ result }] = (await call(['get', KEY])) as [{ result: { metadata: { expires: number } } }];
-    expect(result.metadata.expires).toBeGreaterThan(now() + 4_000);
-    await call(['get', KEY], ['set', KEY, session(now() + 5_000, 2), 5_000]);
-    expect(await call(['get', KEY])).toMatchObject([done({ data: { userId: 2 } })]);
-    const counts = await requestCounts(kask);
-    const sent = (request: string): number => (counts[request] ?? 0) - (before[request] ?? 0);
-    expect([sent('POST 201'), sent('PATCH 204')]).toEqual([2, 1]);
   });
 
   it.each(['null', 'false', "''"])('refuses the hmac_key %s', async (key) => {

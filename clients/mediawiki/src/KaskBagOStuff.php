@@ -6,8 +6,8 @@ use InvalidArgumentException;
 use Wikimedia\ObjectCache\RESTBagOStuff;
 
 /**
- * Stores sessions in Kask. Core's class serializes and signs the values. This class adds their expiry, renews unchanged
- * sessions without sending them, does not restore deleted sessions, and answers 503 if a session cannot be read.
+ * Stores sessions in Kask. Core's class serializes and signs the values. This class adds their expiry, does not restore
+ * deleted sessions, and answers 503 if a session cannot be read.
  */
 class KaskBagOStuff extends RESTBagOStuff {
 	/** The keys of core's sessions and of CentralAuth's. Other values, also the locks of sessions, may be created again. */
@@ -18,8 +18,6 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	private KaskHttpClient $kask;
 	private string|bool $outagePage;
-	/** @var array<string,array{string,int}> Hash and TTL in seconds of the sessions that were read and not written since */
-	private array $renewable = [];
 	/** @var array<string,true> Sessions that this request has found and not deleted. A later read does not remove them. */
 	private array $found = [];
 	/** @var array<string,true> Sessions whose delete has failed. It may still take effect, so they are not written. */
@@ -56,7 +54,6 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	/** @inheritDoc */
 	protected function doGet( $key, $flags = 0, &$casToken = null ): mixed {
-		unset( $this->renewable[$key] );
 		try {
 			$value = parent::doGet( $key, $flags, $casToken );
 		} catch ( KaskRequestFailed $failure ) {
@@ -66,18 +63,8 @@ class KaskBagOStuff extends RESTBagOStuff {
 			}
 			return $this->fail( $failure );
 		}
-		if ( $value === false || !self::isSession( $key ) ) {
-			return $value;
-		}
-		$this->found[$key] = true;
-		$ttlSeconds = $this->kask->receivedTtlSeconds;
-		// A service that does not send the TTL does not support renewals. 0 means that the value never expires.
-		if ( $ttlSeconds > 0 ) {
-			$this->renewable[$key] = [ self::hash( $value ), $ttlSeconds ];
-			// A renewal changes the expiry in Kask and not the one in the value.
-			if ( self::hasExpiry( $value ) ) {
-				$value['metadata']['expires'] = time() + $ttlSeconds;
-			}
+		if ( $value !== false && self::isSession( $key ) ) {
+			$this->found[$key] = true;
 		}
 		return $value;
 	}
@@ -87,14 +74,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 		if ( isset( $this->ending[$key] ) ) {
 			return false;
 		}
-		[ $hash, $storedTtlSeconds ] = $this->renewable[$key] ?? [ null, null ];
-		unset( $this->renewable[$key] );
-		$isRenewal = self::hash( $value ) === $hash;
-		$this->kask->prepareWrite(
-			$this->getExpirationAsTTL( $exptime ),
-			$isRenewal ? $storedTtlSeconds : null,
-			isset( $this->found[$key] )
-		);
+		$this->kask->prepareWrite( $this->getExpirationAsTTL( $exptime ), isset( $this->found[$key] ) );
 		try {
 			return parent::doSet( $key, $value, $exptime, $flags );
 		} catch ( KaskRequestFailed $failure ) {
@@ -104,7 +84,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	/** @inheritDoc */
 	protected function doDelete( $key, $flags = 0 ): bool {
-		unset( $this->renewable[$key], $this->found[$key], $this->ending[$key] );
+		unset( $this->found[$key], $this->ending[$key] );
 		try {
 			return parent::doDelete( $key, $flags );
 		} catch ( KaskRequestFailed $failure ) {
@@ -123,22 +103,5 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	private static function isSession( string $key ): bool {
 		return preg_match( self::SESSION_KEY, $key ) === 1;
-	}
-
-	/**
-	 * Hashes a value without the expiry that MediaWiki writes into its sessions: it differs in each renewal.
-	 *
-	 * @param mixed $value
-	 */
-	private static function hash( $value ): string {
-		if ( self::hasExpiry( $value ) ) {
-			unset( $value['metadata']['expires'] );
-		}
-		return hash( 'sha256', serialize( $value ) );
-	}
-
-	/** @param mixed $value */
-	private static function hasExpiry( $value ): bool {
-		return is_array( $value ) && isset( $value['metadata']['expires'] );
 	}
 }

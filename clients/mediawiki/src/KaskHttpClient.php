@@ -15,17 +15,13 @@ class KaskHttpClient {
 	private const CONNECT_TIMEOUT_SECONDS = 1.2;
 	/** Kask answers within 2.5 s. */
 	private const TIMEOUT_SECONDS = 3.0;
-	private const ACTIONS = [ 'GET' => 'read', 'POST' => 'store', 'PATCH' => 'renew', 'DELETE' => 'delete' ];
-
-	/** TTL of the value in the last response. Null if the service does not send it. */
-	public ?int $receivedTtlSeconds = null;
+	private const ACTIONS = [ 'GET' => 'read', 'POST' => 'store', 'DELETE' => 'delete' ];
 
 	private LoggerInterface $logger;
 	private ?CurlHandle $curl = null;
 	private array $options;
 	private ?TelemetryHeadersInterface $telemetry;
 	private int $ttlSeconds = 0;
-	private ?int $storedTtlSeconds = null;
 	private bool $mustExist = false;
 	private int $maxTtlSeconds = PHP_INT_MAX;
 
@@ -64,12 +60,10 @@ class KaskHttpClient {
 	 * Describes the next write, because RESTBagOStuff does not pass this on to run().
 	 *
 	 * @param int $ttlSeconds 0 stands for the default of the service
-	 * @param int|null $storedTtlSeconds If Kask has the same value already: the TTL that it has there
 	 * @param bool $mustExist With `true`, Kask drops the write if the session has been deleted or has expired
 	 */
-	public function prepareWrite( int $ttlSeconds, ?int $storedTtlSeconds, bool $mustExist ): void {
+	public function prepareWrite( int $ttlSeconds, bool $mustExist ): void {
 		$this->ttlSeconds = $ttlSeconds;
-		$this->storedTtlSeconds = $storedTtlSeconds;
 		$this->mustExist = $mustExist;
 	}
 
@@ -82,13 +76,10 @@ class KaskHttpClient {
 	 */
 	public function run( array $request ): array {
 		$isWrite = isset( $request['body'] );
-		if ( $isWrite && $this->storedTtlSeconds !== null ) {
-			$request = [ 'method' => 'PATCH', 'body' => null ] + $request;
-		} elseif ( $isWrite && $this->mustExist ) {
+		if ( $isWrite && $this->mustExist ) {
 			$request['headers']['if-match'] = '*';
 		}
 		$response = $isWrite ? $this->write( $request ) : $this->send( $request );
-		$this->receivedTtlSeconds = $response->seconds( 'kask-ttl' );
 
 		if ( $response->isPendingDelete() ) {
 			$this->logger->info( 'The delete of a session is pending in Kask: {detail}', [
@@ -98,7 +89,7 @@ class KaskHttpClient {
 		if ( $response->isSuccess( $request['method'] ) ) {
 			return [ 200, '', [], $response->body, '' ];
 		}
-		if ( $isWrite && $this->mustExist && ( $response->isAbsence() || $response->isFailedPrecondition() ) ) {
+		if ( $isWrite && $this->mustExist && $response->isFailedPrecondition() ) {
 			$this->logger->info( 'Dropped a write to Kask: the session has ended since this request read it' );
 			// For any other status core would log the key.
 			return [ 200, '', [], '', '' ];
@@ -122,10 +113,6 @@ class KaskHttpClient {
 			return $response;
 		}
 		$this->maxTtlSeconds = $maxTtlSeconds;
-		// MediaWiki renews a session that has less than half of the TTL that it asks for. Here this may be in every request.
-		if ( $this->storedTtlSeconds > $maxTtlSeconds / 2 ) {
-			return new KaskResponse( 204, [], '', '' );
-		}
 		return $this->send( $this->withTtl( $request ) );
 	}
 
