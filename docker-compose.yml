@@ -97,9 +97,11 @@ services:
       MW_INSTALL_PATH: /var/www/html
       MW_CONFIG_FILE: /kask/LocalSettings.php
       WIKI_DIRECTORY: /var/www/data
+      WIKI_EXTENSION: /var/www/html/extensions/Kask
       WIKI_SESSIONS_URL: http://kask:8080/sessions/v1/
     volumes:
       - ./ops/compose/mediawiki:/kask:ro
+      - ./clients/mediawiki:/var/www/html/extensions/Kask:ro
       - wiki:/var/www/data
     depends_on:
       kask: { condition: service_healthy }

@@ -170,6 +170,13 @@ describe('the wiki', () => {
     expect((await new WikiUser({ url, id: 'wiki' }).logIn(NAME, passwordInDocuments())).userName).toBe(NAME);
   });
 
+  it('shows the outage page of the extension', async () => {
+    const user = new WikiUser({ url, id: 'wiki' });
+    await user.logIn(NAME, passwordInDocuments());
+    await kask.stop();
+    expect((await user.read('Main Page')).status).toBe(503);
+  });
+
   async function serveWiki(): Promise<string> {
     const release = await mediaWikiRelease();
     const place = path.join(REPOSITORY, 'ops/compose/mediawiki');
@@ -181,12 +188,18 @@ describe('the wiki', () => {
         MW_INSTALL_PATH: release.directory,
         MW_CONFIG_FILE: `${place}/LocalSettings.php`,
         WIKI_DIRECTORY: directory,
+        WIKI_EXTENSION: mountedAt(services['mediawiki']?.environment?.['WIKI_EXTENSION']),
         WIKI_SESSIONS_URL: kask.url(''),
       },
       stdio: ['ignore', 'ignore', 'pipe'],
     });
     guardian.watch([served.pid as number]);
     return originOf(served);
+  }
+
+  function mountedAt(place: string | undefined): string {
+    const mounts = services['mediawiki']?.volumes?.map((mount) => mount.split(':'));
+    return path.join(REPOSITORY, mounts?.find(([, target]) => target === place)?.[0] ?? 'not mounted');
   }
 
   function passwordInDocuments(): string {

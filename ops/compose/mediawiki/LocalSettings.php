@@ -7,15 +7,11 @@ $wgServer = 'http://' . ( $_SERVER['HTTP_HOST'] ?? 'localhost' );
 $wgCacheDirectory = "{$wiki['WIKI_DIRECTORY']}/cache";
 $wgMainCacheType = CACHE_DB;
 
+wfLoadExtension( 'Kask', "{$wiki['WIKI_EXTENSION']}/extension.json" );
 $wgObjectCaches['sessions'] = [
-	'class' => 'RESTBagOStuff',
+	'class' => MediaWiki\Extension\Kask\KaskBagOStuff::class,
 	'url' => $wiki['WIKI_SESSIONS_URL'],
-	'httpParams' => [ 'writeMethod' => 'POST', 'readHeaders' => [], 'deleteHeaders' => [],
-		'writeHeaders' => [ 'content-type' => 'application/octet-stream' ] ],
-	'serialization_type' => 'JSON',
 	'hmac_key' => 'only for development, and no secret',
-	'extendedErrorBodyFields' => [ 'type', 'title', 'detail', 'instance' ],
 ];
 $wgSessionCacheType = 'sessions';
-// Same as default_ttl in ops/compose/kask.yaml.
 $wgObjectCacheSessionExpiry = 86400;
