@@ -22,7 +22,7 @@ export interface CoreClient {
 }
 
 /** Settings of a wiki whose sessions are stored by MediaWiki's own client. */
-export function coreClient({ url, writeMethod = 'POST', serialization = 'JSON' }: CoreClient): string {
+export function coreClient({ url, writeMethod = 'POST', serialization = 'PHP' }: CoreClient): string {
   const headers = `'writeHeaders' => [ 'content-type' => 'application/octet-stream' ]`;
   const httpParams = `'httpParams' => [ 'writeMethod' => '${writeMethod}', ${headers} ],`;
   return `$wgObjectCaches['sessions'] = [

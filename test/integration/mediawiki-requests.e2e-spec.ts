@@ -55,7 +55,7 @@ describe('the MediaWiki extension with a failing service', () => {
     await once(server.listen(0, '127.0.0.1'), 'listening');
     const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
     settings = `${kaskExtension({ url })}
-      $wgObjectCaches['sessions'] = [ 'hmac_key' => '', 'allowUnsigned' => true, 'reqTimeout' => 1 ] + $wgObjectCaches['sessions'];`;
+      $wgObjectCaches['sessions'] = [ 'hmac_key' => '', 'allowUnsigned' => true, 'serialization_type' => 'JSON', 'reqTimeout' => 1 ] + $wgObjectCaches['sessions'];`;
   });
   afterAll(() => server?.close().closeAllConnections());
 
@@ -173,6 +173,15 @@ describe('the MediaWiki extension with a failing service', () => {
       [found, unavailable, unavailable],
       done(false),
       'GET DELETE DELETE',
+      '(503)',
+    ],
+    ['does not write a session after a failed read', [get, set], [unavailable], done(false), 'GET', '(503)'],
+    [
+      'writes a seen-time after a failed read',
+      change('global:echo:seen:alert:time:1'),
+      [unavailable, created],
+      done(true),
+      'GET POST',
       '(503)',
     ],
     [

@@ -20,31 +20,37 @@ class KaskBagOStuff extends RESTBagOStuff {
 	private string|bool $outagePage;
 	/** @var array<string,true> Sessions that this request has found and not deleted. A later read does not remove them. */
 	private array $found = [];
-	/** @var array<string,true> Sessions whose delete has failed. It may still take effect, so they are not written. */
-	private array $ending = [];
+	/**
+	 * @var array<string,true> Sessions that are not written. After a failed read, MediaWiki would replace the session with
+	 *  an empty one. A failed delete may still take effect.
+	 */
+	private array $unwritable = [];
 
 	/**
 	 * @param array $params Those of RESTBagOStuff and KaskHttpClient, and
 	 *  - outagePage: a text replaces the one of SessionsUnavailable; with `false`, a session that cannot be read counts
 	 *    as absent, as in core
-	 *  - allowUnsigned: with `true`, `hmac_key` is optional
+	 *  - allowUnsigned: with `true`, `hmac_key` is optional for JSON. Unsigned PHP would let the storage run code.
 	 */
 	public function __construct( array $params ) {
 		// Without a key, core accepts every value. A missing variable must not have this effect.
 		$key = $params['hmac_key'] ?? '';
-		if ( !is_string( $key ) || ( $key === '' && ( $params['allowUnsigned'] ?? false ) !== true ) ) {
-			throw new InvalidArgumentException( 'The hmac_key that signs sessions is missing or empty' );
+		$mayBeUnsigned = ( $params['allowUnsigned'] ?? false ) === true
+			&& ( $params['serialization_type'] ?? null ) === 'JSON';
+		if ( !is_string( $key ) || ( $key === '' && !$mayBeUnsigned ) ) {
+			throw new InvalidArgumentException(
+				'The hmac_key that signs sessions is missing or empty. allowUnsigned requires serialization_type JSON.'
+			);
+		}
+		if ( !empty( $params['client'] ) ) {
+			throw new InvalidArgumentException( 'The option client is not supported: this class has its own HTTP client' );
 		}
 		$this->kask = new KaskHttpClient( $params );
 		$this->outagePage = $params['outagePage'] ?? true;
 		// The Go service before Kask accepts no other method.
-		$httpParams = [
-			'writeMethod' => 'POST',
-			'writeHeaders' => [ 'content-type' => 'application/octet-stream' ],
-		];
+		$params['httpParams']['writeMethod'] ??= 'POST';
 		// Reports of duplicate reads contain session keys.
-		$forced = [ 'client' => $this->kask, 'httpParams' => $httpParams, 'reportDupes' => false ];
-		parent::__construct( $forced + $params + [ 'serialization_type' => 'JSON' ] );
+		parent::__construct( [ 'client' => $this->kask, 'reportDupes' => false ] + $params );
 	}
 
 	/** Returns how many deletes Kask has not confirmed in this request. */
@@ -57,6 +63,10 @@ class KaskBagOStuff extends RESTBagOStuff {
 		try {
 			$value = parent::doGet( $key, $flags, $casToken );
 		} catch ( KaskRequestFailed $failure ) {
+			if ( !self::isSession( $key ) ) {
+				return $this->fail( $failure );
+			}
+			$this->unwritable[$key] = true;
 			// After the headers the cookies cannot change any more, and an error would end up in the middle of the page.
 			if ( $this->outagePage !== false && MW_ENTRY_POINT !== 'cli' && !headers_sent() ) {
 				throw new SessionsUnavailable( $this->outagePage );
@@ -65,13 +75,16 @@ class KaskBagOStuff extends RESTBagOStuff {
 		}
 		if ( $value !== false && self::isSession( $key ) ) {
 			$this->found[$key] = true;
+		} elseif ( $this->kask->hasReceivedValue && self::isSession( $key ) ) {
+			$this->unwritable[$key] = true;
+			$this->logger->error( 'Ignored a session in Kask: it does not match hmac_key or serialization_type' );
 		}
 		return $value;
 	}
 
 	/** @inheritDoc */
 	protected function doSet( $key, $value, $exptime = 0, $flags = 0 ): bool {
-		if ( isset( $this->ending[$key] ) ) {
+		if ( isset( $this->unwritable[$key] ) ) {
 			return false;
 		}
 		$this->kask->prepareWrite( $this->getExpirationAsTTL( $exptime ), isset( $this->found[$key] ) );
@@ -84,13 +97,13 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	/** @inheritDoc */
 	protected function doDelete( $key, $flags = 0 ): bool {
-		unset( $this->found[$key], $this->ending[$key] );
+		unset( $this->found[$key], $this->unwritable[$key] );
 		try {
 			return parent::doDelete( $key, $flags );
 		} catch ( KaskRequestFailed $failure ) {
 			self::$failedDeletes++;
 			if ( self::isSession( $key ) ) {
-				$this->ending[$key] = true;
+				$this->unwritable[$key] = true;
 			}
 			return $this->fail( $failure );
 		}

@@ -15,7 +15,10 @@ class KaskHttpClient {
 	private const CONNECT_TIMEOUT_SECONDS = 1.2;
 	/** Kask answers within 2.5 s. */
 	private const TIMEOUT_SECONDS = 3.0;
-	private const ACTIONS = [ 'GET' => 'read', 'POST' => 'store', 'DELETE' => 'delete' ];
+	private const ACTIONS = [ 'GET' => 'read', 'DELETE' => 'delete' ];
+
+	/** Whether the last read has returned a value. RESTBagOStuff reports a value that it cannot decode as absent. */
+	public bool $hasReceivedValue = false;
 
 	private LoggerInterface $logger;
 	private ?CurlHandle $curl = null;
@@ -28,6 +31,7 @@ class KaskHttpClient {
 	/**
 	 * @param array $params
 	 *  - connTimeout, reqTimeout: in seconds
+	 *  - proxy: URL of an HTTP proxy
 	 *  - caBundlePath: trusted authorities; by default those of the system
 	 *  - clientCertPath, clientKeyPath: client certificate and its private key
 	 *  - telemetry: set by MediaWiki, so that Kask logs the id of the wiki's request
@@ -43,7 +47,7 @@ class KaskHttpClient {
 			// With http:// curl would ignore the certificates and send sessions unencrypted.
 			CURLOPT_PROTOCOLS => $tls ? CURLPROTO_HTTPS : CURLPROTO_HTTP | CURLPROTO_HTTPS,
 			// Ignores a proxy in the environment: it would see session keys.
-			CURLOPT_PROXY => '',
+			CURLOPT_PROXY => $params['proxy'] ?? '',
 			CURLOPT_CONNECTTIMEOUT_MS => (int)( 1000 * ( $params['connTimeout'] ?? self::CONNECT_TIMEOUT_SECONDS ) ),
 			CURLOPT_TIMEOUT_MS => (int)( 1000 * ( $params['reqTimeout'] ?? self::TIMEOUT_SECONDS ) ),
 			CURLOPT_NOSIGNAL => true,
@@ -76,10 +80,15 @@ class KaskHttpClient {
 	 */
 	public function run( array $request ): array {
 		$isWrite = isset( $request['body'] );
+		$request['headers'] = array_change_key_case( $request['headers'] );
+		if ( $isWrite ) {
+			$request['headers']['content-type'] ??= 'application/octet-stream';
+		}
 		if ( $isWrite && $this->mustExist ) {
 			$request['headers']['if-match'] = '*';
 		}
 		$response = $isWrite ? $this->write( $request ) : $this->send( $request );
+		$this->hasReceivedValue = $response->status === 200;
 
 		if ( $response->isPendingDelete() ) {
 			$this->logger->info( 'The delete of a session is pending in Kask: {detail}', [
@@ -98,7 +107,7 @@ class KaskHttpClient {
 			return [ 404, '', [], '', '' ];
 		}
 		$this->logger->error( 'Failed to {action} a session in Kask: ({code}) {detail}', [
-			'action' => self::ACTIONS[$request['method']],
+			'action' => $isWrite ? 'store' : self::ACTIONS[$request['method']],
 			'code' => $response->status,
 			'detail' => $response->detail(),
 		] );
@@ -138,8 +147,9 @@ class KaskHttpClient {
 
 	private function exchange( array $request, array $options = [] ): KaskResponse {
 		$headers = [ 'Expect:' ];
-		foreach ( $request['headers'] + ( $this->telemetry?->getRequestHeaders() ?? [] ) as $name => $content ) {
-			$headers[] = "$name: $content";
+		$telemetry = array_change_key_case( $this->telemetry?->getRequestHeaders() ?? [] );
+		foreach ( $request['headers'] + $telemetry as $name => $content ) {
+			$headers[] = "$name: " . trim( $content );
 		}
 		$received = [];
 		$this->curl ??= curl_init();
