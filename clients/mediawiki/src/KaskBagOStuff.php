@@ -3,6 +3,8 @@
 namespace MediaWiki\Extension\Kask;
 
 use InvalidArgumentException;
+use MediaWiki\MainConfigNames;
+use MediaWiki\MediaWikiServices;
 use Wikimedia\ObjectCache\RESTBagOStuff;
 
 /**
@@ -75,6 +77,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 		}
 		if ( $value !== false && self::isSession( $key ) ) {
 			$this->found[$key] = true;
+			$value = $this->withStoredExpiry( $value );
 		} elseif ( $this->kask->hasReceivedValue && self::isSession( $key ) ) {
 			$this->unwritable[$key] = true;
 			$this->logger->error( 'Ignored a session in Kask: it does not match hmac_key or serialization_type' );
@@ -107,6 +110,25 @@ class KaskBagOStuff extends RESTBagOStuff {
 			}
 			return $this->fail( $failure );
 		}
+	}
+
+	/**
+	 * MediaWiki renews a session when half of its lifetime has passed, according to the expiry in the value. A session
+	 * with a shorter TTL in Kask would expire first. So it gets its true expiry after half of that TTL, but no earlier:
+	 * MediaWiki would renew it in each request.
+	 */
+	private function withStoredExpiry( mixed $session ): mixed {
+		$leftSeconds = $this->kask->receivedTtlSeconds;
+		if ( !$leftSeconds || !is_array( $session ) || !isset( $session['metadata']['expires'] ) ) {
+			return $session;
+		}
+		$config = MediaWikiServices::getInstance()->getMainConfig();
+		$expires = $session['metadata']['expires'];
+		$ageSeconds = time() - $expires + $config->get( MainConfigNames::ObjectCacheSessionExpiry );
+		if ( $leftSeconds < $ageSeconds ) {
+			$session['metadata']['expires'] = min( $expires, time() + $leftSeconds );
+		}
+		return $session;
 	}
 
 	private function fail( KaskRequestFailed $failure ): bool {

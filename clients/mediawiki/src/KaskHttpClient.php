@@ -19,6 +19,8 @@ class KaskHttpClient {
 
 	/** Whether the last read has returned a value. RESTBagOStuff reports a value that it cannot decode as absent. */
 	public bool $hasReceivedValue = false;
+	/** Remaining TTL of that value. Null if the service does not send it, 0 if the value never expires. */
+	public ?int $receivedTtlSeconds = null;
 
 	private LoggerInterface $logger;
 	private ?CurlHandle $curl = null;
@@ -89,6 +91,7 @@ class KaskHttpClient {
 		}
 		$response = $isWrite ? $this->write( $request ) : $this->send( $request );
 		$this->hasReceivedValue = $response->status === 200;
+		$this->receivedTtlSeconds = $response->seconds( 'kask-ttl' );
 
 		if ( $response->isPendingDelete() ) {
 			$this->logger->info( 'The delete of a session is pending in Kask: {detail}', [
@@ -127,7 +130,9 @@ class KaskHttpClient {
 
 	private function withTtl( array $request ): array {
 		if ( $this->ttlSeconds !== 0 ) {
-			$request['headers']['kask-ttl'] = max( 1, min( $this->ttlSeconds, $this->maxTtlSeconds ) );
+			// A TTL in writeHeaders is a limit: locks must still expire when MediaWiki says so.
+			$limit = (int)( $request['headers']['kask-ttl'] ?? 0 ) ?: PHP_INT_MAX;
+			$request['headers']['kask-ttl'] = max( 1, min( $this->ttlSeconds, $limit, $this->maxTtlSeconds ) );
 		}
 		return $request;
 	}
