@@ -15,6 +15,8 @@ export class SessionProxy {
   readonly requests: ProxiedRequest[] = [];
   /** While this is set, each request is answered with this status. */
   failure: number | undefined;
+  /** While this is set, requests that store or renew a session are answered with 504. */
+  isFailingWrites = false;
   /** This many of the next deletes are answered with 504. */
   failingDeletes = 0;
   private readonly server = createServer((incoming, response) => void this.handle(incoming, response));
@@ -42,7 +44,8 @@ export class SessionProxy {
     const record = (status: number) => this.requests.push({ method, sent: body.length, status });
     const isFailingDelete = method === 'DELETE' && this.failingDeletes > 0;
     if (isFailingDelete) this.failingDeletes -= 1;
-    const failure = isFailingDelete ? 504 : this.failure;
+    const isFailingWrite = this.isFailingWrites && method !== 'GET' && method !== 'DELETE';
+    const failure = isFailingDelete || isFailingWrite ? 504 : this.failure;
     if (failure) {
       record(failure);
       response.writeHead(failure).end();

@@ -33,6 +33,10 @@ export class WikiUser {
     return value;
   }
 
+  cookieHeader(): string {
+    return this.cookies.header();
+  }
+
   /** Returns the key of the session in the cookie. */
   sessionKey(): string {
     return `${this.wiki.id}:MWSession:${this.cookie('_session')}`;
@@ -78,7 +82,8 @@ export class WikiUser {
     return query.tokens[`${type}token`] as string;
   }
 
-  private submit(page: WikiPage, fieldName: string, entered: Record<string, string>): Promise<WikiPage> {
+  /** Sends the form that has a field of this name. */
+  submit(page: WikiPage, fieldName: string, entered: Record<string, string>): Promise<WikiPage> {
     const form = findForm(page.html, fieldName);
     return this.open(form.action, new URLSearchParams({ ...form.fields, ...entered }));
   }

@@ -92,22 +92,26 @@ describe('a wiki that cannot read sessions', () => {
   const settings = kaskExtension({ url: 'http://127.0.0.1:1/' });
 
   describe('with an outage page', () => {
-    beforeAll(() => wiki.serve(`${settings} $wgObjectCaches['sessions']['outagePage'] = 'Bitte neu laden';`));
+    const loggedIn = { cookie: `${headers.cookie}; testwikiUserID=1` };
+
+    beforeAll(() => wiki.serve(settings));
     afterAll(() => wiki.stop());
 
     it.each(['index.php', 'api.php?action=query', 'rest.php/v1/page/Main_Page'])(
       'answers 503 at %s and keeps the cookies',
       async (path) => {
-        const response = await fetch(`${wiki.url}/${path}`, { headers });
+        const response = await fetch(`${wiki.url}/${path}`, { headers: loggedIn });
         const [retryAfter, cookies] = [response.headers.get('retry-after'), response.headers.getSetCookie()];
         expect([response.status, retryAfter, cookies]).toEqual([503, '5', []]);
-        expect(await response.text()).toContain('<h1>Test wiki</h1><p>Bitte neu laden</p>');
+        expect(await response.text()).toContain('If you were logged in, you still are.');
         expect((await fetch(`${wiki.url}/${path}`)).status).toBe(200);
       },
     );
 
     it('serves scripts and styles', async () => {
-      const response = await fetch(`${wiki.url}/load.php?modules=startup&only=scripts`, { headers });
+      const response = await fetch(`${wiki.url}/load.php?modules=startup&only=scripts`, {
+        headers: loggedIn,
+      });
       expect(response.status).toBe(200);
     });
   });

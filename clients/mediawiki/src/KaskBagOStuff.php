@@ -17,9 +17,11 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	/** Static, because the hooks cannot reach a store that is inside another one, such as MultiWriteBagOStuff. */
 	private static int $failedDeletes = 0;
+	/** @var array<string,bool> By the last part of the key, which is the ID of a session */
+	private static array $lastWriteFailed = [];
 
 	private KaskHttpClient $kask;
-	private string|bool $outagePage;
+	private bool $outagePage;
 	/** @var array<string,true> Sessions that this request has found and not deleted. A later read does not remove them. */
 	private array $found = [];
 	/**
@@ -30,8 +32,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	/**
 	 * @param array $params Those of RESTBagOStuff and KaskHttpClient, and
-	 *  - outagePage: a text replaces the one of SessionsUnavailable; with `false`, a session that cannot be read counts
-	 *    as absent, as in core
+	 *  - outagePage: with `false`, a session that cannot be read counts as absent, as in core
 	 *  - allowUnsigned: with `true`, `hmac_key` is optional for JSON. Unsigned PHP would let the storage run code.
 	 */
 	public function __construct( array $params ) {
@@ -48,7 +49,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 			throw new InvalidArgumentException( 'The option client is not supported: this class has its own HTTP client' );
 		}
 		$this->kask = new KaskHttpClient( $params );
-		$this->outagePage = $params['outagePage'] ?? true;
+		$this->outagePage = ( $params['outagePage'] ?? true ) !== false;
 		// The Go service before Kask accepts no other method.
 		$params['httpParams']['writeMethod'] ??= 'POST';
 		// Reports of duplicate reads contain session keys.
@@ -58,6 +59,21 @@ class KaskBagOStuff extends RESTBagOStuff {
 	/** Returns how many deletes Kask has not confirmed in this request. */
 	public static function countFailedDeletes(): int {
 		return self::$failedDeletes;
+	}
+
+	/** Returns whether this request has changes of a session that are not stored. */
+	public static function hasLastWriteFailed( string $sessionId ): bool {
+		return self::$lastWriteFailed[$sessionId] ?? false;
+	}
+
+	/** @inheritDoc */
+	public function set( $key, $value, $exptime = 0, $flags = 0 ): bool {
+		$isStored = parent::set( $key, $value, $exptime, $flags );
+		// Without an outage page, another store may have the session.
+		if ( $this->outagePage && self::isSession( $key ) ) {
+			self::$lastWriteFailed[substr( strrchr( $key, ':' ), 1 )] = !$isStored;
+		}
+		return $isStored;
 	}
 
 	/** @inheritDoc */
@@ -70,8 +86,8 @@ class KaskBagOStuff extends RESTBagOStuff {
 			}
 			$this->unwritable[$key] = true;
 			// After the headers the cookies cannot change any more, and an error would end up in the middle of the page.
-			if ( $this->outagePage !== false && MW_ENTRY_POINT !== 'cli' && !headers_sent() ) {
-				throw new SessionsUnavailable( $this->outagePage );
+			if ( $this->outagePage && MW_ENTRY_POINT !== 'cli' && !headers_sent() ) {
+				return ReaderSession::substitute( $key ) ?? throw new SessionsUnavailable();
 			}
 			return $this->fail( $failure );
 		}

@@ -1,0 +1,45 @@
+<?php
+
+namespace MediaWiki\Extension\Kask;
+
+use MediaWiki\Api\ApiBase;
+use MediaWiki\Api\ApiUsageException;
+use MediaWiki\Request\WebRequest;
+use MediaWiki\SpecialPage\LoginSignupSpecialPage;
+use MediaWiki\SpecialPage\SpecialPage;
+
+/**
+ * Stops a login whose session is not stored. Core ignores the result of the write: it reports success, or that the
+ * browser has cookies disabled.
+ */
+class LoginHooks {
+	public static function onSpecialPageAfterExecute( SpecialPage $page ): void {
+		if ( $page instanceof LoginSignupSpecialPage && !self::storeSession( $page->getRequest() ) ) {
+			throw new SessionsUnavailable( isLogin: true );
+		}
+	}
+
+	public static function onAPIAfterExecute( ApiBase $module ): void {
+		$request = $module->getRequest();
+		if ( self::isLogin( $module ) && !self::storeSession( $request ) ) {
+			SessionsUnavailable::setHeaders( $request );
+			$status = SessionsUnavailable::apiStatus( $request );
+			throw ApiUsageException::newWithMessage( null, SessionsUnavailable::API_MESSAGE, httpCode: $status );
+		}
+	}
+
+	private static function isLogin( ApiBase $module ): bool {
+		$tokenTypes = $module->getRequest()->getRawVal( 'type' ) ?? '';
+		return match ( $module->getModulePath() ) {
+			'login', 'clientlogin' => true,
+			'query+tokens' => preg_match( '/login|createaccount/', $tokenTypes ) === 1,
+			default => false,
+		};
+	}
+
+	private static function storeSession( WebRequest $request ): bool {
+		$session = $request->getSession();
+		$session->save();
+		return !KaskBagOStuff::hasLastWriteFailed( $session->getId() );
+	}
+}

@@ -1,0 +1,284 @@
+import type { Browser } from 'playwright-core';
+import { startChromium, WatchedTab } from '../harness/browser.js';
+import { findForm } from '../harness/html-form.js';
+import { KaskProcess } from '../harness/kask.js';
+import { kaskExtension, MediaWiki } from '../harness/mediawiki.js';
+import { SessionProxy } from '../harness/session-proxy.js';
+import { WikiUser } from '../harness/wiki-user.js';
+
+jest.setTimeout(120_000);
+
+const CODE = 'kask-sessions-unavailable';
+const REASON = expect.stringContaining('cannot read or store sessions') as string;
+const NO_LOGIN = 'You cannot log in or create an account at the moment';
+const SUBMIT = 'index.php?title=Sandbox&action=submit';
+
+/** Replaces core's session provider with one that finds the user in another cookie. */
+const CENTRAL_PROVIDER = `class CentralProvider extends MediaWiki\\Session\\CookieSessionProvider {
+  protected function getUserInfoFromCookies( $request ) {
+    return [ $request->getCookie( 'User', 'central_' ), null, null ];
+  }
+}
+$wgSessionProviders[MediaWiki\\Session\\CookieSessionProvider::class]['class'] = CentralProvider::class;`;
+
+let kask: KaskProcess;
+let proxy: SessionProxy;
+let wiki: MediaWiki;
+let user: WikiUser;
+
+const serve = (settings = ''): Promise<void> =>
+  wiki.serve(`${kaskExtension({ url: `${proxy.origin}${kask.path('')}` })}\n${settings}`);
+const logIn = (browser: WikiUser, options = {}) =>
+  browser.logIn(wiki.admin.name, wiki.admin.password, options);
+
+/** Posts a form as the user who is logged in. */
+function post(path: string, fields: Record<string, string>, headers = {}): Promise<Response> {
+  const request = { method: 'POST', body: new URLSearchParams(fields) };
+  return fetch(`${wiki.url}/${path}`, { ...request, headers: { cookie: user.cookieHeader(), ...headers } });
+}
+
+function endOutage(): void {
+  proxy.failure = undefined;
+  proxy.isFailingWrites = false;
+}
+
+beforeAll(async () => {
+  wiki = await MediaWiki.install();
+  kask = await KaskProcess.start({ storage: 'embedded' });
+  proxy = await SessionProxy.start(kask.origin);
+  await serve();
+  user = new WikiUser(wiki);
+  await logIn(user);
+}, 300_000);
+afterEach(() => {
+  endOutage();
+  expect(wiki.errors()).toEqual([]);
+});
+afterAll(async () => {
+  await wiki?.remove();
+  await proxy?.stop();
+  await kask?.stop();
+});
+
+describe('an edit during an outage', () => {
+  let chromium: Browser;
+
+  beforeAll(async () => {
+    chromium = await startChromium();
+  });
+  afterAll(() => chromium?.close());
+
+  it('stays in the browser, and is saved under the name of the user afterwards', async () => {
+    const text = '\n== Tides ==\nThe Moon causes two tides a day. </textarea><b>&amp; "ü" 🌊';
+    const tab = await WatchedTab.open(chromium, 'about:blank');
+    const { page } = tab;
+    const cookies = ['_session', 'UserID'].map((name) => ({
+      name: wiki.id + name,
+      value: user.cookie(name),
+    }));
+    await page.context().addCookies(cookies.map((cookie) => ({ ...cookie, url: wiki.url })));
+    // Scripts and styles are not needed, and a new wiki is slow to build them.
+    await page.route('**/load.php*', (route) => route.abort());
+    await page.goto(`${wiki.url}/index.php?title=Tides&action=edit`);
+    await page.fill('#wpTextbox1', text);
+    await page.fill('#wpSummary', '"><i>tides');
+    proxy.failure = 504;
+    await page.click('#wpSave');
+    await page.waitForURL(/action=submit/);
+    await Promise.all([page.waitForEvent('load'), page.click('text="Try again"')]);
+    expect(await page.textContent('h1')).toBe('Your edit has not been saved');
+    expect(await page.inputValue('#wpTextbox1')).toBe(text);
+    await tab.screenshot('mediawiki-outage-desktop');
+    await page.setViewportSize({ width: 360, height: 740 });
+    await tab.screenshot('mediawiki-outage-phone');
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(360);
+    expect(await tab.axe()).toEqual([]);
+
+    endOutage();
+    await page.click('text="Try again"');
+    await page.waitForURL((url) => !url.search.includes('action=submit'));
+    const query = { action: 'query', titles: 'Tides', prop: 'revisions', rvprop: 'user|comment|content' };
+    expect(await user.callApi({ ...query, formatversion: '2' })).toMatchObject({
+      query: { pages: [{ revisions: [{ user: 'Ada', comment: '"><i>tides', content: text }] }] },
+    });
+  });
+
+  it('is not saved anonymously if the session has expired meanwhile', async () => {
+    const editor = new WikiUser(wiki);
+    await logIn(editor);
+    const editPage = await editor.read('Expired', { action: 'edit' });
+    proxy.failure = 504;
+    const { fields } = findForm((await editor.save(editPage, 'Typed by Ada.')).html, 'wpTextbox1');
+    endOutage();
+    await fetch(kask.url(editor.sessionKey()), { method: 'DELETE' });
+    const again = await editor.submit(editPage, 'wpTextbox1', { ...fields, wpTextbox1: 'Typed by Ada.' });
+    expect(fields.wpEditToken).toBe(findForm(editPage.html, 'wpTextbox1').fields.wpEditToken);
+    expect(again.text).toContain('Typed by Ada.');
+    expect((await user.read('Expired')).status).toBe(404);
+  });
+
+  it('repeats the posted fields without passwords, adds no token, and cannot be framed or cached', async () => {
+    const kept = { wpPreview: '1', 'header[a b]': 'x=&y', '"><script>': '"><script>' };
+    proxy.failure = 504;
+    const response = await post(SUBMIT, { wpTextbox1: '</textarea><script>', wpPassword: 'secret', ...kept });
+    const html = await response.text();
+    expect(findForm(html, 'wpTextbox1')).toEqual({ action: '', fields: kept });
+    expect(html).not.toMatch(/<script|secret/);
+    expect(Object.fromEntries(response.headers)).toMatchObject({
+      'cache-control': 'no-store',
+      'x-frame-options': 'DENY',
+      'content-security-policy': expect.stringContaining("default-src 'none'"),
+    });
+  });
+
+  it('repeats nothing of another form', async () => {
+    proxy.failure = 504;
+    const response = await post('index.php?title=Special:UserLogin', {
+      wpName: 'secret',
+      wpTextbox1: 'secret',
+    });
+    const html = await response.text();
+    expect(html).toContain('Nothing was saved');
+    expect(html).not.toContain('secret');
+  });
+});
+
+describe('a visitor who has opened the login form', () => {
+  let visitor: WikiUser;
+
+  beforeEach(() => {
+    visitor = new WikiUser(wiki);
+  });
+
+  it('reads during an outage with one request to Kask, and can use the form afterwards', async () => {
+    const form = await visitor.read('Special:UserLogin');
+    const [cookies, before] = [visitor.cookieHeader(), proxy.requests.length];
+    proxy.failure = 504;
+    expect(await visitor.read('Main Page', { redirect: 'no' })).toMatchObject({
+      status: 200,
+      userName: undefined,
+    });
+    expect(proxy.requests.slice(before).map(({ method }) => method)).toEqual(['GET']);
+    expect((await visitor.read('Special:UserLogin')).text).toContain(NO_LOGIN);
+    expect(visitor.cookieHeader()).toBe(cookies);
+    endOutage();
+    const entered = { wpName: wiki.admin.name, wpPassword: wiki.admin.password };
+    expect((await visitor.submit(form, 'wpLoginToken', entered)).userName).toBe('Ada');
+  });
+
+  it('keeps the text of an edit', async () => {
+    await visitor.read('Special:UserLogin');
+    proxy.failure = 504;
+    const page = await visitor.edit('Sandbox', 'Typed by a visitor.');
+    expect(page).toMatchObject({ status: 503, text: expect.stringContaining('Typed by a visitor.') });
+  });
+});
+
+describe('while only writes fail', () => {
+  it.each(['Special:UserLogin', 'Special:CreateAccount'])('%s gives the reason', async (title) => {
+    const visitor = new WikiUser(wiki);
+    proxy.isFailingWrites = true;
+    expect(await visitor.read(title)).toMatchObject({ status: 503, text: expect.stringContaining(NO_LOGIN) });
+    expect(visitor.cookieHeader()).toBe('');
+  });
+
+  it('a login with a form from before gives the reason, and sets no cookie', async () => {
+    const visitor = new WikiUser(wiki);
+    const form = await visitor.read('Special:UserLogin');
+    const cookies = visitor.cookieHeader();
+    proxy.isFailingWrites = true;
+    const entered = { wpName: wiki.admin.name, wpPassword: wiki.admin.password, wpRemember: '1' };
+    const page = await visitor.submit(form, 'wpLoginToken', entered);
+    expect(page).toMatchObject({ status: 503, text: expect.stringContaining(NO_LOGIN) });
+    expect(page.html).not.toContain(wiki.admin.password);
+    expect(visitor.cookieHeader()).toBe(cookies);
+  });
+
+  it('the API gives the reason for a login and for its token', async () => {
+    const visitor = new WikiUser(wiki);
+    const logintoken = await visitor.apiToken('login');
+    proxy.isFailingWrites = true;
+    const { name: username, password } = wiki.admin;
+    const login = { action: 'clientlogin', username, password, logintoken, loginreturnurl: wiki.url };
+    const token = await fetch(`${wiki.url}/api.php?action=query&meta=tokens&type=login&format=json`);
+    const error = { error: { code: CODE, info: REASON } };
+    expect([token.status, await token.json(), await visitor.callApi(login)]).toMatchObject([
+      503,
+      error,
+      error,
+    ]);
+  });
+
+  it('a user who is logged in can edit', async () => {
+    proxy.isFailingWrites = true;
+    await user.edit('Without writes', 'Saved.');
+    expect(await user.read('Without writes')).toMatchObject({ status: 200, userName: 'Ada' });
+  });
+});
+
+describe('the APIs during an outage', () => {
+  beforeEach(() => {
+    proxy.failure = 504;
+  });
+
+  it.each([
+    [{}, { error: { code: CODE, info: REASON } }],
+    [{ errorformat: 'plaintext' }, { errors: [{ code: CODE, '*': REASON, module: 'main' }] }],
+  ])('answer 503 in JSON for %j', async (parameters, body) => {
+    const response = await post('api.php', { action: 'edit', format: 'json', ...parameters });
+    const { status, headers } = response;
+    expect([status, headers.get('mediawiki-api-error'), await response.json()]).toEqual([503, CODE, body]);
+  });
+
+  it('answer in XML', async () => {
+    const response = await post('api.php', { action: 'edit', format: 'xml' });
+    expect(await response.text()).toContain(`<api><error code="${CODE}" info="The wiki cannot`);
+  });
+
+  it('answer a save of VisualEditor with 200, because mw.Api ignores the body of a 503', async () => {
+    const save = { action: 'visualeditoredit', format: 'json', formatversion: '2', errorformat: 'html' };
+    const response = await post('api.php', save, { 'x-requested-with': 'XMLHttpRequest' });
+    const errors = [{ code: CODE, html: REASON, module: 'main' }];
+    expect([response.status, await response.json()]).toEqual([200, { errors }]);
+  });
+
+  it('answer in the format of the REST API', async () => {
+    const response = await post('rest.php/v1/page', {});
+    const body = { httpCode: 503, messageTranslations: { en: REASON } };
+    expect([response.status, await response.json()]).toMatchObject([503, body]);
+  });
+});
+
+describe('the outage page', () => {
+  afterEach(() => serve());
+
+  it('is shown to a temporary account, which keeps its cookies', async () => {
+    await serve("$wgAutoCreateTempUser['enabled'] = true;");
+    const visitor = new WikiUser(wiki);
+    await visitor.edit('Temporary', 'Typed by a visitor.');
+    const cookies = visitor.cookieHeader();
+    expect(cookies).toContain('UserName=~');
+    proxy.failure = 504;
+    expect([(await visitor.read('Main Page')).status, visitor.cookieHeader()]).toEqual([503, cookies]);
+  });
+
+  it('is shown to a user whom only the cookies of another provider name, as in CentralAuth', async () => {
+    await serve(CENTRAL_PROVIDER);
+    proxy.failure = 504;
+    const statusWith = async (cookie: string): Promise<number> =>
+      (await fetch(`${wiki.url}/index.php?title=Main_Page`, { headers: { cookie } })).status;
+    const session = `${wiki.id}_session=${'a'.repeat(32)}`;
+    expect([await statusWith(session), await statusWith(`${session}; central_User=1`)]).toEqual([200, 503]);
+  });
+
+  it("is in the wiki's language, with the wiki's own messages", async () => {
+    await serve("$wgLanguageCode = 'he';");
+    await wiki.runCommands(
+      'echo "<עוד רגע>" | php maintenance/run.php edit MediaWiki:Kask-outage-edit-title',
+    );
+    proxy.failure = 504;
+    const html = await (await post(SUBMIT, { wpTextbox1: '' })).text();
+    expect(html).toContain('<html lang="he" dir="rtl">');
+    expect(html).toMatch(/<h1>&lt;עוד רגע(>|&gt;)<\/h1>/);
+  });
+});
