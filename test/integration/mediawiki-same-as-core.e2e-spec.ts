@@ -114,7 +114,7 @@ describe('a wiki with the extension', () => {
   const runJob = (user: WikiUser): Promise<string> =>
     wiki.runCommands(`php maintenance/run.php eval <<'END'
 $scope = RequestContext::importScopedSession( [ 'sessionId' => '${user.cookie('_session')}', 'userId' => 1, 'ip' => '127.0.0.1', 'headers' => [] ] );
-$session = RequestContext::getMain()->getRequest()->getSession(); $session->set( 'upload', 'done' ); $session->persist();
+$session = RequestContext::getMain()->getRequest()->getSession(); $session->set( 'upload', 'done' ); $session->persist(); $session->save();
 unset( $session, $scope );
 END`);
 
@@ -123,6 +123,7 @@ END`);
   it('refuses the second edit of a visitor who may not get a temporary account like the first', async () => {
     await wiki.serve(`${extension()}
       $wgAutoCreateTempUser['enabled'] = true;
+      $wgTempAccountCreationThrottle = [];
       $wgHooks['getUserPermissionsErrorsExpensive'][] = static function ( $title, $user, $action, &$result ) {
         $result = 'blockedtitle';
         return !str_ends_with( $action, 'createaccount' );
