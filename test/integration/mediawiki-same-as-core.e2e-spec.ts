@@ -161,7 +161,7 @@ END`);
   it.each([
     ['hmac_key', 'another key'],
     ['serialization_type', 'JSON'],
-  ])('logs a session with another %s, and a job does not overwrite it', async (name, value) => {
+  ])('logs a session with another %s, keeps it in a job, and allows a new login', async (name, value) => {
     const user = await logIn();
     const before = await stored(user);
     await wiki.serve(`${extension()} $wgObjectCaches['sessions']['${name}'] = '${value}';`);
@@ -170,5 +170,6 @@ END`);
     const log = wiki.sessionErrors().join('\n');
     expect(log).toContain('does not match hmac_key or serialization_type');
     expect(log).not.toContain(user.cookie('_session'));
+    expect((await user.logIn(wiki.admin.name, wiki.admin.password)).userName).toBe('Ada');
   });
 });
