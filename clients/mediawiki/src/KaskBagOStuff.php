@@ -25,8 +25,8 @@ class KaskBagOStuff extends RESTBagOStuff {
 	/** @var array<string,true> Sessions that this request has found and not deleted. A later read does not remove them. */
 	private array $found = [];
 	/**
-	 * @var array<string,true> Sessions that are not written. After a failed read, MediaWiki would replace the session with
-	 *  an empty one. A failed delete may still take effect.
+	 * @var array<string,true> Sessions that are not written. After a failed read, MediaWiki would replace the session
+	 *  with an empty one. A failed delete may still take effect.
 	 */
 	private array $unwritable = [];
 
@@ -46,7 +46,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 			);
 		}
 		if ( !empty( $params['client'] ) ) {
-			throw new InvalidArgumentException( 'The option client is not supported: this class has its own HTTP client' );
+			throw new InvalidArgumentException( 'The option client is not supported: this class has its own' );
 		}
 		$this->kask = new KaskHttpClient( $params );
 		$this->outagePage = ( $params['outagePage'] ?? true ) !== false;
@@ -85,7 +85,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 				return $this->fail( $failure );
 			}
 			$this->unwritable[$key] = true;
-			// After the headers the cookies cannot change any more, and an error would end up in the middle of the page.
+			// After the headers, the cookies cannot change, and an error would end up in the middle of the page.
 			if ( $this->outagePage && MW_ENTRY_POINT !== 'cli' && !headers_sent() ) {
 				return ReaderSession::substitute( $key ) ?? throw new SessionsUnavailable();
 			}

@@ -10,8 +10,8 @@ use MediaWiki\Session\Session;
 use MediaWiki\User\User;
 
 /**
- * Stops a logout whose delete Kask does not confirm. Core ignores the result of the delete: it reports success and clears
- * the cookies, without which the user cannot try again.
+ * Stops a logout whose delete Kask does not confirm. Core ignores the result of the delete: it reports success and
+ * clears the cookies, without which the user cannot try again.
  */
 class LogoutHooks {
 	public static function onUserLogout( User $user ): void {
