@@ -209,6 +209,12 @@ describe('while only writes fail', () => {
     ]);
   });
 
+  it('a bot that is logged in gets all types of tokens', async () => {
+    proxy.isFailingWrites = true;
+    const answer = await user.callApi({ action: 'query', meta: 'tokens', type: 'csrf|login' });
+    expect(answer).toHaveProperty('query.tokens.csrftoken');
+  });
+
   it('a user who is logged in can edit', async () => {
     proxy.isFailingWrites = true;
     await user.edit('Without writes', 'Saved.');
@@ -228,6 +234,11 @@ describe('the APIs during an outage', () => {
     const response = await post('api.php', { action: 'edit', format: 'json', ...parameters });
     const { status, headers } = response;
     expect([status, headers.get('mediawiki-api-error'), await response.json()]).toEqual([503, CODE, body]);
+  });
+
+  it('let scripts of other sites read the error', async () => {
+    const { status, headers } = await post('api.php?origin=*', { action: 'query', format: 'json' });
+    expect([status, headers.get('access-control-allow-origin')]).toEqual([503, '*']);
   });
 
   it('answer in XML', async () => {

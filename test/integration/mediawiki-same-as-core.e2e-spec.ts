@@ -158,6 +158,27 @@ END`);
     expect((await user.read('Main Page')).userName).toBe('Ada');
   });
 
+  it('replaces an unreadable session whose ID never changes, as with OAuth', async () => {
+    const id = 'f'.repeat(32);
+    await fetch(kask.url(`${wiki.id}:MWSession:${id}`), { method: 'PUT', body: 'JSON..{}' });
+    await wiki.serve(`${extension()}
+      class FixedProvider extends MediaWiki\\Session\\ImmutableSessionProviderWithCookie {
+        public function provideSessionInfo( $request ) {
+          $userInfo = MediaWiki\\Session\\UserInfo::newFromName( 'Ada', true );
+          return new MediaWiki\\Session\\SessionInfo( 100,
+            [ 'provider' => $this, 'id' => '${id}', 'userInfo' => $userInfo, 'persisted' => true, 'forceUse' => true ] );
+        }
+      }
+      $wgSessionProviders[] = [ 'class' => FixedProvider::class ];`);
+    const bot = new WikiUser(wiki);
+    const answer = await bot.callApi({
+      action: 'checktoken',
+      type: 'csrf',
+      token: await bot.apiToken('csrf'),
+    });
+    expect(answer).toMatchObject({ checktoken: { result: 'valid' } });
+  });
+
   it.each([
     ['hmac_key', 'another key'],
     ['serialization_type', 'JSON'],

@@ -95,7 +95,10 @@ class KaskBagOStuff extends RESTBagOStuff {
 			$this->found[$key] = true;
 			$value = $this->withStoredExpiry( $value );
 		} elseif ( $this->kask->hasReceivedValue && self::isSession( $key ) ) {
-			$this->unwritable[$key] = true;
+			// A web request must be able to replace the session: with OAuth, for example, its ID never changes.
+			if ( MW_ENTRY_POINT === 'cli' ) {
+				$this->unwritable[$key] = true;
+			}
 			$this->logger->error( 'Ignored a session in Kask: it does not match hmac_key or serialization_type' );
 		}
 		return $value;

@@ -32,7 +32,8 @@ class LoginHooks {
 		$tokenTypes = $module->getRequest()->getRawVal( 'type' ) ?? '';
 		return match ( $module->getModulePath() ) {
 			'login', 'clientlogin' => true,
-			'query+tokens' => preg_match( '/login|createaccount/', $tokenTypes ) === 1,
+			// Bots that are logged in ask for all types at once.
+			'query+tokens' => !$module->getUser()->isRegistered() && preg_match( '/login|createaccount/', $tokenTypes ),
 			default => false,
 		};
 	}

@@ -55,6 +55,10 @@ class SessionsUnavailable extends HttpError {
 		if ( MW_ENTRY_POINT === 'api' ) {
 			$response->header( 'MediaWiki-API-Error: ' . self::API_CODE );
 		}
+		// The response is the same for all users, so every site may read it.
+		if ( MW_ENTRY_POINT === 'api' && $request->getRawVal( 'origin' ) === '*' ) {
+			$response->header( 'Access-Control-Allow-Origin: *' );
+		}
 		$response->header( "Content-Type: $type; charset=utf-8" );
 		// The page repeats posted data, and has a button that saves an edit.
 		$response->header( 'X-Frame-Options: DENY' );
