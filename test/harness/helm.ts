@@ -1,10 +1,9 @@
-import { execFile, spawnSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { promisify } from 'node:util';
 import { parseAllDocuments, stringify } from 'yaml';
-import { installOnce } from './install-once.js';
+import { installFromCondaForge } from './install-once.js';
 import { REPOSITORY } from './repository.js';
 
 const RELEASE = '4.2.0';
@@ -41,12 +40,8 @@ export interface RenderOptions {
 export class Refused extends Error {}
 
 /** Downloads Helm the first time. */
-export async function fetchHelm(): Promise<void> {
-  await installOnce(DIRECTORY, async (target) => {
-    const directories = ['--root-prefix', target, '--prefix', path.join(target, 'env')];
-    const source = ['--override-channels', '--channel', 'conda-forge', `kubernetes-helm=${RELEASE}`];
-    await promisify(execFile)('micromamba', ['create', '--yes', '--quiet', ...directories, ...source]);
-  });
+export function fetchHelm(): Promise<void> {
+  return installFromCondaForge(DIRECTORY, [`kubernetes-helm=${RELEASE}`]);
 }
 
 /** Renders the manifests of the chart. */
