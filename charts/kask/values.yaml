@@ -145,7 +145,8 @@ strategy:
   maxSurge: 25%
 
 podDisruptionBudget:
-  enabled: true
+  # Needs rights in the API group `policy`, which the Go service's chart does not need.
+  enabled: false
   maxUnavailable: 1
 
 autoscaling:

@@ -207,6 +207,7 @@ describe('without the defaults in values.yaml, as after `helm upgrade --reuse-va
   const enabled = { enabled: true };
   const switches = {
     autoscaling: enabled,
+    podDisruptionBudget: enabled,
     mesh: { ...enabled, public_port: 4101 },
     monitoring: { serviceMonitor: enabled, prometheusRule: enabled, dashboard: enabled },
     schema: enabled,

@@ -655,7 +655,8 @@ describe('the dashboard', () => {
 
 describe('availability', () => {
   it('replaces one pod at a time', () => {
-    expect(chart().one('PodDisruptionBudget').spec).toEqual({
+    const enabled = { enabled: true };
+    expect(chart({ podDisruptionBudget: enabled }).one('PodDisruptionBudget').spec).toEqual({
       maxUnavailable: 1,
       selector: { matchLabels: { app: 'kask', release: 'production' } },
     });
@@ -663,8 +664,10 @@ describe('availability', () => {
       type: 'RollingUpdate',
       rollingUpdate: { maxSurge: '25%', maxUnavailable: 0 },
     });
-    expect(chart({ podDisruptionBudget: { enabled: false } }).all('PodDisruptionBudget')).toEqual([]);
-    const budget = chart({ podDisruptionBudget: { minAvailable: '50%' } }).one('PodDisruptionBudget').spec;
+    expect(chart().all('PodDisruptionBudget')).toEqual([]);
+    const budget = chart({ podDisruptionBudget: { ...enabled, minAvailable: '50%' } }).one(
+      'PodDisruptionBudget',
+    ).spec;
     expect(budget).toMatchObject({ minAvailable: '50%' });
     expect(budget).not.toHaveProperty('maxUnavailable');
   });

@@ -55,3 +55,4 @@ priorityClassName: high
 serviceAccountName: kask
 podAnnotations: { example.org/team: sessions }
 podLabels: { team: sessions }
+podDisruptionBudget: { enabled: true }

@@ -68,7 +68,7 @@ securityContext:
   capabilities: {drop: [ALL]}
   seccompProfile: {type: RuntimeDefault}
 strategy: {maxUnavailable: 0, maxSurge: 25%}
-podDisruptionBudget: {enabled: true, maxUnavailable: 1}
+podDisruptionBudget: {maxUnavailable: 1}
 autoscaling: {minReplicas: 2, maxReplicas: 8, targetCPUUtilizationPercentage: 70}
 networkpolicy: {enabled: true, ingress: {}, egress: {enabled: true}}
 monitoring:
