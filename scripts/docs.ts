@@ -1,11 +1,13 @@
-// Writes the pictures, and the generated parts of the pages: what is between `<!-- name: arguments -->` and `<!-- end -->`.
-// With `--check`, fails if a file is out of date instead.
+// Writes the dashboard, the pictures, and the generated parts of the pages: what is between
+// `<!-- name: arguments -->` and `<!-- end -->`. With `--check`, fails if a file is out of date instead.
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { format, resolveConfig } from 'prettier';
+import { dashboard } from '../ops/grafana/dashboard.js';
 import { problems, requestHeaders, requests, responseHeaders } from './docs/http.js';
 import { settings, undocumentedSettings } from './docs/settings.js';
 import { pictureFiles } from './pictures.js';
 
+const DASHBOARD = 'charts/kask/files/dashboard.json';
 const PAGES = ['docs/run/configuration.md', 'docs/use/http.md'];
 const PARTS: Record<string, (names: string) => string[]> = {
   settings,
@@ -24,11 +26,16 @@ async function generate(page: string): Promise<string> {
       return `${start}\n${lines.join('\n')}\n\n<!-- end -->`;
     },
   );
-  return format(text, { ...(await resolveConfig(page)), filepath: page });
+  return formatted(page, text);
+}
+
+async function formatted(file: string, text: string): Promise<string> {
+  return format(text, { ...(await resolveConfig(file)), filepath: file });
 }
 
 /** The content of each generated file. */
 const files = new Map(pictureFiles);
+files.set(DASHBOARD, await formatted(DASHBOARD, JSON.stringify(dashboard())));
 for (const page of PAGES) files.set(page, await generate(page));
 const missing = undocumentedSettings();
 if (missing.length > 0) throw new Error(`no page has these settings: ${missing.join(', ')}`);

@@ -22,9 +22,11 @@ const BASE = '/sessions/v1/';
 const PATIENCE_MS = 120_000;
 const TRAFFIC_MS = 5_000;
 /** Values of the dashboard variables. */
-const CHOSEN = { job: 'kask', namespace: '', datacenter: '.*', instance: '.*', __rate_interval: '1m' };
+const CHOSEN = { job: 'kask', namespace: '', datacenter: '.*', instance: '.*' };
 /** Panels that may have no data in a test. */
 const MAY_BE_SILENT = ['Compared with last week', 'Errors by operation', 'Rejected for overload', 'Memory'];
+/** Graphs of the last hour or week, which outlast the processes. */
+const LOOK_BACK = ['Deprioritizations', 'Reloads', 'Forecast for 30 days', 'Restarts'];
 /** Warnings about metrics of prom-client. */
 const LINT = [
   'nodejs_active_handles_total',
@@ -36,6 +38,12 @@ interface Rules {
   groups: { interval: string; rules: { alert?: string; record?: string; expr: string }[] }[];
 }
 
+interface Panel {
+  type: string;
+  title: string;
+  targets?: { expr: string; instant?: boolean }[];
+}
+
 interface Asked {
   by: string;
   expression: string;
@@ -44,9 +52,7 @@ interface Asked {
 const rules = parse(readFileSync(RULES, 'utf8')) as Rules;
 const { panels } = JSON.parse(
   readFileSync(path.join(REPOSITORY, 'charts/kask/files/dashboard.json'), 'utf8'),
-) as {
-  panels: { title: string; targets?: { expr: string }[] }[];
-};
+) as { panels: Panel[] };
 const asked: Asked[] = [
   ...rules.groups.flatMap((group) =>
     group.rules.map(({ alert, record, expr }) => ({ by: alert ?? `${record}`, expression: expr })),
@@ -159,7 +165,51 @@ describe('a Prometheus that scrapes the service', () => {
     const { stderr } = await linted.catch((error: { stderr: string }) => error);
     expect(stderr.trim().split('\n')).toEqual(LINT);
   });
+
+  describe('after every process is killed', () => {
+    beforeAll(async () => {
+      await eventually(async () => {
+        const shown = await stats(prometheus);
+        expect(shown['Serving processes']).toEqual([2]);
+        expect(Object.keys(shown).filter((title) => shown[title]?.length !== 1)).toEqual([]);
+      }, PATIENCE_MS);
+      await Promise.all([kask.kill(), embedded.kill()]);
+      // One failed scrape is not enough: on a busy machine, it may have timed out before the kill.
+      await eventually(
+        async () => expect(await prometheus.query('max_over_time(up[3s]) == 0')).toHaveLength(2),
+        PATIENCE_MS,
+      );
+    });
+
+    it('the stat panels show no serving process, and no other value', async () => {
+      const shown = Object.entries(await stats(prometheus)).filter(([, values]) => values.length > 0);
+      expect(Object.fromEntries(shown)).toEqual({ 'Serving processes': [0] });
+    });
+
+    it('the other panels end, except those that look back', async () => {
+      await eventually(async () => {
+        const continuing = new Set<string>();
+        for (const { title, targets = [] } of panels.filter(({ type }) => type !== 'stat'))
+          for (const { expr } of targets)
+            if ((await prometheus.query(chosen(expr, '4s'))).some(isNumber)) continuing.add(title);
+        expect([...continuing].filter((title) => !LOOK_BACK.includes(title))).toEqual([]);
+      }, 30_000);
+    });
+  });
 });
+
+/** The numbers in each stat panel. Grafana asks for the whole time range unless a query is instant, and shows the last value. */
+async function stats(prometheus: Prometheus): Promise<Record<string, number[]>> {
+  const shown: Record<string, number[]> = {};
+  for (const { title, targets = [] } of panels.filter(({ type }) => type === 'stat'))
+    for (const { expr, instant } of targets) {
+      const series = instant
+        ? (await prometheus.query(chosen(expr))).map(({ value: [, value] }) => [value])
+        : await prometheus.history(chosen(expr), 10);
+      shown[title] = series.flatMap((values) => values.map(Number).findLast(Number.isFinite) ?? []);
+    }
+  return shown;
+}
 
 /** Sends requests with all kinds of results. */
 async function ask(kask: KaskProcess, forMs: number, ca: Buffer): Promise<void> {
@@ -187,8 +237,8 @@ function isNumber({ value: [, value] }: Sample): boolean {
   return value !== 'NaN';
 }
 
-function chosen(expression: string): string {
-  return Object.entries(CHOSEN).reduce(
+function chosen(expression: string, rateInterval = '1m'): string {
+  return Object.entries({ ...CHOSEN, __rate_interval: rateInterval }).reduce(
     (text, [name, value]) => text.replaceAll(`$${name}`, value),
     expression,
   );

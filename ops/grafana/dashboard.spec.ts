@@ -12,6 +12,8 @@ interface Panel {
   datasource: object;
   targets?: { expr: string }[];
   links?: { url: string }[];
+  fieldConfig?: { defaults: { unit?: string; thresholds?: object; mappings?: object[] } };
+  options?: { colorMode?: string };
 }
 
 const read = (file: string): string => readFileSync(path.join(REPOSITORY, file), 'utf8');
@@ -29,9 +31,10 @@ it('the panels of the dashboard have unique ids', () => {
 const graphs = panels.filter(({ type }) => type !== 'row').map((panel) => [panel.title, panel] as const);
 
 it.each(graphs)(
-  'the panel "%s" has a description, documented metrics and a link to an alert in the runbook',
+  'the panel "%s" has a description, a unit, documented metrics and a link to an alert in the runbook',
   (_, panel) => {
     expect(panel.description).toMatch(/^[\dA-Z].*\.$/);
+    expect(panel.fieldConfig?.defaults.unit).toBeDefined();
     expect(panel.datasource).toEqual({ type: 'prometheus', uid: '${datasource}' });
     expect(panel.targets).not.toEqual([]);
     for (const { expr } of panel.targets ?? []) {
@@ -42,3 +45,36 @@ it.each(graphs)(
       expect(alerts.map((name = '') => `\${runbook}#${name.toLowerCase()}`)).toContain(url);
   },
 );
+
+describe.each(graphs.filter(([, { type }]) => type === 'stat'))(
+  'the stat panel "%s"',
+  (_, { fieldConfig, options }) => {
+    it('has a colour only if it has thresholds of its own', () => {
+      expect(options?.colorMode).toBe(fieldConfig?.defaults.thresholds ? 'value' : 'none');
+    });
+
+    it('shows a missing value without a colour', () => {
+      expect(fieldConfig?.defaults.mappings).toEqual([
+        { type: 'special', options: { match: 'null+nan', result: { text: 'No data', color: 'text' } } },
+      ]);
+    });
+  },
+);
+
+it.each(graphs.filter(([title]) => title.startsWith('Misses')))(
+  'the panel "%s" does not count failed reads as hits',
+  (_, { targets }) => {
+    expect(targets?.[0]?.expr.split(' / ')[1]).toContain('result=~"ok|miss"');
+  },
+);
+
+it('a revocation list, which is valid only for days, does not colour "Next certificate expiry"', () => {
+  const panel = panels.find(({ title }) => title === 'Next certificate expiry');
+  expect(panel?.targets?.[0]?.expr).toContain('file!="client_crl"');
+});
+
+it('the runbook names only panels that exist', () => {
+  const named = [...read('docs/run/runbook.md').matchAll(/"([A-Z][\w ]+)"/g)].map(([, title]) => title);
+  expect(named).toContain('Clock');
+  expect(named.filter((name) => !panels.some(({ title }) => title === name))).toEqual([]);
+});
