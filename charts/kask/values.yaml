@@ -118,7 +118,7 @@ service:
 affinity: {}
 # A list.
 tolerations: null
-# Empty: pods are spread over zones and nodes if possible.
+# Empty: the scheduler's defaults, which prefer to spread pods over nodes and zones.
 topologySpreadConstraints: []
 priorityClassName: ''
 serviceAccountName: ''

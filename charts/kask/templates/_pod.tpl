@@ -137,19 +137,9 @@ volumes:
 {{- if or $fragment.nodeAffinity $fragment.podAffinity $fragment.podAntiAffinity }}{{ $fragment = dict "affinity" $fragment }}{{ end }}
 {{- $tolerations := .Values.tolerations }}
 {{- if kindIs "map" $tolerations }}{{ $tolerations = $tolerations.tolerations }}{{ end }}
-{{- $spread := .Values.topologySpreadConstraints | default (include "kask.spread" . | fromYamlArray) }}
-{{- $ours := dict "topologySpreadConstraints" $spread }}
+{{- /* No default constraints: they would turn off the scheduler's own spreading on nodes without a zone label. */}}
+{{- $ours := dict }}
+{{- with .Values.topologySpreadConstraints }}{{ $_ := set $ours "topologySpreadConstraints" . }}{{ end }}
 {{- with $tolerations }}{{ $_ := set $ours "tolerations" . }}{{ end }}
-{{- toYaml (merge $fragment $ours) | nindent 0 }}
-{{- end }}
-
-{{- define "kask.spread" -}}
-{{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
-- maxSkew: 1
-  topologyKey: {{ . }}
-  whenUnsatisfiable: ScheduleAnyway
-  labelSelector:
-    matchLabels:
-      {{- include "kask.selector" $ | nindent 6 }}
-{{- end }}
+{{- with merge $fragment $ours }}{{ toYaml . | nindent 0 }}{{ end }}
 {{- end }}
