@@ -5,20 +5,30 @@
 {{- if and $isEmbedded (or .Values.autoscaling.enabled (gt (int .Values.resources.replicas) 1)) }}
   {{- fail "storage: embedded needs resources.replicas: 1 and no autoscaling, because each pod would store its own sessions" }}
 {{- end }}
+{{- /*
+With autoscaling, `replicas` is best left out. But removing it from a Deployment scales down to one pod, and a rollback restores
+the number in the revision. So a Deployment that has the field keeps it, with the only number that never removes pods.
+*/}}
+{{- $replicas := int .Values.resources.replicas }}
+{{- $omitsReplicas := false }}
+{{- if .Values.autoscaling.enabled }}
+  {{- $installed := lookup "apps/v1" "Deployment" .Release.Namespace (include "kask.name" .) }}
+  {{- $omitsReplicas = or (not $installed) (dig "metadata" "annotations" "kask/omits-replicas" "" $installed) }}
+  {{- $replicas = int .Values.autoscaling.maxReplicas }}
+{{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ include "kask.name" . }}
   labels:
     {{- include "kask.labels" . | nindent 4 }}
-spec:
-  {{- if not .Values.autoscaling.enabled }}
-  replicas: {{ int .Values.resources.replicas }}
-  {{- else }}
-  {{- /* Keeps the current number of pods: without `replicas`, Kubernetes would scale down to one pod. */}}
-  {{- with lookup "apps/v1" "Deployment" .Release.Namespace (include "kask.name" .) }}
-  replicas: {{ .spec.replicas }}
+  {{- if $omitsReplicas }}
+  annotations:
+    kask/omits-replicas: "true"
   {{- end }}
+spec:
+  {{- if not $omitsReplicas }}
+  replicas: {{ $replicas }}
   {{- end }}
   minReadySeconds: 5
   revisionHistoryLimit: 5
