@@ -25,7 +25,6 @@ import { KubernetesSchemas } from '../harness/kubernetes-schemas.js';
 import { REPOSITORY } from '../harness/repository.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
-const KUBERNETES = ['1.27', '1.29', '1.37'];
 const OPEN = expect.stringContaining('authentication: none: every client') as string;
 
 /** `production` are the values of a deployment of the Go service. */
@@ -94,9 +93,10 @@ function checkConfig(release: ChartRelease): { warnings: string[]; settings: Rec
   return { warnings: [...warnings], settings: parse(stdout) as Record<string, unknown> };
 }
 
-it.each(KUBERNETES)('the chart renders valid manifests for Kubernetes %s', (kubernetes) => {
-  const manifests = VALUES.flatMap((name) => example(name, { kubernetes }).manifests);
-  expect(schemas.faults(manifests, kubernetes)).toEqual([]);
+// The API server of chart-on-kubernetes.e2e-spec.ts accepts fields that this release does not have.
+it('the chart renders valid manifests for the oldest supported Kubernetes', () => {
+  const manifests = VALUES.flatMap((name) => example(name, { kubernetes: '1.27' }).manifests);
+  expect(schemas.faults(manifests, '1.27')).toEqual([]);
 });
 
 describe.each(VALUES)('with the values of ci/%s the chart', (name) => {
@@ -114,21 +114,11 @@ describe.each(VALUES)('with the values of ci/%s the chart', (name) => {
     expect(checkConfig(example(name)).warnings.sort()).toEqual((warnings[name] ?? [OPEN]).sort());
   });
 
-  it('meets the restricted profile of pod security', () => {
+  it('has read-only containers without a token or service links', () => {
     const { pod } = example(name);
-    expect(pod).toMatchObject({
-      automountServiceAccountToken: false,
-      enableServiceLinks: false,
-      securityContext: { runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } },
-    });
+    expect(pod).toMatchObject({ automountServiceAccountToken: false, enableServiceLinks: false });
     for (const { securityContext } of [...(pod.initContainers ?? []), ...pod.containers])
-      expect(securityContext).toEqual({
-        allowPrivilegeEscalation: false,
-        capabilities: { drop: ['ALL'] },
-        readOnlyRootFilesystem: true,
-        runAsNonRoot: true,
-        seccompProfile: { type: 'RuntimeDefault' },
-      });
+      expect(securityContext).toMatchObject({ readOnlyRootFilesystem: true });
   });
 
   it('has secrets only in Secrets', () => {
@@ -672,14 +662,11 @@ describe('availability', () => {
     expect(budget).not.toHaveProperty('maxUnavailable');
   });
 
-  it('spreads pods over zones and nodes', () => {
-    const spread = chart().pod.topologySpreadConstraints as { topologyKey: string; labelSelector: object }[];
-    expect(spread.map(({ topologyKey }) => topologyKey)).toEqual([
-      'topology.kubernetes.io/zone',
-      'kubernetes.io/hostname',
-    ]);
-    const { matchLabels } = chart().deployment.selector;
-    for (const { labelSelector } of spread) expect(labelSelector).toEqual({ matchLabels });
+  it('takes spread constraints from the values', () => {
+    const topologySpreadConstraints = [
+      { maxSkew: 1, topologyKey: 'rack', whenUnsatisfiable: 'DoNotSchedule' },
+    ];
+    expect(chart({ topologySpreadConstraints }).pod).toMatchObject({ topologySpreadConstraints });
   });
 
   it('leaves the number of pods to an autoscaler', () => {

@@ -1,11 +1,10 @@
 import { execFileSync } from 'node:child_process';
-import { appendFileSync, cpSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, cpSync, mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { eventually } from '../harness/cassandra/poll.js';
 import { sharedCassandra, uniqueKeyspace } from '../harness/cassandra/shared-cluster.js';
 import { Guardian } from '../harness/guardian.js';
-import { fetchHelm, HELM } from '../harness/helm.js';
 import { KaskProcess } from '../harness/kask.js';
 import { fencesOf, printed } from '../harness/manual-blocks.js';
 import { untilReady } from '../harness/readiness.js';
@@ -48,7 +47,7 @@ describe('README.md', () => {
     );
   }
 
-  it('has commands only where this test or image.e2e-spec.ts runs them', () => {
+  it('has commands only where this test, image.e2e-spec.ts or chart-on-kubernetes.e2e-spec.ts runs them', () => {
     const headings = blocks.filter(({ info }) => info === 'sh').map(({ heading }) => heading);
     expect(headings).toEqual(['Quick start', 'Quick start', 'Cassandra', 'Docker', 'Kubernetes']);
   });
@@ -99,18 +98,5 @@ describe('README.md', () => {
       process.kill(-watcher.pid, 'SIGKILL');
       await watcher.exited;
     }
-  });
-
-  it('installs the chart with the values in its README', async () => {
-    await fetchHelm();
-    const [values] = fencesOf(readFileSync(path.join(directory, 'charts/kask/README.md'), 'utf8')).filter(
-      ({ info }) => info === 'yaml',
-    );
-    writeFileSync(path.join(directory, 'values.yaml'), values?.text ?? '');
-    const [command = ''] = commandsOf('Kubernetes');
-    const output = run(
-      `HELM_DRIVER=memory HELM_MEMORY_DRIVER_DATA=/dev/null ${command.replace('helm', HELM)} --dry-run=client`,
-    );
-    expect(output).toContain('image: "registry.example.org/kask:');
   });
 });

@@ -7,11 +7,11 @@ main_app:
   cassandra:
     hosts: [cassandra.example.org]
   certs:
-    # Set by the test.
-    cassandra: { ca: '' }
-    kask: { cert: '', key: '' }
+    # Replace PEM with the content of the files.
+    cassandra: { ca: PEM }
+    kask: { cert: PEM, key: PEM }
   limits:
-    memory: 0.4Gi
+    memory: 400Mi
   env:
     - name: TZ
       value: UTC
