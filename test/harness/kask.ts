@@ -157,7 +157,9 @@ export class KaskProcess {
     // The service waits only one second for Cassandra before it listens. On a busy machine, connecting takes longer.
     if (!this.logs().some(({ reason }) => reason === STILL_CONNECTING)) return;
     await this.waitForLog(
-      ({ msg, reason }) => /^storage (serves again|does not serve)$/.test(msg) && reason !== STILL_CONNECTING,
+      ({ msg, reason }) =>
+        /^(storage (serves again|does not serve)|waiting for the storage)$/.test(msg) &&
+        reason !== STILL_CONNECTING,
       timeoutMs,
     );
   }

@@ -2,7 +2,7 @@ import request, { type Test } from 'supertest';
 import { CassandraCluster } from '../harness/cassandra/cluster.js';
 import type { CassandraNode } from '../harness/cassandra/node.js';
 import { eventually } from '../harness/cassandra/poll.js';
-import { KaskProcess, type LogLine, STILL_CONNECTING } from '../harness/kask.js';
+import { KaskProcess, type LogLine } from '../harness/kask.js';
 import { metric } from '../harness/metrics.js';
 import { readiness, untilNotReady, untilReady } from '../harness/readiness.js';
 import { StatusRecord } from '../harness/status-record.js';
@@ -84,9 +84,9 @@ describe('a service that starts before Cassandra', () => {
     expect(await metric(kask, 'kask_cassandra_hosts_up')).toBe(0);
     expect(await metric(kask, 'kask_cassandra_connections')).toBe(0);
     expect(await metric(kask, 'kask_storage_up')).toBe(0);
-    expect(
-      linesWith('storage does not serve').filter(({ reason }) => reason !== STILL_CONNECTING),
-    ).toMatchObject([{ level: 'ERROR', reason: expect.stringContaining('ECONNREFUSED') as string }]);
+    expect(linesWith('storage does not serve')).toMatchObject([
+      { level: 'ERROR', reason: expect.stringContaining('ECONNREFUSED') as string },
+    ]);
   });
 
   it('becomes ready and executes the pending deletes once the node has started', async () => {

@@ -90,7 +90,8 @@ describe('a table of the Go service', () => {
     try {
       const service = await start({ hosts: ['127.0.0.1'], port: proxy.port });
       await request(service.origin).post(service.path('slow')).send('Ada').expect(201);
-      expect(lines(service, 'ERROR')).toMatchObject([{ reason: STILL_CONNECTING }]);
+      expect(service.stdout).toContain(STILL_CONNECTING);
+      expect(lines(service, 'ERROR')).toEqual([]);
       await service.kill();
     } finally {
       await proxy.stop();
@@ -331,7 +332,7 @@ describe('the readiness probe names a missing table, which kask schema apply cre
     const service = await start({ keyspace: `New_${id}` });
     const expected = `Cassandra has no usable session table: table "New_${id}"."values" is missing; run kask schema apply`;
     expect(await readiness(service)).toEqual({ status: 503, reason: expected });
-    const errors = lines(service, 'ERROR').filter(({ reason }) => reason !== STILL_CONNECTING);
+    const errors = lines(service, 'ERROR');
     expect(errors).toMatchObject([{ msg: 'storage does not serve', reason: expected }]);
     await session(service).expect(503).expect('Retry-After', '1');
 

@@ -19,7 +19,8 @@ describe('StorageProbe', () => {
     lines = [];
     up = new Gauge({ name: 'up', help: 'Up', registers: [] });
     const log = (line: object): void => void lines.push(line);
-    const logger = { error: log, info: log } as unknown as PinoLogger;
+    const error = (line: object): void => log({ ...line, isError: true });
+    const logger = { error, info: log } as unknown as PinoLogger;
     probe = new StorageProbe(store as unknown as SessionStore, up, logger);
   });
   afterEach(() => {
@@ -97,10 +98,37 @@ describe('StorageProbe', () => {
     expect(lines).toEqual([]);
     store.probe.mockImplementation(failWith('away'));
     await jest.advanceTimersByTimeAsync(152_000);
-    expect(lines).toEqual(Array(3).fill({ msg: 'storage does not serve', reason: 'away' }));
+    expect(lines).toEqual(Array(3).fill({ msg: 'storage does not serve', reason: 'away', isError: true }));
     store.probe.mockImplementation(succeed);
     await jest.advanceTimersByTimeAsync(5_000);
     expect(lines.slice(3)).toEqual([{ msg: 'storage serves again' }]);
+  });
+
+  describe('while the storage is slow at the start', () => {
+    const waiting = { msg: 'waiting for the storage', reason: 'late' };
+    beforeEach(async () => {
+      store.probe.mockRejectedValue(new StorageError('timeout', 'late'));
+      await probe.onApplicationBootstrap();
+    });
+
+    it('is not ready, but logs no error', async () => {
+      await jest.advanceTimersByTimeAsync(20_000);
+      expect(probe.state.up).toBe(false);
+      store.probe.mockImplementation(succeed);
+      await jest.advanceTimersByTimeAsync(60_000);
+      expect(lines).toEqual([waiting, { msg: 'storage serves again' }]);
+    });
+
+    it('logs an error after 30 seconds', async () => {
+      await jest.advanceTimersByTimeAsync(31_000);
+      expect(lines).toEqual([waiting, { msg: 'storage does not serve', reason: 'late', isError: true }]);
+    });
+
+    it('logs another failure as an error at once', async () => {
+      store.probe.mockImplementation(failWith('no table'));
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(lines).toEqual([waiting, { msg: 'storage does not serve', reason: 'no table', isError: true }]);
+    });
   });
 
   it('logs a new reason soon, but at most six times a minute', async () => {

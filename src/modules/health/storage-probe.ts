@@ -9,6 +9,8 @@ import { StorageError } from '../storage/storage-error.js';
 const INTERVAL_MS = 1_000;
 /** How long the start waits for the first result. */
 const FIRST_RESULT_MS = 900;
+/** On a busy host, connecting and the first statements take seconds. For this long after the start, that is no error. */
+const SLOW_START_MS = 30_000;
 /** How many equal results in a row change the state. */
 const CHANGE_AFTER = { up: 2, down: 3 };
 /** An outage is logged again after the first time, or after the second if its reason has changed: reasons may alternate. */
@@ -26,8 +28,10 @@ export class StorageProbe implements OnApplicationBootstrap, OnApplicationShutdo
   private equalResults = 0;
   private timer: NodeJS.Timeout | undefined;
   private isRunning = false;
+  /** A time of `performance.now()`. The start ends earlier if the storage is up, or fails for another reason than slowness. */
+  private startEndsAt = performance.now() + SLOW_START_MS;
   /** The reason is empty if the storage was up. */
-  private logged = { reason: '', at: 0 };
+  private logged = { reason: '', at: 0, isStarting: false };
 
   constructor(
     private readonly store: SessionStore,
@@ -52,10 +56,13 @@ export class StorageProbe implements OnApplicationBootstrap, OnApplicationShutdo
       await this.store.probe();
       this.update({ up: true });
     } catch (error) {
+      const isSlow = error instanceof StorageError && error.isSlowness;
+      if (!isSlow) this.startEndsAt = 0;
       // A slow cluster is slow for all processes. If they became unready together, nothing would serve the site.
-      if (this.state.up && error instanceof StorageError && error.isSlowness) this.up.set(0);
+      if (this.state.up && isSlow) this.up.set(0);
       else this.update({ up: false, reason: reasonOf(error) });
     }
+    if (this.state.up) this.startEndsAt = 0;
     this.isRunning = false;
     this.log(this.state, performance.now());
   }
@@ -73,12 +80,15 @@ export class StorageProbe implements OnApplicationBootstrap, OnApplicationShutdo
   private log(state: StorageState, now: number): void {
     const reason = state.up ? '' : state.reason;
     const { reason: previous, at } = this.logged;
-    const isChange = (reason === '') !== (previous === '');
+    const isStarting = now < this.startEndsAt;
+    const isChange =
+      (reason === '') !== (previous === '') || (!state.up && isStarting !== this.logged.isStarting);
     const repeatMs = reason === previous ? REPEAT_LOG_MS : REPEAT_LOG_WITH_NEW_REASON_MS;
     if (!isChange && (state.up || now - at < repeatMs)) return;
     if (state.up) this.logger.info({ msg: 'storage serves again' });
+    else if (isStarting) this.logger.info({ msg: 'waiting for the storage', reason });
     else this.logger.error({ msg: 'storage does not serve', reason });
-    this.logged = { reason, at: now };
+    this.logged = { reason, at: now, isStarting };
   }
 }
 

@@ -65,7 +65,7 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   private client: LocalClient | undefined;
   /** Without a connection, the current attempt or the next one. */
   private connecting: Promise<void> | undefined;
-  private connectionError = notConnected('no attempt has ended yet');
+  private connectionError = notConnected('no attempt has ended yet', { isSlowness: true });
   private connectedAt = 0;
   private lostAt = -Infinity;
 
@@ -292,6 +292,9 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   }
 }
 
-function notConnected(reason: string): StorageError {
-  return new StorageError('unavailable', 'not connected to Cassandra', { cause: new Error(reason) });
+function notConnected(reason: string, { isSlowness = false } = {}): StorageError {
+  return new StorageError('unavailable', 'not connected to Cassandra', {
+    cause: new Error(reason),
+    isSlowness,
+  });
 }
