@@ -21,7 +21,6 @@ export interface ManualBlock {
 /** The pages in docs/run whose commands are tested. Later pages depend on earlier ones. */
 export const MANUAL_PAGES = [
   'install.md',
-  'replace-the-go-service.md',
   'capacity.md',
   'secrets.md',
   'encryption.md',

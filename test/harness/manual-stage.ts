@@ -7,7 +7,6 @@ import {
   mkdtempSync,
   readFileSync,
   rmSync,
-  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -19,14 +18,13 @@ import { SUPERUSER } from './cassandra/node-client.js';
 import { CertificateAuthority } from './certificates.js';
 import { freePorts } from './free-ports.js';
 import { Guardian } from './guardian.js';
-import { CHART, fetchHelm, HELM, productionValues } from './helm.js';
 import { requireJava } from './prerequisites.js';
 import { RedisServer } from './redis-server.js';
 import { REPOSITORY } from './repository.js';
 
 /**
- * The environment for the commands of the manual: `kask`, `nodetool`, a Cassandra node with authentication, replacements for `cqlsh`,
- * `systemctl` and `kubectl`, Helm without a cluster, and a Redis with three PHP sessions.
+ * The environment for the commands of the manual: `kask`, `nodetool`, a Cassandra node with authentication, replacements for `cqlsh`
+ * and `systemctl`, and a Redis with three PHP sessions.
  */
 export class ManualStage {
   private readonly groups: number[] = [];
@@ -65,9 +63,6 @@ export class ManualStage {
     writeFileSync(path.join(directory, 'etc/admin-password'), SUPERUSER.password);
     writeFileSync(path.join(directory, 'etc/shop-secret'), 'a secret of the application');
     writeCertificates(path.join(directory, 'etc'));
-    await fetchHelm();
-    symlinkSync(path.dirname(CHART), path.join(directory, 'charts'));
-    copyFileSync(productionValues('sessionstore', 'eqiad')[0] as string, path.join(directory, 'values.yaml'));
     return new ManualStage(directory, cluster, redis, names, guardian);
   }
 
@@ -138,9 +133,6 @@ async function writePrograms(directory: string, address: string, jmx: number): P
   for (const [name, command] of Object.entries(commands))
     writeProgram(directory, name, `exec '${command.join("' '")}' "$@"`);
   writeProgram(directory, 'systemctl', systemctl(directory));
-  writeProgram(directory, 'kubectl', kubectl(directory));
-  const noCluster = 'KUBECONFIG=/dev/null HELM_DRIVER=memory HELM_MEMORY_DRIVER_DATA=/dev/null';
-  writeProgram(directory, 'helm', `${noCluster} exec '${HELM}' "$@" --dry-run=client`);
   const config = path.join(directory, 'etc/config.yaml');
   writeProgram(
     directory,
@@ -162,13 +154,6 @@ start() {
   echo $! >pid
 }
 case $1 in restart) stop && start;; enable) start;; *) exit 64;; esac`;
-}
-
-/** A replacement for `kubectl exec POD -- COMMAND`. */
-function kubectl(directory: string): string {
-  return `while [ "$1" != -- ]; do shift; done
-shift
-cd '${directory}/bin' && exec "$@"`;
 }
 
 /** Writes the current certificates, and in `new` their replacements. */
