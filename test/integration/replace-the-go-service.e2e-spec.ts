@@ -111,6 +111,7 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
       const { status, output } = await site.operator.attempt(
         page.upgrade.replace('--timeout 5m', '--timeout 5s'),
       );
+      site.isStalled = false;
       expect({ status, output }).toEqual({
         status: 1,
         output: expect.stringMatching(/deadline exceeded|timed out/) as string,
@@ -121,7 +122,6 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
       );
       // The restored Service without the sidecar selects by release again.
       await untilServing(site, site.options.hasSidecar ? [...GO_PODS, KASK_IMAGE] : GO_PODS);
-      site.isStalled = false;
     }));
 
   it('step 5 replaces all pods, and keeps the address and the ports of the Service', () =>
