@@ -1,10 +1,11 @@
-# For development: Kask with Cassandra, generated traffic, Prometheus with the alert rules and Grafana with the dashboard.
-# `--profile mediawiki` adds a wiki that stores its sessions in Kask. See CONTRIBUTING.md.
+# For development: Kask with Cassandra, generated traffic, Prometheus with the alert rules, Grafana with the dashboard,
+# and a wiki that stores its sessions in Kask. See CONTRIBUTING.md.
 name: kask
 
 x-kask: &kask
   image: localhost/kask:development
-  build: .
+  # Only the service `kask` builds the image: concurrent builds of one tag fail.
+  pull_policy: never
   read_only: true
   cap_drop: [ALL]
   security_opt: ['no-new-privileges:true']
@@ -35,6 +36,9 @@ services:
 
   kask:
     <<: *kask
+    build: .
+    # Each `up` builds, so the image has the current code.
+    pull_policy: build
     ports: ['127.0.0.1:8080:8080', '127.0.0.1:8081:8081']
     # Longer than shutdown_delay_ms and shutdown_timeout_ms together.
     stop_grace_period: 30s
@@ -89,7 +93,6 @@ services:
       prometheus: { condition: service_healthy }
 
   mediawiki:
-    profiles: [mediawiki]
     image: docker.io/library/mediawiki:1.43.5
     command: [bash, /kask/start.sh, apache2-foreground]
     ports: ['127.0.0.1:8088:80']

@@ -6,6 +6,7 @@ listen_port: 8080
 management:
   listen_address: 0.0.0.0
   listen_port: 8081
+docs_page: true
 default_ttl: 86400
 cassandra:
   hosts: [cassandra]

@@ -5,6 +5,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 const url = process.argv[2];
 const sessions = Array.from({ length: 200 }, newSession);
 
+// Process 1 of a container ignores signals that have no handler.
+for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => process.exit());
+
 for (;;) {
   await visit(randomInt(100)).catch((error) => console.error(String(error.cause ?? error)));
   await sleep(50);

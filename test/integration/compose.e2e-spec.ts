@@ -1,4 +1,5 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -19,6 +20,10 @@ jest.setTimeout(180_000);
 
 interface Service {
   image: string;
+  build?: string;
+  pull_policy?: string;
+  profiles?: string[];
+  ports?: string[];
   command?: string[];
   environment?: Record<string, string>;
   volumes?: string[];
@@ -30,6 +35,8 @@ const execute = promisify(execFile);
 const COMPOSE = path.join(REPOSITORY, 'docker-compose.yml');
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
 const CONFIG = path.join(REPOSITORY, 'ops/compose/kask.yaml');
+const CONTRIBUTING = readFileSync(path.join(REPOSITORY, 'CONTRIBUTING.md'), 'utf8');
+const LINKS = [...CONTRIBUTING.matchAll(/<(http:\/\/localhost:[^>]+)>/g)].map(([, link = '']) => new URL(link));
 const { services } = parse(readFileSync(COMPOSE, 'utf8'), { merge: true }) as {
   services: Record<string, Service>;
 };
@@ -45,6 +52,36 @@ describe('docker-compose.yml', () => {
   it('pins the versions of images', () => {
     const images = Object.values(services).map(({ image }) => image);
     expect(images.filter((image) => !/:(v?\d+\.\d+\.\d+|development)$/.test(image))).toEqual([]);
+  });
+
+  // Concurrent builds of one tag fail with "image already exists".
+  it('builds the image of Kask once, and never pulls it', () => {
+    const ours = Object.entries(services).filter(([, { image }]) => image === services['kask']?.image);
+    expect(ours.map(([name, { build, pull_policy }]) => [name, build, pull_policy])).toEqual([
+      ['schema', undefined, 'never'],
+      ['kask', '.', 'build'],
+      ['traffic', undefined, 'never'],
+    ]);
+  });
+
+  it('has no profiles, because `down` leaves their services running', () => {
+    expect(Object.keys(services).filter((name) => services[name]?.profiles)).toEqual([]);
+  });
+
+  it('publishes the documented ports, only on loopback', () => {
+    const published = Object.values(services).flatMap(({ ports = [] }) => ports);
+    expect(published.map((each) => each.replace(/:\d+$/, '')).sort()).toEqual(
+      LINKS.map(({ port }) => `127.0.0.1:${port}`).sort(),
+    );
+  });
+
+  it('gets files with Unix line endings from a checkout on Windows', async () => {
+    const files = ['ops/compose/mediawiki/start.sh', 'Dockerfile', 'src/main.ts'];
+    for (const file of files) {
+      const checkOut = ['-c', 'core.autocrlf=true', 'cat-file', '--filters', `HEAD:${file}`];
+      const { stdout } = await execute('git', checkOut, { cwd: REPOSITORY });
+      expect({ file, hasCrlf: stdout.includes('\r\n') }).toEqual({ file, hasCrlf: false });
+    }
   });
 
   it('mounts existing files', () => {
@@ -118,9 +155,19 @@ describe('the service', () => {
     expect(await (await fetch(kask.url('key'))).text()).toBe('value');
   });
 
-  it('receives all kinds of requests from the traffic program', async () => {
+  it('serves the documented links', async () => {
+    const origins = { 8080: kask.origin, 8081: kask.management };
+    for (const [port, origin] of Object.entries(origins)) {
+      const { pathname } = LINKS.find((link) => link.port === port) as URL;
+      const { status } = await fetch(`${origin}${pathname}`);
+      expect({ pathname, status }).toEqual({ pathname, status: 200 });
+    }
+  });
+
+  it('receives all kinds of requests from the traffic program, until SIGTERM', async () => {
     const traffic = path.join(REPOSITORY, 'ops/compose/traffic.mjs');
     const child = spawn(process.execPath, [traffic, kask.url('')], { stdio: 'inherit' });
+    const exited = once(child, 'exit');
     const wanted = ['DELETE 204', 'GET 200', 'GET 404', 'POST 201'];
     let seen: string[] = [];
     try {
@@ -132,6 +179,8 @@ describe('the service', () => {
       child.kill();
     }
     expect(seen.sort()).toEqual(wanted);
+    // An exit code shows that the program has a handler, which process 1 of a container needs.
+    expect(await exited).toEqual([0, null]);
   });
 });
 
@@ -203,7 +252,6 @@ describe('the wiki', () => {
   }
 
   function passwordInDocuments(): string {
-    const text = readFileSync(path.join(REPOSITORY, 'CONTRIBUTING.md'), 'utf8');
-    return /`Ada`, password `([^`]+)`/.exec(text)?.[1] ?? '';
+    return /`Ada`, password `([^`]+)`/.exec(CONTRIBUTING)?.[1] ?? '';
   }
 });

@@ -48,7 +48,9 @@ describe('README.md', () => {
   }
 
   it('has commands only where this test, image.e2e-spec.ts or chart-on-kubernetes.e2e-spec.ts runs them', () => {
-    const headings = blocks.filter(({ info }) => info === 'sh').map(({ heading }) => heading);
+    // CONTRIBUTING.md says which parts of `docker compose up` the tests run.
+    const commands = blocks.filter(({ info, text }) => info === 'sh' && text.trim() !== 'docker compose up');
+    const headings = commands.map(({ heading }) => heading);
     expect(headings).toEqual(['Quick start', 'Quick start', 'Cassandra', 'Docker', 'Kubernetes']);
   });
 
