@@ -1,6 +1,6 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -191,16 +191,24 @@ describe('the wiki', () => {
   let kask: KaskProcess;
   let served: ChildProcess;
   let url: string;
+  let leftByInstaller: string[];
 
   beforeAll(async () => {
     directory = mkdtempSync(path.join(tmpdir(), 'kask-compose-wiki-'));
     guardian = new Guardian(directory);
     kask = await KaskProcess.start({ storage: 'embedded' });
+    mkdirSync(path.join(directory, 'tmp'));
     url = await serveWiki();
+    leftByInstaller = readdirSync(path.join(directory, 'tmp'));
   });
   afterAll(async () => {
     await kask?.stop();
     await guardian?.finish();
+  });
+
+  // In the container the installer is root, and the web server could not open these files.
+  it('has no files of the installer in the temporary directory', () => {
+    expect(leftByInstaller).toEqual([]);
   });
 
   it('stores the session of the documented user in the service', async () => {
@@ -234,6 +242,7 @@ describe('the wiki', () => {
         ...process.env,
         ...services['mediawiki']?.environment,
         PATH: `${path.dirname(release.php)}:${process.env['PATH']}`,
+        TMPDIR: path.join(directory, 'tmp'),
         MW_INSTALL_PATH: release.directory,
         MW_CONFIG_FILE: `${place}/LocalSettings.php`,
         WIKI_DIRECTORY: directory,
