@@ -50,6 +50,8 @@ export interface ImageConfig {
 export class ContainerImage {
   /** Path at which its file system is mounted. */
   root = '';
+  /** Warnings of buildah about the Dockerfile. */
+  warnings: string[] = [];
 
   private constructor(
     private readonly directory: string,
@@ -131,13 +133,15 @@ export class ContainerImage {
     const [, version = '', suite = ''] = /^ARG BASE_IMAGE=.*:([\d.]+)-(\w+)-slim$/m.exec(dockerfile) ?? [];
     await this.podman('import', await baseOf(version, suite), BASE);
     const given = Object.entries({ BASE_IMAGE: BASE, ...buildArguments });
-    await execute(
+    // The default format, OCI, ignores SHELL: a failing command would not fail the build, as it does with Docker.
+    const { stderr } = await execute(
       'buildah',
-      [...this.storage, 'bud', '--isolation=chroot', `--tag=${IMAGE}`]
+      [...this.storage, 'bud', '--format=docker', '--isolation=chroot', `--tag=${IMAGE}`]
         .concat(given.map(([name, value]) => `--build-arg=${name}=${value}`))
         .concat(await this.packageSources(), REPOSITORY),
       { maxBuffer: 16_777_216 },
     );
+    this.warnings = stderr.split('\n').filter((line) => line.includes('level=warning'));
     const container = await this.buildah('from', IMAGE);
     this.root = await this.buildah('mount', container);
   }
