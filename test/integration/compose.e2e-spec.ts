@@ -1,6 +1,15 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -36,7 +45,9 @@ const COMPOSE = path.join(REPOSITORY, 'docker-compose.yml');
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
 const CONFIG = path.join(REPOSITORY, 'ops/compose/kask.yaml');
 const CONTRIBUTING = readFileSync(path.join(REPOSITORY, 'CONTRIBUTING.md'), 'utf8');
-const LINKS = [...CONTRIBUTING.matchAll(/<(http:\/\/localhost:[^>]+)>/g)].map(([, link = '']) => new URL(link));
+const LINKS = [...CONTRIBUTING.matchAll(/<(http:\/\/localhost:[^>]+)>/g)].map(
+  ([, link = '']) => new URL(link),
+);
 const { services } = parse(readFileSync(COMPOSE, 'utf8'), { merge: true }) as {
   services: Record<string, Service>;
 };
