@@ -23,7 +23,8 @@ export const SERVICE_ROWS: Record<string, Panel[]> = {
       alert: 'KaskReadBudgetBurnsFast',
     }),
     stat('Serving processes', {
-      description: 'Processes that are pooled and can read from the storage.',
+      description:
+        'Processes that are pooled and can read from the storage. Yellow if only one is left. The sum hides the loss of a datacenter: select each one.',
       unit: 'none',
       query: 'sum(kask_pooled * kask_storage_up) or vector(0)',
       limits: [2, 1],

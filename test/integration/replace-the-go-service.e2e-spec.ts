@@ -149,12 +149,17 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
       }, 120_000);
     }));
 
-  it('"Go back" restores every object of the Go service after later upgrades, without their history', () =>
+  it('"Go back" restores every object of the Go service after scaling and later upgrades, without their history', () =>
     onEachSite(async (site) => {
       await site.operator.run(
         'kubectl --namespace sessions delete secrets --selector owner=helm,status!=deployed',
       );
-      await site.operator.run(page.goBack);
+      await site.operator.run(
+        'kubectl --namespace sessions scale deployment kask-production --replicas 5',
+        'admin',
+      );
+      const flags = site.options.helm === 4 ? '--atomic --force-conflicts' : '--atomic';
+      await site.operator.run(page.goBack.replace('--atomic', flags));
       await untilServing(site, GO_PODS);
       expect(await site.objects()).toEqual(before.get(site)?.objects);
     }));
