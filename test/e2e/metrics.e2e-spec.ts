@@ -101,7 +101,7 @@ const COUNTED: RawRequest[] = [
   { method: 'GET', target: `${BASE}a/b` },
   { method: 'PATCH', target: `${BASE}key`, body: 'x' },
   { method: 'PATCH', target: `${BASE}key` },
-  { method: 'PUT', target: `${BASE}key`, headers: { 'If-Match': '*' }, body: 'x' },
+  { method: 'PUT', target: `${BASE}key`, headers: { 'If-None-Match': '*' }, body: 'x' },
   { method: 'OPTIONS', target: `${BASE}a/b?c` },
   { method: 'PURGE', target: `${BASE}%zz` },
   { method: 'GET', target: `${BASE}key`, headers: { Expect: 'the-moon' } },
