@@ -48,6 +48,14 @@ describe('CassandraSessionStore.delete', () => {
     expect((await store.get(rowOf(KEY)))?.value.toString()).toBe('second');
   });
 
+  it('keeps the next write if the time limit is short', async () => {
+    const store = Object.assign(cassandra, { timeoutMs: 80 }).openStore();
+    await store.set(rowOf(KEY), Buffer.from('first'), DAY);
+    await store.delete(rowOf(KEY));
+    await store.set(rowOf(KEY), VALUE, DAY);
+    expect((await store.get(rowOf(KEY)))?.value).toEqual(VALUE);
+  });
+
   it('wins over renewals that overtake it', async () => {
     const now = Date.now();
     jest.spyOn(Date, 'now').mockReturnValue(now);
@@ -62,18 +70,21 @@ describe('CassandraSessionStore.delete', () => {
     expect(await store.get(rowOf(KEY))).toBeUndefined();
   });
 
-  it('keeps a write that follows renewals or a delete after the clock is set back', async () => {
-    const store = cassandra.openStore();
-    await store.set(rowOf('other'), Buffer.from('value'), DAY);
-    clockOffsetMs = -5_000;
-    for (const end of [() => store.renew(rowOf(KEY), DAY), () => store.delete(rowOf(KEY))]) {
-      await store.set(rowOf(KEY), Buffer.from('first'), DAY);
-      for (let i = 0; i < 100; i++) await store.renew(rowOf(KEY), DAY);
-      await end();
-      await store.set(rowOf(KEY), Buffer.from('second'), DAY);
-      expect((await store.get(rowOf(KEY)))?.value.toString()).toBe('second');
-    }
-  });
+  it.each([900, 5_000])(
+    'keeps a write that follows renewals or a delete after the clock is set back by %i ms',
+    async (ms) => {
+      const store = cassandra.openStore();
+      await store.set(rowOf('other'), Buffer.from('value'), DAY);
+      clockOffsetMs = -ms;
+      for (const end of [() => store.renew(rowOf(KEY), DAY), () => store.delete(rowOf(KEY))]) {
+        await store.set(rowOf(KEY), Buffer.from('first'), DAY);
+        for (let i = 0; i < 100; i++) await store.renew(rowOf(KEY), DAY);
+        await end();
+        await store.set(rowOf(KEY), Buffer.from('second'), DAY);
+        expect((await store.get(rowOf(KEY)))?.value.toString()).toBe('second');
+      }
+    },
+  );
 
   it('wins over 1,000 replacements that it has not seen, although its clock is behind', async () => {
     const [store, other] = [cassandra.openStore(), cassandra.openStore()];

@@ -190,8 +190,11 @@ export class CassandraSessionStore extends SessionStore {
   private async timestampAfter(writeTimes: readonly WriteTime[], { deadline }: Limits): Promise<number> {
     const earliest = Math.max(...writeTimes.map(({ writtenAt }) => writtenAt)) + STEP_MICROS.delete;
     const aheadMs = Math.ceil((earliest - this.timestamps.now()) / 1000);
-    if (aheadMs > 0 && aheadMs < (deadline - performance.now()) * WAIT_SHARE) await sleep(aheadMs);
-    return this.timestamps.next(earliest);
+    // The step alone puts the timestamp in the future even with correct clocks, however short the time limit is.
+    const maxWaitMs = Math.max((deadline - performance.now()) * WAIT_SHARE, STEP_MICROS.delete / 1000 + 1);
+    if (aheadMs <= 0 || aheadMs > maxWaitMs) return this.timestamps.next(earliest);
+    await sleep(aheadMs);
+    return this.timestamps.next(earliest, aheadMs);
   }
 
   /** In microseconds since the epoch; 0 for an absent session. */
