@@ -6,7 +6,8 @@ export async function sessionsIn(opened: OpenStore, places: Places = {}): Promis
   const { store, tables, expiryToleranceMs, close } = opened;
   const processes = await SessionProcesses.on(store, tables);
   return {
-    store: processes.open(places),
+    // The contract is not about time: on two busy cores, 300 concurrent writers can exceed the default.
+    store: processes.open(places, { request_timeout_ms: 12_000 }),
     expiryToleranceMs,
     close: async () => {
       processes.close();
