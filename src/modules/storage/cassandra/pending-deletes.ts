@@ -17,7 +17,7 @@ const EACH_DATACENTER_SHARE = 0.8;
 const RETRY_MS = 1_000;
 const FIRST_GROUP = 8;
 const MAX_CONCURRENT = 64;
-/** Both limits together keep the heap that pending deletes use below 40 MB. The second one counts the characters of keys. */
+/** Both limits together keep the heap that pending deletes use below 50 MB. The second one counts the characters of keys. */
 const MAX_PENDING = 100_000;
 const MAX_KEY_CHARACTERS = 8_000_000;
 const REMINDER_MS = 60_000;
