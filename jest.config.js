@@ -51,7 +51,7 @@ export default {
     {
       ...shared,
       displayName: 'unit',
-      testMatch: ['src', 'bench', 'ops', 'test/contract', 'test/harness', 'test/linearizability'].map(
+      testMatch: ['src', 'bench', 'ops', 'test/contract', 'test/harness'].map(
         (folder) => `<rootDir>/${folder}/**/*.spec.ts`,
       ),
     },

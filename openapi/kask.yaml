@@ -73,14 +73,9 @@ paths:
             body:
               type: https://www.mediawiki.org/wiki/Kask/errors/not_found
               title: Not found
-      parameters:
-        - $ref: '#/components/parameters/IfMatch'
-        - $ref: '#/components/parameters/IfNoneMatch'
       responses:
         '200':
           $ref: '#/components/responses/Value'
-        '304':
-          $ref: '#/components/responses/NotModified'
         '400':
           $ref: '#/components/responses/BadRequest'
         '401':
@@ -91,8 +86,6 @@ paths:
           $ref: '#/components/responses/NotFound'
         '408':
           $ref: '#/components/responses/RequestTimeout'
-        '412':
-          $ref: '#/components/responses/PreconditionFailed'
         '429':
           $ref: '#/components/responses/OverBudget'
         '431':
@@ -107,14 +100,9 @@ paths:
       operationId: lookAtSession
       summary: Returns the headers of GET without the body
       tags: [sessions]
-      parameters:
-        - $ref: '#/components/parameters/IfMatch'
-        - $ref: '#/components/parameters/IfNoneMatch'
       responses:
         '200':
           $ref: '#/components/responses/Value'
-        '304':
-          $ref: '#/components/responses/NotModified'
         '400':
           $ref: '#/components/responses/BadRequest'
         '401':
@@ -125,8 +113,6 @@ paths:
           $ref: '#/components/responses/NotFound'
         '408':
           $ref: '#/components/responses/RequestTimeout'
-        '412':
-          $ref: '#/components/responses/PreconditionFailed'
         '429':
           $ref: '#/components/responses/OverBudget'
         '431':
@@ -155,8 +141,6 @@ paths:
             status: 201
       parameters:
         - $ref: '#/components/parameters/KaskTtl'
-        - $ref: '#/components/parameters/IfMatch'
-        - $ref: '#/components/parameters/IfNothingThere'
       requestBody:
         description: The value. Kask stores it byte for byte and ignores its Content-Type.
         required: true
@@ -177,8 +161,6 @@ paths:
           $ref: '#/components/responses/NotFound'
         '408':
           $ref: '#/components/responses/RequestTimeout'
-        '412':
-          $ref: '#/components/responses/PreconditionFailed'
         '413':
           $ref: '#/components/responses/TooLarge'
         '429':
@@ -197,8 +179,6 @@ paths:
       tags: [sessions]
       parameters:
         - $ref: '#/components/parameters/KaskTtl'
-        - $ref: '#/components/parameters/IfMatch'
-        - $ref: '#/components/parameters/IfNothingThere'
       requestBody:
         description: The value. Kask stores it byte for byte and ignores its Content-Type.
         required: true
@@ -219,8 +199,6 @@ paths:
           $ref: '#/components/responses/NotFound'
         '408':
           $ref: '#/components/responses/RequestTimeout'
-        '412':
-          $ref: '#/components/responses/PreconditionFailed'
         '413':
           $ref: '#/components/responses/TooLarge'
         '429':
@@ -242,7 +220,6 @@ paths:
       tags: [sessions]
       parameters:
         - $ref: '#/components/parameters/KaskTtl'
-        - $ref: '#/components/parameters/IfMatch'
       responses:
         '204':
           $ref: '#/components/responses/Touched'
@@ -256,8 +233,6 @@ paths:
           $ref: '#/components/responses/NotFound'
         '408':
           $ref: '#/components/responses/RequestTimeout'
-        '412':
-          $ref: '#/components/responses/PreconditionFailed'
         '413':
           $ref: '#/components/responses/TooLarge'
         '415':
@@ -277,7 +252,7 @@ paths:
       summary: Deletes the value of a key, if there is one
       tags: [sessions]
       parameters:
-        - $ref: '#/components/parameters/IfMatch'
+        - $ref: '#/components/parameters/KaskFinal'
       responses:
         '202':
           $ref: '#/components/responses/DeletePending'
@@ -293,8 +268,6 @@ paths:
           $ref: '#/components/responses/NotFound'
         '408':
           $ref: '#/components/responses/RequestTimeout'
-        '412':
-          $ref: '#/components/responses/PreconditionFailed'
         '413':
           $ref: '#/components/responses/TooLarge'
         '431':
@@ -453,42 +426,18 @@ components:
         type: integer
         minimum: 1
         maximum: 864000
-    IfMatch:
-      name: If-Match
+    KaskFinal:
+      name: Kask-Final
       in: header
       description: >-
-        Entity tags, or `*` for any value (RFC 9110 section 13.1.1). The stored value must have one of the tags. POST and
-        PUT accept `*` in every namespace: such a write never restores a session after its DELETE got 204, or 202 in that
-        datacenter. Send it with each write of a session that was read before. Other writes with this header need an `atomic`
-        namespace. No write accepts it together with If-None-Match.
+        `true` closes the key: writes and renewals have no effect for at least three hours, so a slow request cannot undo a logout.
+        Send it only for a key that is never used again.
       schema:
         type: string
-        pattern: '^(\*|(W/)?"[!#-~]*"( *, *(W/)?"[!#-~]*")*)$'
-    IfNoneMatch:
-      name: If-None-Match
-      in: header
-      description: >-
-        Entity tags, or `*` for any value (RFC 9110 section 13.1.2). If the stored value has one of the tags, the response is 304.
-      schema:
-        type: string
-        pattern: '^(\*|(W/)?"[!#-~]*"( *, *(W/)?"[!#-~]*")*)$'
-    IfNothingThere:
-      name: If-None-Match
-      in: header
-      description: >-
-        `*` stores the value only if the key has none. Allowed only if the namespace of the key is `atomic`, and not together
-        with If-Match.
-      schema:
-        type: string
-        enum: ['*']
+        enum: ['true', 'false']
+        default: 'false'
 
   headers:
-    ETag:
-      description: Strong entity tag; the same for equal values
-      required: true
-      schema:
-        type: string
-        pattern: '^"[A-Za-z0-9_-]{22}"$'
     KaskTtl:
       description: Seconds until the value expires, rounded up; 0 means no expiry
       required: true
@@ -522,34 +471,19 @@ components:
           $ref: '#/components/headers/CacheControl'
         X-Content-Type-Options:
           $ref: '#/components/headers/ContentTypeOptions'
-        ETag:
-          $ref: '#/components/headers/ETag'
         Kask-TTL:
           $ref: '#/components/headers/KaskTtl'
       content:
         application/octet-stream:
           schema:
             $ref: '#/components/schemas/Value'
-    NotModified:
-      description: The client already has the stored value
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
-        ETag:
-          $ref: '#/components/headers/ETag'
-        Kask-TTL:
-          $ref: '#/components/headers/KaskTtl'
     Stored:
-      description: The value is stored durably
+      description: The value is stored durably, unless a DELETE with `Kask-Final` has closed the key
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
         X-Content-Type-Options:
           $ref: '#/components/headers/ContentTypeOptions'
-        ETag:
-          $ref: '#/components/headers/ETag'
     Touched:
       description: The expiry of the value is renewed
       headers:
@@ -557,13 +491,10 @@ components:
           $ref: '#/components/headers/CacheControl'
         X-Content-Type-Options:
           $ref: '#/components/headers/ContentTypeOptions'
-        ETag:
-          $ref: '#/components/headers/ETag'
         Kask-TTL:
           $ref: '#/components/headers/KaskTtl'
     Deleted:
-      description: >-
-        The key has no value in any datacenter. Renewals and writes with `If-Match: *` do not restore it; other writes do.
+      description: The key has no value in any datacenter
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
@@ -685,8 +616,8 @@ components:
                     enum: ['Bad request']
     BadWrite:
       description: >-
-        The request is invalid; `detail` contains the reason. With `not_atomic`, the precondition of the request needs
-        a namespace that is declared `atomic` in the configuration.
+        The request is invalid; `detail` contains the reason. Writes are not conditional, so `If-Match` and `If-None-Match`
+        are refused.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
@@ -705,11 +636,9 @@ components:
               - $ref: '#/components/schemas/Problem'
               - properties:
                   type:
-                    enum:
-                      - 'https://www.mediawiki.org/wiki/Kask/errors/bad_request'
-                      - 'https://www.mediawiki.org/wiki/Kask/errors/not_atomic'
+                    enum: ['https://www.mediawiki.org/wiki/Kask/errors/bad_request']
                   title:
-                    enum: ['Bad request', 'Not atomic']
+                    enum: ['Bad request']
     NotAuthorized:
       description: >-
         The service requires a client identity, and the request has no certificate with one. The response is the same whether
@@ -791,25 +720,6 @@ components:
                     enum: ['https://www.mediawiki.org/wiki/Kask/errors/request_timeout']
                   title:
                     enum: ['Request timeout']
-    PreconditionFailed:
-      description: >-
-        The stored value does not meet the precondition in If-Match or If-None-Match, and has not changed. Before another
-        write, read the value again. With `If-Match: *`, the session has ended: drop the write.
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
-      content:
-        application/problem+json:
-          schema:
-            allOf:
-              - $ref: '#/components/schemas/Problem'
-              - properties:
-                  type:
-                    enum: ['https://www.mediawiki.org/wiki/Kask/errors/precondition_failed']
-                  title:
-                    enum: ['Precondition failed']
     TooLarge:
       description: >-
         The value is larger than `max_value_bytes` in the configuration, or than the limit of Cassandra. Kask closes the

@@ -10,6 +10,7 @@ import {
 } from '../modules/storage/cassandra/schema/session-schema.js';
 import { isSessionTable } from '../modules/storage/cassandra/session-table.js';
 import { literal, qualified, quoted, type TableName } from '../modules/storage/cassandra/statements.js';
+import { MIN_CLOSED_SECONDS } from '../modules/storage/session-store.js';
 import { fail, type Finding, ok, warn } from './terminal.js';
 
 const APPLY = 'run kask schema apply';
@@ -126,6 +127,8 @@ function optionFault(
   if (name === 'compaction' && isEqual(LEVELED.value, found)) return undefined;
   if (name !== 'gc_grace_seconds') return isEqual(value, found) ? undefined : `${describe(found)}. ${reason}`;
   const grace = Number(found);
+  if (grace < MIN_CLOSED_SECONDS)
+    return `${grace}, less than three hours. A key that a logout has closed can be written again after this time`;
   if (grace < ttlSeconds)
     return `${grace}, less than max_ttl (${ttlSeconds}). If a replica misses a delete, the session can reappear, unless each node is repaired within this time`;
   if (grace < hintWindowSeconds)

@@ -37,7 +37,7 @@ export function checkNamespaces(settings: Settings, findings: Findings): void {
   for (const path of new Set(all.map(({ base_uri }) => base_uri))) checkPath(path, all, findings);
   checkKeyspaces(settings, findings);
   for (const [i, namespace] of all.entries()) {
-    const { name, atomic, previous, default_ttl, max_ttl } = namespace;
+    const { name, default_ttl, max_ttl } = namespace;
     if (max_ttl < default_ttl)
       findings.fault(
         `namespaces.${name}.max_ttl`,
@@ -49,8 +49,6 @@ export function checkNamespaces(settings: Settings, findings: Findings): void {
     // The top-level `previous` is checked once, for `other`.
     const hasOwnPrevious = name === OTHER_NAMESPACE || namespaces[name]?.previous;
     if (hasOwnPrevious) checkPrevious(namespace, all, findings);
-    if (atomic && previous)
-      findings.warn(`namespaces.${name}`, 'is atomic: writes and deletes are refused while previous is set');
   }
 }
 
@@ -58,13 +56,12 @@ function checkOther(own: NamespaceSettings | undefined, findings: Findings): voi
   for (const [name, instead] of Object.entries(SETTINGS_OF_OTHER))
     if (own?.[name as PlaceSetting])
       findings.fault(`namespaces.other.${name}`, 'is set', `${instead} in its place`);
-  for (const name of ['keys', 'atomic'] as const)
-    if (own?.[name])
-      findings.fault(
-        `namespaces.other.${name}`,
-        'is set',
-        'no such setting, because other has the sessions that are in no other namespace',
-      );
+  if (own?.keys)
+    findings.fault(
+      'namespaces.other.keys',
+      'is set',
+      'no such setting, because other has the sessions that are in no other namespace',
+    );
 }
 
 function checkDocsPage(all: NamespaceConfig[], findings: Findings): void {
@@ -138,21 +135,17 @@ function checkTable(namespace: NamespaceConfig, later: NamespaceConfig[], findin
   for (const other of later) {
     const reason = other.table === table ? reasonToSeparate(namespace, other) : undefined;
     if (!reason) continue;
-    // The atomic namespace needs the new table: another one would lose its sessions with it.
-    const [one, two] = other.atomic ? [other, namespace] : [namespace, other];
-    const path = settingOf(one, 'table');
+    const path = settingOf(namespace, 'table');
     if (findings.wrong.has(path)) return;
     return findings.fault(
       path,
-      `is ${table}, like ${settingOf(two, 'table')}`,
+      `is ${table}, like ${settingOf(other, 'table')}`,
       `separate tables, because ${reason}`,
     );
   }
 }
 
 function reasonToSeparate(one: NamespaceConfig, two: NamespaceConfig): string | undefined {
-  const atomic = [one, two].find((each) => each.atomic);
-  if (atomic) return `${atomic.name} is atomic`;
   if (one.base_uri !== two.base_uri)
     return `${one.base_uri} and ${two.base_uri} would have the same sessions`;
   if (one.key_file === two.key_file) return undefined;
@@ -207,7 +200,6 @@ function reasonAgainstPaths(one: NamespaceConfig, two: NamespaceConfig): string 
 
 function reasonAgainstMove({ name, previous }: NamespaceConfig, owner: NamespaceConfig): string | undefined {
   if (owner.previous) return `a later move, because the sessions of ${owner.name} still move`;
-  if (owner.atomic) return `another table, because ${owner.name} is atomic`;
   if (name === OTHER_NAMESPACE)
     return `a namespace for the keys that leave ${owner.name}, because previous applies to all keys of other`;
   return owner.key_file === previous?.key_file ? undefined : `the key_file of ${owner.name}`;

@@ -1,6 +1,6 @@
 import { isBasePath } from './addresses.js';
 import { keyPatterns } from './key-pattern.js';
-import { Flag, Section, Text, TextList, Timestamp, WholeNumber } from './schema.js';
+import { Section, Text, TextList, Timestamp, WholeNumber } from './schema.js';
 
 export const basePath = {
   expected: 'a path of `A-Z a-z 0-9 . _ ~ - /`, not below `/healthz`, `/metrics` or `/openapi`',
@@ -77,8 +77,4 @@ export class NamespaceSettings {
   /** Maximum number of concurrent reads and writes in this process; `0` means no limit. */
   @WholeNumber({ min: 0, max: 2048 })
   max_concurrent = 0;
-
-  /** Whether writes can compare and set values. Not for logins. Needs a table of its own. Must be the same in every process. */
-  @Flag()
-  atomic = false;
 }

@@ -10,21 +10,11 @@ export const PROBLEM_TYPES = 'https://www.mediawiki.org/wiki/Kask/errors/';
  */
 export const PROBLEMS = {
   bad_request: { status: 400, title: 'Bad request', detail: 'The request was incorrect or malformed' },
-  not_atomic: {
-    status: 400,
-    title: 'Not atomic',
-    detail: 'The namespace does not support this precondition',
-  },
   not_authorized: { status: 401, title: 'Not authorized', detail: 'Unable to authorize request' },
   forbidden: { status: 403, title: 'Forbidden', detail: 'This client does not have the required permission' },
   not_found: { status: 404, title: 'Not found', detail: 'The value you requested was not found' },
   method_not_allowed: { status: 405, title: 'Method not allowed', detail: 'The method is not supported' },
   request_timeout: { status: 408, title: 'Request timeout', detail: 'The request did not arrive in time' },
-  precondition_failed: {
-    status: 412,
-    title: 'Precondition failed',
-    detail: 'The stored session does not match the precondition',
-  },
   too_large: { status: 413, title: 'Content too large', detail: 'The value is too large for this service' },
   unsupported_media_type: { status: 415, title: 'Unsupported media type', detail: 'No body is allowed' },
   over_budget: { status: 429, title: 'Over budget', detail: 'The namespace is above one of its limits' },

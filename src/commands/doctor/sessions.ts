@@ -31,7 +31,6 @@ const ATTEMPTS = 5;
 const OPERATIONS = [
   { what: 'write at LOCAL_QUORUM', statement: 'set', permission: 'MODIFY', slowMs: 100 },
   { what: 'read at LOCAL_QUORUM', statement: 'get', permission: 'SELECT', slowMs: 20 },
-  { what: 'read at EACH_QUORUM', statement: 'getWriteTimeEverywhere', permission: 'SELECT', slowMs: 300 },
   { what: 'delete at EACH_QUORUM', statement: 'delete', permission: 'MODIFY', slowMs: 500 },
 ] as const;
 
@@ -61,7 +60,6 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
     const key = `kask:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.');
     const findings: Finding[] = [];
     for (const operation of OPERATIONS) {
-      if (operation.statement === 'getWriteTimeEverywhere' && client.isOnlyDatacenter) continue;
       findings.push(...(await tryOperation(operation, tables, { client, key, settings })));
     }
     return findings;

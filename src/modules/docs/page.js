@@ -5,15 +5,7 @@
 const MAX_SHOWN = 65_536;
 const TIMEOUT_MS = 10_000;
 
-const SHOWN_HEADERS = [
-  'etag',
-  'kask-ttl',
-  'retry-after',
-  'allow',
-  'content-type',
-  'content-length',
-  'cache-control',
-];
+const SHOWN_HEADERS = ['kask-ttl', 'retry-after', 'allow', 'content-type', 'content-length', 'cache-control'];
 
 const SECONDS_OF_UNITS = { d: 86_400, h: 3_600, min: 60, s: 1 };
 
@@ -21,17 +13,12 @@ const SECONDS_OF_UNITS = { d: 86_400, h: 3_600, min: 60, s: 1 };
 class InputError extends Error {}
 
 let isWaiting = false;
-let lastEtag = '';
 let lastValue = new Uint8Array();
 let isShownAsHex = false;
 
 element('session').addEventListener('submit', (event) => {
   event.preventDefault();
   if (!isWaiting) void send(event.submitter.value);
-});
-element('use-etag').addEventListener('click', () => {
-  element('if-match').value = lastEtag;
-  element('if-match').focus();
 });
 element('switch').addEventListener('click', () => showValue(!isShownAsHex));
 
@@ -44,9 +31,8 @@ async function send(method) {
     const response = await fetch(sessionUrl(element('key').value), requestOf(method));
     const body = new Uint8Array(await response.arrayBuffer());
     const summary = showResponse(method, response, body);
-    const isGood = response.ok || response.status === 304;
     const durationMs = Math.round(performance.now() - startedAt);
-    showOutcome(`${response.status} · ${summary} · ${durationMs} ms`, isGood ? 'good' : 'bad');
+    showOutcome(`${response.status} · ${summary} · ${durationMs} ms`, response.ok ? 'good' : 'bad');
   } catch (error) {
     showOutcome(error instanceof InputError ? error.message : `No answer: ${error.message}`, 'bad');
   } finally {
@@ -66,7 +52,7 @@ function sessionUrl(key) {
 }
 
 function requestOf(method) {
-  const headers = { 'If-Match': inputOf('if-match'), 'If-None-Match': inputOf('if-none-match') };
+  const headers = {};
   if (method === 'PUT' || method === 'PATCH') headers['Kask-TTL'] = inputOf('ttl');
   return {
     method,
@@ -90,7 +76,6 @@ function valueToStore() {
 
 /** Returns one line about the response. */
 function showResponse(method, { status, headers }, body) {
-  lastEtag = headers.get('etag') ?? '';
   const shown = SHOWN_HEADERS.filter((name) => headers.has(name));
   element('headers').replaceChildren(...shown.flatMap((name) => term(name, headers.get(name))));
   element('headers').hidden = false;
@@ -104,7 +89,7 @@ function showResponse(method, { status, headers }, body) {
     return `Read ${sizeOf(body)}${expiry}`;
   }
   if (status === 204) return method === 'PATCH' ? `Renewed${expiry}` : 'Deleted';
-  return { 201: 'Stored', 304: `Not modified${expiry}` }[status] ?? 'Unexpected answer';
+  return status === 201 ? 'Stored' : 'Unexpected answer';
 }
 
 /** Shows a problem document (RFC 9457) and returns its title. */

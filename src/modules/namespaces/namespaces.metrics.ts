@@ -11,9 +11,9 @@ import type { NamespaceConfig } from '../../config/namespaces.js';
 /** The possible results of each operation. */
 const RESULTS = {
   get: ['ok', 'miss', 'error', 'over_budget'],
-  set: ['ok', 'unmet', 'error', 'over_budget'],
-  touch: ['ok', 'miss', 'unmet', 'error', 'over_budget'],
-  delete: ['ok', 'pending', 'unmet', 'error'],
+  set: ['ok', 'error', 'over_budget'],
+  touch: ['ok', 'miss', 'error', 'over_budget'],
+  delete: ['ok', 'pending', 'error'],
 };
 
 export type Operation = keyof typeof RESULTS;

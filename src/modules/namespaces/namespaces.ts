@@ -8,15 +8,15 @@ import {
 import { Settings } from '../../config/settings.js';
 import { Problem } from '../../http/problem.js';
 import { EncryptionKeyFiles } from '../storage/encryption/encryption-keys.js';
+import { okOrMiss } from '../storage/measured-session-store.js';
 import { StoredSessions } from '../storage/moves/stored-sessions.js';
 import {
   type DeleteOptions,
+  type DeleteOutcome,
   type ReadOptions,
-  type RenewOptions,
   type Session,
   SessionStore,
-  type SetOptions,
-  type WriteResult,
+  type WriteOptions,
 } from '../storage/session-store.js';
 import { NamespaceMetrics, type Operation } from './namespaces.metrics.js';
 import { OperationLimit } from './operation-limit.js';
@@ -47,8 +47,11 @@ export class Namespace {
     return this.config.name;
   }
 
-  get(key: string, options: ReadOptions): Promise<Session | undefined> {
-    return this.run('get', () => this.sessions.get(key, options));
+  async get(key: string, options: ReadOptions): Promise<Session | undefined> {
+    const session = await this.run('get', () => this.sessions.get(key, options), okOrMiss);
+    if (session)
+      this.metrics.valueBytes.observe({ namespace: this.name, direction: 'read' }, session.value.length);
+    return session;
   }
 
   /** Throws the 429 if the budget does not allow a write of this size now. */
@@ -61,50 +64,48 @@ export class Namespace {
     });
   }
 
-  async set(key: string, value: Buffer, options: SetOptions): Promise<WriteResult> {
+  async set(key: string, value: Buffer, options: WriteOptions): Promise<void> {
     const bytes = storedBytes(key, value);
     // Checks again: the length may have been unknown before the body, and other writes may have used the budget.
     this.requireBudget(bytes);
     this.budget?.take(bytes);
-    let isStored = false;
     try {
-      const result = await this.run('set', () => this.write(key, value, options));
-      isStored = result.outcome === 'ok';
-      if (isStored) this.recordWrite(key, value);
-      return result;
-    } finally {
-      if (!isStored) this.budget?.take(-bytes);
-      else if (this.budget) this.metrics.budgetUsed.inc({ namespace: this.name }, bytes);
+      await this.run(
+        'set',
+        () => this.sessions.set(key, value, options),
+        () => 'ok',
+      );
+    } catch (error) {
+      this.budget?.take(-bytes);
+      throw error;
     }
+    if (this.budget) this.metrics.budgetUsed.inc({ namespace: this.name }, bytes);
+    this.recordWrite(key, value);
   }
 
-  async renew(key: string, options: RenewOptions): Promise<WriteResult> {
+  async renew(key: string, options: WriteOptions): Promise<Session | undefined> {
     this.requireBudget(0, 'touch');
-    const result = await this.run('touch', () => this.sessions.renew(key, options));
-    if (!result.session || !this.budget) return result;
+    const session = await this.run('touch', () => this.sessions.renew(key, options), okOrMiss);
+    if (!session || !this.budget) return session;
     // The storage has written the session again.
-    const bytes = storedBytes(key, result.session.value);
+    const bytes = storedBytes(key, session.value);
     this.budget.take(bytes);
     this.metrics.budgetUsed.inc({ namespace: this.name }, bytes);
-    return result;
+    return session;
   }
 
-  delete(key: string, options: DeleteOptions): Promise<WriteResult> {
+  delete(key: string, options: DeleteOptions): Promise<DeleteOutcome> {
     this.recentWrites.forget(key, this.name);
-    return this.run('delete', () => this.sessions.delete(key, options));
+    return this.run(
+      'delete',
+      () => this.sessions.delete(key, options),
+      (outcome) => outcome,
+    );
   }
 
   /** Stores a session from another store, unless there is or was a newer one. Not counted, because no client waits for it. */
-  async import(key: string, session: Session): Promise<void> {
-    if (!this.config.atomic) return this.sessions.import(key, session);
-    await this.sessions.set(key, session.value, { ttlSeconds: session.ttlSeconds, condition: 'absent' });
-  }
-
-  /** A row must not get both lightweight transactions and other writes, so each kind of namespace has its own way to require a session. */
-  private write(key: string, value: Buffer, options: SetOptions): Promise<WriteResult> {
-    return options.condition === 'present' && !this.config.atomic
-      ? this.sessions.replace(key, value, options)
-      : this.sessions.set(key, value, options);
+  import(key: string, session: Session): Promise<void> {
+    return this.sessions.import(key, session);
   }
 
   private recordWrite(key: string, value: Buffer): void {
@@ -115,9 +116,10 @@ export class Namespace {
   }
 
   /** Counts the outcome of an operation. Deletes have no limit: they are few and small, and clients do not repeat a logout. */
-  private async run<T extends Session | WriteResult | undefined>(
+  private async run<T>(
     name: Operation,
     operation: () => Promise<T>,
+    outcomeOf: (result: T) => string,
   ): Promise<T> {
     const namespace = this.name;
     let outcome = 'over_budget';
@@ -127,10 +129,7 @@ export class Namespace {
     };
     try {
       const result = await (this.limit && name !== 'delete' ? this.limit.run(start) : start());
-      if (!result) outcome = 'miss';
-      else outcome = 'outcome' in result ? result.outcome : 'ok';
-      if (result && 'value' in result)
-        this.metrics.valueBytes.observe({ namespace, direction: 'read' }, result.value.length);
+      outcome = outcomeOf(result);
       return result;
     } finally {
       this.metrics.operations.inc({ namespace, operation: name, result: outcome });

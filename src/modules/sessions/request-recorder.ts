@@ -90,10 +90,10 @@ function isDisconnected({ raw, failure }: FastifyReply): boolean {
   return isCutOff || !raw.writableFinished || failure?.problem === DISCONNECTED;
 }
 
-/** Expected outcomes have level `debug`: success, a missing session, an unmet precondition. AccessGuard logs what it refuses. */
+/** Expected outcomes have level `debug`: success, and a missing session. AccessGuard logs what it refuses. */
 function levelOf({ request, failure }: FastifyReply, status: number): 'debug' | 'warn' | 'error' {
   if (status >= 500) return 'error';
   if (status === CLIENT_DISCONNECTED) return 'warn';
   const isMiss = status === 404 && request.session !== undefined;
-  return status < 400 || status === 412 || isMiss || isRefusal(failure?.problem) ? 'debug' : 'warn';
+  return status < 400 || isMiss || isRefusal(failure?.problem) ? 'debug' : 'warn';
 }

@@ -3,7 +3,6 @@ import { createParamDecorator, type ExecutionContext, Injectable, type PipeTrans
 import type { FastifyReply } from 'fastify';
 import type { NamespaceConfig } from '../../config/namespaces.js';
 import { Problem } from '../../http/problem.js';
-import { conditionOf } from './preconditions.js';
 import { RequestBodies } from './request-bodies.js';
 import { sessionOf } from './session.decorator.js';
 import type { Deletion, Renewal, Write } from './sessions.service.js';
@@ -12,7 +11,10 @@ import type { Deletion, Renewal, Write } from './sessions.service.js';
 export const TTL_HEADER = 'kask-ttl';
 /** The longest TTL that the service accepts, in the response to a write with an invalid one. */
 const MAX_TTL_HEADER = 'kask-max-ttl';
+const FINAL_HEADER = 'kask-final';
 
+const NOT_BOOLEAN = new Problem('bad_request', 'Kask-Final must be true or false');
+const CONDITIONAL = new Problem('bad_request', 'If-Match and If-None-Match are not supported');
 const EMPTY_BODY = new Problem('bad_request', 'The request body is empty');
 const PATCH_WITH_BODY = new Problem('unsupported_media_type', 'PATCH renews the expiry and takes no body');
 
@@ -31,10 +33,10 @@ export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>
     const { headers } = reply.request;
     const { namespace } = sessionOf(reply.request);
     const ttlSeconds = ttlOf(headers, namespace.config);
-    const condition = conditionOf(headers, namespace.config, { canCreate: true });
+    refusePreconditions(headers);
     const value = await this.bodies.read(reply, namespace, { isValue: true });
     if (value.length === 0) throw EMPTY_BODY;
-    return { value, ttlSeconds, condition };
+    return { value, ttlSeconds };
   }
 }
 
@@ -48,10 +50,8 @@ export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Rene
     const { namespace } = sessionOf(reply.request);
     const body = await this.bodies.read(reply, namespace);
     if (body.length > 0) throw PATCH_WITH_BODY;
-    return {
-      ttlSeconds: ttlOf(headers, namespace.config),
-      condition: conditionOf(headers, namespace.config),
-    };
+    refusePreconditions(headers);
+    return { ttlSeconds: ttlOf(headers, namespace.config) };
   }
 }
 
@@ -61,11 +61,20 @@ export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Del
 
   async transform(context: ExecutionContext): Promise<Deletion> {
     const reply = context.switchToHttp().getResponse<FastifyReply>();
+    const { headers } = reply.request;
     const { namespace } = sessionOf(reply.request);
     // The body has no meaning, but a request that turns out to be malformed must change nothing.
     await this.bodies.read(reply, namespace);
-    return { condition: conditionOf(reply.request.headers, namespace.config) };
+    refusePreconditions(headers);
+    const final = headers[FINAL_HEADER] ?? 'false';
+    if (final !== 'true' && final !== 'false') throw NOT_BOOLEAN;
+    return { isFinal: final === 'true' };
   }
+}
+
+/** A client that sends a precondition relies on it, so its write must not be executed without one (RFC 9110 section 13.1.1). */
+function refusePreconditions(headers: IncomingHttpHeaders): void {
+  if (headers['if-match'] !== undefined || headers['if-none-match'] !== undefined) throw CONDITIONAL;
 }
 
 /** Throws the 400 if the header has no valid TTL. */

@@ -1,10 +1,9 @@
-import { Controller, Delete, Get, Head, HttpCode, HttpStatus, Patch, Post, Put, Res } from '@nestjs/common';
+import { Controller, Delete, Get, HttpCode, HttpStatus, Patch, Post, Put, Res } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
 import { PROBLEM_TYPES } from '../../http/problem.js';
 import { BaseUri, SESSIONS_PATH } from '../../http/request-target.js';
 import { Requires } from '../access/access.decorators.js';
 import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.js';
-import { isNotModified } from './preconditions.js';
 import { Session } from './session.decorator.js';
 import { DeletionPipe, Parsed, RenewalPipe, TTL_HEADER, WritePipe } from './session.pipes.js';
 import {
@@ -32,49 +31,31 @@ export class SessionsController {
     private readonly baseUri: BaseUri,
   ) {}
 
-  /** The route that Fastify derives from GET would send `Content-Length: 0` with a 304. */
-  @Head(':key')
-  @Requires('read')
-  head(
-    @Session() session: SessionAddress,
-    @Res({ passthrough: true }) reply: FastifyReply,
-  ): Promise<Buffer | void> {
-    return this.read(session, reply);
-  }
-
+  /** Fastify derives the route for HEAD from this one. */
   @Get(':key')
   @Requires('read')
   async read(
     @Session() session: SessionAddress,
     @Res({ passthrough: true }) reply: FastifyReply,
-  ): Promise<Buffer | void> {
-    const { value, etag, ttlSeconds } = await this.sessions.read(session);
-    const isUnchanged = isNotModified(reply.request.headers, etag);
-    if (!isUnchanged && !this.buffers.reserve(reply, value.length)) throw TOO_MANY_VALUES;
-    reply.headers({ etag, [TTL_HEADER]: ttlSeconds });
-    return isUnchanged ? void reply.status(HttpStatus.NOT_MODIFIED) : value;
+  ): Promise<Buffer> {
+    const { value, ttlSeconds } = await this.sessions.read(session);
+    if (!this.buffers.reserve(reply, value.length)) throw TOO_MANY_VALUES;
+    reply.header(TTL_HEADER, ttlSeconds);
+    return value;
   }
 
   @Post(':key')
   @Requires('write')
-  async write(
-    @Session() session: SessionAddress,
-    @Parsed(WritePipe) write: Write,
-    @Res({ passthrough: true }) reply: FastifyReply,
-  ): Promise<void> {
-    reply.header('etag', await this.sessions.write(session, write));
+  post(@Session() session: SessionAddress, @Parsed(WritePipe) write: Write): Promise<void> {
+    return this.sessions.write(session, write);
   }
 
   /** MediaWiki writes with PUT by default. */
   @Put(':key')
   @Requires('write')
   @HttpCode(HttpStatus.CREATED)
-  put(
-    @Session() session: SessionAddress,
-    @Parsed(WritePipe) write: Write,
-    @Res({ passthrough: true }) reply: FastifyReply,
-  ): Promise<void> {
-    return this.write(session, write, reply);
+  put(@Session() session: SessionAddress, @Parsed(WritePipe) write: Write): Promise<void> {
+    return this.sessions.write(session, write);
   }
 
   @Patch(':key')
@@ -85,8 +66,8 @@ export class SessionsController {
     @Parsed(RenewalPipe) renewal: Renewal,
     @Res({ passthrough: true }) reply: FastifyReply,
   ): Promise<void> {
-    const { etag, ttlSeconds } = await this.sessions.renew(session, renewal);
-    reply.headers({ etag, [TTL_HEADER]: ttlSeconds });
+    const { ttlSeconds } = await this.sessions.renew(session, renewal);
+    reply.header(TTL_HEADER, ttlSeconds);
   }
 
   @Delete(':key')
@@ -97,7 +78,7 @@ export class SessionsController {
     @Parsed(DeletionPipe) deletion: Deletion,
     @Res({ passthrough: true }) reply: FastifyReply,
   ): Promise<Buffer | void> {
-    if ((await this.sessions.delete(session, deletion)) === 'deleted') return;
+    if ((await this.sessions.delete(session, deletion)) === 'ok') return;
     const instance = this.baseUri.instanceOf(reply.request.originalUrl);
     reply.status(HttpStatus.ACCEPTED).type('application/json');
     return Buffer.from(`${JSON.stringify({ ...DELETE_PENDING, instance })}\n`);

@@ -1,9 +1,8 @@
 import { Injectable } from '@nestjs/common';
 import { Problem } from '../../http/problem.js';
 import { type Namespace, Namespaces } from '../namespaces/namespaces.js';
-import type { Condition, Session } from '../storage/session-store.js';
+import type { DeleteOutcome, Session } from '../storage/session-store.js';
 import type { RequestTrace } from '../tracing/request-trace.js';
-import { entityTagOf, PRECONDITION_FAILED } from './preconditions.js';
 
 const NOT_FOUND = new Problem('not_found');
 
@@ -16,10 +15,11 @@ export interface SessionAddress {
 }
 
 export interface Deletion {
-  readonly condition?: Condition;
+  /** Whether the delete closes the key (ADR 0023). */
+  readonly isFinal: boolean;
 }
 
-export interface Renewal extends Deletion {
+export interface Renewal {
   /** 0 means that the session never expires. */
   readonly ttlSeconds: number;
 }
@@ -28,13 +28,9 @@ export interface Write extends Renewal {
   readonly value: Buffer;
 }
 
-export interface TaggedSession extends Session {
-  readonly etag: string;
-}
-
 /**
  * Reads and writes sessions, with the limits, encryption and table of their namespace. Rejects with a Problem for an absent
- * session (404), an unmet condition (412) or an exceeded limit (429), and with a StorageError if the storage fails.
+ * session (404) or an exceeded limit (429), and with a StorageError if the storage fails.
  */
 @Injectable()
 export class SessionsService {
@@ -45,37 +41,26 @@ export class SessionsService {
     return this.namespaces.of(baseUri, key);
   }
 
-  async read({ namespace, key, trace }: SessionAddress): Promise<TaggedSession> {
+  async read({ namespace, key, trace }: SessionAddress): Promise<Session> {
     return found(await namespace.get(key, { trace }));
   }
 
-  /** Resolves with the entity tag of the value. */
-  async write({ namespace, key, trace }: SessionAddress, write: Write): Promise<string> {
-    const { value, ttlSeconds, condition } = write;
-    const { outcome } = await namespace.set(key, value, { ttlSeconds, condition, trace });
-    if (outcome === 'unmet') throw PRECONDITION_FAILED;
-    return entityTagOf(value);
+  write({ namespace, key, trace }: SessionAddress, { value, ttlSeconds }: Write): Promise<void> {
+    return namespace.set(key, value, { ttlSeconds, trace });
   }
 
   /** Gives a session a new TTL (ADR 0013). */
-  async renew({ namespace, key, trace }: SessionAddress, renewal: Renewal): Promise<TaggedSession> {
-    const { outcome, session } = await namespace.renew(key, { ...renewal, trace });
-    if (outcome === 'unmet') throw PRECONDITION_FAILED;
-    return found(session);
+  async renew({ namespace, key, trace }: SessionAddress, { ttlSeconds }: Renewal): Promise<Session> {
+    return found(await namespace.renew(key, { ttlSeconds, trace }));
   }
 
   /** Resolves for an absent session too. A delete is pending until every datacenter has acknowledged it. */
-  async delete(
-    { namespace, key, trace }: SessionAddress,
-    { condition }: Deletion,
-  ): Promise<'deleted' | 'pending'> {
-    const { outcome } = await namespace.delete(key, { condition, trace });
-    if (outcome === 'unmet') throw PRECONDITION_FAILED;
-    return outcome === 'pending' ? 'pending' : 'deleted';
+  delete({ namespace, key, trace }: SessionAddress, { isFinal }: Deletion): Promise<DeleteOutcome> {
+    return namespace.delete(key, { isFinal, trace });
   }
 }
 
-function found(session: Session | undefined): TaggedSession {
+function found(session: Session | undefined): Session {
   if (!session) throw NOT_FOUND;
-  return { value: session.value, ttlSeconds: session.ttlSeconds, etag: entityTagOf(session.value) };
+  return session;
 }

@@ -29,6 +29,7 @@ const DRIFT = 1.01;
  * clients would time out (Little's law). A used limit falls while most operations are slow, and rises while they are not. Both
  * steps are factors, because an additive increase takes minutes to recover from an outage.
  */
+@Injectable()
 export class ConcurrencyLimit {
   max = INITIAL_LIMIT;
   private running = 0;
@@ -39,9 +40,11 @@ export class ConcurrencyLimit {
   private totalMs = 0;
   private wasUnavailable = false;
   private usualMs = MIN_SLOW_MS / SLOW_FACTOR;
+  private readonly timeoutMs: number;
 
-  /** `timeoutMs` is the time limit of an operation. Without it, an unused limit never falls. */
-  constructor(private readonly timeoutMs = Infinity) {}
+  constructor(settings: Settings) {
+    this.timeoutMs = storageTimeoutMs(settings);
+  }
 
   get isReached(): boolean {
     return this.running >= this.max;
@@ -79,21 +82,5 @@ export class ConcurrencyLimit {
     // Operations also end fast while the storage is unavailable.
     if (areMostSlow || this.wasUnavailable || max >= INITIAL_LIMIT) return max;
     return Math.min(max * INCREASE, INITIAL_LIMIT);
-  }
-}
-
-/** The concurrency limits of this process. */
-@Injectable()
-export class ConcurrencyLimits {
-  /** For reads, and for writes without a condition. */
-  readonly plain: ConcurrencyLimit;
-  /**
-   * Conditional writes wait for each other and for other datacenters. A limit of their own keeps them from blocking the rest.
-   * It ignores the timeout, because writes to one contended key time out without any overload.
-   */
-  readonly conditional = new ConcurrencyLimit();
-
-  constructor(settings: Settings) {
-    this.plain = new ConcurrencyLimit(storageTimeoutMs(settings));
   }
 }

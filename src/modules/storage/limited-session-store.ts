@@ -1,15 +1,14 @@
 import { Inject, Injectable } from '@nestjs/common';
-import { type ConcurrencyLimit, ConcurrencyLimits } from './concurrency-limit.js';
+import { ConcurrencyLimit } from './concurrency-limit.js';
 import {
   type DeleteOptions,
+  type DeleteOutcome,
   type ReadOptions,
   type RenewOptions,
-  type ReplaceOptions,
   type Row,
   type Session,
   SessionStore,
   type SetOptions,
-  type WriteResult,
 } from './session-store.js';
 import { OverloadError, StorageError } from './storage-error.js';
 
@@ -21,31 +20,25 @@ export const BACKING_STORE = Symbol('BACKING_STORE');
 export class LimitedSessionStore extends SessionStore {
   constructor(
     @Inject(BACKING_STORE) private readonly store: SessionStore,
-    private readonly limits: ConcurrencyLimits,
+    private readonly limit: ConcurrencyLimit,
   ) {
     super();
   }
 
   get(row: Row, options?: ReadOptions): Promise<Session | undefined> {
-    return runWithin(this.limits.plain, () => this.store.get(row, options));
+    return runWithin(this.limit, () => this.store.get(row, options));
   }
 
-  set(row: Row, value: Buffer, options: SetOptions): Promise<WriteResult> {
-    const limit = options.condition ? this.limits.conditional : this.limits.plain;
-    return runWithin(limit, () => this.store.set(row, value, options));
+  set(row: Row, value: Buffer, options: SetOptions): Promise<void> {
+    return runWithin(this.limit, () => this.store.set(row, value, options));
   }
 
-  replace(row: Row, value: Buffer, options: ReplaceOptions): Promise<WriteResult> {
-    return runWithin(this.limits.plain, () => this.store.replace(row, value, options));
-  }
-
-  renew(row: Row, options: RenewOptions): Promise<WriteResult> {
-    const limit = options.condition ? this.limits.conditional : this.limits.plain;
-    return runWithin(limit, () => this.store.renew(row, options));
+  renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
+    return runWithin(this.limit, () => this.store.renew(row, options));
   }
 
   /** Deletes have no limit: they are few and small, and clients do not repeat a logout. */
-  delete(row: Row, options?: DeleteOptions): Promise<WriteResult> {
+  delete(row: Row, options?: DeleteOptions): Promise<DeleteOutcome> {
     return this.store.delete(row, options);
   }
 

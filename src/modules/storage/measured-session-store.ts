@@ -4,21 +4,20 @@ import { Counter, Histogram } from 'prom-client';
 import { LimitedSessionStore } from './limited-session-store.js';
 import {
   type DeleteOptions,
+  type DeleteOutcome,
   type ReadOptions,
   type RenewOptions,
-  type ReplaceOptions,
   type Row,
   type Session,
   SessionStore,
   type SetOptions,
-  type WriteResult,
 } from './session-store.js';
 import { OverloadError, StorageError, type StorageErrorKind } from './storage-error.js';
 
-const OPERATIONS = ['get', 'set', 'touch', 'delete', 'set_if', 'touch_if', 'delete_if'] as const;
+const OPERATIONS = ['get', 'set', 'touch', 'delete'] as const;
 
 type Operation = (typeof OPERATIONS)[number];
-type Result = WriteResult['outcome'] | StorageErrorKind | 'error' | 'refused';
+type Result = DeleteOutcome | 'miss' | StorageErrorKind | 'error' | 'refused';
 
 /** Counts and times the operations of the storage. */
 @Injectable()
@@ -33,23 +32,27 @@ export class MeasuredSessionStore extends SessionStore {
   }
 
   get(row: Row, options?: ReadOptions): Promise<Session | undefined> {
-    return this.measure('get', () => this.store.get(row, options));
+    return this.measure('get', () => this.store.get(row, options), okOrMiss);
   }
 
-  set(row: Row, value: Buffer, options: SetOptions): Promise<WriteResult> {
-    return this.measure(options.condition ? 'set_if' : 'set', () => this.store.set(row, value, options));
+  set(row: Row, value: Buffer, options: SetOptions): Promise<void> {
+    return this.measure(
+      'set',
+      () => this.store.set(row, value, options),
+      () => 'ok',
+    );
   }
 
-  replace(row: Row, value: Buffer, options: ReplaceOptions): Promise<WriteResult> {
-    return this.measure('set', () => this.store.replace(row, value, options));
+  renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
+    return this.measure('touch', () => this.store.renew(row, options), okOrMiss);
   }
 
-  renew(row: Row, options: RenewOptions): Promise<WriteResult> {
-    return this.measure(options.condition ? 'touch_if' : 'touch', () => this.store.renew(row, options));
-  }
-
-  delete(row: Row, options?: DeleteOptions): Promise<WriteResult> {
-    return this.measure(options?.condition ? 'delete_if' : 'delete', () => this.store.delete(row, options));
+  delete(row: Row, options?: DeleteOptions): Promise<DeleteOutcome> {
+    return this.measure(
+      'delete',
+      () => this.store.delete(row, options),
+      (outcome) => outcome,
+    );
   }
 
   /** Imports and probes are not measured, because no client waits for them. */
@@ -61,15 +64,16 @@ export class MeasuredSessionStore extends SessionStore {
     return this.store.probe();
   }
 
-  private async measure<T extends Session | WriteResult | undefined>(
+  private async measure<T>(
     operation: Operation,
     run: () => Promise<T>,
+    resultOf: (found: T) => Result,
   ): Promise<T> {
     const start = performance.now();
     let result: Result = 'error';
     try {
       const found = await run();
-      result = found ? ('outcome' in found ? found.outcome : 'ok') : 'miss';
+      result = resultOf(found);
       return found;
     } catch (error) {
       if (error instanceof StorageError) result = error instanceof OverloadError ? 'refused' : error.kind;
@@ -80,4 +84,9 @@ export class MeasuredSessionStore extends SessionStore {
       if (result !== 'refused') this.durations.observe({ operation }, (performance.now() - start) / 1000);
     }
   }
+}
+
+/** The label `result` in metrics, for a read or a renewal. */
+export function okOrMiss(session: Session | undefined): 'ok' | 'miss' {
+  return session ? 'ok' : 'miss';
 }

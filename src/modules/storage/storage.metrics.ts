@@ -1,6 +1,6 @@
 import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric } from '../../config/reload.metrics.js';
-import { ConcurrencyLimits } from './concurrency-limit.js';
+import { ConcurrencyLimit } from './concurrency-limit.js';
 
 export const storageMetrics = [
   reloadRefusedMetric,
@@ -18,17 +18,9 @@ export const storageMetrics = [
   makeGaugeProvider({
     name: 'kask_storage_operations_limit',
     help: 'Concurrent reads and writes allowed; more are rejected. Adapts to the latency of the storage',
-    inject: [ConcurrencyLimits],
-    collect(limits: ConcurrencyLimits) {
-      this.set(limits.plain.max);
-    },
-  }),
-  makeGaugeProvider({
-    name: 'kask_storage_conditional_writes_limit',
-    help: 'Concurrent conditional writes and renewals allowed; more are rejected. Adapts to the latency of the storage',
-    inject: [ConcurrencyLimits],
-    collect(limits: ConcurrencyLimits) {
-      this.set(limits.conditional.max);
+    inject: [ConcurrencyLimit],
+    collect(limit: ConcurrencyLimit) {
+      this.set(limit.max);
     },
   }),
   // EncryptionKeyFiles registers these two if there is a key file.

@@ -1,6 +1,6 @@
 import { type DynamicModule, Module, type Provider, type Type } from '@nestjs/common';
 import type { Settings } from '../../config/settings.js';
-import { ConcurrencyLimits } from './concurrency-limit.js';
+import { ConcurrencyLimit } from './concurrency-limit.js';
 import { EncryptionKeyFiles } from './encryption/encryption-keys.js';
 import { BACKING_STORE, LimitedSessionStore } from './limited-session-store.js';
 import { MeasuredSessionStore } from './measured-session-store.js';
@@ -17,7 +17,7 @@ export class StorageModule {
       providers: [
         { provide: SessionStore, useClass: MeasuredSessionStore },
         LimitedSessionStore,
-        ConcurrencyLimits,
+        ConcurrencyLimit,
         { provide: BACKING_STORE, useExisting: Store },
         Store,
         ...dependencies,

@@ -44,7 +44,7 @@ const TTL_TOO_LONG = /^ttl is too large|with ttl of \d+ seconds exceeds/;
 const ROLES_UNREADABLE = /^Unable to perform auth/;
 const ROLES_TOO_SLOW = /^Unable to perform auth.* timed out/;
 /** A guardrail can forbid a consistency level, and some servers that speak CQL lack one. */
-const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|SERIAL|ONE)\b/;
+const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|ONE)\b/;
 
 /** Messages of OpenSSL and of `checkNodeIdentity` for a certificate that does not pass verification. */
 const UNVERIFIED =

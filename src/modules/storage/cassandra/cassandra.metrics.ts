@@ -22,11 +22,6 @@ export const cassandraMetrics: Provider[] = [
     help: 'Times that a node was deprioritized after repeated failures',
   }),
   makeCounterProvider({
-    name: 'kask_cassandra_conditional_writes_total',
-    help: 'Lightweight transactions by outcome',
-    labelNames: ['outcome'],
-  }),
-  makeCounterProvider({
     name: 'kask_pending_deletes_total',
     help: 'Pending deletes by event',
     labelNames: ['event'],

@@ -6,7 +6,6 @@ import { CassandraService } from './cassandra.service.js';
 import { CassandraProbe } from './cassandra-probe.js';
 import { CassandraSessionStore } from './cassandra-session-store.js';
 import { ClusterClock } from './cluster-clock.js';
-import { ConditionalWrites } from './conditional-writes.js';
 import { CredentialFiles } from './credential-files.js';
 import { PendingDeletes } from './pending-deletes.js';
 import { Timestamps } from './timestamps.js';
@@ -15,7 +14,6 @@ import { Timestamps } from './timestamps.js';
 export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   CassandraSessionStore,
   PendingDeletes,
-  ConditionalWrites,
   CassandraProbe,
   ClusterClock,
   Timestamps,

@@ -5,18 +5,13 @@ import { type Client, type ClientOptions, type Host, types } from 'cassandra-dri
 import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import type { CassandraSettings } from '../../../config/cassandra-settings.js';
-import { defaultTable, namespacesOf, tablesOf } from '../../../config/namespaces.js';
+import { defaultTable, tablesOf } from '../../../config/namespaces.js';
 import { Settings } from '../../../config/settings.js';
 import type { RequestTrace } from '../../tracing/request-trace.js';
 import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs } from '../storage-timeout.js';
 import { explain } from './cassandra-errors.js';
 import { connectionOptions } from './client-options.js';
-import {
-  executeTransaction,
-  type TransactionRequest,
-  type TransactionResult,
-} from './lightweight-transaction.js';
 import { LocalClient, type NodeCounts } from './local-client.js';
 import { datacentersOf } from './local-datacenter.js';
 import { requireSessionTable } from './session-table.js';
@@ -80,11 +75,7 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
     this.timeoutMs = storageTimeoutMs(settings);
     this.defaultTable = defaultTable(settings);
     this.tables = new Map(tablesOf(settings).map((table) => [table, statementsFor(table)]));
-    const atomic = namespacesOf(settings).filter((namespace) => namespace.atomic);
-    this.statementsInUse = [
-      ...[...this.tables.values()].flatMap((table) => STATEMENT_NAMES.map((name) => table[name])),
-      ...atomic.flatMap(({ table }) => Object.values(this.tables.get(table)!)),
-    ];
+    this.statementsInUse = [...this.tables.values()].flatMap((table) => Object.values(table));
     this.connection = connectionOptions(this.settings);
     for (const operation of STATEMENT_NAMES) hedges.inc({ operation }, 0);
   }
@@ -92,10 +83,6 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   /** Whether there are connections, but no node has answered for seconds. */
   get isSilent(): boolean {
     return this.client?.isConnected === true && this.connectedHosts().length === 0;
-  }
-
-  get isOnlyDatacenter(): boolean {
-    return this.client?.isOnlyDatacenter ?? false;
   }
 
   async onModuleInit(): Promise<void> {
@@ -113,19 +100,7 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   /** Resolves with the row that a read finds. Rejects with a StorageError if the cluster is at fault. */
   run(request: StatementRequest, options: RunOptions = {}): Promise<SessionRow | undefined> {
     const { deadline = performance.now() + this.timeoutMs, trace } = options;
-    if (!trace) return this.execute(request, deadline);
-    return this.traced(request, trace, (observer) => this.execute({ ...request, observer }, deadline));
-  }
-
-  /** Rejects with a StorageError of kind `timeout` if it is unknown whether a write was applied. */
-  runConditional(request: TransactionRequest, { deadline, trace }: Limits): Promise<TransactionResult> {
-    const run = async (observer?: StatementTrace): Promise<TransactionResult> => {
-      const { coordinators } = this.client ?? (await this.reconnected(deadline));
-      const { row, values } = request;
-      const bound = { statement: this.statementOf(request), key: row.key, values, observer };
-      return executeTransaction(coordinators.queryPlan(bound), bound, deadline);
-    };
-    return trace ? this.traced(request, trace, run) : run();
+    return trace ? this.executeTraced(request, deadline, trace) : this.execute(request, deadline);
   }
 
   /** Throws a StorageError that explains what is wrong with the session tables. Resolves if no node answers. */
@@ -168,7 +143,7 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
     return row && statement.readRow?.(row);
   }
 
-  private statementOf({ row, statement }: StatementRequest | TransactionRequest): Statement {
+  private statementOf({ row, statement }: StatementRequest): Statement {
     return this.tables.get(row.table)![statement];
   }
 
@@ -176,14 +151,14 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
     for (const table of this.tables.keys()) await requireSessionTable(driver, parseTable(table));
   }
 
-  private async traced<T>(
-    request: StatementRequest | TransactionRequest,
+  private async executeTraced(
+    request: StatementRequest,
+    deadline: number,
     trace: RequestTrace,
-    run: (observer: StatementTrace) => Promise<T>,
-  ): Promise<T> {
+  ): Promise<SessionRow | undefined> {
     const observer = new StatementTrace(trace, this.statementOf(request), request.row.table);
     try {
-      const result = await run(observer);
+      const result = await this.execute({ ...request, observer }, deadline);
       observer.end();
       return result;
     } catch (error) {

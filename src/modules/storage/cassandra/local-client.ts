@@ -61,10 +61,6 @@ export class LocalClient {
     return hosts.some(({ datacenter }) => datacenter === this.datacenter);
   }
 
-  get isOnlyDatacenter(): boolean {
-    return this.driver.hosts.values().every(({ datacenter }) => datacenter === this.datacenter);
-  }
-
   counts(): NodeCounts {
     const hosts = this.driver.hosts.values();
     const state = this.driver.getState();

@@ -5,10 +5,15 @@ import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../config/settings.js';
 import { stackWithoutMessage } from '../../../logging/error-stack.js';
-import { OK, PENDING, type Row, rowId, type WriteResult } from '../session-store.js';
+import { CLOSED_SECONDS, type DeleteOutcome, type Row, rowId } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
 import { isMissingGrant } from './cassandra-errors.js';
 import { CassandraService, type Limits, type RunOptions } from './cassandra.service.js';
+import type { StatementRequest } from './statements.js';
+import { Timestamps } from './timestamps.js';
+
+/** The timestamp of a final delete. It is later than every other one, and each attempt replaces it with a time hours ahead. */
+export const FINAL = Infinity;
 
 /** Share of the time limit in which all datacenters can acknowledge a delete. The rest is for the local one alone. */
 const EACH_DATACENTER_SHARE = 0.8;
@@ -29,10 +34,8 @@ const SCOPES = ['locally', 'everywhere'] as const;
 type Scope = (typeof SCOPES)[number];
 
 interface DeleteOptions extends Limits {
-  /** Microseconds since the epoch. All attempts use it, so that none of them deletes a later write. */
+  /** Microseconds since the epoch, or FINAL. All attempts use it, so that none of them deletes a later write. */
   readonly timestamp: number;
-  /** Why the write time is not known for every datacenter. The delete is then pending without an attempt to reach them all. */
-  readonly readError?: StorageError;
 }
 
 interface PendingDelete {
@@ -63,6 +66,7 @@ export class PendingDeletes implements OnApplicationShutdown {
 
   constructor(
     private readonly cassandra: CassandraService,
+    private readonly timestamps: Timestamps,
     settings: Settings,
     @InjectMetric('kask_pending_deletes_total') private readonly events: Counter<'event'>,
     private readonly logger: PinoLogger,
@@ -81,19 +85,21 @@ export class PendingDeletes implements OnApplicationShutdown {
   }
 
   /** Rejects if the local datacenter does not acknowledge the delete either. The delete is repeated in that case too. */
-  async delete(row: Row, { timestamp, readError, deadline, trace }: DeleteOptions): Promise<WriteResult> {
+  async delete(row: Row, { timestamp, deadline, trace }: DeleteOptions): Promise<DeleteOutcome> {
     const start = performance.now();
     const eachDeadline = start + (deadline - start) * EACH_DATACENTER_SHARE;
     try {
-      if (isWorthRepeating(readError)) throw readError;
-      await this.cassandra.run({ statement: 'delete', row, timestamp }, { deadline: eachDeadline, trace });
+      await this.cassandra.run(
+        { statement: 'delete', ...this.stamp(row, timestamp) },
+        { deadline: eachDeadline, trace },
+      );
     } catch (error) {
       if (!isWorthRepeating(error)) throw error;
       await this.deleteLocally(this.add(row, timestamp, error), { deadline, trace });
-      return PENDING;
+      return 'pending';
     }
     this.acknowledge(row, timestamp);
-    return readError ? PENDING : OK;
+    return 'ok';
   }
 
   /** Nest closes the connections to Cassandra after this, because this class depends on them. */
@@ -113,8 +119,13 @@ export class PendingDeletes implements OnApplicationShutdown {
     });
   }
 
+  /** A datacenter that is cut off accepts writes until the delete arrives, so a final one counts its hours from each attempt. */
+  private stamp(row: Row, timestamp: number): Pick<StatementRequest, 'row' | 'timestamp'> {
+    return { row, timestamp: timestamp === FINAL ? this.timestamps.now() + CLOSED_SECONDS * 1e6 : timestamp };
+  }
+
   private async deleteLocally(entry: PendingDelete, options?: RunOptions): Promise<void> {
-    const request = { row: entry.row, timestamp: entry.timestamp };
+    const request = this.stamp(entry.row, entry.timestamp);
     try {
       await this.cassandra.run({ statement: 'deleteLocally', ...request }, options);
       entry.isDeletedLocally = true;
@@ -212,7 +223,7 @@ export class PendingDeletes implements OnApplicationShutdown {
     const { row, timestamp } = entry;
     try {
       if (scope === 'locally') await this.deleteLocally(entry);
-      else await this.cassandra.run({ statement: 'delete', row, timestamp });
+      else await this.cassandra.run({ statement: 'delete', ...this.stamp(row, timestamp) });
     } catch (error) {
       entry.failures[scope]++;
       this.lastReason = error instanceof StorageError ? error.reason : stackWithoutMessage(error);

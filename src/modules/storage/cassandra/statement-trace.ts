@@ -4,12 +4,11 @@ import type { RequestTrace } from '../../tracing/request-trace.js';
 import { StorageError } from '../storage-error.js';
 import type { RequestObserver, Statement } from './statements.js';
 
-const { one, localQuorum, eachQuorum, serial } = types.consistencies;
+const { one, localQuorum, eachQuorum } = types.consistencies;
 const LEVELS: Partial<Record<types.consistencies, string>> = {
   [one]: 'one',
   [localQuorum]: 'local_quorum',
   [eachQuorum]: 'each_quorum',
-  [serial]: 'serial',
 };
 
 /**
@@ -43,23 +42,19 @@ export class StatementTrace implements RequestObserver {
     this.request.addEvent(this.span, 'next try', serverOf(address));
   }
 
-  /** The driver reports the number of attempts at the end. */
-  answered(address: string, attempts = this.attempts): void {
-    this.attempts = attempts;
+  answered(address: string): void {
     this.address = address;
   }
 
   end(error?: unknown): void {
     const { span, table, statement, address } = this;
     const [keyspace, name] = table.split('.');
-    const isConditional = statement.cql.includes(' IF value ');
     span.setAttributes({
       'db.system.name': 'cassandra',
       'db.operation.name': this.verb,
       'db.namespace': keyspace,
       'db.collection.name': name,
       'cassandra.consistency.level': LEVELS[statement.consistency],
-      'kask.serial_consistency_level': isConditional ? LEVELS[serial] : undefined,
       'cassandra.speculative_execution.count': this.hedges,
       'kask.attempts': this.attempts,
       ...(address !== undefined && serverOf(address)),

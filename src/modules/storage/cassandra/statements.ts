@@ -5,15 +5,12 @@ export const STATEMENT_NAMES = [
   'get',
   'getWritten',
   'getWriteTime',
-  'getWriteTimeEverywhere',
   'set',
   'delete',
   'deleteLocally',
   'deleteAtOne',
 ] as const;
 export type StatementName = (typeof STATEMENT_NAMES)[number];
-export type ConditionalName =
-  'getSerial' | 'updateIfEqual' | 'updateIfNotEqual' | 'deleteIfEqual' | 'deleteIfNotEqual';
 
 export interface Statement {
   /** Used in metrics. */
@@ -22,8 +19,7 @@ export interface Statement {
   /** The replicas of a row depend on its keyspace. */
   readonly keyspace: string;
   readonly consistency: types.consistencies;
-  readonly serialConsistency?: types.consistencies;
-  /** The columns with which its result begins. A plain write has none. */
+  /** The columns with which its result begins. A write has none. */
   readonly columns?: readonly string[];
   readonly readRow?: (row: types.Row) => SessionRow | undefined;
 }
@@ -66,13 +62,12 @@ export interface SessionRow extends Partial<Session> {
 }
 
 /** The statements for a table. */
-export type TableStatements = Readonly<Record<StatementName | ConditionalName, Statement>>;
+export type TableStatements = Readonly<Record<StatementName, Statement>>;
 type Template = Omit<Statement, 'name' | 'keyspace'>;
 
 export function statementsFor(table: string): TableStatements {
   const { keyspace } = parseTable(table);
-  const templates = { ...sessionStatements(table), ...conditionalStatements(table) };
-  const statements = Object.entries(templates).map(([name, template]) => [
+  const statements = Object.entries(sessionStatements(table)).map(([name, template]) => [
     name,
     { name, keyspace, ...template },
   ]);
@@ -89,7 +84,7 @@ export function isAnswerTo(
 ): boolean {
   if (!columns) return !result.columns;
   if (columns.some((name, i) => result.columns?.[i]?.name !== name)) return false;
-  return columns[0] !== 'key' || result.rows.every((row) => row.key === key);
+  return result.rows.every((row) => row.key === key);
 }
 
 /**
@@ -97,7 +92,6 @@ export function isAnswerTo(
  * - Reads and writes at LOCAL_QUORUM share at least one replica in the local datacenter, so a user reads what they wrote.
  * - Deletes at EACH_QUORUM take effect in every datacenter before the logout is answered. Cassandra refuses them while a
  *   datacenter has no quorum. The same delete at LOCAL_QUORUM or ONE then still goes to every replica that is up.
- *   A delete first reads the write time at the same level, to be later than every acknowledged write.
  *
  * The TTL is a bound value. In the text, each TTL would need a prepared statement of its own.
  */
@@ -105,11 +99,6 @@ function sessionStatements(table: string): Record<StatementName, Template> {
   const name = qualified(parseTable(table));
   const { one, localQuorum, eachQuorum } = types.consistencies;
   const remove = `DELETE FROM ${name} WHERE key = ?`;
-  const writeTime = {
-    cql: `SELECT key, WRITETIME(value) AS written FROM ${name} WHERE key = ?`,
-    columns: ['key', 'written'],
-    readRow: readWriteTime,
-  };
   return {
     get: {
       cql: `SELECT key, value, TTL(value) AS ttl FROM ${name} WHERE key = ?`,
@@ -126,8 +115,12 @@ function sessionStatements(table: string): Record<StatementName, Template> {
         return session && { ...session, ...readWriteTime(row) };
       },
     },
-    getWriteTime: { ...writeTime, consistency: localQuorum },
-    getWriteTimeEverywhere: { ...writeTime, consistency: eachQuorum },
+    getWriteTime: {
+      cql: `SELECT key, WRITETIME(value) AS written FROM ${name} WHERE key = ?`,
+      consistency: localQuorum,
+      columns: ['key', 'written'],
+      readRow: readWriteTime,
+    },
     set: { cql: `INSERT INTO ${name} (key, value) VALUES (?, ?) USING TTL ?`, consistency: localQuorum },
     delete: { cql: remove, consistency: eachQuorum },
     deleteLocally: { cql: remove, consistency: localQuorum },
@@ -142,32 +135,6 @@ function readSession(row: types.Row): SessionRow | undefined {
 
 function readWriteTime(row: types.Row): SessionRow {
   return { writtenAt: (row.written as types.Long | null)?.toNumber() };
-}
-
-/**
- * Lightweight transactions, for keys that are written in no other way (ADR 0014). The replicas of all datacenters decide
- * (SERIAL), so there is one winner in the cluster. Each datacenter has the result before the answer (EACH_QUORUM), so plain
- * reads see it.
- *
- * They use UPDATE because INSERT leaves a row marker beside the value. `IF value = NULL` holds for an absent row.
- */
-function conditionalStatements(table: string): Record<ConditionalName, Template> {
-  const name = qualified(parseTable(table));
-  const { serial, eachQuorum } = types.consistencies;
-  const update = `UPDATE ${name} USING TTL ? SET value = ? WHERE key = ?`;
-  const remove = `DELETE FROM ${name} WHERE key = ?`;
-  const write = { consistency: eachQuorum, serialConsistency: serial, columns: ['[applied]'] };
-  return {
-    getSerial: {
-      cql: `SELECT key, value FROM ${name} WHERE key = ?`,
-      consistency: serial,
-      columns: ['key', 'value'],
-    },
-    updateIfEqual: { cql: `${update} IF value = ?`, ...write },
-    updateIfNotEqual: { cql: `${update} IF value != ?`, ...write },
-    deleteIfEqual: { cql: `${remove} IF value = ?`, ...write },
-    deleteIfNotEqual: { cql: `${remove} IF value != ?`, ...write },
-  };
 }
 
 export function replication(replicas: Readonly<Record<string, number>>): string {

@@ -33,14 +33,11 @@ export class Timestamps {
     this.last = 0;
   }
 
-  /**
-   * Returns the next timestamp that is not before `earliest`. `waitedMs` is how long the caller has waited for that time: after the
-   * clock was set back, timestamps stand still, but may advance by as much.
-   */
-  next(earliest = 0, waitedMs = 0): number {
+  /** Returns the next timestamp that is not before `earliest`. */
+  next(earliest = 0): number {
     const now = this.now();
     const next = Math.max(now, earliest);
-    this.last = next - now > MAX_AHEAD + waitedMs * 1000 ? now : next;
+    this.last = next - now > MAX_AHEAD ? now : next;
     return next;
   }
 

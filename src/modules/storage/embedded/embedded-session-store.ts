@@ -5,19 +5,15 @@ import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../config/settings.js';
 import {
+  CLOSED_SECONDS,
   type DeleteOptions,
-  isMet,
-  MISS,
-  OK,
+  type DeleteOutcome,
   PROBE_KEY,
   type RenewOptions,
-  type ReplaceOptions,
   type Row,
   type Session,
   SessionStore,
   type SetOptions,
-  UNMET,
-  type WriteResult,
 } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
 import { withTimeout, storageTimeoutMs } from '../storage-timeout.js';
@@ -25,11 +21,12 @@ import { freeBytesOf } from './disk-space.js';
 import { type Environment, openEnvironment } from './environment.js';
 import { ExpirySweeper } from './expiry-sweeper.js';
 import { type Change, GroupCommit } from './group-commit.js';
-import { decodeRecord, rowKey } from './record.js';
+import { CLOSED_TABLE, closedKey, decodeRecord, rowKey, rowRange } from './record.js';
 
 /** EX_IOERR of sysexits.h. */
 const EXIT_IO_ERROR = 74;
 const MEBIBYTE = 1024 * 1024;
+const EMPTY = Buffer.alloc(0);
 
 /**
  * Stores sessions in an LMDB file, for a single process: a laptop, a test, a small wiki. Reads take microseconds, from mapped
@@ -65,58 +62,47 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
     return { value, ttlSeconds: expiresAt === Infinity ? 0 : Math.ceil(ttlMs / 1000) };
   }
 
-  set(row: Row, value: Buffer, options: SetOptions): Promise<WriteResult> {
-    const { ttlSeconds, condition, alsoDelete = [] } = options;
-    const key = rowKey(row);
+  set(row: Row, value: Buffer, { ttlSeconds, alsoDelete = [] }: SetOptions): Promise<void> {
     return this.write((batch) => {
-      if (condition && !isMet(condition, batch.get(key))) return UNMET;
+      if (batch.get(closedKey(row))) return;
       batch.space.reserveForValue(value.length);
-      batch.set(key, value, ttlSeconds);
+      batch.set(rowKey(row), value, ttlSeconds);
       for (const each of alsoDelete) batch.delete(rowKey(each));
-      return OK;
     });
   }
 
-  replace(row: Row, value: Buffer, options: ReplaceOptions): Promise<WriteResult> {
-    const { ttlSeconds, target = row, isSession } = options;
-    return this.write((batch) => {
-      const stored = batch.get(rowKey(row));
-      if (!stored) return MISS;
-      if (isSession?.(stored) === false) return UNMET;
-      batch.space.reserveForValue(value.length);
-      batch.set(rowKey(target), value, ttlSeconds);
-      return OK;
-    });
-  }
-
-  renew(row: Row, { ttlSeconds, condition, rewrite }: RenewOptions): Promise<WriteResult> {
+  renew(row: Row, { ttlSeconds, rewrite }: RenewOptions): Promise<Session | undefined> {
     const key = rowKey(row);
     return this.write((batch) => {
       const value = batch.get(key);
-      if (!value) return MISS;
-      if (condition && !isMet(condition, value)) return UNMET;
+      if (!value) return undefined;
       const target = rewrite?.(value) ?? { row, value };
       const targetKey = rowKey(target.row);
-      // A session that was written to the other row in the meantime is newer than this one.
-      if (targetKey === key || !batch.get(targetKey)) {
+      // A write to the other row in the meantime is newer than this session, and so is a final delete.
+      if (targetKey === key || !(batch.get(targetKey) ?? batch.get(closedKey(target.row)))) {
         batch.space.reserveForValue(target.value.length);
         batch.set(targetKey, target.value, ttlSeconds);
       }
-      return { outcome: 'ok', session: { value, ttlSeconds } };
+      return { value, ttlSeconds };
     });
   }
 
-  delete(row: Row, { condition, alsoDelete = [] }: DeleteOptions = {}): Promise<WriteResult> {
+  delete(row: Row, { isFinal, alsoDelete = [] }: DeleteOptions = {}): Promise<DeleteOutcome> {
+    const rows = [...alsoDelete, row];
     return this.write((batch) => {
-      if (condition && !isMet(condition, batch.get(rowKey(row)))) return UNMET;
-      batch.space.reserveForDeletes(1 + alsoDelete.length);
-      for (const each of [...alsoDelete, row]) batch.delete(rowKey(each));
-      return OK;
+      // A closed key takes the place of its session. Without one, it needs new space, and must not use up that for logouts.
+      if (isFinal && !rows.some((each) => batch.get(rowKey(each)))) batch.space.reserveForValue(0);
+      batch.space.reserveForDeletes(isFinal ? 2 * rows.length : rows.length);
+      for (const each of rows) {
+        batch.delete(rowKey(each));
+        if (isFinal) batch.set(closedKey(each), EMPTY, CLOSED_SECONDS);
+      }
+      return 'ok';
     });
   }
 
   async import(row: Row, { value, ttlSeconds }: Session): Promise<void> {
-    await this.set(row, value, { ttlSeconds, condition: 'absent' });
+    if (!(await this.get(row))) await this.set(row, value, { ttlSeconds });
   }
 
   async probe(): Promise<void> {
@@ -125,7 +111,9 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
 
   /** Expired sessions count until they are deleted. */
   countSessions(): number {
-    return (this.environment.sessions.getStats() as { entryCount: number }).entryCount;
+    const { sessions } = this.environment;
+    const { entryCount } = sessions.getStats() as { entryCount: number };
+    return entryCount - sessions.getKeysCount(rowRange(CLOSED_TABLE));
   }
 
   async onApplicationShutdown(): Promise<void> {

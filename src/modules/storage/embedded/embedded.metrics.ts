@@ -10,5 +10,8 @@ export const embeddedMetrics = [
       this.set(store.countSessions());
     },
   }),
-  makeCounterProvider({ name: 'kask_embedded_expired_total', help: 'Expired sessions that were deleted' }),
+  makeCounterProvider({
+    name: 'kask_embedded_expired_total',
+    help: 'Expired sessions and closed keys that were deleted',
+  }),
 ];

@@ -66,3 +66,10 @@ export function rowKey({ table, key }: Row): string {
 export function rowRange(table: string): { start: Buffer; end: Buffer } {
   return { start: Buffer.from(`${table}\0`), end: Buffer.from(`${table}\x01`) };
 }
+
+/** Has an empty row, with a TTL, for each row that a final delete has closed. No other table has an empty name. */
+export const CLOSED_TABLE = '';
+
+export function closedKey(row: Row): string {
+  return rowKey({ table: CLOSED_TABLE, key: rowKey(row) });
+}

@@ -1,22 +1,16 @@
 import { RENEWALS_STAY_MS } from '../../../config/namespace-settings.js';
 import { longestTtl, type NamespaceConfig } from '../../../config/namespaces.js';
 import type { Settings } from '../../../config/settings.js';
-import { DecryptionError, EncryptedRow } from '../encryption/encrypted-row.js';
+import { DecryptionError } from '../encryption/encrypted-row.js';
 import type { EncryptionKeyFiles } from '../encryption/encryption-keys.js';
-import {
-  type Condition,
-  type DeleteOptions,
-  isMet,
-  MISS,
-  type ReadOptions,
-  type RenewOptions,
-  type Session,
-  type SessionStore,
-  type SetOptions,
-  UNMET,
-  type WriteResult,
+import type {
+  DeleteOptions,
+  DeleteOutcome,
+  ReadOptions,
+  Session,
+  SessionStore,
+  WriteOptions,
 } from '../session-store.js';
-import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs, withTimeout } from '../storage-timeout.js';
 import { type Place, rowsOf, type SessionRow } from './session-rows.js';
 
@@ -65,50 +59,20 @@ export class StoredSessions {
     return this.withTimeLimit(rows, this.find(rows, options));
   }
 
-  set(key: string, value: Buffer, options: Omit<SetOptions, 'alsoDelete'>): Promise<WriteResult> {
-    const { ttlSeconds, condition, trace } = options;
-    if (condition)
-      return this.writeIf(key, condition, (row, condition) =>
-        this.store.set(row, row.encrypt(value), { ttlSeconds, condition, trace }),
-      );
+  set(key: string, value: Buffer, options: WriteOptions): Promise<void> {
     const rows = rowsOf(key, this.places);
-    const written = writtenIndex(rows);
-    const row = rows[written]!;
-    if (rows.length === 1) return this.store.set(row, row.encrypt(value), options);
-    const alsoDelete = rows.slice(0, written).reverse();
-    const write = async (): Promise<WriteResult> => {
-      const result = await this.store.set(row, row.encrypt(value), { ttlSeconds, alsoDelete, trace });
-      await this.limitTtl(rows.slice(written + 1), { ttlSeconds, trace });
-      return result;
-    };
-    return this.withTimeLimit(rows, write());
+    return this.withTimeLimit(rows, this.setIn(rows, value, options));
   }
 
-  /** Writes only if the session exists, and never undoes a delete (ADR 0023). The outcome is `ok` or `unmet`. */
-  replace(
-    key: string,
-    value: Buffer,
-    options: Pick<SetOptions, 'ttlSeconds' | 'trace'>,
-  ): Promise<WriteResult> {
+  renew(key: string, options: WriteOptions): Promise<Session | undefined> {
     const rows = rowsOf(key, this.places);
-    return this.withTimeLimit(rows, this.replaceIn(rows, value, options));
+    return this.withTimeLimit(rows, this.renewIn(rows, options));
   }
 
-  renew(key: string, { ttlSeconds, condition, trace }: RenewOptions): Promise<WriteResult> {
-    if (condition)
-      return this.writeIf(key, condition, (row, condition) =>
-        this.store.renew(row, { ttlSeconds, condition, trace }),
-      );
-    const rows = rowsOf(key, this.places);
-    return this.withTimeLimit(rows, this.renewIn(rows, { ttlSeconds, trace }));
-  }
-
-  delete(key: string, { condition, trace }: DeleteOptions = {}): Promise<WriteResult> {
-    if (condition)
-      return this.writeIf(key, condition, (row, condition) => this.store.delete(row, { condition, trace }));
+  delete(key: string, options?: Omit<DeleteOptions, 'alsoDelete'>): Promise<DeleteOutcome> {
     const [newest, ...older] = rowsOf(key, this.places);
     // No time limit here: it would turn a pending delete into a timeout.
-    return this.store.delete(newest!, { alsoDelete: older.reverse(), trace });
+    return this.store.delete(newest!, { ...options, alsoDelete: older.reverse() });
   }
 
   async import(key: string, { value, ttlSeconds }: Session): Promise<void> {
@@ -133,54 +97,38 @@ export class StoredSessions {
     for (const row of rows) {
       const stored = await this.store.get(row, options);
       // Also if the session counts as absent: an older row has a value that was replaced.
-      if (stored) return this.decryptSession(row, stored);
+      if (stored) return this.decrypt(row, stored);
     }
     return undefined;
   }
 
-  /** Moves the session to the row for writes, unless it is in a newer one. */
-  private async replaceIn(
-    rows: readonly SessionRow[],
-    value: Buffer,
-    { ttlSeconds, trace }: RenewOptions,
-  ): Promise<WriteResult> {
+  private async setIn(rows: readonly SessionRow[], value: Buffer, options: WriteOptions): Promise<void> {
     const written = writtenIndex(rows);
-    for (const [i, row] of rows.entries()) {
-      const index = Math.min(i, written);
-      const target = rows[index]!;
-      const isSession = (stored: Buffer): boolean => isReadable(stored, row);
-      const result = await this.store.replace(row, target.encrypt(value), {
-        ttlSeconds,
-        trace,
-        target,
-        isSession,
-      });
-      if (result.outcome === 'miss') continue;
-      if (result.outcome === 'ok') await this.limitTtl(rows.slice(index + 1), { ttlSeconds, trace });
-      return result;
-    }
-    return UNMET;
+    const row = rows[written]!;
+    const alsoDelete = rows.slice(0, written).reverse();
+    await this.store.set(row, row.encrypt(value), { ...options, alsoDelete });
+    await this.limitTtl(rows.slice(written + 1), options);
   }
 
   /**
    * Encrypts the session again and moves it to the row for writes, unless it is in a newer one. Otherwise, a session that is renewed
    * but never written would stay in the previous place forever.
    */
-  private async renewIn(rows: readonly SessionRow[], options: RenewOptions): Promise<WriteResult> {
+  private async renewIn(rows: readonly SessionRow[], options: WriteOptions): Promise<Session | undefined> {
     const written = writtenIndex(rows, Date.now() - RENEWALS_STAY_MS);
     for (const [i, row] of rows.entries()) {
       const target = Math.min(i, written);
       const rewrite = (stored: Buffer) => reencrypt(stored, row, rows[target]!);
-      const result = await this.store.renew(row, { ...options, rewrite });
-      if (!result.session) continue;
+      const renewed = await this.store.renew(row, { ...options, rewrite });
+      if (!renewed) continue;
       await this.limitTtl(rows.slice(target + 1), options);
-      return this.decryptResult(row, result);
+      return this.decrypt(row, renewed);
     }
-    return MISS;
+    return undefined;
   }
 
   /** Older rows must not outlive the newer one: the session would reappear with an old value. */
-  private async limitTtl(rows: readonly SessionRow[], { ttlSeconds, trace }: RenewOptions): Promise<void> {
+  private async limitTtl(rows: readonly SessionRow[], { ttlSeconds, trace }: WriteOptions): Promise<void> {
     if (ttlSeconds === 0 || ttlSeconds >= this.maxTtlSeconds) return;
     const longest = Math.max(1, ttlSeconds - EXPIRY_MARGIN_SECONDS);
     for (const row of rows) {
@@ -191,53 +139,13 @@ export class StoredSessions {
     }
   }
 
-  private async writeIf(
-    key: string,
-    condition: Condition,
-    write: (row: SessionRow, condition: Condition) => Promise<WriteResult>,
-  ): Promise<WriteResult> {
-    const [row, ...others] = rowsOf(key, this.places);
-    if (!row || others.length > 0)
-      throw new StorageError('unavailable', 'conditional writes are not possible while sessions move');
-    let error: unknown;
-    const holds = (stored: Buffer): boolean => {
-      error = undefined; // The value that another client has written since may be valid.
-      try {
-        return isMet(condition, this.decrypt(row, stored));
-      } catch (thrown) {
-        // If this threw, the store would report a failure of its own.
-        error = thrown;
-        return false;
-      }
-    };
-    // Even `absent` and `present` depend on an encrypted value: its session may count as absent.
-    const onDecrypted = isMet(condition, undefined) ? { absentOr: holds } : holds;
-    const result = await write(
-      row,
-      row instanceof EncryptedRow && condition !== 'any' ? onDecrypted : condition,
-    );
-    if (error && result.outcome === 'unmet') throw error as Error;
-    return this.decryptResult(row, result);
-  }
-
-  private decryptResult(row: SessionRow, result: WriteResult): WriteResult {
-    if (!result.session) return result;
-    const session = this.decryptSession(row, result.session);
-    return session ? { ...result, session } : MISS;
-  }
-
-  private decryptSession(row: SessionRow, stored: Session): Session | undefined {
-    const value = this.decrypt(row, stored.value);
-    return value && { value, ttlSeconds: stored.ttlSeconds };
-  }
-
   /** Returns undefined for a value that no process can decrypt. */
-  private decrypt(row: SessionRow, stored: Buffer): Buffer | undefined {
+  private decrypt(row: SessionRow, stored: Session): Session | undefined {
     const { reads, failures } = this.keyFiles;
     try {
-      const { value, keyName } = row.decrypt(stored);
+      const { value, keyName } = row.decrypt(stored.value);
       reads.inc({ row: row.name, key: keyName });
-      return value;
+      return { value, ttlSeconds: stored.ttlSeconds };
     } catch (error) {
       if (!(error instanceof DecryptionError)) throw error;
       failures.inc({ reason: error.reason });
@@ -251,17 +159,6 @@ export class StoredSessions {
 function writtenIndex(rows: readonly SessionRow[], time = Date.now()): number {
   const newest = rows.findIndex(({ writtenFrom }) => writtenFrom <= time);
   return newest === -1 ? rows.length - 1 : newest;
-}
-
-/** Whether any process can decrypt the value. Another one may have a key that this one does not know. */
-function isReadable(stored: Buffer, row: SessionRow): boolean {
-  try {
-    row.decrypt(stored);
-    return true;
-  } catch (error) {
-    if (error instanceof DecryptionError) return error.reason === 'unknown_key';
-    throw error;
-  }
 }
 
 /** Returns undefined for a value that cannot be decrypted: the renewal then leaves it as it is. */

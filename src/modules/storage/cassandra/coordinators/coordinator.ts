@@ -100,7 +100,6 @@ export class Coordinator {
         prepare: true,
         retry: NO_RETRY,
         consistency: statement.consistency,
-        serialConsistency: statement.serialConsistency,
         timestamp,
         readTimeout: Math.ceil(Math.max(attempt.deadline - performance.now(), 0)) + LATE_ANSWER_MS,
       });
