@@ -817,7 +817,7 @@ components:
     Unavailable:
       description: >-
         The storage cannot serve the request now, for example because too few replicas are available. The session may still
-        exist, so the user must stay logged in. A write outside an atomic namespace may still have taken effect.
+        exist, so the user must stay logged in. A write may still have taken effect.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
@@ -837,8 +837,7 @@ components:
                     enum: ['Service unavailable']
     GatewayTimeout:
       description: >-
-        The storage did not respond in time. A write or delete may still have taken effect. Repeat a delete or a conditional
-        write until it gets another answer: a read alone may not show it yet. A repeated write without `If-Match` can undo a logout.
+        The storage did not respond in time. A write or delete may still have taken effect. Both can be repeated.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'

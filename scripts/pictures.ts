@@ -131,7 +131,6 @@ const STEPS: [step: string, errors: Partial<Record<ProblemName, string>>][] = [
     'Query Cassandra',
     {
       not_found: 'no session',
-      precondition_failed: 'not as expected',
       unavailable: 'unavailable',
       timeout: 'too slow',
     },

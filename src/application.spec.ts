@@ -32,7 +32,7 @@ import { createLogger } from './logging/logger.js';
 import { Requires } from './modules/access/access.decorators.js';
 import { Session } from './modules/sessions/session.decorator.js';
 import { type SessionAddress, SessionsService } from './modules/sessions/sessions.service.js';
-import { OK, PENDING, SessionStore } from './modules/storage/session-store.js';
+import { SessionStore } from './modules/storage/session-store.js';
 import { StorageError } from './modules/storage/storage-error.js';
 
 const MARK = 'MARKEDSESSIONKEY';
@@ -79,8 +79,9 @@ beforeEach(() => {
   directory = mkdtempSync(path.join(tmpdir(), 'kask-application-'));
   const session = { value: Buffer.from('value'), ttlSeconds: 60 };
   store.get.mockReset().mockResolvedValue(session);
-  for (const write of [store.set, store.renew, store.delete])
-    write.mockReset().mockResolvedValue({ ...OK, session });
+  store.set.mockReset().mockResolvedValue(undefined);
+  store.renew.mockReset().mockResolvedValue(session);
+  store.delete.mockReset().mockResolvedValue('ok');
 });
 afterEach(async () => {
   await app.get(HttpServers).drain(0);
@@ -123,7 +124,7 @@ describe('an ordinary change to the application', () => {
       return true;
     };
     await start({ providers: [{ provide: APP_GUARD, useValue: { canActivate } }] });
-    const deleted = new Promise((resolve) => store.delete.mockImplementation((row) => (resolve(row), OK)));
+    const deleted = new Promise((resolve) => store.delete.mockImplementation((row) => (resolve(row), 'ok')));
     const client = connect((app.getHttpServer().address() as AddressInfo).port, '127.0.0.1');
     client.write('DELETE /v1/key HTTP/1.1\r\nHost: a\r\n\r\n');
     expect(await deleted).toMatchObject({ key: 'key' });
@@ -228,7 +229,7 @@ describe('a store that fails', () => {
   });
 
   it('answers 202 to a delete that is pending, and describes it like a problem', async () => {
-    store.delete.mockResolvedValue(PENDING);
+    store.delete.mockResolvedValue('pending');
     const { body, headers } = await ask('delete').expect(202);
     expect(headers['content-type']).toBe('application/json');
     expect(body).toEqual({
@@ -280,7 +281,7 @@ describe('the memory of clients', () => {
     const value = 'x'.repeat(2_097_152);
     const finishes = [];
     for (let i = 0; i < 4; i++) {
-      const writing = hang(store.set, OK);
+      const writing = hang(store.set, undefined);
       const client = send(`PUT /v1/key HTTP/1.1\r\nHost: a\r\nContent-Length: 2097152\r\n\r\n${value}`);
       finishes.push(await writing);
       client.resetAndDestroy();

@@ -87,7 +87,7 @@ it('generated parts are up to date', () => {
 });
 
 describe('the settings on a page', () => {
-  const pages = ['docs/run/namespaces.md', 'docs/use/conditional-writes.md', 'docs/run/move-sessions.md'];
+  const pages = ['docs/run/namespaces.md', 'docs/run/move-sessions.md'];
   const examples = pages.flatMap((page) =>
     fencesOf(readFileSync(path.join(root, page), 'utf8'))
       .filter(({ info }) => info === 'yaml')

@@ -9,7 +9,7 @@ import { storageTestingModule } from '../test/harness/storage-module.js';
 import { SessionHash } from './logging/session-hash.js';
 import { tlsOptions } from './modules/storage/cassandra/client-options.js';
 import { CredentialFiles } from './modules/storage/cassandra/credential-files.js';
-import { ConcurrencyLimits } from './modules/storage/concurrency-limit.js';
+import { ConcurrencyLimit } from './modules/storage/concurrency-limit.js';
 import { EncryptionKeyFiles } from './modules/storage/encryption/encryption-keys.js';
 import { storageMetrics } from './modules/storage/storage.metrics.js';
 import { CassandraSettings } from './config/cassandra-settings.js';
@@ -29,7 +29,7 @@ afterEach(async () => {
 afterAll(() => rmSync(certificates.directory, { recursive: true }));
 
 async function start(provider: Provider, settings?: object): Promise<TestingModule> {
-  const providers = [provider, ConcurrencyLimits, ...storageMetrics];
+  const providers = [provider, ConcurrencyLimit, ...storageMetrics];
   return (started = await storageTestingModule({ providers }, settings).compile());
 }
 

@@ -68,7 +68,7 @@ export const SERVICE_ROWS: Record<string, Panel[]> = {
     }),
     graph('Requests by status', {
       description:
-        '404 for a read is a miss. 412 is a failed precondition. 499 means that the client closed the connection before the response.',
+        '404 for a read is a miss. 499 means that the client closed the connection before the response.',
       unit: 'reqps',
       series: { '{{code}}': 'sum by (code) (rate(http_requests_total))' },
       alert: 'KaskErrorBudgetBurnsFast',
@@ -78,7 +78,7 @@ export const SERVICE_ROWS: Record<string, Panel[]> = {
       unit: 'ops',
       series: {
         '{{operation}} {{result}}':
-          'sum by (operation, result) (rate(kask_storage_operations_total{result!~"ok|miss|unmet"}))',
+          'sum by (operation, result) (rate(kask_storage_operations_total{result!~"ok|miss"}))',
       },
       alert: 'KaskErrorBudgetBurns',
     }),

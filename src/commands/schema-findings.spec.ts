@@ -135,8 +135,13 @@ it.each<[string, ...Parameters<typeof faults>]>([
   ['fail cassandra.local_dc: esams; the cluster has codfw, eqiad', live(), {}, 'esams'],
   ['warn gc_grace_seconds: 86399, less than max_ttl', withTable({ gc_grace_seconds: DAY - 1 })],
   [
-    'warn gc_grace_seconds: 7200, less than max_hint',
+    'warn gc_grace_seconds: 7200, less than three hours',
     withTable({ gc_grace_seconds: 7200 }),
+    { max_ttl: 3600 },
+  ],
+  [
+    'warn gc_grace_seconds: 14400, less than max_hint',
+    { ...withTable({ gc_grace_seconds: 14_400 }), hintWindowSeconds: DAY },
     { max_ttl: 3600 },
   ],
   ['warn default_ttl: 0: sessions never expire', live(), { default_ttl: 0 }],

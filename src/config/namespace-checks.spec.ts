@@ -71,16 +71,6 @@ describe('settings of namespaces are refused', () => {
       'namespaces.a.table is kask.values, like cassandra.table; expected separate tables, because namespaces.a.key_file and encryption.key_file differ',
     ],
     [
-      'an atomic namespace that shares a table',
-      'namespaces: {a: {keys: [a], table: x}, b: {keys: [b], table: kask.x, atomic: true}}',
-      'namespaces.b.table is kask.x, like namespaces.a.table; expected separate tables, because b is atomic',
-    ],
-    [
-      'an atomic namespace that shares the table of several others, once',
-      'namespaces: {a: {keys: [a]}, b: {keys: [b], atomic: true}}',
-      'namespaces.b.table is kask.values, like namespaces.a.table; expected separate tables, because b is atomic',
-    ],
-    [
       'a move to the present place',
       `previous: {table: values, until: ${UNTIL}}`,
       'previous is where the sessions are now; expected another table, or a key_file with another row secret',
@@ -99,11 +89,6 @@ describe('settings of namespaces are refused', () => {
       'two moves after each other',
       `{previous: {table: old, until: ${UNTIL}}, namespaces: {a: {keys: [a], table: a, previous: {table: values, until: ${UNTIL}}}}}`,
       'namespaces.a.previous names kask.values, like cassandra.table; expected a later move, because the sessions of other still move',
-    ],
-    [
-      'a move from an atomic namespace',
-      `namespaces: {a: {keys: [a], table: a, previous: {table: b, until: ${UNTIL}}}, b: {keys: [b], table: b, atomic: true}}`,
-      'namespaces.a.previous names kask.b, like namespaces.b.table; expected another table, because b is atomic',
     ],
     [
       'a move with a key file that its previous table does not have',
@@ -187,8 +172,8 @@ describe('settings of namespaces are refused', () => {
     ],
     ['previous.until', '{previous: {table: values}}'],
     ['namespaces.a.previous.until', '{namespaces: {a: {keys: [a], previous: {table: b, until: soon}}}}'],
-    ['namespaces.a.keys', '{namespaces: {a: {keys: a, atomic: true}}}'],
-    ['namespaces.a.table', '{namespaces: {a: {keys: [a], table: a.b.c, atomic: true}}}'],
+    ['namespaces.a.keys', '{namespaces: {a: {keys: a}}}'],
+    ['namespaces.a.table', '{namespaces: {a: {keys: [a], table: a.b.c}}}'],
     ['namespaces.a.key_file', '{namespaces: {a: {keys: [a], table: a, key_file: KEYS/none}}}'],
   ])('without comparisons with an invalid %s', (path, yaml) =>
     expect(faults(yaml)).toEqual([expect.stringMatching(new RegExp(`^${path} is `))]),
@@ -241,13 +226,3 @@ namespaces: {a: {keys: [a]}}`);
     expect(a?.previous).toEqual(expected);
   });
 });
-
-it.each([
-  [
-    'an atomic namespace moves',
-    `{encryption: {key_file: KEYS/keys1}, previous: {key_file: none, until: ${UNTIL}}, namespaces: {a: {keys: [a], table: a, atomic: true}}}`,
-    'namespaces.a is atomic: writes and deletes are refused while previous is set',
-  ],
-])('there is a warning if %s', (_title, yaml, warning) =>
-  expect(load(yaml).load().warnings).toContain(warning),
-);

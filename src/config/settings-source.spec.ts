@@ -357,7 +357,7 @@ authorization:
     spiffe://prod/ns/monitoring/*: { may: [metrics] }
 namespaces:
   sessions: { keys: ['*:MWSession:*'] }
-  locks: { keys: ['*:lock'], table: locks, write_bytes_per_second: 1000, atomic: true }
+  locks: { keys: ['*:lock'], table: locks, write_bytes_per_second: 1000 }
   constructor: { keys: ['*:x', '*:y'] }
   other: { write_bytes_per_second: 5 }
 `);
@@ -372,10 +372,7 @@ namespaces:
     const defaults = new NamespaceSettings();
     expect(Object.entries(settings.namespaces ?? {})).toEqual([
       ['sessions', { ...defaults, keys: ['*:MWSession:*'] }],
-      [
-        'locks',
-        { ...defaults, keys: ['*:lock'], table: 'locks', write_bytes_per_second: 1000, atomic: true },
-      ],
+      ['locks', { ...defaults, keys: ['*:lock'], table: 'locks', write_bytes_per_second: 1000 }],
       ['constructor', { ...defaults, keys: ['*:x', '*:y'] }],
       ['other', { ...defaults, write_bytes_per_second: 5 }],
     ]);
@@ -418,7 +415,6 @@ namespaces:
     ['namespaces: {locks: {keys: []}}', 'namespaces.locks.keys is empty; expected a list'],
     ['namespaces: {locks: {keys: "*"}}', 'namespaces.locks.keys is "*"; expected a list'],
     ['namespaces: {other: {budget: 5}}', 'namespaces.other has the name "budget"; expected keys, base_uri, '],
-    ['namespaces: {a: {keys: [a], atomic: 1}}', 'namespaces.a.atomic is 1; expected true or false'],
     ['namespaces: {"1st": {keys: [a]}}', 'namespaces has the name "1st"; expected a letter'],
   ])('are refused: %s', (yaml, fault) => {
     expect(faults(yaml)).toEqual([expect.stringContaining(fault)]);

@@ -1,18 +1,15 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { conditionalWritesContract } from './conditional-writes-contract.js';
 import { openEmbeddedStore } from '../harness/storage-module.js';
 import { TABLES } from '../harness/stored-sessions.js';
-import { ENCRYPTED, MOVING, sessionsIn } from './encrypted-and-moving-sessions.js';
+import { MOVING, sessionsIn } from './encrypted-and-moving-sessions.js';
 import { type OpenStore, rowsContract, sessionStoreContract } from './session-store-contract.js';
 import { undecryptableRowsContract } from './undecryptable-rows-contract.js';
 
 rowsContract('the embedded store', open);
 sessionStoreContract('the embedded store', async () => sessionsIn(await open()));
-conditionalWritesContract('the embedded store', async () => sessionsIn(await open()));
 sessionStoreContract('the embedded store, during a move', async () => sessionsIn(await open(), MOVING));
-conditionalWritesContract('the embedded store, encrypted', async () => sessionsIn(await open(), ENCRYPTED));
 undecryptableRowsContract('the embedded store', open);
 
 async function open(): Promise<OpenStore> {

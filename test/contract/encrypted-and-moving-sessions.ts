@@ -16,8 +16,6 @@ export async function sessionsIn(opened: OpenStore, places: Places = {}): Promis
   };
 }
 
-export const ENCRYPTED: Places = { keys: 'value a, row a' };
-
 /** During a move from another table, where sessions were not encrypted. */
 export const MOVING: Places = {
   keys: 'value a, row a',

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { KaskProcess } from '../harness/kask.js';
 import { metric, requestCounts, untilInFlight } from '../harness/metrics.js';
@@ -26,7 +25,6 @@ const TITLES = {
   400: ['bad_request', 'Bad request'],
   404: ['not_found', 'Not found'],
   405: ['method_not_allowed', 'Method not allowed'],
-  412: ['precondition_failed', 'Precondition failed'],
   413: ['too_large', 'Content too large'],
   415: ['unsupported_media_type', 'Unsupported media type'],
   431: ['headers_too_large', 'Request header fields too large'],
@@ -43,7 +41,6 @@ const BAD_UTF8 = 'The key is not valid UTF-8';
 const TOO_LONG = 'The key is longer than 1024 bytes';
 const BAD_TTL = 'Kask-TTL must be a whole number of seconds from 1 to 864000';
 const BAD_CODING = 'The only supported transfer coding is chunked';
-const UNMET = 'The stored session does not match the precondition';
 
 const COMMON_HEADERS = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' };
 
@@ -59,7 +56,6 @@ export function describeHttpContract(
       storage: 'embedded',
       problem_instance: 'path',
       max_value_bytes: MAX_VALUE_BYTES,
-      namespaces: { carts: { keys: ['cart:*'], table: 'carts', atomic: true } },
     });
   });
   afterEach(() => connections.splice(0).forEach((connection) => connection.destroy()));
@@ -91,7 +87,7 @@ export function describeHttpContract(
   describe('methods', () => {
     it.each(['POST', 'PUT'])('%s stores and replaces a value', async (method) => {
       for (const body of ['Ada', 'Grace']) {
-        expect(await send(method, method, body)).toEqual(stored(body));
+        expect(await send(method, method, body)).toEqual(STORED);
         expect(await get(method)).toEqual(value(body));
       }
     });
@@ -355,7 +351,7 @@ export function describeHttpContract(
 
     it('of a PATCH renews the expiry, and the value stays', async () => {
       await send('PUT', 'renewed', ALL_BYTES, { 'Kask-TTL': '100' });
-      const headers = { ...COMMON_HEADERS, etag: entityTag(ALL_BYTES), 'kask-ttl': '5000' };
+      const headers = { ...COMMON_HEADERS, 'kask-ttl': '5000' };
       const answer = await send('PATCH', 'renewed', undefined, { 'Kask-TTL': '5000' });
       expect(answer).toEqual({ status: 204, headers, body: '' });
       expect(await ttlOf('renewed')).toBe('5000');
@@ -374,153 +370,43 @@ export function describeHttpContract(
     });
   });
 
-  describe('preconditions of a read', () => {
-    beforeAll(() => send('PUT', 'had', 'Ada'));
-
-    it.each([entityTag('Ada'), `W/${entityTag('Ada')}`, `"a,b", ${entityTag('Ada')}`, '*'])(
-      'return 304 if the client has the value: %s',
-      async (tags) => {
-        const { etag, 'kask-ttl': ttl } = value('Ada').headers;
-        const headers = { ...COMMON_HEADERS, etag, 'kask-ttl': ttl };
-        for (const method of ['GET', 'HEAD'])
-          expect(await send(method, 'had', undefined, { 'If-None-Match': tags })).toEqual({
-            status: 304,
-            headers,
-            body: '',
-          });
-      },
-    );
-
-    it('return the value if the client has another one, and 412 if it asks for another one', async () => {
-      expect(await get('had', { 'If-None-Match': entityTag('Grace') })).toEqual(value('Ada'));
-      expect(await get('had', { 'If-Match': entityTag('Ada') })).toEqual(value('Ada'));
-      const other = { 'If-Match': entityTag('Grace') };
-      expect(await get('had', other)).toEqual(problem(412, UNMET, `${BASE}had`));
-      expect(await status('HEAD', 'had', undefined, other)).toBe(412);
+  describe('Kask-Final', () => {
+    it.each([
+      ['true', 404],
+      ['false', 200],
+    ])('%s: a write after the DELETE gets 201, and a read then %i', async (final, code) => {
+      const key = `final-${final}`;
+      await send('PUT', key, 'first');
+      expect(await status('DELETE', key, undefined, { 'Kask-Final': final })).toBe(204);
+      expect(await send('PUT', key, 'later')).toEqual(STORED);
+      expect((await get(key)).status).toBe(code);
     });
 
-    it('return 404 for an absent key', async () => {
-      expect(await get('absent', { 'If-Match': '"x"', 'If-None-Match': '*' })).toEqual(missing('absent'));
-    });
-
-    it.each(['If-Match', 'If-None-Match'])('refuse an invalid %s', async (name) => {
-      const detail = `${name} must be * or a list of entity tags in double quotes`;
-      for (const text of ['Ada', '', '"Ada'])
-        expect(await get('had', { [name]: text })).toEqual(problem(400, detail, `${BASE}had`));
+    it.each(['', '1', 'yes', 'true, true'])('%j is refused, and deletes nothing', async (final) => {
+      await send('PUT', 'not-final', 'as before');
+      const refused = problem(400, 'Kask-Final must be true or false', `${BASE}not-final`);
+      expect(await send('DELETE', 'not-final', undefined, { 'Kask-Final': final })).toEqual(refused);
+      expect(await get('not-final')).toEqual(value('as before'));
     });
   });
 
-  describe('preconditions of a write', () => {
-    const CREATE = { 'If-None-Match': '*' };
-    const seen = (bytes: string): Headers => ({ 'If-Match': entityTag(bytes) });
+  describe.each(['If-Match', 'If-None-Match'])('%s', (name) => {
+    it.each(['POST', 'PUT', 'PATCH', 'DELETE'])(
+      'is refused with %s, which changes nothing',
+      async (method) => {
+        await send('PUT', 'plain', 'as before');
+        const refused = problem(400, 'If-Match and If-None-Match are not supported', `${BASE}plain`);
+        for (const tag of ['*', '"tag"', '']) {
+          const headers = { [name]: tag, 'Kask-TTL': '100' };
+          expect(await send(method, 'plain', method === 'PATCH' ? undefined : 'x', headers)).toEqual(refused);
+        }
+        expect(await get('plain')).toEqual(value('as before'));
+      },
+    );
 
-    it.each<[string, Headers]>([
-      ['PUT', CREATE],
-      ['POST', CREATE],
-      ['PUT', seen('as before')],
-      ['PATCH', { 'If-Match': '*' }],
-      ['DELETE', { 'If-Match': '*' }],
-    ])('are refused in a namespace that is not atomic: %s %j', async (method, headers) => {
-      await send('PUT', 'plain', 'as before');
-      const answer = await send(method, 'plain', method === 'PATCH' ? undefined : 'x', headers);
-      const { body } = problem(400, 'The namespace other is not declared atomic', `${BASE}plain`);
-      const notAtomic = { type: `${TYPES}not_atomic`, title: 'Not atomic' };
-      expect(answer).toMatchObject({ status: 400, body: { ...(body as object), ...notAtomic } });
-      expect(await get('plain')).toEqual(value('as before'));
-    });
-
-    it.each([
-      ['PUT', 'updated'],
-      ['POST', 'posted'],
-      ['PUT', 'cart:updated'],
-    ])('let %s %s require an existing session in every namespace', async (method, key) => {
-      const update = () => send(method, key, 'later', { 'If-Match': '*' });
-      const absent = problem(412, UNMET, `${BASE}${key}`);
-      expect(await update()).toEqual(absent);
-      await send(method, key, 'first');
-      expect((await update()).status).toBe(201);
-      expect(await get(key)).toEqual(value('later'));
-      await send('DELETE', key);
-      expect(await update()).toEqual(absent);
-      expect((await get(key)).status).toBe(404);
-    });
-
-    it('let one of many concurrent clients create a session', async () => {
-      const bodies = Array.from({ length: 50 }, (_, i) => `of ${i}`);
-      const answers = await Promise.all(bodies.map((body) => send('PUT', 'cart:raced', body, CREATE)));
-      const created = bodies.filter((_, i) => answers[i]?.status === 201);
-      expect(created).toHaveLength(1);
-      const refused = answers.filter((answer) => answer.status !== 201);
-      expect(refused).toEqual(new Array(49).fill(problem(412, UNMET, `${BASE}cart:raced`)));
-      expect(await get('cart:raced')).toEqual(value(created[0] as string));
-    });
-
-    it('let a client replace only the value that it has seen', async () => {
-      const writes: [Headers, string, number][] = [
-        [seen('1'), '2', 412],
-        [{}, '1', 201],
-        [seen('1'), '2', 201],
-        [seen('1'), '3', 412],
-        [{ 'If-Match': `"x", ${entityTag('2')}` }, '3', 201],
-        [{ 'If-Match': `W/${entityTag('3')}` }, '4', 412],
-        [{ 'If-Match': '*' }, '4', 201],
-      ];
-      for (const [headers, body, expected] of writes)
-        expect([headers, await status('PUT', 'cart:swapped', body, headers)]).toEqual([headers, expected]);
-      expect(await get('cart:swapped')).toEqual(value('4'));
-    });
-
-    it('lose no update of concurrent clients that retry', async () => {
-      const increase = async (): Promise<void> => {
-        const { headers, body } = await get('cart:counted');
-        const next = String(Number(body) + 1);
-        const code = await status('PUT', 'cart:counted', next, { 'If-Match': headers.etag as string });
-        if (code === 412) return increase();
-        expect(code).toBe(201);
-      };
-      await send('PUT', 'cart:counted', '0');
-      await Promise.all(Array.from({ length: 10 }, increase));
-      expect(await get('cart:counted')).toEqual(value('10'));
-    });
-
-    it('let a client renew and delete only the value that it has seen', async () => {
-      const writes: [string, Headers, number][] = [
-        ['PATCH', seen('1'), 404],
-        ['DELETE', seen('1'), 412],
-        ['DELETE', {}, 204],
-        ['PUT', {}, 201],
-        ['PATCH', seen('2'), 412],
-        ['PATCH', { ...seen('1'), 'Kask-TTL': '500' }, 204],
-        ['PATCH', {}, 204],
-        ['DELETE', seen('2'), 412],
-        ['DELETE', seen('1'), 204],
-        ['GET', {}, 404],
-      ];
-      for (const [method, headers, expected] of writes) {
-        const answer = await send(method, 'cart:ended', method === 'PUT' ? '1' : undefined, headers);
-        expect([method, headers, answer.status]).toEqual([method, headers, expected]);
-        if ('Kask-TTL' in headers)
-          expect(answer.headers).toMatchObject({ 'kask-ttl': '500', etag: entityTag('1') });
-      }
-    });
-
-    it('allow a TTL', async () => {
-      await send('PUT', 'cart:ttl', 'x', { ...CREATE, 'Kask-TTL': '1' });
-      await sleep(1_500);
-      expect(await status('PUT', 'cart:ttl', 'y', { ...CREATE, 'Kask-TTL': '700' })).toBe(201);
-      expect((await get('cart:ttl')).headers['kask-ttl']).toBe('700');
-    });
-
-    it.each<[string, Headers, string]>([
-      ['PUT', { 'If-None-Match': '"x"' }, 'The If-None-Match of a write must be *'],
-      ['PATCH', CREATE, 'PATCH and DELETE do not support If-None-Match'],
-      ['DELETE', CREATE, 'PATCH and DELETE do not support If-None-Match'],
-      ['PUT', { 'If-Match': '*', ...CREATE }, 'A write cannot have both If-Match and If-None-Match'],
-      ['PUT', { 'If-Match': 'x' }, 'If-Match must be * or a list of entity tags in double quotes'],
-    ])('cannot be %s %j', async (method, headers, detail) => {
-      const answer = await send(method, 'cart:absurd', method === 'PATCH' ? undefined : 'x', headers);
-      expect(answer).toEqual(problem(400, detail, `${BASE}cart:absurd`));
-      expect(await get('cart:absurd')).toEqual(missing('cart:absurd'));
+    it('is ignored by GET', async () => {
+      await send('PUT', 'had', 'Ada');
+      for (const tag of ['*', '"tag"']) expect(await get('had', { [name]: tag })).toEqual(value('Ada'));
     });
   });
 
@@ -895,23 +781,12 @@ export function value(bytes: string | Buffer): Answer {
     ...COMMON_HEADERS,
     'content-type': 'application/octet-stream',
     'content-length': String(Buffer.byteLength(bytes)),
-    etag: entityTag(bytes),
     'kask-ttl': '86400',
   };
   return { status: 200, headers, body: Buffer.from(bytes).toString('latin1') };
 }
 
-function stored(bytes: string | Buffer): Answer {
-  return {
-    status: 201,
-    headers: { ...COMMON_HEADERS, 'content-length': '0', etag: entityTag(bytes) },
-    body: '',
-  };
-}
-
-export function entityTag(bytes: string | Buffer): string {
-  return `"${createHash('sha256').update(bytes).digest('base64url').slice(0, 22)}"`;
-}
+const STORED: Answer = { status: 201, headers: { ...COMMON_HEADERS, 'content-length': '0' }, body: '' };
 
 export function problem(status: keyof typeof TITLES, detail: string, instance: string): Answer {
   const [name, title] = TITLES[status];

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { StoredSessions } from '../../src/modules/storage/moves/stored-sessions.js';
-import { MISS, OK, type Row, type SessionStore, UNMET } from '../../src/modules/storage/session-store.js';
+import type { Row, SessionStore } from '../../src/modules/storage/session-store.js';
 
 export interface Opened<Store> {
   store: Store;
@@ -151,7 +151,7 @@ export function sessionStoreContract(name: string, open: () => Promise<OpenSessi
         const key = newKey();
         await store.set(key, FIRST, { ttlSeconds: 100 });
         const session = { value: FIRST, ...DAY };
-        expect(await store.renew(key, DAY)).toEqual({ outcome: 'ok', session });
+        expect(await store.renew(key, DAY)).toEqual(session);
         expect(await ttlOf(key)).toBeGreaterThan(100);
         await store.renew(key, FOREVER);
         expect(await store.get(key)).toEqual({ value: FIRST, ...FOREVER });
@@ -170,7 +170,7 @@ export function sessionStoreContract(name: string, open: () => Promise<OpenSessi
         await store.delete(deleted);
         await afterSeconds(1);
         for (const key of [absent, deleted, expired]) {
-          expect(await store.renew(key, DAY)).toBe(MISS);
+          expect(await store.renew(key, DAY)).toBeUndefined();
           expect(await store.get(key)).toBeUndefined();
         }
       });
@@ -188,51 +188,37 @@ export function sessionStoreContract(name: string, open: () => Promise<OpenSessi
       });
     });
 
-    describe('replace', () => {
-      it('changes value and TTL, and the later of two wins', async () => {
+    describe('a final delete', () => {
+      const FINAL = { isFinal: true };
+
+      it.each([
+        ['a session', true],
+        ['an absent session', false],
+      ])('of %s makes writes and renewals have no effect', async (_, exists) => {
+        const [key, other] = [newKey(), newKey()];
+        if (exists) await store.set(key, FIRST, DAY);
+        expect(await store.delete(key, FINAL)).toBe('ok');
+        for (const each of [key, other]) await store.set(each, LATER, FOREVER);
+        expect(await store.renew(key, DAY)).toBeUndefined();
+        expect([await valueOf(key), await valueOf(other)]).toEqual([undefined, LATER]);
+      });
+
+      it('is not undone by a plain delete', async () => {
         const key = newKey();
-        await store.set(key, FIRST, DAY);
-        // Of two writes with one timestamp, Cassandra would keep the later expiry or the greater value.
-        for (let i = 9; i > 0; i--) {
-          expect(await store.replace(key, Buffer.from([i]), { ttlSeconds: i * 1_000 })).toBe(OK);
-          expect(await valueOf(key)).toEqual(Buffer.from([i]));
-        }
-        expect(await ttlOf(key)).toBeLessThanOrEqual(1_000);
+        await store.delete(key, FINAL);
+        expect(await store.delete(key)).toBe('ok');
         await store.set(key, LATER, DAY);
-        expect(await valueOf(key)).toEqual(LATER);
+        expect(await store.get(key)).toBeUndefined();
       });
 
-      it('does not create an absent, deleted or expired session', async () => {
-        const [absent, deleted, expired] = [newKey(), newKey(), newKey()];
-        await store.set(expired, FIRST, SECOND);
-        await store.set(deleted, FIRST, DAY);
-        await store.delete(deleted);
-        await afterSeconds(1);
-        for (const key of [absent, deleted, expired]) {
-          expect(await store.replace(key, LATER, DAY)).toBe(UNMET);
-          expect(await store.get(key)).toBeUndefined();
-        }
-      });
-
-      it('wins over concurrent renewals, and loses to a concurrent delete', async () => {
-        const key = newKey();
-        const replace = () => store.replace(key, LATER, DAY);
+      it('wins over concurrent writes and renewals', async () => {
         for (let round = 0; round < 20; round++) {
+          const key = newKey();
+          const use = () => Promise.all([store.renew(key, DAY), store.set(key, LATER, DAY)]);
           await store.set(key, FIRST, DAY);
-          await Promise.all([store.renew(key, DAY), replace(), store.renew(key, FOREVER)]);
-          expect(await valueOf(key)).toEqual(LATER);
-          await Promise.all([replace(), store.delete(key), replace()]);
+          await Promise.all([use(), store.delete(key, FINAL), use()]);
           expect(await store.get(key)).toBeUndefined();
         }
-      });
-
-      it('wins over a second import', async () => {
-        const key = newKey();
-        await store.import(key, { value: FIRST, ...DAY });
-        await store.replace(key, LATER, DAY);
-        await sleep(100); // Each millisecond makes the timestamp of an import one microsecond later.
-        await store.import(key, { value: FIRST, ...DAY });
-        expect(await valueOf(key)).toEqual(LATER);
       });
     });
 
@@ -329,6 +315,15 @@ export function rowsContract(name: string, open: () => Promise<OpenStore>): void
         expect(await valueOf(other)).toEqual(LATER);
       },
     );
+
+    it('closes other rows with a final delete, also against a renewal that moves a session there', async () => {
+      const [row, source] = [rowOf('closed'), rowOf('source')];
+      const other = inOtherTable(row);
+      await store.delete(row, { isFinal: true, alsoDelete: [other] });
+      for (const each of [row, other, source]) await store.set(each, FIRST, DAY);
+      await store.renew(source, { ...DAY, rewrite: (value) => ({ row: other, value }) });
+      expect([await valueOf(row), await valueOf(other)]).toEqual([undefined, undefined]);
+    });
 
     it('a renewal that moves a session does not replace a later one', async () => {
       const row = rowOf('moved');

@@ -26,7 +26,15 @@ const target = fc.oneof(
 );
 const headerName = fc.constantFrom(
   ...['Connection', 'Content-Length', 'Content-Type', 'Expect', 'Host', 'If-Match', 'If-None-Match'],
-  ...['Kask-TTL', 'Range', 'Trailer', 'Transfer-Encoding', 'Upgrade', 'X-Forwarded-Client-Cert'],
+  ...[
+    'Kask-Final',
+    'Kask-TTL',
+    'Range',
+    'Trailer',
+    'Transfer-Encoding',
+    'Upgrade',
+    'X-Forwarded-Client-Cert',
+  ],
   ...['X-Request-ID', 'traceparent', '__proto__'],
 );
 const headerValue = fc.oneof(fc.constantFrom('chunked', 'close', '100-continue', '0', '+5', '*'), text);

@@ -197,7 +197,7 @@ async function everyResponse(kask: KaskProcess): Promise<string[]> {
     ['PUT', key, VALUE.repeat(100)],
     ['PATCH', key],
     ['PATCH', key, VALUE],
-    ['GET', key, undefined, { 'if-match': '"other"' }],
+    ['DELETE', key, undefined, { 'kask-final': MARK }],
     ['PUT', key, VALUE, { 'if-match': '"other"' }],
     ['PUT', key, VALUE, { 'kask-ttl': MARK }],
     ['OPTIONS', key],

@@ -113,18 +113,10 @@ describe('a write budget', () => {
   beforeAll(async () => {
     const locks = { keys: ['*:lock'], write_bytes_per_second: 1 };
     const seen = { keys: ['*:seen:*'], write_bytes_per_second: 25_000 };
-    const once = { keys: ['once:*'], table: 'once', write_bytes_per_second: 30, atomic: true };
-    budgeted = await KaskProcess.start({ storage: 'embedded', namespaces: { locks, seen, once } });
+    budgeted = await KaskProcess.start({ storage: 'embedded', namespaces: { locks, seen } });
     await send(budgeted, 'POST', `${ALICE}:lock`, BIG);
   });
   afterAll(() => budgeted.stop());
-
-  it('is not used by writes that fail', async () => {
-    const create = { method: 'PUT', headers: { 'If-None-Match': '*' }, body: 'x'.repeat(45) };
-    const statuses = [];
-    for (let i = 0; i < 5; i++) statuses.push((await fetch(budgeted.url('once:taken'), create)).status);
-    expect(statuses).toEqual([201, 412, 412, 412, 412]);
-  });
 
   it('refuses writes with 429, the namespace and Retry-After', async () => {
     const answer = await fetch(budgeted.url('bob:lock'), { method: 'PUT', body: 'x' });

@@ -66,7 +66,6 @@ interface Case extends RawRequest {
 const LARGE = 10_000;
 const NEIGHBOUR = { 'X-Forwarded-Client-Cert': 'URI=spiffe://prod/neighbour' };
 const OTHER_VALUE = { 'If-Match': '"another"' };
-const CREATE = { 'If-None-Match': '*' };
 const OVERFLOW = { 'X-Overflow': 'x'.repeat(17_000) };
 const NOT_HTTP = { 'Content-Length': 'none' };
 
@@ -100,9 +99,6 @@ const CASES: Case[] = [
   ...['GET', 'HEAD'].flatMap((method) => [
     session(method, 'present', 200, { stored: 'x' }),
     session(method, 'absent', 404),
-    session(method, 'a', 304, { headers: CREATE, stored: 'x' }),
-    session(method, 'a', 412, { headers: OTHER_VALUE, stored: 'x' }),
-    session(method, 'a', 400, { headers: { 'If-Match': 'x' }, stored: 'x' }),
   ]),
   ...['POST', 'PUT'].flatMap((method) => [
     session(method, 'written', 201, { body: 'x' }),
@@ -113,13 +109,10 @@ const CASES: Case[] = [
     const body = method === 'PATCH' ? undefined : 'x';
     return [
       session(method, 'a', 400, { headers: OTHER_VALUE, body }),
-      session(method, 'a:cart', 412, { headers: OTHER_VALUE, body, stored: 'x' }),
       session(method, 'a', 413, { body: 'x'.repeat(LARGE) }),
     ];
   }),
-  session('PUT', 'a:cart', 412, { headers: CREATE, body: 'x', stored: 'x' }),
   session('PATCH', 'present', 204, { stored: 'x' }),
-  session('PATCH', 'a:cart', 204, { stored: 'x' }),
   session('PATCH', 'absent', 404),
   session('PATCH', 'a', 415, { body: 'x' }),
   session('PATCH', 'a', 400, { headers: { 'Kask-TTL': 'ever' } }),
@@ -148,7 +141,6 @@ let document: OpenapiDocument;
 beforeAll(async () => {
   const namespaces = {
     locks: { keys: ['*:lock'], write_bytes_per_second: 1 },
-    carts: { keys: ['*:cart'], table: 'carts', atomic: true },
   };
   const plain = { storage: 'embedded', max_value_bytes: LARGE - 1, log_level: 'debug', namespaces };
   const settings: [Service, Record<string, unknown>][] = [

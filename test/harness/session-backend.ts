@@ -28,7 +28,7 @@ function openEmbedded(): Promise<SessionBackend> {
 
 async function openCassandra(): Promise<SessionBackend> {
   const { hosts, port, datacenter } = sharedCassandra();
-  const keyspace = await uniqueKeyspace(['values', 'atomic']);
+  const keyspace = await uniqueKeyspace();
   const client = new Client({
     contactPoints: hosts.map((host) => `${host}:${port}`),
     localDataCenter: datacenter,

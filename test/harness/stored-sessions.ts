@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Settings } from '../../src/config/settings.js';
-import { ConcurrencyLimits } from '../../src/modules/storage/concurrency-limit.js';
+import { ConcurrencyLimit } from '../../src/modules/storage/concurrency-limit.js';
 import { EncryptionKeyFiles } from '../../src/modules/storage/encryption/encryption-keys.js';
 import { StoredSessions } from '../../src/modules/storage/moves/stored-sessions.js';
 import type { Row, SessionStore } from '../../src/modules/storage/session-store.js';
@@ -42,7 +42,7 @@ export class SessionProcesses {
     store: SessionStore,
     tables: readonly [string, string] = TABLES,
   ): Promise<SessionProcesses> {
-    const providers = [EncryptionKeyFiles, ConcurrencyLimits, ...storageMetrics];
+    const providers = [EncryptionKeyFiles, ConcurrencyLimit, ...storageMetrics];
     const module = await storageTestingModule({ providers }).compile();
     return new SessionProcesses(store, tables, module.get(EncryptionKeyFiles));
   }

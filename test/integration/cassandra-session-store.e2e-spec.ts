@@ -4,16 +4,13 @@ import { Settings } from '../../src/config/settings.js';
 import { CassandraSessionStore } from '../../src/modules/storage/cassandra/cassandra-session-store.js';
 import { cassandraModule } from '../harness/cassandra/cassandra-module.js';
 import { sharedCassandra, uniqueKeyspace } from '../harness/cassandra/shared-cluster.js';
-import { conditionalWritesContract } from '../contract/conditional-writes-contract.js';
-import { ENCRYPTED, MOVING, sessionsIn } from '../contract/encrypted-and-moving-sessions.js';
+import { MOVING, sessionsIn } from '../contract/encrypted-and-moving-sessions.js';
 import { type OpenStore, rowsContract, sessionStoreContract } from '../contract/session-store-contract.js';
 import { undecryptableRowsContract } from '../contract/undecryptable-rows-contract.js';
 
 rowsContract('Cassandra', open);
 sessionStoreContract('Cassandra', async () => sessionsIn(await open()));
-conditionalWritesContract('Cassandra', async () => sessionsIn(await open()));
 sessionStoreContract('Cassandra, during a move', async () => sessionsIn(await open(), MOVING));
-conditionalWritesContract('Cassandra, encrypted', async () => sessionsIn(await open(), ENCRYPTED));
 undecryptableRowsContract('Cassandra', open);
 
 async function open(): Promise<OpenStore> {

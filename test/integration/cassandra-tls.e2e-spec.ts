@@ -68,7 +68,11 @@ describe('a cluster with passwords, and certificates that carry names', () => {
       authentication: true,
       tls: () => certificates,
       yaml: {
-        ...(hasValueGuardrail && { column_value_size_fail_threshold: `${MAX_VALUE_BYTES}B` }),
+        ...(hasValueGuardrail && {
+          column_value_size_fail_threshold: `${MAX_VALUE_BYTES}B`,
+          maximum_timestamp_fail_threshold: '1h',
+        }),
+        user_timestamps_enabled: false,
         client_encryption_options: {
           enabled: true,
           optional: false,
@@ -97,6 +101,15 @@ describe('a cluster with passwords, and certificates that carry names', () => {
     expect((await write(service)).status).toBe(201);
     expect((await read(service)).body).toEqual(Buffer.from('Ada'));
     expect((await request(service.url('key')).delete('')).status).toBe(204);
+  });
+
+  // Guardrails apply only to roles that are not superusers, so this needs a cluster with passwords.
+  it('closes a key although guardrails forbid timestamps in the future', async () => {
+    const service = await start({ ...tls(), ...login('kask') });
+    await untilReady(service);
+    await request(service.url('closed')).delete('').set('Kask-Final', 'true').expect(204);
+    await request(service.url('closed')).put('').send('late').expect(201);
+    await request(service.url('closed')).get('').expect(404);
   });
 
   (hasValueGuardrail ? it : it.skip)(

@@ -134,20 +134,6 @@ describe('the page', () => {
     expect(others).toHaveLength(65_536 / 16);
   });
 
-  it('sends preconditions, and copies the last ETag into If-Match', async () => {
-    await fetch(kask.url('etag'), { method: 'PUT', body: 'x' });
-    await write({ Key: 'etag' });
-    await press('Read');
-    await tab.page.getByText('Conditions').click();
-    await tab.page.getByRole('button', { name: 'Put the last ETag into If-Match' }).click();
-    const etag = await tab.page.getByLabel('If-Match', { exact: true }).inputValue();
-    expect(etag).toMatch(/^"[\w-]{22}"$/);
-    await write({ 'If-Match': '', 'If-None-Match': etag });
-    expect(await press('Read')).toMatch(/^304 · Not modified/);
-    await write({ 'If-None-Match': '*' });
-    expect(await press('Store')).toMatch(/^400 · /);
-  });
-
   it('sends no request for a missing key, or for . and .., which browsers cannot request', async () => {
     await tab.page.getByRole('button', { name: 'Delete' }).click();
     expect(await tab.page.evaluate(`document.activeElement.matches('#key:invalid')`)).toBe(true);

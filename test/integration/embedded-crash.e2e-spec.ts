@@ -1,24 +1,53 @@
 import { EmbeddedStore, until } from '../harness/embedded-store.js';
-import { NAMESPACES, RacingClients } from '../linearizability/racing-clients.js';
+import type { KaskProcess } from '../harness/kask.js';
+import { send } from '../harness/send.js';
 
 const KILLS = 10;
+const CLIENTS = 12;
+const ABSENT = 'absent';
 
 describe('the embedded store', () => {
   const store = EmbeddedStore.forEachTest();
+  let acknowledged = 0;
+
+  /** Writes and deletes a session until the service dies. Returns its last acknowledged state, and that of the request in flight. */
+  async function change(url: string, state: string): Promise<string[]> {
+    for (;;) {
+      const body = Math.random() < 0.3 ? undefined : `${Math.random()} `.repeat(1 + Math.random() * 400);
+      const { status } = await send(url, { method: body ? 'PUT' : 'DELETE', body });
+      if (status === 0) return [state, body ?? ABSENT];
+      expect(status).toBe(body ? 201 : 204);
+      state = body ?? ABSENT;
+      acknowledged++;
+    }
+  }
+
+  async function stateOf(kask: KaskProcess, key: string): Promise<string> {
+    const { status, body } = await send(kask.url(key));
+    return status === 404 ? ABSENT : body.toString();
+  }
 
   it('loses no acknowledged write or delete when the service is killed with SIGKILL', async () => {
-    let kask = await store.start({ namespaces: NAMESPACES });
-    const services = [(key: string) => kask.url(key)];
-    const clients = [true, false, false, false].map((atomic) => new RacingClients({ services, atomic }));
+    let kask = await store.start();
+    let states = new Array<string>(CLIENTS).fill(ABSENT);
     for (let kills = 0; kills < KILLS; kills++) {
-      const goals = clients.map(({ calls }) => calls + 12 + Math.random() * 20);
-      await until(() => Promise.resolve(clients.every(({ calls }, i) => calls > goals[i]!)));
+      const goal = acknowledged + 50 + Math.random() * 100;
+      const clients = Promise.all(states.map((state, i) => change(kask.url(`key${i}`), state)));
+      await Promise.race([clients, until(() => Promise.resolve(acknowledged > goal))]);
       await kask.kill();
-      kask = await store.start({ namespaces: NAMESPACES });
-    }
-    for (const each of clients) {
-      expect(await each.stop()).toEqual([]);
-      expect(each.calls).toBeGreaterThan(100);
+      const allowed = await clients;
+      kask = await store.start();
+      states = await Promise.all(states.map((_, i) => stateOf(kask, `key${i}`)));
+      for (const [i, state] of states.entries()) expect(allowed[i]).toContain(state);
     }
   }, 300_000);
+
+  it('keeps a key closed after SIGKILL', async () => {
+    const killed = await store.start();
+    await send(killed.url('key'), { method: 'DELETE', headers: { 'kask-final': 'true' } });
+    await killed.kill();
+    const kask = await store.start();
+    await send(kask.url('key'), { method: 'PUT', body: 'late' });
+    expect(await stateOf(kask, 'key')).toBe(ABSENT);
+  });
 });

@@ -364,21 +364,6 @@ describe.each(['embedded', 'cassandra'] as const)('into the %s store', (store) =
       expect((await read(kask, nameOf(4))).value).toBe('written after the import');
     });
   });
-
-  it('writes only absent sessions in atomic namespaces', async () => {
-    const php = { keys: ['atomic:*'], table: 'atomic', atomic: true };
-    const settings = { ...backend.settings, namespaces: { php } };
-    await fill(20);
-    await serving(settings, async (kask) => {
-      await fetch(kask.url(`atomic:${SECRET}1`), { method: 'PUT', body: 'newer' });
-    });
-    const args = ['--strip', 'PHPREDIS_SESSION:', '--add', 'atomic:'];
-    expect(await run(settings, args)).toMatchObject({ status: 0, counts: { imported: 20 } });
-    await serving(settings, async (kask) => {
-      expect((await read(kask, `atomic:${SECRET}1`)).value).toBe('newer');
-      expect((await read(kask, `atomic:${SECRET}2`)).value).toBe('value 2');
-    });
-  });
 });
 
 describe('sessions of MediaWiki', () => {

@@ -217,26 +217,3 @@ it.each(Object.entries(RECIPES))('keeps logins and logouts at each step of "%s"'
   await finish([switchedBack, old], 10);
   expect(await users.kindsFoundBy(finished)).toEqual(stays);
 });
-
-describe('an atomic namespace, while encryption is turned on', () => {
-  const carts = (more = '') =>
-    `namespaces: { carts: { keys: ['cart:*'], table: sessions2.values, atomic: true${more} } }`;
-  const moving = (more?: string) => `${settingsOf('Encryption on')}\n${carts(more)}`;
-
-  it('refuses writes, renewals and deletes, before and after until', async () => {
-    const old = await startService(carts());
-    await old.put('/v1/cart:1').send('one').expect(201);
-    for (const until of [SOON, PAST]) {
-      const service = await startService(moving(), until);
-      await service.put('/v1/cart:1').send('two').expect(503);
-      await service.patch('/v1/cart:1').expect(503);
-      await service.delete('/v1/cart:1').expect(503);
-      await service.get('/v1/cart:1').expect(200, Buffer.from('one'));
-    }
-  });
-
-  it('stays out of the move with its present key_file', async () => {
-    const pair = [await startService(carts()), await startService(moving(', key_file: none'), PAST)] as const;
-    await new Users(['/v1/cart:']).use('after until', pair);
-  });
-});

@@ -17,10 +17,9 @@ beforeAll(async () => {
     // The node refuses requests that have waited for 100 ms, and executes one at a time.
     yaml: { native_transport_timeout: '100ms', native_transport_max_threads: 1 },
   });
-  await cluster.createSessionTables('sessions', ['values', 'atomic']);
+  await cluster.createSessionTables('sessions');
   kask = await KaskProcess.start({
     cassandra: { hosts: cluster.contactPoints, keyspace: 'sessions', local_dc: 'eqiad' },
-    namespaces: { atomic: { keys: ['atomic:*'], table: 'atomic', atomic: true } },
   });
 });
 
@@ -30,7 +29,7 @@ afterAll(async () => {
 });
 
 it('no request gets the answer to another one while Cassandra refuses some', async () => {
-  const urls = Array.from({ length: SESSIONS }, (_, i) => kask.url(`atomic:${i}`));
+  const urls = Array.from({ length: SESSIONS }, (_, i) => kask.url(`session:${i}`));
   const stored = new Set(urls.filter((_, i) => i % 2 === 0));
   for (const url of stored)
     await eventually(async () => expect((await send(url, { method: 'PUT', body: 'Ada' })).status).toBe(201));

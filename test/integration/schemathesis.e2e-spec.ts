@@ -17,7 +17,6 @@ const EXAMPLES = 100;
 
 const SETTINGS = {
   storage: 'embedded',
-  namespaces: { all: { keys: ['*'], table: 'all', atomic: true } },
 };
 
 let schemathesis: string;

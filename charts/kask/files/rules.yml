@@ -26,7 +26,7 @@ groups:
       - record: datacenter:kask_reads:rate5m
         expr: |
           sum by (job, kubernetes_namespace, datacenter) (
-            rate(http_request_duration_seconds_count{job="kask", method=~"GET|HEAD", code=~"200|304|404"}[5m])
+            rate(http_request_duration_seconds_count{job="kask", method=~"GET|HEAD", code=~"200|404"}[5m])
           )
       # There is no 20 ms bucket, because the buckets are those of the Go service. The rule assumes that two thirds of the reads
       # between 10 and 25 ms take at most 20 ms. Usually more do, so the rule overestimates the slow reads.
@@ -34,10 +34,10 @@ groups:
         expr: |
           datacenter:kask_reads:rate5m{job="kask"} - (
             sum by (job, kubernetes_namespace, datacenter) (
-              rate(http_request_duration_seconds_bucket{job="kask", method=~"GET|HEAD", code=~"200|304|404", le="0.01"}[5m])
+              rate(http_request_duration_seconds_bucket{job="kask", method=~"GET|HEAD", code=~"200|404", le="0.01"}[5m])
             )
             + 2 * sum by (job, kubernetes_namespace, datacenter) (
-              rate(http_request_duration_seconds_bucket{job="kask", method=~"GET|HEAD", code=~"200|304|404", le="0.025"}[5m])
+              rate(http_request_duration_seconds_bucket{job="kask", method=~"GET|HEAD", code=~"200|404", le="0.025"}[5m])
             )
           ) / 3
 

@@ -3,7 +3,7 @@ import { storageTestingModule } from '../../../test/harness/storage-module.js';
 import { NamespaceSettings } from '../../config/namespace-settings.js';
 import { Settings } from '../../config/settings.js';
 import { EmbeddedSessionStore } from '../storage/embedded/embedded-session-store.js';
-import { OK, type Row, SessionStore, UNMET, type WriteResult } from '../storage/session-store.js';
+import { type Row, SessionStore } from '../storage/session-store.js';
 import { StorageModule } from '../storage/storage.module.js';
 import { type Namespace, Namespaces } from './namespaces.js';
 import { NamespacesModule } from './namespaces.module.js';
@@ -27,10 +27,8 @@ async function namespacesWith(
 const operations = (): Promise<string> => register.getSingleMetricAsString('kask_namespace_operations_total');
 const budgetUsed = () => register.getSingleMetricAsString('kask_namespace_budget_used_bytes_total');
 
-it.each<[string, () => Promise<WriteResult>]>([
-  ['fails', () => Promise.reject(new Error('the storage is unavailable'))],
-  ['does not meet its condition', () => Promise.resolve(UNMET)],
-])('a write that %s does not use the budget', async (_, set) => {
+it('a write that fails does not use the budget', async () => {
+  const set = () => Promise.reject(new Error('the storage is unavailable'));
   const [namespace] = await namespacesWith({ write_bytes_per_second: 10 }, { set });
   for (let i = 0; i < 3; i++)
     await namespace.set('one', Buffer.alloc(100), { ttlSeconds: 1 }).catch(() => undefined);
@@ -41,7 +39,7 @@ it.each([
   ['long keys', 'k'.repeat(919), 1],
   ['short keys', 'k'.repeat(19), 10],
 ])('the budget counts the key and the row of a write: %s', async (_, key, allowed) => {
-  const set = jest.fn(() => Promise.resolve(OK));
+  const set = jest.fn(() => Promise.resolve());
   const [namespace] = await namespacesWith({ write_bytes_per_second: 100 }, { set });
   const now = jest.spyOn(performance, 'now').mockReturnValue(performance.now());
   for (let i = 0; i < 20; i++)
@@ -53,7 +51,7 @@ it.each([
 
 it('the budget counts the key and the row of a renewal', async () => {
   const session = { value: Buffer.from('x'), ttlSeconds: 1 };
-  const renew = () => Promise.resolve({ ...OK, session });
+  const renew = () => Promise.resolve(session);
   const [namespace] = await namespacesWith({ write_bytes_per_second: 1 }, { renew });
   await namespace.renew('k'.repeat(919), { ttlSeconds: 1 });
   await expect(namespace.renew('one', { ttlSeconds: 1 })).rejects.toMatchObject({ problem: 'over_budget' });
@@ -61,10 +59,7 @@ it('the budget counts the key and the row of a renewal', async () => {
 });
 
 it('a renewal that the budget refuses is not counted as a write', async () => {
-  const [namespace] = await namespacesWith(
-    { write_bytes_per_second: 10 },
-    { set: () => Promise.resolve(OK) },
-  );
+  const [namespace] = await namespacesWith({ write_bytes_per_second: 10 }, { set: () => Promise.resolve() });
   await namespace.set('one', Buffer.alloc(1_000), { ttlSeconds: 1 });
   await expect(namespace.renew('one', { ttlSeconds: 1 })).rejects.toMatchObject({ problem: 'over_budget' });
   expect(await operations()).toContain('{namespace="one",operation="set",result="over_budget"} 0');
@@ -76,12 +71,12 @@ it('a namespace with max_concurrent refuses further reads, but no deletes and no
     { max_concurrent: 1 },
     {
       get: ({ key }: Row) => (key === 'one' ? new Promise(() => undefined) : Promise.resolve(undefined)),
-      delete: () => Promise.resolve(OK),
+      delete: () => Promise.resolve('ok'),
     },
   );
   for (let i = 0; i < 17; i++) busy.get('one', {}).catch(() => undefined);
   await expect(busy.get('one', {})).rejects.toMatchObject({ problem: 'over_budget' });
-  expect(await busy.delete('one', {})).toEqual(OK);
+  expect(await busy.delete('one', {})).toEqual('ok');
   expect(await other.get('two', {})).toBeUndefined();
   expect(await operations()).toContain('{namespace="one",operation="get",result="over_budget"} 1\n');
   expect(await operations()).toContain('{namespace="two",operation="get",result="over_budget"} 0');

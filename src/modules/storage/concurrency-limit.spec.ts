@@ -1,6 +1,9 @@
+import { Settings } from '../../config/settings.js';
 import { ConcurrencyLimit } from './concurrency-limit.js';
+import { storageTimeoutMs } from './storage-timeout.js';
 
-const TIMEOUT_MS = 2_500;
+const SETTINGS = new Settings();
+const TIMEOUT_MS = storageTimeoutMs(SETTINGS);
 
 describe('ConcurrencyLimit', () => {
   let now: number;
@@ -16,7 +19,7 @@ describe('ConcurrencyLimit', () => {
   beforeEach(() => {
     now = 0;
     jest.spyOn(performance, 'now').mockImplementation(() => now);
-    limit = new ConcurrencyLimit(TIMEOUT_MS);
+    limit = new ConcurrencyLimit(SETTINGS);
     limits = [limit];
     rejected = 0;
     queue = [];
@@ -99,7 +102,7 @@ describe('ConcurrencyLimit', () => {
   });
 
   it.each([135, 330])('lets eight processes share a capacity of 100/s at a demand of %d/s', (demand) => {
-    limits = Array.from({ length: 8 }, () => new ConcurrencyLimit(TIMEOUT_MS));
+    limits = Array.from({ length: 8 }, () => new ConcurrencyLimit(SETTINGS));
     load(40, { capacity: 100, demand, latencyMs: 10 });
     expect(load(120, { capacity: 100, demand, latencyMs: 10 })).toBeGreaterThan(90);
   });

@@ -2,13 +2,12 @@ import { register } from 'prom-client';
 import { storageTestingModule } from '../../../test/harness/storage-module.js';
 import { rowOf } from '../../../test/harness/stored-sessions.js';
 import { EmbeddedSessionStore } from './embedded/embedded-session-store.js';
-import { OK, type Row, SessionStore } from './session-store.js';
+import { type Row, SessionStore } from './session-store.js';
 import { StorageError } from './storage-error.js';
 import { StorageModule } from './storage.module.js';
 
 const VALUE = Buffer.from('a');
-const PLAIN = { ttlSeconds: 60 };
-const CONDITIONAL = { ttlSeconds: 60, condition: 'any' } as const;
+const MINUTE = { ttlSeconds: 60 };
 const REJECTED = { kind: 'unavailable' };
 const TIMEOUT_MS = 2_500;
 
@@ -21,7 +20,7 @@ describe('the SessionStore of StorageModule', () => {
         key === 'broken' ? Promise.reject(new StorageError('timeout', 'late')) : Promise.resolve(undefined),
       set: ({ key }: Row) =>
         key === 'broken' ? Promise.reject(new StorageError('timeout', 'late')) : new Promise(() => undefined),
-      delete: () => Promise.resolve(OK),
+      delete: () => Promise.resolve('ok'),
       countSessions: () => 0,
     };
     const module = await storageTestingModule({ imports: [StorageModule.register('embedded')] })
@@ -31,32 +30,25 @@ describe('the SessionStore of StorageModule', () => {
     store = module.get(SessionStore);
   });
 
-  it.each([
-    ['conditional writes', CONDITIONAL, PLAIN],
-    ['plain writes', PLAIN, CONDITIONAL],
-  ])('limits concurrent %s apart from the others, and not deletes', async (_, options, others) => {
-    for (let i = 0; i < 1_024; i++) void store.set(rowOf('key'), VALUE, options);
-    await expect(store.set(rowOf('key'), VALUE, options)).rejects.toMatchObject(REJECTED);
-    await expect(store.renew(rowOf('key'), options)).rejects.toMatchObject(REJECTED);
-    void store.set(rowOf('key'), VALUE, others);
-    expect(await store.delete(rowOf('key'), { condition: 'any' })).toBe(OK);
+  it('limits concurrent writes and renewals, and not deletes', async () => {
+    for (let i = 0; i < 1_024; i++) void store.set(rowOf('key'), VALUE, MINUTE);
+    await expect(store.set(rowOf('key'), VALUE, MINUTE)).rejects.toMatchObject(REJECTED);
+    await expect(store.renew(rowOf('key'), MINUTE)).rejects.toMatchObject(REJECTED);
+    expect(await store.delete(rowOf('key'))).toBe('ok');
     const counts = await register.getSingleMetricAsString('kask_storage_operations_total');
-    expect(counts).toContain(`{operation="${options === PLAIN ? 'set' : 'set_if'}",result="refused"} 1`);
+    expect(counts).toContain('{operation="set",result="refused"} 1');
     expect(await register.metrics()).not.toMatch(/duration_seconds_count\{operation="(set|touch).*"\} [1-9]/);
   });
 
-  it('lowers the limit after timeouts, except that of conditional writes', async () => {
+  it('lowers the limit after timeouts', async () => {
     let now = performance.now();
     const clock = jest.spyOn(performance, 'now').mockImplementation(() => now);
-    const writes = [PLAIN, CONDITIONAL].flatMap((options) =>
-      Array.from({ length: 20 }, () => store.set(rowOf('broken'), VALUE, options)),
-    );
+    const writes = Array.from({ length: 20 }, () => store.set(rowOf('broken'), VALUE, MINUTE));
     now += TIMEOUT_MS;
     await Promise.allSettled(writes);
     clock.mockRestore();
     const metrics = await register.metrics();
     expect(metrics).toContain('kask_storage_operations_limit 10\n');
-    expect(metrics).toContain('kask_storage_conditional_writes_limit 1024');
   });
 
   it('counts operations by result, and their durations', async () => {

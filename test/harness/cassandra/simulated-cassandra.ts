@@ -4,7 +4,6 @@ import { Settings } from '../../../src/config/settings.js';
 import type { CassandraService } from '../../../src/modules/storage/cassandra/cassandra.service.js';
 import type { CassandraProbe } from '../../../src/modules/storage/cassandra/cassandra-probe.js';
 import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session-store.js';
-import type { ConditionalWrites } from '../../../src/modules/storage/cassandra/conditional-writes.js';
 import { PendingDeletes } from '../../../src/modules/storage/cassandra/pending-deletes.js';
 import type { SessionRow, StatementRequest } from '../../../src/modules/storage/cassandra/statements.js';
 import { rowId } from '../../../src/modules/storage/session-store.js';
@@ -16,7 +15,6 @@ const TTL_SECONDS = 86_400;
 /** Keeps the write with the latest timestamp for each row, as Cassandra does. Of two with the same one, the delete wins. */
 export class SimulatedCassandra {
   readonly timeoutMs = 2_450;
-  isOnlyDatacenter = false;
   readonly defaultTable = TABLES[0];
   /** By `rowId`. */
   readonly rows = new Map<string, { value: Buffer | undefined; timestamp: number }>();
@@ -41,8 +39,8 @@ export class SimulatedCassandra {
     const service = this as unknown as CassandraService;
     const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
     const events = new Counter({ name: 'events', help: 'events', labelNames: ['event'], registers: [] });
-    const pendingDeletes = new PendingDeletes(service, new Settings(), events, logger);
-    const [conditionalWrites, probe] = [{} as ConditionalWrites, {} as CassandraProbe];
-    return new CassandraSessionStore(service, pendingDeletes, new Timestamps(), conditionalWrites, probe);
+    const timestamps = new Timestamps();
+    const pendingDeletes = new PendingDeletes(service, timestamps, new Settings(), events, logger);
+    return new CassandraSessionStore(service, pendingDeletes, timestamps, {} as CassandraProbe);
   }
 }

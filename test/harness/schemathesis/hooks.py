@@ -33,18 +33,8 @@ def bytes_of(context, response):
 
 @schemathesis.hook
 def filter_case(context, case):
-    """Of what schemathesis 4.32 does to headers: a number is no valid entity tag, and an unknown header is no fault."""
-    if "x-schemathesis-unknown-property" in case.headers:
-        return False
-    return not any(str(case.headers.get(name, "")).isdecimal() for name in ("If-Match", "If-None-Match"))
-
-
-@schemathesis.hook
-def map_case(context, case):
-    """The document says in words that the two never come together: OpenAPI has no way to."""
-    if "If-Match" in case.headers and "If-None-Match" in case.headers:
-        del case.headers["If-None-Match"]
-    return case
+    """An unknown header is no fault."""
+    return "x-schemathesis-unknown-property" not in case.headers
 
 
 @schemathesis.hook

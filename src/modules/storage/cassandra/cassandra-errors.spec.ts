@@ -42,9 +42,9 @@ describe('an error of the cluster has a reason', () => {
       'a forbidden consistency level',
       response(
         code.invalid,
-        'Guardrail read_consistency_levels violated: Provided values [SERIAL] are not allowed',
+        'Guardrail read_consistency_levels violated: Provided values [LOCAL_QUORUM] are not allowed',
       ),
-      'Cassandra does not allow the consistency level SERIAL',
+      'Cassandra does not allow the consistency level LOCAL_QUORUM',
     ],
     [
       'a TTL past 2038',

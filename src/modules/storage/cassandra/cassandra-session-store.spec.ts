@@ -1,27 +1,11 @@
 import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
 import { rowOf } from '../../../../test/harness/stored-sessions.js';
-import { OK, PENDING, rowId } from '../session-store.js';
+import { rowId } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
-import type { CassandraService } from './cassandra.service.js';
 
 const KEY = 'enwiki:MWSession:locked:lock';
 const DAY = { ttlSeconds: 86_400 };
 const VALUE = Buffer.from('value');
-
-describe('CassandraSessionStore.replace', () => {
-  it('wins over 49 renewals that it has not seen', async () => {
-    const cassandra = new SimulatedCassandra();
-    const [store, other] = [cassandra.openStore(), cassandra.openStore()];
-    await other.set(rowOf(KEY), Buffer.from('old'), DAY);
-    cassandra.beforeEach = async ({ statement }) => {
-      if (statement !== 'set') return;
-      cassandra.beforeEach = () => undefined;
-      for (let i = 0; i < 49; i++) await other.renew(rowOf(KEY), DAY);
-    };
-    await store.replace(rowOf(KEY), VALUE, DAY);
-    expect((await store.get(rowOf(KEY)))?.value).toEqual(VALUE);
-  });
-});
 
 describe('CassandraSessionStore.delete', () => {
   let cassandra: SimulatedCassandra;
@@ -86,79 +70,52 @@ describe('CassandraSessionStore.delete', () => {
     },
   );
 
-  it('wins over 1,000 replacements that it has not seen, although its clock is behind', async () => {
-    const [store, other] = [cassandra.openStore(), cassandra.openStore()];
+  it('wins over a write of the local datacenter from a clock that is far ahead', async () => {
+    const store = cassandra.openStore();
     cassandra.rows.set(rowId(rowOf(KEY)), { value: VALUE, timestamp: (Date.now() + 30_000) * 1_000 });
-    cassandra.beforeEach = async ({ statement }) => {
-      if (statement !== 'delete') return;
-      cassandra.beforeEach = () => undefined;
-      for (let i = 0; i < 1_000; i++) expect(await other.replace(rowOf(KEY), VALUE, DAY)).toBe(OK);
-    };
-    expect(await store.delete(rowOf(KEY))).toBe(OK);
+    expect(await store.delete(rowOf(KEY))).toBe('ok');
     expect(await store.get(rowOf(KEY))).toBeUndefined();
   });
 
-  it('wins over a replacement that arrives later, from a process whose clock is ahead', async () => {
+  it('deletes but fails if the write time cannot be read', async () => {
     const store = cassandra.openStore();
     await store.set(rowOf(KEY), VALUE, DAY);
-    clockOffsetMs = 30_000;
-    const other = cassandra.openStore();
-    cassandra.beforeEach = async ({ statement }) => {
-      if (statement !== 'set') return;
-      cassandra.beforeEach = () => undefined;
-      await store.delete(rowOf(KEY));
-    };
-    await other.replace(rowOf(KEY), VALUE, DAY);
-    expect(await store.get(rowOf(KEY))).toBeUndefined();
-  });
-
-  it.each([true, false])(
-    'deletes but fails if the write time cannot be read; one datacenter: %s',
-    async (isOnly) => {
-      cassandra.isOnlyDatacenter = isOnly;
-      const store = cassandra.openStore();
-      await store.set(rowOf(KEY), VALUE, DAY);
-      cassandra.beforeEach = ({ statement }) => {
-        if (statement.startsWith('get')) throw new StorageError('timeout', 'late');
-      };
-      await expect(store.delete(rowOf(KEY))).rejects.toMatchObject({ kind: 'timeout' });
-      cassandra.beforeEach = () => undefined;
-      expect(await store.get(rowOf(KEY))).toBeUndefined();
-    },
-  );
-
-  it('is pending if only the local write time can be read, and then waits less for the other datacenter', async () => {
-    const store = cassandra.openStore();
-    cassandra.rows.set(rowId(rowOf(KEY)), { value: VALUE, timestamp: (Date.now() + 30_000) * 1_000 });
     cassandra.beforeEach = ({ statement }) => {
-      if (statement === 'getWriteTimeEverywhere') throw new StorageError('timeout', 'late');
+      if (statement.startsWith('get')) throw new StorageError('timeout', 'late');
     };
-    jest.spyOn(performance, 'now').mockReturnValue(0);
-    const run = jest.spyOn(cassandra as unknown as CassandraService, 'run');
-    for (const key of [KEY, 'other']) expect(await store.delete(rowOf(key))).toBe(PENDING);
-    const reads = run.mock.calls.filter(([{ statement }]) => statement === 'getWriteTimeEverywhere');
-    expect(reads.map(([, limits]) => limits?.deadline)).toEqual([980, 300]);
+    await expect(store.delete(rowOf(KEY))).rejects.toMatchObject({ kind: 'timeout' });
+    cassandra.beforeEach = () => undefined;
     expect(await store.get(rowOf(KEY))).toBeUndefined();
   });
 
-  it('wins over a write from a clock that is ahead, which only the other datacenter has', async () => {
-    cassandra.rows.set(rowId(rowOf(KEY)), { value: VALUE, timestamp: (Date.now() + 30_000) * 1_000 });
-    const run = cassandra.run.bind(cassandra);
-    jest
-      .spyOn(cassandra, 'run')
-      .mockImplementation(async (request) =>
-        request.statement === 'getWriteTime' ? undefined : run(request),
-      );
-    const store = cassandra.openStore();
-    expect(await store.delete(rowOf(KEY))).toBe(OK);
-    expect(await store.get(rowOf(KEY))).toBeUndefined();
-  });
-
-  it('reads only at LOCAL_QUORUM if there is no other datacenter', async () => {
-    cassandra.isOnlyDatacenter = true;
+  it.each([
+    [false, ['getWriteTime', 'delete']],
+    [true, ['delete']],
+  ])('with isFinal %s, executes %j', async (isFinal, statements) => {
     const run = jest.spyOn(cassandra, 'run');
-    expect(await cassandra.openStore().delete(rowOf(KEY))).toBe(OK);
-    expect(run.mock.calls.map(([{ statement }]) => statement)).toEqual(['getWriteTime', 'delete']);
+    expect(await cassandra.openStore().delete(rowOf(KEY), { isFinal })).toBe('ok');
+    expect(run.mock.calls.map(([{ statement }]) => statement)).toEqual(statements);
+  });
+
+  it('closes the key for three hours if its clock is 59 minutes behind and that of the writer as far ahead, and then frees it', async () => {
+    const writeAt = async (minutes: number): Promise<Buffer | undefined> => {
+      clockOffsetMs = minutes * 60_000;
+      const writer = cassandra.openStore();
+      await writer.set(rowOf(KEY), VALUE, DAY);
+      return (await writer.get(rowOf(KEY)))?.value;
+    };
+    await writeAt(59);
+    clockOffsetMs = -59 * 60_000;
+    await cassandra.openStore().delete(rowOf(KEY), { isFinal: true });
+    expect(await writeAt(180 + 59)).toBeUndefined();
+    expect(await writeAt(300)).toEqual(VALUE);
+  });
+
+  it('does not put later writes of the process into the future by closing a key', async () => {
+    const store = cassandra.openStore();
+    await store.delete(rowOf('other'), { isFinal: true });
+    await store.set(rowOf(KEY), VALUE, DAY);
+    expect(cassandra.rows.get(rowId(rowOf(KEY)))?.timestamp).toBeLessThan((Date.now() + 1_000) * 1_000);
   });
 
   it.each([KEY, 'other'])('is pending if the delete of one row is: %s', async (pending) => {
@@ -168,12 +125,11 @@ describe('CassandraSessionStore.delete', () => {
       if (statement === 'delete' && row.key === pending)
         throw new StorageError('unavailable', 'the other datacenter is down');
     };
-    expect(await store.delete(rowOf(KEY), { alsoDelete: [rowOf('other')] })).toBe(PENDING);
+    expect(await store.delete(rowOf(KEY), { alsoDelete: [rowOf('other')] })).toBe('pending');
     for (const key of [KEY, 'other']) expect(await store.get(rowOf(key))).toBeUndefined();
     // A write does not wait for other datacenters, so their deletes do not matter to it.
     await store.set(rowOf('other'), Buffer.from('value'), DAY);
-    expect(await store.set(rowOf(KEY), Buffer.from('value'), { ...DAY, alsoDelete: [rowOf('other')] })).toBe(
-      OK,
-    );
+    await store.set(rowOf(KEY), Buffer.from('value'), { ...DAY, alsoDelete: [rowOf('other')] });
+    expect(await store.get(rowOf('other'))).toBeUndefined();
   });
 });

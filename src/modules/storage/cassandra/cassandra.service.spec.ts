@@ -14,7 +14,6 @@ import { eventually } from '../../../../test/harness/cassandra/poll.js';
 import { rows, sessionRows, string, TYPE, VOID } from '../../../../test/harness/cassandra/results.js';
 import { CertificateAuthority } from '../../../../test/harness/certificates.js';
 import { CassandraSettings } from '../../../config/cassandra-settings.js';
-import { NamespaceSettings } from '../../../config/namespace-settings.js';
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { CassandraProbe } from './cassandra-probe.js';
@@ -76,12 +75,6 @@ it('prepares the statements before the first request, and opens one connection',
   expect([prepares(), node.connections.length]).toEqual([5, 1]);
 });
 
-it('prepares the conditional statements too, if a namespace is atomic', async () => {
-  const locks = Object.assign(new NamespaceSettings(), { keys: ['lock:*'], atomic: true });
-  await start({}, { namespaces: { locks } });
-  expect(node.messages.filter(({ opcode }) => opcode === OPCODE.prepare)).toHaveLength(10);
-});
-
 it('serves without waiting for a node that hangs while it connects', async () => {
   const peers = await Promise.all(
     ['127.0.0.2', '127.0.0.3'].map((address) => MisbehavingNode.start({ address, port: node.port })),
@@ -107,10 +100,7 @@ it('leaves the driver no contact points, from which it would connect again by it
 describe('the answer to another request', () => {
   const { text, blob, int, bigint } = TYPE;
   const time = Buffer.alloc(8);
-  const limits = () => ({ deadline: performance.now() + 20_000 });
   const run = (statement: 'getWritten' | 'getWriteTime') => () => cassandra.run({ statement, row });
-  const runConditional = (statement: 'getSerial' | 'deleteIfEqual') => () =>
-    cassandra.runConditional({ statement, row, values: [KEY] }, limits());
 
   it.each<[string, () => Promise<unknown>, Buffer]>([
     ['another key for a read', read, sessionRows(OTHER_KEY, VALUE)],
@@ -124,11 +114,9 @@ describe('the answer to another request', () => {
       run('getWriteTime'),
       rows({ key: text, written: bigint }, [[OTHER_KEY, time]]),
     ],
-    ['another key for a serial read', runConditional('getSerial'), sessionRows(OTHER_KEY, VALUE)],
     ['a write time for a read', read, rows({ key: text, written: bigint }, [[KEY, time]])],
     ['no result for a read', read, VOID],
     ['a result for a write', write, sessionRows(KEY, undefined)],
-    ['a session for a transaction', runConditional('deleteIfEqual'), sessionRows(OTHER_KEY, VALUE)],
   ])('is refused, and its connection replaced: %s', async (_, request, answer) => {
     await start();
     const connection = node.lastConnection;

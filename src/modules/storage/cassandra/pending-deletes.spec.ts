@@ -2,10 +2,9 @@ import { register } from 'prom-client';
 import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { rowOf } from '../../../../test/harness/stored-sessions.js';
 import { Settings } from '../../../config/settings.js';
-import { OK, PENDING } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService, type RunOptions } from './cassandra.service.js';
-import { PendingDeletes } from './pending-deletes.js';
+import { FINAL, PendingDeletes } from './pending-deletes.js';
 import type { StatementName, StatementRequest } from './statements.js';
 
 const KEY = 'enwiki:MWSession:secret';
@@ -61,10 +60,10 @@ describe('PendingDeletes', () => {
   });
 
   /** Resolves with the outcome or the error. */
-  async function remove(key = KEY): Promise<unknown> {
+  async function remove(key = KEY, timestamp = performance.now()): Promise<unknown> {
     const now = performance.now();
     const result = deletes
-      .delete(rowOf(key), { timestamp: now, deadline: now + TIMEOUT_MS })
+      .delete(rowOf(key), { timestamp, deadline: now + TIMEOUT_MS })
       .catch((error: unknown) => error);
     await jest.advanceTimersByTimeAsync(0);
     return result;
@@ -88,14 +87,14 @@ describe('PendingDeletes', () => {
   describe('delete', () => {
     it('resolves when every datacenter acknowledges it, with four fifths of the time for that', async () => {
       answers = {};
-      expect(await remove()).toBe(OK);
+      expect(await remove()).toBe('ok');
       expect(attempts).toMatchObject([{ statement: 'delete', timeoutMs: 2_000 }]);
       expect([await metric('kask_pending_deletes'), logs]).toEqual([0, []]);
     });
 
     const unavailable = { kind: 'unavailable' };
-    it.each<[string, typeof answers, string[], object]>([
-      ['is pending without another datacenter', {}, ['deleteLocally'], PENDING],
+    it.each<[string, typeof answers, string[], object | string]>([
+      ['is pending without another datacenter', {}, ['deleteLocally'], 'pending'],
       [
         'fails without a local quorum, and reaches a replica',
         { deleteLocally: refuse },
@@ -111,9 +110,9 @@ describe('PendingDeletes', () => {
       ['fails without an answer', { deleteLocally: late }, ['deleteLocally'], { kind: 'timeout' }],
     ])('%s; it is repeated with the same timestamp', async (_, further, local, result) => {
       answers = { delete: refuse, ...further };
-      expect(await remove()).toMatchObject(result);
+      expect({ result: await remove() }).toMatchObject({ result });
       await jest.advanceTimersByTimeAsync(1_000);
-      const repeated = result === PENDING ? [] : local;
+      const repeated = result === 'pending' ? [] : local;
       expect(statements().slice(0, 1 + local.length)).toEqual(['delete', ...local]);
       expect(
         statements()
@@ -127,7 +126,7 @@ describe('PendingDeletes', () => {
       answers = { delete: hang };
       const result = remove();
       await jest.advanceTimersByTimeAsync(2_000);
-      expect(await result).toBe(PENDING);
+      expect(await result).toBe('pending');
       expect(attempts[1]).toMatchObject({ statement: 'deleteLocally', timeoutMs: 500 });
     });
 
@@ -227,6 +226,29 @@ describe('PendingDeletes', () => {
       await remove();
       expect(await metric('kask_pending_deletes_total')).toEqual({ remembered: 1, done: 1, dropped: 0 });
       expect(jest.getTimerCount()).toBe(0);
+    });
+
+    it('is stamped anew at each repeat if it is final', async () => {
+      await remove(KEY, FINAL);
+      await jest.advanceTimersByTimeAsync(60_000);
+      expect(attempts.at(-1)).toMatchObject({
+        statement: 'delete',
+        timestamp: (Date.now() + 5 * 3_600_000) * 1_000,
+      });
+    });
+
+    it.each([
+      ['fails', refuse],
+      ['succeeds', succeed],
+    ])('stays final if a later plain delete %s', async (_, answer) => {
+      await remove(KEY, FINAL);
+      answers = { delete: answer };
+      await remove();
+      attempts = [];
+      answers = {};
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(attempts[0]?.timestamp).toBeGreaterThan((Date.now() + 3 * 3_600_000) * 1_000);
+      expect(await metric('kask_pending_deletes')).toBe(0);
     });
 
     it('stays if a later delete fails while it is repeated', async () => {

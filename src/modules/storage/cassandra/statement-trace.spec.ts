@@ -27,25 +27,19 @@ describe('the span of a statement', () => {
     new StatementTrace(request, statements[name], 'kask.values');
 
   it.each([
-    ['get', 'SELECT', 'local_quorum', undefined],
-    ['getWritten', 'SELECT', 'local_quorum', undefined],
-    ['set', 'INSERT', 'local_quorum', undefined],
-    ['delete', 'DELETE', 'each_quorum', undefined],
-    ['deleteLocally', 'DELETE', 'local_quorum', undefined],
-    ['deleteAtOne', 'DELETE', 'one', undefined],
-    ['getSerial', 'SELECT', 'serial', undefined],
-    ['updateIfEqual', 'UPDATE', 'each_quorum', 'serial'],
-    ['updateIfNotEqual', 'UPDATE', 'each_quorum', 'serial'],
-    ['deleteIfEqual', 'DELETE', 'each_quorum', 'serial'],
-    ['deleteIfNotEqual', 'DELETE', 'each_quorum', 'serial'],
-  ] as const)('has the verb and the consistency levels of %s', (name, verb, level, serialLevel) => {
+    ['get', 'SELECT', 'local_quorum'],
+    ['getWritten', 'SELECT', 'local_quorum'],
+    ['set', 'INSERT', 'local_quorum'],
+    ['delete', 'DELETE', 'each_quorum'],
+    ['deleteLocally', 'DELETE', 'local_quorum'],
+    ['deleteAtOne', 'DELETE', 'one'],
+  ] as const)('has the verb and the consistency level of %s', (name, verb, level) => {
     begin(name).end();
     expect(spans[0]?.name).toBe(`${verb} kask.values`);
     expect(spans[0]?.attributes).toMatchObject({
       'db.operation.name': verb,
       'cassandra.consistency.level': level,
     });
-    expect(spans[0]?.attributes['kask.serial_consistency_level']).toBe(serialLevel);
   });
 
   it('has the node that answered, and an event for each further node', () => {

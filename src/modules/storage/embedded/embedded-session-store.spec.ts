@@ -6,7 +6,6 @@ import { register } from 'prom-client';
 import { eventually } from '../../../../test/harness/cassandra/poll.js';
 import { openEmbeddedStore } from '../../../../test/harness/storage-module.js';
 import { rowOf } from '../../../../test/harness/stored-sessions.js';
-import { OK } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
 import type { EmbeddedSessionStore } from './embedded-session-store.js';
 import { type Environment, openEnvironment } from './environment.js';
@@ -73,6 +72,21 @@ describe('EmbeddedSessionStore', () => {
     await expect(store.set(rowOf('key'), VALUE, DAY)).rejects.toThrow(StorageError);
     await expect(store.probe()).rejects.toThrow(StorageError);
     store = await openEmbeddedStore(directory);
+  });
+
+  it('frees a closed key after five hours, and does not count it as a session', async () => {
+    const { now } = Date;
+    const writeAfter = async (minutes: number): Promise<Buffer | undefined> => {
+      jest.spyOn(Date, 'now').mockImplementation(() => now() + minutes * 60_000);
+      await store.set(rowOf('key'), VALUE, DAY);
+      return (await store.get(rowOf('key')))?.value;
+    };
+    await store.delete(rowOf('key'), { isFinal: true });
+    expect(await writeAfter(295)).toBeUndefined();
+    expect(await metric('kask_embedded_sessions')).toBe(0);
+    expect(await writeAfter(301)).toEqual(VALUE);
+    await eventually(async () => expect(await metric('kask_embedded_expired_total')).toBe(1), 10_000);
+    expect(await rows()).toEqual({ sessions: ['key'], expiries: 1 });
   });
 
   describe('the expiry index', () => {
@@ -146,7 +160,17 @@ describe('EmbeddedSessionStore', () => {
       ]);
       expect(both.map(({ status }) => status)).toEqual(['fulfilled', 'rejected']);
       disk(20, 80);
-      expect(await store.set(rowOf('b'), large, DAY)).toBe(OK);
+      await expect(store.set(rowOf('b'), large, DAY)).resolves.toBeUndefined();
+    });
+
+    it('closes the key of a session, but keeps the reserve from keys without one', async () => {
+      await store.set(rowOf('key'), VALUE, DAY);
+      disk(10);
+      await expect(store.delete(rowOf('absent'), { isFinal: true })).rejects.toMatchObject(DISK_FULL);
+      for (let i = 0; i < 2; i++) expect(await store.delete(rowOf('key'), { isFinal: true })).toBe('ok');
+      disk(1_000);
+      await store.set(rowOf('key'), VALUE, DAY);
+      expect(await store.get(rowOf('key'))).toBeUndefined();
     });
 
     it('deletes as long as any space is left, and reuses the space of deleted sessions', async () => {
@@ -157,7 +181,7 @@ describe('EmbeddedSessionStore', () => {
       await expect(store.set(rowOf('key'), Buffer.alloc(MEBIBYTE), DAY)).rejects.toMatchObject(DISK_FULL);
       await store.delete(rowOf('large'));
       await expect(store.set(rowOf('key'), Buffer.alloc(3 * MEBIBYTE), DAY)).rejects.toMatchObject(DISK_FULL);
-      expect(await store.set(rowOf('key'), Buffer.alloc(MEBIBYTE), DAY)).toBe(OK);
+      await expect(store.set(rowOf('key'), Buffer.alloc(MEBIBYTE), DAY)).resolves.toBeUndefined();
     });
   });
 

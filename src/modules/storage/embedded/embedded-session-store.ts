@@ -91,7 +91,8 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
     const rows = [...alsoDelete, row];
     return this.write((batch) => {
       // A closed key takes the place of its session. Without one, it needs new space, and must not use up that for logouts.
-      if (isFinal && !rows.some((each) => batch.get(rowKey(each)))) batch.space.reserveForValue(0);
+      const hasRecord = (each: Row) => batch.get(rowKey(each)) ?? batch.get(closedKey(each));
+      if (isFinal && !rows.some(hasRecord)) batch.space.reserveForValue(0);
       batch.space.reserveForDeletes(isFinal ? 2 * rows.length : rows.length);
       for (const each of rows) {
         batch.delete(rowKey(each));

@@ -107,22 +107,11 @@ describe('StoredSessions', () => {
     it('moves a session when it is renewed after `until`', async () => {
       const { previous, ...place } = places;
       await set(open(previous!), 'old');
-      expect((await openEarly(places).renew(KEY, DAY)).session?.value.toString()).toBe('old');
+      expect((await openEarly(places).renew(KEY, DAY))?.value.toString()).toBe('old');
       expect(await get(open(previous!))).toBe('old');
       expect(await get(open(place))).toBeUndefined();
-      expect((await open(places).renew(KEY, DAY)).session?.value.toString()).toBe('old');
+      expect((await open(places).renew(KEY, DAY))?.value.toString()).toBe('old');
       expect(await get(open(place))).toBe('old');
-    });
-
-    it('moves a session when it is replaced after `until`, and shows all processes the last value', async () => {
-      const { previous, ...place } = places;
-      const [early, late] = [openEarly(places), open(places)];
-      await set(open(previous!), 'old');
-      for (const [i, writer] of [early, late, early, late].entries()) {
-        await writer.replace(KEY, Buffer.from(`${i}`), DAY);
-        for (const reader of [early, late]) expect(await get(reader)).toBe(`${i}`);
-        expect(await get(open(place))).toBe(i === 0 ? undefined : `${i}`);
-      }
     });
 
     it('keeps a write that happens during a renewal', async () => {
@@ -153,18 +142,29 @@ describe('StoredSessions', () => {
       expect(await get(late)).toBe('new');
     });
 
-    it('never undoes a delete by a renewal or a replacement', async () => {
+    it('never undoes a delete by a renewal', async () => {
       const [early, sessions] = [openEarly(places), open(places)];
       const before = open(places.previous!);
       cassandra.beforeEach = () => sleep(Math.random() * 5);
       const race = async (key: string): Promise<void> => {
         await set(before, 'one', key);
         const renew = () => sessions.renew(key, DAY);
-        const replace = (each: StoredSessions) => each.replace(key, Buffer.from('two'), DAY);
-        await Promise.all([renew(), replace(early), sessions.delete(key), replace(sessions), renew()]);
+        await Promise.all([renew(), early.renew(key, DAY), sessions.delete(key), renew()]);
         expect(await get(sessions, key)).toBeUndefined();
       };
       await Promise.all(Array.from({ length: 100 }, (_, i) => race(`${KEY}${i}`)));
+    });
+
+    it('closes a key for processes in every phase', async () => {
+      const { previous, ...place } = places;
+      const [before, early, late, after] = [open(previous!), openEarly(places), open(places), open(place)];
+      for (const [i, deleter] of [early, late].entries()) {
+        await deleter.delete(`${KEY}${i}`, { isFinal: true });
+        for (const writer of [before, early, late, after]) {
+          await set(writer, 'late', `${KEY}${i}`);
+          expect(storedRows()).toEqual([]);
+        }
+      }
     });
 
     it('rejects reads and deletes if one of the places is unavailable, and deletes in the other', async () => {
@@ -197,7 +197,7 @@ describe('StoredSessions', () => {
 
   it('encrypts a session with the new value key when it is renewed', async () => {
     await set(open(ENCRYPTED), 'one');
-    const { session } = await open({ keys: 'value b, value a, row a' }).renew(KEY, DAY);
+    const session = await open({ keys: 'value b, value a, row a' }).renew(KEY, DAY);
     expect(session?.value.toString()).toBe('one');
     expect(await get(open({ keys: 'value b, row a' }))).toBe('one');
   });

@@ -5,8 +5,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { openEmbeddedStore } from '../../../../test/harness/storage-module.js';
 import { type Places, SessionProcesses } from '../../../../test/harness/stored-sessions.js';
 import type { EmbeddedSessionStore } from '../embedded/embedded-session-store.js';
-import { MAGIC } from '../encryption/encryption-keys.js';
-import { type Condition, MISS, OK, PENDING, UNMET } from '../session-store.js';
 import type { StoredSessions } from './stored-sessions.js';
 
 const DAY = { ttlSeconds: 86_400 };
@@ -15,9 +13,7 @@ const KEY = 'enwiki:MWSession:alice';
 const ONE_ROW = { keys: 'value a, row a' };
 const ANNOUNCED = { keys: 'value a, row b', previous: { ...ONE_ROW, until: '9999-12-31' } };
 const ROTATED = { keys: 'value a, row b', previous: ONE_ROW };
-const WITH_PLAIN = { ...ONE_ROW, previous: {} };
 const [ONE, TWO] = [Buffer.from('one'), Buffer.from('two')] as const;
-const isOne: Condition = (value) => value.equals(ONE);
 
 describe('StoredSessions', () => {
   let directory: string;
@@ -98,66 +94,16 @@ describe('StoredSessions', () => {
     it('renews it there, or moves it', async () => {
       await open(ONE_ROW).set(KEY, ONE, MINUTE);
       const session = { value: ONE, ...DAY };
-      for (const keys of [ANNOUNCED, ROTATED])
-        expect(await open(keys).renew(KEY, DAY)).toEqual({ outcome: 'ok', session });
+      for (const keys of [ANNOUNCED, ROTATED]) expect(await open(keys).renew(KEY, DAY)).toEqual(session);
       passedMs = 61_000;
       expect(await valueIn(open(ROTATED))).toEqual(ONE);
-      expect(await open(ROTATED).renew('absent', DAY)).toBe(MISS);
-    });
-  });
-
-  describe('with a condition', () => {
-    it('compares decrypted values', async () => {
-      const store = open(ONE_ROW);
-      const ifOne = { condition: isOne, ...DAY };
-      expect(await store.set(KEY, TWO, ifOne)).toBe(UNMET);
-      expect(await store.set(KEY, ONE, { condition: 'absent', ...DAY })).toBe(OK);
-      expect(await store.renew(KEY, ifOne)).toEqual({ outcome: 'ok', session: { value: ONE, ...DAY } });
-      expect(await store.set(KEY, TWO, ifOne)).toBe(OK);
-      expect(await store.delete(KEY, ifOne)).toBe(UNMET);
-      expect(await valueIn(store)).toEqual(TWO);
-    });
-
-    it('rejects if the value cannot be decrypted, unless the condition does not need it', async () => {
-      await open(ONE_ROW).set(KEY, ONE, DAY);
-      const store = open({ keys: 'value b, row a' });
-      const error = { reason: 'unknown_key' };
-      await expect(store.set(KEY, TWO, { condition: isOne, ...DAY })).rejects.toMatchObject(error);
-      await expect(store.delete(KEY, { condition: isOne })).rejects.toMatchObject(error);
-      expect(await store.set(KEY, TWO, { condition: 'any', ...DAY })).toBe(OK);
-    });
-
-    it('accepts the value that has replaced one that could not be decrypted', async () => {
-      const store = open(ONE_ROW);
-      await store.set(KEY, ONE, DAY);
-      const set = inner.set.bind(inner);
-      const withUnknownKey = Buffer.concat([MAGIC, Buffer.alloc(40)]);
-      jest.spyOn(inner, 'set').mockImplementation((row, value, options) => {
-        (options.condition as (stored: Buffer) => boolean)(withUnknownKey);
-        return set(row, value, options);
-      });
-      expect(await store.set(KEY, TWO, { condition: isOne, ...DAY })).toBe(OK);
-    });
-
-    it.each([
-      ['a row secret is announced', ANNOUNCED],
-      ['row secrets are rotated', ROTATED],
-      ['sessions are also at a previous place', WITH_PLAIN],
-    ])('rejects while %s', async (_, places) => {
-      const store = open(places);
-      const options = { condition: 'any', ...DAY } as const;
-      for (const write of [
-        () => store.set(KEY, ONE, options),
-        () => store.renew(KEY, options),
-        () => store.delete(KEY, options),
-      ])
-        await expect(write()).rejects.toMatchObject({ kind: 'unavailable' });
+      expect(await open(ROTATED).renew('absent', DAY)).toBeUndefined();
     });
   });
 
   it('reports a pending delete even if the inner store needs all its time', async () => {
-    jest.spyOn(inner, 'delete').mockImplementation(() => sleep(2_460, PENDING));
-    expect(await open(ROTATED).delete(KEY)).toBe(PENDING);
+    jest.spyOn(inner, 'delete').mockImplementation(() => sleep(2_460, 'pending'));
+    expect(await open(ROTATED).delete(KEY)).toBe('pending');
   });
 
   describe('import', () => {
