@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import type { Server } from 'node:http';
@@ -24,16 +25,11 @@ declare module 'express-session' {
   }
 }
 
-const SID = 'a-secret-id';
-const KEY = `sess:${SID}`;
 const SECRET = 'a secret of the application';
 const DEFAULT_TTL = 500;
 const HOUR_MS = 3_600_000;
-const DROPPED = 'Kask: dropped a write, because the session was deleted or has expired';
 
 afterEach(() => jest.restoreAllMocks());
-
-const spyOnWarnings = () => jest.spyOn(console, 'warn').mockImplementation(() => undefined);
 
 function promised(store: KaskStore) {
   return {
@@ -53,6 +49,8 @@ describe('KaskStore', () => {
   let kask: KaskProcess;
   let client: KaskClient;
   let store: ReturnType<typeof promised>;
+  let sid: string;
+  let key: string;
 
   beforeAll(async () => {
     kask = await KaskProcess.start({
@@ -67,70 +65,50 @@ describe('KaskStore', () => {
     client?.close();
     await kask?.stop();
   });
-  beforeEach(async () => {
+  beforeEach(() => {
     store = promised(new KaskStore({ client, secret: SECRET }));
-    await store.destroy(SID);
+    // `destroy` closes the key, so each test needs its own.
+    sid = `a-secret-${randomUUID()}`;
+    key = `sess:${sid}`;
   });
 
-  const ttl = async (): Promise<number> => (await client.get(KEY))?.ttl ?? -1;
+  const ttl = async (): Promise<number> => (await client.get(key))?.ttl ?? -1;
 
   it('stores, replaces and deletes a session', async () => {
-    expect(await store.get(SID)).toBeNull();
-    await store.touch(SID, sessionOf('ada', 60_000));
-    expect(await store.get(SID)).toBeNull();
+    expect(await store.get(sid)).toBeNull();
+    await store.touch(sid, sessionOf('ada', 60_000));
+    expect(await store.get(sid)).toBeNull();
     for (const user of ['ada', 'grace']) {
-      await store.set(SID, sessionOf(user));
-      expect(await store.get(SID)).toEqual(sessionOf(user));
+      await store.set(sid, sessionOf(user));
+      expect(await store.get(sid)).toEqual(sessionOf(user));
     }
-    await store.destroy(SID);
-    expect(await store.get(SID)).toBeNull();
-  });
-
-  it('does not restore a session that it has created', async () => {
-    const warn = spyOnWarnings();
-    const data = sessionOf('ada');
-    await store.set(SID, data);
-    await store.destroy(SID);
-    await store.set(SID, data);
-    await store.set(SID, data);
-    expect(await store.get(SID)).toBeNull();
-    expect(warn.mock.calls).toEqual([[DROPPED], [DROPPED]]);
-  });
-
-  it('copies a session to another id, and does not restore the original', async () => {
-    spyOnWarnings();
-    await store.set(SID, sessionOf('ada'));
-    const data = (await store.get(SID)) as SessionData;
-    await store.set('copy', data);
-    await store.destroy(SID);
-    await store.set(SID, data);
-    expect([await store.get(SID), await store.get('copy')]).toEqual([null, sessionOf('ada')]);
+    await store.destroy(sid);
+    expect(await store.get(sid)).toBeNull();
   });
 
   it('does not restore a session that is deleted while a renewal signs it again', async () => {
-    spyOnWarnings();
-    await store.set(SID, sessionOf('ada', 60_000));
+    await store.set(sid, sessionOf('ada', 60_000));
     const rotated = promised(new KaskStore({ client, secret: ['new', SECRET] }));
-    const data = (await rotated.get(SID)) as SessionData;
+    const data = (await rotated.get(sid)) as SessionData;
     data.cookie = sessionOf('ada', HOUR_MS).cookie;
     const set = jest.spyOn(client, 'set').mockImplementationOnce(async (...call) => {
-      await store.destroy(SID);
+      await store.destroy(sid);
       return client.set(...call);
     });
-    await rotated.touch(SID, data);
+    await rotated.touch(sid, data);
     expect(set).toHaveBeenCalled();
-    expect(await client.get(KEY)).toBeUndefined();
+    expect(await client.get(key)).toBeUndefined();
   });
 
   it('needs no callbacks', async () => {
     const bare = new KaskStore({ client, secret: SECRET });
     // Applications log requests, which refer to their store.
     expect(inspect(bare, { depth: Infinity, showHidden: true })).not.toMatch(/a secret|KaskClient/);
-    bare.set(SID, sessionOf('ada', 60_000));
+    bare.set(sid, sessionOf('ada', 60_000));
     while ((await ttl()) < 0) await sleep(5);
-    bare.touch(SID, sessionOf('ada', 90_000_000));
+    bare.touch(sid, sessionOf('ada', 90_000_000));
     while ((await ttl()) <= 60) await sleep(5);
-    bare.destroy(SID);
+    bare.destroy(sid);
     while ((await ttl()) > 0) await sleep(5);
   });
 
@@ -140,47 +118,52 @@ describe('KaskStore', () => {
     ['an expiry in JSON', JSON.parse(JSON.stringify(sessionOf('ada', 60_000))) as SessionData, 1, 60],
     ['default_ttl for a cookie without an expiry', sessionOf('ada'), 60, DEFAULT_TTL],
   ])('uses as TTL %s', async (_title, data, above, atMost) => {
-    await store.set(SID, data);
+    await store.set(sid, data);
     expect(await ttl()).toBeGreaterThanOrEqual(above);
     expect(await ttl()).toBeLessThanOrEqual(atMost);
   });
 
-  it.each(['set', 'touch'] as const)('%s deletes a session whose cookie has expired', async (method) => {
-    await store.set(SID, sessionOf('ada'));
-    await store[method](SID, sessionOf('ada', -1));
-    expect(await store.get(SID)).toBeNull();
-  });
+  it.each(['set', 'touch'] as const)(
+    '%s deletes a session whose cookie has expired, and leaves its key open',
+    async (method) => {
+      await store.set(sid, sessionOf('ada'));
+      await store[method](sid, sessionOf('ada', -1));
+      expect(await store.get(sid)).toBeNull();
+      await store.set(sid, sessionOf('grace'));
+      expect(await store.get(sid)).toEqual(sessionOf('grace'));
+    },
+  );
 
   it('renews a session without sending it, after a tenth of its TTL', async () => {
     const touch = jest.spyOn(client, 'touch');
-    await store.set(SID, sessionOf('ada', HOUR_MS));
+    await store.set(sid, sessionOf('ada', HOUR_MS));
     const set = jest.spyOn(client, 'set');
-    await store.touch(SID, (await store.get(SID)) as SessionData);
+    await store.touch(sid, (await store.get(sid)) as SessionData);
     expect(touch).not.toHaveBeenCalled();
-    await client.touch(KEY, { ttl: 3_200 });
-    const older = (await store.get(SID)) as SessionData;
+    await client.touch(key, { ttl: 3_200 });
+    const older = (await store.get(sid)) as SessionData;
     older.cookie = sessionOf('ada', HOUR_MS).cookie;
-    await store.touch(SID, older);
+    await store.touch(sid, older);
     expect(await ttl()).toBeGreaterThan(3_200);
     expect(set).not.toHaveBeenCalled();
   });
 
   it('renews a session that the application keeps for long, such as one of a WebSocket', async () => {
-    await store.set(SID, sessionOf('ada', HOUR_MS));
-    const data = (await store.get(SID)) as SessionData;
+    await store.set(sid, sessionOf('ada', HOUR_MS));
+    const data = (await store.get(sid)) as SessionData;
     const touch = jest.spyOn(client, 'touch');
     const later = Date.now() + HOUR_MS / 2;
     jest.spyOn(Date, 'now').mockReturnValue(later);
     data.cookie.expires = new Date(later + HOUR_MS);
-    await store.touch(SID, data);
+    await store.touch(sid, data);
     expect(touch).toHaveBeenCalledTimes(1);
   });
 
   it('shortens the TTL if the cookie expires earlier', async () => {
-    await store.set(SID, sessionOf('ada', HOUR_MS));
-    const data = (await store.get(SID)) as SessionData;
+    await store.set(sid, sessionOf('ada', HOUR_MS));
+    const data = (await store.get(sid)) as SessionData;
     data.cookie.expires = new Date(Date.now() + 60_000);
-    await store.touch(SID, data);
+    await store.touch(sid, data);
     expect(await ttl()).toBeLessThanOrEqual(60);
   });
 
@@ -190,20 +173,19 @@ describe('KaskStore', () => {
       parse: (text: string) => sessionOf(text.slice('user='.length)),
     };
     const own = promised(new KaskStore({ client, prefix: 'shop:', serializer, ttl: 1_000, secret: SECRET }));
-    await own.set(SID, sessionOf('ada'));
-    const stored = await client.get(`shop:${SID}`);
+    await own.set(sid, sessionOf('ada'));
+    const stored = await client.get(`shop:${sid}`);
     expect(Buffer.from(stored?.value ?? []).toString()).toMatch(/\.user=ada$/);
     expect(stored?.ttl).toBeGreaterThan(DEFAULT_TTL);
-    expect(await own.get(SID)).toMatchObject({ user: 'ada' });
-    expect(await store.get(SID)).toBeNull();
-    await own.destroy(SID);
+    expect(await own.get(sid)).toMatchObject({ user: 'ada' });
+    expect(await store.get(sid)).toBeNull();
   });
 
   it('ignores a renewal over the write budget, and reports a write over it', async () => {
     const limited = promised(new KaskStore({ client, secret: SECRET, prefix: 'limited:' }));
-    await limited.set(SID, sessionOf('ada'));
-    await limited.touch(SID, sessionOf('ada'));
-    await expect(limited.set(SID, sessionOf('ada'))).rejects.toMatchObject({ problem: 'over_budget' });
+    await limited.set(sid, sessionOf('ada'));
+    await limited.touch(sid, sessionOf('ada'));
+    await expect(limited.set(sid, sessionOf('ada'))).rejects.toMatchObject({ problem: 'over_budget' });
   });
 
   it.each<[string, (signed: string) => string | Promise<string>]>([
@@ -218,12 +200,12 @@ describe('KaskStore', () => {
       },
     ],
   ])('treats a value %s as absent', async (_title, change) => {
-    await store.set(SID, sessionOf('ada'));
-    const signed = Buffer.from((await client.get(KEY))?.value ?? []).toString();
-    await client.set(KEY, await change(signed));
-    expect(await store.get(SID)).toBeNull();
-    await client.set(KEY, signed);
-    expect(await store.get(SID)).toMatchObject({ user: 'ada' });
+    await store.set(sid, sessionOf('ada'));
+    const signed = Buffer.from((await client.get(key))?.value ?? []).toString();
+    await client.set(key, await change(signed));
+    expect(await store.get(sid)).toBeNull();
+    await client.set(key, signed);
+    expect(await store.get(sid)).toMatchObject({ user: 'ada' });
   });
 
   it.each(
@@ -248,22 +230,22 @@ describe('KaskStore', () => {
       promised(new KaskStore({ client, secret }));
     const [before, after] = [storeWith(old, SECRET), storeWith(SECRET, old)];
     for (const [reader, writer] of [[before, after] as const, [after, before] as const]) {
-      await writer.set(SID, sessionOf('ada', HOUR_MS));
-      expect(await reader.get(SID)).toMatchObject({ user: 'ada' });
+      await writer.set(sid, sessionOf('ada', HOUR_MS));
+      expect(await reader.get(sid)).toMatchObject({ user: 'ada' });
     }
-    expect(await store.get(SID)).toBeNull();
+    expect(await store.get(sid)).toBeNull();
     // A renewal signs the session with the new secret.
-    await client.touch(KEY, { ttl: 3_000 });
-    const data = (await after.get(SID)) as SessionData;
+    await client.touch(key, { ttl: 3_000 });
+    const data = (await after.get(sid)) as SessionData;
     data.cookie = sessionOf('ada', HOUR_MS).cookie;
-    await after.touch(SID, data);
-    expect(await store.get(SID)).toMatchObject({ user: 'ada' });
+    await after.touch(sid, data);
+    expect(await store.get(sid)).toMatchObject({ user: 'ada' });
   });
 
   it('does not show a session that it cannot parse', async () => {
     const serializer = { ...JSON, stringify: () => 'secret: no JSON' };
-    await promised(new KaskStore({ client, secret: SECRET, serializer })).set(SID, sessionOf('ada'));
-    const error: unknown = await store.get(SID).catch((reason: unknown) => reason);
+    await promised(new KaskStore({ client, secret: SECRET, serializer })).set(sid, sessionOf('ada'));
+    const error: unknown = await store.get(sid).catch((reason: unknown) => reason);
     expect(error).toBeInstanceOf(Error);
     expect(inspect(error, { depth: Infinity })).not.toMatch(/secret/);
   });
@@ -271,8 +253,8 @@ describe('KaskStore', () => {
   it('reports an outage as an error that does not name the session', async () => {
     const offline = new KaskClient({ url: 'http://127.0.0.1:1/', retries: 0 });
     const down = promised(new KaskStore({ client: offline, secret: SECRET }));
-    await down.touch(SID, sessionOf('ada'));
-    for (const call of [down.get(SID), down.set(SID, sessionOf('ada')), down.destroy(SID)]) {
+    await down.touch(sid, sessionOf('ada'));
+    for (const call of [down.get(sid), down.set(sid, sessionOf('ada')), down.destroy(sid)]) {
       const error: unknown = await call.catch((reason: unknown) => reason);
       expect(error).toBeInstanceOf(KaskUnavailable);
       // express-session takes the code ENOENT for an absent session.
@@ -320,8 +302,8 @@ describe('express-session with KaskStore', () => {
     jest.restoreAllMocks();
   }
 
-  async function listen(options: Partial<SessionOptions>): Promise<void> {
-    server = application(new KaskStore({ client, secret: SECRET }), options).listen(0, '127.0.0.1');
+  async function listen(options: Partial<SessionOptions>, final?: boolean): Promise<void> {
+    server = application(new KaskStore({ client, secret: SECRET, final }), options).listen(0, '127.0.0.1');
     await once(server.unref(), 'listening');
     origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   }
@@ -360,6 +342,10 @@ describe('express-session with KaskStore', () => {
     });
     app.post('/logout', (request, response, next) => {
       request.session.destroy((error) => (error ? next(error) : response.sendStatus(204)));
+    });
+    app.post('/unset', (request, response) => {
+      Object.assign(request, { session: null });
+      response.json({});
     });
     app.use((error: Error, _request: Request, response: Response, _next: NextFunction) => {
       if (!response.headersSent) response.status(503).json({ error: error.name });
@@ -406,37 +392,43 @@ describe('express-session with KaskStore', () => {
     expect(await visit(jar, '/')).toEqual([200, { user: 'mary' }]);
   });
 
-  const reload = ({ session }: Request) => new Promise((resolve) => session.reload(resolve));
-  const save = ({ session }: Request) => new Promise((resolve) => session.save(resolve));
+  it.each<{ page: string; target: string; logout: string; options?: Partial<SessionOptions> }>([
+    { page: 'saves the session', target: '/name/slow', logout: '/logout' },
+    {
+      page: 'changes nothing, with resave',
+      target: '/unsaved/ada',
+      logout: '/logout',
+      options: { resave: true },
+    },
+    { page: 'changes the session', target: '/unsaved/slow', logout: '/login/grace' },
+    { page: 'changes the session', target: '/unsaved/slow', logout: '/unset', options: { unset: 'destroy' } },
+  ])(
+    'keeps a session ended by $logout during a slow page that $page',
+    async ({ target, logout, options = {} }) => {
+      await listen(options);
+      const jar = await logIn('ada');
+      const copy = jar.copy();
+      beforeHandler = () => {
+        beforeHandler = () => Promise.resolve();
+        return visit(jar, logout, 'POST');
+      };
+      const [status] = await visit(jar, target, 'POST');
+      expect(await visit(copy, '/')).toEqual([200, { user: null }]);
+      expect(status).toBeLessThan(300);
+    },
+  );
 
-  it.each<{
-    page: string;
-    target: string;
-    options?: Partial<SessionOptions>;
-    before?: (request: Request) => Promise<unknown>;
-    after?: (request: Request) => Promise<unknown>;
-  }>([
-    { page: 'saves the session', target: '/name/slow' },
-    { page: 'changes the session', target: '/unsaved/slow' },
-    { page: 'changes nothing, with resave', target: '/unsaved/ada', options: { resave: true } },
-    { page: 'has saved before', target: '/name/slow', before: save },
-    { page: 'has reloaded before', target: '/name/slow', before: reload },
-    { page: 'fails to reload', target: '/name/slow', after: reload },
-  ])('keeps a logout during a slow page that $page', async ({ target, options = {}, before, after }) => {
-    const warn = spyOnWarnings();
-    await listen(options);
-    const jar = await logIn('ada');
-    const copy = jar.copy();
-    beforeHandler = async (request) => {
-      beforeHandler = () => Promise.resolve();
-      await before?.(request);
-      await visit(jar, '/logout', 'POST');
-      await after?.(request);
-    };
-    const [status] = await visit(jar, target, 'POST');
-    expect(await visit(copy, '/')).toEqual([200, { user: null }]);
-    expect(status).toBeLessThan(300);
-    expect(warn.mock.calls).toEqual([[DROPPED]]);
+  it('fails a login if genid returns the closed id', async () => {
+    const id = randomUUID();
+    await listen({ genid: () => id });
+    expect(await visit(new CookieJar(), '/login/ada', 'POST')).toEqual([503, { error: 'Error' }]);
+  });
+
+  it('logs in again under the same id with final: false', async () => {
+    const id = randomUUID();
+    await listen({ genid: () => id, saveUninitialized: true }, false);
+    await visit(await logIn('ada'), '/logout', 'POST');
+    expect(await visit(await logIn('grace'), '/')).toEqual([200, { user: 'grace' }]);
   });
 
   it('logs in with a new id after a logout in another tab', async () => {
@@ -451,14 +443,10 @@ describe('express-session with KaskStore', () => {
     expect(await visit(copy, '/')).toEqual([200, { user: null }]);
   });
 
-  it.each([
-    [503, '/logout', 'KaskUnavailable'],
-    [504, '/logout', 'KaskUnavailable'],
-    [412, '/name/grace', 'KaskConflict'],
-  ])('does not report success if a proxy answers %i during %s', async (status, target, error) => {
+  it.each([503, 504])('does not report a logout if a proxy answers %i', async (status) => {
     const jar = await logIn('ada');
     beforeHandler = () => Promise.resolve((proxy.failure = status));
-    expect(await visit(jar, target, 'POST')).toEqual([503, { error }]);
+    expect(await visit(jar, '/logout', 'POST')).toEqual([503, { error: 'KaskUnavailable' }]);
   });
 
   it.each([false, true])('keeps the cookie if regenerate fails, rolling: %s', async (rolling) => {

@@ -88,17 +88,18 @@ describe('the package kask-client, installed as the README says', () => {
   it('has types for strict applications', () => {
     writeFileSync(
       at('application.ts'),
-      `import { KaskClient, KaskConflict, KaskError, KaskUnavailable, type Session } from 'kask-client';
+      `import { KaskClient, KaskError, KaskRefused, KaskUnavailable, type Session } from 'kask-client';
        import { KaskStore } from 'kask-client/express-session';
        import session from 'express-session';
        const client = new KaskClient({ url: new URL('https://kask.example/v1/'), tls: { ca: 'pem', passphrase: 'p' }, retries: 0 });
        session({ secret: 'secret', store: new KaskStore({ client, secret: 'secret', prefix: 'shop:' }) });
        const read: Session | undefined = await client.get('key');
        const bytes: Uint8Array | undefined = read?.value;
-       const { etag }: { etag: string } = await client.set('key', bytes ?? 'text', { ttl: 60, ifAbsent: true });
-       const known: boolean = await client.touch('key', { ifMatch: etag });
-       const error: KaskError = new KaskConflict('conflict');
-       if (error instanceof KaskUnavailable) console.log(error.outcomeUnknown satisfies boolean, known);
+       await client.set('key', bytes ?? 'text', { ttl: 60 });
+       const known: boolean = await client.touch('key');
+       const { pending }: { pending: boolean } = await client.delete('key', { final: true });
+       const error: KaskError = new KaskRefused('refused');
+       if (error instanceof KaskUnavailable) console.log(error.outcomeUnknown satisfies boolean, known, pending);
        // @ts-expect-error -- the session may be absent
        read.value;`,
     );

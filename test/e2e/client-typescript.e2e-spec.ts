@@ -8,7 +8,6 @@ import { inspect } from 'node:util';
 import {
   KaskClient,
   type KaskClientOptions,
-  KaskConflict,
   type KaskError,
   KaskProtocolError,
   KaskRefused,
@@ -59,7 +58,6 @@ describe('KaskClient', () => {
       default_ttl: 3_600,
       max_ttl: 7_200,
       max_value_bytes: MAX_VALUE_BYTES,
-      namespaces: { carts: { keys: ['cart:*'], table: 'carts', atomic: true } },
     });
   });
   afterAll(() => kask?.stop());
@@ -67,8 +65,8 @@ describe('KaskClient', () => {
 
   it('stores, reads and deletes bytes and text', async () => {
     for (const value of [ALL_BYTES, 'naïve']) {
-      const { etag } = await client.set(KEY, value);
-      expect(await client.get(KEY)).toEqual({ value: Buffer.from(value), etag, ttl: expect.any(Number) });
+      await client.set(KEY, value);
+      expect(await client.get(KEY)).toEqual({ value: Buffer.from(value), ttl: expect.any(Number) });
     }
     await client.delete(KEY);
     expect(await client.get(KEY)).toBeUndefined();
@@ -102,41 +100,19 @@ describe('KaskClient', () => {
     expect(await client.touch(KEY)).toBe(false);
   });
 
-  it('creates a session only once with ifAbsent', async () => {
-    await client.set('cart:new', 'first', { ifAbsent: true });
-    expect(await errorOf(client.set('cart:new', 'second', { ifAbsent: true }))).toBeInstanceOf(KaskConflict);
-    expect(await client.get('cart:new')).toMatchObject({ value: Buffer.from('first') });
-  });
-
-  it('writes only an existing session with ifMatch *, in any namespace', async () => {
-    await client.set(KEY, 'first');
-    await client.set(KEY, 'second', { ifMatch: '*' });
-    expect(await client.get(KEY)).toMatchObject({ value: Buffer.from('second') });
-    await client.delete(KEY);
-    expect(await errorOf(client.set(KEY, 'third', { ifMatch: '*' }))).toBeInstanceOf(KaskConflict);
-    expect(await client.get(KEY)).toBeUndefined();
-  });
-
-  it('changes a session only in the expected state with ifMatch', async () => {
-    const { etag: old } = await client.set('cart:1', 'apples');
-    const { etag } = await client.set('cart:1', 'pears', { ifMatch: old });
-    for (const call of [
-      client.set('cart:1', 'plums', { ifMatch: old }),
-      client.touch('cart:1', { ifMatch: old }),
-      client.delete('cart:1', { ifMatch: old }),
-    ])
-      expect(await errorOf(call)).toMatchObject({
-        name: 'KaskConflict',
-        status: 412,
-        problem: 'precondition_failed',
-      });
-    expect(await client.touch('cart:1', { ifMatch: etag, ttl: 50 })).toBe(true);
-    await client.delete('cart:1', { ifMatch: etag });
-    expect(await client.get('cart:1')).toBeUndefined();
+  it.each([
+    [true, undefined],
+    [false, 'late'],
+    [undefined, 'late'],
+  ])('after a delete with final: %s, a write leaves %s', async (final, expected) => {
+    const key = `final:${final}`;
+    await client.set(key, 'first');
+    await client.delete(key, { final });
+    await client.set(key, 'late');
+    expect((await client.get(key))?.value.toString()).toBe(expected);
   });
 
   it.each<[string, number, () => Promise<unknown>]>([
-    ['not_atomic', 400, () => client.set(KEY, 'v', { ifAbsent: true })],
     ['bad_request', 400, () => client.set(KEY, 'v', { ttl: 7_201 })],
     ['too_large', 413, () => client.set(KEY, Buffer.alloc(MAX_VALUE_BYTES + 1))],
   ])('throws KaskRefused for the problem %s', async (problem, status, call) => {
@@ -274,7 +250,7 @@ describe('KaskClient with a failing server', () => {
   const reset: RequestListener = (request) => request.socket.destroy();
   const success: RequestListener = (request, response) => {
     const status = { GET: 200, PUT: 201 }[request.method ?? ''] ?? 204;
-    const headers = { 'content-type': 'application/octet-stream', etag: '"e"', 'kask-ttl': '60' };
+    const headers = { 'content-type': 'application/octet-stream', 'kask-ttl': '60' };
     response.writeHead(status, headers).end(status === 200 ? 'value' : undefined);
   };
   const problem =
@@ -294,15 +270,10 @@ describe('KaskClient with a failing server', () => {
     delete: (client: KaskClient) => client.delete(KEY),
     touch: (client: KaskClient) => client.touch(KEY),
     set: (client: KaskClient) => client.set(KEY, 'value'),
-    'set with ifAbsent': (client: KaskClient) => client.set(KEY, 'value', { ifAbsent: true }),
-    'set with ifMatch': (client: KaskClient) => client.set(KEY, 'value', { ifMatch: '"e"' }),
-    'delete with ifMatch': (client: KaskClient) => client.delete(KEY, { ifMatch: '"e"' }),
-    'touch with ifMatch': (client: KaskClient) => client.touch(KEY, { ifMatch: '"e"' }),
   };
   type Call = keyof typeof CALLS;
   const ALL = Object.keys(CALLS) as Call[];
   const REPEATABLE = ALL.slice(0, 3);
-  const CONDITIONAL = ALL.slice(4);
 
   it('reuses its connection', async () => {
     const client = clientOf(await serve([success]));
@@ -348,29 +319,15 @@ describe('KaskClient with a failing server', () => {
     }
   });
 
-  it.each(['set', ...CONDITIONAL] as Call[])('retries %s only if it was not applied', async (call) => {
-    await CALLS[call](clientOf(await serve([problem(408, 'request_timeout'), success])));
+  it('retries set only if it was not applied', async () => {
+    await CALLS.set(clientOf(await serve([problem(408, 'request_timeout'), success])));
     expect(requests).toHaveLength(2);
-    for (const failure of [reset, problem(504, 'timeout'), proxyError(503), problem(500, 'server_error')]) {
-      const error = await errorOf(CALLS[call](clientOf(await serve([failure, success]))));
+    const problems = [problem(503, 'unavailable'), problem(504, 'timeout'), problem(500, 'server_error')];
+    for (const failure of [reset, proxyError(503), ...problems]) {
+      const error = await errorOf(CALLS.set(clientOf(await serve([failure, success]))));
       expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: true });
       expect(requests).toHaveLength(1);
     }
-  });
-
-  it('retries conditional calls after 503 from the service, but not set without a condition', async () => {
-    const unavailable = problem(503, 'unavailable');
-    for (const call of CONDITIONAL) await CALLS[call](clientOf(await serve([unavailable, success])));
-    const error = await errorOf(CALLS.set(clientOf(await serve([unavailable]))));
-    expect(error).toMatchObject({ status: 503, outcomeUnknown: true });
-    expect(requests).toHaveLength(1);
-  });
-
-  it('reports an unknown outcome for set with ifMatch * after 503', async () => {
-    const client = clientOf(await serve([problem(503, 'unavailable'), success]));
-    const error = await errorOf(client.set(KEY, 'value', { ifMatch: '*' }));
-    expect(error).toMatchObject({ status: 503, outcomeUnknown: true });
-    expect(requests).toHaveLength(1);
   });
 
   it.each(ALL)('retries %s after a refused connection', async (call) => {
@@ -389,13 +346,6 @@ describe('KaskClient with a failing server', () => {
     expect(await clientOf(await serve([success])).delete(KEY)).toEqual({ pending: false });
     const error = await errorOf(clientOf(await serve([proxyError(202)])).delete(KEY));
     expect(error).toMatchObject({ name: 'KaskProtocolError', status: 202 });
-  });
-
-  it('refuses an undefined ifMatch instead of writing without a condition', async () => {
-    const client = clientOf(await serve([success]));
-    const error = await errorOf(client.set(KEY, 'value', { ifMatch: undefined }));
-    expect(error).toBeInstanceOf(TypeError);
-    expect(requests).toHaveLength(0);
   });
 
   it('stops after the configured number of retries', async () => {
@@ -425,7 +375,7 @@ describe('KaskClient with a failing server', () => {
     ['200 from a proxy', { name: 'KaskProtocolError', status: 200 }, proxyError(200)],
     ['a redirect', { name: 'KaskProtocolError', status: 302 }, proxyError(302, { location: '/login' })],
     [
-      'a response without an ETag',
+      'a response without a TTL',
       { name: 'KaskProtocolError', status: 200 },
       (_, response) => response.writeHead(200, { 'content-type': 'application/octet-stream' }).end('v'),
     ],

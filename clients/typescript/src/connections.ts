@@ -27,10 +27,7 @@ export class Connections {
     this.#options = { hostname, port, agent };
   }
 
-  async send(
-    { method, path, headers, body, effect }: KaskRequest,
-    signal: AbortSignal,
-  ): Promise<KaskResponse> {
+  async send({ method, path, headers, body }: KaskRequest, signal: AbortSignal): Promise<KaskResponse> {
     const request = this.#protocol.request({ ...this.#options, method, path, headers, signal });
     // An error after the start of the response also ends the response.
     request.on('error', () => undefined);
@@ -41,7 +38,7 @@ export class Connections {
       const chunks = (await response.toArray()) as Buffer[];
       return { status: response.statusCode ?? 0, headers: response.headers, body: Buffer.concat(chunks) };
     } catch (error) {
-      const isOutcomeUnknown = effect !== 'none' && isConnected();
+      const isOutcomeUnknown = method !== 'GET' && isConnected();
       throw new KaskUnavailable(`${method} failed: ${reason(error, signal)}`, isOutcomeUnknown);
     }
   }

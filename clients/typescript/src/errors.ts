@@ -32,9 +32,6 @@ export class KaskUnavailable extends KaskError {
   }
 }
 
-/** The condition `ifMatch` or `ifAbsent` was not met, and nothing was written. */
-export class KaskConflict extends KaskError {}
-
 /** The service rejected the request: forbidden, too large or invalid. Only `over_budget` (429) may succeed after `retryAfterMs`. */
 export class KaskRefused extends KaskError {}
 

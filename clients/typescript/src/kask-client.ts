@@ -4,7 +4,7 @@ import { type ClientTls, Connections } from './connections.js';
 import { KaskProtocolError, KaskUnavailable } from './errors.js';
 import { checkResponse, type KaskRequest, type KaskResponse } from './responses.js';
 
-export { KaskConflict, KaskError, KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
+export { KaskError, KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
 export type { ClientTls };
 
 export interface KaskClientOptions {
@@ -19,8 +19,6 @@ export interface KaskClientOptions {
 
 export interface Session {
   value: Uint8Array;
-  /** For `ifMatch`. */
-  etag: string;
   /** Remaining TTL in seconds, rounded up. 0 means no expiry. */
   ttl: number;
 }
@@ -30,19 +28,14 @@ export interface CallOptions {
   timeoutMs?: number;
 }
 
-export interface Condition extends CallOptions {
-  /** Applies the call only if the session has this ETag, or exists (`*`). Requires an atomic namespace, except for `set` with `*`. */
-  ifMatch?: string;
-}
-
-export interface TouchOptions extends Condition {
+export interface WriteOptions extends CallOptions {
   /** TTL in seconds. Defaults to `default_ttl` of the service. */
   ttl?: number;
 }
 
-export interface SetOptions extends TouchOptions {
-  /** Writes only if the session is absent. Requires an atomic namespace. */
-  ifAbsent?: boolean;
+export interface DeleteOptions extends CallOptions {
+  /** Closes the key: writes to it have no effect for at least three hours. For logouts, if the key is never used again. */
+  final?: boolean;
 }
 
 /** Statuses after which a retry may succeed. */
@@ -70,44 +63,40 @@ export class KaskClient {
 
   /** Resolves with undefined for an absent session. */
   async get(key: string, options: CallOptions = {}): Promise<Session | undefined> {
-    const response = await this.#send({ method: 'GET', path: this.#path(key), effect: 'none' }, options);
+    const response = await this.#send({ method: 'GET', path: this.#path(key) }, options);
     if (!response) return undefined;
     // A proxy may answer 200 with a login page.
     if (response.headers['content-type'] !== 'application/octet-stream')
       throw new KaskProtocolError('The response to GET is not a session', { status: 200 });
-    return {
-      value: response.body,
-      etag: header(response, 'etag'),
-      ttl: Number(header(response, 'kask-ttl')),
-    };
+    const ttl = response.headers['kask-ttl'];
+    if (ttl === undefined)
+      throw new KaskProtocolError(
+        'The response has no kask-ttl: Kask is too old, or a proxy removes headers',
+        { status: 200 },
+      );
+    return { value: response.body, ttl: Number(ttl) };
   }
 
-  /** Stores bytes, or text in UTF-8. */
-  async set(key: string, value: Uint8Array | string, options: SetOptions = {}): Promise<{ etag: string }> {
-    const headers = { ...headersOf(options), 'content-type': 'application/octet-stream' };
-    // Outside of atomic namespaces, a write with `*` may have been applied despite a 503.
-    const effect = options.ifMatch === '*' ? 'once' : effectOf(options, 'once');
-    const request = { path: this.#path(key), headers, body: value, effect };
-    const response = await this.#send({ method: 'PUT', ...request }, options);
-    return { etag: header(response as KaskResponse, 'etag') };
+  /** Stores bytes, or text in UTF-8. Succeeds without effect if the key is closed. */
+  async set(key: string, value: Uint8Array | string, options: WriteOptions = {}): Promise<void> {
+    const headers = { ...ttlHeader(options), 'content-type': 'application/octet-stream' };
+    await this.#send({ method: 'PUT', path: this.#path(key), headers, body: value }, options);
   }
 
   /**
    * Deletes a session. Succeeds if it is absent. `pending` means that it is deleted in the datacenter of the service, which repeats the
    * delete until the others have acknowledged it.
    */
-  async delete(key: string, options: Condition = {}): Promise<{ pending: boolean }> {
-    const effect = effectOf(options, 'repeatable');
-    const request = { path: this.#path(key), headers: headersOf(options), effect };
-    const response = await this.#send({ method: 'DELETE', ...request }, options);
+  async delete(key: string, options: DeleteOptions = {}): Promise<{ pending: boolean }> {
+    const headers = options.final ? { 'kask-final': 'true' } : {};
+    const response = await this.#send({ method: 'DELETE', path: this.#path(key), headers }, options);
     return { pending: response?.status === 202 };
   }
 
   /** Renews the TTL. Resolves with false for an absent session. */
-  async touch(key: string, options: TouchOptions = {}): Promise<boolean> {
-    const effect = effectOf(options, 'repeatable');
-    const request = { path: this.#path(key), headers: headersOf(options), effect };
-    return (await this.#send({ method: 'PATCH', ...request }, options)) !== undefined;
+  async touch(key: string, options: WriteOptions = {}): Promise<boolean> {
+    const headers = ttlHeader(options);
+    return (await this.#send({ method: 'PATCH', path: this.#path(key), headers }, options)) !== undefined;
   }
 
   /** Closes all connections. Idle connections do not keep a process alive. */
@@ -140,31 +129,13 @@ export class KaskClient {
   }
 }
 
-function canRetry(error: unknown, { effect }: KaskRequest): error is KaskUnavailable {
+function canRetry(error: unknown, { method }: KaskRequest): error is KaskUnavailable {
   if (!(error instanceof KaskUnavailable)) return false;
   if (error.status !== undefined && !TEMPORARY.includes(error.status)) return false;
-  return effect === 'repeatable' || !error.outcomeUnknown;
+  // A repeated write could undo a later write or delete.
+  return method !== 'PUT' || !error.outcomeUnknown;
 }
 
-function effectOf({ ifMatch, ifAbsent }: SetOptions, plain: KaskRequest['effect']): KaskRequest['effect'] {
-  return ifMatch !== undefined || ifAbsent ? 'conditional' : plain;
-}
-
-function headersOf(options: SetOptions): OutgoingHttpHeaders {
-  const { ttl, ifMatch, ifAbsent } = options;
-  // The ETag of an absent session: the write must not lose its condition.
-  if ('ifMatch' in options && ifMatch === undefined) throw new TypeError('ifMatch is undefined');
-  return {
-    ...(ttl !== undefined && { 'kask-ttl': String(ttl) }),
-    ...(ifMatch !== undefined && { 'if-match': ifMatch }),
-    ...(ifAbsent && { 'if-none-match': '*' }),
-  };
-}
-
-function header({ headers, status }: KaskResponse, name: 'etag' | 'kask-ttl'): string {
-  const value = headers[name];
-  if (typeof value === 'string') return value;
-  throw new KaskProtocolError(`The response has no ${name}: Kask is too old, or a proxy removes headers`, {
-    status,
-  });
+function ttlHeader({ ttl }: WriteOptions): OutgoingHttpHeaders {
+  return ttl === undefined ? {} : { 'kask-ttl': String(ttl) };
 }

@@ -1,6 +1,6 @@
 import { callbackify } from 'node:util';
 import session, { type SessionData } from 'express-session';
-import { type KaskClient, KaskConflict, KaskRefused, KaskUnavailable } from './kask-client.js';
+import { type KaskClient, KaskRefused, KaskUnavailable } from './kask-client.js';
 import { type Secrets, Signer } from './signer.js';
 
 export { UNSIGNED } from './signer.js';
@@ -18,6 +18,8 @@ export interface KaskStoreOptions {
   ttl?: number;
   /** Default JSON. */
   serializer?: Serializer;
+  /** Whether `destroy` closes the key, which makes a logout final. Default true. Must be false if `genid` can return an id again. */
+  final?: boolean;
 }
 
 export interface Serializer {
@@ -27,9 +29,8 @@ export interface Serializer {
 
 type Done = (error?: unknown) => void;
 
-/** The state of a session at its last read or write. */
+/** The state of a session at its last read or write. It decides whether `touch` needs a request. */
 interface Stored {
-  key: string;
   /** In milliseconds since 1970. Undefined if the service chose the TTL. */
   expiresAt?: number;
   /** Whether the first secret signed it. */
@@ -50,22 +51,23 @@ export class KaskStore extends session.Store {
   readonly #prefix: string;
   readonly #serializer: Serializer;
   readonly #ttl?: number;
+  readonly #final: boolean;
   readonly #stored = new WeakMap<object, Stored>();
 
-  constructor({ client, secret, prefix = 'sess:', ttl, serializer = JSON }: KaskStoreOptions) {
+  constructor({ client, secret, prefix = 'sess:', ttl, serializer = JSON, final = true }: KaskStoreOptions) {
     super();
     this.#client = client;
     this.#signer = new Signer(secret);
     this.#prefix = prefix;
     this.#ttl = ttl;
     this.#serializer = serializer;
+    this.#final = final;
   }
 
   override get(sid: string, done: (error: unknown, session?: SessionData | null) => void): void {
     callbackify(() => this.#read(sid))(done);
   }
 
-  /** Drops the write if this session object was read or written before, and the session has ended since. */
   override set(sid: string, session: SessionData, done: Done = ignore): void {
     callbackify(() => this.#write(sid, session))(done);
   }
@@ -75,8 +77,9 @@ export class KaskStore extends session.Store {
     callbackify(() => this.#renew(sid, session))(done);
   }
 
+  /** A pending delete is a success: the session is gone for the application, and Kask deletes it in the other datacenters. */
   override destroy(sid: string, done: Done = ignore): void {
-    callbackify(() => this.#delete(sid))(done);
+    callbackify(() => this.#delete(sid, this.#final))(done);
   }
 
   /**
@@ -84,8 +87,12 @@ export class KaskStore extends session.Store {
    * cookie. It does neither for a request without a session id.
    */
   override regenerate(request: Express.Request, done: Done): void {
-    this.destroy(request.sessionID, (error) => {
+    const oldId = request.sessionID;
+    this.destroy(oldId, (error) => {
       request.sessionStore.generate(request);
+      // Kask would accept the writes of the new session, and store none.
+      if (this.#final && request.sessionID === oldId)
+        error ??= new Error('genid returned the id of a destroyed session; set final: false in KaskStore');
       if (error) Object.assign(request, { sessionID: undefined });
       done(error);
     });
@@ -110,7 +117,7 @@ export class KaskStore extends session.Store {
     // A renewal does not change the stored expiry of the cookie.
     const expiresAt = Date.now() + stored.ttl * 1000;
     if (session.cookie?.expires && stored.ttl > 0) session.cookie.expires = new Date(expiresAt);
-    this.#stored.set(session, { key, expiresAt, isCurrent: verified.isCurrent });
+    this.#stored.set(session, { expiresAt, isCurrent: verified.isCurrent });
     return session;
   }
 
@@ -127,23 +134,12 @@ export class KaskStore extends session.Store {
     const key = this.#prefix + sid;
     const ttl = this.#ttlOf(session);
     if (ttl === 0) return this.#delete(sid);
-    const value = this.#signer.sign(key, this.#serializer.stringify(session));
-    const stored = this.#stored.get(session);
-    const wasStored = stored?.key === key;
-    try {
-      await this.#client.set(key, value, { ttl, ...(wasStored && { ifMatch: '*' }) });
-    } catch (error) {
-      if (!(error instanceof KaskConflict && error.problem === 'precondition_failed')) throw error;
-      return console.warn('Kask: dropped a write, because the session was deleted or has expired');
-    }
-    // A copy under another id must not remove the condition from the original.
-    if (stored && !wasStored) return;
-    this.#stored.set(session, { key, expiresAt: ttl && Date.now() + ttl * 1000, isCurrent: true });
+    await this.#client.set(key, this.#signer.sign(key, this.#serializer.stringify(session)), { ttl });
+    this.#stored.set(session, { expiresAt: ttl && Date.now() + ttl * 1000, isCurrent: true });
   }
 
-  /** A pending delete is a success: the session is gone for the application, and Kask deletes it in the other datacenters. */
-  async #delete(sid: string): Promise<void> {
-    await this.#client.delete(this.#prefix + sid);
+  async #delete(sid: string, final = false): Promise<void> {
+    await this.#client.delete(this.#prefix + sid, { final });
   }
 
   async #renew(sid: string, session: SessionData): Promise<void> {

@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http';
-import { KaskConflict, type KaskError, KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
+import { type KaskError, KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
 
 export interface KaskRequest {
   method: 'GET' | 'PUT' | 'PATCH' | 'DELETE';
@@ -7,11 +7,6 @@ export interface KaskRequest {
   path: string;
   headers?: OutgoingHttpHeaders;
   body?: Uint8Array | string;
-  /**
-   * Whether the request can be repeated after an unknown outcome. `once`: a repeated write could restore a session that was deleted in
-   * between. `conditional`: a repeated request would fail because the first one has changed the ETag.
-   */
-  effect: 'none' | 'repeatable' | 'once' | 'conditional';
 }
 
 export interface KaskResponse {
@@ -43,17 +38,14 @@ export function checkResponse(request: KaskRequest, response: KaskResponse): Kas
 }
 
 function errorOf(
-  { method, effect }: KaskRequest,
+  { method }: KaskRequest,
   { status, headers }: KaskResponse,
   { name: problem, detail }: Problem,
 ): KaskError {
   const message = `${method} failed with status ${status}${problem ? ` (${problem}): ${detail}` : ''}`;
   const facts = { status, problem, retryAfterMs: retryAfterMs(headers) };
   if (status === 408) return new KaskUnavailable(message, false, facts);
-  // A 503 from Kask promises that a conditional write was not applied. Any other write may have been.
-  const wasNotApplied = effect === 'none' || (effect === 'conditional' && problem === 'unavailable');
-  if (status >= 500) return new KaskUnavailable(message, !wasNotApplied, facts);
-  if (status === 412) return new KaskConflict(message, facts);
+  if (status >= 500) return new KaskUnavailable(message, method !== 'GET', facts);
   if (status >= 400 && status !== 404) return new KaskRefused(message, facts);
   return new KaskProtocolError(message, facts);
 }
