@@ -1,4 +1,5 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
@@ -144,6 +145,13 @@ describe('the example application', () => {
     expect(await requestCounts(kask)).toEqual(before);
   });
 
+  it('sends one request for a page that only reads the session', async () => {
+    const cookies = await logIn('Ada');
+    const before = await requestCounts(kask);
+    await open(cookies);
+    expect(await requestCounts(kask)).toEqual({ ...before, 'GET 200': (before['GET 200'] ?? 0) + 1 });
+  });
+
   it('continues a session that was imported from Redis with the command in the README', async () => {
     const redis = await RedisServer.start();
     redis.ask('set', `PHPREDIS_SESSION:${ID}`, 'name|s:3:"Ada";', 'EX', '1000');
@@ -261,97 +269,92 @@ describe('KaskSessionHandler', () => {
     expect(await get(`app:${ID}`)).toBeUndefined();
   });
 
-  const OTHER_ID = 'b'.repeat(32);
-  const open: Call = ['open', '', ''];
-  const read: Call = ['read', ID];
-  const validate: Call = ['validateId', ID];
-  const write: Call = ['write', ID, 'a|i:2;'];
-  const by = (handler: Handler, calls: Call[]) => calls.map((each): [Handler, ...Call] => [handler, ...each]);
-
-  it.each<[title: string, beforeLogout: Call[], afterLogout: Call[]]>([
-    ['has read another session', [read, ['read', OTHER_ID]], []],
-    ['has opened another session', [open, read, ['close'], open, ['read', OTHER_ID]], []],
-    ['has created an id', [read, ['create_sid']], []],
-    ['has written the session', [read, write], []],
-    ['has created the session', [['destroy', ID], read, write], []],
-    ['has dropped a write', [read], [write]],
-    ['has deleted the session', [read, ['destroy', ID]], []],
-    ['has rejected the id', [read], [validate]],
-    ['has read nothing in the same request', [open, read], [read]],
-    ['has accepted the id and then read nothing', [open, validate], [read]],
-  ])('does not restore a session after it %s', async (_title, beforeLogout, afterLogout) => {
+  it('stores a new session under the id of an expired one in a worker that never calls open, as Laravel does', async () => {
     const results = await callEach(
-      [other, 'write', ID, 'a|i:1;'],
-      ...by(plain, beforeLogout),
+      [plain, 'write', ID, 'a|i:1;'],
+      [plain, 'read', ID],
+      // The worker cannot distinguish this from an expiry.
       [other, 'destroy', ID],
-      ...by(plain, [...afterLogout, write]),
+      [plain, 'read', ID],
+      [plain, 'write', ID, 'a|i:2;'],
+      [other, 'read', ID],
     );
-    expect([results.at(-1), await get(`app:${ID}`)]).toEqual([true, undefined]);
-  });
-
-  it('does not return a session that was deleted after validateId', async () => {
-    const results = await callEach(
-      [other, ...write],
-      ...by(plain, [open, validate]),
-      [other, 'destroy', ID],
-      [plain, ...read],
-    );
-    expect(results).toEqual([true, true, true, true, '']);
-  });
-
-  it('creates a session under an id that a worker has found in an earlier request', async () => {
-    await callEach(
-      [other, 'write', ID, 'a|i:1;'],
-      ...by(plain, [validate, read]),
-      [other, 'destroy', ID],
-      ...by(plain, [open, read, write]),
-    );
-    expect(await get(`app:${ID}`)).toBe('a|i:2;');
+    expect(results).toEqual([true, 'a|i:1;', true, '', true, 'a|i:2;']);
   });
 
   describe('under the session functions of PHP', () => {
     const ADA = 'user|s:3:"Ada";';
+    const START = 'session_id($id); session_start();';
+    const STRICT = '$handler->register();';
+    const NOT_STRICT = 'session_set_save_handler($handler);';
+    const WRAPPER = `session_set_save_handler($handler->open(...), $handler->close(...), $handler->read(...),
+      $handler->write(...), $handler->destroy(...), $handler->gc(...));`;
+    const SETTING = `ini_set('session.use_strict_mode', '1');`;
+    let id: string;
 
-    /** Runs a page for the session of Ada. `$logOut()` is her logout in another request. Returns the output and the log. */
-    async function runPage(code: string, settings = ''): Promise<string> {
-      await call(other, ['write', ID, ADA]);
+    beforeEach(async () => {
+      id = randomUUID();
+      await call(other, ['write', id, ADA]);
+    });
+
+    /** Runs a page with a `$handler` and the `$id` of Ada's session. Returns the id with which the page ends. */
+    function runPage(code: string): Promise<string> {
       const script = `require '${CLIENT}/autoload.php';
-        $handler = fn () => new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', '${SECRET}');
-        $logOut = fn () => $handler()->destroy('${ID}');
-        $handler()->register();
-        $options = ['use_cookies' => false, 'cache_limiter' => '', ${settings}];
-        session_id('${ID}');
-        session_start($options);
+        $handler = new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', '${SECRET}');
+        $id = $argv[2];
         ${code}
-        session_write_close();`;
-      const php = ['php', '-d', 'error_log=', '-r', script, kask.url('')];
-      return execFileSync('sh', ['-c', '"$@" 2>&1', 'sh', ...php], { encoding: 'utf8' });
+        echo session_id();`;
+      return runPhp(['-r', script, kask.url(''), id]);
+    }
+
+    /** Returns the session after the write of a slow page, which has read it earlier. */
+    async function afterLateWrite(): Promise<string | undefined> {
+      expect(await get(`app:${id}`)).toBeUndefined();
+      expect(await call(other, ['write', id, ADA])).toEqual([true]);
+      return get(`app:${id}`);
     }
 
     it.each([
-      ['changes the session', `$logOut(); $_SESSION['n'] = 1;`, ''],
-      ['changes it without strict mode', `$logOut(); $_SESSION['n'] = 1;`, `'use_strict_mode' => false`],
-      ['changes nothing, without lazy_write', '$logOut();', `'lazy_write' => false`],
-      ['calls session_create_id', `session_create_id(); $logOut(); $_SESSION['n'] = 1;`, ''],
-      ['calls session_regenerate_id', '$logOut(); session_regenerate_id();', ''],
-      ['starts twice', `session_write_close(); session_start(); $logOut(); $_SESSION['n'] = 1;`, ''],
-    ])('keeps a logout during a slow page that %s', async (_title, code, settings) => {
-      const output = await runPage(code, settings);
-      const copiedCookie = await call(other, validate, read);
-      expect(copiedCookie).toEqual([false, '']);
-      expect(output).toBe('Kask: dropped a write, because the session was deleted or has expired\n');
+      'session_destroy();',
+      'session_regenerate_id(true);',
+      '$_SESSION = []; session_destroy();',
+      'session_create_id(); session_destroy();',
+      'session_write_close(); session_start(); session_destroy();',
+    ])('closes the key at %s', async (logout) => {
+      await runPage(`${STRICT} ${START} ${logout}`);
+      expect(await afterLateWrite()).toBeUndefined();
     });
 
     it.each([
-      ['a change', ''],
-      ['session_regenerate_id', 'session_regenerate_id(true);'],
-      ['session_destroy', `session_destroy(); session_id('${ID}'); session_start();`],
-    ])('stores the session after %s, with and without strict mode', async (_title, code) => {
-      for (const strict of [true, false]) {
-        const page = `${code} $_SESSION = ['n' => 1]; echo session_id();`;
-        const id = await runPage(page, `'use_strict_mode' => ${strict}`);
-        expect(await get(`app:${id}`)).toBe('n|i:1;');
-      }
+      ['$_SESSION is emptied', `${STRICT} ${START} $_SESSION = [];`],
+      ['strict mode is off', `${NOT_STRICT} ${START} session_destroy();`],
+      ['a wrapper has no validateId', `${SETTING} ${WRAPPER} ${START} session_destroy();`],
+      ['a framework calls the handler', `${SETTING} $handler->read($id); $handler->destroy($id);`],
+      [
+        'a framework calls it during a session of PHP',
+        `${STRICT} session_start(); $handler->read($id); $handler->destroy($id);`,
+      ],
+      [
+        'a framework calls it after a session of PHP',
+        `${STRICT} ${START} session_write_close(); $handler->destroy($id);`,
+      ],
+    ])('leaves the key open if %s', async (_title, code) => {
+      await runPage(code);
+      expect(await afterLateWrite()).toBe(ADA);
+    });
+
+    describe.each([
+      ['in strict mode', STRICT],
+      ['without strict mode', NOT_STRICT],
+    ])('%s', (_mode, mode) => {
+      it.each([
+        ['a change', ''],
+        ['session_regenerate_id', 'session_regenerate_id(true);'],
+        ['session_destroy and a start with the old id', `session_destroy(); ${START}`],
+      ])('stores the session after %s', async (_title, code) => {
+        const lastId = await runPage(`${mode} ${START} ${code} $_SESSION = ['n' => 1];`);
+        expect(await get(`app:${lastId}`)).toBe('n|i:1;');
+      });
     });
   });
 
@@ -493,7 +496,6 @@ describe('KaskSessionHandler with a failing server', () => {
       protocolError,
       'GET',
     ],
-    ['throws for 412 from a proxy', write, [{ status: 412 }], protocolError, 'PUT'],
     ['throws for 403', read, [{ status: 403, problem: 'forbidden' }], thrown('KaskRefused'), 'GET'],
     [
       'does not wait longer than its timeout',
@@ -517,14 +519,6 @@ describe('KaskSessionHandler with a failing server', () => {
     expect(requests.join(' ')).toBe(expected);
   });
 
-  it('does not retry the write of a session that it has read', async () => {
-    for (const failure of [unavailable, timeout, 'reset'] as const) {
-      [replies, requests] = [[found, failure], []];
-      expect(await call(handler, read, write)).toEqual(['a|i:1;', unknownOutcome]);
-      expect(requests).toEqual(['GET', 'PUT']);
-    }
-  });
-
   it.each(['session_destroy()', 'session_regenerate_id(true)', '$_SESSION = []; session_write_close()'])(
     'throws from %s if Kask does not confirm the delete',
     async (logout) => {
@@ -538,9 +532,9 @@ describe('KaskSessionHandler with a failing server', () => {
           echo $failure->status;
         }`;
       for (const failure of [unavailable, timeout]) {
-        [replies, requests] = [[found, found, failure, failure], []];
+        [replies, requests] = [[found, failure, failure], []];
         expect(await runPhp(['-r', script, handler.url])).toBe(String(failure.status));
-        expect(requests).toEqual(['GET', 'GET', 'DELETE', 'DELETE']);
+        expect(requests).toEqual(['GET', 'DELETE', 'DELETE']);
       }
     },
   );

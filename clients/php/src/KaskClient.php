@@ -43,21 +43,10 @@ final class KaskClient
             : new StoredSession($response->body, $response->ttlSeconds());
     }
 
-    /**
-     * @param bool $ifExists writes only if the session exists, and so never undoes a logout
-     * @return bool false if nothing was written because of $ifExists
-     */
-    public function set(
-        #[SensitiveParameter] string $key,
-        #[SensitiveParameter] string $value,
-        int $ttlSeconds,
-        bool $ifExists = false,
-    ): bool {
-        $headers = ['Kask-TTL' => "$ttlSeconds", 'Content-Type' => 'application/octet-stream'];
-        if ($ifExists) {
-            $headers['If-Match'] = '*';
-        }
-        return $this->request('PUT', $key, $headers, $value)->status !== 412;
+    /** Succeeds without effect if the key is closed. */
+    public function set(#[SensitiveParameter] string $key, #[SensitiveParameter] string $value, int $ttlSeconds): void
+    {
+        $this->request('PUT', $key, ['Kask-TTL' => "$ttlSeconds", 'Content-Type' => 'application/octet-stream'], $value);
     }
 
     /** Renews the TTL. Returns false for an absent session. */
@@ -69,12 +58,13 @@ final class KaskClient
     /**
      * Succeeds if the session is absent.
      *
+     * @param bool $final closes the key: writes to it have no effect for at least three hours
      * @return bool false if the delete is pending: the session is deleted in the datacenter of Kask, which repeats the delete
      *     until the others have acknowledged it
      */
-    public function delete(#[SensitiveParameter] string $key): bool
+    public function delete(#[SensitiveParameter] string $key, bool $final = false): bool
     {
-        return $this->request('DELETE', $key)->status !== 202;
+        return $this->request('DELETE', $key, $final ? ['Kask-Final' => 'true'] : [])->status !== 202;
     }
 
     private function request(
@@ -84,7 +74,7 @@ final class KaskClient
         #[SensitiveParameter] ?string $value = null,
     ): Response {
         $deadlineMs = Connection::nowMs() + $this->timeoutMs;
-        // A repeated write could undo a later write or a logout.
+        // A repeated write could undo a later write or delete.
         $isRepeatable = $method !== 'PUT';
         for ($try = 1;; $try++) {
             try {
@@ -111,9 +101,6 @@ final class KaskClient
         $problem = $response->problem();
         // A 404 from a proxy or for a wrong URL does not mean that the session is absent.
         if ($method !== 'PUT' && $response->isAbsence() || $status === 202 && $problem === 'delete_pending') {
-            return $response;
-        }
-        if ($method === 'PUT' && $status === 412 && $problem === 'precondition_failed') {
             return $response;
         }
         $message = "$method failed with status $status" . ($problem === null ? '' : " ($problem)");

@@ -22,26 +22,19 @@ final class KaskSessionHandler implements
     private const RENEW_BELOW = 0.9;
     /** An empty session, as written by `php` and `php_binary`, and by `php_serialize`. */
     private const EMPTY = ['', 'a:0:{}'];
-    /** Limits the memory of a long-running worker to a few megabytes. */
-    private const MAX_FOUND = 10_000;
 
     private readonly Signer $signer;
 
-    /**
-     * The sessions that were read or written, the latest last. They are written only if they still exist.
-     * close() does not clear the list: a worker can use other sessions between a read and its write.
-     *
-     * @var array<string, array{expiresAtMs: int, isCurrent: bool}> isCurrent: whether the first secret signed it
-     */
-    private array $found = [];
-    /** The id that validateId() has accepted for the next read(). */
-    private ?string $validatedId = null;
-    /** The id that create_sid() or read() has last seen without a session. */
-    private ?string $absentId = null;
-
     /** Between open() and read(). */
     private bool $isStarting = false;
-    private ?KaskException $failure = null;
+    /** The id that validateId() has accepted for the open session. */
+    private ?string $validatedId = null;
+    /** The outcome of validateId(), which saves read() a request. */
+    private string|KaskException|null $prefetched = null;
+    /** The id that create_sid() or read() has last seen without a session. */
+    private ?string $absentId = null;
+    /** @var ?array{id: string, expiresAtMs: int, isCurrent: bool} isCurrent: whether the first secret signed it */
+    private ?array $lastRead = null;
 
     /**
      * @param string $prefix prefix of the keys, different for each application
@@ -70,7 +63,6 @@ final class KaskSessionHandler implements
     {
         $this->validatedId = null;
         $this->absentId = null;
-        $this->failure = null;
         $this->isStarting = true;
         return true;
     }
@@ -85,52 +77,37 @@ final class KaskSessionHandler implements
         if (!preg_match('/^[A-Za-z0-9,-]{22,256}$/D', $id)) {
             return false;
         }
-        try {
-            $this->validatedId = $this->load($id) === null ? null : $id;
-            return $this->validatedId !== null;
-        } catch (KaskException $failure) {
-            if (!$this->isStarting) {
-                throw $failure;
-            }
-            // After an exception or `false` PHP would send a new id, and the user would lose the session. read() throws it.
-            $this->failure = $failure;
-            return true;
+        if (!$this->isStarting) {
+            return $this->load($id) !== null;
         }
+        try {
+            $this->prefetched = $this->load($id);
+        } catch (KaskException $failure) {
+            // After an exception or `false` PHP would send a new id, and the user would lose the session. read() throws it.
+            $this->prefetched = $failure;
+        }
+        $this->validatedId = $this->prefetched === null ? null : $id;
+        return $this->validatedId !== null;
     }
 
     public function read(#[SensitiveParameter] string $id): string
     {
-        if ($failure = $this->failure) {
-            $this->failure = null;
-            throw $failure;
-        }
-        $value = $this->load($id);
-        $this->absentId = $value === null ? $id : null;
-        // The application starts a new session under this id, unless a logout came after validateId().
-        if ($value === null && $this->isStarting && $this->validatedId !== $id) {
-            unset($this->found[$id]);
-        }
-        $this->validatedId = null;
+        $value = $this->isStarting && $this->validatedId === $id ? $this->prefetched : $this->load($id);
         $this->isStarting = false;
-        return $value ?? '';
+        $this->absentId = $value === null ? $id : null;
+        return $value instanceof KaskException ? throw $value : $value ?? '';
     }
 
-    /** Drops the write if the session was read or written before, and has ended since. */
     public function write(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
-        if (in_array($data, self::EMPTY, true)) {
-            // Kask does not store empty values.
-            return $this->absentId === $id || $this->destroy($id);
-        }
-        // Even a failed write may create the session.
-        $this->absentId = null;
         $key = $this->prefix . $id;
-        $ttlSeconds = $this->lifetimeSeconds();
-        if ($this->kask->set($key, $this->signer->sign($key, $data), $ttlSeconds, ifExists: isset($this->found[$id]))) {
-            $this->remember($id, $ttlSeconds, isCurrent: true);
-        } else {
-            // Not a PHP warning: frameworks convert those to exceptions.
-            error_log('Kask: dropped a write, because the session was deleted or has expired');
+        if (!in_array($data, self::EMPTY, true)) {
+            // Even a failed write may create the session.
+            $this->absentId = null;
+            $this->kask->set($key, $this->signer->sign($key, $data), $this->lifetimeSeconds());
+        } elseif ($this->absentId !== $id) {
+            // Kask does not store empty values. The key stays open: a concurrent request may fill the session.
+            $this->kask->delete($key);
         }
         return true;
     }
@@ -139,13 +116,13 @@ final class KaskSessionHandler implements
     public function updateTimestamp(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
         $ttlSeconds = $this->lifetimeSeconds();
-        $found = $this->found[$id] ?? null;
-        $leftMs = $found === null ? 0 : $found['expiresAtMs'] - Connection::nowMs();
+        $read = ($this->lastRead['id'] ?? null) === $id ? $this->lastRead : null;
+        $leftMs = $read === null ? 0 : $read['expiresAtMs'] - Connection::nowMs();
         if ($data === '' || $leftMs > self::RENEW_BELOW * 1_000 * $ttlSeconds) {
             return true;
         }
         try {
-            if ($found === null || $found['isCurrent']) {
+            if ($read === null || $read['isCurrent']) {
                 $this->kask->touch($this->prefix . $id, $ttlSeconds);
                 return true;
             }
@@ -158,15 +135,22 @@ final class KaskSessionHandler implements
         }
     }
 
-    /** Throws if Kask does not confirm the delete. */
+    /**
+     * Closes the key if validateId() has accepted the id, which PHP asks for only in strict mode. Any other caller, such
+     * as Laravel, reuses the id of an old cookie, and a closed key would lock its user out. The ini setting does not
+     * prove strict mode: Laravel ignores it, and so does a wrapper without validateId().
+     *
+     * @throws KaskException if Kask does not confirm the delete
+     */
     public function destroy(#[SensitiveParameter] string $id): bool
     {
-        $this->kask->delete($this->prefix . $id);
+        $this->kask->delete($this->prefix . $id, final: $this->validatedId === $id);
         return true;
     }
 
     public function close(): bool
     {
+        $this->validatedId = $this->prefetched = null;
         return true;
     }
 
@@ -197,17 +181,9 @@ final class KaskSessionHandler implements
         }
         $this->absentId = null;
         [$value, $isCurrent] = $verified;
-        $this->remember($id, $stored->ttlSeconds, $isCurrent);
+        $expiresAtMs = Connection::nowMs() + 1_000 * $stored->ttlSeconds;
+        $this->lastRead = ['id' => $id, 'expiresAtMs' => $expiresAtMs, 'isCurrent' => $isCurrent];
         return $value;
-    }
-
-    private function remember(#[SensitiveParameter] string $id, int $ttlSeconds, bool $isCurrent): void
-    {
-        unset($this->found[$id]);
-        $this->found[$id] = ['expiresAtMs' => Connection::nowMs() + 1_000 * $ttlSeconds, 'isCurrent' => $isCurrent];
-        if (count($this->found) > self::MAX_FOUND) {
-            unset($this->found[array_key_first($this->found)]);
-        }
     }
 
     private function lifetimeSeconds(): int
