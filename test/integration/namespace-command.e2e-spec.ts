@@ -61,6 +61,14 @@ describe('kask namespace empty', () => {
     expect(new Set(await statusesOf('echo'))).toEqual(new Set([404]));
     expect(new Set(await statusesOf('other'))).toEqual(new Set([200]));
   });
+
+  it('opens closed keys', async () => {
+    const url = `${kask.origin}${PATHS.echo}closed`;
+    await fetch(url, { method: 'DELETE', headers: { 'kask-final': 'true' } });
+    expect([await send(url, 'PUT'), await send(url)]).toEqual([201, 404]);
+    await run(settings, 'empty', 'echo', '--yes');
+    expect([await send(url, 'PUT'), await send(url)]).toEqual([201, 200]);
+  });
 });
 
 describe('kask namespace in two datacenters', () => {

@@ -66,6 +66,15 @@ describe('README.md', () => {
     expect(await kask.stop()).toBe(0);
   });
 
+  it('leads to the page on HTTP, whose requests get the documented statuses', async () => {
+    const page = fencesOf(readFileSync(path.join(REPOSITORY, 'docs/use/http.md'), 'utf8'));
+    const script = page.find(({ info }) => info === 'sh')!.text;
+    const kask = await KaskProcess.start({ storage: 'embedded' });
+    const output = run(script.replace('http://127.0.0.1:8080', kask.origin).replaceAll('curl', 'curl -s'));
+    expect(output.match(/(?<=HTTP\/1.1 )\d+/g)).toEqual(script.match(/(?<=# )\d+/g));
+    await kask.stop();
+  });
+
   it('creates the table in Cassandra and serves from it', async () => {
     const { hosts, port, datacenter } = sharedCassandra();
     const keyspace = await uniqueKeyspace();

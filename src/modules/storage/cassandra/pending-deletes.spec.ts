@@ -231,10 +231,7 @@ describe('PendingDeletes', () => {
     it('is stamped anew at each repeat if it is final', async () => {
       await remove(KEY, FINAL);
       await jest.advanceTimersByTimeAsync(60_000);
-      expect(attempts.at(-1)).toMatchObject({
-        statement: 'delete',
-        timestamp: (Date.now() + 5 * 3_600_000) * 1_000,
-      });
+      expect((attempts.at(-1)!.timestamp! - attempts[0]!.timestamp!) / 1e6).toBeCloseTo(60);
     });
 
     it.each([

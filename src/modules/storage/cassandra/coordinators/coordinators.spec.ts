@@ -69,7 +69,7 @@ class FakeNode {
       };
       const attempt: Attempt = {
         request,
-        answered: (value) => (end(), resolve({ columns, first: () => value })),
+        answered: (value) => (end(), resolve({ columns, rows: [], first: () => value })),
         failed: (error) => (end(), reject(error)),
       };
       this.waiting.add(attempt);
