@@ -3,12 +3,14 @@ import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { KaskProcess } from '../harness/kask.js';
 import { coreClient, kaskExtension, MediaWiki } from '../harness/mediawiki.js';
+import { openBackend, type SessionBackend } from '../harness/session-backend.js';
 import { SessionProxy } from '../harness/session-proxy.js';
 import { WikiUser } from '../harness/wiki-user.js';
 
 jest.setTimeout(120_000);
 
 const BOT_PASSWORD = 'b'.repeat(32);
+const PAGE = '/index.php?title=Special:BlankPage';
 const LOGGED_OUT = 'You are now logged out';
 const UNCONFIRMED = 'you may still be logged in';
 
@@ -23,16 +25,39 @@ const SLOW_PAGE = `$wgExtensionFunctions[] = static function () {
   }
 };`;
 
+/** With the parameter `note`, an extension stores the session again after the logout. */
+const NOTE_AFTER_LOGOUT = `$wgHooks['UserLogoutComplete'][] = static function ( $user ) {
+  if ( !isset( $_REQUEST['note'] ) ) return;
+  $session = $user->getRequest()->getSession();
+  $session->set( 'note', $_REQUEST['note'] );
+  $session->persist();
+};`;
+
+/** Logs in each request as Ada, with an ID that never changes. Unlike OAuth, it also allows a logout. */
+const FIXED_ID = `class FixedProvider extends MediaWiki\\Session\\ImmutableSessionProviderWithCookie {
+  public function provideSessionInfo( $request ) {
+    return new MediaWiki\\Session\\SessionInfo( 100, [
+      'provider' => $this, 'id' => $this->hashToSessionId( 'Ada' ), 'persisted' => true, 'forceUse' => true,
+      'userInfo' => MediaWiki\\Session\\UserInfo::newFromName( 'Ada', true ),
+    ] );
+  }
+  public function canChangeUser() { return true; }
+}
+$wgSessionProviders[] = [ 'class' => FixedProvider::class ];`;
+
+let backend: SessionBackend;
 let kask: KaskProcess;
 let proxy: SessionProxy;
 
 beforeAll(async () => {
-  kask = await KaskProcess.start({ storage: 'embedded' });
+  backend = await openBackend('cassandra');
+  kask = await KaskProcess.start(backend.settings);
   proxy = await SessionProxy.start(kask.origin);
 });
 afterAll(async () => {
   await proxy?.stop();
   await kask?.stop();
+  await backend?.close();
 });
 
 /** Returns the requests of an action that are not reads, such as `DELETE 204`. */
@@ -50,49 +75,63 @@ async function nameOf(browser: WikiUser): Promise<string | undefined> {
   return query.userinfo.id === 0 ? undefined : query.userinfo.name;
 }
 
-const logOutByApi = async (browser: WikiUser): Promise<unknown> =>
-  browser.callApi({ action: 'logout', token: await browser.apiToken('csrf') });
+const logOutByPage = async (browser: WikiUser): Promise<unknown> =>
+  expect((await browser.logOut()).text).toContain(LOGGED_OUT);
+
+const logOutByApi = async (browser: WikiUser, parameters = {}): Promise<unknown> =>
+  browser.callApi({ action: 'logout', token: await browser.apiToken('csrf'), ...parameters });
+
+/** A token is valid in the next request only if the session was stored. */
+async function expectStoredSession(user: WikiUser): Promise<void> {
+  const token = await user.apiToken('csrf');
+  const answer = await user.callApi({ action: 'checktoken', type: 'csrf', token });
+  expect(answer).toMatchObject({ checktoken: { result: 'valid' } });
+}
+
+async function isClosed(key: string): Promise<boolean> {
+  expect((await fetch(kask.url(key), { method: 'PUT', body: 'a late write' })).status).toBe(201);
+  return (await fetch(kask.url(key))).status === 404;
+}
 
 describe('MediaWiki', () => {
   let wiki: MediaWiki;
 
-  const serve = (client: typeof kaskExtension): Promise<void> =>
-    wiki.serve(`${client({ url: `${proxy.origin}${kask.path('')}` })}\n${SLOW_PAGE}`);
+  const serve = (client: typeof kaskExtension, settings = ''): Promise<void> =>
+    wiki.serve(`${client({ url: `${proxy.origin}${kask.path('')}` })}\n${SLOW_PAGE}\n${settings}`);
 
-  async function logIn(options = {}): Promise<WikiUser> {
-    const user = new WikiUser(wiki);
+  async function logIn(user = new WikiUser(wiki), options = {}): Promise<WikiUser> {
     expect((await user.logIn(wiki.admin.name, wiki.admin.password, options)).userName).toBe('Ada');
     return user;
   }
 
-  async function logInBot(): Promise<WikiUser> {
-    await wiki.runCommands(
-      `php maintenance/createBotPassword.php --appid bot --grants basic Ada ${BOT_PASSWORD}`,
-    );
-    const bot = new WikiUser(wiki);
+  async function logInBot(bot = new WikiUser(wiki)): Promise<WikiUser> {
     const lgtoken = await bot.apiToken('login');
     await bot.callApi({ action: 'login', lgname: 'Ada@bot', lgpassword: BOT_PASSWORD, lgtoken });
     return bot;
   }
 
   /** Logs out while a page of the same user waits on another server. */
-  async function logOutDuringSlowPage(user: WikiUser): Promise<void> {
+  async function logOutDuringSlowPage(user: WikiUser, logOut = logOutByPage, location = PAGE): Promise<void> {
     const gate = createServer();
     await once(gate.listen(0, '127.0.0.1'), 'listening');
-    const query = { gate: `http://127.0.0.1:${(gate.address() as AddressInfo).port}/` };
+    const query = `gate=http://127.0.0.1:${(gate.address() as AddressInfo).port}/`;
     const arrival = once(gate, 'request');
-    const slowPage = user.twin(await wiki.addServer()).read('Special:BlankPage', query);
+    const headers = { cookie: user.cookieHeader() };
+    const slowPage = fetch(`${await wiki.addServer()}${location}&${query}`, { headers });
     const [, waiting] = (await arrival) as [unknown, ServerResponse];
-    const page = await user.logOut().finally(() => {
+    await logOut(user).finally(() => {
       waiting.end();
       gate.close();
     });
-    expect(page.text).toContain(LOGGED_OUT);
     expect((await slowPage).status).toBe(200);
   }
 
   beforeAll(async () => {
     wiki = await MediaWiki.install();
+    await serve(coreClient);
+    await wiki.runCommands(
+      `php maintenance/createBotPassword.php --appid bot --grants basic Ada ${BOT_PASSWORD}`,
+    );
   }, 300_000);
   afterEach(() => {
     proxy.failingDeletes = 0;
@@ -109,18 +148,36 @@ describe('MediaWiki', () => {
   });
 
   describe('with the extension', () => {
-    beforeAll(() => serve(kaskExtension));
+    beforeAll(() => serve(kaskExtension, NOTE_AFTER_LOGOUT));
     afterEach(() => expect(wiki.errors()).toEqual([]));
 
-    it('a slow page does not undo a logout', async () => {
-      const user = await logIn();
+    it.each([
+      ['on Special:UserLogout', logIn, logOutByPage, PAGE],
+      ['through the API', logIn, logOutByApi, PAGE],
+      ['of a bot', logInBot, logOutByApi, '/api.php?action=query&format=json'],
+    ])('a slow page does not undo a logout %s', async (_, start, logOut, location) => {
+      const user = await start();
       const copy = user.twin();
-      const changes = await changesOf(() => logOutDuringSlowPage(user));
+      const changes = await changesOf(() => logOutDuringSlowPage(user, logOut, location));
+      expect(changes.slice(changes.indexOf('DELETE 204'))).toContain('POST 201');
       expect(await nameOf(copy)).toBeUndefined();
-      expect(new Set(changes.slice(changes.indexOf('DELETE 204') + 1))).toEqual(new Set(['POST 412']));
-      const log = wiki.sessionErrors().join('\n');
-      expect(log).toContain('Dropped a write');
-      expect(log).not.toContain(copy.cookie('_session'));
+    });
+
+    it.each([
+      ['a user', logIn],
+      ['a bot', logInBot],
+    ])('%s with the cookie of a closed key can log in', async (_, start) => {
+      const user = await start();
+      await logOutByApi(user.twin());
+      expect(await nameOf(await start(user))).toBe('Ada');
+    });
+
+    it('a session that an extension stores after the logout gets a new key', async () => {
+      const user = await logIn();
+      const key = user.sessionKey();
+      await logOutByApi(user, { note: 'Goodbye' });
+      expect(await (await fetch(kask.url(user.sessionKey()))).text()).toContain('Goodbye');
+      expect([await nameOf(user), await isClosed(key)]).toEqual([undefined, true]);
     });
 
     it('a logout succeeds if only its first delete fails', async () => {
@@ -132,14 +189,24 @@ describe('MediaWiki', () => {
     });
 
     it('Special:UserLogout reports an unconfirmed logout, and the next one ends the session', async () => {
-      const user = await logIn({ isRemembered: true });
+      const user = await logIn(new WikiUser(wiki), { isRemembered: true });
       const key = user.sessionKey();
       proxy.failingDeletes = 2;
       const { text } = await user.logOut();
       expect(text).toContain(UNCONFIRMED);
       expect(text).not.toContain(LOGGED_OUT);
       expect((await user.logOut()).text).toContain(LOGGED_OUT);
-      expect([await nameOf(user), (await fetch(kask.url(key))).status]).toEqual([undefined, 404]);
+      expect([await nameOf(user), await isClosed(key)]).toEqual([undefined, true]);
+    });
+
+    it('"Keep me logged in" gets a new key if an unconfirmed logout has closed the old one', async () => {
+      const user = await logIn(new WikiUser(wiki), { isRemembered: true });
+      proxy.failingDeletes = 2;
+      expect((await user.logOut()).text).toContain(UNCONFIRMED);
+      await fetch(kask.url(user.sessionKey()), { method: 'DELETE', headers: { 'kask-final': 'true' } });
+      // The logout form works only if its token was stored.
+      await logOutByPage(user);
+      expect(await nameOf(user)).toBeUndefined();
     });
 
     it.each([
@@ -162,5 +229,21 @@ describe('MediaWiki', () => {
       await logIn();
       expect(proxy.failingDeletes).toBe(0);
     });
+  });
+
+  it('a logout leaves the key open if the session ID never changes', async () => {
+    await serve(kaskExtension, FIXED_ID);
+    const user = new WikiUser(wiki);
+    expect(await changesOf(() => logOutByApi(user))).toContain('DELETE 204');
+    await expectStoredSession(user);
+  });
+
+  it('a session that core deletes after a failed check is stored again under the same ID', async () => {
+    const user = new WikiUser(wiki);
+    await serve(kaskExtension, FIXED_ID);
+    await user.apiToken('csrf');
+    await serve(kaskExtension, `${FIXED_ID}\n$wgAuthenticationTokenVersion = '2';`);
+    expect(await changesOf(() => nameOf(user))).toContain('DELETE 204');
+    await expectStoredSession(user);
   });
 });

@@ -6,7 +6,6 @@ import { type ClientResult, kaskExtension, MediaWiki } from '../harness/mediawik
 jest.setTimeout(120_000);
 
 const KEY = 'testwiki:MWSession:g1mvh4akca3ajnqr21fb70suul3peqlj';
-const DROPPED = 'Dropped a write';
 /** Error codes of BagOStuff. */
 const [UNREACHABLE, UNEXPECTED] = [2, 3];
 
@@ -36,17 +35,14 @@ describe('the MediaWiki extension with a failing service', () => {
     body: JSON.stringify({ type: `https://www.mediawiki.org/wiki/Kask/errors/${name}`, detail }),
   });
   const found: Reply = { status: 200, body: 'JSON..5', headers: { 'Kask-TTL': '9' } };
-  const absent = problem(404, 'not_found', 'The value you requested was not found');
-  const tooLong: Reply = { status: 400, headers: { 'Kask-Max-TTL': '10' } };
   const tooLarge = problem(413, 'too_large', 'The value is too large');
   const pending = problem(202, 'delete_pending', 'Not every datacenter has acknowledged the delete yet');
-  const ended = problem(412, 'precondition_failed', 'The session does not exist');
   const [created, deleted] = [{ status: 201 }, { status: 204 }];
   const unavailable = problem(503, 'unavailable', 'Too few replicas');
 
   beforeAll(async () => {
     server = createServer((request, response) => {
-      requests.push(`${request.method}${request.headers['if-match'] ?? ''}`);
+      requests.push(request.method ?? '');
       request.resume();
       const reply = replies.shift() ?? 'silence';
       if (reply === 'reset') request.once('end', () => request.socket.destroy());
@@ -69,7 +65,6 @@ describe('the MediaWiki extension with a failing service', () => {
     ['set', key, 6, 60],
   ];
 
-  // In `sent`, a star marks a request with `If-Match: *`.
   it.each<
     [title: string, calls: unknown[][], given: typeof replies, last: ClientResult, sent: string, log: string]
   >([
@@ -115,58 +110,9 @@ describe('the MediaWiki extension with a failing service', () => {
       'DELETE',
       'pending in Kask: Not every datacenter',
     ],
-    [
-      'does not restore a session that was deleted since it was read',
-      renewal,
-      [found, ended],
-      done(true),
-      'GET POST*',
-      DROPPED,
-    ],
-    ['sends an unchanged session again', renewal, [found, created], done(true), 'GET POST*', ''],
+    ['sends an unchanged session again', renewal, [found, created], done(true), 'GET POST', ''],
     ['repeats a delete after 503', [remove], [unavailable, deleted], done(true), 'DELETE DELETE', ''],
     ['repeats a delete after a timeout', [remove], ['silence', deleted], done(true), 'DELETE DELETE', ''],
-    [
-      'drops each write of an ended session',
-      [get, set, set],
-      [found, ended, ended],
-      done(true),
-      'GET POST* POST*',
-      DROPPED,
-    ],
-    [
-      'drops a write after a read that finds nothing any more',
-      [get, get, set],
-      [found, absent, ended],
-      done(true),
-      'GET GET POST*',
-      DROPPED,
-    ],
-    [
-      'keeps the precondition with a shorter TTL',
-      [get, set],
-      [found, tooLong, created],
-      done(true),
-      'GET POST* POST*',
-      '',
-    ],
-    [
-      'fails a write for 412 from a proxy',
-      [get, set],
-      [found, { status: 412 }],
-      failed(UNEXPECTED),
-      'GET POST*',
-      '(412)',
-    ],
-    ['creates a new session', [get, set], [absent, created], done(true), 'GET POST', ''],
-    [
-      'creates a session after its own delete',
-      [get, remove, set],
-      [found, deleted, created],
-      done(true),
-      'GET DELETE POST',
-      '',
-    ],
     [
       'does not write a session after a failed delete',
       [get, remove, set],
@@ -185,22 +131,21 @@ describe('the MediaWiki extension with a failing service', () => {
       '(503)',
     ],
     [
-      'protects a session of CentralAuth',
+      'does not write a session of CentralAuth after a failed read',
       change('global:session:centralauth:1f'),
-      [found, created],
-      done(true),
-      'GET POST*',
-      '',
+      [unavailable],
+      done(false),
+      'GET',
+      '(503)',
     ],
     [
-      'sends no precondition for a seen-time',
-      change('global:echo:seen:alert:time:1'),
-      [found, created],
+      'writes a lock after a failed read',
+      change(`${KEY}:lock`),
+      [unavailable, created],
       done(true),
       'GET POST',
-      '',
+      '(503)',
     ],
-    ['sends no precondition for a lock', change(`${KEY}:lock`), [found, created], done(true), 'GET POST', ''],
   ])('%s', async (_title, calls, given, last, sent, log) => {
     [replies, requests] = [given, []];
     const logged = wiki.sessionErrors().length;

@@ -8,22 +8,22 @@ use MediaWiki\MediaWikiServices;
 use Wikimedia\ObjectCache\RESTBagOStuff;
 
 /**
- * Stores sessions in Kask. Core's class serializes and signs the values. This class adds their expiry, does not restore
- * deleted sessions, and answers 503 if a session cannot be read.
+ * Stores sessions in Kask. Core's class serializes and signs the values. This class adds their expiry, closes the
+ * key at a logout, and answers 503 if a session cannot be read.
  */
 class KaskBagOStuff extends RESTBagOStuff {
-	/** The keys of core's sessions and of CentralAuth's. Other values, also the locks of sessions, may be created again. */
+	/** The keys of core's sessions and of CentralAuth's. The lock of a session does not match. */
 	private const SESSION_KEY = '/:MWSession:[^:]+$|^global:session:[^:]+:[^:]+$/';
 
-	/** Static, because the hooks cannot reach a store that is inside another one, such as MultiWriteBagOStuff. */
+	// Static, because the hooks cannot reach a store that is inside another one, such as MultiWriteBagOStuff.
+	/** The session whose delete closes its key. Core uses the keys of other deletes again, such as those of OAuth. */
+	public static ?string $idToClose = null;
 	private static int $failedDeletes = 0;
 	/** @var array<string,bool> By the last part of the key, which is the ID of a session */
 	private static array $lastWriteFailed = [];
 
 	private KaskHttpClient $kask;
 	private bool $outagePage;
-	/** @var array<string,true> Sessions that this request has found and not deleted. A later read does not remove them. */
-	private array $found = [];
 	/**
 	 * @var array<string,true> Sessions that are not written. After a failed read, MediaWiki would replace the session
 	 *  with an empty one. A failed delete may still take effect.
@@ -92,7 +92,6 @@ class KaskBagOStuff extends RESTBagOStuff {
 			return $this->fail( $failure );
 		}
 		if ( $value !== false && self::isSession( $key ) ) {
-			$this->found[$key] = true;
 			$value = $this->withStoredExpiry( $value );
 		} elseif ( $this->kask->hasReceivedValue && self::isSession( $key ) ) {
 			// A web request must be able to replace the session: with OAuth, for example, its ID never changes.
@@ -109,7 +108,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 		if ( isset( $this->unwritable[$key] ) ) {
 			return false;
 		}
-		$this->kask->prepareWrite( $this->getExpirationAsTTL( $exptime ), isset( $this->found[$key] ) );
+		$this->kask->ttlSeconds = $this->getExpirationAsTTL( $exptime );
 		try {
 			return parent::doSet( $key, $value, $exptime, $flags );
 		} catch ( KaskRequestFailed $failure ) {
@@ -119,7 +118,8 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	/** @inheritDoc */
 	protected function doDelete( $key, $flags = 0 ): bool {
-		unset( $this->found[$key], $this->unwritable[$key] );
+		unset( $this->unwritable[$key] );
+		$this->kask->isFinal = self::$idToClose !== null && str_ends_with( $key, ':MWSession:' . self::$idToClose );
 		try {
 			return parent::doDelete( $key, $flags );
 		} catch ( KaskRequestFailed $failure ) {

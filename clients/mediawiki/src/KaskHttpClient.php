@@ -17,6 +17,10 @@ class KaskHttpClient {
 	private const TIMEOUT_SECONDS = 3.0;
 	private const ACTIONS = [ 'GET' => 'read', 'DELETE' => 'delete' ];
 
+	/** TTL of the next write, because RESTBagOStuff does not pass it on. 0 stands for the default of the service. */
+	public int $ttlSeconds = 0;
+	/** Whether the next delete closes its key. */
+	public bool $isFinal = false;
 	/** Whether the last read has returned a value. RESTBagOStuff reports a value that it cannot decode as absent. */
 	public bool $hasReceivedValue = false;
 	/** Remaining TTL of that value. Null if the service does not send it, 0 if the value never expires. */
@@ -26,8 +30,6 @@ class KaskHttpClient {
 	private ?CurlHandle $curl = null;
 	private array $options;
 	private ?TelemetryHeadersInterface $telemetry;
-	private int $ttlSeconds = 0;
-	private bool $mustExist = false;
 	private int $maxTtlSeconds = PHP_INT_MAX;
 
 	/**
@@ -63,17 +65,6 @@ class KaskHttpClient {
 	}
 
 	/**
-	 * Describes the next write, because RESTBagOStuff does not pass this on to run().
-	 *
-	 * @param int $ttlSeconds 0 stands for the default of the service
-	 * @param bool $mustExist With `true`, Kask drops the write if the session has been deleted or has expired
-	 */
-	public function prepareWrite( int $ttlSeconds, bool $mustExist ): void {
-		$this->ttlSeconds = $ttlSeconds;
-		$this->mustExist = $mustExist;
-	}
-
-	/**
 	 * Called by RESTBagOStuff.
 	 *
 	 * @param array $request method, url, headers and, for a write, body
@@ -85,9 +76,8 @@ class KaskHttpClient {
 		$request['headers'] = array_change_key_case( $request['headers'] );
 		if ( $isWrite ) {
 			$request['headers']['content-type'] ??= 'application/octet-stream';
-		}
-		if ( $isWrite && $this->mustExist ) {
-			$request['headers']['if-match'] = '*';
+		} elseif ( $request['method'] === 'DELETE' && $this->isFinal ) {
+			$request['headers']['kask-final'] = 'true';
 		}
 		$response = $isWrite ? $this->write( $request ) : $this->send( $request );
 		$this->hasReceivedValue = $response->status === 200;
@@ -100,11 +90,6 @@ class KaskHttpClient {
 		}
 		if ( $response->isSuccess( $request['method'] ) ) {
 			return [ 200, '', [], $response->body, '' ];
-		}
-		if ( $isWrite && $this->mustExist && $response->isFailedPrecondition() ) {
-			$this->logger->info( 'Dropped a write to Kask: the session has ended since this request read it' );
-			// For any other status core would log the key.
-			return [ 200, '', [], '', '' ];
 		}
 		if ( !$isWrite && $response->isAbsence() ) {
 			return [ 404, '', [], '', '' ];

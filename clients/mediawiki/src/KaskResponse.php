@@ -30,11 +30,6 @@ class KaskResponse {
 		return $this->status === 404 && $this->member( 'detail' ) === self::ABSENT;
 	}
 
-	/** Whether Kask has rejected a write because of its If-Match header. */
-	public function isFailedPrecondition(): bool {
-		return $this->status === 412 && str_ends_with( $this->member( 'type' ), '/precondition_failed' );
-	}
-
 	/** Whether the delete has not reached every datacenter yet. Kask repeats it until it has. */
 	public function isPendingDelete(): bool {
 		return str_ends_with( $this->member( 'type' ), '/delete_pending' );
