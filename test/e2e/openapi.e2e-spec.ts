@@ -190,6 +190,7 @@ describe('the document', () => {
         const operation = `${method?.replace('ALL', 'GET')} ${route?.replace(`${SESSIONS_PATH}:key`, KEY_PATH)}`;
         return route ? [operation] : [];
       });
+    mapped.push(`HEAD ${KEY_PATH}`); // Fastify derives it from GET.
     expect(mapped.sort()).toEqual(
       allOperations()
         .map(([name]) => name)
