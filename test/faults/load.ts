@@ -107,17 +107,24 @@ export class Load {
     return isStored;
   }
 
+  /** Every second delete is final. */
   private async delete(): Promise<void> {
     const session = this.sessions.shift() as string;
     this.deleted.set(session, 'no answer yet');
     this.latest.delete(session);
-    this.deleted.set(session, reasonOf(await this.request('DELETE', session, 204)));
+    const headers = { 'kask-final': String(this.deleted.size % 2 === 0) };
+    this.deleted.set(session, reasonOf(await this.request('DELETE', session, 204, headers)));
   }
 
-  private async request(method: string, session: string, expected: number): Promise<Reply> {
+  private async request(method: string, session: string, expected: number, headers = {}): Promise<Reply> {
     const at = performance.now();
     const body = method === 'POST' ? Buffer.alloc(VALUE_BYTES, `${Load.writeCount} `) : undefined;
-    const reply = await send(this.services.url(session), { method, body, timeoutMs: CLIENT_TIMEOUT_MS });
+    const reply = await send(this.services.url(session), {
+      method,
+      headers,
+      body,
+      timeoutMs: CLIENT_TIMEOUT_MS,
+    });
     const isDeleted = reply.status === 404 && this.deleted.has(session);
     const failure = reply.status === expected || isDeleted ? undefined : `${method} ${reasonOf(reply)}`;
     this.samples.push({ at, durationMs: reply.durationMs, datacenter: this.datacenter, failure });

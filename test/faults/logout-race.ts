@@ -11,30 +11,25 @@ const PAGES_AFTER_LOGOUT = 3;
 const MAX_RACE_PAUSE_MS = 30;
 /** Leaves CPU time to nodes that start. */
 const USER_PAUSE_MS = 200;
-const STORAGE_FAILURES = [503, 504];
 
 /** Combinations of the header and the datacenters of login, logout and pages. */
 export const VARIANTS = 16;
 
 export interface RacedSession {
   readonly key: string;
-  /** Whether writes after the first one have `If-Match: *`. */
-  readonly hasHeader: boolean;
+  /** Whether the logout has `Kask-Final: true`. */
+  readonly isFinal: boolean;
   readonly loginIn: Datacenter;
   readonly pagesIn: Datacenter;
   /** Undefined if the session has to be kept. */
   readonly logoutIn: Datacenter | undefined;
-  /** A 202 is `unseen` if that datacenter did not have the session yet. Like a failure, it promises nothing. */
-  logout?: '204' | '202' | 'unseen' | 'failed';
+  logout?: '204' | '202' | 'failed';
+  /** Whether the datacenter of the logout did not have the session yet. */
+  isUnseen: boolean;
   /** Datacenters in which every read from now on has to get 404. */
   absentIn: readonly Datacenter[];
   cameBack: boolean;
-  /** Each write has the next number as its value. */
-  writes: number;
-  lastAcknowledged: number;
-  /** A write that failed may still be applied. */
-  hasFailedWrite: boolean;
-  /** Writes that started after the logout and were acknowledged: the other datacenter did not have the delete yet. */
+  /** Writes that started after the logout and were acknowledged. */
   writesAfterLogout: number;
 }
 
@@ -67,7 +62,7 @@ export class LogoutRace {
       if ((await this.write(session, session.loginIn)) !== 201) continue;
       sessions.push(session);
       for (const datacenter of DATACENTERS)
-        await eventually(async () => expect(await this.read(session, datacenter)).toBeDefined());
+        await eventually(async () => expect(await this.exists(session, datacenter)).toBe(true));
     }
     return sessions;
   }
@@ -75,14 +70,14 @@ export class LogoutRace {
   /** Logs a session out while pages write and renew it. A slow page reads it before the logout and writes it afterwards. */
   async race(session: RacedSession): Promise<void> {
     const { pagesIn } = session;
-    const isFoundBySlowPage = (await this.read(session, pagesIn)) !== undefined;
+    const isFoundBySlowPage = await this.exists(session, pagesIn);
     const logout = this.logOut(session);
     await Promise.all([
       repeatBeyond(logout, () => this.page(session)),
       repeatBeyond(logout, () => this.request(session, anyOf(DATACENTERS), { method: 'PATCH' })),
     ]);
     if (isFoundBySlowPage) await this.write(session, pagesIn);
-    for (const datacenter of session.absentIn) await this.read(session, datacenter);
+    for (const datacenter of session.absentIn) await this.exists(session, datacenter);
     this.sessions.push(session);
   }
 
@@ -90,19 +85,16 @@ export class LogoutRace {
   async checkLogouts(): Promise<void> {
     for (const session of this.sessions.filter(({ absentIn }) => absentIn.length > 0)) {
       session.absentIn = DATACENTERS;
-      for (const datacenter of DATACENTERS) await this.read(session, datacenter);
+      for (const datacenter of DATACENTERS) await this.exists(session, datacenter);
     }
   }
 
-  /** Call this when all replicas agree. The values of plain writes depend on the clocks. */
+  /** Call this when all replicas agree. The values depend on the clocks. */
   async checkKeptSessions(): Promise<void> {
     for (const session of this.sessions.filter(({ logoutIn }) => logoutIn === undefined))
-      for (const datacenter of DATACENTERS) {
-        const { key, hasHeader, hasFailedWrite, lastAcknowledged } = session;
-        const value = await this.read(session, datacenter);
-        if (value === undefined || (hasHeader && !hasFailedWrite && value !== lastAcknowledged))
-          this.violations.push(`${key} is ${value ?? 'absent'} in ${datacenter}, not ${lastAcknowledged}`);
-      }
+      for (const datacenter of DATACENTERS)
+        if (!(await this.exists(session, datacenter)))
+          this.violations.push(`${session.key} is absent in ${datacenter}`);
   }
 
   private async runUser(): Promise<void> {
@@ -118,15 +110,13 @@ export class LogoutRace {
     const datacenterBy = (bit: number) => DATACENTERS[(number >> bit) & 1] as Datacenter;
     return {
       key: `logout:${number}`,
-      hasHeader: number % 2 === 0,
+      isFinal: number % 2 === 0,
       pagesIn: datacenterBy(1),
       logoutIn: number % KEPT_ONE_IN === 0 ? undefined : datacenterBy(2),
       loginIn: datacenterBy(3),
       absentIn: [],
       cameBack: false,
-      writes: 0,
-      lastAcknowledged: 0,
-      hasFailedWrite: false,
+      isUnseen: false,
       writesAfterLogout: 0,
     };
   }
@@ -134,54 +124,42 @@ export class LogoutRace {
   private async logOut(session: RacedSession): Promise<void> {
     const { logoutIn } = session;
     if (logoutIn === undefined) return;
-    const isFound = (await this.read(session, logoutIn)) !== undefined;
+    session.isUnseen = !(await this.exists(session, logoutIn));
     await sleep(Math.random() * MAX_RACE_PAUSE_MS);
-    const status = await this.request(session, logoutIn, { method: 'DELETE' });
+    const headers = session.isFinal ? { 'kask-final': 'true' } : undefined;
+    const status = await this.request(session, logoutIn, { method: 'DELETE', headers });
     if (status === 204) [session.logout, session.absentIn] = ['204', DATACENTERS];
-    else if (status === 202 && isFound) [session.logout, session.absentIn] = ['202', [logoutIn]];
-    else session.logout = status === 202 ? 'unseen' : 'failed';
-    await Promise.all(session.absentIn.map((datacenter) => this.read(session, datacenter)));
+    else if (status === 202) [session.logout, session.absentIn] = ['202', [logoutIn]];
+    else session.logout = 'failed';
+    await Promise.all(session.absentIn.map((datacenter) => this.exists(session, datacenter)));
   }
 
   private async page(session: RacedSession): Promise<void> {
-    if ((await this.read(session, session.pagesIn)) === undefined) return;
-    const status = await this.write(session, session.pagesIn);
-    if (status === 412 && session.logoutIn === undefined)
-      this.violations.push(`${session.key} exists, and a write got 412`);
+    if (await this.exists(session, session.pagesIn)) await this.write(session, session.pagesIn);
   }
 
   private async write(session: RacedSession, datacenter: Datacenter): Promise<number> {
     const isAfterLogout = session.absentIn.length > 0;
-    const isConditional = session.hasHeader && session.lastAcknowledged > 0;
-    const value = ++session.writes;
-    const status = await this.request(session, datacenter, {
-      method: anyOf(['PUT', 'POST']),
-      headers: isConditional ? { 'if-match': '*' } : {},
-      // Of two values with the same timestamp, Cassandra keeps the greater one. That must not be what lets the later write win.
-      body: `${Math.random()} ${value}`,
-    });
-    if (status === 201) session.lastAcknowledged = value;
+    const status = await this.request(session, datacenter, { method: anyOf(['PUT', 'POST']), body: 'Ada' });
     if (status === 201 && isAfterLogout) session.writesAfterLogout++;
-    if (STORAGE_FAILURES.includes(status)) session.hasFailedWrite = true;
     return status;
   }
 
   /** Repeats the read until the storage answers, and records a session that came back. */
-  private async read(session: RacedSession, datacenter: Datacenter): Promise<number | undefined> {
+  private async exists(session: RacedSession, datacenter: Datacenter): Promise<boolean> {
     const mustBeAbsent = session.absentIn.includes(datacenter);
-    const { status, body } = await eventually(async () => {
+    const { status } = await eventually(async () => {
       const reply = await send(anyOf(this.processes[datacenter]).url(session.key));
       expect([200, 404]).toContain(reply.status);
       return reply;
     });
-    if (status === 404) return undefined;
-    if (mustBeAbsent) session.cameBack = true;
-    return Number(body.toString().split(' ')[1]);
+    if (status === 200 && mustBeAbsent) session.cameBack = true;
+    return status === 200;
   }
 
   private async request({ key }: RacedSession, datacenter: Datacenter, init: RequestInit): Promise<number> {
     const { status, error } = await send(anyOf(this.processes[datacenter]).url(key), init);
-    if (![201, 202, 204, 404, 412, ...STORAGE_FAILURES].includes(status))
+    if (![201, 202, 204, 404, 503, 504].includes(status))
       this.violations.push(`${init.method} of ${key} got ${error ?? status}`);
     return status;
   }

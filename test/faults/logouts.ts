@@ -1,34 +1,28 @@
 import { writeFileSync } from 'node:fs';
-import { loadavg } from 'node:os';
 import path from 'node:path';
 import { types } from 'cassandra-driver';
 import { untilRefuses } from '../harness/cassandra/availability.js';
-import { SERVICE_ROLE, withClient } from '../harness/cassandra/node-client.js';
 import { eventually } from '../harness/cassandra/poll.js';
 import { KaskProcess } from '../harness/kask.js';
 import { metric, tally } from '../harness/metrics.js';
-import { untilReady } from '../harness/readiness.js';
 import { REPOSITORY } from '../harness/repository.js';
-import { send } from '../harness/send.js';
 import { type Datacenter, DATACENTERS } from './load.js';
 import { LogoutRace, type RacedSession, VARIANTS } from './logout-race.js';
 import type { Stage } from './stage.js';
 
 const SHIFTED_CLOCK = path.join(REPOSITORY, 'test/harness/shifted-clock.cjs');
-/** With 25 s in both directions, a session from before the partition can still be in the future of the process that deletes it. */
-const CLOCK_SHIFTS_MS = { eqiad: [25_000, -300], codfw: [2_000, -25_000] };
-/** Acknowledged logouts of sessions with the header, in each state of the cluster. */
+const ALMOST_AN_HOUR_MS = 59 * 60_000;
+const CLOCK_SHIFTS_MS = { eqiad: [ALMOST_AN_HOUR_MS, -300], codfw: [2_000, -ALMOST_AN_HOUR_MS] };
+/** Acknowledged final logouts in each state of the cluster. */
 const LOGOUTS_PER_PHASE = 15;
-const TIMED_WRITES = 200;
 
 /**
  * Races logouts against writes and renewals from processes with wrong clocks, while nodes are killed and the datacenters are
- * parted. Sessions that are written with `If-Match: *` stay deleted. Some of the others have to come back: that shows that the
- * scenario can find the fault.
+ * parted. Sessions that are deleted with `Kask-Final: true` stay deleted. Some of the others have to come back: that shows that
+ * the scenario can find the fault.
  */
 export async function playLogouts(stage: Stage): Promise<void> {
   await stage.untilHealthy();
-  await printWriteLatencies(stage);
   const shifted: Record<Datacenter, KaskProcess[]> = { eqiad: [], codfw: [] };
   try {
     for (const datacenter of DATACENTERS)
@@ -43,12 +37,12 @@ export async function playLogouts(stage: Stage): Promise<void> {
   }
 }
 
+/** A process that starts with a very wrong clock does not become ready, but it executes requests. */
 async function startWithClock(stage: Stage, datacenter: Datacenter, shiftMs: number): Promise<KaskProcess> {
   const file = path.join(stage.cluster.directory, `clock${shiftMs}`);
   writeFileSync(file, String(shiftMs));
   const env = { NODE_OPTIONS: `--require=${SHIFTED_CLOCK}`, KASK_TEST_CLOCK_SHIFT_FILE: file };
   const kask = await KaskProcess.start(stage.settingsIn(datacenter), { env });
-  await untilReady(kask, 120_000);
   await eventually(async () =>
     expect(await metric(kask, 'kask_clock_offset_seconds')).toBeCloseTo(shiftMs / 1_000, 0),
   );
@@ -61,16 +55,17 @@ async function raceAndCheck(stage: Stage, processes: Record<Datacenter, KaskProc
   for (const kask of Object.values(processes).flat())
     await eventually(async () => expect(await metric(kask, 'kask_pending_deletes')).toBe(0));
   await race.checkLogouts();
-  await repairReplicas(stage, race.sessions);
+  await stage.repairReplicas(race.sessions);
   await race.checkLogouts();
   await race.checkKeptSessions();
 
-  const conditional = race.sessions.filter(({ hasHeader }) => hasHeader);
-  const plain = race.sessions.filter(({ hasHeader }) => !hasHeader);
-  printOutcomes('with If-Match', conditional);
-  printOutcomes('without If-Match', plain);
-  expect(conditional.filter(({ cameBack }) => cameBack)).toEqual([]);
+  const final = race.sessions.filter(({ isFinal }) => isFinal);
+  const plain = race.sessions.filter(({ isFinal }) => !isFinal);
+  printOutcomes('with Kask-Final', final);
+  printOutcomes('without Kask-Final', plain);
+  expect(final.filter(({ cameBack }) => cameBack)).toEqual([]);
   expect(race.violations).toEqual([]);
+  expect(final.filter(isPendingAndUnseen)).not.toEqual([]);
   expect(plain.filter(({ cameBack }) => cameBack)).not.toEqual([]);
 }
 
@@ -97,7 +92,7 @@ async function raceThroughFailures(stage: Stage, race: LogoutRace): Promise<void
   await stage.untilHealthy();
   await untilLogouts(race, ['204']);
   // Without these writes, the partition would have tested nothing.
-  expect(older.filter((session) => session.hasHeader && session.writesAfterLogout > 1)).not.toEqual([]);
+  expect(older.filter((session) => session.isFinal && session.writesAfterLogout > 1)).not.toEqual([]);
 }
 
 /** All sessions at once would overload the nodes. */
@@ -107,22 +102,14 @@ async function raceInGroups(race: LogoutRace, sessions: readonly RacedSession[])
 }
 
 async function untilLogouts({ sessions }: LogoutRace, answers: RacedSession['logout'][]): Promise<void> {
-  const count = () =>
-    sessions.filter(({ hasHeader, logout }) => hasHeader && answers.includes(logout)).length;
+  const count = () => sessions.filter(({ isFinal, logout }) => isFinal && answers.includes(logout)).length;
   const goal = count() + LOGOUTS_PER_PHASE;
   await eventually(() => expect(count()).toBeGreaterThanOrEqual(goal));
 }
 
-/** A read at ALL gives each replica every write that another one has. Hints do the same, but a client cannot see when they are done. */
-async function repairReplicas({ eqiad }: Stage, sessions: readonly RacedSession[]): Promise<void> {
-  const select = 'SELECT value FROM sessions."values" WHERE key = ?';
-  const options = { prepare: true, consistency: types.consistencies.all };
-  await withClient(eqiad[1].address, { authentication: true, role: SERVICE_ROLE }, async (client) => {
-    for (const { key, logoutIn } of sessions) {
-      const { rowLength } = await eventually(() => client.execute(select, [key], options));
-      if (logoutIn === undefined) expect({ key, rowLength }).toEqual({ key, rowLength: 1 });
-    }
-  });
+/** Such a delete cannot have read the timestamp of the session. */
+function isPendingAndUnseen({ logout, isUnseen }: RacedSession): boolean {
+  return logout === '202' && isUnseen;
 }
 
 function printOutcomes(kind: string, sessions: readonly RacedSession[]): void {
@@ -130,32 +117,8 @@ function printOutcomes(kind: string, sessions: readonly RacedSession[]): void {
   const count = (matches: (session: RacedSession) => boolean) => sessions.filter(matches).length;
   process.stdout.write(
     `logouts, ${kind}: ${answers.map(([answer, times]) => `${times} × ${answer}`).join(', ')}; ` +
+      `${count(isPendingAndUnseen)} pending before their datacenter had the session, ` +
       `${count(({ writesAfterLogout }) => writesAfterLogout > 0)} written after the logout, ` +
       `${count(({ cameBack }) => cameBack)} came back; ${count(({ logout }) => !logout)} not logged out\n`,
-  );
-}
-
-/** The two kinds of writes alternate, so that other work on the machine delays both alike. */
-async function printWriteLatencies({ services }: Stage): Promise<void> {
-  const body = Buffer.alloc(2_000);
-  const timeWrite = (headers: Record<string, string>) =>
-    eventually(async () => {
-      const { status, durationMs } = await send(services.eqiad.url('timed'), {
-        method: 'PUT',
-        headers,
-        body,
-      });
-      expect(status).toBe(201);
-      return durationMs;
-    });
-  const [plain, conditional]: [number[], number[]] = [[], []];
-  for (let i = 0; i < TIMED_WRITES; i++) {
-    plain.push(await timeWrite({}));
-    conditional.push(await timeWrite({ 'if-match': '*' }));
-  }
-  const p50 = (durations: number[]) => durations.sort((a, b) => a - b)[TIMED_WRITES / 2]?.toFixed(1);
-  process.stdout.write(
-    `logouts, p50 of a write: ${p50(conditional)} ms with If-Match, ${p50(plain)} ms without ` +
-      `(load average ${loadavg()[0]?.toFixed(1)})\n`,
   );
 }

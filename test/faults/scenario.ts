@@ -1,5 +1,4 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { RacingClients } from '../linearizability/racing-clients.js';
 import { type Datacenter, DATACENTERS, type Sample } from './load.js';
 import type { Stage } from './stage.js';
 
@@ -28,22 +27,11 @@ const STORAGE_UNAVAILABLE = /^\w+ (503 unavailable|504 timeout)$|^DELETE 202 del
 /** For the latency before the failure. */
 const HEALTHY_MS = 5_000;
 const QUIET_MS = 5_000;
-/** Leaves most of the CPU time to the requests that are timed: two cores run six nodes. */
-const RACE_PAUSE_MS = 400;
 
 /** Plays a scenario and checks what the clients were answered. Latencies depend on the machine, so they are only printed. */
 export async function play(scenario: Scenario, stage: Stage): Promise<void> {
   await stage.untilHealthy();
   await scenario.prepare?.(stage);
-  const { eqiad, codfw } = stage.services;
-  const races = [
-    new RacingClients({
-      services: [(key) => eqiad.url(key), (key) => codfw.url(key)],
-      atomic: true,
-      pauseMs: RACE_PAUSE_MS,
-    }),
-    new RacingClients({ services: [(key) => eqiad.url(key)], atomic: false, pauseMs: RACE_PAUSE_MS }),
-  ];
   stage.samples.length = 0;
   const startedAt = Date.now();
   await sleep(HEALTHY_MS);
@@ -56,14 +44,10 @@ export async function play(scenario: Scenario, stage: Stage): Promise<void> {
   }
   const repaired = performance.now();
   await untilQuiet(stage.samples);
-  const samples = [...stage.samples];
-  const violations = [
-    ...DATACENTERS.flatMap((datacenter) => {
-      const own = samples.filter((sample) => sample.datacenter === datacenter);
-      return violationsIn(own, { scenario, datacenter, failed, repaired });
-    }),
-    ...(await Promise.all(races.map((race) => race.stop()))).flat(),
-  ];
+  const violations = DATACENTERS.flatMap((datacenter) => {
+    const own = stage.samples.filter((sample) => sample.datacenter === datacenter);
+    return violationsIn(own, { scenario, datacenter, failed, repaired });
+  });
   if (violations.length > 0) {
     const log = stage.pools.flatMap((pool) => pool.problemsSince(startedAt));
     process.stdout.write(`${log.slice(-30).join('\n')}\n`);

@@ -4,6 +4,7 @@ import { untilRefuses, untilServes } from '../harness/cassandra/availability.js'
 import type { CassandraNode } from '../harness/cassandra/node.js';
 import { metric } from '../harness/metrics.js';
 import { send } from '../harness/send.js';
+import { LastWrites } from './last-writes.js';
 import { NO_FAILURE, PENDING_DELETE, type Scenario } from './scenario.js';
 import type { Stage } from './stage.js';
 
@@ -17,8 +18,8 @@ const CATCH_UP_REQUESTS = 1_000;
 /** Time to replace all processes before sessions are written to another table. */
 const MOVE_MS = 40_000;
 const NO_FAILURES = { eqiad: NO_FAILURE, codfw: NO_FAILURE };
-/** A delete reads the write time at EACH_QUORUM, and Cassandra does not retry such a read if a replica is silent. */
-const PENDING_DELETES = { eqiad: PENDING_DELETE, codfw: PENDING_DELETE };
+
+let lastWrites: LastWrites;
 
 /** Scenarios that are part of `npm run test:all`. */
 export const ALWAYS_PLAYED = ['one-frozen', 'unavailable-coordinator', 'datacenters-parted'];
@@ -31,7 +32,7 @@ export const SCENARIOS: Scenario[] = [
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster, eqiad }) => cluster.restart(eqiad[0]),
     verify: (stage) => stage.expectLatestValues(),
-    allowed: PENDING_DELETES,
+    allowed: NO_FAILURES,
   },
   {
     name: 'two-killed',
@@ -48,7 +49,7 @@ export const SCENARIOS: Scenario[] = [
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster, eqiad }) => Promise.resolve(cluster.thaw(eqiad[0])),
     verify: (stage) => stage.expectLatestValues(),
-    allowed: PENDING_DELETES,
+    allowed: NO_FAILURES,
   },
   {
     name: 'unavailable-coordinator',
@@ -60,7 +61,7 @@ export const SCENARIOS: Scenario[] = [
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster }) => cluster.heal(),
     verify: (stage) => stage.expectLatestValues(),
-    allowed: PENDING_DELETES,
+    allowed: NO_FAILURES,
   },
   {
     name: 'datacenter-killed',
@@ -75,17 +76,21 @@ export const SCENARIOS: Scenario[] = [
   },
   {
     name: 'datacenters-parted',
-    title: 'The network between the datacenters fails',
+    title: 'The network between the datacenters fails, and the last write wins',
+    prepare: (stage) => (lastWrites = new LastWrites(stage)).create(),
     fail: async (stage) => {
       await stage.cluster.partition(stage.eqiad, stage.codfw);
       await expectPendingDelete(stage);
+      await lastWrites.write('parted');
     },
     lastsMs: OUTAGE_MS,
     repair: async ({ cluster }) => {
       await cluster.heal();
+      await lastWrites.write('healed');
       await forAll(cluster.nodes, (node) => untilServes(node, quorum));
     },
-    allowed: PENDING_DELETES,
+    verify: () => lastWrites.check(),
+    allowed: { eqiad: PENDING_DELETE, codfw: PENDING_DELETE },
   },
   {
     name: 'node-restarted',

@@ -1,20 +1,19 @@
 import path from 'node:path';
-import { types } from 'cassandra-driver';
+import { type Client, types } from 'cassandra-driver';
 import { untilServes } from '../harness/cassandra/availability.js';
 import { CassandraCluster } from '../harness/cassandra/cluster.js';
 import type { CassandraNode } from '../harness/cassandra/node.js';
-import { SERVICE_ROLE } from '../harness/cassandra/node-client.js';
+import { SERVICE_ROLE, withClient } from '../harness/cassandra/node-client.js';
 import { eventually } from '../harness/cassandra/poll.js';
 import { KeyFileWriter } from '../harness/key-file-writer.js';
 import { metric } from '../harness/metrics.js';
 import { send } from '../harness/send.js';
-import { NAMESPACES } from '../linearizability/racing-clients.js';
 import { type Datacenter, DATACENTERS, Load, type Sample } from './load.js';
 import { ServicePool } from './service-pool.js';
 
 const NODES = 3;
 const KEYSPACE = 'sessions';
-const TABLES = ['values', 'moved', 'atomic'];
+const TABLES = ['values', 'moved'];
 const REQUESTS_PER_SECOND = 50;
 /** New nodes need the CPU to compile their code. On a slow machine, a failure at that time makes the remaining replicas time out. */
 const WARM_UP_REQUESTS = 3_000;
@@ -36,7 +35,7 @@ export class Stage {
   readonly services: Record<Datacenter, ServicePool>;
   readonly samples: Sample[] = [];
   /** Settings for processes that start from now on. */
-  namespaces: Record<string, unknown> = NAMESPACES;
+  private namespaces?: Record<string, unknown>;
   private readonly loads: Load[];
 
   private constructor(readonly cluster: CassandraCluster) {
@@ -95,8 +94,7 @@ export class Stage {
     const key_file = path.join(this.cluster.directory, 'keys');
     new KeyFileWriter().write(key_file, ['value a', 'row a']);
     const previous = { table: 'values', key_file: 'none', until: new Date(until).toISOString() };
-    const moved = { keys: ['session*', 'plain:*'], table: 'moved', key_file, previous };
-    this.namespaces = { ...NAMESPACES, moved };
+    this.namespaces = { moved: { keys: ['session*'], table: 'moved', key_file, previous } };
   }
 
   /** Resolves when no delete is pending, and checks that deleted sessions are gone in both datacenters. */
@@ -123,6 +121,20 @@ export class Stage {
   /** Checks that clients read the latest value of every session in the datacenter where they have written it. */
   async expectLatestValues(): Promise<void> {
     for (const load of this.loads) await load.expectLatestValues();
+  }
+
+  /** A read at ALL gives each replica every write that another one has. Hints do the same, but a client cannot see when they are done. */
+  async repairReplicas(sessions: readonly { key: string }[]): Promise<void> {
+    const select = `SELECT value FROM ${KEYSPACE}."values" WHERE key = ?`;
+    const options = { prepare: true, consistency: types.consistencies.all };
+    await this.withClient(async (client) => {
+      for (const { key } of sessions) await eventually(() => client.execute(select, [key], options));
+    });
+  }
+
+  /** Connects to a node in eqiad with the role of the service. */
+  withClient<T>(use: (client: Client) => Promise<T>): Promise<T> {
+    return withClient(this.eqiad[1].address, { authentication: true, role: SERVICE_ROLE }, use);
   }
 
   /** Stops the load during an action that has clients of its own. */

@@ -40,14 +40,14 @@ const post = async (name: string): Promise<number> =>
   (await request(url(here, name)).post('').send('Ada')).status;
 const pendingDeletes = (): Promise<number> => metric(here, 'kask_pending_deletes');
 
-async function remove(name: string): Promise<{ answer: Response; ms: number }> {
+async function remove(name: string, headers = {}): Promise<{ answer: Response; ms: number }> {
   const began = performance.now();
-  const answer = await request(url(here, name)).delete('');
+  const answer = await request(url(here, name)).delete('').set(headers);
   return { answer, ms: performance.now() - began };
 }
 
-async function expectPending(name: string): Promise<number> {
-  const { answer, ms } = await remove(name);
+async function expectPending(name: string, headers = {}): Promise<number> {
+  const { answer, ms } = await remove(name, headers);
   expect([answer.status, answer.body]).toMatchObject([202, { title: 'Delete pending' }]);
   expect(await get(here, name)).toBe(404);
   return Math.round(ms);
@@ -113,20 +113,20 @@ describe('a logout while the other datacenter is down', () => {
     await eventually(async () => expect(await get(here, 'interrupted')).toBe(404), 60_000);
   });
 
-  it('accepts writes that require a session, and refuses them after a logout', async () => {
-    const update = async (name: string): Promise<number> =>
-      (await request(url(here, name)).put('').set('If-Match', '*').send('Bob')).status;
-    expect(await post('kept')).toBe(201);
-    expect([await update('kept'), await update('silent')]).toEqual([201, 412]);
+  it('hides a later write if it is final', async () => {
+    await expectPending('closed', { 'Kask-Final': 'true' });
+    expect([await post('closed'), await get(here, 'closed')]).toEqual([201, 404]);
   });
 
-  it('does not delete a later write', async () => expect(await post('refused')).toBe(201));
+  it('does not hide a later write otherwise', async () => {
+    expect([await post('refused'), await get(here, 'refused')]).toEqual([201, 200]);
+  });
 
   it('takes effect in the other datacenter after its return', async () => {
     await cluster.restart(codfw);
     await eventually(async () => expect(await pendingDeletes()).toBe(0), 60_000);
     there = await start(codfw);
-    for (const name of ['silent', 'hurried']) expect(await get(there, name)).toBe(404);
+    for (const name of ['silent', 'hurried', 'closed']) expect(await get(there, name)).toBe(404);
     expect(await get(here, 'refused')).toBe(200);
     const messages = here.logs().filter(({ msg }) => /pending/.test(msg));
     expect(messages.at(0)).toMatchObject({
