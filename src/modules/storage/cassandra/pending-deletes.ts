@@ -17,6 +17,8 @@ export const FINAL = Infinity;
 
 /** Share of the time limit in which all datacenters can acknowledge a delete. The rest is for the local one alone. */
 const EACH_DATACENTER_SHARE = 0.8;
+/** Shorter limit while deletes are pending, because a datacenter is probably silent. */
+const SUSPECT_MS = 300;
 
 /** A round of attempts that fails ends after its first group, so it needs no backoff. */
 const RETRY_MS = 1_000;
@@ -87,7 +89,8 @@ export class PendingDeletes implements OnApplicationShutdown {
   /** Rejects if the local datacenter does not acknowledge the delete either. The delete is repeated in that case too. */
   async delete(row: Row, { timestamp, deadline, trace }: DeleteOptions): Promise<DeleteOutcome> {
     const start = performance.now();
-    const eachDeadline = start + (deadline - start) * EACH_DATACENTER_SHARE;
+    const maxMs = this.pending.size > 0 ? SUSPECT_MS : Infinity;
+    const eachDeadline = start + Math.min((deadline - start) * EACH_DATACENTER_SHARE, maxMs);
     try {
       await this.cassandra.run(
         { statement: 'delete', ...this.stamp(row, timestamp) },
