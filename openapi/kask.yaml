@@ -145,6 +145,9 @@ paths:
         description: The value. Kask stores it byte for byte and ignores its Content-Type.
         required: true
         content:
+          text/plain:
+            schema:
+              $ref: '#/components/schemas/TextValue'
           '*/*':
             schema:
               $ref: '#/components/schemas/Value'
@@ -183,6 +186,9 @@ paths:
         description: The value. Kask stores it byte for byte and ignores its Content-Type.
         required: true
         content:
+          text/plain:
+            schema:
+              $ref: '#/components/schemas/TextValue'
           '*/*':
             schema:
               $ref: '#/components/schemas/Value'
@@ -860,6 +866,12 @@ components:
       type: string
       format: binary
       minLength: 1
+    # Swagger UI offers a text field for this schema, and only a file upload for Value.
+    TextValue:
+      description: A value that is text
+      type: string
+      minLength: 1
+      example: a session of Alice
     Problem:
       description: A problem document (RFC 9457)
       type: object

@@ -63,6 +63,7 @@ describe('dependencies', () => {
     const withScript = locked.filter(([, { hasInstallScript }]) => hasInstallScript);
     expect(withScript.map(([place, { dev }]) => `${nameOf(place)}${dev ? ' (dev)' : ''}`)).toEqual([
       '@parcel/watcher (dev)',
+      '@scarf/scarf (dev)',
       '@swc/core (dev)',
       'esbuild (dev)',
       'lmdb',

@@ -186,7 +186,7 @@ export class Settings {
   openapi_spec?: string;
 
   /**
-   * Whether to serve a page at `/docs` that explains and calls the API. For development only, because it allows requests from
+   * Whether to serve Swagger UI at `/docs`, for the document at `/openapi`. For development only, because it allows requests from
    * a browser.
    */
   @Flag()

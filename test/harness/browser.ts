@@ -65,18 +65,9 @@ export class WatchedTab {
     `);
   }
 
-  async screenshot(name: string): Promise<void> {
+  async screenshot(name: string, { fullPage = true } = {}): Promise<void> {
     mkdirSync(SCREENSHOTS, { recursive: true });
-    await this.page.screenshot({ path: path.join(SCREENSHOTS, `${name}.png`), fullPage: true });
-  }
-
-  /** Presses the tab key until an element has the focus. */
-  async tabTo(selector: string): Promise<void> {
-    for (let presses = 0; presses < 60; presses++) {
-      await this.page.keyboard.press('Tab');
-      if (await this.page.evaluate(`document.activeElement.matches(${JSON.stringify(selector)})`)) return;
-    }
-    throw new Error(`${selector} cannot be reached with the keyboard`);
+    await this.page.screenshot({ path: path.join(SCREENSHOTS, `${name}.png`), fullPage });
   }
 
   close(): Promise<void> {

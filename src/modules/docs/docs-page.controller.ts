@@ -1,52 +1,49 @@
 import { readFileSync } from 'node:fs';
 import { Controller, Get, Header } from '@nestjs/common';
-import { Settings } from '../../config/settings.js';
 import { Public } from '../access/access.decorators.js';
-import { apiReference } from './api-reference.js';
-import { OWN_DOCUMENT, withBaseUri } from './openapi.controller.js';
 
 /** Allows no inline script or style, no other origin, and no form that the browser submits by itself. */
 const CONTENT_SECURITY_POLICY =
-  "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; " +
+  "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; " +
   "base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/** Serves the page at /docs. */
+/** Serves Swagger UI at /docs. The build copies its files: see nest-cli.json. */
 @Controller('docs')
 @Public()
 export class DocsPageController {
-  private readonly html: string;
-  private readonly css = read('page.css');
+  private readonly html = read('page.html');
   private readonly script = read('page.js');
-
-  constructor({ base_uri }: Settings) {
-    const reference = apiReference(readFileSync(OWN_DOCUMENT, 'utf8'));
-    this.html = withBaseUri(
-      read('page.html').replace('<!-- api-reference.ts -->', () => reference),
-      base_uri,
-    );
-  }
+  private readonly swaggerCss = read('swagger-ui-dist/swagger-ui.css');
+  private readonly swaggerScript = read('swagger-ui-dist/swagger-ui-bundle.js');
 
   @Get()
   @Header('Content-Type', 'text/html; charset=utf-8')
   @Header('Content-Security-Policy', CONTENT_SECURITY_POLICY)
   @Header('Referrer-Policy', 'no-referrer')
-  serveHtml(): string {
+  serveHtml(): Buffer {
     return this.html;
-  }
-
-  @Get('page.css')
-  @Header('Content-Type', 'text/css; charset=utf-8')
-  serveCss(): string {
-    return this.css;
   }
 
   @Get('page.js')
   @Header('Content-Type', 'text/javascript; charset=utf-8')
-  serveScript(): string {
+  serveScript(): Buffer {
     return this.script;
+  }
+
+  @Get('swagger-ui.css')
+  @Header('Content-Type', 'text/css; charset=utf-8')
+  serveSwaggerCss(): Buffer {
+    return this.swaggerCss;
+  }
+
+  @Get('swagger-ui-bundle.js')
+  @Header('Content-Type', 'text/javascript; charset=utf-8')
+  serveSwaggerScript(): Buffer {
+    return this.swaggerScript;
   }
 }
 
-function read(name: string): string {
-  return readFileSync(new URL(name, import.meta.url), 'utf8');
+/** All responses share the Buffer. A string would be copied for each of them. */
+function read(name: string): Buffer {
+  return readFileSync(new URL(name, import.meta.url));
 }

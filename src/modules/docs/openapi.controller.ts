@@ -5,7 +5,7 @@ import { Settings } from '../../config/settings.js';
 import { Public } from '../access/access.decorators.js';
 
 /** test/e2e/openapi.e2e-spec.ts compares this document with the running service. */
-export const OWN_DOCUMENT = installedFile('openapi/kask.yaml');
+const OWN_DOCUMENT = installedFile('openapi/kask.yaml');
 
 /** Serves the OpenAPI document: our own, or the one that `openapi_spec` names. */
 @Controller('openapi')
