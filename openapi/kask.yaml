@@ -728,8 +728,7 @@ components:
                     enum: ['Request timeout']
     TooLarge:
       description: >-
-        The value is larger than `max_value_bytes` in the configuration, or than the limit of Cassandra. Kask closes the
-        connection after the client has sent the rest of the value.
+        The value is larger than `max_value_bytes` in the configuration, or than the limit of Cassandra.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
@@ -765,8 +764,7 @@ components:
                     enum: ['Unsupported media type']
     OverBudget:
       description: >-
-        The namespace of the key exceeds one of its limits in this process. If Kask did not read the body, and the body is larger
-        than 64 KiB or of unknown length, Kask closes the connection after the client has sent it.
+        The namespace of the key exceeds one of its limits in this process.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'

@@ -9,6 +9,7 @@ export const CLOSE_REASONS = [
   'not_http',
   'tls',
   'memory',
+  'pipelined',
 ] as const;
 
 export type CloseReason = (typeof CLOSE_REASONS)[number];

@@ -1,14 +1,16 @@
 import { EventEmitter, once } from 'node:events';
 import { readFileSync, rmSync } from 'node:fs';
-import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
+import type { RequestListener, Server, ServerResponse } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { pino } from 'pino';
 import { Counter } from 'prom-client';
+import { eventually } from '../../test/harness/cassandra/poll.js';
 import { createCertificates } from '../../test/harness/certificates.js';
 import { RawConnection } from '../../test/harness/raw-http.js';
+import { clientHello } from '../../test/harness/tls-records.js';
 import type { HttpConnection } from './connection.js';
 import { ConnectionLimits } from './connection-limits.js';
 import { HttpConnections } from './connections.js';
@@ -21,31 +23,32 @@ const createConnections = () =>
 
 /** A connection without a server: requests are answered when the test says so. */
 function fakeConnection() {
-  const methods = { destroy: jest.fn(), end: jest.fn(), pause: jest.fn(), resume: jest.fn() };
-  const socket = Object.assign(new EventEmitter(), {
-    writable: true,
-    writableEnded: false,
-    bytesRead: 0,
-    ...methods,
-  });
+  const methods = { destroy: jest.fn(), end: jest.fn() };
+  const state = { writable: true, writableLength: 0, bytesRead: 0 };
+  const socket = Object.assign(new EventEmitter(), state, methods);
   const connection = createConnections().of({ socket: socket as unknown as Socket });
-  const send = ({ bytesRead = 1 } = {}) => {
-    const start = jest.fn();
-    socket.bytesRead += bytesRead;
-    const response = Object.assign(new EventEmitter(), {
-      closed: false,
+  const send = () => {
+    socket.bytesRead++;
+    const methods = { setHeader: jest.fn() };
+    const response = Object.assign(new EventEmitter(), methods, {
       writableEnded: false,
       req: { complete: true },
     });
     connection.begin(response as unknown as ServerResponse);
-    connection.awaitTurn(response as unknown as ServerResponse, start);
-    return { response, start };
+    return { response };
   };
   return { socket, connection, send };
 }
 
 const cleanUps: (() => unknown)[] = [];
 afterEach(() => cleanUps.splice(0).forEach((cleanUp) => cleanUp()));
+
+/** Ends every grace period at once. */
+function passSecondsWithEachCall(): void {
+  let now = performance.now();
+  const clock = jest.spyOn(performance, 'now').mockImplementation(() => (now += 2_000));
+  cleanUps.push(() => clock.mockRestore());
+}
 
 async function send(port: number, bytes: string): Promise<RawConnection> {
   const client = await RawConnection.open(`http://127.0.0.1:${port}`);
@@ -57,7 +60,7 @@ async function send(port: number, bytes: string): Promise<RawConnection> {
 const closedFor = async ({ closed }: HttpConnections, reason: string): Promise<number> =>
   (await closed.get()).values.find(({ labels }) => labels.reason === reason)?.value ?? 0;
 
-/** A server that lets the listener answer each request in its turn. */
+/** A server that lets the listener answer each request that has its memory. */
 async function listen(
   start: (connection: HttpConnection, ...request: Parameters<RequestListener>) => void,
   limits?: ConnectionLimits,
@@ -69,88 +72,65 @@ async function listen(
   server.on('clientError', clientErrorHandler(connections, pino({ enabled: false })));
   server.on('request', (request, response) => {
     const connection = connections.of(request);
-    connection.begin(response);
-    connection.awaitTurn(response, () => start(connection, request, response));
+    if (!connection.begin(response)) return;
+    if (connection.reserveHead(request)) start(connection, request, response);
+    else response.writeHead(503, { 'content-length': 0 }).end();
   });
   await once(server, 'listening');
   return { connections, server, port: (server.address() as AddressInfo).port };
 }
 
-describe('pipelined requests', () => {
-  it('are not started after the connection is closed for writing', () => {
-    const { socket, send } = fakeConnection();
-    const { response } = send();
-    response.closed = true;
-    socket.writable = false;
-    expect(send().start).not.toHaveBeenCalled();
-  });
+describe('a pipelined request', () => {
+  const GET = 'GET / HTTP/1.1\r\nHost: a\r\n\r\n';
+  const statusesOf = (client: RawConnection) => client.rest.match(/(?<=HTTP\/1\.1 )\d+/g);
 
-  it('let other clients have a turn of the event loop between them', async () => {
-    const { send } = fakeConnection();
-    const [first, second] = [send(), send()];
-    first.response.emit('close');
-    expect(second.start).not.toHaveBeenCalled();
-    await nextTurn();
-    expect(second.start).toHaveBeenCalledTimes(1);
-  });
-
-  it('do so too if the previous request of the same read is already answered', async () => {
-    const { socket, send } = fakeConnection();
-    Object.assign(send().response, { closed: true, writableEnded: true }).emit('close');
-    const { start } = send({ bytesRead: 0 });
-    expect(start).not.toHaveBeenCalled();
-    expect(socket.pause).toHaveBeenCalled();
-    await nextTurn();
-    expect(start).toHaveBeenCalledTimes(1);
-  });
-
-  const padding = 'x'.repeat(2_000);
   it.each([
-    ['without bodies', `X-Padding: ${padding}\r\n\r\n`],
-    ['with bodies', `Content-Length: ${padding.length}\r\n\r\n${padding}`],
-  ])('%s are not read while the first one waits, and are answered in order', async (_, rest) => {
-    let mostInFlight = 0;
-    let answerFirst = (): void => undefined;
-    const { server, port } = await listen((connection, request, response) => {
-      mostInFlight = Math.max(mostInFlight, connection.requestsInFlight);
-      const answer = (): void => void response.end(`<${request.url}>`);
-      request.resume();
-      if (request.url === '/0') answerFirst = answer;
-      else answer();
-    });
-    const targets = Array.from({ length: 400 }, (_, i) => `/${i}`);
-    const client = connect(port, '127.0.0.1');
-    let received = '';
-    client.on('data', (bytes) => (received += String(bytes)));
-    client.on('error', () => undefined);
-    const closed = new Promise((resolve) => client.on('close', resolve));
-    client.write(targets.map((target) => `PUT ${target} HTTP/1.1\r\nHost: a\r\n${rest}`).join(''));
-    client.write('GET /last HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
-    // Gives the server time to read all of them.
-    for (let i = 0; i < 20; i++) await fetch(`http://127.0.0.1:${port}/other`);
-    answerFirst();
-    await closed;
-    server.close();
-    server.closeAllConnections();
-    expect(received.match(/(?<=<).*?(?=>)/g)).toEqual([...targets, '/last']);
-    expect(mostInFlight).toBeLessThan(100);
+    ['at once', (answer: () => void) => answer()],
+    ['later', (answer: () => void) => void setImmediate(answer)],
+  ])('is not executed, and the connection closes after the response, which ends %s', async (_, when) => {
+    const start = jest.fn((_: unknown, __: unknown, response: ServerResponse) => when(() => response.end()));
+    const { port, connections } = await listen(start);
+    const client = await send(port, GET.repeat(20));
+    await client.untilEnded();
+    expect([statusesOf(client), start.mock.calls.length]).toEqual([['200'], 1]);
+    expect(await closedFor(connections, 'pipelined')).toBe(1);
   });
 
-  it('are served up to 100; the next one gets 503, and the rest is not parsed', async () => {
-    const { server, port } = await listen((_, __, response) => void response.end());
+  it.each([
+    ['a request', GET],
+    ['unparsable bytes', 'garbage\r\n\r\n'],
+  ])('is recognized in a later read: %s', async (_, bytes) => {
+    const responses: ServerResponse[] = [];
+    const { server, port } = await listen((_, __, response) => void responses.push(response));
+    const client = await send(port, GET);
+    await once(server, 'request');
+    client.send(bytes);
+    await Promise.race([once(server, 'request'), once(server, 'clientError')]);
+    responses[0]?.end();
+    await client.untilEnded();
+    expect([statusesOf(client), responses.length]).toEqual([['200'], 1]);
+    expect(client.rest).toContain('connection: close');
+  });
+
+  it('is not parsed if there are more than the memory allows', async () => {
+    const { server, port } = await listen(() => undefined);
     const parsed = jest.fn();
     server.on('request', parsed);
-    const client = await send(port, 'DELETE / HTTP/1.1\r\nHost: a\r\n\r\n'.repeat(1_000));
-    await client.untilEnded();
-    expect(client.rest.match(/(?<=HTTP\/1\.1 )\d+/g)?.join()).toBe(`${'200,'.repeat(100)}503`);
-    expect(parsed).toHaveBeenCalledTimes(100);
+    await (await send(port, GET.repeat(2_000))).untilEnded();
+    expect(parsed.mock.calls.length).toBeLessThan(1_050);
+  });
+
+  it('is not one that arrives before the previous response is reported as written', () => {
+    const { connection, send } = fakeConnection();
+    send().response.writableEnded = true;
+    send();
+    expect(connection.requestsInFlight).toBe(2);
   });
 });
 
 describe('the memory for requests', () => {
   const request = (fields = '') => `GET / HTTP/1.1\r\nHost: a\r\n${fields}\r\n`;
   const LARGE = request(`X: ${'x'.repeat(16_000)}\r\n`);
-  const CHUNKED = `${request('Transfer-Encoding: chunked\r\n')}0\r\n\r\n`;
 
   /** A server whose handlers wait, as for a slow storage. */
   async function listenSlowly(limits?: ConnectionLimits) {
@@ -160,13 +140,13 @@ describe('the memory for requests', () => {
       request.on('error', () => request.complete || response.end());
     }, limits);
     const { server, port, connections } = listening;
-    let refused = 0;
-    server.on('clientError', () => refused++);
-    /** Resolves when the server has started a request of the client, or has refused one. */
+    let arrived = 0;
+    server.on('request', () => arrived++);
+    /** Resolves when a request of the client has arrived, or the connection is refused. */
     const open = async (bytes: string) => {
-      const before = responses.length + refused;
+      const before = arrived;
       const client = await send(port, bytes);
-      while (responses.length + refused === before && !client.closed && !client.ended) await nextTurn();
+      while (arrived === before && !client.closed && !client.ended) await nextTurn();
       return client;
     };
     const untilClosed = async () => {
@@ -175,14 +155,10 @@ describe('the memory for requests', () => {
     return { ...listening, responses, open, untilClosed };
   }
 
-  it.each([
-    ['pipelined requests', request().repeat(99), 12],
-    ['pipelined bodies', request() + CHUNKED, 4],
-    ['large heads', LARGE, 220],
-  ])('is limited for all connections together, except for ordinary requests: %s', async (_, bytes, count) => {
-    const { open, responses, connections } = await listenSlowly();
-    for (let i = 0; i < count; i++) await open(bytes);
-    expect(await closedFor(connections, 'memory')).toBeGreaterThan(0);
+  it('is limited for all connections together, except for ordinary requests', async () => {
+    const { open, responses } = await listenSlowly();
+    for (let i = 0; i < 220; i++) await open(LARGE);
+    expect(responses.length).toBeLessThan(220);
     const ordinary = await open(request(`X: ${'x'.repeat(2_000)}\r\n`));
     responses.at(-1)?.end();
     expect((await ordinary.answer()).status).toBe(200);
@@ -192,6 +168,7 @@ describe('the memory for requests', () => {
     const { open, responses } = await listenSlowly();
     const unfinished = LARGE.replace('X:', 'Content-Length: 1\r\nX:');
     const first = await open(unfinished);
+    passSecondsWithEachCall();
     for (let i = 0; i < 300; i++) await open(unfinished);
     await first.untilEnded();
     expect(responses).toHaveLength(301);
@@ -202,8 +179,9 @@ describe('the memory for requests', () => {
       connection.reserveResponse(1_000_000);
       response.end(Buffer.alloc(16_000_000));
     });
-    for (let i = 0; i < 3; i++) (await send(port, request())).pause();
-    while ((await closedFor(connections, 'memory')) < 2) await nextTurn();
+    passSecondsWithEachCall();
+    for (let i = 0; i < 4; i++) (await send(port, request())).pause();
+    while ((await closedFor(connections, 'slow_reader')) < 2) await nextTurn();
   });
 
   it('is released after each response', async () => {
@@ -233,22 +211,7 @@ describe('the memory for requests', () => {
   });
 });
 
-describe('the response to unparsable bytes', () => {
-  it('is sent once, after all other responses', async () => {
-    const { socket, connection, send } = fakeConnection();
-    const [first, second] = [send(), send()];
-    expect(connection.sendFinalResponse('400')).toBe(true);
-    expect(connection.sendFinalResponse('400')).toBe(false);
-    first.response.emit('close');
-    await nextTurn();
-    expect(second.start).toHaveBeenCalledTimes(1);
-    expect(socket.end).not.toHaveBeenCalled();
-    second.response.emit('close');
-    expect(socket.end.mock.calls).toEqual([['400']]);
-  });
-});
-
-describe('the end of a TLS handshake', () => {
+describe('a TLS handshake', () => {
   const host = '127.0.0.1';
   const files = createCertificates({ addresses: [host] });
   const ca = readFileSync(files.ca);
@@ -259,7 +222,8 @@ describe('the end of a TLS handshake', () => {
     const [cert, key] = [readFileSync(files.serverCertificate), readFileSync(files.serverKey)];
     server = createServer({ cert, key, ca, requestCert: true });
     connections = createConnections();
-    connections.track(server, { isManagement: false });
+    connections.track(server, { limits: new ConnectionLimits(12), isManagement: false });
+    server.on('clientError', clientErrorHandler(connections, pino({ enabled: false })));
     await once(server.listen(0, host), 'listening');
   });
   afterEach(() => {
@@ -272,7 +236,8 @@ describe('the end of a TLS handshake', () => {
   async function openTcp() {
     const client = connect((server.address() as AddressInfo).port, host);
     const [socket] = (await once(server, 'connection')) as [Socket];
-    return { client, connection: connections.of({ socket }) };
+    cleanUps.push(() => client.destroy());
+    return { client: client.on('error', () => undefined), connection: connections.of({ socket }) };
   }
 
   function startTls(socket: Duplex) {
@@ -289,6 +254,63 @@ describe('the end of a TLS handshake', () => {
       expect(connection.socket).toBe(socket);
     }
     expect(connections.count).toBe(3);
+  });
+
+  it('is refused for a ClientHello of more than 16 KiB', async () => {
+    const { client } = await openTcp();
+    client.resume().write(clientHello(17_000));
+    await new Promise((resolve) => client.on('close', resolve));
+    expect([client.bytesRead, await closedFor(connections, 'tls')]).toEqual([0, 1]);
+  });
+
+  it('waits while a quarter of the connections are in theirs, and no client of a burst is refused', async () => {
+    jest.spyOn(performance, 'now').mockReturnValue(0);
+    const clients = [];
+    for (let i = 0; i < 12; i++) clients.push((await openTcp()).client);
+    let [begun, completed, most] = [0, 0, 0];
+    server.on('keylog', (line: Buffer) => {
+      if (String(line).startsWith('SERVER_HANDSHAKE')) most = Math.max(most, ++begun - completed);
+    });
+    server.on('secureConnection', () => completed++);
+    for (const client of clients) startTls(client);
+    while (completed < 12) await nextTurn();
+    // The next handshake may begin before the listener above learns that one is complete.
+    expect(most).toBeLessThanOrEqual(4);
+  });
+
+  it('that stalls is ended for a client that waits', async () => {
+    for (let i = 0; i < 3; i++) {
+      const { client } = await openTcp();
+      client.write(clientHello(1_000));
+      await once(client, 'data');
+    }
+    startTls((await openTcp()).client);
+    await once(server, 'secureConnection');
+    expect(await closedFor(connections, 'tls')).toBe(1);
+  });
+
+  it('leaves no request in flight if the client resets before the session tickets are sent', async () => {
+    const { client } = await openTcp();
+    const writes: Buffer[] = [];
+    const transport = new Duplex({
+      read: () => undefined,
+      write: (bytes: Buffer, _, done) => {
+        if (writes.push(bytes) === 1) client.write(bytes);
+        done();
+      },
+    });
+    client.on('data', (bytes) => transport.push(bytes));
+    server.on('request', (request, response) => {
+      connections.of(request).begin(response);
+      client.resetAndDestroy();
+      setImmediate(() => response.end());
+    });
+    const secure = startTls(transport);
+    await new Promise((resolve) => secure.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n', resolve));
+    // The end of the handshake and the request arrive in one read.
+    client.write(Buffer.concat(writes.slice(1)));
+    await once(server, 'request');
+    await eventually(() => expect(connections.requestsInFlight).toBe(0), 10_000);
   });
 
   it('rejects an expired certificate, even if the client has already reset the connection', async () => {
@@ -338,12 +360,11 @@ describe('a fault in a body', () => {
     expect(abort.mock.calls).toEqual([[problem]]);
   });
 
-  it('does not reach the reader of the request before', () => {
+  it('does not reach the reader of a complete body', () => {
     const { connection, send } = fakeConnection();
     const abort = jest.fn();
     send();
     connection.onBodyFault(abort);
-    send().response.req.complete = false;
     expect(connection.failBody(problem)).toBe(false);
     expect(abort).not.toHaveBeenCalled();
   });
@@ -365,7 +386,7 @@ describe('a connection', () => {
   it('is closed if its client does not read the last response for 30 s', () => {
     const { socket, connection } = fakeConnection();
     connection.sendFinalResponse('400');
-    socket.writableEnded = true;
+    socket.writableLength = 3;
     connection.closeIfSlowReader(0);
     connection.closeIfSlowReader(30_000);
     expect(socket.destroy).toHaveBeenCalledTimes(1);
@@ -373,36 +394,17 @@ describe('a connection', () => {
 
   it('allows 30 s for each response', () => {
     const { socket, connection, send } = fakeConnection();
-    const [first, second] = [send(), send()];
-    first.response.writableEnded = true;
+    const { response } = send();
+    response.writableEnded = true;
+    socket.writableLength = 1;
     connection.closeIfSlowReader(0);
     connection.closeIfSlowReader(29_999);
-    first.response.closed = true;
-    first.response.emit('close');
-    connection.closeIfSlowReader(30_000);
-    second.response.writableEnded = true;
+    response.emit('close');
+    send().response.writableEnded = true;
     connection.closeIfSlowReader(40_000);
     connection.closeIfSlowReader(69_999);
     expect(socket.destroy).not.toHaveBeenCalled();
     connection.closeIfSlowReader(70_000);
     expect(socket.destroy).toHaveBeenCalledTimes(1);
-  });
-
-  it('waits once for the rest of a discarded body, however often idle connections are closed', async () => {
-    const { connections, server, port } = await listen((connection, request, response) => {
-      connection.discardBody(request, response);
-      response.end();
-    });
-    const client = connect({ port, host: '127.0.0.1', allowHalfOpen: true }).resume();
-    client.write('PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 100000\r\n\r\n');
-    const [request] = (await once(server, 'request')) as [IncomingMessage];
-    await once(client, 'end');
-    const listeners = request.listenerCount('close');
-    for (let i = 0; i < 20; i++) connections.closeIdle();
-    expect(request.listenerCount('close')).toBe(listeners);
-    expect(request.destroyed).toBe(false);
-    client.end(Buffer.alloc(100_000));
-    await once(client, 'close');
-    server.close();
   });
 });

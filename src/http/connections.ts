@@ -7,7 +7,8 @@ import type { Counter } from 'prom-client';
 import { CLOSE_REASONS } from './close-reasons.js';
 import { HttpConnection } from './connection.js';
 import type { ConnectionLimits } from './connection-limits.js';
-import { RequestBudget } from './request-budget.js';
+import { MemoryBudget } from './memory-budget.js';
+import { TlsHandshakes } from './tls-handshakes.js';
 
 /** Idle connections are closed after this time, in milliseconds. Proxies should close theirs earlier. */
 const MAX_IDLE_MS = 72_000;
@@ -19,22 +20,20 @@ const MAX_IDLE_MS = 72_000;
 const UNTRUSTED_IDLE_MS = 5_000;
 const UNTRUSTED_MS = 9_000;
 
+/** For heads, and for responses other than values. A request with 2 KiB of headers is never refused. */
+const HEADS = { freeBytes: 16 * 1024, maxBytes: 8 * 1024 * 1024, graceMs: 1_000 };
+
+/** How long a write may make no progress after a TLS client has closed its side, in milliseconds. */
+const HALF_CLOSED_MS = 1_000;
+
+/** The share of the connections that may be in their TLS handshake. */
+const HANDSHAKE_SHARE = 1 / 4;
+
 const CONNECTIONS = new WeakMap<Socket, HttpConnection>();
 
 export function isOnManagementPort({ socket }: { socket: Socket }): boolean {
   return CONNECTIONS.get(socket)?.isManagement ?? false;
 }
-
-/** `_parent` is the TCP socket. Node.js does not document it, but a search by addresses would miss a socket after a reset. */
-type SecureSocket = TLSSocket & { _parent: Socket };
-
-/**
- * Node.js does not document `parser`, and has no other way to stop it. Even on a destroyed socket it would create and keep all
- * requests of a read, up to 3,000. If `onIncoming` returns -1, it reports the error HPE_CB_HEADERS_COMPLETE instead.
- */
-type ParsedSocket = Socket & {
-  parser?: { onIncoming: (request: IncomingMessage, keepAlive: boolean) => number } | null;
-};
 
 export interface PortOptions {
   limits?: ConnectionLimits;
@@ -48,7 +47,7 @@ export interface PortOptions {
 @Injectable()
 export class HttpConnections {
   private readonly open = new Set<HttpConnection>();
-  private readonly budget = new RequestBudget();
+  private readonly budget = new MemoryBudget({ ...HEADS, evict: ({ req }) => this.of(req).evict() });
   private isKeepAliveOff = false;
 
   /** @param closed counts the connections that the service has closed */
@@ -68,10 +67,13 @@ export class HttpConnections {
   /** Adds the connections of a server that does not listen yet. */
   track(server: Server, port: PortOptions): void {
     const isTls = 'setSecureContext' in server;
-    server.on('connection', (socket: Socket) => this.add(socket, isTls, port));
     if (isTls)
-      server.prependListener('secureConnection', (socket: SecureSocket) => this.endHandshake(socket));
-    server.on(isTls ? 'secureConnection' : 'connection', (socket: Socket) => this.limitRequests(socket));
+      new TlsHandshakes(server, {
+        maxConcurrent: Math.ceil((port.limits?.max ?? Infinity) * HANDSHAKE_SHARE),
+        onSecure: (socket, tcp) => this.secure(this.of({ socket: tcp }), socket),
+      });
+    server.on('connection', (socket: Socket) => this.add(socket, isTls, port));
+    server.on(isTls ? 'secureConnection' : 'connection', stopParserWithSocket);
   }
 
   /** The connection of a request. */
@@ -149,19 +151,11 @@ export class HttpConnections {
     return connection;
   }
 
-  private limitRequests(socket: ParsedSocket): void {
-    const { parser } = socket;
-    if (!parser) return;
-    const connection = this.of({ socket });
-    const { onIncoming } = parser;
-    parser.onIncoming = (request, keepAlive) =>
-      connection.admit(request) ? onIncoming(request, keepAlive) : -1;
-  }
-
-  private endHandshake(socket: SecureSocket): void {
-    const connection = this.of({ socket: socket._parent });
+  private secure(connection: HttpConnection, socket: TLSSocket): void {
     connection.socket = socket;
     CONNECTIONS.set(socket, connection);
+    // If a reset makes Node.js fail to send the session tickets, no later write ever ends, and the reset looks like this event.
+    socket.once('end', () => socket.setTimeout(HALF_CLOSED_MS, () => socket.destroy()));
     const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined;
     // Node also sets `authorized` if a client resumes a session of TLS 1.3 in which it had shown no certificate.
     socket.authorized = certificate !== undefined;
@@ -171,4 +165,19 @@ export class HttpConnections {
     // closeAuthenticated may have been called during the handshake.
     connection.trustedUntil = certificate ? Math.min(connection.trustedUntil, expiresAt) : Infinity;
   }
+}
+
+/**
+ * Before release 26, Node.js parses the rest of a read after the socket is destroyed, and keeps up to 3,000 requests from it.
+ * Only its undocumented `parser` can prevent that.
+ */
+function stopParserWithSocket(socket: Socket & { parser?: Parser | null }): void {
+  const { parser } = socket;
+  if (!parser || parseInt(process.versions.node) >= 26) return;
+  const { onIncoming } = parser;
+  parser.onIncoming = (...request) => (socket.destroyed ? -1 : onIncoming(...request));
+}
+
+interface Parser {
+  onIncoming: (request: IncomingMessage, keepAlive: boolean) => number;
 }

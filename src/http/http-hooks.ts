@@ -6,12 +6,16 @@ import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../config/settings.js';
 import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
 import { HttpConnections, isOnManagementPort } from './connections.js';
-import { HEADERS, requestIdOf } from './headers.js';
+import { closeAfter, HEADERS, requestIdOf } from './headers.js';
 import { NOTHING_AT_PATH, Problem } from './problem.js';
 import { refuseMethod, validateRequest } from './request-rules.js';
 import { BaseUri, isDecodable, SESSIONS_PATH, withoutQuery } from './request-target.js';
+import { discardBody, discardRestOfBody } from './unread-body.js';
 
 const NOT_FOUND = new Problem('not_found', NOTHING_AT_PATH);
+const NO_MEMORY = new Problem('unavailable', 'Too many large headers are in transit', { 'retry-after': '1' });
+/** A route that needs no body reads at most so much of one. */
+const MAX_UNREAD_BYTES = 64 * 1024;
 /** Only on the management port, if there is one. */
 const MANAGEMENT = /^\/(metrics|top)$/;
 /** Never on the management port: the docs page sends requests for sessions to the port that it was loaded from. */
@@ -34,23 +38,25 @@ export class HttpHooks implements OnModuleInit {
 
   onModuleInit(): void {
     const fastify = this.adapterHost.httpAdapter.getInstance();
-    // Not `onRequest`: a request is counted there, also if it then waits or is refused.
-    fastify.addHook('preParsing', ({ raw }, reply, _body, done) => {
-      this.connections.of(raw).awaitTurn(reply.raw, done);
-    });
+    // Not `onRequest`: a request is counted there, also if it is then refused.
     fastify.addHook('preParsing', (request, reply, _body, done) => {
       reply.headers(HEADERS);
       validateRequest(request, reply);
+      if (!this.connections.of(request.raw).reserveHead(request.raw)) {
+        closeAfter(reply.raw);
+        throw NO_MEMORY;
+      }
       const isForSession = this.baseUri.targetOf(request) !== undefined;
-      if (!isForSession) this.requireRoute(request, reply);
       // No route reads this body. Node would keep it until the response is sent, with 200 bytes for each piece.
-      if (!isForSession || request.method === 'GET' || request.method === 'HEAD') request.raw.resume();
+      if (!isForSession || request.method === 'GET' || request.method === 'HEAD')
+        discardBody(request.raw, MAX_UNREAD_BYTES);
+      if (!isForSession) this.requireRoute(request, reply);
       done();
     });
-    fastify.addHook('onSend', (request, _reply, payload, done) => {
+    fastify.addHook('onSend', (request, reply, payload, done) => {
       // Values are in Buffers, and have a budget of their own.
       if (typeof payload === 'string') this.connections.of(request.raw).reserveResponse(payload.length);
-      done();
+      discardRestOfBody(reply.raw, done);
     });
   }
 

@@ -2,7 +2,6 @@ import { type ArgumentsHost, Catch, type ExceptionFilter } from '@nestjs/common'
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
 import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
-import { HttpConnections } from './connections.js';
 import { requestIdOf } from './headers.js';
 import { type Problem, PROBLEM_CONTENT_TYPE, reasonFor, toProblem } from './problem.js';
 import { BaseUri } from './request-target.js';
@@ -21,7 +20,6 @@ export class ProblemFilter implements ExceptionFilter {
 
   constructor(
     private readonly baseUri: BaseUri,
-    private readonly connections: HttpConnections,
     private readonly logger: PinoLogger,
   ) {
     this.lines = new RateLimitedLogger(logger.logger);
@@ -37,7 +35,6 @@ export class ProblemFilter implements ExceptionFilter {
     if (problem.status === 500 && !this.baseUri.targetOf(request)) this.log(request, reason);
     // The client must not take the first part of a response for all of it.
     if (reply.raw.headersSent) return void reply.raw.destroy();
-    this.connections.of(request.raw).discardBody(request.raw, reply.raw);
     void reply
       .code(problem.status)
       .headers({ ...problem.headers, 'content-type': PROBLEM_CONTENT_TYPE })

@@ -1,5 +1,6 @@
 import type { IncomingMessage } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { closeAfter } from './headers.js';
 import { Problem } from './problem.js';
 
 /** The default of Envoy and Apache. Each field costs much more memory than its bytes. */
@@ -22,11 +23,11 @@ export function validateRequest(
   const hasTooManyFields = request.rawHeaders.length > 2 * MAX_HEADER_FIELDS;
   const fault = faultOf(request, originalUrl) ?? hostFault(request);
   if (hasTooManyFields || fault !== undefined) {
-    response.shouldKeepAlive = false;
+    closeAfter(response);
     throw hasTooManyFields ? new Problem('headers_too_large') : new Problem('bad_request', fault);
   }
   // Node drops data that arrives together with an upgrade request, because it expects another protocol.
-  if (request.headers.upgrade !== undefined) response.shouldKeepAlive = false;
+  if (request.headers.upgrade !== undefined) closeAfter(response);
 }
 
 /** Throws the 405 if the path has routes, but none for the method of the request. */

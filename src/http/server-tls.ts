@@ -16,8 +16,6 @@ export function tlsOptions({ client_auth = 'none' }: TlsSettings): TlsOptions {
   return {
     requestCert: client_auth !== 'none',
     rejectUnauthorized: client_auth === 'required',
-    // Node would copy `ALPNProtocols` for each connection, and that copy keeps 8 KiB of the buffer pool in memory.
-    ALPNCallback: ({ protocols }) => protocols.find((protocol) => protocol === 'http/1.1'),
   };
 }
 

@@ -75,8 +75,7 @@ export class HttpServers implements OnModuleInit {
     this.connections.track(server, port);
     server.on('clientError', clientErrorHandler(this.connections, this.logger.logger));
     server.on('request', (request, response) => {
-      this.connections.of(request).begin(response);
-      fastify.routing(request, response);
+      if (this.connections.of(request).begin(response)) fastify.routing(request, response);
     });
   }
 }

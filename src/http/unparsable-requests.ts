@@ -14,16 +14,10 @@ interface Fault {
   reason?: CloseReason;
 }
 
-const NO_MEMORY = new Problem('unavailable', 'Too many pipelined requests or large headers are in transit', {
-  'retry-after': '1',
-});
-
 /** By the error codes of Node's HTTP parser. */
 const FAULTS: Record<string, Fault> = {
   HPE_INVALID_EOF_STATE: { problem: new Problem('bad_request', 'The request body ended early') },
   HPE_HEADER_OVERFLOW: { problem: new Problem('headers_too_large'), reason: 'headers_too_large' },
-  // HttpConnections has refused the request.
-  HPE_CB_HEADERS_COMPLETE: { problem: NO_MEMORY, reason: 'memory' },
   [TIMEOUT]: { problem: new Problem('request_timeout'), reason: 'slow_request' },
 };
 const OTHER_FAULT: Fault = { problem: new Problem('bad_request', 'The request could not be read as HTTP') };
@@ -78,7 +72,7 @@ function responseText(problem: Problem): string {
     `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status]}`,
     `content-type: ${PROBLEM_CONTENT_TYPE}`,
     `content-length: ${Buffer.byteLength(document)}`,
-    ...Object.entries({ ...HEADERS, ...problem.headers }).map(([name, value]) => `${name}: ${value}`),
+    ...Object.entries(HEADERS).map(([name, value]) => `${name}: ${value}`),
     'connection: close',
   ];
   return `${head.join('\r\n')}\r\n\r\n${document}`;

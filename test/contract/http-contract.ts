@@ -427,24 +427,28 @@ export function describeHttpContract(
       [{ 'Content-Length': String(MAX_VALUE_BYTES + 1), Expect: '100-continue' }, []],
       [CHUNKED, [chunk(Buffer.alloc(MAX_VALUE_BYTES + 1))]],
       [CHUNKED, [chunk(Buffer.alloc(MAX_VALUE_BYTES)), chunk('x')]],
-    ])('closes the connection before the end of the body: %p', async (headers, chunks) => {
-      expect(await onlyAnswer(Buffer.concat([post(headers), ...chunks]))).toEqual(refused);
+    ])('is refused before the end of the body: %p', async (headers, chunks) => {
+      const connection = await open(Buffer.concat([post(headers), ...chunks]));
+      expect(parsed(await connection.answer())).toEqual(refused);
     });
 
-    it.each<Headers>([{ 'Content-Length': String(2 * MAX_VALUE_BYTES) }, CHUNKED])(
-      'is read to its end, for clients that read the response only then: %p',
-      async (framing) => {
-        const connection = await open(post(framing));
-        const part = Buffer.alloc(65_536);
-        for (let sent = 0; sent < 2 * MAX_VALUE_BYTES; sent += part.length)
-          await connection.deliver(framing === CHUNKED ? chunk(part) : part);
-        if (framing === CHUNKED) await connection.deliver(LAST_CHUNK);
-        expect(connection.error).toBeUndefined();
-        expect(parsed(await connection.answer())).toEqual(refused);
-        await connection.untilEnded();
-        expect(connection.error).toBeUndefined();
-      },
-    );
+    it.each(
+      [{ 'Content-Length': String(2 * MAX_VALUE_BYTES) }, CHUNKED].flatMap((framing): Headers[] => [
+        framing,
+        { ...framing, Connection: 'close' },
+      ]),
+    )('is read to its end, for clients that read the response only then: %p', async (framing) => {
+      const connection = await open(post(framing));
+      const part = Buffer.alloc(65_536);
+      for (let sent = 0; sent < 2 * MAX_VALUE_BYTES; sent += part.length)
+        await connection.deliver('Transfer-Encoding' in framing ? chunk(part) : part);
+      if ('Transfer-Encoding' in framing) await connection.deliver(LAST_CHUNK);
+      expect(connection.error).toBeUndefined();
+      expect(parsed(await connection.answer())).toEqual(refused);
+      connection.finish();
+      await connection.untilEnded();
+      expect(connection.error).toBeUndefined();
+    });
 
     it('is not kept in memory', async () => {
       const residentBytes = (): Promise<number> => metric(kask, 'process_resident_memory_bytes');
@@ -507,24 +511,33 @@ export function describeHttpContract(
       expect(connection.ended).toBe(false);
     });
 
-    it('answers pipelined requests in their order', async () => {
+    it('executes no pipelined request, and closes after the first response', async () => {
       const target = `${BASE}pipelined`;
-      const large = 'b'.repeat(100_000);
-      const requests: [RawRequest, number, string?][] = [
-        [{ method: 'POST', target, body: 'first' }, 201],
-        [{ target }, 200, 'first'],
-        [{ method: 'OPTIONS', target, body: 'not read' }, 405],
-        [{ method: 'PUT', target, body: large }, 201],
-        [{ target }, 200, large],
-        [{ method: 'DELETE', target }, 204],
+      const requests: RawRequest[] = [
+        { method: 'POST', target, body: 'first' },
+        { method: 'PUT', target, body: 'second' },
+        { method: 'DELETE', target },
       ];
-      const connection = await open(Buffer.concat(requests.map(([request]) => requestBytes(request))));
-      for (const [{ method }, expected, body] of requests) {
-        const answer = await connection.answer(method);
-        expect(answer.status).toBe(expected);
-        if (body) expect(answer.body.toString()).toBe(body);
-      }
+      expect(await onlyAnswer(Buffer.concat(requests.map(requestBytes)))).toEqual(STORED);
+      expect(await get('pipelined')).toEqual(value('first'));
     });
+
+    it.each([
+      ['POST', '/healthz'],
+      ['POST', '/nothing'],
+      ['GET', `${BASE}absent`],
+    ])('is closed if %s %s has a body of more than 64 KiB, which no route needs', async (method, target) => {
+      const head = requestBytes({ method, target, headers: { 'Content-Length': '1000000000' } });
+      await (await open(Buffer.concat([head, Buffer.alloc(70_000)]))).untilEnded();
+    });
+
+    it.each(['/healthz', `${BASE}%zz`])(
+      'is closed if an unread body for %s has many tiny chunks',
+      async (target) => {
+        const head = requestBytes({ method: 'POST', target, headers: CHUNKED });
+        await (await open(head.toString() + '1\r\nx\r\n'.repeat(1_000))).untilEnded();
+      },
+    );
 
     it('ignores requests that are pipelined behind its last response', async () => {
       const target = `${BASE}behind-the-last`;
@@ -549,12 +562,11 @@ export function describeHttpContract(
       const before = await answered();
       const connection = await open();
       connection.pause();
-      const request = requestBytes({ target: `${BASE}large-answer` });
-      connection.send(Buffer.concat(new Array<Buffer>(20).fill(request)));
-      while ((await metric(kask, 'kask_http_requests_in_flight')) < 3) await sleep(20);
+      connection.send(requestBytes({ target: `${BASE}large-answer` }));
+      await untilInFlight(kask, 1);
       connection.reset();
       await untilInFlight(kask, 0);
-      expect((await answered()) - before).toBe(20);
+      expect((await answered()) - before).toBe(1);
     });
 
     it('is kept if the client asks for another protocol', async () => {

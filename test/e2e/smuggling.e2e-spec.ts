@@ -139,14 +139,10 @@ describe('a request that a proxy may read in another way', () => {
 
 describe('responses', () => {
   const get = requestBytes({ target: TARGET });
-  const health = requestBytes({ target: '/healthz/live' });
 
-  it('are sent before the one to unparsable bytes that follow', async () => {
-    expect(await responsesTo(Buffer.concat([get, health, get]).toString() + 'garbage\r\n\r\n')).toEqual([
-      404, 200, 404, 400,
-    ]);
-    const broken = write(CHUNKED, 'no chunk\r\n');
-    expect(await responsesTo(get.toString() + broken)).toEqual([404, 400]);
+  it('are not followed by one to pipelined bytes that are unparsable', async () => {
+    expect(await responsesTo(`${get.toString()}garbage\r\n\r\n`)).toEqual([404]);
+    expect(await responsesTo(get.toString() + write(CHUNKED, 'no chunk\r\n'))).toEqual([404]);
   });
 
   it('are not sent twice for a request with an unparsable body', async () => {

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { readFileSync, rmSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
+import request from 'supertest';
 import { imageRuntime } from '../../bench/peers.js';
 import { createCertificates } from '../harness/certificates.js';
 import { ChartRelease } from '../harness/chart-release.js';
@@ -9,6 +10,7 @@ import { fetchHelm } from '../harness/helm.js';
 import { KaskProcess } from '../harness/kask.js';
 import { mappedFilesMib, peakMib } from '../harness/process-memory.js';
 import { chunk, exchange, type RawRequest, requestBytes } from '../harness/raw-http.js';
+import { clientHello } from '../harness/tls-records.js';
 
 jest.setTimeout(300_000);
 
@@ -31,6 +33,8 @@ const ATTACKS: Record<string, Attack> = {
   'thousands of pipelined requests': () => 'GET / HTTP/1.1\r\n\r\n'.repeat(3_500),
   'pipelined bodies of single bytes': () => text({ target: KEY }) + chunked() + SINGLE_BYTES,
   'unfinished bodies of single bytes': () => chunked() + SINGLE_BYTES,
+  'bodies of single bytes that no route needs': () =>
+    text({ method: 'POST', target: '/healthz', headers: CHUNKED }) + SINGLE_BYTES.repeat(10),
   'large heads': () => chunked(fields(97, 150)),
   'requests just below every budget, with unfinished trailers': () =>
     `${chunked(fields(14, 150))}${String(chunk('x'.repeat(8_192)))}0\r\n${`X: ${'x'.repeat(160)}\r\n`.repeat(98)}`,
@@ -57,8 +61,10 @@ afterEach(async () => {
 });
 
 /** Starts the service with the Node.js of the image, and with the limits and the heap size of the chart. */
-async function start(hasTls: boolean) {
-  const tls = hasTls ? { cert: certificates.serverCertificate, key: certificates.serverKey } : undefined;
+async function start(hasTls: boolean, clientAuth = {}) {
+  const tls = hasTls
+    ? { cert: certificates.serverCertificate, key: certificates.serverKey, ...clientAuth }
+    : undefined;
   const { config, container } = new ChartRelease({ config: { tls } });
   const { limits, max_value_bytes = 8_388_608 } = config as {
     limits: { connections: number };
@@ -91,6 +97,13 @@ async function attack(connections: number, payloads: Buffer[]): Promise<void> {
   kask.signal('SIGCONT');
 }
 
+function expectPeakBelow(limitMib: number): void {
+  // At the limit, the kernel drops the pages of files before it ends a process.
+  const mib = peakMib([kask.pid]) - mappedFilesMib([kask.pid]);
+  process.stdout.write(`${Math.round(mib)} MiB: ${expect.getState().currentTestName?.split(': ').at(-1)}\n`);
+  expect(mib).toBeLessThan(limitMib);
+}
+
 it.each<[title: string, attacks: Attack[], hasTls: boolean]>([
   ...Object.entries(ATTACKS).map(([title, each]): [string, Attack[], boolean] => [title, [each], false]),
   ['all of them at once', ALL, false],
@@ -107,7 +120,33 @@ it.each<[title: string, attacks: Attack[], hasTls: boolean]>([
       const stored = await exchange(kask.origin, { ...session, method: 'PUT', body: 'x'.repeat(2_000) }, ca);
       expect([stored.status, (await exchange(kask.origin, session, ca)).status]).toEqual([201, 200]);
     }
-    // At the limit, the kernel drops the pages of files before it ends a process.
-    expect(peakMib([kask.pid]) - mappedFilesMib([kask.pid])).toBeLessThan(memoryMib);
+    expectPeakBelow(memoryMib);
+  },
+);
+
+it.each([
+  ['a ClientHello of 128 kB', 0],
+  ['a ClientHello of 128 kB that follows its first bytes', 20],
+])(
+  'clients without a certificate do not exhaust the memory, and others are served: %s',
+  async (_, firstBytes) => {
+    const { connections, memoryMib } = await start(true, {
+      client_ca: certificates.ca,
+      client_auth: 'required',
+    });
+    const options = { host: '127.0.0.1', port: Number(new URL(kask.origin).port) };
+    const [cert, key] = [readFileSync(certificates.clientCertificate), readFileSync(certificates.clientKey)];
+    const read = () => request(kask.origin).get(KEY).ca(ca).cert(cert).key(key).expect(404);
+    const hello = clientHello(128_000);
+    while (sockets.length < connections - 10) {
+      const socket = connect(options).on('error', () => undefined);
+      sockets.push(socket);
+      await once(socket, 'connect');
+      socket.write(hello.subarray(0, firstBytes));
+    }
+    await read();
+    for (const socket of sockets) socket.write(hello.subarray(firstBytes));
+    for (let i = 0; i < 20; i++) await read();
+    expectPeakBelow(memoryMib);
   },
 );

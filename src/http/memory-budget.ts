@@ -1,0 +1,68 @@
+import type { ServerResponse } from 'node:http';
+
+export interface BudgetOptions {
+  readonly maxBytes: number;
+  /** Reservations up to this size are not counted, and never refused: the limit of connections also limits their memory. */
+  readonly freeBytes: number;
+  /** How long a client may keep a reservation, in milliseconds, before its connection may be closed for another client. */
+  readonly graceMs: number;
+  /** Closes the connection of a slow client. */
+  readonly evict: (response: ServerResponse) => void;
+}
+
+/** Limits the memory that the requests of all connections need together. */
+export class MemoryBudget {
+  private reservedBytes = 0;
+  /** The oldest first. */
+  private readonly reservations = new Map<ServerResponse, { bytes: number; since: number }>();
+
+  constructor(private readonly options: BudgetOptions) {}
+
+  /**
+   * Sets the reservation of a request, and closes the connections of the slowest clients to make room. Returns false if that
+   * is not enough. An empty budget grants any size, because the storage may have values from before their limit was lowered.
+   */
+  reserve(response: ServerResponse, bytes: number): boolean {
+    // If the client has disconnected, a reservation would never be released.
+    if (bytes <= this.options.freeBytes || response.closed) return true;
+    const previous = this.reservations.get(response);
+    const more = bytes - (previous?.bytes ?? 0);
+    while (this.reservedBytes > 0 && this.reservedBytes + more > this.options.maxBytes) {
+      const slowest = this.slowestClient();
+      if (!slowest || slowest === response) return false;
+      this.release(slowest);
+      this.options.evict(slowest);
+    }
+    // After a client has disconnected, the storage may still have its request.
+    if (!previous) response.once('close', () => afterHandler(response, () => this.release(response)));
+    this.reservations.set(response, { bytes, since: previous?.since ?? performance.now() });
+    this.reservedBytes += more;
+    return true;
+  }
+
+  release(response: ServerResponse): void {
+    this.reservedBytes -= this.reservations.get(response)?.bytes ?? 0;
+    this.reservations.delete(response);
+  }
+
+  /** Returns the oldest request whose client has had enough time to send the body or to read the response. */
+  private slowestClient(): ServerResponse | undefined {
+    const latest = performance.now() - this.options.graceMs;
+    for (const [response, { since }] of this.reservations) {
+      if (since > latest) break;
+      if (!isInProgress(response)) return response;
+    }
+    return undefined;
+  }
+}
+
+/** Whether the service works on a request. Otherwise, it waits for the client. */
+export function isInProgress(response: ServerResponse): boolean {
+  return response.req.complete && !response.writableEnded;
+}
+
+/** Calls back when the handler of a request has ended its response, which may be after the client has disconnected. */
+export function afterHandler(response: ServerResponse, callback: () => void): void {
+  if (response.writableEnded) callback();
+  else response.once('prefinish', callback);
+}

@@ -1,0 +1,34 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { finished } from 'node:stream';
+
+/** Each piece of a body costs CPU time, and a chunk can be a single byte. After so many, they need this size on average. */
+const FREE_PIECES = 100;
+const MIN_PIECE_BYTES = 256;
+/** How long the last response of a connection waits for the rest of the body, in milliseconds. */
+const LINGER_MS = 5_000;
+
+/**
+ * Reads and drops a body that nothing needs, so that the client can finish sending it, and then read the response (RFC 9112
+ * section 9.6). Closes the connection after `maxBytes`, or if the pieces are so small that they would keep the process busy.
+ */
+export function discardBody(request: IncomingMessage, maxBytes = Infinity): void {
+  let [pieces, bytes] = [0, 0];
+  request.on('data', ({ length }: Buffer) => {
+    bytes += length;
+    if (bytes > maxBytes || ++pieces > FREE_PIECES + bytes / MIN_PIECE_BYTES) request.socket.destroy();
+  });
+}
+
+/**
+ * Discards the rest of a body, and calls back when the response can be sent. That is at once, unless the client has asked to close
+ * the connection: closing it while the client writes would reset it, and the client might never see the response.
+ */
+export function discardRestOfBody(response: ServerResponse, callback: () => void): void {
+  const { headers, httpVersion, complete } = response.req;
+  if (complete || !(headers['transfer-encoding'] ?? Number(headers['content-length']))) return callback();
+  discardBody(response.req);
+  const isLast = httpVersion === '1.0' || /close/i.test(headers.connection ?? '');
+  // The service has set the header if the request is faulty. A client with `Expect` may never send the body.
+  if (!isLast || response.hasHeader('connection') || headers.expect !== undefined) return callback();
+  finished(response.req, { signal: AbortSignal.timeout(LINGER_MS) }, () => callback());
+}
