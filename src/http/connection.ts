@@ -16,6 +16,8 @@ const READ_TIMEOUT_MS = 30_000;
 const BYTES_PER_REQUEST = 8 * 1024;
 const BYTES_PER_FIELD = 100;
 const BYTES_PER_CHARACTER = 3;
+/** Node.js keeps pipelined requests until the connection is closed. With more, the current response is lost. */
+const MAX_DROPPED_BYTES = 64 * 1024;
 
 const TOO_SLOW = new Problem('request_timeout');
 
@@ -44,6 +46,7 @@ export class HttpConnection implements LimitedConnection {
   private isKeepAliveOff: boolean;
   /** Whether no further request is executed. */
   private isClosing = false;
+  private droppedBytes = 0;
   /** The response to the last request that was executed; undefined if the connection is idle. */
   private response: ServerResponse | undefined;
   /** `socket.bytesRead` when that request arrived, and the memory that it needs. */
@@ -99,10 +102,8 @@ export class HttpConnection implements LimitedConnection {
   }
 
   /** Reserves memory for the head of a request. Returns false if there is not enough. */
-  reserveHead({ url = '', rawHeaders }: IncomingMessage): boolean {
-    const characters = rawHeaders.reduce((sum, text) => sum + text.length, url.length);
-    const fields = rawHeaders.length / 2;
-    return this.reserve(BYTES_PER_REQUEST + BYTES_PER_FIELD * fields + BYTES_PER_CHARACTER * characters);
+  reserveHead(request: IncomingMessage): boolean {
+    return this.reserve(bytesOf(request));
   }
 
   /** Reserves memory for a response that is a text, or closes the connection. */
@@ -178,8 +179,7 @@ export class HttpConnection implements LimitedConnection {
 
   private reserve(moreBytes: number): boolean {
     const { response } = this;
-    if (!response || response.closed) return false;
-    if (!this.options.budget.reserve(response, this.reservedBytes + moreBytes)) return false;
+    if (response && !this.options.budget.reserve(response, this.reservedBytes + moreBytes)) return false;
     this.reservedBytes += moreBytes;
     return true;
   }
@@ -188,8 +188,8 @@ export class HttpConnection implements LimitedConnection {
   private drop(request: IncomingMessage): void {
     if (!this.isClosing) this.options.closed.inc({ reason: 'pipelined' });
     this.closeAfterResponse();
-    // Node.js keeps the request until the connection is closed.
-    if (this.reserveHead(request)) discardBody(request);
+    this.droppedBytes += bytesOf(request);
+    if (this.droppedBytes <= MAX_DROPPED_BYTES) discardBody(request);
     else this.socket.destroy();
   }
 
@@ -210,4 +210,9 @@ export class HttpConnection implements LimitedConnection {
     // Without its last request and response, an idle connection needs 40 % less heap.
     if (this.response?.req.complete && this.response.writableEnded) this.response = undefined;
   }
+}
+
+function bytesOf({ url = '', rawHeaders }: IncomingMessage): number {
+  const characters = rawHeaders.reduce((sum, text) => sum + text.length, url.length);
+  return BYTES_PER_REQUEST + (BYTES_PER_FIELD * rawHeaders.length) / 2 + BYTES_PER_CHARACTER * characters;
 }

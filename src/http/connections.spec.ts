@@ -90,7 +90,7 @@ describe('a pipelined request', () => {
   ])('is not executed, and the connection closes after the response, which ends %s', async (_, when) => {
     const start = jest.fn((_: unknown, __: unknown, response: ServerResponse) => when(() => response.end()));
     const { port, connections } = await listen(start);
-    const client = await send(port, GET.repeat(20));
+    const client = await send(port, GET.repeat(5));
     await client.untilEnded();
     expect([statusesOf(client), start.mock.calls.length]).toEqual([['200'], 1]);
     expect(await closedFor(connections, 'pipelined')).toBe(1);
@@ -112,12 +112,12 @@ describe('a pipelined request', () => {
     expect(client.rest).toContain('connection: close');
   });
 
-  it('is not parsed if there are more than the memory allows', async () => {
+  it('is not parsed if there are more than a few', async () => {
     const { server, port } = await listen(() => undefined);
     const parsed = jest.fn();
     server.on('request', parsed);
     await (await send(port, GET.repeat(2_000))).untilEnded();
-    expect(parsed.mock.calls.length).toBeLessThan(1_050);
+    expect(parsed.mock.calls.length).toBeLessThan(10);
   });
 
   it('is not one that arrives before the previous response is reported as written', () => {

@@ -31,6 +31,7 @@ type Attack = (maxValueBytes: number) => string;
 const ATTACKS: Record<string, Attack> = {
   'pipelined requests with many fields': () => text({ target: '/openapi', headers: fields(98) }).repeat(99),
   'thousands of pipelined requests': () => 'GET / HTTP/1.1\r\n\r\n'.repeat(3_500),
+  'a few pipelined requests': () => text({ target: KEY, headers: fields(5) }).repeat(8),
   'pipelined bodies of single bytes': () => text({ target: KEY }) + chunked() + SINGLE_BYTES,
   'unfinished bodies of single bytes': () => chunked() + SINGLE_BYTES,
   'bodies of single bytes that no route needs': () =>
@@ -62,9 +63,7 @@ afterEach(async () => {
 
 /** Starts the service with the Node.js of the image, and with the limits and the heap size of the chart. */
 async function start(hasTls: boolean, clientAuth = {}) {
-  const tls = hasTls
-    ? { cert: certificates.serverCertificate, key: certificates.serverKey, ...clientAuth }
-    : undefined;
+  const tls = hasTls ? { cert: certificates.serverCertificate, key: certificates.serverKey } : undefined;
   const { config, container } = new ChartRelease({ config: { tls } });
   const { limits, max_value_bytes = 8_388_608 } = config as {
     limits: { connections: number };
@@ -72,7 +71,7 @@ async function start(hasTls: boolean, clientAuth = {}) {
   };
   const { value = '' } = container.env.find(({ name }) => name === 'NODE_OPTIONS') ?? {};
   kask = await KaskProcess.start(
-    { storage: 'embedded', limits, max_value_bytes, tls },
+    { storage: 'embedded', limits, max_value_bytes, tls: tls && { ...tls, ...clientAuth } },
     { under: [node], env: { NODE_OPTIONS: value } },
   );
   const { memory } = (container.resources as { limits: { memory: string } }).limits;
