@@ -222,7 +222,7 @@ describe('a TLS handshake', () => {
     const [cert, key] = [readFileSync(files.serverCertificate), readFileSync(files.serverKey)];
     server = createServer({ cert, key, ca, requestCert: true });
     connections = createConnections();
-    connections.track(server, { limits: new ConnectionLimits(12), isManagement: false });
+    connections.track(server, { isManagement: false });
     server.on('clientError', clientErrorHandler(connections, pino({ enabled: false })));
     await once(server.listen(0, host), 'listening');
   });
@@ -263,23 +263,23 @@ describe('a TLS handshake', () => {
     expect([client.bytesRead, await closedFor(connections, 'tls')]).toEqual([0, 1]);
   });
 
-  it('waits while a quarter of the connections are in theirs, and no client of a burst is refused', async () => {
+  it('waits while 64 others are in progress, and no client of a burst is refused', async () => {
     jest.spyOn(performance, 'now').mockReturnValue(0);
     const clients = [];
-    for (let i = 0; i < 12; i++) clients.push((await openTcp()).client);
+    for (let i = 0; i < 100; i++) clients.push((await openTcp()).client);
     let [begun, completed, most] = [0, 0, 0];
     server.on('keylog', (line: Buffer) => {
       if (String(line).startsWith('SERVER_HANDSHAKE')) most = Math.max(most, ++begun - completed);
     });
     server.on('secureConnection', () => completed++);
     for (const client of clients) startTls(client);
-    while (completed < 12) await nextTurn();
+    while (completed < 100) await nextTurn();
     // The next handshake may begin before the listener above learns that one is complete.
-    expect(most).toBeLessThanOrEqual(4);
+    expect(most).toBeLessThanOrEqual(65);
   });
 
   it('that stalls is ended for a client that waits', async () => {
-    for (let i = 0; i < 3; i++) {
+    for (let i = 0; i < 64; i++) {
       const { client } = await openTcp();
       client.write(clientHello(1_000));
       await once(client, 'data');

@@ -26,9 +26,6 @@ const HEADS = { freeBytes: 16 * 1024, maxBytes: 8 * 1024 * 1024, graceMs: 1_000 
 /** How long a write may make no progress after a TLS client has closed its side, in milliseconds. */
 const HALF_CLOSED_MS = 1_000;
 
-/** The share of the connections that may be in their TLS handshake. */
-const HANDSHAKE_SHARE = 1 / 4;
-
 const CONNECTIONS = new WeakMap<Socket, HttpConnection>();
 
 export function isOnManagementPort({ socket }: { socket: Socket }): boolean {
@@ -67,11 +64,7 @@ export class HttpConnections {
   /** Adds the connections of a server that does not listen yet. */
   track(server: Server, port: PortOptions): void {
     const isTls = 'setSecureContext' in server;
-    if (isTls)
-      new TlsHandshakes(server, {
-        maxConcurrent: Math.ceil((port.limits?.max ?? Infinity) * HANDSHAKE_SHARE),
-        onSecure: (socket, tcp) => this.secure(this.of({ socket: tcp }), socket),
-      });
+    if (isTls) new TlsHandshakes(server, (socket, tcp) => this.secure(this.of({ socket: tcp }), socket));
     server.on('connection', (socket: Socket) => this.add(socket, isTls, port));
     server.on(isTls ? 'secureConnection' : 'connection', stopParserWithSocket);
   }

@@ -2,19 +2,15 @@ import type { Server, Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { HANDSHAKE_TIMEOUT_MS } from './server.js';
 
+/** One core completes about 700 a second, so this suffices for round trips of up to 90 ms. */
+const MAX_CONCURRENT = 64;
 /** How long a handshake may take, in milliseconds, before it is ended for a client that waits. */
 const GRACE_MS = 1_000;
 /** A ClientHello has about 2 KiB. */
 const MAX_WAITING_BYTES = 16 * 1024;
 
-interface HandshakeOptions {
-  readonly maxConcurrent: number;
-  /** Called with the TLS socket of a completed handshake, and the TCP socket under it. */
-  readonly onSecure: (socket: TLSSocket, tcp: Socket) => void;
-}
-
 /**
- * Limits the concurrent handshakes of a TLS server. A client without a certificate can make OpenSSL keep 800 KiB for one, and
+ * Limits the concurrent handshakes of a TLS server. A client without a certificate can make OpenSSL keep 2 MiB for one, and
  * Node.js has no limit on their messages. Further clients wait, so that a burst of them is not refused.
  */
 export class TlsHandshakes {
@@ -24,10 +20,13 @@ export class TlsHandshakes {
   private readonly running = new Map<string, { tcp: Socket; since: number }>();
   private timer: NodeJS.Timeout | undefined;
 
-  /** The server must have no listener for `connection` but its own. */
+  /**
+   * @param server must have no listener for `connection` but its own
+   * @param onSecure is called with the TLS socket of a completed handshake, and the TCP socket under it
+   */
   constructor(
     private readonly server: Server,
-    private readonly options: HandshakeOptions,
+    private readonly onSecure: (socket: TLSSocket, tcp: Socket) => void,
   ) {
     const [beginTls] = server.listeners('connection') as [(tcp: Socket) => void];
     server.off('connection', beginTls);
@@ -63,7 +62,7 @@ export class TlsHandshakes {
     const handshake = socket.remoteAddress && this.running.get(endpoints);
     // Without an address, the client has reset the connection.
     if (!handshake) return void socket.destroy();
-    this.options.onSecure(socket, handshake.tcp);
+    this.onSecure(socket, handshake.tcp);
     this.end(endpoints);
   }
 
@@ -74,7 +73,7 @@ export class TlsHandshakes {
 
   /** The newest client comes first, so that a crowd of stalled handshakes delays it by GRACE_MS at most. */
   private beginWaiting(): void {
-    while (this.waiting.size > 0 && this.running.size < this.options.maxConcurrent) {
+    while (this.waiting.size > 0 && this.running.size < MAX_CONCURRENT) {
       const [tcp, begin] = [...this.waiting].pop()!;
       this.waiting.delete(tcp);
       if (!tcp.destroyed) begin();

@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, rmSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
@@ -10,7 +11,7 @@ import { fetchHelm } from '../harness/helm.js';
 import { KaskProcess } from '../harness/kask.js';
 import { mappedFilesMib, peakMib } from '../harness/process-memory.js';
 import { chunk, exchange, type RawRequest, requestBytes } from '../harness/raw-http.js';
-import { clientHello } from '../harness/tls-records.js';
+import { certificateChain, clientHello } from '../harness/tls-records.js';
 
 jest.setTimeout(300_000);
 
@@ -124,11 +125,12 @@ it.each<[title: string, attacks: Attack[], hasTls: boolean]>([
 );
 
 it.each([
-  ['a ClientHello of 128 kB', 0],
-  ['a ClientHello of 128 kB that follows its first bytes', 20],
+  ['a ClientHello of 128 kB', clientHello(128_000), 0],
+  ['a ClientHello of 128 kB that follows its first bytes', clientHello(128_000), 20],
+  ['a certificate chain of 100 kB', certificateChain(new X509Certificate(ca).raw, 100_000), 20],
 ])(
   'clients without a certificate do not exhaust the memory, and others are served: %s',
-  async (_, firstBytes) => {
+  async (_, payload, firstBytes) => {
     const { connections, memoryMib } = await start(true, {
       client_ca: certificates.ca,
       client_auth: 'required',
@@ -136,15 +138,14 @@ it.each([
     const options = { host: '127.0.0.1', port: Number(new URL(kask.origin).port) };
     const [cert, key] = [readFileSync(certificates.clientCertificate), readFileSync(certificates.clientKey)];
     const read = () => request(kask.origin).get(KEY).ca(ca).cert(cert).key(key).expect(404);
-    const hello = clientHello(128_000);
     while (sockets.length < connections - 10) {
       const socket = connect(options).on('error', () => undefined);
       sockets.push(socket);
       await once(socket, 'connect');
-      socket.write(hello.subarray(0, firstBytes));
+      socket.write(payload.subarray(0, firstBytes));
     }
     await read();
-    for (const socket of sockets) socket.write(hello.subarray(firstBytes));
+    for (const socket of sockets) socket.write(payload.subarray(firstBytes));
     for (let i = 0; i < 20; i++) await read();
     expectPeakBelow(memoryMib);
   },
