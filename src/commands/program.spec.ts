@@ -2,7 +2,6 @@ import type { Command } from 'commander';
 import { createProgram, withLongOptions } from './program.js';
 
 const DEFAULT = '/etc/kask/config.yaml';
-const IMPORT = 'import --from redis://localhost';
 
 /** Parses a command line without running its command. */
 async function parse(line: string): Promise<{ command?: string; args?: string[]; output: string }> {
@@ -38,8 +37,6 @@ it.each<[string, object]>([
   ['schema print --datacenter a=3 --datacenter b=2', { command: 'print', datacenter: { a: 3, b: 2 } }],
   ['namespace list', { command: 'list', config: DEFAULT }],
   ['namespace empty a --yes b', { command: 'empty', args: ['a', 'b'], yes: true }],
-  [IMPORT, { command: 'import', match: 'PHPREDIS_SESSION:*', values: 'bytes' }],
-  [`${IMPORT} --dry-run --rate 5 --add -old:`, { dryRun: true, rate: 5, add: '-old:' }],
 ])('parses "%s"', async (line, expected) => {
   expect(await parse(line)).toMatchObject({ ...expected, output: '' });
 });
@@ -57,7 +54,7 @@ it.each([
   ['--version --check-config', /^kask \d/],
   ['-h', /^Usage: kask .*depool/s],
   ['pool --help', /^Usage: kask pool .*--config/s],
-  ['help import', /^Usage: kask import .*--dry-run.*KASK_IMPORT_PASSWORD/s],
+  ['help top', /^Usage: kask top /],
   ['schema', /^Usage: kask schema .*apply/s],
   ['--confg a.yaml', /^kask: unknown option '--confg'\n.*--config\?/],
   ['-x', /unknown option '-x'/],
@@ -73,10 +70,6 @@ it.each([
   ['schema check --dry-run', /unknown option '--dry-run'/],
   ['--config', /argument missing/],
   ['--config=', /the path of a file/],
-  ['import', /required option '--from/],
-  [`${IMPORT} --rate fast`, /a whole number from 1 to 9999999/],
-  [`${IMPORT} --state=`, /the path of a file/],
-  [`${IMPORT} --values json`, /bytes, signed, mediawiki-php, mediawiki-json/],
 ])('runs no command for "%s"', async (line, text) => {
   expect(await parse(line)).toEqual({ output: expect.stringMatching(text) });
 });

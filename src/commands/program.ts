@@ -2,23 +2,17 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { buildInfo } from '../config/build-info.js';
 import { likelySpelling } from '../config/unknown-names.js';
 import type { CommandContext } from './command-line.js';
-import type { GivenImportOptions } from './import/import-options.js';
-import { VALUE_FORMATS } from './import/session-value.js';
 import type { Replicas } from './schema.js';
 
 /**
  * Runs the task of a command, which resolves with the exit code. Each task imports its module, because most commands start
  * faster without Nest and the driver of Cassandra.
- * @param stopAt the signal that ends the process without waiting for the task; the first by default
+ * @param options.handlesSignals whether the task ends by itself at a signal. By default, the first signal ends the process.
  */
 export type Run = (
   task: (context: CommandContext) => Promise<number>,
-  stopAt?: 'first' | 'second' | 'never',
+  options?: { handlesSignals: boolean },
 ) => Promise<void>;
-
-const IMPORT_HELP = `
-The password is in KASK_IMPORT_PASSWORD, or in the file that
-KASK_IMPORT_PASSWORD_FILE names. See docs/run/import.md.`;
 
 /** Defines all commands and options. Parsing throws a CommanderError instead of ending the process. */
 export function createProgram(run: Run): Command {
@@ -41,7 +35,6 @@ export function createProgram(run: Run): Command {
   addOperatorCommands(program, run);
   addSchemaCommands(program, run);
   addNamespaceCommands(program, run);
-  addImportCommand(program, run);
   addService(program, run);
   return program;
 }
@@ -60,7 +53,7 @@ function addService(program: Command, run: Run): void {
     .action(({ checkConfig, hashKey }: { checkConfig?: true; hashKey?: true }) => {
       if (checkConfig) return run(async (context) => (await import('./check-config.js')).run(context));
       if (hashKey) return run(async (context) => (await import('./hash-key.js')).run(context));
-      return run(async (context) => (await import('./serve.js')).run(context), 'never');
+      return run(async (context) => (await import('./serve.js')).run(context), { handlesSignals: true });
     });
 }
 
@@ -135,41 +128,9 @@ function addNamespaceCommands(program: Command, run: Run): void {
     );
 }
 
-function addImportCommand(program: Command, run: Run): void {
-  program
-    .command('import')
-    .description('copy sessions from Redis, with their remaining TTL')
-    // Has no parser, because commander quotes an invalid argument, and this one may contain a password.
-    .requiredOption(
-      '--from <url>',
-      'redis://[user@]host[:port][/database], rediss://… for TLS, or unix:/path',
-    )
-    .option('--match <glob>', 'copy only these names', 'PHPREDIS_SESSION:*')
-    .option('--strip <prefix>', 'remove this prefix from names')
-    .option('--add <prefix>', 'add this prefix to names')
-    .addOption(new Option('--values <format>', 'how to store values').choices(VALUE_FORMATS).default('bytes'))
-    .option('--state <file>', 'save the progress in this file, and continue from it', parsePath)
-    .option('--rate <number>', 'copy at most this many sessions per second', parseRate)
-    .option('--dry-run', 'only read and count')
-    .option('--ca <file>', 'the authorities of the certificate of Redis, in PEM')
-    .option('--cert <file>', 'a client certificate, in PEM')
-    .option('--key <file>', 'its private key, in PEM')
-    .addHelpText('after', IMPORT_HELP)
-    // The first signal lets the import save its progress.
-    .action((options: GivenImportOptions) =>
-      run(async (context) => (await import('./import.js')).run(context, options), 'second'),
-    );
-}
-
 function parsePath(text: string): string {
   if (text === '') throw new InvalidArgumentError('Expected the path of a file.');
   return text;
-}
-
-function parseRate(text: string): number {
-  if (!/^[1-9]\d{0,6}$/.test(text))
-    throw new InvalidArgumentError('Expected a whole number from 1 to 9999999.');
-  return Number(text);
 }
 
 function addDatacenter(text: string, earlier?: Replicas): Replicas {

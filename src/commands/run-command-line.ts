@@ -10,11 +10,11 @@ import { ExitCode } from './terminal.js';
 export async function runCommandLine(args: string[]): Promise<number> {
   const signals = new StopSignals();
   let exitCode: number = ExitCode.ok;
-  const program = createProgram(async (task, stopAt = 'first') => {
+  const program = createProgram(async (task, options) => {
     const source = new SettingsSource(program.opts<{ config: string }>().config, process.env);
     const run = () => task({ source, signals });
-    if (stopAt === 'never') exitCode = await run();
-    else exitCode = await Promise.race([printAll(run), signals[stopAt].then(exitCodeOf)]);
+    if (options?.handlesSignals) exitCode = await run();
+    else exitCode = await Promise.race([printAll(run), signals.first.then(exitCodeOf)]);
   });
   return program.parseAsync(withLongOptions(args), { from: 'user' }).then(() => exitCode, reportError);
 }

@@ -8,8 +8,6 @@ export const ExitCode = {
   usage: 64,
   unavailable: 69,
   internalError: 70,
-  /** The command was interrupted. The same command continues. */
-  interrupted: 75,
   noPermission: 77,
   configuration: 78,
 } as const;

@@ -222,20 +222,6 @@ export function sessionStoreContract(name: string, open: () => Promise<OpenSessi
       });
     });
 
-    it('imports a session only if no client has written the key, before or after', async () => {
-      const [imported, written] = [newKey(), newKey()];
-      await store.set(written, LATER, DAY);
-      for (const key of [imported, written]) await store.import(key, { value: FIRST, ttlSeconds: 100 });
-      expect([await valueOf(imported), await valueOf(written)]).toEqual([FIRST, LATER]);
-      expect(await ttlOf(imported)).toBeGreaterThan(50);
-      await store.renew(imported, DAY);
-      expect(await ttlOf(imported)).toBeGreaterThan(100);
-      await store.set(imported, LATER, DAY);
-      expect(await valueOf(imported)).toEqual(LATER);
-      await store.delete(imported);
-      expect(await store.get(imported)).toBeUndefined();
-    });
-
     describe('with concurrent requests', () => {
       it('shows each writer what it wrote', async () => {
         const prefix = newKey();

@@ -133,20 +133,17 @@ describe('the command line', () => {
   });
 
   it.each([
-    ['top', ['SIGINT']],
-    ['doctor', ['SIGTERM']],
-    ['schema check', ['SIGINT']],
-    // The first signal lets the import finish.
-    ['import --from', ['SIGTERM', 'SIGINT']],
-  ] as const)('stops %s at a signal while it waits for an answer', async (words, signals) => {
+    ['top', 'SIGINT', 130],
+    ['doctor', 'SIGTERM', 143],
+    ['schema check', 'SIGINT', 130],
+  ] as const)('stops %s at %s while it waits for an answer', async (words, signal, exitCode) => {
     const { server, port } = await listen();
     const management = { listen_address: '127.0.0.1', listen_port: port };
     const settings = { management, cassandra: { hosts: ['127.0.0.1'], port } };
-    const from = words.endsWith('--from') ? [`redis://127.0.0.1:${port}`] : [];
-    const command = KaskProcess.spawn(settings, { args: [...words.split(' '), ...from] });
+    const command = KaskProcess.spawn(settings, { args: words.split(' ') });
     await once(server, 'connection');
-    for (const signal of signals) command.signal(signal);
-    expect([130, 143]).toContain(await command.exited);
+    command.signal(signal);
+    expect(await command.exited).toBe(exitCode);
     server.close();
   });
 });

@@ -26,7 +26,6 @@ export const MANUAL_PAGES = [
   'encryption.md',
   'backup-and-restore.md',
   'log-out.md',
-  'import.md',
   'move-sessions.md',
 ];
 

@@ -19,12 +19,11 @@ import { CertificateAuthority } from './certificates.js';
 import { freePorts } from './free-ports.js';
 import { Guardian } from './guardian.js';
 import { requireJava } from './prerequisites.js';
-import { RedisServer } from './redis-server.js';
 import { REPOSITORY } from './repository.js';
 
 /**
- * The environment for the commands of the manual: `kask`, `nodetool`, a Cassandra node with authentication, replacements for `cqlsh`
- * and `systemctl`, and a Redis with three PHP sessions.
+ * The environment for the commands of the manual: `kask`, `nodetool`, a Cassandra node with authentication, and replacements for
+ * `cqlsh` and `systemctl`.
  */
 export class ManualStage {
   private readonly groups: number[] = [];
@@ -32,7 +31,6 @@ export class ManualStage {
   private constructor(
     private readonly directory: string,
     private readonly cluster: CassandraCluster,
-    private readonly redis: RedisServer,
     private readonly names: ReadonlyMap<string, string>,
     private readonly guardian: Guardian,
   ) {}
@@ -45,14 +43,11 @@ export class ManualStage {
     const cluster = await CassandraCluster.start({ datacenters: { eqiad: 1 }, authentication: true, jvm });
     const [node] = cluster.nodes;
     if (!node) throw new Error('The cluster has no node');
-    const redis = await RedisServer.start();
-    for (const id of ['a', 'b', 'c']) redis.ask('set', `PHPREDIS_SESSION:${id}`, 'user|i:1;', 'ex', '3600');
     const names = new Map([
       ['/etc/kask', path.join(directory, 'etc')],
       ['/var/lib/kask', path.join(directory, 'lib')],
       ['/var/lib/cassandra', path.join(cluster.directory, node.name)],
       ['cassandra1.example.org', node.address],
-      ['redis1.example.org:6379', `127.0.0.1:${redis.port}`],
       ['localhost:8080', `localhost:${sessions}`],
       ['listen_port: 8080', `listen_port: ${sessions}`],
       ['localhost:9090', `localhost:${management}`],
@@ -61,9 +56,8 @@ export class ManualStage {
     for (const name of ['bin', 'etc', 'lib']) mkdirSync(path.join(directory, name));
     await writePrograms(directory, node.address, jmx);
     writeFileSync(path.join(directory, 'etc/admin-password'), SUPERUSER.password);
-    writeFileSync(path.join(directory, 'etc/shop-secret'), 'a secret of the application');
     writeCertificates(path.join(directory, 'etc'));
-    return new ManualStage(directory, cluster, redis, names, guardian);
+    return new ManualStage(directory, cluster, names, guardian);
   }
 
   /** Replaces the paths, ports and host names of the manual. */
@@ -104,7 +98,6 @@ export class ManualStage {
   async close(): Promise<void> {
     this.guardian.watch(this.groups.filter(hasProcesses));
     await this.guardian.finish();
-    await this.redis.stop();
     await this.cluster.stop();
     rmSync(this.directory, { recursive: true, force: true });
   }

@@ -1,12 +1,11 @@
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdtempSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { stringify } from 'yaml';
 import { createCertificates } from '../harness/certificates.js';
 import { CookieJar } from '../harness/cookie-jar.js';
 import { Guardian } from '../harness/guardian.js';
@@ -14,7 +13,6 @@ import { textOf } from '../harness/html-form.js';
 import { KaskProcess } from '../harness/kask.js';
 import { originOf } from '../harness/mediawiki.js';
 import { runPhp } from '../harness/php.js';
-import { RedisServer } from '../harness/redis-server.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { requestCounts } from '../harness/metrics.js';
 
@@ -150,25 +148,6 @@ describe('the example application', () => {
     const before = await requestCounts(kask);
     await open(cookies);
     expect(await requestCounts(kask)).toEqual({ ...before, 'GET 200': (before['GET 200'] ?? 0) + 1 });
-  });
-
-  it('continues a session that was imported from Redis with the command in the README', async () => {
-    const redis = await RedisServer.start();
-    redis.ask('set', `PHPREDIS_SESSION:${ID}`, 'name|s:3:"Ada";', 'EX', '1000');
-    const { port } = new URL(kask.origin);
-    // Only one process at a time can open the embedded store.
-    await kask.stop();
-    const config = path.join(data, 'import.yaml');
-    writeFileSync(config, stringify({ storage: 'embedded', embedded: { path: data } }));
-    const command = /^kask import (.*)$/m.exec(readFileSync(`${CLIENT}/README.md`, 'utf8'))?.[1] ?? '';
-    const options = command.replace('redis://127.0.0.1:6379', redis.url).replace('shop:', 'example:');
-    const env = { ...process.env, KASK_IMPORT_HMAC_KEY: SECRET };
-    const args = ['import', '--config', config, ...options.split(' ')];
-    execFileSync(path.join(REPOSITORY, 'dist/main.js'), args, { env });
-    await redis.stop();
-    kask = await start(Number(port));
-    const cookies = new CookieJar(new Map([['PHPSESSID', ID]]));
-    expect((await open(cookies)).text).toContain('You are Ada.');
   });
 
   it('answers 503 in an outage, and users stay logged in', async () => {

@@ -1,7 +1,6 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { stringify } from 'yaml';
 import { type Certificates, createCertificates } from '../harness/certificates.js';
 import { Guardian } from '../harness/guardian.js';
 import { KaskProcess } from '../harness/kask.js';
@@ -17,7 +16,6 @@ jest.setTimeout(120_000);
 
 const PAGE = readFileSync(path.join(REPOSITORY, 'docs/use/mediawiki.md'), 'utf8');
 const BLOCKS = fencesOf(PAGE);
-const MAIN = path.join(REPOSITORY, 'dist/main.js');
 const HOUR = 3_600;
 
 let wiki: MediaWiki;
@@ -68,8 +66,6 @@ describe.each(['redis', 'database'] as const)('moving from the %s', (from) => {
   let staying: WikiUser[];
   /** A user who opens no page before step 2. */
   let idle: WikiUser;
-  /** A user who opens no page before step 3. */
-  let absent: WikiUser;
   /** A browser with the cookies of the user who logged out last. */
   let loggedOut: WikiUser | undefined;
 
@@ -137,7 +133,6 @@ describe.each(['redis', 'database'] as const)('moving from the %s', (from) => {
     await step(0, HOUR);
     staying = [await logIn()];
     idle = await logIn();
-    absent = await logIn();
     await useWiki('Before');
   });
   afterAll(async () => {
@@ -173,18 +168,16 @@ describe.each(['redis', 'database'] as const)('moving from the %s', (from) => {
     await kask.kill();
     expect(await nameOf(staying[0] as WikiUser)).toBe(wiki.admin.name);
     expect((await (staying[0] as WikiUser).logOut()).text).toContain('you may still be logged in');
-    // Only one process at a time can open the embedded store.
-    if (from === 'redis') importSessions();
     kask = await start(Number(new URL(kask.origin).port));
     await expectAsBefore();
-    if (from === 'redis') expect(await ttlOf(absent)).toBeGreaterThan(HOUR - 600);
   });
 
   it('3: uses only Kask after all sessions were renewed', async () => {
     await step(2, 10 * HOUR);
     await expectAsBefore();
+    expect(await nameOf(idle)).toBe(wiki.admin.name);
     await step(3, 10 * HOUR);
-    if (from === 'redis') expect(await nameOf(absent)).toBe(wiki.admin.name);
+    expect(await nameOf(idle)).toBe(wiki.admin.name);
     expect(await requestsOf(() => useWiki('Kask alone'))).toContain('GET 200');
   });
 
@@ -197,24 +190,6 @@ describe.each(['redis', 'database'] as const)('moving from the %s', (from) => {
     await step(0, 100 * HOUR);
     expect(await requestsOf(() => useWiki('As before'))).toEqual([]);
   });
-
-  function importSessions(): void {
-    const config = path.join(certificates.directory, 'import.yaml');
-    writeFileSync(config, stringify(backend.settings));
-    const hmacKey = path.join(certificates.directory, 'hmac-key');
-    writeFileSync(hmacKey, /\['hmac_key'\] = '(.*)'/.exec(documented('With the extension'))?.[1] ?? '');
-    const places = {
-      '/etc/kask/hmac-key': hmacKey,
-      'kask import': `${MAIN} import --config ${config}`,
-      '127.0.0.1:6379': `127.0.0.1:${redis.port}`,
-    };
-    execFileSync('bash', [
-      '-euo',
-      'pipefail',
-      '-c',
-      placed(documented('1. Write to both stores', 'sh'), places),
-    ]);
-  }
 
   async function emptyOldStore(): Promise<void> {
     if (from === 'database') return wiki.runOnCache(/`(DELETE FROM .*?)`/.exec(PAGE)?.[1] ?? '');

@@ -103,11 +103,6 @@ export class Namespace {
     );
   }
 
-  /** Stores a session from another store, unless there is or was a newer one. Not counted, because no client waits for it. */
-  import(key: string, session: Session): Promise<void> {
-    return this.sessions.import(key, session);
-  }
-
   private recordWrite(key: string, value: Buffer): void {
     const namespace = this.name;
     this.metrics.valueBytes.observe({ namespace, direction: 'written' }, value.length);

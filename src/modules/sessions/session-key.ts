@@ -28,11 +28,6 @@ export function parseSessionKey(rest: string): string {
   } catch {
     throw /%(?![0-9a-f]{2})/i.test(segment) ? BAD_ESCAPE : BAD_UTF8;
   }
-  return requireValidKey(key);
-}
-
-/** Returns the key, or throws a Problem, which does not contain it. */
-export function requireValidKey(key: string): string {
   if (key.includes('\0')) throw NUL;
   if (Buffer.byteLength(key) > MAX_KEY_BYTES) throw TOO_LONG;
   return key;

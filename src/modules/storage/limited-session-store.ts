@@ -42,10 +42,6 @@ export class LimitedSessionStore extends SessionStore {
     return this.store.delete(row, options);
   }
 
-  import(row: Row, session: Session): Promise<void> {
-    return this.store.import(row, session);
-  }
-
   probe(): Promise<void> {
     return this.store.probe();
   }

@@ -55,11 +55,7 @@ export class MeasuredSessionStore extends SessionStore {
     );
   }
 
-  /** Imports and probes are not measured, because no client waits for them. */
-  import(row: Row, session: Session): Promise<void> {
-    return this.store.import(row, session);
-  }
-
+  /** Probes are not measured, because no client waits for them. */
   probe(): Promise<void> {
     return this.store.probe();
   }

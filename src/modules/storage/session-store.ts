@@ -74,9 +74,6 @@ export abstract class SessionStore {
   /** Deletes a session. Resolves for an absent one too. */
   abstract delete(row: Row, options?: DeleteOptions): Promise<DeleteOutcome>;
 
-  /** Stores a session from another store. Every other write or delete of the row wins over it, even an earlier one. */
-  abstract import(row: Row, session: Session): Promise<void>;
-
   /** Checks that sessions can be stored and read, and rejects with the StorageError that a client would get. */
   abstract probe(): Promise<void>;
 }

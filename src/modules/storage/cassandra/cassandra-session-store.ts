@@ -93,16 +93,6 @@ export class CassandraSessionStore extends SessionStore {
     return this.deleteRows(rows, timestamp, limits);
   }
 
-  /** Uses a timestamp in 1970, by taking milliseconds for microseconds, so that it is older than every write of a client. */
-  async import(row: Row, { value, ttlSeconds }: Session): Promise<void> {
-    await this.cassandra.run({
-      statement: 'set',
-      row,
-      values: [value, ttlSeconds],
-      timestamp: Date.now(),
-    });
-  }
-
   probe(): Promise<void> {
     return this.cassandraProbe.run();
   }

@@ -102,10 +102,6 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
     });
   }
 
-  async import(row: Row, { value, ttlSeconds }: Session): Promise<void> {
-    if (!(await this.get(row))) await this.set(row, value, { ttlSeconds });
-  }
-
   async probe(): Promise<void> {
     await this.get({ table: '', key: PROBE_KEY });
   }

@@ -105,16 +105,4 @@ describe('StoredSessions', () => {
     jest.spyOn(inner, 'delete').mockImplementation(() => sleep(2_460, 'pending'));
     expect(await open(ROTATED).delete(KEY)).toBe('pending');
   });
-
-  describe('import', () => {
-    it.each([ONE_ROW, ANNOUNCED, ROTATED])('does not replace a session in any row: %p', async (places) => {
-      const store = open(places);
-      await store.import(KEY, { value: ONE, ...DAY });
-      expect(await valueIn(store)).toEqual(ONE);
-      await store.delete(KEY);
-      await open(ONE_ROW).set(KEY, TWO, DAY);
-      await store.import(KEY, { value: ONE, ...DAY });
-      expect(await valueIn(store)).toEqual(TWO);
-    });
-  });
 });

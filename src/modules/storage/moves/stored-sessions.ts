@@ -75,14 +75,6 @@ export class StoredSessions {
     return this.store.delete(newest!, { ...options, alsoDelete: older.reverse() });
   }
 
-  async import(key: string, { value, ttlSeconds }: Session): Promise<void> {
-    const rows = rowsOf(key, this.places);
-    const row = rows[writtenIndex(rows)]!;
-    // The store does not replace a session in the same row, but it does not know the other rows.
-    if (rows.length > 1 && (await this.find(rows))) return;
-    return this.store.import(row, { value: row.encrypt(value), ttlSeconds });
-  }
-
   /** For a single row, the time limit of the store suffices. */
   private withTimeLimit<T>(rows: readonly SessionRow[], pending: Promise<T>): Promise<T> {
     if (rows.length === 1) return pending;
