@@ -3,7 +3,6 @@ import path from 'node:path';
 import { Settings } from '../config/settings.js';
 import { CONNECTION_FIXES, connectionFix } from './connection-fix.js';
 import { CHECKS } from './doctor.js';
-import { openFilesFindings } from './doctor/machine.js';
 import { previousFindings } from './doctor/previous.js';
 
 const document = readFileSync(path.resolve(__dirname, '../../docs/run/doctor.md'), 'utf8').replaceAll(
@@ -18,7 +17,7 @@ function firstColumn(heading: string): string[] {
 
 it('lists every check in docs/run/doctor.md, in the order of the output', () => {
   const names = CHECKS.map(({ name }) => name);
-  expect(firstColumn('Checks')).toEqual(['Node.js', 'configuration', ...names]);
+  expect(firstColumn('Checks')).toEqual(['configuration', ...names]);
 });
 
 it('lists every fault of a connection in docs/run/doctor.md, with its fix', () => {
@@ -27,13 +26,6 @@ it('lists every fault of a connection in docs/run/doctor.md, with its fix', () =
     expect(document).toMatch(`| ${example} | ${fix} |`);
     expect(connectionFix(example, isTls ?? true)).toBe(fix);
   }
-});
-
-it('warns if fewer files may be open than limits.connections needs', () => {
-  const settings = new Settings();
-  const needed = settings.limits.connections + 256;
-  expect(openFilesFindings(settings, needed)).toMatchObject([{ verdict: 'ok' }]);
-  expect(openFilesFindings(settings, needed - 1)).toMatchObject([{ verdict: 'warn' }]);
 });
 
 describe('says when sessions have moved', () => {

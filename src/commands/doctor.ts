@@ -1,4 +1,3 @@
-import { InvalidSettings, type SettingsSource } from '../config/settings-source.js';
 import type { Settings } from '../config/settings.js';
 import { explain } from '../modules/storage/cassandra/cassandra-errors.js';
 import { withTimeout } from '../modules/storage/storage-timeout.js';
@@ -12,13 +11,12 @@ import {
   readCluster,
   schemaSummary,
 } from './doctor/cluster.js';
-import { listeningFindings } from './doctor/listening.js';
-import { diskFindings, nodeVersionFinding, openFilesFindings, poolFindings } from './doctor/machine.js';
+import { diskFindings } from './doctor/disk.js';
 import { dnsFindings, nodeFindings } from './doctor/nodes.js';
 import { previousFindings } from './doctor/previous.js';
 import { sessionFindings } from './doctor/sessions.js';
 import { verificationFindings } from './doctor/verification.js';
-import { ExitCode, fail, type Finding, ok, Terminal, warn } from './terminal.js';
+import { ExitCode, fail, type Finding, Terminal, warn } from './terminal.js';
 
 /** The checks run at the same time, so all of them together take no longer. */
 const TIMEOUT_MS = 25_000;
@@ -33,9 +31,6 @@ interface Check {
 
 /** In the order of the output. */
 export const CHECKS: readonly Check[] = [
-  { name: 'files', run: (settings) => openFilesFindings(settings) },
-  { name: 'pool', run: poolFindings },
-  { name: 'listening', run: listeningFindings },
   { name: 'certificates', run: certificateFindings },
   { name: 'previous', run: previousFindings },
   { name: 'disk', storage: 'embedded', run: diskFindings },
@@ -49,12 +44,13 @@ export const CHECKS: readonly Check[] = [
   { name: 'commit log', storage: 'cassandra', run: commitLogFindings },
 ];
 
-/** Checks everything that a service with these settings needs. */
+/** Checks the certificates and the storage of a service with these settings. Invalid settings throw. */
 export async function run({ source }: CommandContext): Promise<number> {
+  const { settings, warnings } = source.load();
   const terminal = new Terminal();
-  terminal.report(nodeVersionFinding());
-  const settings = checkSettings(source, terminal);
-  const checks = settings ? start(settings) : [];
+  for (const warning of warnings)
+    terminal.report(warn('configuration', warning, 'see docs/run/configuration.md'));
+  const checks = start(settings);
   for (const [i, { findings }] of checks.entries()) {
     const names = checks.slice(i).map(({ name }) => name);
     terminal.showProgress(`checking ${names.join(', ')} …`);
@@ -62,30 +58,7 @@ export async function run({ source }: CommandContext): Promise<number> {
   }
   const { counts } = terminal;
   terminal.print(`${counts.fail} failed, ${counts.warn} warnings, ${counts.ok} ok`);
-  if (!settings) return ExitCode.configuration;
   return counts.fail > 0 ? ExitCode.faults : ExitCode.ok;
-}
-
-function checkSettings(source: SettingsSource, terminal: Terminal): Settings | undefined {
-  const reportWarnings = (warnings: readonly string[]): void => {
-    for (const warning of warnings)
-      terminal.report(warn('configuration', warning, 'see docs/run/configuration.md'));
-  };
-  try {
-    const { settings, warnings } = source.load();
-    terminal.report(ok('configuration', source.file));
-    reportWarnings(warnings);
-    return settings;
-  } catch (error) {
-    if (!(error instanceof InvalidSettings)) throw error;
-    for (const fault of error.faults) {
-      // A fault has the form `listen_port is 99999; expected a whole number from 0 to 65535`.
-      const [found = '', expected] = fault.split('; expected ');
-      terminal.report(fail('configuration', found, expected ? `expected ${expected}` : 'correct the file'));
-    }
-    reportWarnings(error.warnings);
-    return undefined;
-  }
 }
 
 function start(settings: Settings): { name: string; findings: Promise<Finding[]> }[] {

@@ -61,8 +61,6 @@ describe('kask doctor', () => {
     expect(failures).toEqual([]);
     expect(status).toBe(0);
     for (const what of [
-      'Node.js',
-      'configuration',
       `dns ${hosts[0]}`,
       `node ${hosts[0]}`,
       `table "${keyspace.name}"."values"`,
@@ -118,56 +116,11 @@ describe('kask doctor', () => {
     ]);
   });
 
-  it('reports each fault of an invalid configuration', async () => {
-    const { status, stdout, failures } = await doctor({
-      listen_port: 99999,
-      cassandra: { hosts: [], authentication: { password: PASSWORD } },
-      listn_port: 1,
-    });
-    expect(status).toBe(78);
-    expect(failures).toEqual([
-      expect.stringMatching(/^configuration: cassandra\.authentication\.username is missing -> expected /),
-      expect.stringMatching(/^configuration: cassandra\.hosts is \[\] -> expected /),
-      'configuration: listen_port is 99999 -> expected a whole number from 0 to 65535',
-    ]);
+  it('reports the warnings about the settings, and the free space of the embedded store', async () => {
+    const embedded = { path: path.join(directory, 'data') };
+    const { stdout } = await doctor({ storage: 'embedded', embedded, listn_port: 1 });
     expect(stdout).toMatch(/^warn {2}configuration: listn_port is not a setting.+listen_port/m);
-  });
-
-  it('reports the health of the service on the port, and other programs there', async () => {
-    const store = { storage: 'embedded', embedded: { path: path.join(directory, 'data') } };
-    const depool_file = path.join(directory, 'depooled');
-    const service = await KaskProcess.start({ ...store, depool_file });
-    const listen_port = Number(new URL(service.origin).port);
-    expect((await doctor({ ...store, listen_port, depool_file })).stdout).toMatch(
-      /^ok {4}listen_port: kask \S+ listens on 127\.0\.0\.1:\d+ and is ready$/m,
-    );
-    writeFileSync(depool_file, '');
-    await service.waitForLog(({ msg }) => msg.startsWith('depooled'));
-    const { stdout } = await doctor({ ...store, listen_port, depool_file });
-    expect(stdout).toMatch(/^warn {2}pool: depooled: .+ -> run kask pool$/m);
-    expect(stdout).toMatch(/^warn {2}listen_port: .+ is not ready: depooled -> run kask pool$/m);
     expect(stdout).toMatch(/^\w+ +disk: \d+ MiB free/m);
-    await service.stop();
-
-    const other = createServer((socket) => socket.end('SSH-2.0-OpenSSH\r\n'));
-    const taken = await doctor({ ...store, listen_port: await listening(other) });
-    other.close();
-    expect(taken.stdout).toMatch(
-      /^warn {2}listen_port: .+ is in use, and the process there has no \/healthz -> /m,
-    );
-  });
-
-  it('reports a service on a socket, and that the socket of a killed one is free', async () => {
-    const settings = {
-      storage: 'embedded',
-      embedded: { path: path.join(directory, 'data') },
-      listen_socket: path.join(directory, 'kask.sock'),
-    };
-    const service = await KaskProcess.start(settings);
-    expect((await doctor(settings)).stdout).toContain(` listens on ${settings.listen_socket} and is ready\n`);
-    await service.kill();
-    const free = `ok    listen_socket: ${settings.listen_socket} is free\n`;
-    expect((await doctor(settings)).stdout).toContain(free);
   });
 
   it('reports certificates that expired, expire soon, or are out of order', async () => {
@@ -188,11 +141,6 @@ describe('kask doctor', () => {
     expect(stdout).toMatch(/^warn {2}tls\.cert: DNS:soon\.test, until \S+ \(1 days\) -> renew it$/m);
     expect(failures).toEqual([
       expect.stringMatching(/^tls\.cert: CN=Other CA has not signed .+ -> write the certificate first/),
-    ]);
-    const mixed = await doctor(tls({ certificate: soon.certificate, key: over.key }));
-    expect(mixed.status).toBe(78);
-    expect(mixed.failures).toEqual([
-      expect.stringContaining('do not belong together -> expected a certificate and its private key'),
     ]);
   });
 
