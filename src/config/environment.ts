@@ -2,22 +2,14 @@ import { readText, Unreadable } from './files.js';
 import { type Findings, Unusable, type Written } from './findings.js';
 import { allSettings, type Setting } from './schema.js';
 import { Settings } from './settings.js';
-import {
-  likelySetting,
-  notASetting,
-  REFUSED_SETTINGS,
-  REMOVED_SETTINGS,
-  reportRefusedSetting,
-  restrictsAccess,
-} from './unknown-names.js';
+import { likelySetting, notASetting, restrictsAccess } from './unknown-names.js';
 
 /** Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named `kask-cassandra`. */
 const SERVICE_LINK = /^(tcp|udp|sctp):\/\//;
 /** Variables that Kubernetes sets for Services, and those of tests and of the command line. */
-const OTHER_VARIABLES =
-  /^KASK_(CONFIG|PORT(_.*)?|(.+_)?SERVICE_(HOST|PORT(_.*)?)|.+_PORT_\d+_.*|TEST_.*)$/;
+const OTHER_VARIABLES = /^KASK_(CONFIG|PORT(_.*)?|(.+_)?SERVICE_(HOST|PORT(_.*)?)|.+_PORT_\d+_.*|TEST_.*)$/;
 
-export function variableOf(path: string): string {
+function variableOf(path: string): string {
   return `KASK_${path.replaceAll('.', '_').toUpperCase()}`;
 }
 
@@ -70,13 +62,8 @@ function readSecret(file: string): Written['value'] {
 }
 
 function reportUnknown(variable: string, paths: readonly string[], findings: Findings): void {
-  if (REFUSED_SETTINGS.map(variableOf).includes(variable)) return reportRefusedSetting(variable, findings);
-  const isRemoved = REMOVED_SETTINGS.some((path) => variableOf(path) === variable);
   const likely = likelySetting(variable.replace('KASK_', ''), paths);
   if (likely && restrictsAccess(likely))
     return findings.fault(variable, 'is not a setting', `${variableOf(likely)} in its place`);
-  findings.warn(
-    variable,
-    isRemoved ? 'was removed and is ignored' : notASetting(likely && variableOf(likely)),
-  );
+  findings.warn(variable, notASetting(likely && variableOf(likely)));
 }

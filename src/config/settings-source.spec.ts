@@ -481,7 +481,6 @@ describe('a name that is not a setting', () => {
     ['replicas: 8', `replicas ${ignored}`],
     ['? [a, b]\n: 1', `(a name that is not shown) ${ignored}`],
     ['"a\\nb": 1', `(a name that is not shown) ${ignored}`],
-    ['cassandra: {data_path: driver}', 'cassandra.data_path was removed and is ignored'],
   ])('has a warning: %s', (yaml, warning) => expect(warnings(yaml)).toEqual([warning]));
 
   it('is reported next to the fault that it may explain', () => {
@@ -566,7 +565,6 @@ describe('the environment', () => {
         KASK_TTL: '1',
         KASK_X: '1',
         KASK_LISTEN_PORT_FILE: '/x',
-        KASK_CASSANDRA_CLOCK_LIMIT_MS: '1',
       }),
     ).toEqual([
       `KASK_LISTENPORT ${ignored}; did you mean KASK_LISTEN_PORT?`,
@@ -576,7 +574,6 @@ describe('the environment', () => {
       `KASK_TTL ${ignored}; did you mean KASK_DEFAULT_TTL?`,
       `KASK_X ${ignored}`,
       expect.stringContaining(`KASK_LISTEN_PORT_FILE ${ignored}`),
-      'KASK_CASSANDRA_CLOCK_LIMIT_MS was removed and is ignored',
     ]);
   });
 
@@ -722,14 +719,6 @@ describe('key files', () => {
     expect(encrypted({}, { key_file: 'none', until: time })).toEqual(
       isValid ? [] : [expect.stringContaining(fault)],
     );
-  });
-
-  it.each(['seal_from', 'read_unencrypted_until'])('are refused with the removed setting %s', (name) => {
-    const fault = 'was removed; expected previous.key_file: none and previous.until in its place';
-    const variable = `KASK_ENCRYPTION_${name.toUpperCase()}`;
-    const yaml = `encryption: {key_file: ${write(KEYS, 'keys')}, ${name}: 2027-01-31}`;
-    expect(faults(yaml)).toEqual([`encryption.${name} ${fault}`]);
-    expect(faults('', { [variable]: '2027-01-31' })).toEqual([`${variable} ${fault}`]);
   });
 });
 

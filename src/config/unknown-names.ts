@@ -3,18 +3,9 @@ import type { Findings } from './findings.js';
 import { allSettings, type SectionClass, settingsOf } from './schema.js';
 import { Settings } from './settings.js';
 
-/** Settings of earlier versions, which have no effect any more. */
-export const REMOVED_SETTINGS = ['cassandra.clock_limit_ms', 'cassandra.data_path'];
-/** Former settings that stop the start: if they were ignored, users with unencrypted sessions would be logged out. */
-export const REFUSED_SETTINGS = ['encryption.seal_from', 'encryption.read_unencrypted_until'];
-
 /** Settings that keep clients out. If a misspelt one were ignored, the service would be open. */
 export function restrictsAccess(path: string): boolean {
   return /^(authentication|authorization|tls\.client_(auth|crl))\b/.test(path);
-}
-
-export function reportRefusedSetting(name: string, findings: Findings): void {
-  findings.fault(name, 'was removed', 'previous.key_file: none and previous.until in its place');
 }
 
 /** Reports a name in a section of the file that is not a setting. */
@@ -25,8 +16,6 @@ export function reportUnknownName(
 ): void {
   const path = section.path ? `${section.path}.${name}` : name;
   if (name === '<<') return findings.fault(path, 'is a merge key', 'settings that are written out');
-  if (REFUSED_SETTINGS.includes(path)) return reportRefusedSetting(path, findings);
-  if (REMOVED_SETTINGS.includes(path)) return findings.warn(path, 'was removed and is ignored');
   const paths = allSettings(Settings).map(([known]) => known);
   const neighbours = paths.filter((known) => known.startsWith(`${section.path}.`));
   let likely = likelySetting(name, [...neighbours, ...paths]) ?? likelySetting(path, paths);
