@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
+import { eventually } from '../../test/harness/cassandra/poll.js';
 import { SyslogOutput } from './syslog-output.js';
 
 const DEBUG = 20;
@@ -21,7 +22,7 @@ describe('SyslogOutput', () => {
     await listen(0);
     output = new SyslogOutput({ address }, 'kask');
     output.logger = pino({ base: null, timestamp: false }, { write: (line) => void logged.push(line) });
-    await until(() => sockets.length === 1);
+    await eventually(() => expect(sockets).toHaveLength(1), 20_000);
   });
   afterEach(async () => {
     await output.end();
@@ -44,7 +45,7 @@ describe('SyslogOutput', () => {
   it('sends the length in bytes, the severity and the facility', async () => {
     output.write('{"msg":"ä"}\n', ERROR);
     output.write('{"msg":"b"}\n', DEBUG);
-    await until(() => received.includes('"b"'));
+    await eventually(() => expect(received).toContain('"b"'), 20_000);
     const [, octets] = /^(\d+) /.exec(received) ?? [];
     const [first, second] = received.slice(`${octets} `.length).split(/(?<=\})\d+ /);
     expect(Buffer.byteLength(first as string)).toBe(Number(octets));
@@ -59,7 +60,7 @@ describe('SyslogOutput', () => {
     const { dropped } = output;
     expect(dropped).toBeGreaterThan(40_000);
     sockets[0]?.resume();
-    await until(() => received.split('<27>').length - 1 === 50_000 - dropped);
+    await eventually(() => expect(received.split('<27>').length - 1).toBe(50_000 - dropped), 20_000);
     output.write(line, ERROR);
     expect(output.dropped).toBe(dropped);
   });
@@ -67,21 +68,13 @@ describe('SyslogOutput', () => {
   it('keeps lines while the server is away, and logs once that it is', async () => {
     const { port } = server.address() as AddressInfo;
     close();
-    await until(() => logged.length === 1);
+    await eventually(() => expect(logged).toHaveLength(1), 20_000);
     output.write('{"msg":"kept"}\n', ERROR);
     await sleep(1_000); // further attempts fail
     await listen(port);
-    await until(() => received.includes('{"msg":"kept"}'));
+    await eventually(() => expect(received).toContain('{"msg":"kept"}'), 20_000);
     expect(logged.map((line) => JSON.parse(line) as object)).toEqual([
       { level: 40, msg: 'syslog unavailable', address, reason: expect.any(String) as string },
     ]);
   });
 });
-
-async function until(holds: () => boolean): Promise<void> {
-  const end = Date.now() + 20_000;
-  while (!holds()) {
-    if (Date.now() > end) throw new Error('timeout');
-    await sleep(10);
-  }
-}

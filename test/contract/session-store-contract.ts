@@ -21,7 +21,7 @@ const FOREVER = { ttlSeconds: 0 };
 const [FIRST, LATER] = [Buffer.from('first'), Buffer.from('later')] as const;
 
 /** Opens a store before the tests of this block, and closes it after them. */
-export function withStore<T extends Opened<unknown>>(open: () => Promise<T>, use: (opened: T) => void): void {
+function withStore<T extends Opened<unknown>>(open: () => Promise<T>, use: (opened: T) => void): void {
   let opened: T;
   beforeAll(async () => {
     opened = await open();

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { EmbeddedStore, get, put, until } from '../harness/embedded-store.js';
+import { EmbeddedStore, get, put } from '../harness/embedded-store.js';
 import { freePorts } from '../harness/free-ports.js';
 import { REPOSITORY } from '../harness/repository.js';
 
@@ -97,10 +97,7 @@ describe('kask namespace', () => {
     const management = { listen_address: '127.0.0.1', listen_port };
     const kask = await store.start({ namespaces: NAMESPACES, management });
     const command = store.spawn({ namespaces: NAMESPACES, management }, { args: ['namespace', 'list'] });
-    await until(
-      () => Promise.resolve(!command.isRunning),
-      async () => void (await get(kask, 'absent')),
-    );
+    while (command.isRunning) await get(kask, 'absent');
     expect([await command.exited, command.stderr]).toEqual([0, '']);
     const lines = command.stdout.split('\n').map((line) => line.split(/ {2,}/));
     const [rate] = lines[3]!.splice(-1);

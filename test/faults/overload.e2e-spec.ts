@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { MisbehavingNode, OPCODE } from '../harness/cassandra/misbehaving-node.js';
+import { OPCODE } from '../harness/cassandra/frames.js';
+import { MisbehavingNode } from '../harness/cassandra/misbehaving-node.js';
 import { KaskProcess } from '../harness/kask.js';
 import { readiness, untilReady } from '../harness/readiness.js';
 import { send } from '../harness/send.js';

@@ -1,20 +1,8 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+import { type Execution, FrameSplitter, OPCODE, Reader, readExecution } from './cassandra/frames.js';
 
-/** An EXECUTE message as it was on the wire. */
-export interface Execution {
-  cql: string;
-  consistency: number;
-  /** `undefined` is a value that was left unset. */
-  values: (Buffer | null | undefined)[];
-  /** In microseconds. Without it, the clock of the node counts. */
-  timestamp: bigint | undefined;
-}
-
-const HEADER_BYTES = 9;
-const OPCODE = { result: 0x08, prepare: 0x09, execute: 0x0a };
 const RESULT_PREPARED = 4;
-const FLAG = { values: 0x01, pageSize: 0x04, pagingState: 0x08, serialConsistency: 0x10, timestamp: 0x20 };
 
 /**
  * Forwards connections to a node, and records the statements that are executed (native protocol v4). A client takes the
@@ -91,7 +79,8 @@ export class CqlProxy {
     const body = new Reader(frame);
     const opcode = frame.readUInt8(4);
     if (opcode === OPCODE.prepare) preparing.set(frame.readInt16BE(2), String(body.bytes(body.int32())));
-    if (opcode === OPCODE.execute) this.executions.push(readExecution(body, this.statements));
+    if (opcode === OPCODE.execute)
+      this.executions.push(readExecution(body, (id) => this.statements.get(id.toString('hex')) ?? ''));
   }
 
   private readAnswer(frame: Buffer, preparing: Map<number, string>): void {
@@ -100,62 +89,5 @@ export class CqlProxy {
     if (cql === undefined || frame.readUInt8(4) !== OPCODE.result || body.int32() !== RESULT_PREPARED) return;
     preparing.delete(frame.readInt16BE(2));
     this.statements.set(body.bytes(body.uint16()).toString('hex'), cql);
-  }
-}
-
-function readExecution(body: Reader, statements: ReadonlyMap<string, string>): Execution {
-  const cql = statements.get(body.bytes(body.uint16()).toString('hex')) ?? '';
-  const consistency = body.uint16();
-  const flags = body.bytes(1).readUInt8();
-  const values = flags & FLAG.values ? Array.from({ length: body.uint16() }, () => body.value()) : [];
-  if (flags & FLAG.pageSize) body.int32();
-  if (flags & FLAG.pagingState) body.value();
-  if (flags & FLAG.serialConsistency) body.uint16();
-  return {
-    cql,
-    consistency,
-    values,
-    timestamp: flags & FLAG.timestamp ? body.bytes(8).readBigInt64BE() : undefined,
-  };
-}
-
-class FrameSplitter {
-  private rest: Buffer = Buffer.alloc(0);
-
-  constructor(private readonly listener: (frame: Buffer) => void) {}
-
-  read(chunk: Buffer): void {
-    this.rest = Buffer.concat([this.rest, chunk]);
-    while (this.rest.length >= HEADER_BYTES) {
-      const end = HEADER_BYTES + this.rest.readInt32BE(5);
-      if (this.rest.length < end) return;
-      this.listener(this.rest.subarray(0, end));
-      this.rest = this.rest.subarray(end);
-    }
-  }
-}
-
-/** Reads the body of a frame from front to back. */
-class Reader {
-  private offset = HEADER_BYTES;
-
-  constructor(private readonly frame: Buffer) {}
-
-  uint16(): number {
-    return this.bytes(2).readUInt16BE();
-  }
-
-  int32(): number {
-    return this.bytes(4).readInt32BE();
-  }
-
-  bytes(length: number): Buffer {
-    return this.frame.subarray(this.offset, (this.offset += length));
-  }
-
-  value(): Buffer | null | undefined {
-    const length = this.int32();
-    if (length === -1) return null;
-    return length < 0 ? undefined : this.bytes(length);
   }
 }

@@ -16,7 +16,7 @@ export interface DocumentedMetric extends Metric {
 }
 
 /** All metrics in docs/run/metrics.md. */
-export function documentedMetrics(): DocumentedMetric[] {
+function documentedMetrics(): DocumentedMetric[] {
   return [...METRICS_DOCUMENT.matchAll(/^## (.*)$/gm)].flatMap(([, title = '']) => section(title));
 }
 

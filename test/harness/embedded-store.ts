@@ -1,7 +1,6 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { KaskProcess, type KaskOptions } from './kask.js';
 
 /** A directory for the embedded store, and the services that a test starts with it. */
@@ -61,15 +60,4 @@ export async function get(kask: KaskProcess, key: string): Promise<Buffer | unde
   if (response.status === 404) return undefined;
   expect(response.status).toBe(200);
   return body;
-}
-
-export async function until(
-  isMet: () => Promise<boolean>,
-  meanwhile: () => Promise<void> = () => sleep(50),
-): Promise<void> {
-  const end = Date.now() + 60_000;
-  while (!(await isMet())) {
-    if (Date.now() > end) throw new Error('The condition was not met in time');
-    await meanwhile();
-  }
 }

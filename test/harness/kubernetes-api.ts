@@ -20,7 +20,7 @@ export interface Pod extends KubernetesObject {
 }
 
 /** The API server answered with an error. */
-export class ApiError extends Error {
+class ApiError extends Error {
   constructor(
     readonly status: number,
     message: string,

@@ -1,4 +1,5 @@
-import { EmbeddedStore, until } from '../harness/embedded-store.js';
+import { eventually } from '../harness/cassandra/poll.js';
+import { EmbeddedStore } from '../harness/embedded-store.js';
 import type { KaskProcess } from '../harness/kask.js';
 import { send } from '../harness/send.js';
 
@@ -33,7 +34,7 @@ describe('the embedded store', () => {
     for (let kills = 0; kills < KILLS; kills++) {
       const goal = acknowledged + 50 + Math.random() * 100;
       const clients = Promise.all(states.map((state, i) => change(kask.url(`key${i}`), state)));
-      await Promise.race([clients, until(() => Promise.resolve(acknowledged > goal))]);
+      await Promise.race([clients, eventually(() => expect(acknowledged).toBeGreaterThan(goal), 60_000)]);
       await kask.kill();
       const allowed = await clients;
       kask = await store.start();

@@ -1,7 +1,8 @@
 import { chmodSync, copyFileSync, mkdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { EmbeddedStore, get, outcome, put, remove, until } from '../harness/embedded-store.js';
+import { eventually } from '../harness/cassandra/poll.js';
+import { EmbeddedStore, get, outcome, put, remove } from '../harness/embedded-store.js';
 import type { KaskProcess } from '../harness/kask.js';
 import { metric } from '../harness/metrics.js';
 import { RawConnection, requestBytes } from '../harness/raw-http.js';
@@ -118,7 +119,7 @@ describe('the embedded store and its disk', () => {
         const keys = Array.from({ length: 16 }, (_, n) => `key${i}-${n}`);
         isFull = (await Promise.all(keys.map((key) => put(kask, key, value)))).includes(503);
       }
-      await until(async () => (await put(kask, 'key', value)) === 201);
+      await eventually(async () => expect(await put(kask, 'key', value)).toBe(201), 60_000);
       expect(kask.stderr).toBe('');
     }, 60_000);
 
@@ -182,7 +183,7 @@ describe('the embedded store and its disk', () => {
       await sleep(2_001);
       kask = await store.start();
       expect(await get(kask, 'down')).toBeUndefined();
-      await until(async () => (await metric(kask, 'kask_embedded_sessions')) === 0);
+      await eventually(async () => expect(await metric(kask, 'kask_embedded_sessions')).toBe(0), 60_000);
     });
 
     it('removes expired sessions while requests are served, and keeps all others', async () => {
@@ -193,11 +194,10 @@ describe('the embedded store and its disk', () => {
 
       const lasting = await store.start({ default_ttl: 0 });
       for (const key of ['key0', 'new']) expect(await put(lasting, key, 'for good')).toBe(201);
-      const swept = async (): Promise<boolean> => (await metric(lasting, 'kask_embedded_sessions')) === 2;
-      await until(swept, async () => {
+      while ((await metric(lasting, 'kask_embedded_sessions')) !== 2) {
         expect(String(await get(lasting, 'key0'))).toBe('for good');
         expect(await put(lasting, 'new', 'for good')).toBe(201);
-      });
+      }
       expect(await metric(lasting, 'kask_embedded_expired_total')).toBeGreaterThan(0);
       for (const key of ['key0', 'new']) expect(String(await get(lasting, key))).toBe('for good');
       for (const key of keys.slice(1, 20)) expect(await get(lasting, key)).toBeUndefined();
@@ -209,7 +209,10 @@ describe('the embedded store and its disk', () => {
         kask,
         Array.from({ length: 5_000 }, (_, i) => `key${i}`),
       );
-      await until(async () => (await metric(kask, 'kask_embedded_expired_total')) > 0);
+      await eventually(
+        async () => expect(await metric(kask, 'kask_embedded_expired_total')).toBeGreaterThan(0),
+        60_000,
+      );
       expect(await kask.stop()).toBe(0);
       expect(kask.stderr).toBe('');
     });

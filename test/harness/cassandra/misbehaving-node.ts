@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer, type TlsOptions } from 'node:tls';
+import { FrameSplitter, HEADER_BYTES, OPCODE, Reader, readExecution } from './frames.js';
 import { inet, int, prepared, rows, sessionRows, short, string, textSet, TYPE, VOID } from './results.js';
 
 /** A message of the client. */
@@ -20,24 +21,6 @@ export interface Execution {
 
 /** Replaces the correct answer to a message. If it returns `true`, the correct answer follows. */
 export type Behaviour = (message: ClientMessage, connection: ClientConnection) => boolean | void;
-
-export const OPCODE = {
-  error: 0x00,
-  startup: 0x01,
-  ready: 0x02,
-  authenticate: 0x03,
-  options: 0x05,
-  supported: 0x06,
-  query: 0x07,
-  result: 0x08,
-  prepare: 0x09,
-  execute: 0x0a,
-  register: 0x0b,
-  authResponse: 0x0f,
-  authSuccess: 0x10,
-};
-
-const HEADER_BYTES = 9;
 
 export interface NodeOptions {
   address?: string;
@@ -163,13 +146,13 @@ function describeNodes(nodes: readonly MisbehavingNode[]): Buffer {
 
 export class ClientConnection {
   isOpen = true;
-  private unread: Buffer = Buffer.alloc(0);
 
   constructor(
     private readonly node: MisbehavingNode,
     readonly socket: Socket,
   ) {
-    socket.on('data', (chunk: Buffer) => this.read(chunk));
+    const frames = new FrameSplitter((message) => this.read(message));
+    socket.on('data', (chunk: Buffer) => frames.read(chunk));
     socket.on('error', () => undefined).on('close', () => (this.isOpen = false));
   }
 
@@ -189,17 +172,11 @@ export class ClientConnection {
     this.socket.destroy();
   }
 
-  private read(chunk: Buffer): void {
-    this.unread = Buffer.concat([this.unread, chunk]);
-    while (this.unread.length >= HEADER_BYTES) {
-      const end = HEADER_BYTES + this.unread.readInt32BE(5);
-      if (this.unread.length < end) return;
-      const [head, body] = [this.unread, this.unread.subarray(HEADER_BYTES, end)];
-      this.unread = this.unread.subarray(end);
-      const opcode = head.readUInt8(4);
-      const execution = opcode === OPCODE.execute ? readExecution(body) : undefined;
-      this.node.receive({ stream: head.readInt16BE(2), opcode, body, execution }, this);
-    }
+  private read(message: Buffer): void {
+    const opcode = message.readUInt8(4);
+    const execution = opcode === OPCODE.execute ? executionOf(message) : undefined;
+    const body = message.subarray(HEADER_BYTES);
+    this.node.receive({ stream: message.readInt16BE(2), opcode, body, execution }, this);
   }
 }
 
@@ -212,12 +189,9 @@ export function frame(stream: number, opcode: number, body: Buffer = Buffer.allo
   return Buffer.concat([head, body]);
 }
 
-function readExecution(body: Buffer): Execution {
-  let at = 0;
-  const bytes = (length: number): Buffer => body.subarray(at, (at += length));
-  const cql = bytes(bytes(2).readUInt16BE()).toString();
-  bytes(3); // consistency and flags
-  const values = Array.from({ length: bytes(2).readUInt16BE() }, () => bytes(bytes(4).readInt32BE()));
+/** This node uses the text of a prepared statement as its id. */
+function executionOf(message: Buffer): Execution {
+  const { cql, values } = readExecution(new Reader(message), String);
   const statement = cql.startsWith('SELECT') ? 'get' : cql.startsWith('INSERT') ? 'set' : 'delete';
-  return { statement, key: String(values[0]), value: values[1] };
+  return { statement, key: String(values[0]), value: values[1] ?? undefined };
 }

@@ -1,10 +1,10 @@
 import { cassandraModule } from '../../../../../test/harness/cassandra/cassandra-module.js';
+import { OPCODE } from '../../../../../test/harness/cassandra/frames.js';
 import {
   type ClientConnection,
   type ClientMessage,
   frame,
   MisbehavingNode,
-  OPCODE,
 } from '../../../../../test/harness/cassandra/misbehaving-node.js';
 import { eventually } from '../../../../../test/harness/cassandra/poll.js';
 import { sessionRows, string } from '../../../../../test/harness/cassandra/results.js';
