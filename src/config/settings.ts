@@ -66,13 +66,6 @@ export class LimitsSettings {
    */
   @WholeNumber({ min: 1, max: 1000000 })
   connections = 4000;
-
-  /**
-   * Maximum number of open connections from one address other than loopback; `0` means no limit. Only useful if clients
-   * connect directly: behind a proxy, they share its address.
-   */
-  @WholeNumber({ min: 0, max: 1000000 })
-  connections_per_peer = 0;
 }
 
 export class EmbeddedSettings {

@@ -5,17 +5,15 @@ class FakeConnection implements LimitedConnection {
   idleSince = performance.now();
   isClosed = false;
 
-  constructor(readonly address: string | undefined = '10.0.0.1') {}
-
   close(): void {
     this.isClosed = true;
   }
 }
 
-/** Opens `count` connections, from each of the addresses in turn. */
-function open(limits: ConnectionLimits, count: number, ...addresses: string[]): FakeConnection[] {
-  return Array.from({ length: count }, (_, i) => {
-    const connection = new FakeConnection(addresses[i % addresses.length]);
+/** Opens `count` connections. */
+function open(limits: ConnectionLimits, count: number): FakeConnection[] {
+  return Array.from({ length: count }, () => {
+    const connection = new FakeConnection();
     expect(limits.admit(connection)).toBe(true);
     return connection;
   });
@@ -24,7 +22,7 @@ function open(limits: ConnectionLimits, count: number, ...addresses: string[]): 
 const closed = (connections: FakeConnection[]): number[] =>
   connections.flatMap(({ isClosed }, i) => (isClosed ? [i] : []));
 
-describe('the total limit', () => {
+describe('ConnectionLimits', () => {
   it('closes the connection whose last request is the longest ago', () => {
     const limits = new ConnectionLimits(3);
     const connections = open(limits, 3);
@@ -58,32 +56,5 @@ describe('the total limit', () => {
     expect(checked).toHaveLength(64);
     for (let i = 1; i < 100; i++) limits.admit(new FakeConnection());
     expect(new Set(checked).size).toBe(6_400);
-  });
-});
-
-describe('the limit for each address', () => {
-  it('closes a connection from the same address', () => {
-    const limits = new ConnectionLimits(100, 2);
-    const connections = open(limits, 4, '10.0.0.1', '10.0.0.2');
-    open(limits, 1, '10.0.0.2');
-    expect(closed(connections)).toEqual([1]);
-  });
-
-  it.each(['127.0.0.1', '127.1.2.3', '::1', '::ffff:127.0.0.1'])('does not apply to %s', (address) => {
-    expect(closed(open(new ConnectionLimits(100, 2), 5, address))).toEqual([]);
-  });
-
-  it('does not count closed connections', () => {
-    const limits = new ConnectionLimits(100, 2);
-    for (let i = 0; i < 10; i++) for (const each of open(limits, 2)) limits.remove(each);
-    expect(closed(open(limits, 2))).toEqual([]);
-  });
-
-  it('holds when the only connection of an address is replaced, at either limit', () => {
-    const single = open(new ConnectionLimits(100, 1), 10, '10.0.0.1');
-    expect(single.filter(({ isClosed }) => !isClosed)).toHaveLength(1);
-    const limits = new ConnectionLimits(2, 2);
-    const connections = [...open(limits, 2, '10.0.0.1', '10.0.0.2'), ...open(limits, 3, '10.0.0.1')];
-    expect(connections.filter(({ isClosed }) => !isClosed)).toHaveLength(2);
   });
 });

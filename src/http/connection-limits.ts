@@ -1,17 +1,14 @@
 import type { Logger } from 'pino';
-import { isLoopback } from '../config/addresses.js';
 import { processLimit } from '../config/files.js';
 import type { Settings } from '../config/settings.js';
 
 /** File descriptors that are not available to clients: connections to Cassandra, files and logs need them. */
-export const OTHER_DESCRIPTORS = 256;
+const OTHER_DESCRIPTORS = 256;
 
 /** How many connections are compared at most to make room for one, so that a flood of connections costs little CPU time. */
 const MAX_COMPARED = 64;
 
 export interface LimitedConnection {
-  /** Address of the client; undefined on a Unix socket. */
-  readonly address: string | undefined;
   /** Whether the service works on a request. Other connections may be closed to make room. */
   readonly isBusy: boolean;
   /** When a request began or ended last, or the connection was opened: a time of `performance.now()`. */
@@ -20,45 +17,30 @@ export interface LimitedConnection {
 }
 
 /**
- * Limits the number of connections, in total and for each client address. At a limit, a new connection replaces another:
+ * Limits the number of connections. At the limit, a new connection replaces another:
  * of up to 64 that are compared, the one whose last request is the longest ago. All states in which the service waits for
  * the client count alike (a handshake, half a request, an unread response, an idle connection), because an attacker could
  * choose any of them.
  */
 export class ConnectionLimits {
   private readonly open = new Set<LimitedConnection>();
-  private readonly byAddress = new Map<string, Set<LimitedConnection>>();
 
-  /** @param maxPerAddress 0 for no limit. Loopback never has one: all clients behind a proxy on this host share it. */
-  constructor(
-    readonly max: number,
-    private readonly maxPerAddress = 0,
-  ) {}
+  constructor(readonly max: number) {}
 
   /** Returns false if the connection has to be refused. */
   admit(connection: LimitedConnection): boolean {
-    const { address = '' } = connection;
-    const ofAddress = this.byAddress.get(address);
-    if (ofAddress && ofAddress.size >= this.maxPerAddress && !this.makeRoom(ofAddress)) return false;
-    if (this.open.size >= this.max && !this.makeRoom(this.open)) return false;
+    if (this.open.size >= this.max && !this.makeRoom()) return false;
     this.open.add(connection);
-    if (this.maxPerAddress === 0 || address === '' || isLoopback(address)) return true;
-    // makeRoom may have removed the last connection of this address, and with it the set.
-    this.byAddress.set(address, (this.byAddress.get(address) ?? new Set()).add(connection));
     return true;
   }
 
   /** Has to be called when a connection is closed. */
   remove(connection: LimitedConnection): void {
-    const { address = '' } = connection;
     this.open.delete(connection);
-    const ofAddress = this.byAddress.get(address);
-    if (!ofAddress) return;
-    ofAddress.delete(connection);
-    if (ofAddress.size === 0) this.byAddress.delete(address);
   }
 
-  private makeRoom(connections: Set<LimitedConnection>): boolean {
+  private makeRoom(): boolean {
+    const connections = this.open;
     let oldest: LimitedConnection | undefined;
     let compared = 0;
     for (const connection of connections) {
@@ -75,10 +57,10 @@ export class ConnectionLimits {
   }
 }
 
-/** The limits of the settings, lowered to the number of files that the process may open. */
+/** The limit of the settings, lowered to the number of files that the process may open. */
 export function connectionLimits(limits: Settings['limits'], logger: Logger): ConnectionLimits {
   const possible = Math.max(1, (processLimit('open files') ?? Infinity) - OTHER_DESCRIPTORS);
   if (possible < limits.connections)
     logger.warn({ limit: possible }, 'limits.connections is above the limit of open files (ulimit -n)');
-  return new ConnectionLimits(Math.min(limits.connections, possible), limits.connections_per_peer);
+  return new ConnectionLimits(Math.min(limits.connections, possible));
 }

@@ -38,8 +38,6 @@ export class HttpConnection implements LimitedConnection {
   idleSince = performance.now();
   /** Expiry of the client certificate, in milliseconds since the epoch. */
   trustedUntil = Infinity;
-  /** Undefined on a Unix socket. */
-  readonly address: string | undefined;
   /** Whether the connection was opened on the management port. */
   readonly isManagement: boolean;
 
@@ -63,7 +61,6 @@ export class HttpConnection implements LimitedConnection {
     public socket: Socket,
     private readonly options: ConnectionOptions,
   ) {
-    this.address = socket.remoteAddress;
     this.isManagement = options.isManagement;
     this.isKeepAliveOff = options.isKeepAliveOff;
   }

@@ -1,3 +1,4 @@
+import { execFile } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { readFileSync, rmSync } from 'node:fs';
 import type { RequestListener, Server, ServerResponse } from 'node:http';
@@ -5,6 +6,7 @@ import { type AddressInfo, connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
+import { promisify } from 'node:util';
 import { pino } from 'pino';
 import { Counter } from 'prom-client';
 import { eventually } from '../../test/harness/cassandra/poll.js';
@@ -118,13 +120,6 @@ describe('a pipelined request', () => {
     server.on('request', parsed);
     await (await send(port, GET.repeat(2_000))).untilEnded();
     expect(parsed.mock.calls.length).toBeLessThan(10);
-  });
-
-  it('is not one that arrives before the previous response is reported as written', () => {
-    const { connection, send } = fakeConnection();
-    send().response.writableEnded = true;
-    send();
-    expect(connection.requestsInFlight).toBe(2);
   });
 });
 
@@ -313,6 +308,28 @@ describe('a TLS handshake', () => {
     await eventually(() => expect(connections.requestsInFlight).toBe(0), 10_000);
   });
 
+  it('is followed by requests that are served, although each arrives before the previous response is reported as written', async () => {
+    let mostInFlight = 0;
+    server.on('request', (request, response) => {
+      const connection = connections.of(request);
+      if (!connection.begin(response)) return;
+      mostInFlight = Math.max(mostInFlight, connection.requestsInFlight);
+      setImmediate(() => {
+        response.end(mostInFlight > 1 ? 'enough' : 'more');
+        // Like other work of a busy process, in which time the client sends its next request.
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+      });
+    });
+    const [cert, key] = [files.clientCertificate, files.clientKey].map((file) => readFileSync(file, 'utf8'));
+    const options = { host, port: (server.address() as AddressInfo).port, ca: String(ca), cert, key };
+    const client = `
+      const socket = require('node:tls').connect(${JSON.stringify(options)});
+      const ask = () => socket.write('GET / HTTP/1.1\\r\\nHost: a\\r\\n\\r\\n');
+      socket.on('secureConnect', ask).on('data', (bytes) => (bytes.includes('enough') ? socket.end() : ask()));`;
+    await promisify(execFile)(process.execPath, ['-e', client]);
+    expect([mostInFlight, await closedFor(connections, 'pipelined')]).toEqual([2, 0]);
+  });
+
   it('rejects an expired certificate, even if the client has already reset the connection', async () => {
     // OpenSSL has its own clock, so it accepts the certificate, as in a resumed session.
     jest.spyOn(Date, 'now').mockReturnValue(Date.parse('2200-01-01'));
@@ -339,8 +356,8 @@ describe('a TLS handshake', () => {
 it('forgets a closed connection', () => {
   const server = new EventEmitter();
   const connections = createConnections();
-  connections.track(server as Server, { limits: new ConnectionLimits(100, 50), isManagement: false });
-  const socket = Object.assign(new EventEmitter(), { remoteAddress: '10.0.0.1' });
+  connections.track(server as Server, { limits: new ConnectionLimits(100), isManagement: false });
+  const socket = new EventEmitter();
   server.emit('connection', socket);
   expect(connections.count).toBe(1);
   socket.emit('close');

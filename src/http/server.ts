@@ -55,7 +55,7 @@ export function createServer(tls?: TlsOptions): Server {
 type Address = Partial<Pick<Settings, 'listen_address' | 'listen_port' | 'listen_socket'>>;
 
 /** Returns the host for a `listen_address`. For `localhost`, Node could choose IPv6, which clients may not expect. */
-export const listenHost = (address: string): string => (address === 'localhost' ? '127.0.0.1' : address);
+const listenHost = (address: string): string => (address === 'localhost' ? '127.0.0.1' : address);
 
 /** Resolves with the origin that the server listens on. */
 export async function listen(server: Server, address: Address): Promise<string> {

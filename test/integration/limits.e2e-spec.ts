@@ -1,6 +1,5 @@
 import { readFileSync, rmSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
-import { networkInterfaces } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../harness/cassandra/poll.js';
 import { createCertificates } from '../harness/certificates.js';
@@ -95,26 +94,11 @@ describe('connections above the limit', () => {
     rmSync(certificates.directory, { recursive: true });
   });
 
-  it('from one address: the service closes connections of that address, except for loopback', async () => {
-    kask = await start({ listen_address: '0.0.0.0', limits: { connections_per_peer: 5 } });
-    const local = await openAt('127.0.0.1', 10);
-    const address = Object.values(networkInterfaces())
-      .flat()
-      .find((each) => each?.family === 'IPv4' && !each.internal)?.address;
-    const remote = address === undefined ? [] : await openAt(address, 12);
-    const expected = address === undefined ? 0 : 5;
-    await sleep(200);
-    await eventually(() => Promise.resolve(expect(openOf(remote)).toBe(expected)), 5_000);
-    expect(openOf(local)).toBe(10);
-    destroy([...local, ...remote]);
+  it('of open files: the service warns, and lowers its own limit', async () => {
+    const under = ['sh', '-c', 'ulimit -n 300; exec "$@"', 'sh'];
+    kask = await KaskProcess.start({ storage: 'embedded' }, { under });
+    expect(await kask.waitForLog(({ msg }) => msg.includes('ulimit -n'))).toMatchObject({ limit: 44 });
   });
-
-  async function openAt(address: string, count: number): Promise<RawConnection[]> {
-    const { port } = new URL(kask.origin);
-    const opened: RawConnection[] = [];
-    for (let i = 0; i < count; i++) opened.push(await RawConnection.open(`http://${address}:${port}`));
-    return opened;
-  }
 });
 
 describe('a slow client', () => {
