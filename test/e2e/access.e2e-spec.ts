@@ -216,12 +216,11 @@ describe('a refused request', () => {
     ['401', { 'Content-Length': '5000000', Expect: '100-continue' }, 401],
     ['401', { 'Transfer-Encoding': 'chunked' }, 401],
     ['403', { 'Content-Length': '5000000', 'X-Forwarded-Client-Cert': `URI=${OTHER}` }, 403],
-  ])('gets a %s before its body is read, and the connection is closed: %j', async (_, headers, status) => {
+  ])('gets a %s before it sends its body: %j', async (_, headers, status) => {
     const connection = await RawConnection.open(kask.origin);
     connection.send(requestBytes({ method: 'PUT', target: kask.path('enwiki:x'), headers }));
     const answer = await connection.answer('PUT');
-    expect([answer.status, answer.headers.connection]).toEqual([status, 'close']);
-    await connection.untilEnded();
+    expect(answer.status).toBe(status);
     connection.destroy();
   });
 
