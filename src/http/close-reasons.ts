@@ -10,6 +10,7 @@ export const CLOSE_REASONS = [
   'tls',
   'memory',
   'pipelined',
+  'unread_body',
 ] as const;
 
 export type CloseReason = (typeof CLOSE_REASONS)[number];

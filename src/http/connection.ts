@@ -47,7 +47,9 @@ export class HttpConnection implements LimitedConnection {
   private droppedBytes = 0;
   /** The response to the last request that was executed; undefined if the connection is idle. */
   private response: ServerResponse | undefined;
-  /** `socket.bytesRead` when that request arrived, and the memory that it needs. */
+  /** The socket below TLS, whose reads can contain several records. */
+  private readonly tcp: Socket;
+  /** `tcp.bytesRead` when that request arrived, and the memory that it needs. */
   private bytesRead = -1;
   private reservedBytes = 0;
   /** Why its body will not arrive, and the reader that waits for it. */
@@ -61,6 +63,7 @@ export class HttpConnection implements LimitedConnection {
     public socket: Socket,
     private readonly options: ConnectionOptions,
   ) {
+    this.tcp = socket;
     this.isManagement = options.isManagement;
     this.isKeepAliveOff = options.isKeepAliveOff;
   }
@@ -79,7 +82,7 @@ export class HttpConnection implements LimitedConnection {
   /** Whether the client cannot have the previous response yet. The service may end it before Node.js parses the rest of a read. */
   private get isNextPipelined(): boolean {
     const isUnanswered = this.response?.writableEnded === false;
-    return isUnanswered || this.requestsInFlight > 1 || this.socket.bytesRead === this.bytesRead;
+    return isUnanswered || this.requestsInFlight > 1 || this.tcp.bytesRead === this.bytesRead;
   }
 
   /** Has to be called for each request. Returns false if it must not be executed. */
@@ -89,7 +92,7 @@ export class HttpConnection implements LimitedConnection {
       return false;
     }
     this.response = response;
-    this.bytesRead = this.socket.bytesRead;
+    this.bytesRead = this.tcp.bytesRead;
     this.reservedBytes = 0;
     this.requestsInFlight++;
     this.idleSince = performance.now();
@@ -186,7 +189,7 @@ export class HttpConnection implements LimitedConnection {
     if (!this.isClosing) this.options.closed.inc({ reason: 'pipelined' });
     this.closeAfterResponse();
     this.droppedBytes += bytesOf(request);
-    if (this.droppedBytes <= MAX_DROPPED_BYTES) discardBody(request);
+    if (this.droppedBytes <= MAX_DROPPED_BYTES) discardBody(request, this);
     else this.socket.destroy();
   }
 

@@ -13,6 +13,7 @@ import { eventually } from '../../test/harness/cassandra/poll.js';
 import { createCertificates } from '../../test/harness/certificates.js';
 import { RawConnection } from '../../test/harness/raw-http.js';
 import { clientHello } from '../../test/harness/tls-records.js';
+import { limitClientHello } from './client-hello.js';
 import type { HttpConnection } from './connection.js';
 import { ConnectionLimits } from './connection-limits.js';
 import { HttpConnections } from './connections.js';
@@ -218,7 +219,7 @@ describe('a TLS handshake', () => {
     server = createServer({ cert, key, ca, requestCert: true });
     connections = createConnections();
     connections.track(server, { isManagement: false });
-    server.on('clientError', clientErrorHandler(connections, pino({ enabled: false })));
+    limitClientHello(server, clientErrorHandler(connections, pino({ enabled: false })));
     await once(server.listen(0, host), 'listening');
   });
   afterEach(() => {
@@ -251,37 +252,63 @@ describe('a TLS handshake', () => {
     expect(connections.count).toBe(3);
   });
 
-  it('is refused for a ClientHello of more than 16 KiB', async () => {
+  it.each([
+    ['a ClientHello of more than 16 KiB', clientHello(17_000)],
+    ['a first record that is too short to show that size', Buffer.from('16030300010116030300030042', 'hex')],
+    ['a request without TLS', Buffer.from('GET / HTTP/1.1\r\n')],
+  ])('is refused for %s', async (_, bytes) => {
     const { client } = await openTcp();
-    client.resume().write(clientHello(17_000));
+    client.resume().write(bytes);
     await new Promise((resolve) => client.on('close', resolve));
     expect([client.bytesRead, await closedFor(connections, 'tls')]).toEqual([0, 1]);
   });
 
-  it('waits while 64 others are in progress, and no client of a burst is refused', async () => {
-    jest.spyOn(performance, 'now').mockReturnValue(0);
-    const clients = [];
-    for (let i = 0; i < 100; i++) clients.push((await openTcp()).client);
-    let [begun, completed, most] = [0, 0, 0];
-    server.on('keylog', (line: Buffer) => {
-      if (String(line).startsWith('SERVER_HANDSHAKE')) most = Math.max(most, ++begun - completed);
-    });
-    server.on('secureConnection', () => completed++);
-    for (const client of clients) startTls(client);
-    while (completed < 100) await nextTurn();
-    // The next handshake may begin before the listener above learns that one is complete.
-    expect(most).toBeLessThanOrEqual(65);
-  });
-
-  it('that stalls is ended for a client that waits', async () => {
-    for (let i = 0; i < 64; i++) {
+  it('does not wait for those that stall, and ends none of them', async () => {
+    for (let i = 0; i < 100; i++) {
       const { client } = await openTcp();
       client.write(clientHello(1_000));
       await once(client, 'data');
     }
     startTls((await openTcp()).client);
     await once(server, 'secureConnection');
-    expect(await closedFor(connections, 'tls')).toBe(1);
+    expect(connections.count).toBe(101);
+  });
+
+  it('begins after a ClientHello that arrives byte by byte', async () => {
+    const { client } = await openTcp();
+    client.setNoDelay();
+    for (const byte of clientHello(4)) {
+      client.write(Buffer.from([byte]));
+      await nextTurn();
+    }
+    await once(client, 'data');
+  });
+
+  it('leaves no connection open after a TCP probe', async () => {
+    (await openTcp()).client.end();
+    while (connections.count > 0) await nextTurn();
+  });
+
+  it('is not followed by a request that is pipelined in a record of its own', async () => {
+    const executed: boolean[] = [];
+    server.on('request', (request, response) => {
+      executed.push(connections.of(request).begin(response));
+      response.end();
+    });
+    const { client } = await openTcp();
+    const transport = new Duplex({
+      read: () => undefined,
+      write: (bytes: Buffer, _, done) => (client.write(bytes), done()),
+    });
+    client.on('data', (bytes) => transport.push(bytes));
+    const secure = startTls(transport);
+    await once(server, 'secureConnection');
+    client.cork();
+    for (let i = 0; i < 2; i++)
+      await new Promise((resolve) => secure.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n', resolve));
+    client.uncork();
+    while (executed.length < 2) await nextTurn();
+    expect(executed).toEqual([true, false]);
   });
 
   it('leaves no request in flight if the client resets before the session tickets are sent', async () => {

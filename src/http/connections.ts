@@ -8,7 +8,6 @@ import { CLOSE_REASONS } from './close-reasons.js';
 import { HttpConnection } from './connection.js';
 import type { ConnectionLimits } from './connection-limits.js';
 import { MemoryBudget } from './memory-budget.js';
-import { TlsHandshakes } from './tls-handshakes.js';
 
 /** Idle connections are closed after this time, in milliseconds. Proxies should close theirs earlier. */
 const MAX_IDLE_MS = 72_000;
@@ -44,6 +43,8 @@ export interface PortOptions {
 @Injectable()
 export class HttpConnections {
   private readonly open = new Set<HttpConnection>();
+  /** The connections with TLS, because Node.js does not say which TCP socket a TLS socket uses. */
+  private readonly byEndpoints = new Map<string, HttpConnection>();
   private readonly budget = new MemoryBudget({ ...HEADS, evict: ({ req }) => this.of(req).evict() });
   private isKeepAliveOff = false;
 
@@ -64,8 +65,11 @@ export class HttpConnections {
   /** Adds the connections of a server that does not listen yet. */
   track(server: Server, port: PortOptions): void {
     const isTls = 'setSecureContext' in server;
-    if (isTls) new TlsHandshakes(server, (socket, tcp) => this.secure(this.of({ socket: tcp }), socket));
-    server.on('connection', (socket: Socket) => this.add(socket, isTls, port));
+    server.on('connection', (socket: Socket) => {
+      const connection = this.add(socket, isTls, port);
+      if (isTls) this.beginHandshake(connection);
+    });
+    if (isTls) server.prependListener('secureConnection', (socket: TLSSocket) => this.endHandshake(socket));
     server.on(isTls ? 'secureConnection' : 'connection', stopParserWithSocket);
   }
 
@@ -144,7 +148,19 @@ export class HttpConnections {
     return connection;
   }
 
-  private secure(connection: HttpConnection, socket: TLSSocket): void {
+  private beginHandshake(connection: HttpConnection): void {
+    const endpoints = endpointsOf(connection.socket);
+    if (endpoints === undefined) return;
+    this.byEndpoints.set(endpoints, connection);
+    connection.socket.once('close', () => {
+      // After a reset, a new connection can have the same endpoints already.
+      if (this.byEndpoints.get(endpoints) === connection) this.byEndpoints.delete(endpoints);
+    });
+  }
+
+  private endHandshake(socket: TLSSocket): void {
+    const connection = this.byEndpoints.get(endpointsOf(socket) ?? '');
+    if (!connection) return void socket.destroy();
     connection.socket = socket;
     CONNECTIONS.set(socket, connection);
     // If a reset makes Node.js fail to send the session tickets, no later write ever ends, and the reset looks like this event.
@@ -158,6 +174,11 @@ export class HttpConnections {
     // closeAuthenticated may have been called during the handshake.
     connection.trustedUntil = certificate ? Math.min(connection.trustedUntil, expiresAt) : Infinity;
   }
+}
+
+/** Returns nothing if the client has reset the connection. */
+function endpointsOf({ remoteAddress, remotePort, localAddress }: Socket): string | undefined {
+  return remoteAddress && `${remoteAddress} ${remotePort} ${localAddress}`;
 }
 
 /**

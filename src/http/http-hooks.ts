@@ -42,21 +42,23 @@ export class HttpHooks implements OnModuleInit {
     fastify.addHook('preParsing', (request, reply, _body, done) => {
       reply.headers(HEADERS);
       validateRequest(request, reply);
-      if (!this.connections.of(request.raw).reserveHead(request.raw)) {
+      const connection = this.connections.of(request.raw);
+      if (!connection.reserveHead(request.raw)) {
         closeAfter(reply.raw);
         throw NO_MEMORY;
       }
       const isForSession = this.baseUri.targetOf(request) !== undefined;
+      if (!isForSession) this.requireRoute(request, reply);
       // No route reads this body. Node would keep it until the response is sent, with 200 bytes for each piece.
       if (!isForSession || request.method === 'GET' || request.method === 'HEAD')
-        discardBody(request.raw, MAX_UNREAD_BYTES);
-      if (!isForSession) this.requireRoute(request, reply);
+        discardBody(request.raw, connection, MAX_UNREAD_BYTES);
       done();
     });
     fastify.addHook('onSend', (request, reply, payload, done) => {
+      const connection = this.connections.of(request.raw);
       // Values are in Buffers, and have a budget of their own.
-      if (typeof payload === 'string') this.connections.of(request.raw).reserveResponse(payload.length);
-      discardRestOfBody(reply.raw, done);
+      if (typeof payload === 'string') connection.reserveResponse(payload.length);
+      discardRestOfBody(reply.raw, connection, done);
     });
   }
 

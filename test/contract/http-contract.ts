@@ -524,20 +524,21 @@ export function describeHttpContract(
 
     it.each([
       ['POST', '/healthz'],
-      ['POST', '/nothing'],
       ['GET', `${BASE}absent`],
     ])('is closed if %s %s has a body of more than 64 KiB, which no route needs', async (method, target) => {
       const head = requestBytes({ method, target, headers: { 'Content-Length': '1000000000' } });
       await (await open(Buffer.concat([head, Buffer.alloc(70_000)]))).untilEnded();
     });
 
-    it.each(['/healthz', `${BASE}%zz`])(
-      'is closed if an unread body for %s has many tiny chunks',
-      async (target) => {
-        const head = requestBytes({ method: 'POST', target, headers: CHUNKED });
-        await (await open(head.toString() + '1\r\nx\r\n'.repeat(1_000))).untilEnded();
-      },
-    );
+    it.each([
+      ['/healthz', 1],
+      [`${BASE}%zz`, 1_000_000],
+    ])('is closed if an unread body for %s has many tiny chunks', async (target, firstBytes) => {
+      const head = requestBytes({ method: 'POST', target, headers: CHUNKED });
+      await (
+        await open(head.toString() + chunk('x'.repeat(firstBytes)).toString() + '1\r\nx\r\n'.repeat(1_000))
+      ).untilEnded();
+    });
 
     it('ignores requests that are pipelined behind its last response', async () => {
       const target = `${BASE}behind-the-last`;

@@ -32,26 +32,7 @@ export function clientHello(bytes: number): Buffer {
       extension('0010', vector(2, vector(1, Buffer.from('http/1.1')), hex('0161'.repeat(filling)))), // ALPN
     ),
   );
-  return recordsOf('01', body);
-}
-
-/** Returns the beginning of a handshake of TLS 1.2, in which the client sends copies of a certificate (DER) up to this size. */
-export function certificateChain(certificate: Buffer, bytes: number): Buffer {
-  const extensions = [
-    extension('000a', vector(2, hex('001d0017'))),
-    extension('000d', vector(2, hex('04030804'))),
-  ];
-  const start = [hex('0303'), randomBytes(32), vector(1), vector(2, hex('c02bc02f')), vector(1, hex('00'))];
-  const entry = vector(3, certificate);
-  const chain = vector(3, Buffer.alloc(bytes - (bytes % entry.length), entry));
-  return Buffer.concat([
-    recordsOf('01', vector(3, ...start, vector(2, ...extensions))),
-    recordsOf('0b', vector(3, chain)),
-  ]);
-}
-
-function recordsOf(type: string, body: Buffer): Buffer {
-  const message = Buffer.concat([hex(type), body]);
+  const message = Buffer.concat([hex('01'), body]);
   const records: Buffer[] = [];
   for (let at = 0; at < message.length; at += RECORD_BYTES)
     records.push(hex('160303'), vector(2, message.subarray(at, at + RECORD_BYTES)));

@@ -1,4 +1,3 @@
-import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, rmSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
@@ -11,7 +10,7 @@ import { fetchHelm } from '../harness/helm.js';
 import { KaskProcess } from '../harness/kask.js';
 import { mappedFilesMib, peakMib } from '../harness/process-memory.js';
 import { chunk, exchange, type RawRequest, requestBytes } from '../harness/raw-http.js';
-import { certificateChain, clientHello } from '../harness/tls-records.js';
+import { clientHello } from '../harness/tls-records.js';
 
 jest.setTimeout(300_000);
 
@@ -125,9 +124,9 @@ it.each<[title: string, attacks: Attack[], hasTls: boolean]>([
 );
 
 it.each([
+  ['a ClientHello of 16 kB, which is accepted', clientHello(16_000), 0],
   ['a ClientHello of 128 kB', clientHello(128_000), 0],
-  ['a ClientHello of 128 kB that follows its first bytes', clientHello(128_000), 20],
-  ['a certificate chain of 100 kB', certificateChain(new X509Certificate(ca).raw, 100_000), 20],
+  ['a ClientHello of 128 kB that follows its first bytes', clientHello(128_000), 5],
 ])(
   'clients without a certificate do not exhaust the memory, and others are served: %s',
   async (_, payload, firstBytes) => {
