@@ -1,10 +1,10 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { finished } from 'node:stream';
 
-/** Each piece of a body costs CPU time, and a chunk can be a single byte. */
-const MAX_PIECES = 10_000;
-const MAX_TINY_PIECES = 100;
-const TINY_BYTES = 256;
+/** Each chunk costs CPU time, and can be a single byte. This allows 13,000 chunks, besides one read that is not parsed yet. */
+const MAX_FRAMING_BYTES = 128 * 1024;
+/** Node.js 20 emits each chunk on its own, which costs much more. */
+const MAX_CHUNKS_PER_READ = 256;
 /** How long the last response of a connection waits for the rest of the body, in milliseconds. */
 const LINGER_MS = 5_000;
 
@@ -14,15 +14,18 @@ interface Connection {
 
 /**
  * Reads and drops a body that nothing needs, so that the client can finish sending it, and then read the response (RFC 9112
- * section 9.6). Closes the connection after `maxBytes`, or after so many pieces that they would keep the process busy.
+ * section 9.6). Closes the connection after `maxBytes`, or after so many chunks that they would keep the process busy.
  */
 export function discardBody(request: IncomingMessage, connection: Connection, maxBytes = Infinity): void {
-  let [bytes, pieces, tinyPieces] = [0, 0, 0];
+  const { socket } = request;
+  const start = socket.bytesRead;
+  let [bytes, chunks, bytesRead] = [0, 0, start];
   request.on('data', ({ length }: Buffer) => {
     bytes += length;
-    if (length < TINY_BYTES) tinyPieces++;
-    if (bytes > maxBytes || ++pieces > MAX_PIECES || tinyPieces > MAX_TINY_PIECES)
-      connection.close('unread_body');
+    chunks = socket.bytesRead === bytesRead ? chunks + 1 : 1;
+    bytesRead = socket.bytesRead;
+    const hasManyChunks = chunks > MAX_CHUNKS_PER_READ || bytesRead - start - bytes > MAX_FRAMING_BYTES;
+    if (bytes > maxBytes || hasManyChunks) connection.close('unread_body');
   });
 }
 

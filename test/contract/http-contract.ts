@@ -536,7 +536,7 @@ export function describeHttpContract(
     ])('is closed if an unread body for %s has many tiny chunks', async (target, firstBytes) => {
       const head = requestBytes({ method: 'POST', target, headers: CHUNKED });
       await (
-        await open(head.toString() + chunk('x'.repeat(firstBytes)).toString() + '1\r\nx\r\n'.repeat(1_000))
+        await open(head.toString() + chunk('x'.repeat(firstBytes)).toString() + '1\r\nx\r\n'.repeat(100_000))
       ).untilEnded();
     });
 
