@@ -25,7 +25,10 @@ export function discardBody(request: IncomingMessage, connection: Connection, ma
     chunks = socket.bytesRead === bytesRead ? chunks + 1 : 1;
     bytesRead = socket.bytesRead;
     const hasManyChunks = chunks > MAX_CHUNKS_PER_READ || bytesRead - start - bytes > MAX_FRAMING_BYTES;
-    if (bytes > maxBytes || hasManyChunks) connection.close('unread_body');
+    if (bytes <= maxBytes && !hasManyChunks) return;
+    connection.close('unread_body');
+    // Node.js still parses the rest of this read.
+    request.removeAllListeners('data').destroy();
   });
 }
 
