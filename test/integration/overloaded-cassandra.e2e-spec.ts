@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { CassandraCluster } from '../harness/cassandra/cluster.js';
 import { eventually } from '../harness/cassandra/poll.js';
 import { KaskProcess } from '../harness/kask.js';
@@ -7,6 +8,7 @@ jest.setTimeout(300_000);
 
 const SESSIONS = 900;
 const ROUNDS = 5;
+const QUEUE_MS = 100;
 
 let cluster: CassandraCluster;
 let kask: KaskProcess;
@@ -14,8 +16,8 @@ let kask: KaskProcess;
 beforeAll(async () => {
   cluster = await CassandraCluster.start({
     datacenters: { eqiad: 1 },
-    // The node refuses requests that have waited for 100 ms, and executes one at a time.
-    yaml: { native_transport_timeout: '100ms', native_transport_max_threads: 1 },
+    // The node refuses requests that have waited for so long, and executes one at a time.
+    yaml: { native_transport_timeout: `${QUEUE_MS}ms`, native_transport_max_threads: 1 },
   });
   await cluster.createSessionTables('sessions');
   kask = await KaskProcess.start({
@@ -41,7 +43,15 @@ it('no request gets the answer to another one while Cassandra refuses some', asy
     if (status === 0 || status >= 500) refused++;
     else answers.add(`${stored.has(url) ? 'stored' : 'absent'}: ${status}`);
   };
-  for (let round = 0; round < ROUNDS; round++) await Promise.all(urls.map(renew));
+  for (let round = 0; round < ROUNDS || refused === 0; round++) {
+    const renewals = urls.map(renew);
+    // A pause of the node makes the requests in its queue wait too long, however fast the machine is.
+    await Promise.race(renewals);
+    cluster.freeze(cluster.nodes[0]!);
+    await sleep(2 * QUEUE_MS);
+    cluster.thaw(cluster.nodes[0]!);
+    await Promise.all(renewals);
+  }
+  process.stdout.write(`${refused} requests were refused\n`);
   expect([...answers].sort()).toEqual(['absent: 404', 'stored: 204']);
-  expect(refused).toBeGreaterThan(0);
 });
