@@ -7,6 +7,20 @@ const KEY = 'enwiki:MWSession:locked:lock';
 const DAY = { ttlSeconds: 86_400 };
 const VALUE = Buffer.from('value');
 
+describe('CassandraSessionStore.set', () => {
+  it('is one statement with the present time, whatever the time of the stored value', async () => {
+    const cassandra = new SimulatedCassandra();
+    cassandra.rows.set(rowId(rowOf(KEY)), { value: VALUE, timestamp: 1 });
+    const run = jest.spyOn(cassandra, 'run');
+    const before = Date.now();
+    await cassandra.openStore().set(rowOf(KEY), VALUE, DAY);
+    expect(run.mock.calls.map(([{ statement }]) => statement)).toEqual(['set']);
+    const { timestamp } = cassandra.rows.get(rowId(rowOf(KEY)))!;
+    expect(timestamp).toBeGreaterThanOrEqual(before * 1_000);
+    expect(timestamp).toBeLessThanOrEqual(Date.now() * 1_000);
+  });
+});
+
 describe('CassandraSessionStore.delete', () => {
   let cassandra: SimulatedCassandra;
   let clockOffsetMs: number;
