@@ -17,6 +17,7 @@ interface Connection {
  * section 9.6). Closes the connection after `maxBytes`, or after so many chunks that they would keep the process busy.
  */
 export function discardBody(request: IncomingMessage, connection: Connection, maxBytes = Infinity): void {
+  if (!hasBody(request)) return;
   const { socket } = request;
   const start = socket.bytesRead;
   let [bytes, chunks, bytesRead] = [0, 0, start];
@@ -42,10 +43,14 @@ export function discardRestOfBody(
   callback: () => void,
 ): void {
   const { headers, httpVersion, complete } = response.req;
-  if (complete || !(headers['transfer-encoding'] ?? Number(headers['content-length']))) return callback();
+  if (complete || !hasBody(response.req)) return callback();
   discardBody(response.req, connection);
   const isLast = httpVersion === '1.0' || /close/i.test(headers.connection ?? '');
   // The service has set the header if the request is faulty. A client with `Expect` may never send the body.
   if (!isLast || response.hasHeader('connection') || headers.expect !== undefined) return callback();
   finished(response.req, { signal: AbortSignal.timeout(LINGER_MS) }, () => callback());
+}
+
+export function hasBody({ headers }: IncomingMessage): boolean {
+  return headers['transfer-encoding'] !== undefined || Number(headers['content-length']) > 0;
 }

@@ -8,7 +8,6 @@ import { isSessionTable } from '../../modules/storage/cassandra/session-table.js
 import {
   parseTable,
   qualified,
-  STATEMENT_NAMES,
   statementsFor,
   type TableName,
   type TableStatements,
@@ -55,7 +54,7 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
   try {
     client = await LocalClient.connect(cassandra, {
       connection: connectionOptions(cassandra),
-      statements: tables.flatMap(({ statements }) => STATEMENT_NAMES.map((name) => statements[name])),
+      statements: tables.flatMap(({ statements }) => Object.values(statements)),
     });
     const key = `kask:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.');
     const findings: Finding[] = [];

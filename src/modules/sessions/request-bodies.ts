@@ -2,6 +2,7 @@ import { Injectable } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
 import { HttpConnections } from '../../http/connections.js';
 import { Problem } from '../../http/problem.js';
+import { hasBody } from '../../http/unread-body.js';
 import type { Namespace } from '../namespaces/namespaces.js';
 import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.js';
 
@@ -23,7 +24,7 @@ export class RequestBodies {
     const length = Number(headers['content-length'] ?? 0);
     if (length > max_value_bytes) throw tooLarge(max_value_bytes);
     if (isValue) namespace.requireBudget(length);
-    if (length === 0 && headers['transfer-encoding'] === undefined) return EMPTY;
+    if (!hasBody(reply.raw.req)) return EMPTY;
     // Node.js drops the body if the client disconnects while a guard or an interceptor waits.
     if (errored) throw DISCONNECTED;
     // A client of HTTP/1.0 would take the 100 for the response (RFC 9110 section 10.1.1).

@@ -54,7 +54,6 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   readonly defaultTable: string;
   private readonly settings: CassandraSettings;
   private readonly tables: ReadonlyMap<string, TableStatements>;
-  private readonly statementsInUse: readonly Statement[];
   private readonly connection: ClientOptions;
   private readonly stopped = new AbortController();
   private client: LocalClient | undefined;
@@ -75,7 +74,6 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
     this.timeoutMs = storageTimeoutMs(settings);
     this.defaultTable = defaultTable(settings);
     this.tables = new Map(tablesOf(settings).map((table) => [table, statementsFor(table)]));
-    this.statementsInUse = [...this.tables.values()].flatMap((table) => Object.values(table));
     this.connection = connectionOptions(this.settings);
     for (const operation of STATEMENT_NAMES) hedges.inc({ operation }, 0);
   }
@@ -199,7 +197,7 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   private async openClient(): Promise<LocalClient> {
     const client: LocalClient = await LocalClient.connect(this.settings, {
       connection: this.connection,
-      statements: this.statementsInUse,
+      statements: [...this.tables.values()].flatMap((table) => Object.values(table)),
       onHedge: ({ name }) => this.hedges.inc({ operation: name }),
       onRetry: () => this.retries.inc(),
       onHealthChange: (...change) => this.logHealth(...change),

@@ -49,7 +49,7 @@ export class Coordinators {
    * Returns the nodes in the order in which they are tried. Replicas of the key come first, as they need not ask another
    * node for the row; requests alternate between them. Deprioritized nodes come last.
    */
-  queryPlan({ statement, key }: BoundStatement): Coordinator[] {
+  private queryPlan({ statement, key }: BoundStatement): Coordinator[] {
     const turn = this.requests++;
     const replicas: Coordinator[] = [];
     for (const node of this.replicasOf(statement.keyspace, key))
