@@ -1,17 +1,17 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, writeFileSync } from 'node:fs';
+import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { stringify } from 'yaml';
 import { Guardian } from './guardian.js';
 import { REPOSITORY } from './repository.js';
+import { type Config, Service, writeConfig } from './service.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
 /** Logged as `reason` if the service listens before its first attempt to connect has ended. */
 export const STILL_CONNECTING = 'not connected to Cassandra: no attempt has ended yet';
 
-export type LogLine = Record<string, unknown> & { msg: string; level: string };
+export type { LogLine } from './service.js';
 
 export interface KaskOptions {
   env?: Record<string, string>;
@@ -28,24 +28,18 @@ export interface KaskOptions {
   lastCommand?: string;
 }
 
-/** A process of the built service, which listens on a free port of 127.0.0.1. */
-export class KaskProcess {
+/** A process of the built service. */
+export class KaskProcess extends Service {
   private static readonly running = new Set<KaskProcess>();
-  stdout = '';
-  stderr = '';
-  /** For example `http://127.0.0.1:41234`. */
-  origin = '';
-  /** Origin of the management port, or an empty string. */
-  management = '';
   readonly exited: Promise<number | null>;
 
   private constructor(
     private readonly child: ChildProcess,
     directory: string,
-    private readonly baseUri: string,
-    readonly configFile: string,
+    config: Config,
     lastCommand?: string,
   ) {
+    super(config);
     child.stdout?.setEncoding('utf8').on('data', (text: string) => (this.stdout += text));
     child.stderr?.setEncoding('utf8').on('data', (text: string) => (this.stderr += text));
     KaskProcess.running.add(this);
@@ -62,23 +56,15 @@ export class KaskProcess {
   /** Starts the service without waiting until it listens. */
   static spawn(settings: Record<string, unknown>, options: KaskOptions = {}): KaskProcess {
     const directory = options.directory ?? mkdtempSync(path.join(tmpdir(), 'kask-'));
-    const all = {
-      base_uri: '/sessions/v1/',
-      listen_address: '127.0.0.1',
-      listen_port: 0,
-      shutdown_delay_ms: 0,
-      ...settings,
-    };
-    const file = path.join(directory, 'config.yaml');
-    writeFileSync(file, stringify(all));
-    const program = options.program?.(file) ?? [MAIN, '--config', file];
+    const config = writeConfig(directory, settings);
+    const program = options.program?.(config.file) ?? [MAIN, '--config', config.file];
     const command = [...(options.under ?? []), ...program, ...(options.args ?? [])];
     const child = spawn(command[0] as string, command.slice(1), {
       env: { ...process.env, ...options.env },
       cwd: options.cwd ?? directory,
       stdio: ['ignore', 'pipe', 'pipe'],
     });
-    return new KaskProcess(child, directory, all.base_uri, file, options.lastCommand);
+    return new KaskProcess(child, directory, config, options.lastCommand);
   }
 
   /** Resolves when the service listens, and has connected to Cassandra or failed to. */
@@ -102,32 +88,6 @@ export class KaskProcess {
 
   get isRunning(): boolean {
     return this.child.exitCode === null && this.child.signalCode === null;
-  }
-
-  /** Returns the URL of a session. */
-  url(key: string): string {
-    return this.origin + this.path(key);
-  }
-
-  path(key: string): string {
-    return this.baseUri + encodeURIComponent(key);
-  }
-
-  /** Returns all log lines. Throws for a line that is not JSON. */
-  logs(): LogLine[] {
-    const lines = this.stdout.split('\n').slice(0, -1);
-    return lines.map((line) => JSON.parse(line) as LogLine);
-  }
-
-  async waitForLog(matches: (line: LogLine) => boolean, timeoutMs = 10_000): Promise<LogLine> {
-    const end = Date.now() + timeoutMs;
-    while (Date.now() < end) {
-      const found = this.logs().find(matches);
-      if (found) return found;
-      if (!this.isRunning) break;
-      await new Promise((resolve) => setTimeout(resolve, 10));
-    }
-    throw new Error(`The expected log line is missing:\n${this.stdout}${this.stderr}`);
   }
 
   signal(signal: NodeJS.Signals): void {

@@ -1,19 +1,19 @@
 import { eventually } from './cassandra/poll.js';
-import type { KaskProcess } from './kask.js';
+import type { Service } from './service.js';
 
-async function scrape({ management, origin }: KaskProcess): Promise<string> {
+async function scrape({ management, origin }: Service): Promise<string> {
   return (await fetch(`${management || origin}/metrics`)).text();
 }
 
 /** Returns the value of a metric without labels. */
-export async function metric(kask: KaskProcess, name: string): Promise<number> {
+export async function metric(kask: Service, name: string): Promise<number> {
   const [, value] = new RegExp(`^${name} (.*)$`, 'm').exec(await scrape(kask)) ?? [];
   if (value === undefined) throw new Error(`There is no metric ${name}`);
   return Number(value);
 }
 
 /** Resolves when this number of session requests is in flight. */
-export function untilInFlight(kask: KaskProcess, requests: number): Promise<void> {
+export function untilInFlight(kask: Service, requests: number): Promise<void> {
   return eventually(
     async () => expect(await metric(kask, 'kask_http_requests_in_flight')).toBe(requests),
     60_000,
@@ -21,7 +21,7 @@ export function untilInFlight(kask: KaskProcess, requests: number): Promise<void
 }
 
 /** Returns the requests that the service has counted, such as `{ 'GET 200': 3 }`. */
-export async function requestCounts(kask: KaskProcess): Promise<Record<string, number>> {
+export async function requestCounts(kask: Service): Promise<Record<string, number>> {
   const samples = (await scrape(kask)).matchAll(/^http_requests_total\{(.*)\} ([1-9]\d*)$/gm);
   return sorted(
     [...samples].map(([, labels = '', count]) => {

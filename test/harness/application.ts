@@ -1,0 +1,103 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import type { Server } from 'node:http';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import type { INestApplication, ModuleMetadata } from '@nestjs/common';
+import { Test, type TestingModuleBuilder } from '@nestjs/testing';
+import { PARAMS_PROVIDER_TOKEN, PinoLogger } from 'nestjs-pino';
+import type { DestinationStream } from 'pino';
+import { register } from 'prom-client';
+import { AppModule } from '../../src/app.module.js';
+import { SettingsSource } from '../../src/config/settings-source.js';
+import { createFastifyAdapter } from '../../src/http/fastify-adapter.js';
+import { HttpServers } from '../../src/http/servers.js';
+import { createLogger, FrameworkLogger } from '../../src/logging/logger.js';
+import { Readiness } from '../../src/modules/health/readiness.js';
+import { Service, writeConfig } from './service.js';
+
+/** Modules, controllers and providers beside those of AppModule, and providers to replace. */
+export interface Changes extends ModuleMetadata {
+  override?: (builder: TestingModuleBuilder) => TestingModuleBuilder;
+}
+
+/**
+ * Kask in the process of the test, on an empty embedded store unless the settings name another. The log is in `stdout`.
+ *
+ * Only one runs at a time, because the registry of prom-client and the root logger of nestjs-pino are global: `start` stops the
+ * previous one, and the last one stops after the tests of a file.
+ */
+export class Application extends Service {
+  private static running: Application | undefined;
+  app!: INestApplication<Server>;
+
+  private constructor(
+    private readonly directory: string,
+    settings: object,
+  ) {
+    const embedded = { path: path.join(directory, 'data') };
+    super(writeConfig(directory, { storage: 'embedded', embedded, ...settings }));
+  }
+
+  /** Resolves when the application listens. The settings are those of a configuration file. */
+  static async start(settings: object = {}, changes: Changes = {}): Promise<Application> {
+    await Application.stopRunning();
+    register.clear();
+    resetRootLogger();
+    const kask = new Application(mkdtempSync(path.join(tmpdir(), 'kask-')), settings);
+    Application.running = kask;
+    const output = { write: (line: string) => (kask.stdout += line) };
+    kask.app = await create(new SettingsSource(kask.configFile, {}), output, changes);
+    const { origin, management = '' } = await kask.app.get(HttpServers).listen();
+    return Object.assign(kask, { origin, management });
+  }
+
+  static async stopRunning(): Promise<void> {
+    await Application.running?.stop();
+  }
+
+  get isRunning(): boolean {
+    return Application.running === this;
+  }
+
+  /** Cuts off running requests, and closes the storage. */
+  async stop(): Promise<void> {
+    if (!this.isRunning) return;
+    Application.running = undefined;
+    // There is no application if its start has failed.
+    if (this.app) await close(this.app);
+    rmSync(this.directory, { recursive: true });
+  }
+}
+
+afterAll(() => Application.stopRunning());
+
+async function create(
+  source: SettingsSource,
+  output: DestinationStream,
+  { override = (builder) => builder, imports = [], ...added }: Changes,
+): Promise<INestApplication<Server>> {
+  const { settings } = source.load();
+  const root = AppModule.register({ settings, source, log: { logger: createLogger(settings, output) } });
+  const module = await override(
+    Test.createTestingModule({ ...added, imports: [root, ...imports] }),
+  ).compile();
+  const adapter = createFastifyAdapter(settings);
+  const app = module.createNestApplication<INestApplication<Server>>(adapter, { bodyParser: false });
+  app.useLogger(new FrameworkLogger(await app.resolve(PinoLogger), app.get(PARAMS_PROVIDER_TOKEN)));
+  return app.init();
+}
+
+async function close(app: INestApplication): Promise<void> {
+  const servers = app.get(HttpServers);
+  app.get(Readiness).shutDown();
+  await servers.drain(0);
+  // The service keeps its management port open until the process ends.
+  servers['management']?.close().closeAllConnections();
+  await app.close();
+}
+
+/** nestjs-pino has this function for tests, but does not export it. */
+function resetRootLogger(): void {
+  const file = path.join(path.dirname(require.resolve('nestjs-pino')), 'PinoLogger.js');
+  jest.requireActual<{ __resetOutOfContextForTests(): void }>(file).__resetOutOfContextForTests();
+}
