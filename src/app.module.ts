@@ -1,38 +1,49 @@
 import { type DynamicModule, Module } from '@nestjs/common';
-import { ConfigModule } from './config/config.module.js';
+import { APP_OPTIONS, ConfigModule } from './config/config.module.js';
 import type { Settings } from './config/settings.js';
 import type { SettingsSource } from './config/settings-source.js';
-import { HttpModule } from './http/http.module.js';
 import { TlsModule } from './http/tls.module.js';
 import { type Log, LoggingModule } from './logging/logging.module.js';
-import { AccessModule } from './modules/access/access.module.js';
-import { DocsModule } from './modules/docs/docs.module.js';
+import { DocsModule, DocsPageModule } from './modules/docs/docs.module.js';
 import { HealthModule } from './modules/health/health.module.js';
 import { MetricsModule } from './modules/metrics/metrics.module.js';
+import { TopModule } from './modules/namespaces/namespaces.module.js';
 import { SessionsModule } from './modules/sessions/sessions.module.js';
 import { StorageModule } from './modules/storage/storage.module.js';
 
+/** What the command line has loaded. It reports mistakes in the settings before Nest starts. */
 export interface AppOptions {
   settings: Settings;
   source: SettingsSource;
   log: Log;
 }
 
-@Module({ imports: [HttpModule, AccessModule, MetricsModule] })
+@Module({
+  imports: [
+    ConfigModule,
+    LoggingModule,
+    SessionsModule,
+    StorageModule,
+    HealthModule,
+    MetricsModule,
+    DocsModule,
+  ],
+})
 export class AppModule {
-  static register({ settings, source, log }: AppOptions): DynamicModule {
-    // Modules share the instance of a dynamic module only if they import the same object.
-    const storage = StorageModule.register(settings.storage);
+  /** Adds what depends on the settings. Without this, a test has the default settings and no store. */
+  static register(options: AppOptions): DynamicModule {
+    const { storage, tls, management, docs_page } = options.settings;
     return {
       module: AppModule,
+      global: true,
       imports: [
-        ConfigModule.forRoot(settings, source),
-        LoggingModule.forRoot(log),
-        SessionsModule.register(settings, storage),
-        HealthModule.register(storage),
-        DocsModule.register(settings),
-        ...(settings.tls ? [TlsModule] : []),
+        StorageModule.forRoot(storage),
+        ...(tls ? [TlsModule] : []),
+        ...(management ? [TopModule] : []),
+        ...(docs_page ? [DocsPageModule] : []),
       ],
+      providers: [{ provide: APP_OPTIONS, useValue: options }],
+      exports: [APP_OPTIONS],
     };
   }
 }

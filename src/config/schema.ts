@@ -1,4 +1,14 @@
-import { ArrayNotEmpty, IsArray, IsIn, IsInt, IsOptional, Max, Min, ValidateBy } from 'class-validator';
+import {
+  ArrayNotEmpty,
+  getMetadataStorage,
+  IsArray,
+  IsIn,
+  IsInt,
+  IsOptional,
+  Max,
+  Min,
+  ValidateBy,
+} from 'class-validator';
 
 export type SectionClass = new () => object;
 
@@ -34,8 +44,24 @@ export const NUMBER = /^-?(0|[1-9]\d*)(\.\d*)?(e[+-]?\d+)?$/i;
 
 const schema = new Map<SectionClass, Map<string, Setting>>();
 
+/** Returns the settings of a section by name: those with a decorator of this file, and those with only rules of class-validator. */
 export function settingsOf(section: SectionClass): Map<string, Setting> {
-  return schema.get(section) ?? new Map<string, Setting>();
+  const settings = new Map(schema.get(section));
+  const storage = getMetadataStorage();
+  const rules = storage.groupByPropertyName(storage.getTargetValidationMetadatas(section, '', false, false));
+  for (const [key, ofKey] of Object.entries(rules))
+    if (!settings.has(key)) settings.set(key, settingFor(ofKey));
+  return settings;
+}
+
+/** The names of the rules show how to convert the text. */
+function settingFor(rules: { name?: string; constraints?: unknown[] }[]): Setting {
+  const checks = rules.filter(({ name }) => name && name !== 'isOptional');
+  const has = (pattern: RegExp): boolean => checks.some(({ name }) => pattern.test(name!));
+  const words = checks.map(({ name, constraints = [] }) => `${name}(${constraints.join(', ')})`).reverse();
+  const isNumber = has(/^(isInt|isNumber|isPositive|isNegative|min|max)$/);
+  const convert = isNumber ? toNumber : has(/^isBoolean$/) ? toFlag : undefined;
+  return { expected: `a value that passes ${words.join(', ')}`, convert, isList: has(/^(isArray|array)/) };
 }
 
 /** Returns every setting and section by its path in the file; `*` stands for a name that the operator chooses. */
@@ -79,13 +105,8 @@ export function OneOf(values: readonly string[]) {
   return declare({ expected: `one of ${values.join(', ')}`, convert }, IsIn(values));
 }
 
-/** Also accepts the words of YAML 1.1, such as `yes` and `off`. */
 export function Flag() {
-  const convert = (text: string) => {
-    if (/^(y|yes|true|on)$/i.test(text)) return true;
-    return /^(n|no|false|off)$/i.test(text) ? false : text;
-  };
-  return declare({ expected: 'true or false', convert }, IsIn([true, false]));
+  return declare({ expected: 'true or false', convert: toFlag }, IsIn([true, false]));
 }
 
 export function Section(section: SectionClass, options: Options = {}) {
@@ -101,7 +122,7 @@ export function NamedSections(section: SectionClass, names: Format) {
 function declare(setting: Setting, ...rules: PropertyDecorator[]): PropertyDecorator {
   return (target, key) => {
     const section = target.constructor as SectionClass;
-    schema.set(section, settingsOf(section).set(String(key), setting));
+    schema.set(section, (schema.get(section) ?? new Map<string, Setting>()).set(String(key), setting));
     for (const rule of setting.required ? rules : [...rules, IsOptional()]) rule(target, key);
   };
 }
@@ -117,6 +138,12 @@ export function keysOf(section: SectionClass): string {
 
 function toNumber(text: string): unknown {
   return NUMBER.test(text) ? Number(text) : text;
+}
+
+/** Also accepts the words of YAML 1.1, such as `yes` and `off`. */
+function toFlag(text: string): unknown {
+  if (/^(y|yes|true|on)$/i.test(text)) return true;
+  return /^(n|no|false|off)$/i.test(text) ? false : text;
 }
 
 function isNotEmpty(text: string): boolean {

@@ -2,6 +2,7 @@ import { maxHeaderSize, METHODS } from 'node:http';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyServerOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
+import { MAX_BODY_BYTES, METHODS_WITH_BODY } from './body-parsing.js';
 import { BaseUri } from './request-target.js';
 import { createServer } from './server.js';
 import { tlsOptions } from './server-tls.js';
@@ -15,11 +16,14 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
     rewriteUrl: (request) => baseUri.routerPathOf(request),
     // A key that is too long gets a 400 that says so. The router's own limit would make it a 404.
     routerOptions: { maxParamLength: 3 * maxHeaderSize },
+    bodyLimit: MAX_BODY_BYTES,
     return503OnClosing: false,
   };
   const adapter = new FastifyAdapter(options);
-  // Fastify would read a body before the guards run, and refuse some content types. Pipes read bodies instead.
+  // Health checks answer every method.
   for (const method of METHODS)
-    adapter.getInstance().addHttpMethod(method, { hasBody: false, overrideExisting: true });
+    adapter
+      .getInstance()
+      .addHttpMethod(method, { hasBody: METHODS_WITH_BODY.includes(method), overrideExisting: true });
   return adapter;
 }

@@ -1,5 +1,7 @@
 import { Module } from '@nestjs/common';
 import { APP_FILTER } from '@nestjs/core';
+import { ConfigModule } from '../config/config.module.js';
+import { LoggingModule } from '../logging/logging.module.js';
 import { HttpConnections } from './connections.js';
 import { HttpHooks } from './http-hooks.js';
 import { httpMetrics } from './http.metrics.js';
@@ -9,6 +11,7 @@ import { HttpServers } from './servers.js';
 
 /** The servers and their connections, the rules of HTTP, and error responses. */
 @Module({
+  imports: [ConfigModule, LoggingModule],
   providers: [
     BaseUri,
     HttpConnections,
@@ -17,6 +20,6 @@ import { HttpServers } from './servers.js';
     { provide: APP_FILTER, useClass: ProblemFilter },
     ...httpMetrics,
   ],
-  exports: [BaseUri, HttpConnections],
+  exports: [BaseUri, HttpConnections, HttpHooks, HttpServers],
 })
 export class HttpModule {}

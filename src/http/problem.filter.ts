@@ -1,9 +1,11 @@
+import { ServerResponse } from 'node:http';
 import { type ArgumentsHost, Catch, type ExceptionFilter } from '@nestjs/common';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
+import { stackWithoutMessage } from '../logging/error-stack.js';
+import { StorageError } from '../modules/storage/storage-error.js';
 import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
-import { requestIdOf } from './headers.js';
-import { type Problem, PROBLEM_CONTENT_TYPE, reasonFor, toProblem } from './problem.js';
+import { Problem, PROBLEM_CONTENT_TYPE, toProblem } from './problem.js';
 import { BaseUri } from './request-target.js';
 
 declare module 'fastify' {
@@ -13,7 +15,9 @@ declare module 'fastify' {
   }
 }
 
-/** Answers every error with a problem document. */
+const NO_ROUTE = new Problem('server_error', 'The service has no route for this request');
+
+/** Answers every error with a problem document. If a request may have a session key, the message of its error is not logged. */
 @Catch()
 export class ProblemFilter implements ExceptionFilter {
   private readonly lines: RateLimitedLogger;
@@ -26,25 +30,43 @@ export class ProblemFilter implements ExceptionFilter {
   }
 
   catch(error: unknown, host: ArgumentsHost): void {
-    const request = host.switchToHttp().getRequest<FastifyRequest>();
-    const reply = host.switchToHttp().getResponse<FastifyReply>();
-    const problem = toProblem(error);
-    const reason = reasonFor(error, problem);
-    reply.failure = { problem, reason };
+    const http = host.switchToHttp();
+    const reply = http.getResponse<FastifyReply | ServerResponse>();
+    // Middleware has no reply of Fastify. Its error comes back here with one.
+    if (reply instanceof ServerResponse) return http.getNext<(error: unknown) => void>()(error);
+    const { request } = reply;
+    const { problem, reason } = (reply.failure = this.failureOf(error, request));
     // A request for a session has its own log line.
-    if (problem.status === 500 && !this.baseUri.targetOf(request)) this.log(request, reason);
+    if (problem.getStatus() >= 500 && !this.baseUri.targetOf(request) && this.lines.mayLog())
+      this.logger.error({ msg: 'request failed', route: request.routeOptions.url, reason });
     // The client must not take the first part of a response for all of it.
     if (reply.raw.headersSent) return void reply.raw.destroy();
     void reply
-      .code(problem.status)
+      .code(problem.getStatus())
       .headers({ ...problem.headers, 'content-type': PROBLEM_CONTENT_TYPE })
       // For a string Fastify would add a charset, which this media type does not have.
       .send(Buffer.from(problem.document(this.baseUri.instanceOf(request.originalUrl))));
   }
 
-  private log({ headers, routeOptions }: FastifyRequest, reason: string): void {
-    if (!this.lines.mayLog()) return;
-    const request_id = requestIdOf(headers);
-    this.logger.error({ msg: 'request failed', request_id, route: routeOptions.url, reason });
+  private failureOf(error: unknown, request: FastifyRequest): NonNullable<FastifyReply['failure']> {
+    const target = this.baseUri.targetOf(request);
+    const { key = target?.rest } = (request.params ?? {}) as { key?: string };
+    // If a client has a wrong base URI, any part of a path without a route may be a key.
+    const hasKey = request.is404 || key !== undefined;
+    const problem = toProblem(error, (message) => !request.is404 && !(key && quotes(message, key)));
+    if (error instanceof Problem || error instanceof StorageError) return { problem, reason: problem.detail };
+    // The 404 of the router would look like an absent session.
+    if (target && request.is404 && problem.getStatus() === 404)
+      return { problem: NO_ROUTE, reason: NO_ROUTE.detail };
+    return {
+      problem,
+      reason: hasKey ? stackWithoutMessage(error) : (error instanceof Error && error.stack) || String(error),
+    };
   }
+}
+
+/** Also finds a key that is quoted, encoded in another way or shortened, by the beginning of its longest word. */
+function quotes(message: string, key: string): boolean {
+  const [longest = ''] = key.split(/%(?:25)?[0-9a-f]{2}|[^a-z0-9]/i).sort((a, b) => b.length - a.length);
+  return message.toLowerCase().includes(longest.slice(0, 8).toLowerCase());
 }

@@ -1,5 +1,5 @@
+import { STATUS_CODES } from 'node:http';
 import { HttpException } from '@nestjs/common';
-import { stackWithoutMessage } from '../logging/error-stack.js';
 import { StorageError } from '../modules/storage/storage-error.js';
 
 export const PROBLEM_TYPES = 'https://www.mediawiki.org/wiki/Kask/errors/';
@@ -42,54 +42,51 @@ export const PROBLEM_CONTENT_TYPE = 'application/problem+json';
 
 export const NOTHING_AT_PATH = 'There is nothing at this path';
 
+const RETRY_SOON = { 'retry-after': '1' };
+
 /** An error response (RFC 9457). Clients see its detail and headers, so they must not contain a session key. */
-export class Problem extends Error {
+export class Problem extends HttpException {
+  /** Undefined for a status that PROBLEMS does not list. */
+  readonly problem: ProblemName | undefined;
+  readonly detail: string;
+
   constructor(
-    readonly problem: ProblemName,
-    readonly detail: string = PROBLEMS[problem].detail,
+    nameOrStatus: ProblemName | number,
+    detail?: string,
     readonly headers: Readonly<Record<string, string>> = {},
   ) {
-    super(detail);
-  }
-
-  get status(): number {
-    return PROBLEMS[this.problem].status;
+    const status = typeof nameOrStatus === 'number' ? nameOrStatus : PROBLEMS[nameOrStatus].status;
+    const problem = (Object.keys(PROBLEMS) as ProblemName[]).find((name) => PROBLEMS[name].status === status);
+    super(detail ?? (problem ? PROBLEMS[problem].detail : (STATUS_CODES[status] ?? 'Error')), status);
+    this.problem = problem;
+    this.detail = this.message;
   }
 
   /** The JSON document; `instance` is a URI reference. */
   document(instance: string): string {
     const { problem, detail } = this;
-    const { title } = PROBLEMS[problem];
-    return `${JSON.stringify({ type: PROBLEM_TYPES + problem, title, detail, instance })}\n`;
+    const type = problem ? PROBLEM_TYPES + problem : 'about:blank';
+    const title = problem ? PROBLEMS[problem].title : STATUS_CODES[this.getStatus()];
+    return `${JSON.stringify({ type, title, detail, instance })}\n`;
   }
 }
 
-/** Maps any error to the response that the client gets. */
-export function toProblem(error: unknown): Problem {
+/**
+ * Maps any error to the response that the client gets. An HttpException keeps its status, and its message if `mayShow` allows it.
+ */
+export function toProblem(error: unknown, mayShow: (message: string) => boolean): Problem {
   if (error instanceof Problem) return error;
   if (error instanceof StorageError) return problemOfStorage(error);
-  const status = statusOf(error);
-  if (status === 404) return new Problem('not_found', NOTHING_AT_PATH);
-  const isClientError = status >= 400 && status < 500;
-  if (!isClientError) return new Problem('server_error');
-  const names = Object.keys(PROBLEMS) as ProblemName[];
-  return new Problem(names.find((name) => PROBLEMS[name].status === status) ?? 'bad_request');
-}
-
-/** The reason for the log. The message of an unexpected error may contain a session key, so only its location is logged. */
-export function reasonFor(error: unknown, problem: Problem): string {
-  return problem.problem === 'server_error' ? stackWithoutMessage(error) : problem.detail;
+  if (!(error instanceof HttpException)) return new Problem('server_error');
+  const status = error.getStatus();
+  // ValidationPipe has a list of messages.
+  const { message = error.message } = Object(error.getResponse()) as { message?: string | string[] };
+  const detail = [message].flat().join('; ');
+  return new Problem(status, mayShow(detail) ? detail : undefined, status === 503 ? RETRY_SOON : {});
 }
 
 /** Each kind of StorageError is also the name of a problem. */
 function problemOfStorage({ kind, reason }: StorageError): Problem {
   const { status, detail } = PROBLEMS[kind];
-  return new Problem(kind, `${detail}: ${reason}`, status === 503 ? { 'retry-after': '1' } : {});
-}
-
-/** Errors of Fastify have the status in `statusCode`. */
-function statusOf(error: unknown): number {
-  if (error instanceof HttpException) return error.getStatus();
-  const isFromFastify = typeof error === 'object' && error !== null && 'statusCode' in error;
-  return isFromFastify ? Number(error.statusCode) : 500;
+  return new Problem(kind, `${detail}: ${reason}`, status === 503 ? RETRY_SOON : {});
 }

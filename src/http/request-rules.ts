@@ -1,4 +1,4 @@
-import type { IncomingMessage } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { closeAfter } from './headers.js';
 import { Problem } from './problem.js';
@@ -36,6 +36,12 @@ export function refuseMethod({ server, method, url }: FastifyRequest, path = url
   if (allowed.length === 0 || allowed.includes(method)) return;
   const allow = allowed.join(', ');
   throw new Problem('method_not_allowed', `${method} is not allowed; ${allow} are`, { allow });
+}
+
+/** Asks for the body if the client waits for that. A client of HTTP/1.0 would take the 100 for the response (RFC 9110 section 10.1.1). */
+export function sendContinue(response: ServerResponse): void {
+  const { headers, httpVersion } = response.req;
+  if (headers.expect?.toLowerCase() === '100-continue' && httpVersion !== '1.0') response.writeContinue();
 }
 
 function faultOf({ httpVersion, headers }: IncomingMessage, target: string): string | undefined {

@@ -5,8 +5,11 @@ import { namespacesOf } from '../config/namespaces.js';
 import { Settings } from '../config/settings.js';
 import { isOnManagementPort } from './connections.js';
 
-/** The path of SessionsController in the router. Clients use a `base_uri` in its place. */
-export const SESSIONS_PATH = '/sessions/';
+/** The path of SessionsController in the router. Clients use a `base_uri` in its place, whose default is the same. */
+export const SESSIONS_PATH = '/v1/';
+
+/** A path without a route. */
+const NOWHERE = '/-';
 
 /** Endpoints that take precedence over session keys if `base_uri` is `/`. */
 const OTHER_ENDPOINTS = new Set(['/healthz', '/healthz/live', '/healthz/ready', '/metrics', '/openapi']);
@@ -44,7 +47,9 @@ export class BaseUri {
     if (target) return SESSIONS_PATH + target.rest.replaceAll('%', '%25');
     // Fastify runs no hooks for targets such as `*` and `/%zz`.
     const path = pathOf(originalUrl);
-    return path.startsWith('/') && isDecodable(path) ? path : '/';
+    if (!path.startsWith('/') || !isDecodable(path)) return NOWHERE;
+    // The routes of sessions are reached only through a base URI, and so never from the management port.
+    return isSessionRoute(decodeURIComponent(withoutQuery(path))) ? NOWHERE : path;
   }
 
   /** Returns nothing for a request target outside the base URIs. */
@@ -69,6 +74,11 @@ export class BaseUri {
     const session = this.split(target);
     return session ? `${session.baseUri}:key` : '/';
   }
+}
+
+/** Whether a path of the router is one of SessionsController. */
+export function isSessionRoute(path: string): boolean {
+  return `${path}/`.startsWith(SESSIONS_PATH);
 }
 
 export function withoutQuery(target: string): string {

@@ -3,7 +3,7 @@ import type { Server } from 'node:http';
 import { Server as TcpServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Server as TlsServer } from 'node:tls';
-import { Injectable, type OnModuleInit } from '@nestjs/common';
+import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import type { FastifyAdapter } from '@nestjs/platform-fastify';
 import { PinoLogger } from 'nestjs-pino';
@@ -22,9 +22,12 @@ const CLOSE_IDLE_EVERY_MS = 50;
 
 /** Fastify's server and, if `management` is set, a second one without TLS for metrics and health. */
 @Injectable()
-export class HttpServers implements OnModuleInit {
+export class HttpServers implements OnModuleInit, OnApplicationShutdown {
   readonly limits: ConnectionLimits;
   private readonly management: Server | undefined;
+  /** Undefined in a test without an HTTP adapter, or with a plain one: Fastify then has a server of its own. */
+  private main: Server | undefined;
+  private checks: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly settings: Settings,
@@ -36,12 +39,12 @@ export class HttpServers implements OnModuleInit {
     this.management = settings.management && createServer();
   }
 
-  private get main(): Server {
-    return this.adapterHost.httpAdapter.getHttpServer();
-  }
-
   onModuleInit(): void {
-    this.attach(this.main, { limits: this.limits, isManagement: false });
+    const server = this.adapterHost.httpAdapter?.getHttpServer();
+    if (server?.listenerCount('request') !== 0) return;
+    this.main = server;
+    this.checks = setInterval(() => this.connections.closeOverdue(), CHECK_CONNECTIONS_EVERY_MS).unref();
+    this.attach(server, { limits: this.limits, isManagement: false });
     if (!this.management) return;
     const limits = new ConnectionLimits(MAX_MANAGEMENT_CONNECTIONS);
     this.attach(this.management, { limits, isManagement: true });
@@ -51,10 +54,10 @@ export class HttpServers implements OnModuleInit {
   async listen(): Promise<{ origin: string; management?: string }> {
     // Health checks arrive as soon as a port is open, and a request before Fastify is ready ends the process.
     await this.adapterHost.httpAdapter.getInstance().ready();
-    setInterval(() => this.connections.closeOverdue(), CHECK_CONNECTIONS_EVERY_MS).unref();
-    const { settings } = this;
+    const { settings, main } = this;
+    if (!main) throw new Error('The application needs the adapter of createFastifyAdapter');
     const management = settings.management && (await listen(this.management as Server, settings.management));
-    return { origin: await listen(this.main, settings), management };
+    return { origin: await listen(main, settings), management };
   }
 
   /**
@@ -62,6 +65,7 @@ export class HttpServers implements OnModuleInit {
    * number of requests that were cut off.
    */
   async drain(timeoutMs: number): Promise<number> {
+    if (!this.main?.listening) return 0;
     const closeIdle = setInterval(() => this.connections.closeIdle(), CLOSE_IDLE_EVERY_MS);
     // The method of http.Server would also cut off responses that clients are still reading, and stop the time limits.
     TcpServer.prototype.close.call(this.main);
@@ -70,6 +74,11 @@ export class HttpServers implements OnModuleInit {
     const { requestsInFlight } = this.connections;
     this.main.closeAllConnections();
     return requestsInFlight;
+  }
+
+  onApplicationShutdown(): void {
+    clearInterval(this.checks);
+    this.management?.close().closeAllConnections();
   }
 
   private attach(server: Server, port: PortOptions): void {

@@ -48,7 +48,7 @@ export function clientErrorHandler(connections: HttpConnections, logger: Logger)
     connections.closed.inc({ reason });
     requestLines.warn({
       msg: 'invalid HTTP request',
-      status: problem.status,
+      status: problem.getStatus(),
       reason: problem.detail,
     });
   };
@@ -69,7 +69,7 @@ function certificateFault(socket: Socket): string | undefined {
 function responseText(problem: Problem): string {
   const document = problem.document('/');
   const head = [
-    `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status]}`,
+    `HTTP/1.1 ${problem.getStatus()} ${STATUS_CODES[problem.getStatus()]}`,
     `content-type: ${PROBLEM_CONTENT_TYPE}`,
     `content-length: ${Buffer.byteLength(document)}`,
     ...Object.entries(HEADERS).map(([name, value]) => `${name}: ${value}`),

@@ -59,9 +59,14 @@ export function createLogger(
   return pino(options, destination);
 }
 
-/** Logs the messages of Nest itself at level debug. Kask logs with PinoLogger. */
+/** These parts of Nest log each module and route when the service starts. */
+const START_CONTEXTS = /^(NestFactory|InstanceLoader|RoutesResolver|RouterExplorer|NestApplication)$/;
+
+/** Writes the lines of Nest's `Logger`. Those about the start of Nest itself get level debug. */
 export class FrameworkLogger extends NestLogger {
   override log(message: unknown, ...parameters: unknown[]): void {
-    this.debug(message, ...parameters);
+    const context = parameters.at(-1);
+    if (typeof context === 'string' && START_CONTEXTS.test(context)) this.debug(message, ...parameters);
+    else super.log(message, ...parameters);
   }
 }

@@ -1,7 +1,8 @@
-import { type DynamicModule, Module } from '@nestjs/common';
+import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
-import { LoggerModule } from 'nestjs-pino';
-import type { Logger } from 'pino';
+import { LoggerModule, type Params } from 'nestjs-pino';
+import { type Logger, pino } from 'pino';
+import { APP_OPTIONS } from '../config/config.module.js';
 
 export interface Log {
   readonly logger: Logger;
@@ -9,24 +10,31 @@ export interface Log {
   readonly dropped?: Record<string, number>;
 }
 
-/** Provides PinoLogger to all modules. */
-@Module({})
-export class LoggingModule {
-  static forRoot(log: Log): DynamicModule {
-    const droppedLines = makeCounterProvider({
+const inject = [{ token: APP_OPTIONS, optional: true }];
+
+function paramsOf(options?: { log: Log }): Params {
+  const logger = options?.log.logger ?? pino({ level: 'error' });
+  // The URL of a request contains its session key.
+  const serializers = { req: ({ method }: { method: string }) => ({ method }) };
+  // Without the middleware, which costs CPU time: RequestRecorder logs requests, and HttpHooks adds `request_id` to other lines.
+  // To turn it on, name the route `{*all}`: on Fastify, the default route of nestjs-pino matches nothing.
+  return { pinoHttp: { logger, serializers }, forRoutes: [] };
+}
+
+/** Provides PinoLogger to all modules. Without `AppModule.register`, it prints only errors. */
+@Module({
+  imports: [LoggerModule.forRootAsync({ inject, useFactory: paramsOf })],
+  providers: [
+    makeCounterProvider({
       name: 'kask_log_lines_dropped_total',
       help: 'Lost log lines, by output',
       labelNames: ['output'],
-      collect() {
+      inject,
+      collect(options?: { log: Log }) {
         this.reset();
-        for (const [output, lines] of Object.entries(log.dropped ?? {})) this.inc({ output }, lines);
+        for (const [output, lines] of Object.entries(options?.log.dropped ?? {})) this.inc({ output }, lines);
       },
-    });
-    return {
-      module: LoggingModule,
-      // pino-http would log URLs, which contain session keys.
-      imports: [LoggerModule.forRoot({ pinoHttp: { logger: log.logger }, forRoutes: [] })],
-      providers: [droppedLines],
-    };
-  }
-}
+    }),
+  ],
+})
+export class LoggingModule {}

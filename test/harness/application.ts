@@ -12,7 +12,6 @@ import { SettingsSource } from '../../src/config/settings-source.js';
 import { createFastifyAdapter } from '../../src/http/fastify-adapter.js';
 import { HttpServers } from '../../src/http/servers.js';
 import { createLogger, FrameworkLogger } from '../../src/logging/logger.js';
-import { Readiness } from '../../src/modules/health/readiness.js';
 import { Service, writeConfig } from './service.js';
 
 /** Modules, controllers and providers beside those of AppModule, and providers to replace. */
@@ -82,17 +81,15 @@ async function create(
     Test.createTestingModule({ ...added, imports: [root, ...imports] }),
   ).compile();
   const adapter = createFastifyAdapter(settings);
+  // As NestFactory does. It decides the order of hooks and middleware.
+  await adapter.init();
   const app = module.createNestApplication<INestApplication<Server>>(adapter, { bodyParser: false });
   app.useLogger(new FrameworkLogger(await app.resolve(PinoLogger), app.get(PARAMS_PROVIDER_TOKEN)));
   return app.init();
 }
 
 async function close(app: INestApplication): Promise<void> {
-  const servers = app.get(HttpServers);
-  app.get(Readiness).shutDown();
-  await servers.drain(0);
-  // The service keeps its management port open until the process ends.
-  servers['management']?.close().closeAllConnections();
+  await app.get(HttpServers).drain(0);
   await app.close();
 }
 

@@ -1,13 +1,12 @@
-import { type DynamicModule, Module, type ModuleMetadata } from '@nestjs/common';
+import type { ModuleMetadata } from '@nestjs/common';
 import { Test, type TestingModuleBuilder } from '@nestjs/testing';
 import { PinoLogger } from 'nestjs-pino';
 import { register } from 'prom-client';
+import { ConfigModule } from '../../src/config/config.module.js';
 import { Settings } from '../../src/config/settings.js';
+import { LoggingModule } from '../../src/logging/logging.module.js';
 import { EmbeddedSessionStore } from '../../src/modules/storage/embedded/embedded-session-store.js';
 import { embeddedMetrics } from '../../src/modules/storage/embedded/embedded.metrics.js';
-
-@Module({})
-class SettingsAndLoggerModule {}
 
 /** Begins a testing module with settings, a silent logger and no metrics of earlier modules. */
 export function storageTestingModule(
@@ -15,16 +14,11 @@ export function storageTestingModule(
   settings: object = {},
 ): TestingModuleBuilder {
   register.clear();
-  const globals: DynamicModule = {
-    module: SettingsAndLoggerModule,
-    global: true,
-    providers: [
-      { provide: Settings, useValue: Object.assign(new Settings(), settings) },
-      { provide: PinoLogger, useValue: new PinoLogger({ pinoHttp: { level: 'silent' } }) },
-    ],
-    exports: [Settings, PinoLogger],
-  };
-  return Test.createTestingModule({ imports: [globals, ...imports], providers });
+  return Test.createTestingModule({ imports: [ConfigModule, LoggingModule, ...imports], providers })
+    .overrideProvider(Settings)
+    .useValue(Object.assign(new Settings(), settings))
+    .overrideProvider(PinoLogger)
+    .useValue(new PinoLogger({ pinoHttp: { level: 'silent' } }));
 }
 
 /** The caller closes the store with `onApplicationShutdown`. */

@@ -30,16 +30,16 @@ export function isRefusal(problem: Problem | undefined): boolean {
 export class AccessGuard implements CanActivate {
   /** Undefined with `authentication: none`, which allows everything to every client. */
   private readonly clients: ClientIdentification | undefined;
-  private readonly log: RateLimitedLogger;
+  private readonly lines: RateLimitedLogger;
 
   constructor(
     settings: Settings,
     private readonly reflector: Reflector,
-    logger: PinoLogger,
+    private readonly logger: PinoLogger,
     @InjectMetric('kask_access_refused_total') private readonly refused: Counter<'problem'>,
   ) {
     if (isAuthenticationRequired(settings)) this.clients = new ClientIdentification(settings);
-    this.log = new RateLimitedLogger(logger.logger);
+    this.lines = new RateLimitedLogger(logger.logger);
     for (const { problem } of [NOT_AUTHORIZED, FORBIDDEN]) refused.inc({ problem }, 0);
   }
 
@@ -71,7 +71,8 @@ export class AccessGuard implements CanActivate {
     if (!client.isRefusalLogged) {
       client.isRefusalLogged = true;
       const identity = client.identity.slice(0, MAX_LOGGED_IDENTITY) || 'none';
-      this.log.warn({ msg: 'client refused', identity, status: refusal.status });
+      if (this.lines.mayLog())
+        this.logger.warn({ msg: 'client refused', identity, status: refusal.getStatus() });
     }
     return refusal;
   }

@@ -12,7 +12,7 @@ import type { FastifyReply } from 'fastify';
 import { type BuildInfo, buildInfo } from '../../config/build-info.js';
 import { Public } from '../access/access.decorators.js';
 import { Readiness } from './readiness.js';
-import { type StorageState, StorageProbe } from './storage-probe.js';
+import { type StorageState, StorageHealthIndicator } from './storage.health.js';
 
 /** Sends the report of a failed check as it is, instead of a problem document. */
 @Catch(ServiceUnavailableException)
@@ -30,7 +30,7 @@ export class HealthController {
   constructor(
     private readonly health: HealthCheckService,
     private readonly readiness: Readiness,
-    private readonly storage: StorageProbe,
+    private readonly storage: StorageHealthIndicator,
   ) {}
 
   /** Always 200, like the Go service. The state of the storage is that of the last probe. */
@@ -50,6 +50,9 @@ export class HealthController {
   @All('ready')
   @HealthCheck()
   ready(): Promise<HealthCheckResult> {
-    return this.health.check(this.readiness.checks);
+    return this.health.check([
+      () => this.readiness.isHealthy('service'),
+      () => this.storage.isHealthy('storage'),
+    ]);
   }
 }

@@ -1,25 +1,23 @@
-import { type DynamicModule, Module } from '@nestjs/common';
+import { Module } from '@nestjs/common';
 import { TerminusModule } from '@nestjs/terminus';
 import { makeGaugeProvider } from '@willsoto/nestjs-prometheus';
 import { HttpModule } from '../../http/http.module.js';
+import { StorageModule } from '../storage/storage.module.js';
+import { GracefulShutdown } from './graceful-shutdown.js';
 import { HealthController } from './health.controller.js';
 import { Readiness } from './readiness.js';
-import { StorageProbe } from './storage-probe.js';
+import { StorageHealthIndicator } from './storage.health.js';
 
 @Module({
-  // Terminus would log every health check that fails; StorageProbe logs each outage once.
-  imports: [TerminusModule.forRoot({ logger: false }), HttpModule],
+  // Terminus would log every health check that fails; StorageHealthIndicator logs each outage once.
+  imports: [TerminusModule.forRoot({ logger: false }), HttpModule, StorageModule],
   controllers: [HealthController],
   providers: [
     Readiness,
-    StorageProbe,
+    GracefulShutdown,
+    StorageHealthIndicator,
     makeGaugeProvider({ name: 'kask_pooled', help: '0 while the file depool_file exists' }),
     makeGaugeProvider({ name: 'kask_storage_up', help: '1 if the last probe of the storage succeeded' }),
   ],
 })
-export class HealthModule {
-  /** @param storage the result of `StorageModule.register` */
-  static register(storage: Promise<DynamicModule>): DynamicModule {
-    return { module: HealthModule, imports: [storage] };
-  }
-}
+export class HealthModule {}

@@ -7,14 +7,13 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { Settings } from '../../config/settings.js';
 import { HttpConnections } from '../../http/connections.js';
-import { StorageProbe } from './storage-probe.js';
 
 /** `depool_file` is checked, not watched for changes: after a missed change the service would stay depooled. */
 const CHECK_EVERY_MS = 500;
 
 /**
- * Reports whether load balancers should send requests to this process. It is not ready while it shuts down, while `depool_file`
- * exists, or without a storage. Requests that still arrive are served.
+ * Reports whether load balancers should send requests to this process: not while it shuts down, or while `depool_file` exists.
+ * Requests that still arrive are served.
  */
 @Injectable()
 export class Readiness implements OnApplicationBootstrap {
@@ -25,18 +24,12 @@ export class Readiness implements OnApplicationBootstrap {
 
   constructor(
     private readonly indicators: HealthIndicatorService,
-    private readonly storage: StorageProbe,
     private readonly connections: HttpConnections,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
     @InjectMetric('kask_pooled') private readonly pooled: Gauge,
   ) {
     pooled.set(1);
-  }
-
-  /** The health checks for Terminus. */
-  get checks(): (() => HealthIndicatorResult)[] {
-    return [() => this.checkService(), () => this.checkStorage()];
   }
 
   async onApplicationBootstrap(): Promise<void> {
@@ -51,16 +44,11 @@ export class Readiness implements OnApplicationBootstrap {
     this.connections.disableKeepAlive();
   }
 
-  private checkService(): HealthIndicatorResult {
-    const service = this.indicators.check('service');
+  /** The health indicator of this process for Terminus. */
+  isHealthy(key: string): HealthIndicatorResult {
+    const service = this.indicators.check(key);
     if (this.isShuttingDown) return service.down({ reason: 'shutting down' });
     return this.isDepooled ? service.down({ reason: 'depooled' }) : service.up();
-  }
-
-  private checkStorage(): HealthIndicatorResult {
-    const storage = this.indicators.check('storage');
-    const { state } = this.storage;
-    return state.up ? storage.up() : storage.down({ reason: state.reason });
   }
 
   private async watchFile(file: string): Promise<void> {

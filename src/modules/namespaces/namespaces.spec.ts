@@ -1,10 +1,7 @@
 import { register } from 'prom-client';
 import { storageTestingModule } from '../../../test/harness/storage-module.js';
 import { NamespaceSettings } from '../../config/namespace-settings.js';
-import { Settings } from '../../config/settings.js';
-import { EmbeddedSessionStore } from '../storage/embedded/embedded-session-store.js';
 import { type Row, SessionStore } from '../storage/session-store.js';
-import { StorageModule } from '../storage/storage.module.js';
 import { type Namespace, Namespaces } from './namespaces.js';
 import { NamespacesModule } from './namespaces.module.js';
 
@@ -14,10 +11,8 @@ async function namespacesWith(
   store: Partial<SessionStore>,
 ): Promise<[Namespace, Namespace]> {
   const own = (name: string) => Object.assign(new NamespaceSettings(), { keys: [name] }, limits);
-  const imports = [NamespacesModule.register(new Settings(), StorageModule.register('embedded'))];
+  const imports = [NamespacesModule];
   const module = await storageTestingModule({ imports }, { namespaces: { one: own('one'), two: own('two') } })
-    .overrideProvider(EmbeddedSessionStore)
-    .useValue({})
     .overrideProvider(SessionStore)
     .useValue(store)
     .compile();

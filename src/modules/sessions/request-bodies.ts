@@ -2,6 +2,7 @@ import { Injectable } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
 import { HttpConnections } from '../../http/connections.js';
 import { Problem } from '../../http/problem.js';
+import { sendContinue } from '../../http/request-rules.js';
 import { hasBody } from '../../http/unread-body.js';
 import type { Namespace } from '../namespaces/namespaces.js';
 import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.js';
@@ -19,16 +20,16 @@ export class RequestBodies {
 
   /** Resolves with the complete body. Rejects with a Problem if it is too large, or if it is a value and exceeds the write budget. */
   async read(reply: FastifyReply, namespace: Namespace, { isValue = false } = {}): Promise<Buffer> {
-    const { headers, httpVersion, errored } = reply.raw.req;
+    const { headers, errored, readableEnded } = reply.raw.req;
     const { max_value_bytes } = namespace.config;
     const length = Number(headers['content-length'] ?? 0);
     if (length > max_value_bytes) throw tooLarge(max_value_bytes);
     if (isValue) namespace.requireBudget(length);
     if (!hasBody(reply.raw.req)) return EMPTY;
+    if (readableEnded) throw new Error('The body has been read: see src/http/body-parsing.ts');
     // Node.js drops the body if the client disconnects while a guard or an interceptor waits.
     if (errored) throw DISCONNECTED;
-    // A client of HTTP/1.0 would take the 100 for the response (RFC 9110 section 10.1.1).
-    if (headers.expect?.toLowerCase() === '100-continue' && httpVersion !== '1.0') reply.raw.writeContinue();
+    sendContinue(reply.raw);
     return this.receive(reply, length || max_value_bytes);
   }
 

@@ -5,7 +5,8 @@ import type { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyRequest } from 'fastify';
 import { isLocalHost } from '../../config/addresses.js';
 import { Settings } from '../../config/settings.js';
-import { NOTHING_AT_PATH, Problem } from '../../http/problem.js';
+import { HttpHooks } from '../../http/http-hooks.js';
+import { Problem } from '../../http/problem.js';
 import { refuseMethod } from '../../http/request-rules.js';
 import { BaseUri, SESSIONS_PATH, type SessionTarget, withoutQuery } from '../../http/request-target.js';
 import { RequestRecorder } from './request-recorder.js';
@@ -19,6 +20,7 @@ const OTHER_SITE = new Problem('forbidden', 'Pages of other sites have no access
 export class SessionHooks implements OnModuleInit {
   constructor(
     private readonly adapterHost: HttpAdapterHost<FastifyAdapter>,
+    private readonly httpHooks: HttpHooks,
     private readonly baseUri: BaseUri,
     private readonly recorder: RequestRecorder,
     private readonly sessions: SessionsService,
@@ -26,12 +28,10 @@ export class SessionHooks implements OnModuleInit {
   ) {}
 
   onModuleInit(): void {
-    const fastify = this.adapterHost.httpAdapter.getInstance();
-    fastify.addHook('onRequest', (request, reply, done) => {
+    this.httpHooks.onRequest((request, reply) => {
       if (this.baseUri.targetOf(request)) this.recorder.begin(request, reply);
-      done();
     });
-    fastify.addHook('preValidation', (request, _reply, done) => {
+    this.adapterHost.httpAdapter?.getInstance().addHook('preValidation', (request, _reply, done) => {
       const target = this.baseUri.targetOf(request);
       if (target) this.accept(request, target);
       done();
@@ -46,13 +46,15 @@ export class SessionHooks implements OnModuleInit {
       // A path without any route is taken for an invalid key, which has more specific problems.
       refuseMethod(request, `${SESSIONS_PATH}key`);
       parseSessionKey(rest);
-      throw new Problem('not_found', NOTHING_AT_PATH);
+      // The key is valid, so the route is missing by our fault: ProblemFilter answers 500.
+      return;
     }
     const params = request.params as { key?: string };
     if (params.key === undefined) return;
-    const query = rest.slice(withoutQuery(rest).length);
-    // The router has left the key encoded: see `BaseUri.routerPathOf`.
-    const key = (params.key = parseSessionKey(params.key + query));
+    const path = withoutQuery(rest);
+    // From the target as it was sent, because the router's value is encoded once more: see `BaseUri.routerPathOf`.
+    const index = request.routeOptions.url!.slice(SESSIONS_PATH.length).split('/').indexOf(':key');
+    const key = (params.key = parseSessionKey(path.split('/')[index] + rest.slice(path.length)));
     request.session = { key, namespace: this.sessions.namespaceOf(baseUri, key), trace: request.trace };
   }
 

@@ -22,7 +22,11 @@ const DELETE_PENDING = {
     'The session is deleted in this datacenter. The service repeats the delete until all have acknowledged it',
 };
 
-/** Serves the sessions under every `base_uri`: Fastify rewrites each of them to SESSIONS_PATH. */
+/**
+ * Serves the sessions under every `base_uri`: Fastify rewrites each of them to SESSIONS_PATH. Two things differ from other controllers:
+ * - On the route `:key`, `@Body()` is undefined. A pipe reads the value, after the guard has decided.
+ * - The key is a credential, and is part of `request.url`. Neither may be logged, or be in the message of an exception.
+ */
 @Controller(SESSIONS_PATH)
 export class SessionsController {
   constructor(

@@ -1,6 +1,6 @@
-import { type DynamicModule, Module } from '@nestjs/common';
-import type { Settings } from '../../config/settings.js';
+import { Module } from '@nestjs/common';
 import { HttpModule } from '../../http/http.module.js';
+import { AccessModule } from '../access/access.module.js';
 import { MetricsModule } from '../metrics/metrics.module.js';
 import { NamespacesModule } from '../namespaces/namespaces.module.js';
 import { TracingModule } from '../tracing/tracing.module.js';
@@ -12,13 +12,9 @@ import { SessionsController } from './sessions.controller.js';
 import { SessionsService } from './sessions.service.js';
 
 @Module({
-  imports: [HttpModule, MetricsModule, TracingModule],
+  imports: [HttpModule, AccessModule, NamespacesModule, MetricsModule, TracingModule],
   controllers: [SessionsController],
   providers: [SessionsService, SessionHooks, RequestRecorder, RequestBodies, BufferBudget],
+  exports: [SessionsService],
 })
-export class SessionsModule {
-  /** @param storage the result of `StorageModule.register` */
-  static register(settings: Settings, storage: Promise<DynamicModule>): DynamicModule {
-    return { module: SessionsModule, imports: [NamespacesModule.register(settings, storage)] };
-  }
-}
+export class SessionsModule {}

@@ -1,4 +1,4 @@
-import { Inject, Injectable } from '@nestjs/common';
+import { Inject, Injectable, Optional } from '@nestjs/common';
 import { ConcurrencyLimit } from './concurrency-limit.js';
 import {
   type DeleteOptions,
@@ -15,11 +15,18 @@ import { OverloadError, StorageError } from './storage-error.js';
 /** Injection token of the store that the setting `storage` selects. */
 export const BACKING_STORE = Symbol('BACKING_STORE');
 
+const refuse = (): Promise<never> =>
+  Promise.reject(
+    new StorageError('unavailable', 'no store: override SessionStore, or use AppModule.register'),
+  );
+/** For a testing module without `StorageModule.forRoot`. */
+const NO_STORE: SessionStore = { get: refuse, set: refuse, renew: refuse, delete: refuse, probe: refuse };
+
 /** Rejects operations above the concurrency limit with an OverloadError. */
 @Injectable()
 export class LimitedSessionStore extends SessionStore {
   constructor(
-    @Inject(BACKING_STORE) private readonly store: SessionStore,
+    @Optional() @Inject(BACKING_STORE) private readonly store: SessionStore = NO_STORE,
     private readonly limit: ConcurrencyLimit,
   ) {
     super();

@@ -23,7 +23,7 @@ describe('the SessionStore of StorageModule', () => {
       delete: () => Promise.resolve('ok'),
       countSessions: () => 0,
     };
-    const module = await storageTestingModule({ imports: [StorageModule.register('embedded')] })
+    const module = await storageTestingModule({ imports: [StorageModule, StorageModule.forRoot('embedded')] })
       .overrideProvider(EmbeddedSessionStore)
       .useValue(inner)
       .compile();

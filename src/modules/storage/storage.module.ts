@@ -1,5 +1,7 @@
 import { type DynamicModule, Module, type Provider, type Type } from '@nestjs/common';
+import { ConfigModule } from '../../config/config.module.js';
 import type { Settings } from '../../config/settings.js';
+import { LoggingModule } from '../../logging/logging.module.js';
 import { ConcurrencyLimit } from './concurrency-limit.js';
 import { EncryptionKeyFiles } from './encryption/encryption-keys.js';
 import { BACKING_STORE, LimitedSessionStore } from './limited-session-store.js';
@@ -7,25 +9,27 @@ import { MeasuredSessionStore } from './measured-session-store.js';
 import { SessionStore } from './session-store.js';
 import { storageMetrics } from './storage.metrics.js';
 
-/** Provides the SessionStore that the setting `storage` selects. */
 @Module({})
+class BackingStoreModule {}
+
+/** Provides the SessionStore. All modules that import this class share one. */
+@Module({
+  imports: [ConfigModule, LoggingModule],
+  providers: [
+    { provide: SessionStore, useClass: MeasuredSessionStore },
+    LimitedSessionStore,
+    ConcurrencyLimit,
+    EncryptionKeyFiles,
+    ...storageMetrics,
+  ],
+  exports: [SessionStore, EncryptionKeyFiles],
+})
 export class StorageModule {
-  static async register(storage: Settings['storage']): Promise<DynamicModule> {
+  /** Opens the store that the setting `storage` selects, and makes its providers global. Only AppModule calls this. */
+  static async forRoot(storage: Settings['storage']): Promise<DynamicModule> {
     const [Store, ...dependencies] = await (storage === 'cassandra' ? cassandra() : embedded());
-    return {
-      module: StorageModule,
-      providers: [
-        { provide: SessionStore, useClass: MeasuredSessionStore },
-        LimitedSessionStore,
-        ConcurrencyLimit,
-        { provide: BACKING_STORE, useExisting: Store },
-        Store,
-        ...dependencies,
-        EncryptionKeyFiles,
-        ...storageMetrics,
-      ],
-      exports: [SessionStore, EncryptionKeyFiles],
-    };
+    const providers = [{ provide: BACKING_STORE, useExisting: Store }, Store, ...dependencies];
+    return { module: BackingStoreModule, global: true, providers, exports: providers };
   }
 }
 

@@ -18,7 +18,7 @@ export function cassandraModule(settings = new Settings(), lines: LoggedLine[] =
   const providers: Provider[] = [
     ...cassandraProviders,
     { provide: Settings, useValue: settings },
-    { provide: PinoLogger, useValue: logger },
+    { provide: PinoLogger, useValue: { ...logger, logger, runInContext: (run: () => unknown) => run() } },
   ];
   return Test.createTestingModule({ providers });
 }

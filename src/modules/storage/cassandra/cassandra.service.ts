@@ -3,6 +3,7 @@ import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nest
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { type Client, type ClientOptions, type Host, types } from 'cassandra-driver';
 import { PinoLogger } from 'nestjs-pino';
+import type { Logger } from 'pino';
 import { Counter } from 'prom-client';
 import type { CassandraSettings } from '../../../config/cassandra-settings.js';
 import { defaultTable, tablesOf } from '../../../config/namespaces.js';
@@ -55,6 +56,8 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   private readonly settings: CassandraSettings;
   private readonly tables: ReadonlyMap<string, TableStatements>;
   private readonly connection: ClientOptions;
+  /** Without `request_id`: what a request has set off in the driver outlasts it. */
+  private readonly logger: Logger;
   private readonly stopped = new AbortController();
   private client: LocalClient | undefined;
   /** Without a connection, the current attempt or the next one. */
@@ -65,11 +68,12 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
 
   constructor(
     settings: Settings,
-    private readonly logger: PinoLogger,
+    { logger }: PinoLogger,
     @InjectMetric('kask_cassandra_hedges_total') private readonly hedges: Counter<'operation'>,
     @InjectMetric('kask_cassandra_next_tries_total') private readonly retries: Counter,
     @InjectMetric('kask_cassandra_put_aside_total') private readonly deprioritizations: Counter,
   ) {
+    this.logger = logger;
     this.settings = settings.cassandra;
     this.timeoutMs = storageTimeoutMs(settings);
     this.defaultTable = defaultTable(settings);

@@ -160,7 +160,9 @@ export class PendingDeletes implements OnApplicationShutdown {
       msg: 'a delete is pending until every datacenter acknowledges it',
       reason: this.lastReason,
     });
-    if (!this.isStopped) this.timer = setInterval(() => this.startRound(), RETRY_MS).unref();
+    // In a new context, so that later lines do not have the `request_id` of this request.
+    if (!this.isStopped)
+      this.timer = this.logger.runInContext(() => setInterval(() => this.startRound(), RETRY_MS).unref());
     return entry;
   }
 

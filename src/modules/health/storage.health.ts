@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
+import { type HealthIndicatorResult, HealthIndicatorService } from '@nestjs/terminus';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
@@ -19,9 +20,12 @@ const REPEAT_LOG_WITH_NEW_REASON_MS = 10_000;
 
 export type StorageState = { up: true } | { up: false; reason: string };
 
-/** Probes the storage once a second, so that the load on the cluster does not depend on the number of health checks. */
+/**
+ * The health indicator of the Cassandra cluster, or of the embedded store. It probes once a second, so that the load on the
+ * cluster does not depend on the number of health checks.
+ */
 @Injectable()
-export class StorageProbe implements OnApplicationBootstrap, OnApplicationShutdown {
+export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplicationShutdown {
   /** The state for readiness. */
   state: StorageState = { up: false, reason: 'storage has not answered yet' };
   private latest: StorageState | undefined;
@@ -37,7 +41,13 @@ export class StorageProbe implements OnApplicationBootstrap, OnApplicationShutdo
     private readonly store: SessionStore,
     @InjectMetric('kask_storage_up') private readonly up: Gauge,
     private readonly logger: PinoLogger,
+    private readonly indicators: HealthIndicatorService,
   ) {}
+
+  isHealthy(key: string): HealthIndicatorResult {
+    const indicator = this.indicators.check(key);
+    return this.state.up ? indicator.up() : indicator.down({ reason: this.state.reason });
+  }
 
   /** Runs before the servers listen, so that the service is ready from its first response on. */
   async onApplicationBootstrap(): Promise<void> {

@@ -1,17 +1,18 @@
+import { HealthIndicatorService } from '@nestjs/terminus';
 import type { PinoLogger } from 'nestjs-pino';
 import { Gauge } from 'prom-client';
 import { StorageError } from '../storage/storage-error.js';
 import type { SessionStore } from '../storage/session-store.js';
-import { StorageProbe } from './storage-probe.js';
+import { StorageHealthIndicator } from './storage.health.js';
 
 const succeed = (): Promise<void> => Promise.resolve();
 const failWith = (reason: string) => () => Promise.reject(new StorageError('unavailable', reason));
 
-describe('StorageProbe', () => {
+describe('StorageHealthIndicator', () => {
   const store = { probe: jest.fn(succeed) };
   let lines: object[];
   let up: Gauge;
-  let probe: StorageProbe;
+  let probe: StorageHealthIndicator;
 
   beforeEach(() => {
     jest.useFakeTimers();
@@ -21,7 +22,12 @@ describe('StorageProbe', () => {
     const log = (line: object): void => void lines.push(line);
     const error = (line: object): void => log({ ...line, isError: true });
     const logger = { error, info: log } as unknown as PinoLogger;
-    probe = new StorageProbe(store as unknown as SessionStore, up, logger);
+    probe = new StorageHealthIndicator(
+      store as unknown as SessionStore,
+      up,
+      logger,
+      new HealthIndicatorService(),
+    );
   });
   afterEach(() => {
     probe.onApplicationShutdown();
@@ -38,9 +44,14 @@ describe('StorageProbe', () => {
 
     const error = new StorageError('unavailable', 'away', { cause: new Error('node 1 refused') });
     store.probe.mockRejectedValue(error);
-    const other = new StorageProbe(store as unknown as SessionStore, up, {
-      error: jest.fn(),
-    } as unknown as PinoLogger);
+    const other = new StorageHealthIndicator(
+      store as unknown as SessionStore,
+      up,
+      {
+        error: jest.fn(),
+      } as unknown as PinoLogger,
+      new HealthIndicatorService(),
+    );
     await other.onApplicationBootstrap();
     expect(other.state).toEqual({ up: false, reason: 'away: node 1 refused' });
     other.onApplicationShutdown();

@@ -1,0 +1,446 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import {
+  type ArgumentsHost,
+  Body,
+  type CallHandler,
+  type CanActivate,
+  Catch,
+  ConflictException,
+  Controller,
+  createParamDecorator,
+  type ExceptionFilter,
+  type ExecutionContext,
+  Get,
+  HttpException,
+  Injectable,
+  Logger,
+  type MiddlewareConsumer,
+  Module,
+  type ModuleMetadata,
+  type NestModule,
+  Param,
+  ParseIntPipe,
+  Post,
+  Query,
+  type Type,
+  UnauthorizedException,
+  UseFilters,
+  ValidationPipe,
+} from '@nestjs/common';
+import { APP_GUARD, APP_INTERCEPTOR, APP_PIPE } from '@nestjs/core';
+import { FastifyAdapter, type NestFastifyApplication } from '@nestjs/platform-fastify';
+import { Test } from '@nestjs/testing';
+import { IsBoolean, IsOptional } from 'class-validator';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import { PARAMS_PROVIDER_TOKEN, type Params } from 'nestjs-pino';
+import { Application } from '../test/harness/application.js';
+import { exchange, RawConnection } from '../test/harness/raw-http.js';
+import { AppModule } from './app.module.js';
+import { stop } from './application.js';
+import { SESSIONS_PATH } from './http/request-target.js';
+import { Requires } from './modules/access/access.decorators.js';
+import { HealthModule } from './modules/health/health.module.js';
+import { MetricsModule } from './modules/metrics/metrics.module.js';
+import { Session } from './modules/sessions/session.decorator.js';
+import { SessionsController } from './modules/sessions/sessions.controller.js';
+import { SessionsModule } from './modules/sessions/sessions.module.js';
+import { type SessionAddress, SessionsService } from './modules/sessions/sessions.service.js';
+import { SessionStore } from './modules/storage/session-store.js';
+import { StorageModule } from './modules/storage/storage.module.js';
+
+// What a maintainer adds after reading the overview of Nest's documentation, by its chapters.
+
+const KEY = 'enwiki:MWSession:markedsessionkey';
+const SECRET = 'markedse';
+const METHODS = ['put', 'post', 'get', 'head', 'patch', 'delete'] as const;
+
+let kask: Application;
+
+async function add(added: ModuleMetadata, settings: object = {}): Promise<void> {
+  @Module(added)
+  class AddedModule {}
+  kask = await Application.start(settings, { imports: [AddedModule] });
+}
+
+const ask = (method: (typeof METHODS)[number]) =>
+  kask.http[method](kask.path(KEY)).send(/^(post|put)$/.test(method) ? 'value' : undefined);
+
+async function expectSessionsToWork(): Promise<void> {
+  await ask('put').expect(201);
+  await ask('get').expect(200, Buffer.from('value'));
+}
+
+describe('controllers', () => {
+  @Controller(SESSIONS_PATH)
+  class MoreRoutes {
+    constructor(private readonly sessions: SessionsService) {}
+
+    @Get(':key/ttl')
+    @Requires('read')
+    async ttl(@Session() session: SessionAddress): Promise<number> {
+      return (await this.sessions.read(session)).ttlSeconds;
+    }
+
+    @Get(':key/without-permission')
+    echo(@Param('key') key: string): string {
+      return key;
+    }
+  }
+  const added = { imports: [SessionsModule], controllers: [MoreRoutes] };
+
+  it('a new route for sessions is served beside the others, with the decoded key', async () => {
+    await add(added, { default_ttl: 0 });
+    await expectSessionsToWork();
+    await kask.http.get(`${kask.path(KEY)}/ttl`).expect(200, '0');
+    await kask.http.get('/sessions/v1/a%2F%253A/without-permission').expect(200, 'a/%3A');
+  });
+
+  it('a new route is refused until it names a permission', async () => {
+    const authorization = { clients: { 'spiffe://a/b': { may: ['read', 'write', 'delete', 'metrics'] } } };
+    await add(added, { authorization: { ...authorization, trusted_proxies: ['127.0.0.1'] } });
+    const get = (route: string) =>
+      kask.http.get(`${kask.path(KEY)}/${route}`).set('x-forwarded-client-cert', 'URI=spiffe://a/b');
+    await get('ttl').expect(404);
+    await get('without-permission').expect(403);
+  });
+});
+
+describe('providers and modules', () => {
+  it('a module that imports StorageModule gets the one store', async () => {
+    @Injectable()
+    class Notes {
+      constructor(readonly store: SessionStore) {}
+    }
+    await add({ imports: [StorageModule], providers: [Notes] });
+    await ask('put').expect(201);
+    const session = await kask.app.get(Notes).store.get({ table: 'kask.values', key: KEY });
+    expect(session?.value.toString()).toBe('value');
+  });
+});
+
+describe('middleware', () => {
+  type Middleware = (request: IncomingMessage, response: ServerResponse, next: () => void) => unknown;
+
+  function use(middleware: Middleware, route: string | Type): Promise<void> {
+    @Module({})
+    class WithMiddleware implements NestModule {
+      configure(consumer: MiddlewareConsumer): void {
+        consumer.apply(middleware).forRoutes(route);
+      }
+    }
+    return add({ imports: [WithMiddleware] });
+  }
+
+  const mark: Middleware = (_request, response, next) => {
+    response.setHeader('marked', 'yes');
+    setImmediate(next);
+  };
+
+  it('of another route leaves sessions alone', async () => {
+    await use(mark, 'openapi');
+    await kask.http.get('/openapi').expect(200).expect('marked', 'yes');
+    await expectSessionsToWork();
+  });
+
+  it.each([SessionsController, '{*all}'])('runs for sessions: %p', async (route) => {
+    await use(mark, route);
+    await expectSessionsToWork();
+    for (const method of METHODS) await ask(method).expect('marked', 'yes');
+  });
+
+  it('can refuse a request, which is counted and gets a problem document', async () => {
+    await use(() => Promise.reject(new UnauthorizedException('Who is this?')), SessionsController);
+    const { body } = await ask('get').expect(401).expect('cache-control', 'no-store');
+    expect(body).toMatchObject({ detail: 'Who is this?', instance: '/sessions/v1/:key' });
+    expect((await kask.http.get('/metrics')).text).toContain(
+      'http_requests_total{code="401",method="GET"} 1',
+    );
+  });
+
+  it('of nestjs-pino can be turned on, and logs no key', async () => {
+    const log = (await Application.start()).app.get<Params>(PARAMS_PROVIDER_TOKEN);
+    const lines: string[] = [];
+    const { serializers } = log.pinoHttp as { serializers: object };
+    const pinoHttp = [{ serializers }, { write: (line: string) => lines.push(line) }];
+    kask = await Application.start(
+      {},
+      {
+        override: (builder) =>
+          builder.overrideProvider(PARAMS_PROVIDER_TOKEN).useValue({ pinoHttp, forRoutes: ['{*all}'] }),
+      },
+    );
+    await expectSessionsToWork();
+    expect(lines.join()).toContain('request completed');
+    expect(lines.join()).not.toContain(SECRET);
+  });
+});
+
+describe('exception filters', () => {
+  @Catch(HttpException)
+  class OwnFilter implements ExceptionFilter<HttpException> {
+    catch(exception: HttpException, host: ArgumentsHost): void {
+      void host.switchToHttp().getResponse<FastifyReply>().status(exception.getStatus()).send('filtered');
+    }
+  }
+
+  let thrown: Error;
+
+  @Controller()
+  class Failing {
+    @Get(['notes', 'notes/:key', `${SESSIONS_PATH}:key/notes`])
+    fail(): never {
+      throw thrown;
+    }
+
+    @Get('filtered')
+    @UseFilters(OwnFilter)
+    failWithFilter(): never {
+      throw new ConflictException();
+    }
+  }
+
+  beforeAll(() => add({ controllers: [Failing] }));
+  beforeEach(() => void (kask.stdout = ''));
+
+  it.each([400, 403, 404, 409, 410, 422, 500, 501, 503])(
+    '%i keeps its status and message',
+    async (status) => {
+      thrown = new HttpException('The reason', status);
+      for (const path of ['/notes', `${kask.path(KEY)}/notes`]) {
+        const { body, headers } = await kask.http.get(path).expect(status);
+        expect(headers['content-type']).toBe('application/problem+json');
+        expect(headers['retry-after']).toBe(status === 503 ? '1' : undefined);
+        expect(body).toMatchObject({ detail: 'The reason', title: expect.any(String) });
+      }
+    },
+  );
+
+  it.each([KEY, encodeURIComponent(KEY), `"${KEY.slice(17, 27).toUpperCase()}…"`])(
+    'a message with the key is neither answered nor logged: %s',
+    async (quoted) => {
+      thrown = new ConflictException(`There is ${quoted} already`);
+      for (const path of [`/notes/${KEY}`, `${kask.path(KEY)}/notes`])
+        expect((await kask.http.get(path).expect(409)).body.detail).toBe('Conflict');
+      expect(kask.stdout.toLowerCase()).not.toContain(SECRET);
+    },
+  );
+
+  it('the message of an unexpected error is logged only if the route has no key, and never answered', async () => {
+    thrown = new TypeError('The reason');
+    for (const path of ['/notes', `/notes/${KEY}`, `${kask.path(KEY)}/notes`])
+      expect((await kask.http.get(path).set('x-request-id', 'r1').expect(500)).text).not.toContain('reason');
+    const line = (reason: RegExp) => ({
+      level: 'ERROR',
+      request_id: 'r1',
+      reason: expect.stringMatching(reason),
+    });
+    const withoutMessage = line(/^TypeError\n {4}at/);
+    expect(kask.logs()).toMatchObject([
+      line(/^TypeError: The reason\n {4}at/),
+      withoutMessage,
+      withoutMessage,
+    ]);
+  });
+
+  it("a library's error with the status 404 does not look like an absent session", async () => {
+    thrown = Object.assign(new Error('Not found'), { statusCode: 404 });
+    await kask.http.get(`${kask.path(KEY)}/notes`).expect(500);
+  });
+
+  it('a filter of a route answers its exceptions', async () => {
+    await kask.http.get('/filtered').expect(409, 'filtered');
+  });
+});
+
+describe('pipes', () => {
+  class CleanUpDto {
+    @IsOptional()
+    @IsBoolean()
+    dryRun?: boolean;
+  }
+
+  const received = jest.fn();
+
+  @Controller()
+  class Notes {
+    @Post(['notes', `${SESSIONS_PATH}:key/notes`])
+    cleanUp(@Body() dto: CleanUpDto): void {
+      received(dto);
+    }
+
+    @Get('notes/:id')
+    find(@Param('id', ParseIntPipe) id: number, @Query('q') q: string): object {
+      return { id, q };
+    }
+  }
+
+  const providers = [{ provide: APP_PIPE, useValue: new ValidationPipe({ whitelist: true }) }];
+  beforeAll(() => add({ controllers: [Notes], providers }));
+  beforeEach(() => received.mockClear());
+
+  it('ParseIntPipe converts a parameter', async () => {
+    await kask.http.get('/notes/1?q=a').expect(200, { id: 1, q: 'a' });
+    expect((await kask.http.get('/notes/one').expect(400)).body.detail).toMatch(/numeric string/);
+  });
+
+  it.each(['/notes', '/sessions/v1/key/notes'])('ValidationPipe checks the body of %s', async (path) => {
+    await kask.http.post(path).send({ dryRun: true }).expect(201);
+    const { body } = await kask.http.post(path).send({ dryRun: 'yes' }).expect(400);
+    expect(body.detail).toBe('dryRun must be a boolean value');
+    expect(received.mock.calls).toEqual([[{ dryRun: true }]]);
+  });
+
+  it.each([
+    ['text/plain', '{"dryRun":true}', 415],
+    ['application/x-www-form-urlencoded', '{"dryRun":true}', 415],
+    [undefined, '{"dryRun":true}', 415],
+    ['application/json', '{"dryRun":', 400],
+    ['application/json', `"${'x'.repeat(65_536)}"`, 413],
+  ])('a body that cannot be parsed does not reach the route: %s (%#)', async (type, body, status) => {
+    const headers: Record<string, string> = type ? { 'content-type': type } : {};
+    const request = { method: 'POST', target: '/notes', headers, body };
+    expect(await exchange(kask.origin, request)).toMatchObject({ status });
+    expect(received).not.toHaveBeenCalled();
+  });
+
+  it('a client that waits is asked for the body, and a malformed chunk is answered', async () => {
+    const connection = await RawConnection.open(kask.origin);
+    const head =
+      'Host: a\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\nExpect: 100-continue';
+    connection.send(`POST /notes HTTP/1.1\r\n${head}\r\n\r\n`);
+    expect(await connection.answer()).toMatchObject({ status: 100 });
+    connection.send('no chunk\r\n');
+    expect(await connection.answer()).toMatchObject({ status: 400 });
+  });
+
+  it('the value of a session stays as it is, whatever its type', async () => {
+    await kask.http.put(kask.path(KEY)).type('json').send('{ no JSON').expect(201);
+    await ask('get').expect(200, Buffer.from('{ no JSON'));
+  });
+});
+
+describe('guards, interceptors and custom decorators', () => {
+  const guard = (canActivate: CanActivate['canActivate']) => ({
+    providers: [{ provide: APP_GUARD, useValue: { canActivate } }],
+  });
+
+  it('a global guard refuses requests for sessions, before the storage is used', async () => {
+    await add(guard(() => false));
+    for (const method of METHODS) await ask(method).expect(403);
+    expect((await kask.http.get('/metrics')).text).not.toContain('kask_storage_operations_total{');
+  });
+
+  it('a guard that waits loses no logout of a client that has disconnected', async () => {
+    await add(
+      guard(async (context) => {
+        const { raw } = context.switchToHttp().getRequest<FastifyRequest>();
+        client.destroy();
+        await new Promise((resolve) => raw.socket.once('close', resolve));
+        return true;
+      }),
+    );
+    const deleted = new Promise((resolve) =>
+      jest
+        .spyOn(kask.app.get(SessionStore), 'delete')
+        .mockImplementation((row) => (resolve(row), Promise.resolve('ok'))),
+    );
+    const client = await RawConnection.open(kask.origin);
+    client.send('DELETE /sessions/v1/key HTTP/1.1\r\nHost: a\r\n\r\n');
+    expect(await deleted).toMatchObject({ key: 'key' });
+  });
+
+  it("a global interceptor runs for sessions, and the lines of Nest's Logger have the id of the request", async () => {
+    const intercept = async (context: ExecutionContext, next: CallHandler) => {
+      await new Promise(setImmediate);
+      new Logger('Timing').log(context.switchToHttp().getRequest<FastifyRequest>().method);
+      return next.handle();
+    };
+    await add({ providers: [{ provide: APP_INTERCEPTOR, useValue: { intercept } }] });
+    for (const method of METHODS) await ask(method).set('x-request-id', method);
+    expect(kask.logs()).toMatchObject(
+      METHODS.map((id) => ({ level: 'INFO', context: 'Timing', msg: id.toUpperCase(), request_id: id })),
+    );
+  });
+
+  it('a parameter decorator reads the request', async () => {
+    const Agent = createParamDecorator(
+      (_: unknown, context: ExecutionContext) =>
+        context.switchToHttp().getRequest<FastifyRequest>().headers['user-agent'],
+    );
+    @Controller('agent')
+    class Agents {
+      @Get()
+      show(@Agent() agent: string): string {
+        return agent;
+      }
+    }
+    await add({ controllers: [Agents] });
+    await kask.http.get('/agent').set('user-agent', 'wiki').expect(200, 'wiki');
+  });
+});
+
+describe('lifecycle', () => {
+  it('with enableShutdownHooks, the service is not ready and serves until the delay has passed', async () => {
+    const events: string[] = [];
+    const hooks = {
+      onModuleInit: () => events.push('init'),
+      onApplicationShutdown: (signal: string) => events.push(signal),
+    };
+    await add(
+      { providers: [{ provide: 'hooks', useValue: hooks }] },
+      { shutdown_delay_ms: 600_000, shutdown_timeout_ms: 1_000 },
+    );
+    const kill = jest.spyOn(process, 'kill').mockReturnValue(true);
+    kask.app.enableShutdownHooks(['SIGUSR2']);
+
+    let sendSecond!: (signal: NodeJS.Signals) => void;
+    const stopped = stop(kask.app, { signal: 'SIGUSR2', second: new Promise((send) => (sendSecond = send)) });
+    process.emit('SIGUSR2', 'SIGUSR2');
+    await kask.waitForLog(({ msg }) => msg.startsWith('shutting down'));
+    await kask.http.get('/healthz/ready').expect(503);
+    await expectSessionsToWork();
+    expect(events).toEqual(['init']);
+
+    sendSecond('SIGUSR2');
+    expect(await stopped).toBe(0);
+    expect(events).toEqual(['init', 'SIGUSR2']);
+    await new Promise(setImmediate);
+    kill.mockRestore();
+  });
+});
+
+describe('testing', () => {
+  const store = {
+    get: () => Promise.resolve({ value: Buffer.from('value'), ttlSeconds: 60 }),
+    probe: () => Promise.resolve(),
+  };
+
+  async function create(module: Type): Promise<NestFastifyApplication> {
+    const builder = Test.createTestingModule({ imports: [module] });
+    const compiled = await builder.overrideProvider(SessionStore).useValue(store).compile();
+    return compiled.createNestApplication<NestFastifyApplication>(new FastifyAdapter());
+  }
+
+  it.each([AppModule, SessionsModule, StorageModule, HealthModule, MetricsModule])(
+    '%p can be compiled, started and closed on its own',
+    async (module) => {
+      const compiled = await Test.createTestingModule({ imports: [module] }).compile();
+      await (await compiled.init()).close();
+    },
+  );
+
+  it.each([AppModule, SessionsModule])('%p serves an overridden store on a plain adapter', async (module) => {
+    const app = await (await create(module)).init();
+    const { statusCode, body } = await app.inject('/v1/a%2Fb');
+    expect({ statusCode, body }).toEqual({ statusCode: 200, body: 'value' });
+    await app.close();
+  });
+
+  it('a missing route for sessions does not look like an absent session', async () => {
+    const prefixed = (await create(AppModule)).setGlobalPrefix('api');
+    for (const app of [prefixed, await create(HealthModule)]) {
+      expect((await (await app.init()).inject('/v1/key')).statusCode).toBe(500);
+      await app.close();
+    }
+  });
+});
