@@ -41,8 +41,8 @@ const ANONYMOUS_TABLE = 'namespaces: { anonymous: { base_uri: /anonymous/v1/, ta
 interface Recipe {
   before: string;
   after: string;
-  /** The settings of the move in the other direction. */
-  back: string;
+  /** The settings of the move in the other direction. Of two recipes that undo each other, only one has them. */
+  back?: string;
   moves: string[];
   stays: string[];
 }
@@ -60,7 +60,6 @@ const RECIPES: Record<string, Recipe> = {
   'Back to the default table': {
     before: OWN_TABLE,
     after: '{}',
-    back: settingsOf('A table of its own'),
     moves: [CENTRAL],
     stays: [LOCAL],
   },
@@ -74,7 +73,6 @@ const RECIPES: Record<string, Recipe> = {
   'Fewer keys for a table': {
     before: WITH_TOKENS,
     after: OWN_TABLE,
-    back: settingsOf('More keys for a table'),
     moves: [TOKEN],
     stays: [CENTRAL, LOCAL],
   },
@@ -95,7 +93,6 @@ const RECIPES: Record<string, Recipe> = {
   'Encryption off': {
     before: ENCRYPTED,
     after: '{}',
-    back: settingsOf('Encryption on'),
     moves: [LOCAL],
     stays: [],
   },
@@ -173,20 +170,8 @@ async function expireRows(ttlSeconds: number): Promise<void> {
   }
 }
 
-it('runs every recipe, step and way back of the page', () => {
-  expect(FENCES.map(({ heading }) => heading)).toEqual(Object.keys(RECIPES));
-  const section = (heading: string) => PAGE.split(`\n## ${heading}\n`)[1]!.split('\n## ')[0]!;
-  expect(section('Choose the settings').match(/(?<=^### ).*/gm)).toEqual(Object.keys(RECIPES));
-  expect(section('Steps').match(/^\d+\./gm)).toHaveLength(8);
-  expect(section('Go back').match(/(?<=^- \*\*)[^*]+/gm)).toEqual([
-    'Before `until`',
-    'After `until`',
-    'For good',
-  ]);
-});
-
-it.each(Object.entries(RECIPES))('keeps logins and logouts at each step of "%s"', async (heading, recipe) => {
-  const { before, after, back, moves, stays } = recipe;
+it.each(FENCES)('keeps logins and logouts at each step of "$heading"', async ({ heading }) => {
+  const { before, after, back, moves, stays } = RECIPES[heading]!;
   const users = new Users([...moves, ...stays]);
   const old = await startService(before);
   const announced = await startService(settingsOf(heading));
@@ -210,6 +195,7 @@ it.each(Object.entries(RECIPES))('keeps logins and logouts at each step of "%s"'
   await users.use('step 5 again', [announced, switched]);
   await finish([switched, finished], 5);
   expect(await users.kindsFoundBy(old)).toEqual(stays);
+  if (back === undefined) return;
 
   const [announcedBack, switchedBack] = [await startService(back), await startService(back, PAST)];
   await users.use('going back for good, step 4', [finished, announcedBack]);

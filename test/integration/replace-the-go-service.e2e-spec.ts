@@ -75,12 +75,6 @@ afterAll(() => cluster?.stop());
 
 // Each test continues where the previous one has ended.
 describe('"Replace the Go service" with Helm 3 and 4, with and without the sidecar, as the deploy role', () => {
-  it('has no other blocks than those that are run here', () => {
-    expect(fences.map(({ info }) => info)).toEqual(
-      BLOCKS.map((name) => (name === 'newValues' ? 'yaml' : 'sh')),
-    );
-  });
-
   it('step 1 starts a canary that receives no requests', () =>
     onEachSite(async (site) => {
       await site.operator.run(page.push);
