@@ -258,6 +258,8 @@ describe('settings', () => {
     ]),
     ...['localhost:8080', '"[localhost]"', '300.1.1.1', 'a b'].map((text) => ['listen_address', text, '']),
     ...['[]', '[""]', '["a:0"]', '[~]', '[a, "b c"]'].map((text) => ['cassandra.hosts', text, '']),
+    ['log.syslog.address', '"tcp://localhost"', '"tcp://localhost"'],
+    ['tracing.endpoint', '"collector:4318"', '"collector:4318"'],
     ...["''", 'a-b', 'a.b', 'x'.repeat(49), 'ä'].map((text) => ['cassandra.keyspace', text, '']),
   ])('%s may not be %s', (path, text, found) => {
     expect(faults(yamlOf(path, text))).toEqual([
@@ -266,6 +268,17 @@ describe('settings', () => {
   });
 
   it.each([
+    ['tracing: {endpoint: "http://user:password@collector"}', 'tracing.endpoint is a text that is not shown'],
+    ['log: {syslog: {address: "unix:/log", facility: kern}}', 'log.syslog.facility is "kern"; expected '],
+    [
+      'tracing: {endpoint: "http://a", sample_ratio: 1.5}',
+      'tracing.sample_ratio is 1.5; expected a number from 0 to 1',
+    ],
+  ])('may not be %s', (yaml, fault) => expect(faults(yaml)).toEqual([expect.stringContaining(fault)]));
+
+  it.each([
+    ['log: {syslog: {facility: local3}}', 'log.syslog.address'],
+    ['tracing: {sample_ratio: 1}', 'tracing.endpoint'],
     ['tls: {cert: /c, key: ""}', 'tls.key'],
     ['tls: {key: /k}', 'tls.cert'],
     ['management: {listen_port: 1}', 'management.listen_address'],

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import request from 'supertest';
@@ -155,28 +155,6 @@ describe('syslog', () => {
     } finally {
       rsyslog.thaw();
     }
-  });
-
-  it.each([
-    [{ address: 'tcp://localhost' }, ['log.syslog.address is "tcp://localhost"; expected `unix:/path`']],
-    [{ address: 'unix:log' }, ['log.syslog.address is "unix:log"']],
-    [{ facility: 'kern' }, ['log.syslog.address is missing', 'log.syslog.facility is "kern"']],
-    [{ address: 'tls://localhost:6514', ca: '/none' }, ['log.syslog.ca is "/none", which cannot be read']],
-  ])('is refused with invalid settings: %j', async (syslog, faults) => {
-    const kask = KaskProcess.spawn({ storage: 'embedded', log: { syslog } });
-    expect(await kask.exited).toBe(78);
-    for (const fault of faults) expect(kask.stderr).toContain(fault);
-  });
-
-  it('is refused with a CA file without certificates', async () => {
-    const ca = path.join(directory, 'no-ca.pem');
-    writeFileSync(ca, 'nothing');
-    const kask = KaskProcess.spawn({
-      storage: 'embedded',
-      log: { syslog: { address: 'tls://localhost:6514', ca } },
-    });
-    expect(await kask.exited).toBe(78);
-    expect(kask.stderr).toContain('which does not contain certificates');
   });
 });
 

@@ -267,16 +267,3 @@ it('no exported data contains session keys', () => {
   expect(receiver.bodies.length).toBeGreaterThan(0);
   expect(receiver.bodies.join('')).not.toContain(MARK);
 });
-
-it.each([
-  [{ endpoint: 'collector:4318' }, ['tracing.endpoint is "collector:4318"; expected an `http`']],
-  [{ endpoint: 'http://user:password@collector' }, ['tracing.endpoint is a text that is not shown']],
-  [
-    { sample_ratio: 1.5 },
-    ['tracing.endpoint is missing', 'tracing.sample_ratio is 1.5; expected a number from 0 to 1'],
-  ],
-])('the settings %j are rejected', async (tracing, faults) => {
-  const kask = KaskProcess.spawn({ storage: 'embedded', tracing });
-  expect(await kask.exited).toBe(78);
-  for (const fault of faults) expect(kask.stderr).toContain(fault);
-});
