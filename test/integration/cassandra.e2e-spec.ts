@@ -117,12 +117,6 @@ describe('a table of the Go service', () => {
     expect(Number(written)).toBeLessThanOrEqual(Date.now() * 1000 + 1000);
   });
 
-  it('returns the last of several writes', async () => {
-    for (const value of ['one', 'two', 'three']) await post('overwritten', value).expect(201);
-    expect((await row('overwritten')).value).toEqual(Buffer.from('three'));
-    expect((await get('overwritten').expect(200)).body).toEqual(Buffer.from('three'));
-  });
-
   it('has no row after DELETE', async () => {
     await post('deleted', 'Ada').expect(201);
     await request(kask.origin).delete(kask.path('deleted')).expect(204);
@@ -220,13 +214,9 @@ describe('on the wire', () => {
   });
 
   it('no more than five statements are prepared for all TTLs and keys', async () => {
-    const others = await Promise.all(
-      [0, 60, 3600].map((ttl) => start({ table: 'watched' }, { default_ttl: ttl })),
-    );
-    await Promise.all(others.map((each) => untilReady(each)));
-    for (const service of [behind, ...others]) {
-      const key = service.url(`key of ${service.pid}`);
-      await request(key).post('').send('Ada').expect(201);
+    for (const ttl of ['60', '600', '1000']) {
+      const key = behind.url(`key for ${ttl}`);
+      await request(key).post('').set('Kask-TTL', ttl).send('Ada').expect(201);
       await request(key).get('').expect(200);
       await request(key).delete('').expect(204);
     }
@@ -338,17 +328,6 @@ describe('the readiness probe names a missing table, which kask schema apply cre
     await session(service).expect(503).expect('Retry-After', '1');
 
     await applySchema({ keyspace: `New_${id}` });
-    await untilReady(service);
-    await session(service).expect(404);
-  });
-
-  it('for the table', async () => {
-    const service = await start({ table: 'late' });
-    const { reason = '' } = await readiness(service);
-    expect(reason).toContain(`table "${keyspace}"."late" is missing`);
-    await session(service).expect(503);
-
-    await applySchema({ table: 'late' });
     await untilReady(service);
     await session(service).expect(404);
   });

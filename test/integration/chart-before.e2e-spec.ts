@@ -4,7 +4,14 @@ import path from 'node:path';
 import { allSettings } from '../../src/config/schema.js';
 import { Settings } from '../../src/config/settings.js';
 import { ChartRelease } from '../harness/chart-release.js';
-import { CHART, fetchHelm, productionValues, render, type RenderOptions } from '../harness/helm.js';
+import {
+  CHART,
+  fetchHelm,
+  type Manifest,
+  productionValues,
+  render,
+  type RenderOptions,
+} from '../harness/helm.js';
 
 // Downloads Helm the first time.
 beforeAll(fetchHelm, 300_000);
@@ -231,10 +238,12 @@ describe('without the defaults in values.yaml, as after `helm upgrade --reuse-va
 describe('null in config', () => {
   const values = { secrets: { tls: { existingSecret: 'tls' } }, schema: { enabled: true } };
   const paths = allSettings(Settings).map(([name]) => name);
+  let defaults: Manifest[];
+  beforeAll(() => (defaults = render(values)));
 
   it.each(paths.filter((name) => !/\*|^authorization/.test(name)))('leaves %s at its default', (name) => {
     const config = name.split('.').reduceRight<object | null>((value, key) => ({ [key]: value }), null);
-    expect(render({ ...values, config })).toEqual(render(values));
+    expect(render({ ...values, config })).toEqual(defaults);
   });
 
   it('is kept in the settings of clients and namespaces', () => {

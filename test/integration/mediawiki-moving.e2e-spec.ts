@@ -156,21 +156,24 @@ describe.each(['redis', 'database'] as const)('moving from the %s', (from) => {
     await useWiki('Reading from Kask');
   });
 
-  it('2: closes the key in Kask at a logout', async () => {
-    const user = await logIn();
-    const url = kask.url(user.sessionKey());
-    await user.logOut();
-    await fetch(url, { method: 'PUT', body: 'a late write' });
-    expect((await fetch(url)).status).toBe(404);
-  });
+  // These two do not depend on the kind of the old store.
+  if (from === 'redis') {
+    it('2: closes the key in Kask at a logout', async () => {
+      const user = await logIn();
+      const url = kask.url(user.sessionKey());
+      await user.logOut();
+      await fetch(url, { method: 'PUT', body: 'a late write' });
+      expect((await fetch(url)).status).toBe(404);
+    });
 
-  it('2: keeps all users logged in during an outage of Kask', async () => {
-    await kask.kill();
-    expect(await nameOf(staying[0] as WikiUser)).toBe(wiki.admin.name);
-    expect((await (staying[0] as WikiUser).logOut()).text).toContain('you may still be logged in');
-    kask = await start(Number(new URL(kask.origin).port));
-    await expectAsBefore();
-  });
+    it('2: keeps all users logged in during an outage of Kask', async () => {
+      await kask.kill();
+      expect(await nameOf(staying[0] as WikiUser)).toBe(wiki.admin.name);
+      expect((await (staying[0] as WikiUser).logOut()).text).toContain('you may still be logged in');
+      kask = await start(Number(new URL(kask.origin).port));
+      await expectAsBefore();
+    });
+  }
 
   it('3: uses only Kask after all sessions were renewed', async () => {
     await step(2, 10 * HOUR);

@@ -27,10 +27,10 @@ beforeAll(async () => {
 });
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-/** Runs all checks except the one for 405: health endpoints accept any method. */
+/** Stops at the first failure. Omits the check for 405: health endpoints accept any method. */
 async function runSchemathesis(kask: KaskProcess): Promise<{ status: number; summary: string }> {
   const args = ['--config-file', path.join(HOOKS, 'schemathesis.toml'), 'run', `${kask.origin}/openapi`];
-  const checks = ['--checks', 'all', '--exclude-checks', 'unsupported_method'];
+  const checks = ['--checks', 'all', '--exclude-checks', 'unsupported_method', '--max-failures', '1'];
   // `/top` is on the management port, where sessions are not.
   const how = [...checks, '--exclude-path', '/top', '--seed', '1', '--max-examples', String(EXAMPLES)];
   const env = {

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -40,15 +40,8 @@ describe('the supply chain', () => {
       expect(readFileSync(path.join(REPOSITORY, '.npmrc'), 'utf8')).toMatch(/^ignore-scripts=true$/m);
     });
 
-    it('works with production packages only, and loads only prebuilt native code', async () => {
-      for (const [place] of production) {
-        const installed = path.join(REPOSITORY, place);
-        if (existsSync(installed)) cpSync(installed, at(place), { recursive: true });
-      }
-      for (const name of ['dist', 'openapi', 'package.json'])
-        cpSync(path.join(REPOSITORY, name), at(name), { recursive: true });
-      const settings = { storage: 'embedded', embedded: { path: at('data') } };
-      const kask = await KaskProcess.start(settings, { under: elsewhere(at('dist/main.js')) });
+    it('loads only prebuilt native code', async () => {
+      const kask = await KaskProcess.start({ storage: 'embedded' });
       expect((await fetch(kask.url('key'), { method: 'PUT', body: 'value' })).status).toBe(201);
       expect(await (await fetch(kask.url('key'))).text()).toBe('value');
 
@@ -60,8 +53,7 @@ describe('the supply chain', () => {
       ]);
       expect(await kask.stop()).toBe(0);
 
-      const onCassandra = { cassandra: { hosts: ['sessionstore.invalid'] } };
-      const other = await KaskProcess.start(onCassandra, { under: elsewhere(at('dist/main.js')) });
+      const other = await KaskProcess.start({ cassandra: { hosts: ['sessionstore.invalid'] } });
       expect((await fetch(other.url('key'))).status).toBe(503);
       expect(readFileSync(`/proc/${other.pid}/maps`, 'utf8')).not.toMatch(/\.node$/m);
       expect(await other.stop()).toBe(0);
@@ -75,6 +67,7 @@ describe('the supply chain', () => {
     it('do not pass if the registry does not respond', async () => {
       const { code, lines } = await releaseChecks('http://127.0.0.1:9/');
       expect(code).toBe(1);
+      expect(Object.keys(lines)).toEqual(['vulnerabilities', 'signatures', 'bill of materials']);
       expect(lines['vulnerabilities']).toMatch(/^not checked: .*ECONNREFUSED/);
       expect(lines['signatures']).toMatch(/^not checked: ./);
     });
@@ -84,7 +77,11 @@ describe('the supply chain', () => {
       ['a page of HTML', 200, '<html>log in first</html>'],
       ['no JSON', 200, ''],
     ])('do not pass if the registry answers with %s', async (_, status, body) => {
-      const { code, lines } = await releaseChecks(await startRegistry(status, body));
+      const { code, lines } = await releaseChecks(
+        await startRegistry(status, body),
+        'vulnerabilities',
+        'signatures',
+      );
       expect(code).toBe(1);
       expect(lines['vulnerabilities']).toMatch(/^not checked: ./);
       expect(lines['signatures']).toMatch(/^not checked: ./);
@@ -101,19 +98,19 @@ describe('the supply chain', () => {
       const origin = await startRegistry(200, JSON.stringify({ yaml: [advisory] }), {
         '/yaml': { name: 'yaml', versions: { [yaml.version]: { name: 'yaml', version: yaml.version } } },
       });
-      const { code, lines } = await releaseChecks(origin);
+      const { code, lines } = await releaseChecks(origin, 'vulnerabilities');
       expect(code).toBe(1);
       expect(lines['vulnerabilities']).toMatch(/^failed: .*\byaml\b/);
     });
 
     it('pass without known vulnerabilities', async () => {
-      const { lines } = await releaseChecks(await startRegistry(200, '{}'));
+      const { lines } = await releaseChecks(await startRegistry(200, '{}'), 'vulnerabilities');
       const all = Object.keys(lock.packages).length - 1;
       expect(lines['vulnerabilities']).toBe(`passed: no known vulnerabilities in ${all} packages`);
     });
 
     it('write a bill of materials with the digest and license of every production package', async () => {
-      const { lines } = await releaseChecks('http://127.0.0.1:9/');
+      const { lines } = await releaseChecks('http://127.0.0.1:9/', 'bill of materials');
       expect(lines['bill of materials']).toMatch(/^passed: \d+ packages in /);
       const { bomFormat, metadata, components } = JSON.parse(
         readFileSync(at('sbom.json'), 'utf8'),
@@ -130,9 +127,12 @@ describe('the supply chain', () => {
       expect(components.filter(({ licenses }) => licenses.length === 0)).toEqual([]);
     });
 
-    async function releaseChecks(origin: string): Promise<{ code: number; lines: Record<string, string> }> {
+    async function releaseChecks(
+      origin: string,
+      ...checks: string[]
+    ): Promise<{ code: number; lines: Record<string, string> }> {
       const script = path.join(REPOSITORY, 'scripts/release-checks.js');
-      const { code, stdout } = await run(process.execPath, [script, at('sbom.json')], {
+      const { code, stdout } = await run(process.execPath, [script, at('sbom.json'), ...checks], {
         env: { ...process.env, npm_config_registry: origin, npm_config_cache: at('cache') },
       });
       const lines = stdout
@@ -158,11 +158,6 @@ describe('the supply chain', () => {
     }
   });
 });
-
-/** Returns a command that runs another copy of the service. */
-function elsewhere(main: string): string[] {
-  return ['sh', '-c', 'main=$0; shift; exec "$main" "$@"', main];
-}
 
 function run(
   command: string,

@@ -14,6 +14,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls';
+import { eventually } from '../harness/cassandra/poll.js';
 import { CertificateAuthority, type KeyPair } from '../harness/certificates.js';
 import { KaskProcess, type LogLine } from '../harness/kask.js';
 
@@ -103,6 +104,15 @@ async function visit(options: ConnectionOptions = {}): Promise<number | string> 
   }
 }
 
+/** Opens a connection with a request that never ends. */
+async function startUpload(pair: KeyPair): Promise<Client> {
+  const upload = await Client.open(shows(pair));
+  upload.socket.write(
+    `PUT ${kask.path('never-whole')} HTTP/1.1\r\nHost: kask.test\r\nContent-Length: 10\r\n\r\n01234`,
+  );
+  return upload;
+}
+
 async function metrics(options: ConnectionOptions = {}): Promise<string> {
   return new Promise((resolve, reject) => {
     const sent = https.get(`${kask.origin}/metrics`, { ca, agent: false, ...options }, (answer) => {
@@ -122,10 +132,10 @@ async function untilLogged(msg: string, count = 1): Promise<LogLine> {
 }
 
 describe('TLS', () => {
-  afterEach(() => kask.stop());
+  beforeAll(() => start());
+  afterAll(() => kask.stop());
 
   it('accepts only secure versions, cipher suites and curves', async () => {
-    await start();
     const negotiate = async (options: ConnectionOptions): Promise<string> => {
       const opened = await Client.open(options).catch((error: NodeJS.ErrnoException) => error.code ?? '');
       if (typeof opened === 'string') return 'refused';
@@ -158,7 +168,6 @@ describe('TLS', () => {
   });
 
   it('selects HTTP/1.1 if a client also offers HTTP/2', async () => {
-    await start();
     const opened = await Client.open({ ALPNProtocols: ['h2', 'http/1.1'] });
     expect(opened.socket.alpnProtocol).toBe('http/1.1');
     expect(await opened.ask()).toBe(200);
@@ -166,23 +175,22 @@ describe('TLS', () => {
   });
 
   it('refuses a client that offers only HTTP/2', async () => {
-    await start();
     expect(await visit({ ALPNProtocols: ['h2'] })).toBe('ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL');
   });
 
-  it('accepts only version 1.3 with min_version', async () => {
-    await start({ min_version: '1.3' });
-    expect(await visit({ maxVersion: 'TLSv1.2' })).toMatch(/^ERR_SSL/);
-    expect(await visit()).toBe(200);
-  });
-
   it('rejects renegotiation', async () => {
-    await start();
     const visitor = await Client.open({ maxVersion: 'TLSv1.2' });
     const again = new Promise((resolve) => visitor.socket.renegotiate({}, () => resolve('negotiated')));
     expect(await Promise.race([again, visitor.untilEnded(10_000)])).toBe(true);
     expect(await visit()).toBe(200);
   });
+});
+
+it('accepts only version 1.3 with min_version', async () => {
+  await start({ min_version: '1.3' });
+  expect(await visit({ maxVersion: 'TLSv1.2' })).toMatch(/^ERR_SSL/);
+  expect(await visit()).toBe(200);
+  await kask.stop();
 });
 
 describe('client certificates', () => {
@@ -320,17 +328,20 @@ class Load {
   requests = 0;
   readonly failures: string[] = [];
   private running = true;
+  private readonly agents: https.Agent[];
   private readonly workers: Promise<void>[];
 
   constructor(options: Pick<ConnectionOptions, 'cert' | 'key'>) {
     const kept = new https.Agent({ keepAlive: true, ca, ...options });
     const fresh = new https.Agent({ keepAlive: false, maxCachedSessions: 0, ca, ...options });
+    this.agents = [kept, fresh];
     this.workers = [kept, kept, kept, kept, fresh, fresh].map((agent, i) => this.work(agent, `load${i}`));
   }
 
   async stop(): Promise<void> {
     this.running = false;
     await Promise.all(this.workers);
+    for (const agent of this.agents) agent.destroy();
   }
 
   private async work(agent: https.Agent, key: string): Promise<void> {
@@ -339,7 +350,6 @@ class Load {
       await this.ask(agent, 'GET', key, 200);
       await sleep(1);
     }
-    agent.destroy();
   }
 
   private async ask(agent: https.Agent, method: string, key: string, expected: number): Promise<void> {
@@ -385,7 +395,7 @@ describe('changed TLS files', () => {
 
   it('are reloaded without a failed request', async () => {
     const load = new Load(shows(client));
-    const figures: Record<string, number> = {};
+    const uploads: Client[] = [];
     const changes: [string, Partial<typeof files>][] = [
       ['cert and key', { cert: renewed.certificate, key: renewed.key }],
       ['crl', { crl: combined('fewer.crl', bothLists, others.revocationList('newer')) }],
@@ -394,18 +404,19 @@ describe('changed TLS files', () => {
     ];
     try {
       for (const [index, [what, changed]] of changes.entries()) {
-        const before = load.requests;
+        uploads.push(await startUpload(client));
         change(changed);
         await untilLogged(TAKEN_UP, index + 1);
-        // Connections with revoked certificates end within 10 s.
-        await sleep(index < changes.length - 1 ? 3_000 : 11_000);
-        figures[what] = load.requests - before;
+        const before = load.requests;
+        await eventually(() => expect(load.requests).toBeGreaterThan(before + 100));
         expect([what, load.failures]).toEqual([what, []]);
       }
+      // The deadline for connections from before a change must not cut off newer ones.
+      for (const upload of uploads) expect(await upload.untilEnded(30_000)).toBe(true);
     } finally {
       await load.stop();
     }
-    console.log(`rotation under load, 0 failures: ${JSON.stringify(figures)}`);
+    expect(load.failures).toEqual([]);
     const visitor = await Client.open(shows(client));
     expect(visitor.socket.getPeerX509Certificate()?.serialNumber).toBe(serialOf(renewed));
     visitor.close();
@@ -413,45 +424,33 @@ describe('changed TLS files', () => {
     expect(lines(NOT_TAKEN_UP)).toEqual([]);
   });
 
-  it.each<[string, () => Partial<typeof files>, RegExp]>([
-    ['an invalid certificate', () => ({ cert: garbage() }), /^tls\.cert is .* does not contain/],
-    ['half a certificate', () => ({ cert: half(server.certificate) }), /^tls\.cert is .* does not contain/],
-    [
-      'the key of another certificate',
-      () => ({ key: renewed.key }),
-      /^tls\.cert and tls\.key do not belong together/,
-    ],
-    ['invalid authorities', () => ({ ca: garbage() }), /^tls\.client_ca is .* does not contain/],
-    ['an invalid revocation list', () => ({ crl: garbage() }), /^tls\.client_crl is .* does not contain/],
-    ['half a revocation list', () => ({ crl: half(bothLists) }), /^tls\.client_crl/],
-    [
-      'too few revocation lists',
-      () => ({ crl: clients.revocationList('one') }),
-      /no list of CN=Authority of other clients/,
-    ],
-  ])('are ignored if they contain %s', async (_, bad, reason) => {
+  // tls-files.spec.ts has the other faults of files.
+  it('are ignored and reported while they are incomplete', async () => {
     const visitor = await Client.open(shows(client));
     const good = { ...files };
-    change(bad());
-    const line = await untilLogged(NOT_TAKEN_UP);
-    expect([line.level, line.reasons]).toEqual(['ERROR', [expect.stringMatching(reason)]]);
+    change({ cert: half(server.certificate), crl: half(bothLists) });
+    expect(await untilLogged(NOT_TAKEN_UP)).toMatchObject({
+      level: 'ERROR',
+      reasons: [
+        expect.stringMatching(/^tls\.cert is .* does not contain/),
+        expect.stringMatching(/^tls\.client_crl/),
+      ],
+    });
     expect([await visitor.ask(), await visit(shows(client)), await visit(shows(other))]).toEqual([
       200, 200, 200,
     ]);
-    expect(await metrics(shows(client))).toContain('kask_tls_reloads_total{result="failed"} 1\n');
-    change({ ...good, cert: renewed.certificate, key: renewed.key });
+    const refused = await metrics(shows(client));
+    expect(refused).toContain('kask_tls_reloads_total{result="failed"} 1\n');
+    expect(refused).toContain('kask_reload_refused{file="tls"} 1\n');
+
+    change(good);
+    await eventually(async () =>
+      expect(await metrics(shows(client))).toContain('kask_reload_refused{file="tls"} 0\n'),
+    );
+    change({ cert: renewed.certificate, key: renewed.key });
     await untilLogged(TAKEN_UP);
     expect(await visitor.ask()).toBe(200);
     visitor.close();
-  });
-
-  it('are reported as invalid until the previous files are restored', async () => {
-    const { cert } = files;
-    change({ cert: garbage() });
-    await untilLogged(NOT_TAKEN_UP);
-    expect(await metrics(shows(client))).toContain('kask_reload_refused{file="tls"} 1\n');
-    change({ cert });
-    while (!(await metrics(shows(client))).includes('kask_reload_refused{file="tls"} 0\n')) await sleep(100);
   });
 
   it.each<[string, () => Partial<typeof files>]>([
@@ -466,10 +465,7 @@ describe('changed TLS files', () => {
     ],
   ])('end the connections of a certificate if %s', async (_, changed) => {
     const [idle, busy] = [await Client.open(shows(other)), await Client.open(shows(other))];
-    const upload = await Client.open(shows(other));
-    upload.socket.write(
-      `PUT ${kask.path('never-whole')} HTTP/1.1\r\nHost: kask.test\r\nContent-Length: 10\r\n\r\n01234`,
-    );
+    const upload = await startUpload(other);
     expect([await idle.ask(), await busy.ask()]).toEqual([200, 200]);
     change(changed());
     await untilLogged(TAKEN_UP);
@@ -490,13 +486,8 @@ describe('changed TLS files', () => {
     writeFileSync(file, parts.map((part) => readFileSync(part, 'utf8')).join(''));
     return file;
   };
-  const garbage = (): string => {
-    const file = path.join(directory, 'garbage');
-    writeFileSync(file, '-----BEGIN CERTIFICATE-----\nnonsense\n-----END CERTIFICATE-----\n');
-    return file;
-  };
   const half = (whole: string): string => {
-    const file = path.join(directory, 'half');
+    const file = path.join(directory, `half-${path.basename(whole)}`);
     writeFileSync(file, readFileSync(whole).subarray(0, 300));
     return file;
   };
