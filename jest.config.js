@@ -47,6 +47,8 @@ export default {
   // Suites mostly wait for the processes that they start: three at a time keep two cores busy.
   maxWorkers: Math.ceil(availableParallelism() * 1.5),
   reporters: ['default', '<rootDir>/test/harness/summary-reporter.js'],
+  // Only code that runs in the process of a test counts, not the processes of the service that tests start.
+  collectCoverageFrom: ['src/**/*.ts', '!src/**/*.spec.ts'],
   projects: [
     {
       ...shared,

@@ -113,8 +113,9 @@ describe('the image', () => {
 });
 
 describe('a container', () => {
-  it('runs ./kask, as the chart does', async () => {
-    expect(await image.run('./kask', '--version')).toMatch(new RegExp(`^kask ${version} \\(node v26\\.`));
+  it('runs ./kask, as the chart does, with the Node.js release in .nvmrc', async () => {
+    const release = readFileSync(path.join(REPOSITORY, '.nvmrc'), 'utf8').trim();
+    expect(await image.run('./kask', '--version')).toContain(`kask ${version} (node v${release}`);
   });
 
   it('reports its build date and host', async () => {
@@ -163,6 +164,7 @@ describe('a container', () => {
   });
 });
 
+// The image has a newer Node.js than the other tests may have, and its HTTP parser differs.
 describe('the HTTP interface of a container', () => {
   describeHttpContract((settings) => image.start(settings));
 });
