@@ -7,7 +7,7 @@ import path from 'node:path';
 import type { TLSSocket } from 'node:tls';
 import { inspect } from 'node:util';
 import type { TestingModule } from '@nestjs/testing';
-import { Client, type ClientOptions } from 'cassandra-driver';
+import { Client, type ClientOptions, type QueryOptions, types } from 'cassandra-driver';
 import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { OPCODE } from '../../../../test/harness/cassandra/frames.js';
 import { MisbehavingNode } from '../../../../test/harness/cassandra/misbehaving-node.js';
@@ -19,6 +19,7 @@ import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { CassandraProbe } from './cassandra-probe.js';
 import { ClusterClock } from './cluster-clock.js';
+import { STATEMENT_NAMES } from './statements.js';
 
 const KEY = 'MWSession:ada';
 const OTHER_KEY = 'MWSession:bob';
@@ -74,6 +75,31 @@ it('prepares the statements before the first request, and opens one connection',
   await write();
   expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });
   expect([prepares(), node.connections.length]).toEqual([5, 1]);
+});
+
+it('executes each statement at its consistency level', async () => {
+  await start();
+  const levels: Record<string, unknown> = {};
+  const execute = jest.spyOn(Client.prototype, 'execute');
+  // This node cannot answer every statement, and only the requests matter.
+  node.on(OPCODE.execute, (message, from) => from.replyError(message, types.responseErrorCodes.invalid));
+  for (const statement of STATEMENT_NAMES) {
+    execute.mockClear();
+    const values = statement === 'set' ? ([VALUE, 0] as const) : undefined;
+    await cassandra.run({ statement, row, values, timestamp: 1 }).catch(() => undefined);
+    const [cql, , options] = execute.mock.calls[0] as unknown as [string, unknown, QueryOptions];
+    levels[statement] = [cql.split(' ')[0], options.consistency];
+  }
+  const { one, localQuorum, eachQuorum } = types.consistencies;
+  expect(levels).toEqual({
+    get: ['SELECT', localQuorum],
+    getWritten: ['SELECT', localQuorum],
+    getWriteTime: ['SELECT', localQuorum],
+    set: ['INSERT', localQuorum],
+    delete: ['DELETE', eachQuorum],
+    deleteLocally: ['DELETE', localQuorum],
+    deleteAtOne: ['DELETE', one],
+  });
 });
 
 it('serves without waiting for a node that hangs while it connects', async () => {

@@ -28,10 +28,8 @@ describe('the span of a statement', () => {
 
   it.each([
     ['get', 'SELECT', 'local_quorum'],
-    ['getWritten', 'SELECT', 'local_quorum'],
     ['set', 'INSERT', 'local_quorum'],
     ['delete', 'DELETE', 'each_quorum'],
-    ['deleteLocally', 'DELETE', 'local_quorum'],
     ['deleteAtOne', 'DELETE', 'one'],
   ] as const)('has the verb and the consistency level of %s', (name, verb, level) => {
     begin(name).end();
