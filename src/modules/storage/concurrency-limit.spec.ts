@@ -18,14 +18,15 @@ describe('ConcurrencyLimit', () => {
 
   beforeEach(() => {
     now = 0;
-    jest.spyOn(performance, 'now').mockImplementation(() => now);
+    // A spy would record millions of calls.
+    performance.now = () => now;
     limit = new ConcurrencyLimit(SETTINGS);
     limits = [limit];
     rejected = 0;
     queue = [];
     abandoned = 0;
   });
-  afterEach(() => jest.restoreAllMocks());
+  afterEach(() => void Reflect.deleteProperty(performance, 'now'));
 
   /**
    * Simulates a storage that completes `capacity` operations a second, each after at least `latencyMs`, while clients start

@@ -1,11 +1,11 @@
 import fs, { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { register } from 'prom-client';
 import { eventually } from '../../../../test/harness/cassandra/poll.js';
 import { openEmbeddedStore } from '../../../../test/harness/storage-module.js';
 import { rowOf } from '../../../../test/harness/stored-sessions.js';
+import { controlTimers } from '../../../../test/harness/timers.js';
 import { StorageError } from '../storage-error.js';
 import type { EmbeddedSessionStore } from './embedded-session-store.js';
 import { type Environment, openEnvironment } from './environment.js';
@@ -19,6 +19,7 @@ const MEBIBYTE = 1024 * 1024;
 describe('EmbeddedSessionStore', () => {
   let directory: string;
   let store: EmbeddedSessionStore;
+  controlTimers();
   beforeEach(async () => {
     directory = mkdtempSync(path.join(tmpdir(), 'kask-store-'));
     store = await openEmbeddedStore(directory);
@@ -90,6 +91,12 @@ describe('EmbeddedSessionStore', () => {
   });
 
   describe('the expiry index', () => {
+    /** Advances the clock, and begins a sweep. Closing the store waits for it. */
+    function sweepAfter(ms: number): void {
+      jest.spyOn(Date, 'now').mockReturnValue(Date.now() + ms);
+      jest.advanceTimersByTime(1_000);
+    }
+
     it('has one entry for each session that expires', async () => {
       for (const options of [DAY, { ttlSeconds: 100_000 }, DAY])
         await store.set(rowOf('rewritten'), VALUE, options);
@@ -105,12 +112,12 @@ describe('EmbeddedSessionStore', () => {
         await store.set(rowOf(key), VALUE, key === 'permanent' ? FOREVER : { ttlSeconds: 4 });
       }
       expect((await rows()).expiries).toBe(4);
-      await sleep(2_100);
+      sweepAfter(2_100);
       expect((await rows()).expiries).toBe(3);
       await store.set(rowOf('rewritten'), VALUE, DAY);
       await store.delete(rowOf('deleted'));
       expect((await rows()).expiries).toBe(2);
-      await sleep(3_100);
+      sweepAfter(3_100);
       expect(await rows()).toEqual({ sessions: ['permanent', 'rewritten'], expiries: 1 });
     });
 
@@ -118,6 +125,7 @@ describe('EmbeddedSessionStore', () => {
       for (const key of ['a', 'b', 'c']) await store.set(rowOf(key), VALUE, SECOND);
       await store.set(rowOf('other'), VALUE, DAY);
       expect(await metric('kask_embedded_sessions')).toBe(4);
+      sweepAfter(2_100);
       await eventually(async () => expect(await metric('kask_embedded_expired_total')).toBe(3), 10_000);
       expect(await metric('kask_embedded_sessions')).toBe(1);
       expect(await rows()).toEqual({ sessions: ['other'], expiries: 1 });
@@ -129,7 +137,7 @@ describe('EmbeddedSessionStore', () => {
       await store.delete(rowOf('key'));
       await store.set(rowOf('key'), VALUE, DAY);
       await inFile(({ expiries }) => void expiries.put(stale!, Buffer.alloc(0)));
-      await sleep(2_100);
+      sweepAfter(2_100);
       expect(await rows()).toEqual({ sessions: ['key'], expiries: 1 });
     });
   });

@@ -1,0 +1,23 @@
+/** Lets the tests of a block advance `setTimeout` and `setInterval`, which also advance by themselves. Clocks and I/O stay real. */
+export function controlTimers(): void {
+  beforeEach(() => {
+    jest.useFakeTimers({
+      advanceTimers: true,
+      doNotFake: [
+        'Date',
+        'hrtime',
+        'performance',
+        'nextTick',
+        'queueMicrotask',
+        'setImmediate',
+        'clearImmediate',
+      ],
+    });
+  });
+  afterEach(() => jest.useRealTimers());
+}
+
+/** A FileWatch reports a change at its second check. */
+export function noticeChangedFiles(): void {
+  jest.advanceTimersByTime(2_000);
+}
