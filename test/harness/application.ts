@@ -40,7 +40,7 @@ export class Application extends Service {
   /** Resolves when the application listens. The settings are those of a configuration file. */
   static async start(settings: object = {}, changes: Changes = {}): Promise<Application> {
     await Application.stopRunning();
-    register.clear();
+    resetMetrics();
     resetRootLogger();
     const kask = new Application(mkdtempSync(path.join(tmpdir(), 'kask-')), settings);
     Application.running = kask;
@@ -76,7 +76,8 @@ async function create(
   { override = (builder) => builder, imports = [], ...added }: Changes,
 ): Promise<INestApplication<Server>> {
   const { settings } = source.load();
-  const root = AppModule.register({ settings, source, log: { logger: createLogger(settings, output) } });
+  const log = { logger: createLogger(settings, output), dropped: { stdout: 0, syslog: 0 } };
+  const root = AppModule.register({ settings, source, log });
   const module = await override(
     Test.createTestingModule({ ...added, imports: [root, ...imports] }),
   ).compile();
@@ -91,6 +92,14 @@ async function create(
 async function close(app: INestApplication): Promise<void> {
   await app.get(HttpServers).drain(0);
   await app.close();
+}
+
+/** These are registered only once, when MetricsModule is imported. */
+const processMetrics = new Set(register.getMetricsAsArray());
+
+function resetMetrics(): void {
+  for (const metric of register.getMetricsAsArray())
+    if (!processMetrics.has(metric)) register.removeSingleMetric(metric.name);
 }
 
 /** nestjs-pino has this function for tests, but does not export it. */
