@@ -15,6 +15,8 @@ const esmOnly = [
   'cookie',
   '@peculiar',
   'asn1js',
+  // CommonJS, but it calls import().
+  '@opentelemetry/otlp-exporter-base',
 ];
 
 const shared = {

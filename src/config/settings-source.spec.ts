@@ -765,6 +765,7 @@ describe('the directory of the embedded store', () => {
     ['broken/data', 'cannot be written to (ENOENT)'],
     ['/proc', 'is a directory on no disk'],
     ['/proc/kask/data', 'is below a directory on no disk'],
+    ['/sys/kask', 'is below a directory on no disk'],
     ['a\0b', 'cannot be written to (ERR_INVALID_ARG_VALUE)'],
     [`${'x'.repeat(256)}`, 'cannot be written to (ENAMETOOLONG)'],
   ])('may not be %j', (path, reason) => {

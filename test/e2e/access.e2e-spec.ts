@@ -4,14 +4,13 @@ import { request as requestByTls, type RequestOptions } from 'node:https';
 import { networkInterfaces } from 'node:os';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { parse, stringify } from 'yaml';
+import { Application } from '../harness/application.js';
 import { CertificateAuthority, createCertificates, type KeyPair } from '../harness/certificates.js';
 import { KaskProcess } from '../harness/kask.js';
 import { MissingPrerequisite } from '../harness/prerequisites.js';
 import { RawConnection, requestBytes } from '../harness/raw-http.js';
-
-jest.setTimeout(60_000);
+import { controlTimers, noticeChangedFiles } from '../harness/timers.js';
 
 /** An address of this machine beside loopback. Connections to it come from a remote address. */
 const ELSEWHERE = Object.values(networkInterfaces())
@@ -151,24 +150,19 @@ const MATRIX: [deployment: keyof typeof DEPLOYMENTS, client: string, caller: Cal
   ['open', 'without a header', {}, EVERYTHING],
 ];
 
-describe('permissions', () => {
-  const services = new Map<string, KaskProcess>();
+describe.each(Object.entries(DEPLOYMENTS))('permissions with %s', (deployment, settings) => {
+  let kask: Application;
 
   beforeAll(async () => {
     if (!ELSEWHERE) throw new MissingPrerequisite('a network interface with an IPv4 address beside loopback');
-    const start = async ([deployment, settings]: [string, object]): Promise<void> => {
-      const kask = await KaskProcess.start({ storage: 'embedded', ...settings });
-      services.set(deployment, kask);
-      const writer = deployment === 'mTLS' ? { certificate: web } : { forwarded: `URI=${WEB}` };
-      for (const [, key] of [OPERATIONS.read, OPERATIONS['read another']])
-        await ask(kask.origin, 'PUT', kask.path(key), writer);
-    };
-    await Promise.all(Object.entries(DEPLOYMENTS).map(start));
+    kask = await Application.start(settings);
+    const writer = deployment === 'mTLS' ? { certificate: web } : { forwarded: `URI=${WEB}` };
+    for (const [, key] of [OPERATIONS.read, OPERATIONS['read another']])
+      await ask(kask.origin, 'PUT', kask.path(key), writer);
   });
-  afterAll(() => Promise.all([...services.values()].map((kask) => kask.stop())));
 
-  it.each(MATRIX)('with %s, of a client %s', async (deployment, _, caller, expected) => {
-    const kask = services.get(deployment)!;
+  const clients = MATRIX.filter(([each]) => each === deployment).map(([, ...client]) => client);
+  it.each(clients)('of a client %s', async (_, caller, expected) => {
     const statuses: Statuses = [];
     for (const [method, target] of Object.values(OPERATIONS)) {
       const path = target.startsWith('/') ? target : kask.path(target);
@@ -180,11 +174,10 @@ describe('permissions', () => {
 
 describe('a refused request', () => {
   const OTHER = 'spiffe://prod/other';
-  let kask: KaskProcess;
+  let kask: Application;
   beforeAll(async () => {
-    kask = await KaskProcess.start({ storage: 'embedded', authorization, log_level: 'debug' });
+    kask = await Application.start({ authorization, log_level: 'debug' });
   });
-  afterAll(() => kask.stop());
 
   it('gets a challenge for a client certificate', async () => {
     const { status, headers, body } = await ask(kask.origin, 'GET', kask.path('enwiki:MWSession:there'));
@@ -259,13 +252,15 @@ describe('a refused request', () => {
 describe('a reload of authorization', () => {
   const INVALID = 'invalid settings: authorization is unchanged';
   const revoked = { clients: { [JOB]: { may: ['read'] } } };
-  const change = (kask: KaskProcess, changed: unknown, more = {}): void => {
+  const change = (kask: Application, changed: unknown, more = {}): void => {
     const settings = parse(readFileSync(kask.configFile, 'utf8')) as object;
     writeFileSync(kask.configFile, stringify({ ...settings, authorization: changed, ...more }));
+    noticeChangedFiles();
   };
+  controlTimers();
 
   it('applies to open connections, and ignores invalid settings', async () => {
-    const kask = await KaskProcess.start({ storage: 'embedded', authorization });
+    const kask = await Application.start({ authorization });
     const connection = await RawConnection.open(kask.origin);
     const status = async (): Promise<number> => {
       const headers = { 'X-Forwarded-Client-Cert': `URI=${WEB}` };
@@ -284,52 +279,46 @@ describe('a reload of authorization', () => {
     expect(await status()).toBe(403);
 
     change(kask, authorization);
-    while ((await status()) !== 404) await sleep(100);
+    expect(await status()).toBe(404);
     connection.destroy();
-    await kask.stop();
   });
 
   it('revokes the only client, and a namespace that the same edit adds', async () => {
     const only = (client: object) => ({ clients: { [WEB]: client } });
-    const kask = await KaskProcess.start({ storage: 'embedded', authorization: only({ may: ['read'] }) });
+    const kask = await Application.start({ authorization: only({ may: ['read'] }) });
     const status = async (key: string): Promise<number> =>
       (await ask(kask.origin, 'GET', kask.path(key), { forwarded: `URI=${WEB}` })).status;
     const reload = async (changed: object, more?: object): Promise<number[]> => {
-      const earlier = kask.logs().length;
       change(kask, changed, more);
-      const isResult = ({ msg }: { msg: string }) => [INVALID, 'authorization reloaded'].includes(msg);
-      while (!kask.logs().slice(earlier).some(isResult)) await sleep(100);
       return [await status('central:a'), await status('enwiki:a')];
     };
     expect(await reload(only({ may: [] }))).toEqual([403, 403]);
     const namespaces = { central: { keys: ['central:*'] } };
     expect(await reload(only({ may: ['read'], namespaces: ['other'] }), { namespaces })).toEqual([403, 404]);
     expect(await reload({ clients: {} })).toEqual([403, 403]);
-    await kask.stop();
   });
 
   it('is repeated if another file was invalid', async () => {
     const log_key_file = path.join(certificates.directory, 'log-key');
     writeFileSync(log_key_file, 'x'.repeat(32), { mode: 0o600 });
-    const kask = await KaskProcess.start({ storage: 'embedded', authorization, log_key_file });
+    const kask = await Application.start({ authorization, log_key_file });
     writeFileSync(log_key_file, 'half');
     change(kask, revoked);
     await kask.waitForLog(({ msg }) => msg === INVALID);
     writeFileSync(log_key_file, 'y'.repeat(32));
-    await kask.waitForLog(({ msg }) => msg === 'authorization reloaded', 20_000);
+    jest.advanceTimersByTime(5_000);
+    await kask.waitForLog(({ msg }) => msg === 'authorization reloaded');
     const { status } = await ask(kask.origin, 'GET', kask.path('dewiki:x'), { forwarded: `URI=${WEB}` });
     expect(status).toBe(403);
-    await kask.stop();
   });
 });
 
 describe('the management port', () => {
-  let kask: KaskProcess;
+  let kask: Application;
   beforeAll(async () => {
     const management = { listen_address: '127.0.0.1', listen_port: 0 };
-    kask = await KaskProcess.start({ storage: 'embedded', tls, authorization, management });
+    kask = await Application.start({ tls, authorization, management });
   });
-  afterAll(() => kask?.stop());
 
   it.each(['/healthz', '/healthz/live', '/healthz/ready', '/openapi', '/metrics'])(
     'serves %s without authentication, like the session port unless it is /metrics',
@@ -356,16 +345,6 @@ describe('the management port', () => {
     expect((await connection.answer()).status).toBe(400);
     connection.destroy();
   });
-
-  it('reports that the service is not ready during a shutdown', async () => {
-    const management = { listen_address: '127.0.0.1', listen_port: 0 };
-    const leaving = await KaskProcess.start({ storage: 'embedded', management, shutdown_delay_ms: 2_000 });
-    leaving.signal('SIGTERM');
-    await leaving.waitForLog(({ msg }) => msg.startsWith('shutting down'));
-    expect((await ask(leaving.management, 'GET', '/healthz/ready')).status).toBe(503);
-    expect((await ask(leaving.management, 'GET', '/healthz/live')).status).toBe(200);
-    expect(await leaving.exited).toBe(0);
-  });
 });
 
 describe('a Unix socket', () => {
@@ -375,23 +354,23 @@ describe('a Unix socket', () => {
   it('belongs to one service, has mode 660, is replaced after a crash, and is deleted at the end', async () => {
     const first = await KaskProcess.start(settings);
     expect(statSync(listen_socket).mode & 0o777).toBe(0o660);
-    const second = KaskProcess.spawn(settings);
-    expect(await second.exited).toBe(70);
-    expect(second.stderr).toBe('kask: listen_socket: another process listens there\n');
+    await expect(Application.start(settings)).rejects.toThrow(
+      /^listen_socket: another process listens there$/,
+    );
     expect((await ask(first.origin, 'PUT', first.path('a'))).status).toBe(201);
     await first.kill();
 
-    const next = await KaskProcess.start(settings);
+    const next = await Application.start(settings);
     expect((await ask(next.origin, 'GET', next.path('a'))).status).toBe(404);
-    expect(await next.stop()).toBe(0);
+    await next.stop();
     expect(() => statSync(listen_socket)).toThrow('ENOENT');
   });
 
   it('does not replace another file', async () => {
     copyFileSync(certificates.ca, listen_socket);
-    const refused = KaskProcess.spawn(settings);
-    expect(await refused.exited).toBe(70);
-    expect(refused.stderr).toBe('kask: listen_socket: the file at this path is not a socket\n');
+    await expect(Application.start(settings)).rejects.toThrow(
+      /^listen_socket: the file at this path is not a socket$/,
+    );
     expect(readFileSync(listen_socket, 'utf8')).toContain('CERTIFICATE');
   });
 });

@@ -12,8 +12,8 @@ import express, { type NextFunction, type Request, type Response } from 'express
 import session, { type SessionData, type SessionOptions } from 'express-session';
 import { KaskClient, KaskUnavailable } from '../../clients/typescript/src/kask-client.js';
 import { KaskStore, UNSIGNED } from '../../clients/typescript/src/kask-store.js';
+import { Application } from '../harness/application.js';
 import { CookieJar } from '../harness/cookie-jar.js';
-import { KaskProcess } from '../harness/kask.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { SessionProxy } from '../harness/session-proxy.js';
 
@@ -46,25 +46,21 @@ function sessionOf(user: string, maxAgeMs?: number): SessionData {
 }
 
 describe('KaskStore', () => {
-  let kask: KaskProcess;
+  let kask: Application;
   let client: KaskClient;
   let store: ReturnType<typeof promised>;
   let sid: string;
   let key: string;
 
   beforeAll(async () => {
-    kask = await KaskProcess.start({
-      storage: 'embedded',
+    kask = await Application.start({
       default_ttl: DEFAULT_TTL,
       max_ttl: 100_000,
       namespaces: { limited: { keys: ['limited:*'], write_bytes_per_second: 1 } },
     });
     client = new KaskClient({ url: kask.url('') });
   });
-  afterAll(async () => {
-    client?.close();
-    await kask?.stop();
-  });
+  afterAll(() => client?.close());
   beforeEach(() => {
     store = promised(new KaskStore({ client, secret: SECRET }));
     // `destroy` closes the key, so each test needs its own.
@@ -265,7 +261,7 @@ describe('KaskStore', () => {
 });
 
 describe('express-session with KaskStore', () => {
-  let kask: KaskProcess;
+  let kask: Application;
   let proxy: SessionProxy;
   let client: KaskClient;
   let server: Server;
@@ -274,7 +270,7 @@ describe('express-session with KaskStore', () => {
   let beforeHandler: (request: Request) => Promise<unknown>;
 
   beforeAll(async () => {
-    kask = await KaskProcess.start({ storage: 'embedded' });
+    kask = await Application.start();
     proxy = await SessionProxy.start(kask.origin);
     client = new KaskClient({ url: proxy.origin + kask.path('') });
   });
@@ -287,7 +283,6 @@ describe('express-session with KaskStore', () => {
   afterAll(async () => {
     client?.close();
     await proxy?.stop();
-    await kask?.stop();
   });
 
   /** Lasts until `jest.restoreAllMocks()`. */
@@ -507,12 +502,12 @@ describe('express-session with KaskStore', () => {
 describe('the example of a login', () => {
   const example = path.join(REPOSITORY, 'clients/typescript/examples/login/server.js');
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-login-'));
-  let kask: KaskProcess;
+  let kask: Application;
   let application: ChildProcess;
   let origin: string;
 
-  const startKask = (port = 0): Promise<KaskProcess> =>
-    KaskProcess.start({ storage: 'embedded', embedded: { path: directory }, listen_port: port });
+  const startKask = (port = 0): Promise<Application> =>
+    Application.start({ embedded: { path: directory }, listen_port: port });
 
   beforeAll(async () => {
     kask = await startKask();

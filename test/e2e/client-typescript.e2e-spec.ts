@@ -14,11 +14,9 @@ import {
   KaskUnavailable,
 } from '../../clients/typescript/src/kask-client.js';
 import { ALL_BYTES } from '../contract/http-contract.js';
+import { Application } from '../harness/application.js';
 import { createCertificates } from '../harness/certificates.js';
 import { freePorts } from '../harness/free-ports.js';
-import { KaskProcess } from '../harness/kask.js';
-
-jest.setTimeout(60_000);
 
 const BASE = '/sessions/v1/';
 /** No message or inspected object may contain the secret part of this key. */
@@ -49,18 +47,16 @@ async function errorOf(call: Promise<unknown>): Promise<KaskError> {
 
 describe('KaskClient', () => {
   const MAX_VALUE_BYTES = 10_000;
-  let kask: KaskProcess;
+  let kask: Application;
   let client: KaskClient;
 
   beforeAll(async () => {
-    kask = await KaskProcess.start({
-      storage: 'embedded',
+    kask = await Application.start({
       default_ttl: 3_600,
       max_ttl: 7_200,
       max_value_bytes: MAX_VALUE_BYTES,
     });
   });
-  afterAll(() => kask?.stop());
   beforeEach(() => (client = clientOf(kask.origin)));
 
   it('stores, reads and deletes bytes and text', async () => {
@@ -126,14 +122,13 @@ describe('KaskClient', () => {
 it.each(['route', 'path'])(
   'reports a wrong URL as an error, not as an absent session, problem_instance: %s',
   async (instance) => {
-    const kask = await KaskProcess.start({ storage: 'embedded', problem_instance: instance });
+    const kask = await Application.start({ problem_instance: instance });
     for (const path of ['/elsewhere/', '/', `${BASE}shop/`, '/sessions/v2/']) {
       const client = clientOf(kask.origin, { url: kask.origin + path });
       for (const call of [client.get(KEY), client.set(KEY, 'value'), client.delete(KEY), client.touch(KEY)])
         expect(await errorOf(call)).toBeInstanceOf(KaskProtocolError);
     }
     expect(await clientOf(kask.origin).get(KEY)).toBeUndefined();
-    await kask.stop();
   },
 );
 
@@ -146,17 +141,19 @@ describe('KaskClient during an outage', () => {
       expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: false });
       expect(error.message).toMatch(/ECONNREFUSED/);
     }
-    const kask = await KaskProcess.start({ storage: 'embedded', listen_port: port });
+    const kask = await Application.start({ listen_port: port });
     await client.set(KEY, 'value');
     await kask.stop();
     expect(await errorOf(client.get(KEY))).toBeInstanceOf(KaskUnavailable);
   });
 
   it('reports the problem and Retry-After of the service', async () => {
-    const kask = await KaskProcess.start({ cassandra: { hosts: ['sessionstore.invalid'] } });
+    const kask = await Application.start({
+      storage: 'cassandra',
+      cassandra: { hosts: ['sessionstore.invalid'] },
+    });
     const error = await errorOf(clientOf(kask.origin, { retries: 0 }).get(KEY));
     expect(error).toMatchObject({ status: 503, problem: 'unavailable', retryAfterMs: 1_000 });
-    await kask.stop();
   });
 });
 
@@ -166,20 +163,16 @@ describe('KaskClient with TLS', () => {
   const cert = readFileSync(certificates.clientCertificate);
   const key = readFileSync(certificates.clientKey);
   const tls = { ca, cert, key };
-  let kask: KaskProcess;
+  let kask: Application;
 
   beforeAll(async () => {
     const server = { cert: certificates.serverCertificate, key: certificates.serverKey };
-    kask = await KaskProcess.start({
-      storage: 'embedded',
+    kask = await Application.start({
       tls: { ...server, client_ca: certificates.ca, client_auth: 'optional' },
       authorization: { clients: { client: { may: ['read', 'write'] } } },
     });
   });
-  afterAll(async () => {
-    await kask?.stop();
-    rmSync(certificates.directory, { recursive: true });
-  });
+  afterAll(() => rmSync(certificates.directory, { recursive: true }));
 
   it('authenticates with its certificate and does not show the private key', async () => {
     const client = clientOf(kask.origin, { tls });

@@ -1,24 +1,12 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import request from 'supertest';
-import { KaskProcess } from '../harness/kask.js';
+import { Application } from '../harness/application.js';
 import { requestCounts, untilInFlight } from '../harness/metrics.js';
 import { chunk, exchange, RawConnection, requestBytes } from '../harness/raw-http.js';
 
 const MEBIBYTE = 1_048_576;
 
-let kask: KaskProcess;
-let directory: string;
-beforeAll(async () => {
-  directory = mkdtempSync(path.join(tmpdir(), 'kask-misbehave-'));
-  kask = await KaskProcess.start({ storage: 'embedded', embedded: { path: directory } });
-});
-afterAll(async () => {
-  await kask.stop();
-  rmSync(directory, { recursive: true });
-});
+let kask: Application;
+beforeAll(async () => (kask = await Application.start()));
 
 const put = (key: string, headers: Record<string, string>): Buffer =>
   requestBytes({ method: 'PUT', target: kask.path(key), headers });
@@ -63,7 +51,7 @@ it('an invalid request is logged without its content', async () => {
 describe('many large values at once', () => {
   const LARGE = 7 * MEBIBYTE;
   const upload = (key: string, status: number) =>
-    request(kask.origin).put(kask.path(key)).send(Buffer.alloc(LARGE)).expect(status);
+    kask.http.put(kask.path(key)).send(Buffer.alloc(LARGE)).expect(status);
 
   it.each<Record<string, string>>([
     { 'Content-Length': String(8 * MEBIBYTE) },
@@ -80,14 +68,11 @@ describe('many large values at once', () => {
     // Which upload is refused depends on how much of each the service has read.
     const answer = await Promise.any(connections.map((connection) => connection.answer('PUT')));
     expect(answer).toMatchObject({ status: 503, headers: { 'retry-after': '1' } });
-    await request(kask.origin).put(kask.path('ordinary')).send('x'.repeat(60_000)).expect(201);
+    await kask.http.put(kask.path('ordinary')).send('x'.repeat(60_000)).expect(201);
 
     for (const connection of connections) connection.reset();
-    while ((await request(kask.origin).put(kask.path('large')).send(Buffer.alloc(LARGE))).status !== 201);
-    for (let i = 0; i < 5; i++)
-      await request(kask.origin)
-        .get(kask.path(`large${i}`))
-        .expect(404);
+    while ((await kask.http.put(kask.path('large')).send(Buffer.alloc(LARGE))).status !== 201);
+    for (let i = 0; i < 5; i++) await kask.http.get(kask.path(`large${i}`)).expect(404);
   });
 
   it('release their buffers when they are stored', async () => {

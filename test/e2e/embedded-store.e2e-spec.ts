@@ -1,54 +1,64 @@
-import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
-import path from 'node:path';
-import { open } from 'lmdb';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { Application } from '../harness/application.js';
 import { EmbeddedStore, get, outcome, put } from '../harness/embedded-store.js';
-import type { KaskProcess } from '../harness/kask.js';
+import { REPOSITORY } from '../harness/repository.js';
 
 const CANNOT_START = 70;
 const MISCONFIGURED = 78;
 
 describe('the embedded store', () => {
   const store = EmbeddedStore.forEachTest();
+  afterEach(() => Application.stopRunning());
 
-  describe('durability', () => {
-    it('keeps a large value with a long key after kill -9', async () => {
-      const key = '\u{1F511}'.repeat(256);
-      const value = Buffer.alloc(8 * 1024 * 1024, 'all of it ');
-      const kask = await store.start();
-      expect(await put(kask, key, value)).toBe(201);
-      await kask.kill();
-      expect((await get(await store.start(), key))?.equals(value)).toBe(true);
-    });
-
-    it('creates files that only their owner can read', async () => {
-      const data = path.join(store.directory, 'data');
-      await store.start({ embedded: { path: data } });
-      const modes = ['.', ...readdirSync(data)].map((name) => statSync(path.join(data, name)).mode & 0o777);
-      expect(modes).toEqual([0o700, 0o600, 0o600]);
-    });
+  it('keeps a large value with a long key after kill -9', async () => {
+    const key = '\u{1F511}'.repeat(256);
+    const value = Buffer.alloc(8 * 1024 * 1024, 'all of it ');
+    const kask = await store.start();
+    expect(await put(kask, key, value)).toBe(201);
+    await kask.kill();
+    expect((await get(await Application.start(store.settings), key))?.equals(value)).toBe(true);
   });
 
   describe('a second process', () => {
     it('exits with one line on standard error, and the first one continues', async () => {
-      const first = await store.start();
+      const first = await Application.start(store.settings);
       expect(await put(first, 'key', 'before')).toBe(201);
       const second = store.spawn();
       expect(await outcome(second)).toBe(CANNOT_START);
       expect(second.stderr).toMatch(
         new RegExp(
-          `^kask: the embedded store in ${store.directory} is in use by process ${first.pid}\\b.*\\n$`,
+          `^kask: the embedded store in ${store.directory} is in use by process ${process.pid}\\b.*\\n$`,
         ),
       );
       expect(second.logs().map(({ level }) => level)).toEqual(['WARNING']);
       expect(await put(first, 'key', 'after')).toBe(201);
-      await first.kill();
-      expect(String(await get(await store.start(), 'key'))).toBe('after');
+      expect(String(await get(await Application.start(store.settings), 'key'))).toBe('after');
     });
 
-    it.each([1, 2, 3])('exits if both start at the same time: attempt %i', async () => {
-      const both = [store.spawn(), store.spawn()];
-      const outcomes = await Promise.all(both.map(outcome));
-      expect(outcomes.sort()).toEqual([CANNOT_START, 'listens']);
+    it.each([1, 2, 3])('is refused if both open the file at the same time: attempt %i', async () => {
+      // Both wait for a message, so that the time that they take to start does not decide.
+      const script = `import { openEnvironment } from './dist/modules/storage/embedded/environment.js';
+        process.on('message', (directory) => {
+          try {
+            globalThis.environment = openEnvironment(directory);
+            process.send('open');
+          } catch (error) {
+            process.send(/is in use/.exec(error.message)?.[0] ?? error.message);
+          }
+        }).send('ready');`;
+      const both = [1, 2].map(() =>
+        spawn(process.execPath, ['--input-type=module', '--eval', script], {
+          cwd: REPOSITORY,
+          stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+        }),
+      );
+      const messages = () => Promise.all(both.map((child) => once(child, 'message')));
+      await messages();
+      for (const child of both) child.send(store.directory);
+      const outcomes = await messages();
+      for (const child of both) child.kill();
+      expect(outcomes.map(([message]) => message as string).sort()).toEqual(['is in use', 'open']);
     });
   });
 
@@ -68,60 +78,6 @@ describe('the embedded store', () => {
 
     it('may be 128 GiB', async () => {
       expect(await put(await store.start({}, { under: limitedTo(128) }), 'key', 'value')).toBe(201);
-    });
-  });
-
-  describe('embedded.path', () => {
-    const refused = async (kask: KaskProcess): Promise<string> => {
-      expect(await outcome(kask)).toBe(CANNOT_START);
-      expect(kask.logs().map(({ level }) => level)).toEqual(['WARNING']);
-      expect(kask.stderr).toMatch(
-        /^kask: the embedded store in .*\(embedded\.path has to name a directory .*\)\n$/,
-      );
-      return kask.stderr;
-    };
-
-    it.each(['/dev/null', '/proc/kask', '/sys/kask'])(
-      'is an invalid setting if it is %s',
-      async (unusable) => {
-        const kask = store.spawn({ embedded: { path: unusable } });
-        expect(await outcome(kask)).toBe(MISCONFIGURED);
-        expect(kask.stderr).toContain(`  embedded.path is "${unusable}", which `);
-      },
-    );
-
-    it.each([
-      ['text', Buffer.from('not a database')],
-      ['zeros', Buffer.alloc(8_192)],
-    ])('is refused if its data.mdb consists of %s', async (_, content) => {
-      const file = path.join(store.directory, 'data.mdb');
-      writeFileSync(file, content);
-      expect(await refused(store.spawn())).toContain('its data.mdb is not a file of this store');
-      expect(readFileSync(file).equals(content)).toBe(true);
-    });
-
-    it('is refused if its lock.mdb cannot be opened', async () => {
-      mkdirSync(path.join(store.directory, 'lock.mdb'));
-      expect(await refused(store.spawn())).toContain('EISDIR');
-    });
-
-    it.each(['2', '4'])('is refused if its file has the format of another version: %s', async (format) => {
-      const other = open<Buffer, Buffer>({
-        path: store.directory,
-        noSubdir: false,
-        keyEncoding: 'binary',
-        encoding: 'binary',
-      });
-      await other.put(Buffer.from('format'), Buffer.from(format));
-      await other.close();
-      expect(await refused(store.spawn())).toContain(
-        `has format ${format}, and this version of the service reads format 3`,
-      );
-    });
-
-    it('may contain a dot', async () => {
-      const kask = await store.start({ embedded: { path: path.join(store.directory, 'sessions.d') } });
-      expect(await put(kask, 'key', 'value')).toBe(201);
     });
   });
 });

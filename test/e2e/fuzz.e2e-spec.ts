@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { eventually } from '../harness/cassandra/poll.js';
 import { createCertificates } from '../harness/certificates.js';
 import { KaskProcess } from '../harness/kask.js';
-import { metric } from '../harness/metrics.js';
+import { metric, scrape } from '../harness/metrics.js';
 import { exchange, RawConnection, requestBytes } from '../harness/raw-http.js';
 
 jest.setTimeout(120_000);
@@ -115,11 +115,11 @@ describe.each([
   });
 
   it('leave the service healthy, no connection open, and no session key in its logs and metrics', async () => {
-    expect((await fetch(`${kask.management}/healthz/ready`)).status).toBe(200);
+    expect((await exchange(kask.management, { target: '/healthz/ready' })).status).toBe(200);
     expect(await metric(kask, 'kask_http_requests_in_flight')).toBe(0);
     // The request for the metric has a connection itself.
     await eventually(async () => expect(await metric(kask, 'kask_http_connections')).toBe(1), 10_000);
-    const metrics = await (await fetch(`${kask.management}/metrics`)).text();
+    const metrics = await scrape(kask);
     expect(kask.logs().filter(({ level }) => level === 'ERROR')).toEqual([]);
     expect(kask.stdout + kask.stderr + metrics).not.toContain(KEY);
     expect(kask.stderr).toBe('');

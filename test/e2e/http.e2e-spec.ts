@@ -1,4 +1,5 @@
 import { readFileSync, rmSync } from 'node:fs';
+import { Application } from '../harness/application.js';
 import { createCertificates } from '../harness/certificates.js';
 import { KaskProcess } from '../harness/kask.js';
 import { exchange, RawConnection, requestBytes } from '../harness/raw-http.js';
@@ -14,21 +15,20 @@ import {
   value,
 } from '../contract/http-contract.js';
 
-jest.setTimeout(60_000);
-
+// The only pass of the contract against the build, which is ESM, while Jest runs the sources as CommonJS.
 describeHttpContract((settings) => KaskProcess.start(settings));
 
 it('listens on 127.0.0.1 only with listen_address: localhost', async () => {
-  const local = await KaskProcess.start({ storage: 'embedded', listen_address: 'localhost' });
+  const local = await Application.start({ listen_address: 'localhost' });
   expect(local.origin).toMatch(/^http:\/\/127\.0\.0\.1:/);
   expect((await exchange(local.origin, { target: '/healthz' })).status).toBe(200);
   const other = RawConnection.open(local.origin.replace('127.0.0.1', '[::1]'));
   await expect(other).rejects.toThrow(/ECONNREFUSED|EADDRNOTAVAIL|EAFNOSUPPORT/);
-  await local.stop();
 });
 
 describe('with the docs page', () => {
   let kask: KaskProcess;
+  // Only the build has the files of the page.
   beforeAll(async () => (kask = await KaskProcess.start({ storage: 'embedded', docs_page: true })));
   afterAll(() => kask?.stop());
 
@@ -51,16 +51,13 @@ describe('with the docs page', () => {
 describe('with TLS', () => {
   const certificates = createCertificates({ addresses: ['127.0.0.1'] });
   const ca = readFileSync(certificates.ca);
-  let secure: KaskProcess;
+  let secure: Application;
 
   beforeAll(async () => {
     const tls = { cert: certificates.serverCertificate, key: certificates.serverKey };
-    secure = await KaskProcess.start({ storage: 'embedded', tls });
+    secure = await Application.start({ tls });
   });
-  afterAll(async () => {
-    await secure?.stop();
-    rmSync(certificates.directory, { recursive: true });
-  });
+  afterAll(() => rmSync(certificates.directory, { recursive: true }));
 
   it('serves sessions', async () => {
     const target = `${BASE}key`;

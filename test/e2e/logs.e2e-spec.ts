@@ -2,13 +2,14 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { Application } from '../harness/application.js';
+import { eventually } from '../harness/cassandra/poll.js';
 import { KaskProcess, type LogLine } from '../harness/kask.js';
+import { metric } from '../harness/metrics.js';
 import { exchange, RawConnection } from '../harness/raw-http.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { KeyFileWriter } from '../harness/key-file-writer.js';
-
-jest.setTimeout(60_000);
+import { controlTimers, noticeChangedFiles } from '../harness/timers.js';
 
 /** Part of every key and value in these tests. No encoding changes it. */
 const MARK = 'MARKEDSESSIONKEY';
@@ -19,11 +20,8 @@ let directory: string;
 beforeAll(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-logs-'))));
 afterAll(() => rmSync(directory, { recursive: true }));
 
-const start = (log_level: string, settings: object = {}): Promise<KaskProcess> =>
-  KaskProcess.start({ storage: 'embedded', embedded: { path: directory }, log_level, ...settings });
-
 /** Sends a request and returns its only log line, which follows the response. */
-async function logged(kask: KaskProcess, method: string, key: string, headers = {}): Promise<LogLine> {
+async function logged(kask: Application, method: string, key: string, headers = {}): Promise<LogLine> {
   const id = `${Math.random()}`;
   const body = method === 'PUT' ? VALUE : undefined;
   const request = {
@@ -39,11 +37,14 @@ async function logged(kask: KaskProcess, method: string, key: string, headers = 
 }
 
 describe('at level info', () => {
-  let kask: KaskProcess;
-  beforeAll(async () => (kask = await start('info', { service_name: 'sessions', max_value_bytes: 18 })));
-  afterAll(() => kask.stop());
+  let kask: Application;
+  beforeAll(
+    async () =>
+      (kask = await Application.start({ log_level: 'info', service_name: 'sessions', max_value_bytes: 18 })),
+  );
 
-  it('each line is a JSON object with the fields that collectors expect', () => {
+  it('each line is a JSON object with the fields that collectors expect', async () => {
+    await logged(kask, 'GET', '%');
     expect(kask.logs()).not.toHaveLength(0);
     for (const line of kask.logs()) {
       expect(line).toMatchObject({ appname: 'sessions', level: expect.stringMatching(/^(INFO|WARNING)$/) });
@@ -108,6 +109,7 @@ describe('at level info', () => {
 });
 
 describe('log_key_file', () => {
+  controlTimers();
   const hashKey = (settings: object) => {
     const config = path.join(directory, 'hash-key.yaml');
     writeFileSync(config, JSON.stringify(settings));
@@ -117,7 +119,7 @@ describe('log_key_file', () => {
   it('names each session by a keyed hash, and is reloaded', async () => {
     const log_key_file = path.join(directory, 'log-key');
     writeFileSync(log_key_file, 'x'.repeat(40), { mode: 0o600 });
-    const kask = await start('info', { log_key_file });
+    const kask = await Application.start({ log_level: 'info', log_key_file });
     const sessionOf = async (key: string): Promise<string> =>
       (await logged(kask, 'PATCH', key, { 'Kask-TTL': 'none' })).session as string;
     const session = await sessionOf(`wiki:${MARK}`);
@@ -127,14 +129,15 @@ describe('log_key_file', () => {
     expect(await logged(kask, 'GET', '%')).not.toHaveProperty('session');
 
     writeFileSync(log_key_file, 'y'.repeat(40));
+    noticeChangedFiles();
     await kask.waitForLog(({ msg }) => msg === 'log key reloaded');
     const reloaded = await sessionOf(`wiki:${MARK}`);
     expect(reloaded.slice(0, 4)).not.toBe(session.slice(0, 4));
     writeFileSync(log_key_file, 'too short');
+    noticeChangedFiles();
     await kask.waitForLog(({ msg }) => msg === 'log key not reloaded: the previous one stays in use');
     expect(await sessionOf(`wiki:${MARK}`)).toBe(reloaded);
     expect(kask.stdout).not.toContain(MARK);
-    await kask.stop();
   });
 
   it('is required by --hash-key', () => {
@@ -144,15 +147,18 @@ describe('log_key_file', () => {
 });
 
 it('logs an error if the storage is unavailable', async () => {
-  const kask = await KaskProcess.start({ cassandra: { hosts: ['127.255.255.1'], local_dc: 'eqiad' } });
+  const kask = await Application.start({
+    storage: 'cassandra',
+    cassandra: { hosts: ['127.255.255.1'], local_dc: 'eqiad' },
+  });
   expect(await logged(kask, 'GET', 'key')).toMatchObject({
     level: 'ERROR',
     msg: 'session request',
     status: 503,
   });
-  expect(await kask.stop()).toBe(0);
 });
 
+// A process, because a library could also write to its standard output or error.
 describe('at level debug', () => {
   function writeSecrets(): Record<string, unknown> {
     const key_file = path.join(directory, 'encryption-keys');
@@ -167,12 +173,20 @@ describe('at level debug', () => {
     ['encryption and a log key', writeSecrets],
     ['an unavailable Cassandra', () => ({ storage: 'cassandra', cassandra: { hosts: ['127.255.255.1'] } })],
   ])('no output contains a session key or value, with %s', async (_, settings) => {
-    const kask = await start('debug', { ...settings(), max_value_bytes: 1_000, default_ttl: 1 });
+    const all = {
+      storage: 'embedded',
+      log_level: 'debug',
+      max_value_bytes: 1_000,
+      default_ttl: 1,
+      ...settings(),
+    };
+    const kask = await KaskProcess.start(all);
     const responses = await everyResponse(kask);
     for (const target of ['/metrics', '/healthz/ready', '/healthz'])
       responses.push(String((await exchange(kask.origin, { target })).body));
     // Until the key is expired and deleted.
-    await sleep(2_500);
+    if (all.storage === 'embedded')
+      await eventually(async () => expect(await metric(kask, 'kask_embedded_sessions')).toBe(0), 20_000);
     await kask.stop();
     expect(kask.logs().filter(({ msg }) => msg === 'session request').length).toBeGreaterThan(10);
     for (const output of [kask.stdout, kask.stderr, ...responses]) {

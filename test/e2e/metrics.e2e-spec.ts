@@ -2,14 +2,12 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { METHODS } from 'node:http';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { Application } from '../harness/application.js';
 import { createCertificates } from '../harness/certificates.js';
 import { METRICS_DOCUMENT, type Metric, section } from '../harness/documented-metrics.js';
-import { KaskProcess } from '../harness/kask.js';
 import { tally } from '../harness/metrics.js';
 import { exchange, LAST_CHUNK, type RawRequest } from '../harness/raw-http.js';
 import { KeyFileWriter } from '../harness/key-file-writer.js';
-
-jest.setTimeout(120_000);
 
 const BASE = '/sessions/v1/';
 /** Existing dashboards expect these. */
@@ -26,35 +24,27 @@ const directory = mkdtempSync(path.join(tmpdir(), 'kask-metrics-'));
 const certificates = createCertificates({ addresses: ['127.0.0.1'] });
 const ca = readFileSync(certificates.ca);
 
-let kask: KaskProcess;
-/** Its Cassandra node refuses connections. */
-let disconnected: KaskProcess;
-/** With all settings that add metrics. */
-let complete: KaskProcess;
+const key_file = path.join(directory, 'keys');
+new KeyFileWriter().write(key_file, ['value a', 'row a']);
 
-beforeAll(async () => {
-  const key_file = path.join(directory, 'keys');
-  new KeyFileWriter().write(key_file, ['value a', 'row a']);
-  [kask, disconnected, complete] = await Promise.all([
-    KaskProcess.start({ storage: 'embedded', max_value_bytes: 1_000 }),
-    KaskProcess.start({
-      cassandra: { hosts: ['127.0.0.1'], port: 1, local_dc: 'dc1', connect_timeout_ms: 500 },
-    }),
-    KaskProcess.start({
-      storage: 'embedded',
-      encryption: { key_file },
-      namespaces: { locks: { keys: ['*:lock'], write_bytes_per_second: 1_000 } },
-      tls: { cert: certificates.serverCertificate, key: certificates.serverKey },
-    }),
-  ]);
-  await exchange(complete.origin, { target: `${BASE}absent` }, ca);
-});
-afterAll(async () => {
-  await Promise.all([kask, disconnected, complete].map((each) => each?.stop()));
+const EMBEDDED = { max_value_bytes: 1_000 };
+/** Its Cassandra node refuses connections. */
+const DISCONNECTED = {
+  storage: 'cassandra',
+  cassandra: { hosts: ['127.0.0.1'], port: 1, local_dc: 'dc1', connect_timeout_ms: 500 },
+};
+/** With all settings that add metrics. */
+const COMPLETE = {
+  encryption: { key_file },
+  namespaces: { locks: { keys: ['*:lock'], write_bytes_per_second: 1_000 } },
+  tls: { cert: certificates.serverCertificate, key: certificates.serverKey },
+};
+
+afterAll(() => {
   for (const each of [directory, certificates.directory]) rmSync(each, { recursive: true });
 });
 
-async function scrape(service: KaskProcess): Promise<string> {
+async function scrape(service: Application): Promise<string> {
   return (await exchange(service.origin, { target: '/metrics' }, ca)).body.toString();
 }
 
@@ -119,8 +109,16 @@ const NOT_COUNTED: RawRequest[] = [
   { target: `${BASE}key`, headers: { 'X-Overflow': 'x'.repeat(17_000) } },
 ];
 
+/** Returns the metrics of a service that has answered requests of all kinds. */
+async function scrapeAfterRequests(settings: object): Promise<string> {
+  const kask = await Application.start(settings);
+  for (const request of COUNTED) await exchange(kask.origin, request, ca);
+  return scrape(kask);
+}
+
 describe('requests', () => {
   it('under base_uri are counted with the status that the client saw, and so are their storage operations', async () => {
+    const kask = await Application.start(EMBEDDED);
     // Samples of 0 let `rate` see the first failure.
     const failures = samplesIn(await scrape(kask), /^http_requests_total$/);
     expect(failures).toHaveLength(15);
@@ -151,6 +149,7 @@ describe('requests', () => {
   });
 
   it('are counted as failures if the storage is away', async () => {
+    const disconnected = await Application.start(DISCONNECTED);
     const methods = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'];
     for (const method of methods) {
       const body = method === 'PATCH' ? undefined : 'x';
@@ -170,7 +169,7 @@ describe('requests', () => {
 });
 
 it('histograms have the buckets that dashboards expect, and the document names them', async () => {
-  const text = await scrape(kask);
+  const text = await scrapeAfterRequests(EMBEDDED);
   for (const metric of ['http_request_duration_seconds', 'kask_storage_operation_duration_seconds']) {
     const bounds = samplesIn(text, new RegExp(`^${metric}_bucket$`)).map(({ labels }) => labels.le);
     expect(bounds.slice(0, BUCKETS.length)).toEqual(BUCKETS);
@@ -185,6 +184,7 @@ it('histograms have the buckets that dashboards expect, and the document names t
 
 describe('labels', () => {
   it('of kask_build_info equal the response of /healthz', async () => {
+    const kask = await Application.start(EMBEDDED);
     const health = JSON.parse(String((await exchange(kask.origin, { target: '/healthz' })).body)) as object;
     const [info] = samplesIn(await scrape(kask), /^kask_build_info$/);
     expect(Object.keys(info!.labels).sort()).toEqual(['build_date', 'build_host', 'go_version', 'version']);
@@ -193,6 +193,7 @@ describe('labels', () => {
   });
 
   it('contain no key, and have a bounded number of values', async () => {
+    const kask = await Application.start(EMBEDDED);
     const methods = [...METHODS.filter((method) => method !== 'CONNECT'), MARK, 'get'];
     const attack = async (round: string): Promise<Sample[]> => {
       for (const method of methods) {
@@ -216,15 +217,15 @@ describe('docs/run/metrics.md', () => {
   const ALWAYS = section('Always');
 
   it.each([
-    [['`storage: embedded`'], () => kask],
-    [['`storage: cassandra`'], () => disconnected],
+    [['`storage: embedded`'], EMBEDDED],
+    [['`storage: cassandra`'], DISCONNECTED],
     [
       ['`storage: embedded`', '`tls.cert`', '`encryption.key_file`', '`namespaces.*.write_bytes_per_second`'],
-      () => complete,
+      COMPLETE,
     ],
-  ])('lists exactly the metrics of a service with %s', async (settings, service) => {
-    const documented = [...ALWAYS, ...settings.flatMap((setting) => section(`With ${setting}`))];
-    const text = await scrape(service());
+  ])('lists exactly the metrics of a service with %s', async (sections, settings) => {
+    const documented = [...ALWAYS, ...sections.flatMap((setting) => section(`With ${setting}`))];
+    const text = await scrapeAfterRequests(settings);
     const exposed = [...text.matchAll(/^# TYPE ((?:http|kask)_\S+) (\S+)$/gm)].map(
       ([, name = '', type = '']) => {
         const [sample] = samplesIn(text, new RegExp(`^${name}(_count)?$`));
@@ -238,8 +239,8 @@ describe('docs/run/metrics.md', () => {
 
   it('lists every value of a label', async () => {
     for (const { name, labels } of [
-      ...samplesIn(await scrape(kask)),
-      ...samplesIn(await scrape(disconnected)),
+      ...samplesIn(await scrapeAfterRequests(EMBEDDED)),
+      ...samplesIn(await scrapeAfterRequests(DISCONNECTED)),
     ]) {
       const metric = ALWAYS.find((each) => each.name === name.replace(/_(bucket|sum|count)$/, ''));
       for (const [label, value] of Object.entries(labels)) {
@@ -252,7 +253,7 @@ describe('docs/run/metrics.md', () => {
   });
 
   it('names the prefixes of the process metrics', async () => {
-    const others = samplesIn(await scrape(kask), /^(?!http_|kask_)/);
+    const others = samplesIn(await scrape(await Application.start()), /^(?!http_|kask_)/);
     expect(others.length).toBeGreaterThan(20);
     for (const prefix of new Set(others.map(({ name }) => name.replace(/_.*/, '_'))))
       expect(METRICS_DOCUMENT).toContain(`\`${prefix}\``);

@@ -1,6 +1,8 @@
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Application } from '../harness/application.js';
 import { EmbeddedStore, get, put } from '../harness/embedded-store.js';
 import { freePorts } from '../harness/free-ports.js';
 import { REPOSITORY } from '../harness/repository.js';
@@ -11,6 +13,8 @@ const NAMESPACES = { echo: { base_uri: '/echoseen/v1/', table: 'echo' }, locks: 
 
 describe('kask namespace', () => {
   const store = EmbeddedStore.forEachTest();
+  const start = (more = {}) => Application.start({ ...store.settings, namespaces: NAMESPACES, ...more });
+  afterEach(() => Application.stopRunning());
 
   async function run(...args: string[]): Promise<{ status: number | null; output: string }> {
     const command = store.spawn({ namespaces: NAMESPACES }, { args: ['namespace', ...args] });
@@ -19,7 +23,7 @@ describe('kask namespace', () => {
 
   /** Stores 300 sessions of `echo` and one of `other`, and stops the service. */
   async function storeSessions(): Promise<void> {
-    const kask = await store.start({ namespaces: NAMESPACES });
+    const kask = await start();
     const echo = Array.from({ length: 300 }, (_, i) =>
       fetch(`${kask.origin}/echoseen/v1/${i}`, { method: 'PUT', body: 'seen' }),
     );
@@ -30,7 +34,7 @@ describe('kask namespace', () => {
 
   /** Starts the service, and returns the statuses of a session of `echo` and one of `other`. */
   async function statuses(): Promise<number[]> {
-    const kask = await store.start({ namespaces: NAMESPACES });
+    const kask = await start();
     const urls = [`${kask.origin}/echoseen/v1/1`, kask.url('1')];
     const answers = await Promise.all(urls.map((url) => fetch(url)));
     await kask.stop();
@@ -60,7 +64,7 @@ describe('kask namespace', () => {
   });
 
   it('reports in one line that it changes nothing while the service is running', async () => {
-    const kask = await store.start({ namespaces: NAMESPACES });
+    const kask = await start();
     await put(kask, '1', 'a session');
     const { status, output } = await run('empty', 'locks', 'other', '--yes');
     expect(status).toBe(69);
@@ -74,8 +78,7 @@ describe('kask namespace', () => {
   ])('asks on a terminal, and accepts the answer %s', async (answer, status, found) => {
     await storeSessions();
     const file = path.join(store.directory, 'config.yaml');
-    const embedded = { path: store.directory };
-    writeFileSync(file, JSON.stringify({ storage: 'embedded', embedded, namespaces: NAMESPACES }));
+    writeFileSync(file, JSON.stringify({ ...store.settings, namespaces: NAMESPACES }));
     const command = `${MAIN} namespace empty echo --config ${file}`;
     const options = { input: `${answer}\n`, encoding: 'utf8' } as const;
     const shown = spawnSync('script', ['--quiet', '--return', '--command', command, '/dev/null'], options);
@@ -95,9 +98,9 @@ describe('kask namespace', () => {
   it('lists each namespace with the requests per second of the running service', async () => {
     const [listen_port] = await freePorts(1);
     const management = { listen_address: '127.0.0.1', listen_port };
-    const kask = await store.start({ namespaces: NAMESPACES, management });
+    const kask = await start({ management });
     const command = store.spawn({ namespaces: NAMESPACES, management }, { args: ['namespace', 'list'] });
-    while (command.isRunning) await get(kask, 'absent');
+    while (command.isRunning) await Promise.all([get(kask, 'absent'), sleep(50)]);
     expect([await command.exited, command.stderr]).toEqual([0, '']);
     const lines = command.stdout.split('\n').map((line) => line.split(/ {2,}/));
     const [rate] = lines[3]!.splice(-1);

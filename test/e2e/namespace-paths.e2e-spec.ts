@@ -1,7 +1,5 @@
-import { KaskProcess } from '../harness/kask.js';
+import { Application } from '../harness/application.js';
 import { OtlpReceiver } from '../harness/otlp-receiver.js';
-
-jest.setTimeout(60_000);
 
 const SESSIONS = '/sessions/v1/';
 const ANONYMOUS = '/anonymous/v1/';
@@ -25,12 +23,11 @@ const CLIENTS = {
 };
 
 let collector: OtlpReceiver;
-let kask: KaskProcess;
+let kask: Application;
 
 beforeAll(async () => {
   collector = await OtlpReceiver.start();
-  kask = await KaskProcess.start({
-    storage: 'embedded',
+  kask = await Application.start({
     max_value_bytes: 100,
     namespaces: NAMESPACES,
     authorization: { clients: CLIENTS },

@@ -2,11 +2,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { LogKey } from '../../src/logging/session-hash.js';
+import { Application } from '../harness/application.js';
 import { KaskProcess } from '../harness/kask.js';
+import { scrape } from '../harness/metrics.js';
 import { exchange, RawConnection, requestBytes } from '../harness/raw-http.js';
 import { KeyFileWriter } from '../harness/key-file-writer.js';
-
-jest.setTimeout(60_000);
 
 const NAMESPACES = {
   sessions: { keys: ['*:MWSession:*'] },
@@ -14,33 +14,20 @@ const NAMESPACES = {
   unused: { keys: ['*:MWSession:never'] },
 };
 const ALICE = 'enwiki:MWSession:alice';
+const management = { listen_address: '127.0.0.1', listen_port: 0 };
 
-let directory: string;
-let kask: KaskProcess;
+const directory = mkdtempSync(path.join(tmpdir(), 'kask-namespaces-'));
+afterAll(() => rmSync(directory, { recursive: true }));
 
-beforeAll(async () => {
-  directory = mkdtempSync(path.join(tmpdir(), 'kask-namespaces-'));
-  const key_file = path.join(directory, 'sealing-keys');
-  new KeyFileWriter().write(key_file, ['value a', 'row a']);
-  kask = await KaskProcess.start({ storage: 'embedded', namespaces: NAMESPACES, encryption: { key_file } });
-});
-afterAll(async () => {
-  await kask?.stop();
-  rmSync(directory, { recursive: true });
-});
-
-async function send(service: KaskProcess, method: string, key: string, body?: string): Promise<number> {
+async function send(service: Application, method: string, key: string, body?: string): Promise<number> {
   const answer = await fetch(service.url(key), { method, body });
   await answer.arrayBuffer();
   return answer.status;
 }
 
-const metricsOf = async (service: KaskProcess): Promise<string> =>
-  (await fetch(`${service.origin}/metrics`)).text();
-
 /** The samples of namespaces that are not zero, in a short form. */
-async function counted(service: KaskProcess): Promise<Record<string, number>> {
-  const samples = (await metricsOf(service)).matchAll(/^kask_namespace_(.*) ([1-9]\S*)$/gm);
+async function counted(service: Application): Promise<Record<string, number>> {
+  const samples = (await scrape(service)).matchAll(/^kask_namespace_(.*) ([1-9]\S*)$/gm);
   return Object.fromEntries(
     [...samples]
       .map(([, name = '', count]) => [name.replaceAll(/\w+="(\w+)"/g, '$1'), Number(count)] as const)
@@ -50,6 +37,9 @@ async function counted(service: KaskProcess): Promise<Record<string, number>> {
 
 describe('metrics of namespaces', () => {
   it('count operations, bytes as clients see them, and writes that change nothing', async () => {
+    const key_file = path.join(directory, 'keys');
+    new KeyFileWriter().write(key_file, ['value a', 'row a']);
+    const kask = await Application.start({ namespaces: NAMESPACES, encryption: { key_file } });
     for (const body of ['x'.repeat(300), 'x'.repeat(300), 'y'.repeat(500)])
       await send(kask, 'POST', ALICE, body);
     await send(kask, 'GET', ALICE);
@@ -78,7 +68,7 @@ describe('metrics of namespaces', () => {
   });
 
   it('have all samples from the start', async () => {
-    const text = await metricsOf(kask);
+    const text = await scrape(await Application.start({ namespaces: NAMESPACES }));
     const results = {
       get: ['ok', 'miss', 'error'],
       set: ['ok', 'error', 'over_budget'],
@@ -93,7 +83,7 @@ describe('metrics of namespaces', () => {
 
   it('count errors of the storage', async () => {
     const cassandra = { hosts: ['127.0.0.1'], port: 1, local_dc: 'dc1', connect_timeout_ms: 500 };
-    const unavailable = await KaskProcess.start({ cassandra });
+    const unavailable = await Application.start({ storage: 'cassandra', cassandra });
     for (const method of ['POST', 'GET', 'DELETE'])
       await send(unavailable, method, ALICE, method === 'POST' ? 'x' : undefined);
     expect(await counted(unavailable)).toEqual({
@@ -101,22 +91,20 @@ describe('metrics of namespaces', () => {
       'operations_total{other,set,error}': 1,
       'operations_total{other,delete,error}': 1,
     });
-    await unavailable.stop();
   });
 });
 
 describe('a write budget', () => {
   const BIG = 'x'.repeat(100_000);
   const CHUNKED = { 'Transfer-Encoding': 'chunked' };
-  let budgeted: KaskProcess;
+  let budgeted: Application;
 
   beforeAll(async () => {
     const locks = { keys: ['*:lock'], write_bytes_per_second: 1 };
     const seen = { keys: ['*:seen:*'], write_bytes_per_second: 25_000 };
-    budgeted = await KaskProcess.start({ storage: 'embedded', namespaces: { locks, seen } });
+    budgeted = await Application.start({ namespaces: { locks, seen } });
     await send(budgeted, 'POST', `${ALICE}:lock`, BIG);
   });
-  afterAll(() => budgeted.stop());
 
   it('refuses writes with 429, the namespace and Retry-After', async () => {
     const answer = await fetch(budgeted.url('bob:lock'), { method: 'PUT', body: 'x' });
@@ -127,7 +115,7 @@ describe('a write budget', () => {
       detail: 'The write budget of the namespace locks is used up',
       instance: '/sessions/v1/:key',
     });
-    const metrics = await metricsOf(budgeted);
+    const metrics = await scrape(budgeted);
     expect(metrics).toMatch(/http_requests_total\{code="429",method="PUT"\} [1-9]/);
     expect(metrics).toMatch(/\{namespace="locks",operation="set",result="over_budget"\} [1-9]/);
     expect(metrics).toContain('kask_storage_operations_total{operation="set",result="ok"} 1\n');
@@ -185,14 +173,12 @@ describe('a write budget', () => {
 describe('the most written sessions', () => {
   const SECRET = 'a secret of more than thirty-two bytes';
   const nameOf = (key: string) => new LogKey(Buffer.from(SECRET)).hash(key);
-  const management = { listen_address: '127.0.0.1', listen_port: 0 };
-  let managed: KaskProcess;
+  let managed: Application;
 
   beforeAll(async () => {
     const log_key_file = path.join(directory, 'log-key');
     writeFileSync(log_key_file, SECRET, { mode: 0o600 });
-    managed = await KaskProcess.start({
-      storage: 'embedded',
+    managed = await Application.start({
       namespaces: NAMESPACES,
       management,
       log_key_file,
@@ -200,7 +186,6 @@ describe('the most written sessions', () => {
     for (const key of [ALICE, 'bobs own', ALICE, 'carols own', ALICE, 'bobs own'])
       await send(managed, 'POST', key, 'abc');
   });
-  afterAll(() => managed.stop());
 
   it('are listed with the same hashes as in the log', async () => {
     const answer = await fetch(`${managed.management}/top`);
@@ -216,14 +201,7 @@ describe('the most written sessions', () => {
     });
   });
 
-  it('are only available on the management port', async () => {
-    expect((await exchange(managed.origin, { target: '/top' })).status).toBe(404);
-    expect((await exchange(kask.origin, { target: '/top' })).status).toBe(404);
-    const root = await KaskProcess.start({ storage: 'embedded', management, base_uri: '/' });
-    await fetch(`${root.origin}/top`, { method: 'PUT', body: 'a session' });
-    expect(await (await fetch(`${root.origin}/top`)).text()).toBe('a session');
-    await root.stop();
-  });
+  it('are not available on the session port', () => managed.http.get('/top').expect(404));
 
   it('are printed by kask top', async () => {
     const listen_port = Number(new URL(managed.management).port);
@@ -271,4 +249,17 @@ describe('the most written sessions', () => {
     await shown.exited;
     return shown;
   }
+});
+
+describe('/top on the session port', () => {
+  it('is absent without a management port', async () => {
+    const kask = await Application.start();
+    await kask.http.get('/top').expect(404);
+  });
+
+  it('is a session with the base URI /', async () => {
+    const kask = await Application.start({ management, base_uri: '/' });
+    await kask.http.put('/top').send('a session').expect(201);
+    await kask.http.get('/top').expect(200, Buffer.from('a session'));
+  });
 });

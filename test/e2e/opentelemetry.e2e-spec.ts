@@ -1,12 +1,12 @@
-import { writeFileSync } from 'node:fs';
-import path from 'node:path';
-import { EmbeddedStore, get } from '../harness/embedded-store.js';
-import type { KaskProcess } from '../harness/kask.js';
+import { Server } from 'node:http';
+import { trace } from '@opentelemetry/api';
+import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
+import { Application } from '../harness/application.js';
 import { OtlpReceiver } from '../harness/otlp-receiver.js';
-import { REPOSITORY } from '../harness/repository.js';
 
 const MARK = 'MARKEDSESSIONKEY';
-const store = EmbeddedStore.forEachTest();
+
+afterEach(() => jest.restoreAllMocks());
 
 describe('the variables of OpenTelemetry', () => {
   let receiver: OtlpReceiver;
@@ -15,9 +15,10 @@ describe('the variables of OpenTelemetry', () => {
 
   /** Reads a session three times. The shutdown exports the spans. */
   async function readWith(settings: Record<string, unknown>, env: Record<string, string>): Promise<void> {
-    const kask = await store.start(settings, { env });
-    for (let i = 0; i < 3; i++) await get(kask, MARK);
-    expect(await kask.stop()).toBe(0);
+    jest.replaceProperty(process, 'env', { ...process.env, ...env });
+    const kask = await Application.start(settings);
+    for (let i = 0; i < 3; i++) await kask.http.get(kask.path(MARK)).expect(404);
+    await kask.stop();
   }
 
   it('turn tracing on and configure it, and no session key is exported', async () => {
@@ -54,31 +55,28 @@ describe('the variables of OpenTelemetry', () => {
 });
 
 describe('automatic instrumentation', () => {
-  const warnings = (kask: KaskProcess) =>
+  const warnings = (kask: Application) =>
     kask
       .logs()
       .filter(({ level, msg }) => level === 'WARNING' && msg.startsWith('automatic instrumentation'));
 
+  afterEach(() => {
+    trace.disable();
+    Reflect.deleteProperty(Server.prototype, 'emit');
+  });
+
   it.each([
-    [
-      'registers a tracer provider',
-      `const { BasicTracerProvider } = require('@opentelemetry/sdk-trace-base');
-       require('@opentelemetry/api').trace.setGlobalTracerProvider(new BasicTracerProvider());`,
-    ],
+    ['registers a tracer provider', () => trace.setGlobalTracerProvider(new BasicTracerProvider())],
     [
       'wraps the HTTP server',
-      `const { prototype } = require('node:http').Server;
-       const { emit } = prototype;
-       prototype.emit = function (...args) { return emit.apply(this, args); };`,
+      () => Reflect.set(Server.prototype, 'emit', Reflect.get(Server.prototype, 'emit')),
     ],
-  ])('that %s causes a warning, although tracing is off', async (_, script) => {
-    const agent = path.join(store.directory, 'agent.cjs');
-    writeFileSync(agent, script);
-    const env = { NODE_OPTIONS: `--require ${agent}`, NODE_PATH: path.join(REPOSITORY, 'node_modules') };
-    expect(warnings(await store.start({}, { env }))).toHaveLength(1);
+  ])('that %s causes a warning, although tracing is off', async (_, instrument) => {
+    instrument();
+    expect(warnings(await Application.start())).toHaveLength(1);
   });
 
   it('is not confused with the tracing of Kask', async () => {
-    expect(warnings(await store.start({ tracing: { endpoint: 'http://127.0.0.1:1' } }))).toEqual([]);
+    expect(warnings(await Application.start({ tracing: { endpoint: 'http://127.0.0.1:1' } }))).toEqual([]);
   });
 });

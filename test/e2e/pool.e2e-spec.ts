@@ -3,15 +3,14 @@ import { appendFileSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSy
 import http from 'node:http';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import request from 'supertest';
-import { KaskProcess } from '../harness/kask.js';
+import { Application } from '../harness/application.js';
 import { metric, untilInFlight } from '../harness/metrics.js';
 import { RawConnection, requestBytes } from '../harness/raw-http.js';
 import { REPOSITORY } from '../harness/repository.js';
 
 describe('pool and depool', () => {
   let directory: string;
-  let kask: KaskProcess;
+  let kask: Application;
   beforeEach(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-pool-'))));
   afterEach(async () => {
     await kask.stop();
@@ -19,8 +18,7 @@ describe('pool and depool', () => {
   });
 
   const start = async (depool_file: string | undefined = path.join(directory, 'depooled')): Promise<void> => {
-    const embedded = { path: path.join(directory, 'data') };
-    kask = await KaskProcess.start({ storage: 'embedded', embedded, depool_file });
+    kask = await Application.start({ depool_file });
   };
   const run = (command: string) =>
     spawnSync(path.join(REPOSITORY, 'dist/main.js'), [command, '--config', kask.configFile], {
@@ -35,28 +33,28 @@ describe('pool and depool', () => {
     await kask.waitForLog(({ msg }) => msg === 'depooled: not ready, still serving');
   };
   const expectDepooled = async (): Promise<void> => {
-    const { body } = await request(kask.origin).get('/healthz/ready').expect(503);
+    const { body } = await kask.http.get('/healthz/ready').expect(503);
     expect(body.error).toEqual({ service: { status: 'down', reason: 'depooled' } });
     expect(await metric(kask, 'kask_pooled')).toBe(0);
   };
 
   it('change readiness, while requests are served', async () => {
     await start();
-    await request(kask.origin).get('/healthz/ready').expect(200);
+    await kask.http.get('/healthz/ready').expect(200);
     expect(await metric(kask, 'kask_pooled')).toBe(1);
 
     await depool();
     await expectDepooled();
-    await request(kask.origin).get('/healthz/live').expect(200);
-    await request(kask.origin).put(kask.path('key')).send('value').expect(201).expect('connection', 'close');
+    await kask.http.get('/healthz/live').expect(200);
+    await kask.http.put(kask.path('key')).send('value').expect(201).expect('connection', 'close');
     expect(run('depool').status).toBe(0);
 
     expect(run('pool')).toMatchObject({ status: 0, stdout: expect.stringContaining('removed '), stderr: '' });
     await kask.waitForLog(({ msg }) => msg === 'pooled again');
-    await request(kask.origin).get('/healthz/ready').expect(200);
+    await kask.http.get('/healthz/ready').expect(200);
     expect(run('pool').status).toBe(0);
     const agent = new http.Agent({ keepAlive: true });
-    const read = request(kask.origin).get(kask.path('key')).agent(agent);
+    const read = kask.http.get(kask.path('key')).agent(agent);
     await read.expect(200).expect('connection', 'keep-alive');
     agent.destroy();
   });
@@ -64,7 +62,6 @@ describe('pool and depool', () => {
   it('stay in effect after a restart', async () => {
     await start();
     await depool();
-    await kask.stop();
     await start();
     await expectDepooled();
   });

@@ -47,16 +47,18 @@ async function untilRefused(): Promise<void> {
 }
 
 it('reports that it is not ready, and serves until the delay has passed', async () => {
-  await start({ shutdown_delay_ms: 1_500 });
-  await request(kask.origin).get('/healthz/ready').expect(200);
+  await start({ shutdown_delay_ms: 1_500, management: { listen_address: '127.0.0.1', listen_port: 0 } });
+  await kask.http.get('/healthz/ready').expect(200);
   const signalledAt = Date.now();
   kask.signal('SIGTERM');
   await kask.waitForLog(({ msg }) => msg === SHUTTING_DOWN);
 
-  const ready = await request(kask.origin).get('/healthz/ready').expect(503);
-  expect(ready.body.error).toEqual({ service: { status: 'down', reason: 'shutting down' } });
-  await request(kask.origin).get('/healthz/live').expect(200);
-  await request(kask.origin).put(kask.path('key')).send('value').expect(201).expect('connection', 'close');
+  for (const origin of [kask.origin, kask.management]) {
+    const ready = await request(origin).get('/healthz/ready').expect(503);
+    expect(ready.body.error).toEqual({ service: { status: 'down', reason: 'shutting down' } });
+    await request(origin).get('/healthz/live').expect(200);
+  }
+  await kask.http.put(kask.path('key')).send('value').expect(201).expect('connection', 'close');
   expect(await kask.exited).toBe(0);
   expect(Date.now() - signalledAt).toBeGreaterThanOrEqual(1_500);
 });
@@ -71,7 +73,7 @@ it('finishes running requests, accepts no new connections, and keeps what was st
   expect(await kask.exited).toBe(0);
 
   await start();
-  const { body } = await request(kask.origin).get(kask.path('slow')).expect(200);
+  const { body } = await kask.http.get(kask.path('slow')).expect(200);
   expect(String(body)).toBe('0123456789');
   expect(await kask.stop()).toBe(0);
 });
@@ -79,7 +81,7 @@ it('finishes running requests, accepts no new connections, and keeps what was st
 it('sends the rest of a response to a client that reads slowly', async () => {
   await start();
   const value = 'x'.repeat(8 * 1024 * 1024);
-  await request(kask.origin).put(kask.path('large')).send(value).expect(201);
+  await kask.http.put(kask.path('large')).send(value).expect(201);
   const client = await open();
   client.pause();
   client.send(requestBytes({ target: kask.path('large') }));
@@ -172,7 +174,7 @@ describe('with a Cassandra node that does not answer', () => {
 
   it('listens, reports why it is not ready, and exits with 0 on a signal', async () => {
     kask.origin = (await kask.waitForLog(({ msg }) => msg === 'listening', 60_000)).origin as string;
-    const { body } = await request(kask.origin).get('/healthz/ready').expect(503);
+    const { body } = await kask.http.get('/healthz/ready').expect(503);
     expect(JSON.stringify(body)).toContain('not connected to Cassandra');
     expect(await kask.stop()).toBe(0);
   });

@@ -1,7 +1,5 @@
-import { KaskProcess } from '../harness/kask.js';
+import { Application } from '../harness/application.js';
 import { chunk, LAST_CHUNK, RawConnection, requestBytes } from '../harness/raw-http.js';
-
-jest.setTimeout(60_000);
 
 const TARGET = '/sessions/v1/smuggled';
 const HOST = 'Host: kask.test\r\n';
@@ -12,12 +10,11 @@ const MEBIBYTE = 1_048_576;
 /** Is only executed if the service finds the end of the preceding request elsewhere than it should. */
 const SMUGGLED = requestBytes({ method: 'PUT', target: '/sessions/v1/behind', body: 'stolen' });
 
-let kask: KaskProcess;
+let kask: Application;
 
 beforeAll(async () => {
-  kask = await KaskProcess.start({ storage: 'embedded' });
+  kask = await Application.start();
 });
-afterAll(() => kask?.stop());
 
 const write = (fields: string, body: string): string =>
   `POST ${TARGET} HTTP/1.1\r\n${HOST}${fields}\r\n${body}`;

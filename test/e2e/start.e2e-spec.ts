@@ -1,4 +1,4 @@
-import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Readable } from 'node:stream';
@@ -18,33 +18,36 @@ describe('the service', () => {
   const embedded = () => ({ storage: 'embedded', embedded: { path: path.join(directory, 'data') } });
   const cassandra = () => ({ storage: 'cassandra', cassandra: { hosts: ['sessionstore.invalid'] } });
 
-  it.each([
-    ['embedded', embedded, 'lmdb', 'cassandra-driver'],
-    ['cassandra', cassandra, 'cassandra-driver', 'lmdb'],
-  ])(
-    'loads only the store that it needs, and no SDK for traces, with storage: %s',
-    async (_, settings, needed, other) => {
-      const coverage = path.join(directory, 'coverage');
-      const kask = await KaskProcess.start(settings(), { env: { NODE_V8_COVERAGE: coverage } });
-      await kask.stop();
-      const packages = packagesIn(coverage);
-      expect(packages).toContain(needed);
-      expect(packages.filter((name) => name === other || name.startsWith('@opentelemetry/sdk'))).toEqual([]);
-    },
-  );
+  const byNode = () => [process.execPath, MAIN];
+  const byLink = () => (symlinkSync(MAIN, `${directory}/kask`), [`${directory}/kask`]);
 
   it.each([
-    ['by node', () => [process.execPath, MAIN]],
-    [
-      'through a link, as npm installs it',
-      () => (symlinkSync(MAIN, `${directory}/kask`), [`${directory}/kask`]),
-    ],
-  ])('starts %s', async (_, command) => {
-    const program = (file: string) => [...command(), '--config', file];
-    const kask = await KaskProcess.start(embedded(), { program });
-    expect((await fetch(kask.url('key'), { method: 'POST', body: 'value' })).status).toBe(201);
-    expect(await kask.stop()).toBe(0);
-  });
+    ['through a link, as npm installs it', 'lmdb', embedded, byLink],
+    ['by node', 'cassandra-driver', cassandra, byNode],
+  ])(
+    'starts %s, and loads %s, no other store and no SDK for traces',
+    async (_, needed, settings, command) => {
+      // A debugger that connects learns of every script that has been loaded.
+      const script = `import { Session } from 'node:inspector';
+      process.on('exit', () => {
+        const session = new Session();
+        const packages = new Set();
+        session.on('Debugger.scriptParsed', ({ params: { url } }) =>
+          packages.add(/.*node_modules.((?:@[^/]+.)?[^/]+)/.exec(url)?.[1]));
+        session.connect();
+        session.post('Debugger.enable');
+        session.disconnect();
+        console.error([...packages].join(' '));
+      });`;
+      const program = (file: string) => [...command(), '--config', file];
+      const kask = await KaskProcess.start(settings(), { program, env: { NODE_OPTIONS: importOf(script) } });
+      expect(await kask.stop()).toBe(0);
+      const packages = kask.stderr.split(/\s/);
+      expect(packages.filter((name) => /^(lmdb$|cassandra-driver|@opentelemetry\/sdk)/.test(name))).toEqual([
+        needed,
+      ]);
+    },
+  );
 
   it('has source maps for stack traces', async () => {
     const script = `import { Server } from 'node:net';
@@ -85,11 +88,4 @@ it('npm start prints the address and how to stop, or JSON if the output is redir
 /** Returns the option of Node.js that runs a module before the service. */
 function importOf(script: string): string {
   return `--import=data:text/javascript,${encodeURIComponent(script)}`;
-}
-
-/** Reads the reports that Node.js writes with `NODE_V8_COVERAGE`. */
-function packagesIn(coverage: string): string[] {
-  const reports = readdirSync(coverage).map((name) => readFileSync(path.join(coverage, name), 'utf8'));
-  const scripts = reports.flatMap((report) => (JSON.parse(report) as { result: { url: string }[] }).result);
-  return scripts.flatMap(({ url }) => /.*\bnode_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(url)?.[1] ?? []);
 }

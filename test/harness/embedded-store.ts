@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { KaskProcess, type KaskOptions } from './kask.js';
+import type { Service } from './service.js';
 
 /** A directory for the embedded store, and the services that a test starts with it. */
 export class EmbeddedStore {
@@ -10,28 +11,35 @@ export class EmbeddedStore {
 
   static forEachTest(): EmbeddedStore {
     const store = new EmbeddedStore();
-    beforeEach(() => (store.directory = mkdtempSync(path.join(tmpdir(), 'kask-embedded-'))));
-    afterEach(async () => {
-      await Promise.all(store.started.splice(0).map((kask) => kask.kill()));
-      rmSync(store.directory, { recursive: true, force: true });
-    });
+    beforeEach(() => void store.open());
+    afterEach(() => store.close());
     return store;
   }
 
+  get settings(): Record<string, unknown> {
+    return { storage: 'embedded', embedded: { path: this.directory } };
+  }
+
+  open(): this {
+    this.directory = mkdtempSync(path.join(tmpdir(), 'kask-embedded-'));
+    return this;
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.started.splice(0).map((kask) => kask.kill()));
+    rmSync(this.directory, { recursive: true, force: true });
+  }
+
   spawn(settings: Record<string, unknown> = {}, options: KaskOptions = {}): KaskProcess {
-    const kask = KaskProcess.spawn(this.settings(settings), options);
+    const kask = KaskProcess.spawn({ ...this.settings, ...settings }, options);
     this.started.push(kask);
     return kask;
   }
 
   async start(settings: Record<string, unknown> = {}, options: KaskOptions = {}): Promise<KaskProcess> {
-    const kask = await KaskProcess.start(this.settings(settings), options);
+    const kask = await KaskProcess.start({ ...this.settings, ...settings }, options);
     this.started.push(kask);
     return kask;
-  }
-
-  private settings(more: Record<string, unknown>): Record<string, unknown> {
-    return { storage: 'embedded', embedded: { path: this.directory }, ...more };
   }
 }
 
@@ -44,17 +52,17 @@ export async function outcome(kask: KaskProcess): Promise<number | null | 'liste
   );
 }
 
-export async function put(kask: KaskProcess, key: string, body: string | Buffer): Promise<number> {
+export async function put(kask: Service, key: string, body: string | Buffer): Promise<number> {
   const response = await fetch(kask.url(key), { method: 'PUT', body });
   await response.arrayBuffer();
   return response.status;
 }
 
-export async function remove(kask: KaskProcess, key: string): Promise<number> {
+export async function remove(kask: Service, key: string): Promise<number> {
   return (await fetch(kask.url(key), { method: 'DELETE' })).status;
 }
 
-export async function get(kask: KaskProcess, key: string): Promise<Buffer | undefined> {
+export async function get(kask: Service, key: string): Promise<Buffer | undefined> {
   const response = await fetch(kask.url(key));
   const body = Buffer.from(await response.arrayBuffer());
   if (response.status === 404) return undefined;

@@ -1,8 +1,9 @@
 import { eventually } from './cassandra/poll.js';
 import type { Service } from './service.js';
 
-async function scrape({ management, origin }: Service): Promise<string> {
-  return (await fetch(`${management || origin}/metrics`)).text();
+/** Returns the text of /metrics. Keeps no connection open, which the metrics would count. */
+export async function scrape({ management, origin }: Service): Promise<string> {
+  return (await fetch(`${management || origin}/metrics`, { headers: { connection: 'close' } })).text();
 }
 
 /** Returns the value of a metric without labels. */

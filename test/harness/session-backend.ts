@@ -1,9 +1,7 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import { Client, types } from 'cassandra-driver';
 import { PROTOCOL } from './cassandra/node-client.js';
 import { sharedCassandra, uniqueKeyspace } from './cassandra/shared-cluster.js';
+import { EmbeddedStore } from './embedded-store.js';
 
 /** A storage for the service. */
 export interface SessionBackend {
@@ -15,15 +13,7 @@ export interface SessionBackend {
 }
 
 export function openBackend(store: 'embedded' | 'cassandra'): Promise<SessionBackend> {
-  return store === 'embedded' ? openEmbedded() : openCassandra();
-}
-
-function openEmbedded(): Promise<SessionBackend> {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-embedded-'));
-  return Promise.resolve({
-    settings: { storage: 'embedded', embedded: { path: directory } },
-    close: () => Promise.resolve(rmSync(directory, { recursive: true, force: true })),
-  });
+  return store === 'embedded' ? Promise.resolve(new EmbeddedStore().open()) : openCassandra();
 }
 
 async function openCassandra(): Promise<SessionBackend> {

@@ -1,0 +1,53 @@
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { open } from 'lmdb';
+import { openEnvironment } from './environment.js';
+
+let directory: string;
+beforeEach(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-environment-'))));
+afterEach(() => rmSync(directory, { recursive: true }));
+
+function expectRefusal(reason: string): void {
+  const line = `^the embedded store in .*${reason}.*\\(embedded\\.path has to name a directory .*\\)$`;
+  expect(() => openEnvironment(directory)).toThrow(new RegExp(line));
+}
+
+describe('openEnvironment', () => {
+  it.each(['data', 'sessions.d'])(
+    'creates the directory %s, and files that only their owner can read',
+    async (name) => {
+      const data = path.join(directory, name);
+      await openEnvironment(data).root.close();
+      const modes = ['.', ...readdirSync(data)].map((file) => statSync(path.join(data, file)).mode & 0o777);
+      expect(modes).toEqual([0o700, 0o600, 0o600]);
+    },
+  );
+
+  it.each([
+    ['text', Buffer.from('not a database')],
+    ['zeros', Buffer.alloc(8_192)],
+  ])('refuses a data.mdb that consists of %s, and does not change it', (_, content) => {
+    const file = path.join(directory, 'data.mdb');
+    writeFileSync(file, content);
+    expectRefusal('its data.mdb is not a file of this store');
+    expect(readFileSync(file).equals(content)).toBe(true);
+  });
+
+  it('refuses a lock.mdb that cannot be opened', () => {
+    mkdirSync(path.join(directory, 'lock.mdb'));
+    expectRefusal('EISDIR');
+  });
+
+  it.each(['2', '4'])('refuses a file with the format of another version: %s', async (format) => {
+    const other = open<Buffer, Buffer>({
+      path: directory,
+      noSubdir: false,
+      keyEncoding: 'binary',
+      encoding: 'binary',
+    });
+    await other.put(Buffer.from('format'), Buffer.from(format));
+    await other.close();
+    expectRefusal(`has format ${format}, and this version of the service reads format 3`);
+  });
+});
