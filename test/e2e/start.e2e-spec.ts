@@ -56,7 +56,7 @@ describe('the service', () => {
         console.error(new Error('here').stack);
         return listen.apply(this, args);
       };`;
-    const NODE_OPTIONS = `--enable-source-maps ${importOf(script)}`;
+    const NODE_OPTIONS = importOf(script);
     const kask = await KaskProcess.start(embedded(), { env: { NODE_OPTIONS } });
     await kask.stop();
     expect(kask.stderr).toMatch(/src\/commands\/serve\.ts:\d+/);
