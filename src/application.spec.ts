@@ -52,6 +52,15 @@ it.each(['/v1/key', '/%761/key', 'http://host/v1/key'])(
   },
 );
 
+it('a background task does not log the id of the request that has started it', async () => {
+  Object.assign(process.env, { OTEL_EXPORTER_OTLP_TIMEOUT: '100', OTEL_BSP_SCHEDULE_DELAY: '10' });
+  await start({ tracing: { endpoint: 'http://127.0.0.1:1', sample_ratio: 1 } });
+  await ask('get').set('x-request-id', 'r1').expect(200);
+  expect(await kask.waitForLog(({ msg }) => msg === 'traces cannot be exported')).not.toHaveProperty(
+    'request_id',
+  );
+});
+
 describe('a store that fails', () => {
   beforeEach(() => start());
 
@@ -138,7 +147,7 @@ describe('the memory of clients', () => {
 
   it('includes responses other than values', async () => {
     await start();
-    const reserve = jest.spyOn(HttpConnection.prototype, 'reserveResponse');
+    const reserve = jest.spyOn(HttpConnection.prototype, 'reserveText');
     for (const target of ['/openapi', '/metrics']) {
       const { headers } = await kask.http.get(target).expect(200);
       expect(reserve.mock.lastCall?.[0]).toBeCloseTo(Number(headers['content-length']), -2);

@@ -33,7 +33,9 @@ import { Test } from '@nestjs/testing';
 import { IsBoolean, IsOptional } from 'class-validator';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PARAMS_PROVIDER_TOKEN, type Params } from 'nestjs-pino';
+import { register } from 'prom-client';
 import { Application } from '../test/harness/application.js';
+import { eventually } from '../test/harness/cassandra/poll.js';
 import { exchange, RawConnection } from '../test/harness/raw-http.js';
 import { AppModule } from './app.module.js';
 import { stop } from './application.js';
@@ -81,9 +83,9 @@ describe('controllers', () => {
       return (await this.sessions.read(session)).ttlSeconds;
     }
 
-    @Get(':key/without-permission')
-    echo(@Param('key') key: string): string {
-      return key;
+    @Get(':key/without-permission/:id')
+    echo(@Param('key') key: string, @Param('id') id: string): string {
+      return `${key} ${id}`;
     }
   }
   const added = { imports: [SessionsModule], controllers: [MoreRoutes] };
@@ -92,7 +94,16 @@ describe('controllers', () => {
     await add(added, { default_ttl: 0 });
     await expectSessionsToWork();
     await kask.http.get(`${kask.path(KEY)}/ttl`).expect(200, '0');
-    await kask.http.get('/sessions/v1/a%2F%253A/without-permission').expect(200, 'a/%3A');
+    await kask.http.get('/sessions/v1/a%2F%253A/without-permission/b%3A').expect(200, 'a/%3A b:');
+  });
+
+  it('a route that would hide a session prevents the start', async () => {
+    @Controller('v1/notes')
+    class Notes {
+      @Get()
+      list(): void {}
+    }
+    await expect(add({ controllers: [Notes] })).rejects.toThrow('The route /v1/notes cannot be reached');
   });
 
   it('a new route is refused until it names a permission', async () => {
@@ -101,7 +112,7 @@ describe('controllers', () => {
     const get = (route: string) =>
       kask.http.get(`${kask.path(KEY)}/${route}`).set('x-forwarded-client-cert', 'URI=spiffe://a/b');
     await get('ttl').expect(404);
-    await get('without-permission').expect(403);
+    await get('without-permission/1').expect(403);
   });
 });
 
@@ -160,8 +171,8 @@ describe('middleware', () => {
   it('of nestjs-pino can be turned on, and logs no key', async () => {
     const log = (await Application.start()).app.get<Params>(PARAMS_PROVIDER_TOKEN);
     const lines: string[] = [];
-    const { serializers } = log.pinoHttp as { serializers: object };
-    const pinoHttp = [{ serializers }, { write: (line: string) => lines.push(line) }];
+    const options = { ...log.pinoHttp, logger: undefined };
+    const pinoHttp = [options, { write: (line: string) => lines.push(line) }];
     kask = await Application.start(
       {},
       {
@@ -170,7 +181,9 @@ describe('middleware', () => {
       },
     );
     await expectSessionsToWork();
+    await kask.http.get(`/wrong/${KEY}`).set('x-request-id', 'r1');
     expect(lines.join()).toContain('request completed');
+    expect(lines.find((line) => line.includes('outside base_uri'))).toContain('"request_id":"r1"');
     expect(lines.join()).not.toContain(SECRET);
   });
 });
@@ -179,7 +192,8 @@ describe('exception filters', () => {
   @Catch(HttpException)
   class OwnFilter implements ExceptionFilter<HttpException> {
     catch(exception: HttpException, host: ArgumentsHost): void {
-      void host.switchToHttp().getResponse<FastifyReply>().status(exception.getStatus()).send('filtered');
+      const reply = host.switchToHttp().getResponse<FastifyReply>();
+      void reply.status(exception.getStatus()).send({ path: reply.request.url });
     }
   }
 
@@ -192,7 +206,7 @@ describe('exception filters', () => {
       throw thrown;
     }
 
-    @Get('filtered')
+    @Get(`${SESSIONS_PATH}:key/filtered`)
     @UseFilters(OwnFilter)
     failWithFilter(): never {
       throw new ConflictException();
@@ -219,7 +233,7 @@ describe('exception filters', () => {
     'a message with the key is neither answered nor logged: %s',
     async (quoted) => {
       thrown = new ConflictException(`There is ${quoted} already`);
-      for (const path of [`/notes/${KEY}`, `${kask.path(KEY)}/notes`])
+      for (const path of [`/notes/${KEY}`, `/notes?id=${KEY}`, `${kask.path(KEY)}/notes`])
         expect((await kask.http.get(path).expect(409)).body.detail).toBe('Conflict');
       expect(kask.stdout.toLowerCase()).not.toContain(SECRET);
     },
@@ -227,7 +241,7 @@ describe('exception filters', () => {
 
   it('the message of an unexpected error is logged only if the route has no key, and never answered', async () => {
     thrown = new TypeError('The reason');
-    for (const path of ['/notes', `/notes/${KEY}`, `${kask.path(KEY)}/notes`])
+    for (const path of ['/notes?id=1', `/notes?id=${KEY}`, `${kask.path(KEY)}/notes`])
       expect((await kask.http.get(path).set('x-request-id', 'r1').expect(500)).text).not.toContain('reason');
     const line = (reason: RegExp) => ({
       level: 'ERROR',
@@ -242,13 +256,20 @@ describe('exception filters', () => {
     ]);
   });
 
+  it('an object as the response gives its text, and a hidden message is not that of an absent session', async () => {
+    thrown = new HttpException({ status: 403, error: 'The reason' }, 403);
+    expect((await kask.http.get('/notes').expect(403)).body.detail).toBe('The reason');
+    thrown = new HttpException(KEY, 404);
+    expect((await kask.http.get(`${kask.path(KEY)}/notes`).expect(404)).body.detail).toBe('Not Found');
+  });
+
   it("a library's error with the status 404 does not look like an absent session", async () => {
     thrown = Object.assign(new Error('Not found'), { statusCode: 404 });
     await kask.http.get(`${kask.path(KEY)}/notes`).expect(500);
   });
 
-  it('a filter of a route answers its exceptions', async () => {
-    await kask.http.get('/filtered').expect(409, 'filtered');
+  it('a filter of a route answers its exceptions, and finds no key in the URL', async () => {
+    await kask.http.get(`${kask.path(KEY)}/filtered`).expect(409, { path: '/v1/:key/filtered' });
   });
 });
 
@@ -311,6 +332,21 @@ describe('pipes', () => {
     expect(await connection.answer()).toMatchObject({ status: 100 });
     connection.send('no chunk\r\n');
     expect(await connection.answer()).toMatchObject({ status: 400 });
+  });
+
+  it.each([
+    ['of tiny chunks', 1, '1\r\n \r\n'.repeat(30_000), 'unread_body'],
+    ['that never end', 60, '1\r\n \r\n', 'memory|slow_request'],
+  ])('bodies %s cannot fill the memory before the guard decides', async (_, count, chunks, reason) => {
+    const head =
+      'POST /notes HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked';
+    const connections = await Promise.all(
+      Array.from({ length: count }, () => RawConnection.open(kask.origin)),
+    );
+    for (const connection of connections) connection.send(`${head}\r\n\r\n${chunks}`);
+    const closed = new RegExp(`closed_total{reason="(${reason})"} [1-9]`);
+    await eventually(async () => expect(await register.metrics()).toMatch(closed));
+    for (const connection of connections) connection.destroy();
   });
 
   it('the value of a session stays as it is, whatever its type', async () => {

@@ -2,19 +2,18 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpConnection } from './connection.js';
 import { Problem } from './problem.js';
 import { sendContinue } from './request-rules.js';
-import { SESSIONS_PATH } from './request-target.js';
-import { discardBody } from './unread-body.js';
+import { SESSION_ROUTE } from './request-target.js';
+import { discardBody, hasBody } from './unread-body.js';
 
 /** The limit for every body but the value of a session. */
 export const MAX_BODY_BYTES = 64 * 1024;
 export const METHODS_WITH_BODY = ['POST', 'PUT', 'PATCH', 'DELETE'];
-const SESSION_ROUTE = `${SESSIONS_PATH}:key`;
 
 const NOT_JSON = new Problem('unsupported_media_type', 'The body has to be application/json');
 
 /** Lets Fastify parse JSON for `@Body()`. It does so before the guards run, so it leaves the value of a session to a pipe. */
 export function configureParsers(fastify: FastifyInstance): void {
-  // ValidationPipe would accept text, or no body, for a DTO whose fields are optional.
+  // ValidationPipe would accept any text for a DTO whose fields are optional.
   fastify.removeContentTypeParser('text/plain');
   fastify.addContentTypeParser('*', (request, _body, done) => done(isParsed(request) ? NOT_JSON : null));
 }
@@ -23,6 +22,11 @@ export function configureParsers(fastify: FastifyInstance): void {
 export function prepareBody(request: FastifyRequest, reply: FastifyReply, connection: HttpConnection): void {
   const { raw, method } = request;
   if (isParsed(request)) {
+    if (!hasBody(raw)) return;
+    // The guard has not decided yet, so strangers can send these bodies.
+    connection.reserveText(Math.min(Number(raw.headers['content-length'] ?? Infinity), MAX_BODY_BYTES));
+    // Fastify gets the data too. This only limits the number of chunks.
+    discardBody(raw, connection);
     connection.onBodyFault((problem) => void reply.send(problem));
     return sendContinue(reply.raw);
   }

@@ -106,8 +106,8 @@ export class HttpConnection implements LimitedConnection {
     return this.reserve(bytesOf(request));
   }
 
-  /** Reserves memory for a response that is a text, or closes the connection. */
-  reserveResponse(characters: number): void {
+  /** Reserves memory for a body that is a text, or closes the connection. */
+  reserveText(characters: number): void {
     if (!this.reserve(BYTES_PER_CHARACTER * characters)) this.close('memory');
   }
 

@@ -172,7 +172,7 @@ describe('the memory for requests', () => {
 
   it('is taken from clients that do not read large responses', async () => {
     const { port, connections } = await listen((connection, _, response) => {
-      connection.reserveResponse(1_000_000);
+      connection.reserveText(1_000_000);
       response.end(Buffer.alloc(16_000_000));
     });
     passSecondsWithEachCall();

@@ -1,9 +1,9 @@
-import { maxHeaderSize, METHODS } from 'node:http';
+import { METHODS } from 'node:http';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyServerOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
 import { MAX_BODY_BYTES, METHODS_WITH_BODY } from './body-parsing.js';
-import { BaseUri } from './request-target.js';
+import { BaseUri, isSessionRoute, SESSION_ROUTE } from './request-target.js';
 import { createServer } from './server.js';
 import { tlsOptions } from './server-tls.js';
 
@@ -14,8 +14,6 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
     serverFactory: () => createServer(settings.tls && tlsOptions(settings.tls)),
     clientErrorHandler: () => undefined,
     rewriteUrl: (request) => baseUri.routerPathOf(request),
-    // A key that is too long gets a 400 that says so. The router's own limit would make it a 404.
-    routerOptions: { maxParamLength: 3 * maxHeaderSize },
     bodyLimit: MAX_BODY_BYTES,
     return503OnClosing: false,
   };
@@ -25,5 +23,11 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
     adapter
       .getInstance()
       .addHttpMethod(method, { hasBody: METHODS_WITH_BODY.includes(method), overrideExisting: true });
+  adapter.getInstance().addHook('onRoute', ({ url }) => {
+    if (isSessionRoute(url) && !`${url}/`.startsWith(`${SESSION_ROUTE}/`))
+      throw new Error(
+        `The route ${url} cannot be reached: routes for sessions have to begin with ${SESSION_ROUTE}`,
+      );
+  });
   return adapter;
 }

@@ -5,9 +5,10 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../config/settings.js';
 import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
+import { requestIdOf } from '../logging/request-id.js';
 import { configureParsers, prepareBody } from './body-parsing.js';
 import { HttpConnections, isOnManagementPort } from './connections.js';
-import { closeAfter, HEADERS, requestIdOf } from './headers.js';
+import { closeAfter, HEADERS } from './headers.js';
 import { NOTHING_AT_PATH, Problem } from './problem.js';
 import { refuseMethod, validateRequest } from './request-rules.js';
 import { BaseUri, isDecodable, isSessionRoute, withoutQuery } from './request-target.js';
@@ -65,7 +66,7 @@ export class HttpHooks implements OnModuleInit {
     fastify.addHook('onSend', (request, reply, payload, done) => {
       const connection = this.connections.of(request.raw);
       // Values are in Buffers, and have a budget of their own.
-      if (typeof payload === 'string') connection.reserveResponse(payload.length);
+      if (typeof payload === 'string') connection.reserveText(payload.length);
       discardRestOfBody(reply.raw, connection, done);
     });
   }

@@ -6,7 +6,7 @@ import { stackWithoutMessage } from '../logging/error-stack.js';
 import { StorageError } from '../modules/storage/storage-error.js';
 import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
 import { Problem, PROBLEM_CONTENT_TYPE, toProblem } from './problem.js';
-import { BaseUri } from './request-target.js';
+import { BaseUri, encodedKeyOf } from './request-target.js';
 
 declare module 'fastify' {
   interface FastifyReply {
@@ -17,7 +17,10 @@ declare module 'fastify' {
 
 const NO_ROUTE = new Problem('server_error', 'The service has no route for this request');
 
-/** Answers every error with a problem document. If a request may have a session key, the message of its error is not logged. */
+/**
+ * Answers every error with a problem document. If a request may have a session key, the message of its error is not logged.
+ * Another global filter replaces this one for what it catches, and a Problem is an HttpException.
+ */
 @Catch()
 export class ProblemFilter implements ExceptionFilter {
   private readonly lines: RateLimitedLogger;
@@ -50,10 +53,13 @@ export class ProblemFilter implements ExceptionFilter {
 
   private failureOf(error: unknown, request: FastifyRequest): NonNullable<FastifyReply['failure']> {
     const target = this.baseUri.targetOf(request);
-    const { key = target?.rest } = (request.params ?? {}) as { key?: string };
+    const keys = target ? [encodedKeyOf(target)] : possibleKeys(request);
     // If a client has a wrong base URI, any part of a path without a route may be a key.
-    const hasKey = request.is404 || key !== undefined;
-    const problem = toProblem(error, (message) => !request.is404 && !(key && quotes(message, key)));
+    const hasKey = request.is404 || keys.length > 0;
+    const problem = toProblem(
+      error,
+      (message) => !request.is404 && !keys.some((key) => quotes(message, key)),
+    );
     if (error instanceof Problem || error instanceof StorageError) return { problem, reason: problem.detail };
     // The 404 of the router would look like an absent session.
     if (target && request.is404 && problem.getStatus() === 404)
@@ -65,8 +71,15 @@ export class ProblemFilter implements ExceptionFilter {
   }
 }
 
+/** The parameters of a route or a query that are named `key`, or are as random as one. */
+function possibleKeys({ params, query }: FastifyRequest): string[] {
+  return [...Object.entries(params ?? {}), ...Object.entries(query ?? {})]
+    .filter(([name, value]) => name === 'key' || /[a-z0-9]{16}/i.test(String(value)))
+    .map(([, value]) => String(value));
+}
+
 /** Also finds a key that is quoted, encoded in another way or shortened, by the beginning of its longest word. */
 function quotes(message: string, key: string): boolean {
-  const [longest = ''] = key.split(/%(?:25)?[0-9a-f]{2}|[^a-z0-9]/i).sort((a, b) => b.length - a.length);
+  const [longest = ''] = key.split(/%[0-9a-f]{2}|[^a-z0-9]/i).sort((a, b) => b.length - a.length);
   return message.toLowerCase().includes(longest.slice(0, 8).toLowerCase());
 }

@@ -80,9 +80,13 @@ export function toProblem(error: unknown, mayShow: (message: string) => boolean)
   if (!(error instanceof HttpException)) return new Problem('server_error');
   const status = error.getStatus();
   // ValidationPipe has a list of messages.
-  const { message = error.message } = Object(error.getResponse()) as { message?: string | string[] };
-  const detail = [message].flat().join('; ');
-  return new Problem(status, mayShow(detail) ? detail : undefined, status === 503 ? RETRY_SOON : {});
+  const body = Object(error.getResponse()) as { message?: string | string[]; error?: string };
+  const detail = [body.message ?? body.error ?? error.message].flat().join('; ');
+  return new Problem(
+    status,
+    mayShow(detail) ? detail : STATUS_CODES[status],
+    status === 503 ? RETRY_SOON : {},
+  );
 }
 
 /** Each kind of StorageError is also the name of a problem. */

@@ -7,6 +7,7 @@ import { isOnManagementPort } from './connections.js';
 
 /** The path of SessionsController in the router. Clients use a `base_uri` in its place, whose default is the same. */
 export const SESSIONS_PATH = '/v1/';
+export const SESSION_ROUTE = `${SESSIONS_PATH}:key`;
 
 /** A path without a route. */
 const NOWHERE = '/-';
@@ -38,13 +39,16 @@ export class BaseUri {
   }
 
   /**
-   * The path that Fastify routes. Every base URI becomes SESSIONS_PATH. The key is encoded once more, because the router decodes it,
-   * and would refuse `%zz` before the request is counted.
+   * The path that Fastify routes, and that middleware and `request.url` show. Every base URI becomes SESSIONS_PATH, and the key
+   * becomes the text `:key`, so that nobody logs it by mistake.
    */
   routerPathOf(raw: IncomingMessage): string {
     const originalUrl = raw.url as string;
     const target = this.targetOf({ raw, originalUrl });
-    if (target) return SESSIONS_PATH + target.rest.replaceAll('%', '%25');
+    if (target) {
+      const below = withoutQuery(target.rest).slice(encodedKeyOf(target).length);
+      return SESSION_ROUTE + (isDecodable(below) ? below : NOWHERE);
+    }
     // Fastify runs no hooks for targets such as `*` and `/%zz`.
     const path = pathOf(originalUrl);
     if (!path.startsWith('/') || !isDecodable(path)) return NOWHERE;
@@ -74,6 +78,12 @@ export class BaseUri {
     const session = this.split(target);
     return session ? `${session.baseUri}:key` : '/';
   }
+}
+
+/** The first segment after the base URI, as it was sent. */
+export function encodedKeyOf({ rest }: SessionTarget): string {
+  const end = rest.search(/[/?]/);
+  return end === -1 ? rest : rest.slice(0, end);
 }
 
 /** Whether a path of the router is one of SessionsController. */

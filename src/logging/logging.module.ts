@@ -1,8 +1,10 @@
+import type { IncomingMessage } from 'node:http';
 import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
 import { LoggerModule, type Params } from 'nestjs-pino';
 import { type Logger, pino } from 'pino';
 import { APP_OPTIONS } from '../config/config.module.js';
+import { requestIdOf } from './request-id.js';
 
 export interface Log {
   readonly logger: Logger;
@@ -14,11 +16,12 @@ const inject = [{ token: APP_OPTIONS, optional: true }];
 
 function paramsOf(options?: { log: Log }): Params {
   const logger = options?.log.logger ?? pino({ level: 'error' });
-  // The URL of a request contains its session key.
+  // The URL of a request to a wrong path contains its session key.
   const serializers = { req: ({ method }: { method: string }) => ({ method }) };
+  const customProps = ({ headers }: IncomingMessage) => ({ request_id: requestIdOf(headers) });
   // Without the middleware, which costs CPU time: RequestRecorder logs requests, and HttpHooks adds `request_id` to other lines.
   // To turn it on, name the route `{*all}`: on Fastify, the default route of nestjs-pino matches nothing.
-  return { pinoHttp: { logger, serializers }, forRoutes: [] };
+  return { pinoHttp: { logger, serializers, customProps }, forRoutes: [] };
 }
 
 /** Provides PinoLogger to all modules. Without `AppModule.register`, it prints only errors. */

@@ -8,7 +8,13 @@ import { Settings } from '../../config/settings.js';
 import { HttpHooks } from '../../http/http-hooks.js';
 import { Problem } from '../../http/problem.js';
 import { refuseMethod } from '../../http/request-rules.js';
-import { BaseUri, SESSIONS_PATH, type SessionTarget, withoutQuery } from '../../http/request-target.js';
+import {
+  BaseUri,
+  encodedKeyOf,
+  SESSION_ROUTE,
+  type SessionTarget,
+  withoutQuery,
+} from '../../http/request-target.js';
 import { RequestRecorder } from './request-recorder.js';
 import { parseSessionKey } from './session-key.js';
 import { SessionsService } from './sessions.service.js';
@@ -39,22 +45,20 @@ export class SessionHooks implements OnModuleInit {
   }
 
   /** Throws a Problem unless the request has a route and a valid key. */
-  private accept(request: FastifyRequest, { baseUri, rest }: SessionTarget): void {
+  private accept(request: FastifyRequest, target: SessionTarget): void {
+    const { baseUri, rest } = target;
     if (this.isFromOtherSite(request.headers)) throw OTHER_SITE;
-    if (request.is404) {
+    const params = request.params as { key?: string };
+    if (request.is404 || params.key === undefined) {
       refuseMethod(request);
       // A path without any route is taken for an invalid key, which has more specific problems.
-      refuseMethod(request, `${SESSIONS_PATH}key`);
-      parseSessionKey(rest);
-      // The key is valid, so the route is missing by our fault: ProblemFilter answers 500.
-      return;
+      refuseMethod(request, SESSION_ROUTE);
+      // If the key is valid, the route is missing by our fault, and ProblemFilter answers 500.
+      return void parseSessionKey(rest);
     }
-    const params = request.params as { key?: string };
-    if (params.key === undefined) return;
-    const path = withoutQuery(rest);
-    // From the target as it was sent, because the router's value is encoded once more: see `BaseUri.routerPathOf`.
-    const index = request.routeOptions.url!.slice(SESSIONS_PATH.length).split('/').indexOf(':key');
-    const key = (params.key = parseSessionKey(path.split('/')[index] + rest.slice(path.length)));
+    const query = rest.slice(withoutQuery(rest).length);
+    // The router has not seen the key: see `BaseUri.routerPathOf`.
+    const key = (params.key = parseSessionKey(encodedKeyOf(target) + query));
     request.session = { key, namespace: this.sessions.namespaceOf(baseUri, key), trace: request.trace };
   }
 

@@ -25,7 +25,9 @@ const DELETE_PENDING = {
 /**
  * Serves the sessions under every `base_uri`: Fastify rewrites each of them to SESSIONS_PATH. Two things differ from other controllers:
  * - On the route `:key`, `@Body()` is undefined. A pipe reads the value, after the guard has decided.
- * - The key is a credential, and is part of `request.url`. Neither may be logged, or be in the message of an exception.
+ * - The key is a credential, and is part of `request.originalUrl`. Neither may be logged, or be in the message of an exception.
+ *
+ * Middleware sees the path `/v1/:key`, whatever the `base_uri`: apply it with `forRoutes(SessionsController)`.
  */
 @Controller(SESSIONS_PATH)
 export class SessionsController {

@@ -5,7 +5,7 @@ import {
   type SpanExporter,
   type SpanProcessor,
 } from '@opentelemetry/sdk-trace-base';
-import type { PinoLogger } from 'nestjs-pino';
+import type { Logger } from 'pino';
 import type { Counter } from 'prom-client';
 
 const MAX_QUEUE_SIZE = 2_048;
@@ -24,7 +24,7 @@ export class MonitoredSpanProcessor implements SpanProcessor {
   constructor(
     exporter: SpanExporter,
     private readonly dropped: Counter,
-    private readonly logger: PinoLogger,
+    private readonly logger: Logger,
   ) {
     const monitored: SpanExporter = {
       export: (spans, done) =>

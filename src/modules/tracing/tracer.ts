@@ -40,7 +40,8 @@ export class Tracer implements OnModuleInit, OnApplicationShutdown {
     if (!isTracingOn(this.settings)) return;
     // Imported on demand, because the SDK costs memory and start time.
     const { TracingSdk } = await import('./tracing-sdk.js');
-    this.sdk = new TracingSdk(this.settings, this.dropped, this.logger);
+    // The root logger: an export must not have the `request_id` of the request that has started its timer.
+    this.sdk = new TracingSdk(this.settings, this.dropped, this.logger.logger);
   }
 
   /**

@@ -15,7 +15,7 @@ import {
   TraceIdRatioBasedSampler,
   type TracerConfig,
 } from '@opentelemetry/sdk-trace-base';
-import type { PinoLogger } from 'nestjs-pino';
+import type { Logger } from 'pino';
 import type { Counter } from 'prom-client';
 import { buildInfo } from '../../config/build-info.js';
 import type { Settings } from '../../config/settings.js';
@@ -32,7 +32,7 @@ export class TracingSdk {
   private readonly provider: BasicTracerProvider;
   private readonly propagator = new W3CTraceContextPropagator();
 
-  constructor({ tracing, service_name }: Settings, dropped: Counter, logger: PinoLogger) {
+  constructor({ tracing, service_name }: Settings, dropped: Counter, logger: Logger) {
     const exporter = new OTLPTraceExporter({ url: tracing && tracesUrl(tracing.endpoint) });
     this.provider = new BasicTracerProvider({
       resource: resourceOf(service_name),
