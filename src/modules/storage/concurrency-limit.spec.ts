@@ -102,6 +102,13 @@ describe('ConcurrencyLimit', () => {
     expect(load(30, { ...rates, latencyMs: 10 })).toBeGreaterThan(0.9 * rates.capacity);
   });
 
+  it('does not take the pauses of a throttled node for a queue', () => {
+    load(5, { capacity: 1_000, demand: 300, latencyMs: 10 });
+    const throttled = { capacity: 300, demand: 900, latencyMs: 150 };
+    load(15, throttled);
+    expect(load(10, throttled)).toBeGreaterThan(0.9 * throttled.capacity);
+  });
+
   it.each([135, 330])('lets eight processes share a capacity of 100/s at a demand of %d/s', (demand) => {
     limits = Array.from({ length: 8 }, () => new ConcurrencyLimit(SETTINGS));
     load(40, { capacity: 100, demand, latencyMs: 10 });

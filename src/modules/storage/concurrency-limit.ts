@@ -19,7 +19,8 @@ const WINDOW_MS = 100;
 const WINDOW_OPERATIONS = 20;
 /** An operation is slow if it takes this many times the usual duration; always above the maximum, never below the minimum. */
 const SLOW_FACTOR = 2;
-const MIN_SLOW_MS = 100;
+/** A node at its CPU limit pauses in each period of 100 ms, so operations take up to two periods even without a queue. */
+const MIN_SLOW_MS = 250;
 const MAX_SLOW_MS = 500;
 /** Lets the usual duration rise by 1 % a window, so that it follows a storage that has become slower for good. */
 const DRIFT = 1.01;
