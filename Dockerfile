@@ -56,7 +56,6 @@ USER 65533:65533
 EXPOSE 8080
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["./kask"]
-CMD ["--config", "/etc/kask/config.yaml"]
 ARG VERSION=2.0.0
 ARG REVISION=unknown
 ARG SOURCE=unknown

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { createProgram, withLongOptions } from './program.js';
+import { createProgram, normalizeArguments } from './program.js';
 
 const DEFAULT = '/etc/kask/config.yaml';
 
@@ -16,7 +16,7 @@ async function parse(line: string): Promise<{ command?: string; args?: string[];
   program.hook('postAction', (_, command) => {
     chosen = { command: command.name(), args: command.args, ...command.optsWithGlobals() };
   });
-  const args = withLongOptions(line.split(' ').filter(Boolean));
+  const args = normalizeArguments(line.split(' ').filter(Boolean));
   await program.parseAsync(args, { from: 'user' }).catch(() => undefined);
   return { ...chosen, output };
 }
@@ -28,6 +28,10 @@ it.each<[string, object]>([
   ['--config a.yaml', { command: 'kask', config: 'a.yaml' }],
   ['--config=a=b.yaml', { config: 'a=b.yaml' }],
   ['-config a.yaml', { config: 'a.yaml' }],
+  ['./kask --config a.yaml', { command: 'kask', args: [], config: 'a.yaml' }],
+  ['/srv/service/kask -config a.yaml', { command: 'kask', args: [], config: 'a.yaml' }],
+  ['kask doctor', { command: 'doctor' }],
+  ['--config=/etc/kask', { config: '/etc/kask' }],
   ['-config=a.yaml', { config: 'a.yaml' }],
   ['--config a.yaml --config b.yaml', { config: 'b.yaml' }],
   ['-check-config --config a.yaml', { checkConfig: true, config: 'a.yaml' }],

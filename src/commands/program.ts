@@ -1,8 +1,12 @@
+import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { buildInfo } from '../config/build-info.js';
 import { likelySpelling } from '../config/unknown-names.js';
 import type { CommandContext } from './command-line.js';
 import type { Replicas } from './schema.js';
+
+/** The second is the default in the image of the Go service. */
+const CONFIG_FILES = ['/etc/kask/config.yaml', '/etc/mediawiki-services-kask/config.yaml'];
 
 /**
  * Runs the task of a command, which resolves with the exit code. Each task imports its module, because most commands start
@@ -17,7 +21,7 @@ export type Run = (
 /** Defines all commands and options. Parsing throws a CommanderError instead of ending the process. */
 export function createProgram(run: Run): Command {
   const config = new Option('--config <file>', 'the settings; KASK_CONFIG changes the default')
-    .default(process.env.KASK_CONFIG || '/etc/kask/config.yaml')
+    .default(process.env.KASK_CONFIG || (CONFIG_FILES.find((file) => existsSync(file)) ?? CONFIG_FILES[0]))
     .argParser(parsePath);
   const program = new Command('kask')
     .description('Session storage. Without a command, kask runs the service.')
@@ -39,8 +43,12 @@ export function createProgram(run: Run): Command {
   return program;
 }
 
-/** Rewrites `-config` to `--config`: the Go service accepts its options with one dash too. */
-export function withLongOptions(args: string[]): string[] {
+/**
+ * Accepts the command lines of the Go service: its options can have one dash, and the command for its image begins with the program,
+ * which our image has as its entry point.
+ */
+export function normalizeArguments(given: string[]): string[] {
+  const args = /^([^-].*\/|\/)?kask$/.test(given[0] ?? '') ? given.slice(1) : given;
   return args.map((text) => text.replace(/^-(?=(config|check-config|hash-key|version|help)(=|$))/, '--'));
 }
 

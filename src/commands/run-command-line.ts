@@ -2,7 +2,7 @@ import { constants } from 'node:os';
 import { CommanderError } from 'commander';
 import { InvalidSettings, SettingsSource } from '../config/settings-source.js';
 import { UsageError } from './command-line.js';
-import { createProgram, withLongOptions } from './program.js';
+import { createProgram, normalizeArguments } from './program.js';
 import { StopSignals } from './stop-signals.js';
 import { ExitCode } from './terminal.js';
 
@@ -16,7 +16,7 @@ export async function runCommandLine(args: string[]): Promise<number> {
     if (options?.handlesSignals) exitCode = await run();
     else exitCode = await Promise.race([printAll(run), signals.first.then(exitCodeOf)]);
   });
-  return program.parseAsync(withLongOptions(args), { from: 'user' }).then(() => exitCode, reportError);
+  return program.parseAsync(normalizeArguments(args), { from: 'user' }).then(() => exitCode, reportError);
 }
 
 /** Waits for the output of a command too: process.exit() discards what a slow pipe has not accepted yet. */

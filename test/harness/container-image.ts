@@ -41,7 +41,6 @@ export interface ImageConfig {
   Env: string[];
   WorkingDir: string;
   Entrypoint: string[];
-  Cmd: string[];
   StopSignal: string;
   Labels: Record<string, string>;
 }
@@ -77,25 +76,19 @@ export class ContainerImage {
   }
 
   /** Starts the service in a container. It can write to its embedded store in memory, and with Cassandra to no file. */
-  start(settings: Record<string, unknown>): Promise<KaskProcess> {
+  start(
+    settings: Record<string, unknown>,
+    { config = '/etc/kask/config.yaml', command = [] as string[] } = {},
+  ): Promise<KaskProcess> {
     const name = `kask-${randomBytes(6).toString('hex')}`;
     const podman = podmanOn(this.storage);
     return KaskProcess.start(
       { embedded: { path: '/data' }, ...settings },
       {
         program: (file) => {
-          const mounts = [`--volume=${file}:/etc/kask/config.yaml:ro`];
+          const mounts = [`--volume=${file}:${config}:ro`];
           if (settings.storage === 'embedded') mounts.push('--tmpfs=/data:mode=1777');
-          return [
-            ...podman,
-            ...RUN,
-            ...CONFINED,
-            `--name=${name}`,
-            ...mounts,
-            IMAGE,
-            '--config',
-            '/etc/kask/config.yaml',
-          ];
+          return [...podman, ...RUN, ...CONFINED, `--name=${name}`, ...mounts, IMAGE, ...command];
         },
         lastCommand: `${podman.join(' ')} rm --force --time 0 ${name}`,
         startTimeoutMs: 120_000,

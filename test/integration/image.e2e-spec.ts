@@ -56,7 +56,6 @@ describe('the image', () => {
       ],
       WorkingDir: '/srv/kask',
       Entrypoint: ['./kask'],
-      Cmd: ['--config', '/etc/kask/config.yaml'],
       StopSignal: 'SIGTERM',
       Labels: {
         'io.buildah.version': expect.any(String),
@@ -117,6 +116,16 @@ describe('a container', () => {
     const release = readFileSync(path.join(REPOSITORY, '.nvmrc'), 'utf8').trim();
     expect(await image.run('./kask', '--version')).toContain(`kask ${version} (node v${release}`);
   });
+
+  const config = '/etc/mediawiki-services-kask/config.yaml';
+  it.each([[[]], [['./kask', '--config', config]]])(
+    'starts like the image of the Go service, with the command %j',
+    async (command) => {
+      const kask = await image.start({ storage: 'embedded' }, { config, command });
+      await kask.http.get(kask.path('absent')).expect(404);
+      await kask.stop();
+    },
+  );
 
   it('reports its build date and host', async () => {
     const kask = await image.start({ storage: 'embedded' });
