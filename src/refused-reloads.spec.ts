@@ -1,9 +1,10 @@
+import { X509Certificate } from 'node:crypto';
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Provider } from '@nestjs/common';
 import type { TestingModule } from '@nestjs/testing';
 import { register } from 'prom-client';
-import { createCertificates } from '../test/harness/certificates.js';
+import { CertificateAuthority, createCertificates } from '../test/harness/certificates.js';
 import { KeyFileWriter } from '../test/harness/key-file-writer.js';
 import { storageTestingModule } from '../test/harness/storage-module.js';
 import { SessionHash } from './logging/session-hash.js';
@@ -12,6 +13,7 @@ import { CredentialFiles } from './modules/storage/cassandra/credential-files.js
 import { ConcurrencyLimit } from './modules/storage/concurrency-limit.js';
 import { EncryptionKeyFiles } from './modules/storage/encryption/encryption-keys.js';
 import { storageMetrics } from './modules/storage/storage.metrics.js';
+import { tlsExpiryMetric } from './config/reload.metrics.js';
 import { CassandraSettings } from './config/cassandra-settings.js';
 
 const certificates = createCertificates();
@@ -29,7 +31,7 @@ afterEach(async () => {
 afterAll(() => rmSync(certificates.directory, { recursive: true }));
 
 async function start(provider: Provider, settings?: object): Promise<TestingModule> {
-  const providers = [provider, ConcurrencyLimit, ...storageMetrics];
+  const providers = [provider, tlsExpiryMetric, ConcurrencyLimit, ...storageMetrics];
   return (started = await storageTestingModule({ providers }, settings).compile());
 }
 
@@ -84,4 +86,20 @@ describe('kask_reload_refused', () => {
     writeFileSync(file, 'half');
     expect(options.secureContext).toBe(secureContext);
   });
+});
+
+it('kask_tls_expiry_timestamp_seconds follows the certificates for Cassandra', async () => {
+  const authority = CertificateAuthority.create(certificates.directory, 'Cassandra');
+  const tls = { ca: authority.certificate, cert: `${file}.crt`, key: `${file}.key` };
+  const expiryOf = (pem: string) => Date.parse(new X509Certificate(readFileSync(pem)).validTo) / 1_000;
+  for (const days of [5, 50]) {
+    const { certificate, key } = authority.issueClient(`kask-${days}`, 'kask', { days });
+    copyFileSync(certificate, tls.cert);
+    copyFileSync(key, tls.key);
+    if (!started) await start(CredentialFiles, { cassandra: { ...cassandra, tls } });
+    jest.advanceTimersByTime(2_000);
+    const text = await register.getSingleMetricAsString('kask_tls_expiry_timestamp_seconds');
+    expect(text).toContain(`{file="cassandra_cert"} ${expiryOf(certificate)}`);
+    expect(text).toContain(`{file="cassandra_ca"} ${expiryOf(tls.ca)}`);
+  }
 });

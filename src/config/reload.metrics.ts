@@ -6,3 +6,10 @@ export const reloadRefusedMetric = makeGaugeProvider({
   help: '1 while a changed file cannot be used, and the previous content stays in use',
   labelNames: ['file'],
 });
+
+/** Shared in the same way. */
+export const tlsExpiryMetric = makeGaugeProvider({
+  name: 'kask_tls_expiry_timestamp_seconds',
+  help: 'Unix time when the first certificate or revocation list of a file expires',
+  labelNames: ['file'],
+});

@@ -84,6 +84,20 @@ export function expiriesOf({ cert, clientCa, clientCrl }: TlsFiles): [file: stri
   ];
 }
 
+/** The same for the files of `cassandra.tls` that are in use and can be read. */
+export function cassandraExpiriesOf(tls: CassandraTlsSettings): [file: string, time: number][] {
+  const files = {
+    cassandra_cert: tls.cert,
+    cassandra_ca: tls.enable_host_verification === false ? undefined : tls.ca,
+  };
+  return Object.entries(files).flatMap(([name, file]) => {
+    const pem = file && parsePem(file, 'certificates');
+    const certificates = pem && typeof pem === 'string' ? certificatesIn(pem) : [];
+    if (certificates.length === 0 || isBundle(certificates)) return [];
+    return [[name, Math.min(...certificates.map(({ validTo }) => Date.parse(validTo)))]];
+  });
+}
+
 /** Throws if a text has no certificate, or an invalid one. */
 export function certificatesIn(pem: string): X509Certificate[] {
   const blocks = pem.match(/-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----/gs) ?? [''];

@@ -81,7 +81,6 @@ export class ServerTls implements OnModuleInit, OnApplicationShutdown {
   private apply(): void {
     const server = this.adapterHost.httpAdapter.getHttpServer() as TlsServer;
     server.setSecureContext(serverContextOptions(this.files, this.settings));
-    this.expiries.reset();
     for (const [file, ms] of expiriesOf(this.files)) this.expiries.set({ file }, ms / 1_000);
   }
 

@@ -1,6 +1,6 @@
 import { Module } from '@nestjs/common';
-import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
-import { reloadRefusedMetric } from '../config/reload.metrics.js';
+import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
+import { reloadRefusedMetric, tlsExpiryMetric } from '../config/reload.metrics.js';
 import { HttpModule } from './http.module.js';
 import { ServerTls } from './server-tls.js';
 
@@ -11,11 +11,7 @@ const tlsMetrics = [
     labelNames: ['result'],
   }),
   reloadRefusedMetric,
-  makeGaugeProvider({
-    name: 'kask_tls_expiry_timestamp_seconds',
-    help: 'Unix time when the first certificate or revocation list of a file expires',
-    labelNames: ['file'],
-  }),
+  tlsExpiryMetric,
 ];
 
 /** Only imported if the settings have a section `tls`. */

@@ -6,7 +6,7 @@ import { currentSecret, secretFile } from '../../../config/environment.js';
 import { FileWatch } from '../../../config/file-watch.js';
 import { Findings } from '../../../config/findings.js';
 import { Settings } from '../../../config/settings.js';
-import { checkCassandraTls } from '../../../config/tls-files.js';
+import { cassandraExpiriesOf, checkCassandraTls } from '../../../config/tls-files.js';
 
 const PASSWORD = 'cassandra.authentication.password';
 
@@ -19,11 +19,13 @@ export class CredentialFiles implements OnApplicationShutdown {
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
     @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
+    @InjectMetric('kask_tls_expiry_timestamp_seconds') private readonly expiries: Gauge<'file'>,
   ) {
     const { ca, cert, key } = settings.cassandra.tls ?? {};
     this.watch = new FileWatch([secretFile(PASSWORD), ca, cert, key].filter((file) => file !== undefined));
     this.watch.follow(() => this.check());
     isRefused.set({ file: 'cassandra' }, 0);
+    this.reportExpiries();
   }
 
   onApplicationShutdown(): void {
@@ -39,5 +41,11 @@ export class CredentialFiles implements OnApplicationShutdown {
     const { faults } = findings;
     this.isRefused.set({ file: 'cassandra' }, faults.length > 0 ? 1 : 0);
     if (faults.length > 0) this.logger.error({ msg: 'changed files for Cassandra are invalid', faults });
+    else this.reportExpiries();
+  }
+
+  private reportExpiries(): void {
+    const { tls } = this.settings.cassandra;
+    for (const [file, ms] of tls ? cassandraExpiriesOf(tls) : []) this.expiries.set({ file }, ms / 1_000);
   }
 }
