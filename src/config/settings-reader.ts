@@ -33,9 +33,9 @@ export class SettingsReader {
       if (value !== undefined) Reflect.set(section, key, value);
       children.delete(key);
     }
-    for (const name of children.keys())
+    for (const [name, content] of children)
       if (isStrict) this.findings.fault(path, `has the name ${quote(name)}`, keysOf(type));
-      else reportUnknownName(name, { path, type }, this.findings);
+      else reportUnknownName(name, { path, type, content }, this.findings);
     // A flag alone, such as `cassandra.tls.enable_host_verification`, does not enable its section.
     if (isOptional && Object.values(section).every((value) => typeof value === 'boolean')) return undefined;
     this.validate(section, path);

@@ -449,6 +449,15 @@ describe('empty permissions', () => {
     expect(warnings).toEqual([expect.stringMatching(/^authorization\.clients has no client/)]);
   });
 
+  it.each(['none', 'optional', 'required'])(
+    'and a client_ca keep it closed too, unless it is opened in words: %s',
+    (client_auth) => {
+      const settings = { tls: { client_ca: 'ca.pem', client_auth } } as Settings;
+      expect(isAuthenticationRequired(settings)).toBe(true);
+      expect(isAuthenticationRequired({ ...settings, authentication: 'none' })).toBe(false);
+    },
+  );
+
   it.each(['[]', '""', '', '~'])('of a client are empty lists: %j', (empty) => {
     const clients = `{a: {may: ${empty}, keys: ${empty}, namespaces: ${empty}}, b: }`;
     expect(value('authorization.clients', `authorization: {clients: ${clients}}`)).toEqual({
@@ -463,6 +472,9 @@ describe('a name that is not a setting', () => {
     ['authorisation: {}', {}, 'authorization'],
     ['authentification: required', {}, 'authentication'],
     ['clients: {a: {may: [read]}}', {}, 'authorization.clients'],
+    ['authz: {clients: {a: {may: [read]}}}', {}, 'authorization'],
+    ['acl: {a: {may: [read]}}', {}, 'authorization'],
+    ['client_ca: /ca.pem', {}, 'tls.client_ca'],
     ['cassandra: {authorization: {}}', {}, 'authorization'],
     ['tls: {clientAuth: required}', {}, 'tls.client_auth'],
     ['client_crl: /crl.pem', {}, 'tls.client_crl'],

@@ -188,7 +188,10 @@ export class Settings {
   @Section(TlsSettings)
   tls?: TlsSettings;
 
-  /** Whether clients must identify themselves. Default: required if there is a section `authorization`, even an empty one, else none. */
+  /**
+   * Whether clients must identify themselves. Default: required if there is `tls.client_ca` or a section `authorization`, even an
+   * empty one, else none.
+   */
   @OneOf(['none', 'required'])
   authentication?: 'none' | 'required';
 
@@ -265,8 +268,8 @@ export class Settings {
   shutdown_timeout_ms = 20000;
 }
 
-export function isAuthenticationRequired({ authentication, authorization }: Settings): boolean {
-  return (authentication ?? (authorization ? 'required' : 'none')) === 'required';
+export function isAuthenticationRequired({ authentication, authorization, tls }: Settings): boolean {
+  return (authentication ?? (authorization || tls?.client_ca ? 'required' : 'none')) === 'required';
 }
 
 /** Share of `shutdown_timeout_ms` for running requests. PendingDeletes needs up to a quarter afterwards, even if a client stalls. */

@@ -5,13 +5,13 @@ import { Settings } from './settings.js';
 
 /** Settings that keep clients out. If a misspelt one were ignored, the service would be open. */
 export function restrictsAccess(path: string): boolean {
-  return /^(authentication|authorization|tls\.client_(auth|crl))\b/.test(path);
+  return /^(authentication|authorization|tls\.client_(auth|ca|crl))\b/.test(path);
 }
 
-/** Reports a name in a section of the file that is not a setting. */
+/** Reports a name in a section of the file that is not a setting. `content` is what the file has below that name. */
 export function reportUnknownName(
   name: string,
-  section: { path: string; type: SectionClass },
+  section: { path: string; type: SectionClass; content: unknown },
   findings: Findings,
 ): void {
   const path = section.path ? `${section.path}.${name}` : name;
@@ -24,10 +24,21 @@ export function reportUnknownName(
     likely = `${section.path}.${likely}`;
   if (likely && restrictsAccess(likely) && likelySpelling(lastPartOf(name), [lastPartOf(likely)]))
     return findings.fault(path, 'is not a setting', `${likely} in its place`);
+  if (hasPermissions(section.content))
+    return findings.fault(path, 'is not a setting', 'authorization in its place');
   // `{password:hunter2}`, without a space, is a name. Next to a secret, only misspelt settings are shown.
   const isNextToSecret = [...settingsOf(section.type).values()].some(({ secret }) => secret);
   const isShown = /^[\w.-]{1,64}$/.test(name) && (likely !== undefined || !isNextToSecret);
   findings.warn(isShown ? path : '(a name that is not shown)', notASetting(likely));
+}
+
+/** Recognizes the section `authorization` under any name. */
+function hasPermissions(content: unknown): boolean {
+  if (!(content instanceof Map)) return false;
+  return (
+    ['clients', 'proxies', 'may'].some((name) => content.has(name)) ||
+    [...content.values()].some((each) => each instanceof Map && each.has('may'))
+  );
 }
 
 /** Finds the first setting that a name abbreviates, such as `default_ttl` for `ttl`, or else the nearest spelling. */

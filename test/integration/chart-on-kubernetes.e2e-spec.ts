@@ -34,7 +34,8 @@ async function operatorIn(namespace: string, helm: HelmVersion, user?: User): Pr
 
 describe.each(HELM_VERSIONS)('the README of the chart with Helm %d', (helm) => {
   const commands = blocks(README, 'sh');
-  const [image = '', namespace = '', secrets = '', install = '', check = '', restart = ''] = commands;
+  const [image = '', namespace = '', secrets = '', install = '', check = '', revoke = '', restart = ''] =
+    commands;
   let operator: Operator;
   beforeAll(() => {
     operator = cluster.operator({ helm, namespace: `readme-${helm}` });
@@ -46,7 +47,7 @@ describe.each(HELM_VERSIONS)('the README of the chart with Helm %d', (helm) => {
   });
 
   it('installs the pushed image, and passes the Helm test', async () => {
-    expect(commands).toHaveLength(6);
+    expect(commands).toHaveLength(7);
     const [, built, pushed] = /^build --tag (\S+) \.\npush (\S+)\n$/.exec(await operator.run(image)) ?? [];
     expect(built).toBe(pushed);
     await operator.run(namespace, 'admin');
@@ -59,6 +60,30 @@ describe.each(HELM_VERSIONS)('the README of the chart with Helm %d', (helm) => {
     const pods = await operator.pods('app=kask');
     expect(pods.map(({ spec }) => spec.containers[0]?.image)).toEqual([pushed, pushed]);
   });
+
+  it.each(['--reuse-values', '--reset-then-reuse-values', '--values clients.yaml'])(
+    'revokes a client with %s',
+    async (option) => {
+      const web = 'spiffe://prod.example/ns/mediawiki/sa/web';
+      const admin = await operatorIn(`revoke-${helm}-${option.length}`, helm, 'admin');
+      admin.write(
+        'clients.yaml',
+        JSON.stringify({
+          config: { authorization: { clients: { [web]: { may: ['read'], keys: ['a*'] } } } },
+        }),
+      );
+      await admin.run(`${UPGRADE} --values clients.yaml`);
+      await admin.run(revoke.replace('--reuse-values', option));
+      const maps = await cluster.api.list<{ data: Record<string, string> }>(
+        `/api/v1/namespaces/${admin.namespace}/configmaps`,
+      );
+      const config: unknown = parse(maps.flatMap(({ data }) => data['config.yaml'] ?? []).join());
+      expect(config).toMatchObject({
+        authentication: 'required',
+        authorization: { clients: { [web]: { may: [] } } },
+      });
+    },
+  );
 
   it('restarts the pods', async () => {
     const names = async () => (await operator.pods('app=kask')).map(({ metadata }) => metadata.name);

@@ -209,7 +209,7 @@ it.each([
 ])('$settings the documented settings work', async ({ settings, tls, clientAuth }) => {
   const { ca, serverCertificate: cert, serverKey: key } = certificates;
   const server = { cert, key, client_ca: ca, client_auth: clientAuth };
-  const kask = await KaskProcess.start({ storage: 'embedded', tls: server });
+  const kask = await KaskProcess.start({ storage: 'embedded', tls: server, authentication: 'none' });
   const trust = `$wgObjectCaches['sessions']['caBundlePath'] = '${ca}';`;
   const blocks = [documented(settings), tls ? documented(tls) : trust].join('\n');
   await wiki.serve(placed(blocks, { 'https://sessions.example:8081': kask.origin }));

@@ -71,7 +71,13 @@ async function start(hasTls: boolean, clientAuth = {}) {
   };
   const { value = '' } = container.env.find(({ name }) => name === 'NODE_OPTIONS') ?? {};
   kask = await KaskProcess.start(
-    { storage: 'embedded', limits, max_value_bytes, tls: tls && { ...tls, ...clientAuth } },
+    {
+      storage: 'embedded',
+      authentication: 'none',
+      limits,
+      max_value_bytes,
+      tls: tls && { ...tls, ...clientAuth },
+    },
     { under: [node], env: { NODE_OPTIONS: value } },
   );
   const { memory } = (container.resources as { limits: { memory: string } }).limits;

@@ -38,7 +38,12 @@ let storage = 0;
 async function start(tls: Record<string, unknown> = {}): Promise<KaskProcess> {
   const settings = { cert: server.certificate, key: server.key, ...tls };
   const embedded = { path: path.join(directory, `data${storage++}`) };
-  return (kask = await KaskProcess.start({ storage: 'embedded', embedded, tls: settings }));
+  return (kask = await KaskProcess.start({
+    storage: 'embedded',
+    embedded,
+    tls: settings,
+    authentication: 'none',
+  }));
 }
 
 afterAll(() => rmSync(directory, { recursive: true }));

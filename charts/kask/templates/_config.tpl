@@ -40,7 +40,7 @@
   {{- if hasKey $.Values.config . }}{{ fail (printf "config.%s cannot be set: the chart sets it itself, from values such as app.port and management" .) }}{{ end }}
 {{- end }}
 {{- /* Does not depend on the listed clients: the service has to stay closed when the last one is removed. */}}
-{{- $needsCertificate := has "required" (list .Values.mesh.client_auth (dig "tls" "client_auth" "none" .Values.config | toString | lower)) }}
+{{- $needsCertificate := or (eq .Values.mesh.client_auth "required") (ne (dig "tls" "client_auth" "none" .Values.config | toString | lower) "none") }}
 {{- if or $needsCertificate (hasKey .Values.config "authorization") }}{{ $_ := set $config "authentication" "required" }}{{ end }}
 {{- /* The Go service's chart has `public` and `private`, without any effect. */}}
 {{- $config = mustMergeOverwrite $config (deepCopy (omit .Values.config "public" "private")) }}

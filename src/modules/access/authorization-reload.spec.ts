@@ -31,13 +31,18 @@ async function change(before: string, after: string): Promise<{ applied?: Settin
   let applied: Settings | undefined;
   const guard = { reload: (reloaded: Settings) => (applied = reloaded) } as unknown as AccessGuard;
   const connections = { closeAuthenticated: jest.fn() } as unknown as HttpConnections;
-  const logger = { info: jest.fn(), warn: jest.fn(), error: jest.fn() } as unknown as PinoLogger;
+  const errors: object[] = [];
+  const logger = {
+    info: jest.fn(),
+    warn: jest.fn(),
+    error: (line: object) => errors.push(line),
+  } as unknown as PinoLogger;
   const gauge = new Gauge({ name: 'refused', help: 'refused', labelNames: ['file'], registers: [] });
   const reload = new AuthorizationReload(source, guard, connections, settings, logger, gauge);
   reload.onApplicationBootstrap();
   jest.advanceTimersByTime(2_000);
   reload.onApplicationShutdown();
-  return { applied, refused: (await gauge.get()).values[0]?.value };
+  return { applied, refused: (await gauge.get()).values[0]?.value, errors };
 }
 
 describe('AuthorizationReload', () => {
@@ -56,6 +61,13 @@ describe('AuthorizationReload', () => {
     ['turns authentication off', allow('read'), 'authentication: none'],
     ['turns authentication on', 'authentication: none', allow('read')],
   ])('reports a file that %s as refused', async (_, before, after) =>
-    expect(await change(before, after)).toEqual({ applied: undefined, refused: 1 }),
+    expect(await change(before, after)).toMatchObject({ applied: undefined, refused: 1 }),
   );
+
+  it('advises no restart that would open the service', async () => {
+    const { errors } = await change(allow('read'), 'log_level: info');
+    expect(errors).toEqual([
+      { reason: expect.stringMatching(/would open .* set authentication: required$/) },
+    ]);
+  });
 });

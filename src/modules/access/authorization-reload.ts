@@ -11,6 +11,10 @@ import { AccessGuard } from './access.guard.js';
 /** Invalid settings are read again after this time: the cause may be another file, such as a certificate. */
 const RETRY_MS = 5_000;
 
+const NEEDS_RESTART = 'a change of authentication requires a restart';
+const WOULD_OPEN =
+  'after a restart, these settings would open the service to every client; to keep it closed, set authentication: required';
+
 /** Reloads `authorization` when the settings file changes, so that a permission can be revoked without a restart. */
 @Injectable()
 export class AuthorizationReload implements OnApplicationBootstrap, OnApplicationShutdown {
@@ -55,8 +59,9 @@ export class AuthorizationReload implements OnApplicationBootstrap, OnApplicatio
 
   private apply({ settings, warnings }: ReturnType<SettingsSource['load']>): void {
     const previous = this.settings;
-    if (isAuthenticationRequired(settings) !== isAuthenticationRequired(previous))
-      throw new Error('a change of authentication requires a restart');
+    const isRequired = isAuthenticationRequired(settings);
+    if (isRequired !== isAuthenticationRequired(previous))
+      throw new Error(isRequired ? NEEDS_RESTART : WOULD_OPEN);
     this.settings = settings;
     // Also if `authorization` is unchanged: the names of namespaces in it may stand for other keys now.
     this.guard.reload(settings);

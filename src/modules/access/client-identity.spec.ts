@@ -4,17 +4,18 @@ import { ClientIdentification } from './client-identity.js';
 
 const WEB = 'spiffe://prod/web';
 const PROXY = 'spiffe://prod/proxy';
-const authorization = { clients: { [WEB]: { may: ['read' as const] } }, proxies: [PROXY] };
+const AUTHORIZATION = { clients: { [WEB]: { may: ['read' as const] } }, proxies: [PROXY] };
 
 interface Connection {
   remoteAddress?: string;
   authorized?: boolean;
   subjectAltName?: string;
   listen_socket?: string;
+  authorization?: object;
 }
 
 /** Identifies the clients of requests on one connection. */
-function connect({ subjectAltName, listen_socket, ...socket }: Connection) {
+function connect({ subjectAltName, listen_socket, authorization = AUTHORIZATION, ...socket }: Connection) {
   const getPeerX509Certificate = jest.fn(() => subjectAltName && { subjectAltName });
   const clients = new ClientIdentification(Object.assign(new Settings(), { authorization, listen_socket }));
   const request = { socket: { ...socket, getPeerX509Certificate } };
@@ -79,6 +80,50 @@ describe('ClientIdentification', () => {
     for (let i = kept; i < dropped; i++) send(i);
     expect(send(0)).not.toBe(first);
     expect(send(0)).toEqual(first);
+  });
+
+  describe('a certificate with several names', () => {
+    const clients = {
+      all: { may: ['read', 'write'] },
+      reader: { may: ['read'] },
+      gone: { may: [] },
+      'old-*': { may: [] },
+      [WEB]: { may: ['read'] },
+    };
+    const authorization = { clients, proxies: ['proxy', 'gone'] };
+    const inBothOrders = (names: string[]) =>
+      [names, names.toReversed()].map((each) =>
+        connect({ ...remote, authorized: true, subjectAltName: each.join(', '), authorization }),
+      );
+
+    it.each([
+      [
+        ['DNS:all', 'DNS:unlisted'],
+        ['read', 'write'],
+      ],
+      [['DNS:all', 'DNS:reader'], ['read']],
+      [
+        ['DNS:all', 'DNS:proxy'],
+        ['read', 'write'],
+      ],
+      [['DNS:all', 'DNS:gone'], []],
+      [['DNS:all', 'DNS:old-1'], []],
+      [[`URI:${WEB}`, 'DNS:Gone'], []],
+    ])('%j may %j, in any order', (names, allowed) => {
+      for (const { clientOf } of inBothOrders(names))
+        expect((['read', 'write'] as const).filter((each) => clientOf().permissions?.allows(each))).toEqual(
+          allowed,
+        );
+    });
+
+    it.each([
+      [['DNS:proxy', 'DNS:reader'], true],
+      [['DNS:proxy', 'DNS:old-1'], false],
+      [['DNS:gone'], false],
+    ])('%j is trusted as a proxy, in any order: %j', (names, isTrusted) => {
+      for (const { clientOf } of inBothOrders(names))
+        expect(clientOf(`URI=${WEB}`).identity === WEB).toBe(isTrusted);
+    });
   });
 
   it('applies reloaded settings to open connections', () => {

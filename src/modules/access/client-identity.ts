@@ -13,8 +13,10 @@ const BYTES_PER_CLIENT = 256;
 export interface Client {
   /** Empty without a valid certificate that names the client. */
   readonly identity: string;
-  /** Undefined if `authorization.clients` does not list the client. */
-  readonly permissions: ClientPermissions | undefined;
+  /** Undefined if `authorization.clients` does not list the client, or revokes it. */
+  readonly permissions: Pick<ClientPermissions, 'allows'> | undefined;
+  /** Whether `authorization.proxies` lists it. */
+  readonly isProxy: boolean;
   isRefusalLogged: boolean;
 }
 
@@ -56,7 +58,7 @@ export class ClientIdentification {
   private identify(request: IncomingMessage): Peer {
     const names = verifiedNames(request.socket);
     const client = this.clientWith(names);
-    const isProxy = names ? this.permissions.isProxy(client.identity) : this.isLocalProxy(request);
+    const isProxy = names ? client.isProxy : this.isLocalProxy(request);
     return { permissions: this.permissions, client, isProxy, forwarded: new Map(), cachedBytes: 0 };
   }
 
@@ -80,12 +82,21 @@ export class ClientIdentification {
     return this.settings.listen_socket !== undefined || isLoopback(request.socket.remoteAddress ?? '');
   }
 
-  private clientWith(names: ClientNames | undefined): Client {
-    const identities = names ? identitiesOf(names) : [];
-    const isKnown = (identity: string): boolean =>
-      this.permissions.of(identity) !== undefined || this.permissions.isProxy(identity);
-    const identity = identities.find(isKnown) ?? identities[0] ?? '';
-    return { identity, permissions: this.permissions.of(identity), isRefusalLogged: false };
+  /** Of several names, each one that is listed has to allow a request. A revoked name counts even if it is no identity. */
+  private clientWith(names: ClientNames = { uris: [], dns: [] }): Client {
+    const identities = identitiesOf(names).sort();
+    const others = identities.length > 0 ? names.dns.map((name) => name.toLowerCase()) : [];
+    const revoked = [...identities, ...others].find((name) => this.permissions.isRevoked(name));
+    if (revoked) return { identity: revoked, permissions: undefined, isProxy: false, isRefusalLogged: false };
+    const listed = identities.flatMap((identity) => this.permissions.of(identity) ?? []);
+    const allows: ClientPermissions['allows'] = (...request) =>
+      listed.every((each) => each.allows(...request));
+    return {
+      identity: identities.find((identity) => this.permissions.of(identity)) ?? identities[0] ?? '',
+      permissions: listed.length > 0 ? { allows } : undefined,
+      isProxy: identities.some((identity) => this.permissions.isProxy(identity)),
+      isRefusalLogged: false,
+    };
   }
 }
 

@@ -36,6 +36,11 @@ export class Permissions {
     return this.byIdentity.get(identity) ?? this.byPrefix.find(matches)?.[1];
   }
 
+  /** Whether the name has `may: []`. */
+  isRevoked(name: string): boolean {
+    return this.of(name)?.isRevoked ?? false;
+  }
+
   isProxy(identity: string): boolean {
     return this.proxies.has(identity);
   }
@@ -55,6 +60,10 @@ export class ClientPermissions {
     private readonly findNamespace: NamespaceFinder,
   ) {
     this.patterns = settings.keys?.map((text) => new KeyPattern(text));
+  }
+
+  get isRevoked(): boolean {
+    return this.settings.may.length === 0;
   }
 
   allows(permission: Permission, session?: RequestedSession): boolean {
