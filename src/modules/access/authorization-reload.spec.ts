@@ -22,7 +22,7 @@ afterEach(() => {
 });
 
 /** Changes the file while the service starts. Returns the settings that the guard gets, and the metric. */
-async function change(before: string, after: string): Promise<{ applied?: Settings; refused?: number }> {
+async function change(before: string, after: string) {
   const file = path.join(directory, 'config.yaml');
   writeFileSync(file, before);
   const source = new SettingsSource(file, {});
