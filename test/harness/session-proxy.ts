@@ -1,6 +1,8 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { basename } from 'node:path';
+import { unescape } from 'node:querystring';
 
 /** A session request as the proxy saw it. */
 export interface ProxiedRequest {
@@ -15,8 +17,8 @@ export class SessionProxy {
   readonly requests: ProxiedRequest[] = [];
   /** While this is set, each request is answered with this status. */
   failure: number | undefined;
-  /** While this is set, requests that store or renew a session are answered with 504. */
-  isFailingWrites = false;
+  /** Requests that store or renew a session with such a key are answered with 504. */
+  failingWrites: RegExp | undefined;
   /** This many of the next deletes are answered with 504. */
   failingDeletes = 0;
   private readonly server = createServer((incoming, response) => void this.handle(incoming, response));
@@ -39,12 +41,13 @@ export class SessionProxy {
   }
 
   private async handle(incoming: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { method = '', url, headers } = incoming;
+    const { method = '', url = '', headers } = incoming;
     const body = Buffer.concat(await incoming.toArray());
     const record = (status: number) => this.requests.push({ method, sent: body.length, status });
     const isFailingDelete = method === 'DELETE' && this.failingDeletes > 0;
     if (isFailingDelete) this.failingDeletes -= 1;
-    const isFailingWrite = this.isFailingWrites && method !== 'GET' && method !== 'DELETE';
+    const isWrite = method !== 'GET' && method !== 'DELETE';
+    const isFailingWrite = isWrite && this.failingWrites?.test(unescape(basename(url)));
     const failure = isFailingDelete || isFailingWrite ? 504 : this.failure;
     if (failure) {
       record(failure);

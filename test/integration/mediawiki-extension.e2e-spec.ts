@@ -51,6 +51,11 @@ describe('the MediaWiki extension', () => {
     expect([left > 0, left <= 300]).toEqual([true, true]);
   });
 
+  it('reads a session with the longest key that Kask accepts', async () => {
+    const key = KEY.padEnd(1_024, 'a');
+    expect(await call(['set', key, 5, 60], ['get', key])).toEqual([done(true), done(5)]);
+  });
+
   it.each(['null', 'false', "''"])('refuses the hmac_key %s', async (key) => {
     const settings = `${kaskExtension({ url: kask.url('') })} $wgObjectCaches['sessions']['hmac_key'] = ${key};`;
     await expect(wiki.callClient(settings, [['get', KEY]])).rejects.toThrow('The hmac_key');

@@ -33,6 +33,13 @@ const NOTE_AFTER_LOGOUT = `$wgHooks['UserLogoutComplete'][] = static function ( 
   $session->persist();
 };`;
 
+/** With the parameter `sso`, an extension sets a cookie of its own before and after the logout. */
+const SINGLE_SIGN_ON = `foreach ( [ 'UserLogout', 'UserLogoutComplete' ] as $hook ) {
+  $wgHooks[$hook][] = static function ( $user ) use ( $hook ) {
+    if ( isset( $_REQUEST['sso'] ) ) $user->getRequest()->response()->setCookie( $hook, 'done' );
+  };
+}`;
+
 /** Logs in each request as Ada, with an ID that never changes. Unlike OAuth, it also allows a logout. */
 const FIXED_ID = `class FixedProvider extends MediaWiki\\Session\\ImmutableSessionProviderWithCookie {
   public function provideSessionInfo( $request ) {
@@ -148,7 +155,7 @@ describe('MediaWiki', () => {
   });
 
   describe('with the extension', () => {
-    beforeAll(() => serve(kaskExtension, NOTE_AFTER_LOGOUT));
+    beforeAll(() => serve(kaskExtension, `${NOTE_AFTER_LOGOUT}\n${SINGLE_SIGN_ON}`));
     afterEach(() => expect(wiki.errors()).toEqual([]));
 
     it.each([
@@ -222,6 +229,13 @@ describe('MediaWiki', () => {
       expect(await nameOf(copy)).toBe('Ada');
       expect(await changesOf(() => logOutByApi(user))).toEqual(['DELETE 204']);
       expect([await nameOf(user), await nameOf(copy)]).toEqual([undefined, undefined]);
+    });
+
+    it('an unconfirmed logout runs the handlers of other extensions, and sends their cookies', async () => {
+      const user = await logIn();
+      proxy.failingDeletes = 2;
+      expect(await logOutByApi(user, { sso: '1' })).toHaveProperty('error.code', 'kask-logout-unconfirmed');
+      expect([user.cookie('UserLogout'), user.cookie('UserLogoutComplete')]).toEqual(['done', 'done']);
     });
 
     it('a login succeeds although the delete of its anonymous session fails', async () => {

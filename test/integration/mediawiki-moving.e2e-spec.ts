@@ -17,6 +17,7 @@ jest.setTimeout(120_000);
 const PAGE = readFileSync(path.join(REPOSITORY, 'docs/use/mediawiki.md'), 'utf8');
 const BLOCKS = fencesOf(PAGE);
 const HOUR = 3_600;
+const DAY = 86_400;
 
 let wiki: MediaWiki;
 let certificates: Certificates;
@@ -169,9 +170,20 @@ describe.each(['redis', 'database'] as const)('moving from the %s', (from) => {
     it('2: keeps all users logged in during an outage of Kask', async () => {
       await kask.kill();
       expect(await nameOf(staying[0] as WikiUser)).toBe(wiki.admin.name);
-      expect((await (staying[0] as WikiUser).logOut()).text).toContain('you may still be logged in');
       kask = await start(Number(new URL(kask.origin).port));
       await expectAsBefore();
+    });
+
+    it('2: reports a logout during an outage of Kask, and the next one ends the session there', async () => {
+      const user = await logIn();
+      const copy = user.twin();
+      await kask.kill();
+      expect((await user.logOut()).text).toContain('you may still be logged in');
+      expect(await nameOf(copy.twin())).toBeUndefined();
+      kask = await start(Number(new URL(kask.origin).port));
+      expect(await nameOf(copy)).toBe(wiki.admin.name);
+      await user.logOut();
+      expect(await nameOf(copy)).toBeUndefined();
     });
   }
 
@@ -218,3 +230,16 @@ it.each([
   expect(printed.match(/works|true|false/g)).toEqual(['true', 'works', 'true']);
   await kask.stop();
 });
+
+it.each(['With the extension', 'Without the extension'])(
+  '%s the documented settings keep a session of CentralAuth for a day',
+  async (heading) => {
+    const kask = await KaskProcess.start({ storage: 'embedded' });
+    const key = 'global:session:centralauth:1f';
+    const settings = placed(documented(heading), { 'https://sessions.example:8081': kask.origin });
+    await wiki.callClient(settings, [['set', key, 1, DAY]]);
+    const { headers } = await fetch(kask.url(key), { method: 'HEAD' });
+    await kask.stop();
+    expect(Number(headers.get('kask-ttl'))).toBeGreaterThan(DAY - HOUR);
+  },
+);

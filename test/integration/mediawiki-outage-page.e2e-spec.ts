@@ -39,7 +39,7 @@ function post(path: string, fields: Record<string, string>, headers = {}): Promi
 
 function endOutage(): void {
   proxy.failure = undefined;
-  proxy.isFailingWrites = false;
+  proxy.failingWrites = undefined;
 }
 
 beforeAll(async () => {
@@ -177,7 +177,7 @@ describe('a visitor who has opened the login form', () => {
 describe('while only writes fail', () => {
   it.each(['Special:UserLogin', 'Special:CreateAccount'])('%s gives the reason', async (title) => {
     const visitor = new WikiUser(wiki);
-    proxy.isFailingWrites = true;
+    proxy.failingWrites = /./;
     expect(await visitor.read(title)).toMatchObject({ status: 503, text: expect.stringContaining(NO_LOGIN) });
     expect(visitor.cookieHeader()).toBe('');
   });
@@ -186,7 +186,7 @@ describe('while only writes fail', () => {
     const visitor = new WikiUser(wiki);
     const form = await visitor.read('Special:UserLogin');
     const cookies = visitor.cookieHeader();
-    proxy.isFailingWrites = true;
+    proxy.failingWrites = /./;
     const entered = { wpName: wiki.admin.name, wpPassword: wiki.admin.password, wpRemember: '1' };
     const page = await visitor.submit(form, 'wpLoginToken', entered);
     expect(page).toMatchObject({ status: 503, text: expect.stringContaining(NO_LOGIN) });
@@ -197,7 +197,7 @@ describe('while only writes fail', () => {
   it('the API gives the reason for a login and for its token', async () => {
     const visitor = new WikiUser(wiki);
     const logintoken = await visitor.apiToken('login');
-    proxy.isFailingWrites = true;
+    proxy.failingWrites = /./;
     const { name: username, password } = wiki.admin;
     const login = { action: 'clientlogin', username, password, logintoken, loginreturnurl: wiki.url };
     const token = await fetch(`${wiki.url}/api.php?action=query&meta=tokens&type=login&format=json`);
@@ -210,13 +210,13 @@ describe('while only writes fail', () => {
   });
 
   it('a bot that is logged in gets all types of tokens', async () => {
-    proxy.isFailingWrites = true;
+    proxy.failingWrites = /./;
     const answer = await user.callApi({ action: 'query', meta: 'tokens', type: 'csrf|login' });
     expect(answer).toHaveProperty('query.tokens.csrftoken');
   });
 
   it('a user who is logged in can edit', async () => {
-    proxy.isFailingWrites = true;
+    proxy.failingWrites = /./;
     await user.edit('Without writes', 'Saved.');
     expect(await user.read('Without writes')).toMatchObject({ status: 200, userName: 'Ada' });
   });

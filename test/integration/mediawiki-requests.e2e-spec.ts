@@ -79,6 +79,14 @@ describe('the MediaWiki extension with a failing service', () => {
     ],
     ['fails a read for 503', [get], [unavailable], failed(UNEXPECTED), 'GET', '(503) Too few replicas'],
     [
+      'fails a read for 400 if its key is valid',
+      [get],
+      [problem(400, 'bad_request', 'A query string is not allowed here')],
+      failed(UNEXPECTED),
+      'GET',
+      '(400) A query string',
+    ],
+    [
       'fails a read for 404 from a proxy',
       [get],
       [{ status: 404 }],

@@ -14,12 +14,14 @@ use Wikimedia\ObjectCache\RESTBagOStuff;
 class KaskBagOStuff extends RESTBagOStuff {
 	/** The keys of core's sessions and of CentralAuth's. The lock of a session does not match. */
 	private const SESSION_KEY = '/:MWSession:[^:]+$|^global:session:[^:]+:[^:]+$/';
+	private const MAX_KEY_BYTES = 1024;
 
 	// Static, because the hooks cannot reach a store that is inside another one, such as MultiWriteBagOStuff.
 	/** The session whose delete closes its key. Core uses the keys of other deletes again, such as those of OAuth. */
 	public static ?string $idToClose = null;
-	private static int $failedDeletes = 0;
-	/** @var array<string,bool> By the last part of the key, which is the ID of a session */
+	/** @var array<string,bool> By session ID */
+	private static array $isDeleteConfirmed = [];
+	/** @var array<string,bool> By session ID */
 	private static array $lastWriteFailed = [];
 
 	private KaskHttpClient $kask;
@@ -56,9 +58,9 @@ class KaskBagOStuff extends RESTBagOStuff {
 		parent::__construct( [ 'client' => $this->kask, 'reportDupes' => false ] + $params );
 	}
 
-	/** Returns how many deletes Kask has not confirmed in this request. */
-	public static function countFailedDeletes(): int {
-		return self::$failedDeletes;
+	/** Returns whether Kask has confirmed all deletes of a session in this request, or null if there was none. */
+	public static function isDeleteConfirmed( string $sessionId ): ?bool {
+		return self::$isDeleteConfirmed[$sessionId] ?? null;
 	}
 
 	/** Returns whether this request has changes of a session that are not stored. */
@@ -71,13 +73,17 @@ class KaskBagOStuff extends RESTBagOStuff {
 		$isStored = parent::set( $key, $value, $exptime, $flags );
 		// Without an outage page, another store may have the session.
 		if ( $this->outagePage && self::isSession( $key ) ) {
-			self::$lastWriteFailed[substr( strrchr( $key, ':' ), 1 )] = !$isStored;
+			self::$lastWriteFailed[self::idOf( $key )] = !$isStored;
 		}
 		return $isStored;
 	}
 
 	/** @inheritDoc */
 	protected function doGet( $key, $flags = 0, &$casToken = null ): mixed {
+		if ( self::isMalformedSession( $key ) ) {
+			$casToken = null;
+			return false;
+		}
 		try {
 			$value = parent::doGet( $key, $flags, $casToken );
 		} catch ( KaskRequestFailed $failure ) {
@@ -118,13 +124,20 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	/** @inheritDoc */
 	protected function doDelete( $key, $flags = 0 ): bool {
+		if ( self::isMalformedSession( $key ) ) {
+			return true;
+		}
 		unset( $this->unwritable[$key] );
 		$this->kask->isFinal = self::$idToClose !== null && str_ends_with( $key, ':MWSession:' . self::$idToClose );
 		try {
-			return parent::doDelete( $key, $flags );
-		} catch ( KaskRequestFailed $failure ) {
-			self::$failedDeletes++;
+			parent::doDelete( $key, $flags );
 			if ( self::isSession( $key ) ) {
+				self::$isDeleteConfirmed[self::idOf( $key )] ??= true;
+			}
+			return true;
+		} catch ( KaskRequestFailed $failure ) {
+			if ( self::isSession( $key ) ) {
+				self::$isDeleteConfirmed[self::idOf( $key )] = false;
 				$this->unwritable[$key] = true;
 			}
 			return $this->fail( $failure );
@@ -157,5 +170,15 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	private static function isSession( string $key ): bool {
 		return preg_match( self::SESSION_KEY, $key ) === 1;
+	}
+
+	/** A cookie can contain anything. Kask refuses a key that is too long, has a NUL or is not UTF-8. */
+	private static function isMalformedSession( string $key ): bool {
+		return self::isSession( $key ) &&
+			( strlen( $key ) > self::MAX_KEY_BYTES || !preg_match( '/^[^\0]*$/u', $key ) );
+	}
+
+	private static function idOf( string $key ): string {
+		return substr( strrchr( $key, ':' ), 1 );
 	}
 }

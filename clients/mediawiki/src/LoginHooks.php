@@ -28,6 +28,17 @@ class LoginHooks {
 		}
 	}
 
+	/**
+	 * Withholds the cookie of a session that is not stored. CentralAuth replaces its session, which other wikis share,
+	 * whenever the local one gets a new ID, for example after it has expired. The previous one is still valid.
+	 *
+	 * @param string $name
+	 * @param mixed $value
+	 */
+	public static function onWebResponseSetCookie( $name, $value ): bool {
+		return !is_string( $value ) || !KaskBagOStuff::hasLastWriteFailed( $value );
+	}
+
 	private static function isLogin( ApiBase $module ): bool {
 		$tokenTypes = $module->getRequest()->getRawVal( 'type' ) ?? '';
 		return match ( $module->getModulePath() ) {
@@ -41,6 +52,7 @@ class LoginHooks {
 	private static function storeSession( WebRequest $request ): bool {
 		$session = $request->getSession();
 		$session->save();
-		return !KaskBagOStuff::hasLastWriteFailed( $session->getId() );
+		return !KaskBagOStuff::hasLastWriteFailed( $session->getId() ) &&
+			!KaskBagOStuff::hasLastWriteFailed( $session->get( 'CentralAuth::centralSessionId' ) ?? '' );
 	}
 }

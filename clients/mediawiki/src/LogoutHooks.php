@@ -2,26 +2,29 @@
 
 namespace MediaWiki\Extension\Kask;
 
-use ErrorPageError;
 use MediaWiki\Api\ApiBase;
 use MediaWiki\Api\ApiUsageException;
+use MediaWiki\Request\FauxRequest;
 use MediaWiki\Session\BotPasswordSessionProvider;
 use MediaWiki\Session\Session;
 use MediaWiki\Session\SessionBackend;
+use MediaWiki\SpecialPage\SpecialPage;
 use MediaWiki\User\User;
 
 /**
- * Closes the key at a logout, and stops a logout whose delete Kask does not confirm. Core ignores the result of the
+ * Closes the key at a logout, and reports a logout whose delete Kask does not confirm. Core ignores the result of the
  * delete: it reports success and clears the cookies, without which the user cannot try again.
+ *
+ * The logout itself is never interrupted: other extensions, such as CentralAuth, end their logins in its hooks.
  */
 class LogoutHooks {
-	private static ?string $closedId = null;
+	private static ?string $endingId = null;
 
 	public static function onUserLogout( User $user ): void {
 		$session = $user->getRequest()->getSession();
 		// In the other cases core leaves the session as it is.
 		if ( $session->canSetUser() && $session->getUser()->equals( $user ) ) {
-			self::endSession( $session );
+			self::expectDelete( $session );
 		}
 	}
 
@@ -34,33 +37,57 @@ class LogoutHooks {
 		}
 		$session = $module->getRequest()->getSession();
 		if ( $session->getProvider() instanceof BotPasswordSessionProvider ) {
-			self::endSession( $session );
+			self::expectDelete( $session );
 		}
 	}
 
 	/** Runs before each write. A session that another extension stores again after the logout needs an open key. */
 	public static function onSessionMetadata( SessionBackend $session ): void {
-		if ( $session->isPersistent() && $session->getId() === self::$closedId ) {
-			self::$closedId = null;
+		$id = $session->getId();
+		$isClosed = $id === KaskBagOStuff::$idToClose && KaskBagOStuff::isDeleteConfirmed( $id ) !== null;
+		if ( $isClosed && $session->isPersistent() ) {
 			$session->resetId();
 		}
 	}
 
-	/** Deletes the session before core does. Core then sends no second delete. */
-	private static function endSession( Session $session ): void {
-		// The cookies do not change until this variable goes out of scope.
-		$delay = $session->delaySave();
-		$failedBefore = KaskBagOStuff::countFailedDeletes();
+	public static function onSpecialPageAfterExecute( SpecialPage $page ): void {
+		if ( self::isUnconfirmed() ) {
+			self::keepCookies( $page->getRequest()->getSession() );
+			$page->getOutput()->showErrorPage( 'kask-logout-unconfirmed-title', 'kask-logout-unconfirmed-text' );
+		}
+	}
+
+	public static function onAPIAfterExecute( ApiBase $module ): void {
+		if ( self::isUnconfirmed() ) {
+			self::keepCookies( $module->getRequest()->getSession() );
+			throw ApiUsageException::newWithMessage( null, 'apierror-kask-logout-unconfirmed' );
+		}
+	}
+
+	private static function expectDelete( Session $session ): void {
+		self::$endingId = $session->getId();
 		// Other providers derive the ID from the credentials, so the next login has the same key.
 		KaskBagOStuff::$idToClose = $session->getProvider()->persistsSessionId() ? $session->getId() : null;
-		$session->unpersist();
-		if ( KaskBagOStuff::countFailedDeletes() === $failedBefore ) {
-			self::$closedId = KaskBagOStuff::$idToClose;
-			return;
+	}
+
+	private static function isUnconfirmed(): bool {
+		return self::$endingId !== null && KaskBagOStuff::isDeleteConfirmed( self::$endingId ) === false;
+	}
+
+	/**
+	 * Removes the cookies of the session's provider from the response. Setting them again would undo the logout of an
+	 * extension that has changed the user's token.
+	 */
+	private static function keepCookies( Session $session ): void {
+		$probe = new FauxRequest();
+		$session->getProvider()->unpersistSession( $probe );
+		$kept = $probe->response()->getCookies();
+		$headers = headers_list();
+		header_remove( 'Set-Cookie' );
+		foreach ( $headers as $header ) {
+			if ( preg_match( '/^Set-Cookie: *([^=]+)/i', $header, $match ) && !isset( $kept[$match[1]] ) ) {
+				header( $header, false );
+			}
 		}
-		$session->persist();
-		throw MW_ENTRY_POINT === 'api'
-			? ApiUsageException::newWithMessage( null, 'apierror-kask-logout-unconfirmed' )
-			: new ErrorPageError( 'kask-logout-unconfirmed-title', 'kask-logout-unconfirmed-text' );
 	}
 }
