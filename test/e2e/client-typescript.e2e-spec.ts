@@ -69,13 +69,29 @@ describe('KaskClient', () => {
     await client.delete(KEY);
   });
 
-  it.each(['..', '.', 'a b+c%2F?d#e', '/', '\u0001', '😀', 'Parser\'s_"broken"_+_(page)_&_grill'])(
-    'encodes the key %j',
-    async (key) => {
-      await client.set(key, key);
-      expect(await client.get(key)).toMatchObject({ value: Buffer.from(key) });
-    },
-  );
+  it.each([
+    '..',
+    '.',
+    'a b+c%2F?d#e',
+    '/',
+    '\u0001',
+    '😀',
+    'Parser\'s_"broken"_+_(page)_&_grill',
+    'ü'.repeat(512),
+  ])('encodes the key %#', async (key) => {
+    await client.set(key, key);
+    expect(await client.get(key)).toMatchObject({ value: Buffer.from(key) });
+  });
+
+  it.each([
+    ['a NUL', 'a\0'],
+    ['half of a surrogate pair', 'a\ud800'],
+    ['1,025 bytes', `${'ü'.repeat(512)}a`],
+  ])('finds no session for a key with %s, and cannot store one', async (_, key) => {
+    const results = [await client.get(key), await client.touch(key), await client.delete(key)];
+    expect(results).toEqual([undefined, false, { pending: false }]);
+    await expect(client.set(key, 'value')).rejects.toThrow();
+  });
 
   it('accepts a URL without a slash at its end, and refuses an empty key', async () => {
     const other = clientOf(kask.origin, { url: new URL(`${kask.origin}${BASE.slice(0, -1)}`) });

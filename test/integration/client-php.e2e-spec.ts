@@ -192,6 +192,19 @@ describe('KaskSessionHandler', () => {
     }
   });
 
+  it.each([
+    ['a NUL', 'a\0'],
+    ['2,000 characters', 'a'.repeat(2_000)],
+  ])('finds no session for an id with %s without strict mode, and cannot store one', async (_, id) => {
+    const calls: Call[] = [
+      ['read', id],
+      ['updateTimestamp', id, 'a|i:1;'],
+      ['destroy', id],
+      ['write', id, 'a|i:1;'],
+    ];
+    expect(await call(plain, ...calls)).toMatchObject(['', true, true, { problem: 'bad_request' }]);
+  });
+
   it('reads a session again in a worker that never calls open or close', async () => {
     const worker = { ...plain };
     const results = await callEach(

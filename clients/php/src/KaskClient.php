@@ -9,6 +9,7 @@ use SensitiveParameter;
 /** Reads and writes sessions. Throws a KaskException for every error. */
 final class KaskClient
 {
+    private const MAX_KEY_BYTES = 1_024;
     private const TRIES = 2;
     private const SUCCESS = ['GET' => 200, 'PUT' => 201, 'PATCH' => 204, 'DELETE' => 204];
     /** Pause before a retry, unless Kask sends Retry-After. The jitter keeps clients from retrying at the same time. */
@@ -37,6 +38,9 @@ final class KaskClient
     /** Returns null for an absent session. */
     public function get(#[SensitiveParameter] string $key): ?StoredSession
     {
+        if (self::isMalformed($key)) {
+            return null;
+        }
         $response = $this->request('GET', $key);
         return $response->status === 404
             ? null
@@ -52,7 +56,7 @@ final class KaskClient
     /** Renews the TTL. Returns false for an absent session. */
     public function touch(#[SensitiveParameter] string $key, int $ttlSeconds): bool
     {
-        return $this->request('PATCH', $key, ['Kask-TTL' => "$ttlSeconds"])->status !== 404;
+        return !self::isMalformed($key) && $this->request('PATCH', $key, ['Kask-TTL' => "$ttlSeconds"])->status !== 404;
     }
 
     /**
@@ -64,7 +68,13 @@ final class KaskClient
      */
     public function delete(#[SensitiveParameter] string $key, bool $final = false): bool
     {
-        return $this->request('DELETE', $key, $final ? ['Kask-Final' => 'true'] : [])->status !== 202;
+        return self::isMalformed($key) || $this->request('DELETE', $key, $final ? ['Kask-Final' => 'true'] : [])->status !== 202;
+    }
+
+    /** Kask refuses a key that is too long, has a NUL or is not UTF-8. It may come from a cookie, and has no session. */
+    private static function isMalformed(#[SensitiveParameter] string $key): bool
+    {
+        return strlen($key) > self::MAX_KEY_BYTES || !preg_match('/^[^\0]*$/u', $key);
     }
 
     private function request(

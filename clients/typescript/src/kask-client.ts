@@ -41,6 +41,7 @@ export interface DeleteOptions extends CallOptions {
 /** Statuses after which a retry may succeed. */
 const TEMPORARY = [408, 502, 503, 504];
 const FIRST_PAUSE_MS = 100;
+const MAX_KEY_BYTES = 1024;
 
 /** Reads and writes sessions. Use one client for the whole process: it reuses its connections. */
 export class KaskClient {
@@ -63,6 +64,7 @@ export class KaskClient {
 
   /** Resolves with undefined for an absent session. */
   async get(key: string, options: CallOptions = {}): Promise<Session | undefined> {
+    if (isMalformed(key)) return undefined;
     const response = await this.#send({ method: 'GET', path: this.#path(key) }, options);
     if (!response) return undefined;
     // A proxy may answer 200 with a login page.
@@ -88,6 +90,7 @@ export class KaskClient {
    * delete until the others have acknowledged it.
    */
   async delete(key: string, options: DeleteOptions = {}): Promise<{ pending: boolean }> {
+    if (isMalformed(key)) return { pending: false };
     const headers = options.final ? { 'kask-final': 'true' } : {};
     const response = await this.#send({ method: 'DELETE', path: this.#path(key), headers }, options);
     return { pending: response?.status === 202 };
@@ -95,6 +98,7 @@ export class KaskClient {
 
   /** Renews the TTL. Resolves with false for an absent session. */
   async touch(key: string, options: WriteOptions = {}): Promise<boolean> {
+    if (isMalformed(key)) return false;
     const headers = ttlHeader(options);
     return (await this.#send({ method: 'PATCH', path: this.#path(key), headers }, options)) !== undefined;
   }
@@ -127,6 +131,11 @@ export class KaskClient {
       }
     }
   }
+}
+
+/** Kask refuses a key that is too long, has a NUL or is not UTF-8. It may come from a cookie, and has no session. */
+function isMalformed(key: string): boolean {
+  return Buffer.byteLength(key) > MAX_KEY_BYTES || key.includes('\0') || /\p{Surrogate}/u.test(key);
 }
 
 function canRetry(error: unknown, { method }: KaskRequest): error is KaskUnavailable {
