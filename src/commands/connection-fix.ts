@@ -18,6 +18,16 @@ export const CONNECTION_FIXES: readonly ConnectionFix[] = [
     fix: 'set cassandra.local_dc to one of these',
   },
   {
+    reason: /nodes of several clusters/,
+    example: 'cassandra.hosts has nodes of several clusters: …',
+    fix: 'remove the wrong ones from cassandra.hosts',
+  },
+  {
+    reason: /belongs to the cluster/,
+    example: 'belongs to the cluster …, not …',
+    fix: 'correct cassandra.hosts or DNS; if the cluster was replaced, restart Kask',
+  },
+  {
     reason: /No host could be resolved|ENOTFOUND|EAI_AGAIN/,
     example: 'No host could be resolved',
     fix: 'correct cassandra.hosts, or the DNS of this machine',

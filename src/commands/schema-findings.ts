@@ -1,4 +1,5 @@
 import { datacentersOf } from '../modules/storage/cassandra/local-datacenter.js';
+import type { IgnoredAddress } from '../modules/storage/cassandra/operator-client.js';
 import type { LiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
 import {
   alterKeyspace,
@@ -38,6 +39,14 @@ export function schemaFindings(
     ...schemas.flatMap((schema) => tableFindings(live, schema)),
     ...ttlFindings(schemas.filter(({ isPrevious }) => !isPrevious)),
   ];
+}
+
+export function ignoredFinding({ address, refusal }: IgnoredAddress): Finding {
+  if (refusal !== undefined)
+    return warn(`node ${address}`, `refused: ${refusal}`, 'correct cassandra.hosts, or see nodetool status');
+  const fix =
+    'if nodetool status does not list it, delete it from system.peers and system.peers_v2 on each node';
+  return warn('system.peers', `the row for ${address} has no datacenter, and is ignored`, fix);
 }
 
 function datacenterFinding({ nodes }: LiveSchema, name: string | undefined): Finding {

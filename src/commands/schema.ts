@@ -1,6 +1,6 @@
-import type { Client } from 'cassandra-driver';
 import type { Settings } from '../config/settings.js';
-import { withOperatorClient } from '../modules/storage/cassandra/operator-client.js';
+import type { ClusterClient } from '../modules/storage/cassandra/cluster-client.js';
+import { type IgnoredAddress, withOperatorClient } from '../modules/storage/cassandra/operator-client.js';
 import { factsOf, nodesOf, readLiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
 import {
   creationOf,
@@ -11,7 +11,7 @@ import {
 import { qualified, quoted } from '../modules/storage/cassandra/statements.js';
 import type { CommandContext } from './command-line.js';
 import { reportCassandraError } from './cassandra-error.js';
-import { schemaFindings } from './schema-findings.js';
+import { ignoredFinding, schemaFindings } from './schema-findings.js';
 import { ExitCode, fail, ok, Terminal } from './terminal.js';
 
 /** The oldest supported release of Cassandra. Later ones accept its CQL, which `schema print` writes without a cluster. */
@@ -33,8 +33,8 @@ export async function run({ source }: CommandContext, action: Action, replicas?:
     return print(sessionSchemas(settings, { replicas, release: OLDEST_RELEASE }));
   terminal.showProgress(`connecting to ${settings.cassandra.hosts.join(', ')} …`);
   try {
-    return await withOperatorClient(settings.cassandra, (client) =>
-      new SchemaCommand(client, settings, terminal).run(action, replicas),
+    return await withOperatorClient(settings.cassandra, (client, ignored) =>
+      new SchemaCommand(client, settings, terminal).run(action, replicas, ignored),
     );
   } catch (error) {
     return reportCassandraError(error, settings.cassandra, terminal);
@@ -48,12 +48,16 @@ function print(schemas: readonly SessionSchema[]): number {
 
 class SchemaCommand {
   constructor(
-    private readonly client: Client,
+    private readonly client: ClusterClient,
     private readonly settings: Settings,
     private readonly terminal: Terminal,
   ) {}
 
-  async run(action: Action, wanted: Replicas | undefined): Promise<number> {
+  async run(
+    action: Action,
+    wanted: Replicas | undefined,
+    ignored: readonly IgnoredAddress[],
+  ): Promise<number> {
     const { client, settings, terminal } = this;
     const facts = factsOf(nodesOf(client));
     const replicas = wanted ?? facts.replicas;
@@ -65,6 +69,7 @@ class SchemaCommand {
     }
     const schemas = sessionSchemas(settings, { ...facts, replicas });
     if (action === 'print') return print(schemas);
+    for (const each of ignored) terminal.report(ignoredFinding(each));
     if (action === 'apply') await this.createMissing(schemas.filter(({ isPrevious }) => !isPrevious));
     const live = await readLiveSchema(client, schemas);
     for (const finding of schemaFindings(live, schemas, settings.cassandra.local_dc))
@@ -88,10 +93,11 @@ class SchemaCommand {
     const { client, terminal } = this;
     // Commands that run at the same time have to use the same node, and a retry must not use another one: two nodes that
     // create the same table would give it two ids.
-    const [host] = client.hosts
-      .values()
-      .filter((each) => each.isUp())
+    const [host] = client
+      .nodes()
+      .filter((each) => client.isUp(each))
       .sort((a, b) => (a.address < b.address ? -1 : 1));
+    if (!host || !client.isMember(host)) throw new Error(`${host?.address ?? 'every node'}: no answer`);
     terminal.showProgress(`creating the ${what} …`);
     const { info } = await client.execute(statement, [], { host, isIdempotent: false });
     // The types of the driver lack this property.

@@ -8,7 +8,7 @@ import {
   describeOffset,
   medianOffset,
 } from '../../modules/storage/cassandra/cluster-clock.js';
-import { withOperatorClient } from '../../modules/storage/cassandra/operator-client.js';
+import { type IgnoredAddress, withOperatorClient } from '../../modules/storage/cassandra/operator-client.js';
 import {
   factsOf,
   type LiveSchema,
@@ -18,7 +18,7 @@ import { sessionSchemas } from '../../modules/storage/cassandra/schema/session-s
 import { parseTable } from '../../modules/storage/cassandra/statements.js';
 import { withTimeout } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
-import { schemaFindings } from '../schema-findings.js';
+import { ignoredFinding, schemaFindings } from '../schema-findings.js';
 import { fail, type Finding, ok, warn } from '../terminal.js';
 
 const READ_TIMEOUT_MS = 10_000;
@@ -29,6 +29,7 @@ const CLOCK_READINGS = 3;
 /** The state of the cluster for several checks, or the error that prevents reading it. */
 export interface Cluster {
   schema?: LiveSchema;
+  ignored?: readonly IgnoredAddress[];
   /** How far our clock is ahead of the nodes in our datacenter; missing if no node answered quickly. */
   offsetMs?: number;
   /** `commitlog_sync` of each node in our datacenter; undefined if the role may not read it. */
@@ -40,13 +41,16 @@ export async function readCluster(settings: Settings): Promise<Cluster> {
   const { cassandra } = settings;
   const { local_dc } = cassandra;
   const tables = tablesOf(settings).map(parseTable);
-  const read = withOperatorClient(cassandra, async (client) => {
-    const hosts = client.hosts
-      .values()
-      .filter((host) => host.isUp() && (!local_dc || host.datacenter === local_dc));
+  const read = withOperatorClient(cassandra, async (client, ignored) => {
+    const hosts = client.members().filter((host) => !local_dc || host.datacenter === local_dc);
     const offsets = await Promise.all(hosts.map((host) => offsetTo(client, host)));
     const commitLogSyncs = await Promise.all(hosts.map((host) => commitLogSyncOf(client, host)));
-    return { schema: await readLiveSchema(client, tables), offsetMs: medianOffset(offsets), commitLogSyncs };
+    return {
+      schema: await readLiveSchema(client, tables),
+      ignored,
+      offsetMs: medianOffset(offsets),
+      commitLogSyncs,
+    };
   });
   const reason = `no answer within ${READ_TIMEOUT_MS / 1000} s`;
   return withTimeout<Cluster>(read, READ_TIMEOUT_MS, reason).catch((error: unknown) => ({ error }));
@@ -70,8 +74,8 @@ export async function clusterFindings(
   { cassandra }: Settings,
   cluster: Promise<Cluster>,
 ): Promise<Finding[]> {
-  const { error } = await cluster;
-  if (error === undefined) return [];
+  const { error, ignored = [] } = await cluster;
+  if (error === undefined) return ignored.map(ignoredFinding);
   const reason = explain(error);
   return [fail('cluster', reason, connectionFix(reason, cassandra.tls !== undefined))];
 }

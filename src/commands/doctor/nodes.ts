@@ -2,9 +2,9 @@ import { errorCode } from '../../config/files.js';
 import type { CassandraSettings } from '../../config/cassandra-settings.js';
 import type { Settings } from '../../config/settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
-import { addressesOf, addressOf } from '../../modules/storage/cassandra/connect.js';
+import { addressesOf, addressOf } from '../../modules/storage/cassandra/contact-points.js';
 import { type NodeVisit, visitNode } from '../../modules/storage/cassandra/operator-client.js';
-import type { LiveNode, LiveSchema } from '../../modules/storage/cassandra/schema/live-schema.js';
+import type { LiveNode } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { connectionFix } from '../connection-fix.js';
 import { fail, type Finding, ok, warn } from '../terminal.js';
 import { expiryFinding } from './certificates.js';
@@ -31,11 +31,16 @@ export function dnsFindings({ cassandra }: Settings): Promise<Finding[]> {
   );
 }
 
-/** Returns the addresses of `cassandra.hosts` and of all other nodes that the cluster has. */
-export async function nodeAddresses(cassandra: CassandraSettings, schema?: LiveSchema): Promise<string[]> {
+/** Returns the addresses of `cassandra.hosts` and of all other nodes that the cluster has, except ignored ones. */
+export async function nodeAddresses(
+  cassandra: CassandraSettings,
+  { schema, ignored = [] }: Cluster,
+): Promise<string[]> {
   const contacts = await Promise.all(cassandra.hosts.map((host) => addressesOf(host).catch(() => [])));
   const nodes = schema?.nodes.map((node) => addressOf(node)) ?? [];
-  return [...new Set([...contacts.flat(), ...nodes])];
+  return [...new Set([...contacts.flat(), ...nodes])].filter(
+    (each) => !ignored.some(({ address }) => address === each),
+  );
 }
 
 /** Connects to the nodes in `cassandra.hosts` and to all other nodes of the cluster, in the same way as the service. */
@@ -43,7 +48,7 @@ export async function nodeFindings({ cassandra }: Settings, cluster: Promise<Clu
   const { schema } = await cluster;
   const nodes = new Map(schema?.nodes.map((node) => [addressOf(node), node]));
   const results = await Promise.all(
-    (await nodeAddresses(cassandra, schema)).map(async (address) => {
+    (await nodeAddresses(cassandra, await cluster)).map(async (address) => {
       const node = nodes.get(address);
       const findings = await connect(address, cassandra, { node, isUnknown: schema !== undefined && !node });
       return { datacenter: node?.datacenter ?? 'unknown datacenters', findings };
@@ -71,7 +76,7 @@ async function connect(
   const about = isUnknown
     ? 'not a node of the cluster, '
     : node
-      ? `${node.datacenter}, ${node.release}, `
+      ? `${node.datacenter}, ${node.release ?? 'unknown release'}, `
       : '';
   let visit: NodeVisit;
   try {

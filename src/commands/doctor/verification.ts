@@ -21,7 +21,7 @@ export async function verificationFindings(
   cluster: Promise<Cluster>,
 ): Promise<Finding[]> {
   if (!cassandra.tls) return [];
-  const addresses = await nodeAddresses(cassandra, (await cluster).schema);
+  const addresses = await nodeAddresses(cassandra, await cluster);
   const answers = await Promise.all(
     addresses.map((address) =>
       readNodeCertificate(cassandra, address, MAX_CONNECT_MS).catch(() => undefined),

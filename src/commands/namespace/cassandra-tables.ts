@@ -1,6 +1,7 @@
-import { type Client, errors, types } from 'cassandra-driver';
+import { errors, types } from 'cassandra-driver';
 import type { CassandraSettings } from '../../config/cassandra-settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
+import type { ClusterClient } from '../../modules/storage/cassandra/cluster-client.js';
 import { nodesOf } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { estimateSize } from '../../modules/storage/cassandra/schema/table-size.js';
 import { parseTable, qualified } from '../../modules/storage/cassandra/statements.js';
@@ -14,7 +15,7 @@ const TRUNCATE_ERROR: number = types.responseErrorCodes.truncateError;
 /** The tables of a cluster. */
 export class CassandraTables {
   constructor(
-    private readonly client: Client,
+    private readonly client: ClusterClient,
     private readonly settings: CassandraSettings,
   ) {}
 

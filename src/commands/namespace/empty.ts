@@ -4,6 +4,7 @@ import type { Settings } from '../../config/settings.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/operator-client.js';
 import { EmbeddedTables } from '../../modules/storage/embedded/embedded-tables.js';
 import { UsageError } from '../command-line.js';
+import { ignoredFinding } from '../schema-findings.js';
 import { ExitCode, type Finding, ok, type Terminal } from '../terminal.js';
 import { CassandraTables } from './cassandra-tables.js';
 import { sharedTable, tablesToEmpty } from './tables-to-empty.js';
@@ -26,7 +27,7 @@ interface Tables {
 
 /** Ends all sessions of namespaces, unless that would end sessions of others too. */
 export async function emptyNamespaces(names: readonly string[], context: Context): Promise<number> {
-  const { namespaces, settings, terminal, isConfirmed } = context;
+  const { namespaces, terminal, isConfirmed } = context;
   const chosen = names.map((name) => {
     const namespace = namespaces.find((each) => each.name === name);
     if (namespace) return namespace;
@@ -40,7 +41,7 @@ export async function emptyNamespaces(names: readonly string[], context: Context
   if (conflicts.length > 0) return ExitCode.faults;
   if (!isConfirmed && !process.stdin.isTTY)
     throw new UsageError("'namespace empty' needs --yes, because its standard input is not a terminal");
-  return withTables(settings, async (tables) => {
+  return withTables(context, async (tables) => {
     const emptied = tablesToEmpty(chosen);
     terminal.print(`This ends all sessions of ${listed(chosen)}:`);
     for (const table of emptied) terminal.print(`  ${table}: ${await tables.describe(table)}`);
@@ -59,10 +60,16 @@ function listed(namespaces: readonly NamespaceConfig[]): string {
   return new Intl.ListFormat('en').format(namespaces.map(({ name }) => name));
 }
 
-async function withTables(settings: Settings, use: (tables: Tables) => Promise<number>): Promise<number> {
+async function withTables(
+  { settings, terminal }: Context,
+  use: (tables: Tables) => Promise<number>,
+): Promise<number> {
   const { storage, cassandra } = settings;
   if (storage === 'cassandra')
-    return withOperatorClient(cassandra, (client) => use(new CassandraTables(client, cassandra)));
+    return withOperatorClient(cassandra, (client, ignored) => {
+      for (const each of ignored) terminal.report(ignoredFinding(each));
+      return use(new CassandraTables(client, cassandra));
+    });
   const tables = new EmbeddedTables(settings);
   try {
     return await use(tables);

@@ -22,10 +22,19 @@ export interface Execution {
 /** Replaces the correct answer to a message. If it returns `true`, the correct answer follows. */
 export type Behaviour = (message: ClientMessage, connection: ClientConnection) => boolean | void;
 
+/** A row of `system.peers`. */
+export interface Peer {
+  address: string;
+  datacenter?: string;
+  release?: string;
+  cluster?: string;
+}
+
 export interface NodeOptions {
   address?: string;
   port?: number;
   datacenter?: string;
+  cluster?: string;
   tls?: TlsOptions;
 }
 
@@ -37,20 +46,22 @@ export class MisbehavingNode {
   readonly messages: ClientMessage[] = [];
   readonly connections: ClientConnection[] = [];
   readonly rows = new Map<string, Buffer>();
-  peers: MisbehavingNode[] = [];
+  readonly release = '5.0.6';
+  peers: Peer[] = [];
   private readonly behaviours = new Map<number, Behaviour>();
 
   private constructor(
     private readonly server: Server,
     readonly address: string,
-    readonly datacenter: string,
+    public datacenter: string,
+    public cluster: string,
   ) {}
 
   static async start(options: NodeOptions = {}): Promise<MisbehavingNode> {
-    const { address = '127.0.0.1', port = 0, datacenter = 'eqiad', tls } = options;
+    const { address = '127.0.0.1', port = 0, datacenter = 'eqiad', cluster = 'sessions', tls } = options;
     const accept = (socket: Socket): void => node.accept(socket);
     const server = tls ? createTlsServer(tls, accept) : createServer(accept);
-    const node = new MisbehavingNode(server, address, datacenter);
+    const node = new MisbehavingNode(server, address, datacenter, cluster);
     await once(server.listen(port, address), 'listening');
     return node;
   }
@@ -127,19 +138,20 @@ export class MisbehavingNode {
   }
 }
 
-function describeNodes(nodes: readonly MisbehavingNode[]): Buffer {
+function describeNodes(nodes: readonly Peer[]): Buffer {
   const { text } = TYPE;
   return rows(
     {
       rpc_address: TYPE.inet,
+      cluster_name: text,
       data_center: text,
       release_version: text,
       partitioner: text,
       tokens: TYPE.textSet,
     },
-    nodes.map(({ address, datacenter }) => {
+    nodes.map(({ address, cluster = null, datacenter = null, release = null }) => {
       const token = address.replaceAll('.', '');
-      return [inet(address), datacenter, '5.0.6', 'Murmur3Partitioner', textSet(token)];
+      return [inet(address), cluster, datacenter, release, 'Murmur3Partitioner', textSet(token)];
     }),
   );
 }

@@ -1,4 +1,5 @@
 import { errors, types } from 'cassandra-driver';
+import type { CassandraSettings } from '../../../config/cassandra-settings.js';
 import { StorageError } from '../storage-error.js';
 
 const code = types.responseErrorCodes;
@@ -84,6 +85,13 @@ function unavailable(error: Error, reason: string | undefined): Error {
 export function explain(error: unknown): string {
   const reason = messagesOf(error);
   return UNVERIFIED.test(reason) ? `${reason} (${HOW_TO_CONNECT_UNVERIFIED})` : reason;
+}
+
+/** Adds a hint to `explain`: a node that requires TLS closes an unencrypted connection without a reason. */
+export function explainConnectError(error: unknown, { tls }: CassandraSettings): string {
+  const reason = explain(error);
+  const isHungUp = !tls && /ECONNRESET|Socket was closed/.test(reason);
+  return isHungUp ? `${reason} (set cassandra.tls if the nodes require TLS)` : reason;
 }
 
 function messagesOf(error: unknown): string {

@@ -10,7 +10,7 @@ import type { TestingModule } from '@nestjs/testing';
 import { Client, type ClientOptions, type QueryOptions, types } from 'cassandra-driver';
 import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { OPCODE } from '../../../../test/harness/cassandra/frames.js';
-import { MisbehavingNode } from '../../../../test/harness/cassandra/misbehaving-node.js';
+import { MisbehavingNode, type NodeOptions } from '../../../../test/harness/cassandra/misbehaving-node.js';
 import { eventually } from '../../../../test/harness/cassandra/poll.js';
 import { rows, sessionRows, string, TYPE, VOID } from '../../../../test/harness/cassandra/results.js';
 import { CertificateAuthority } from '../../../../test/harness/certificates.js';
@@ -18,6 +18,7 @@ import { CassandraSettings } from '../../../config/cassandra-settings.js';
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { CassandraProbe } from './cassandra-probe.js';
+import { ClusterClient } from './cluster-client.js';
 import { ClusterClock } from './cluster-clock.js';
 import { STATEMENT_NAMES } from './statements.js';
 
@@ -27,54 +28,87 @@ const VALUE = Buffer.from('Ada');
 const row = { table: 'kask.values', key: KEY };
 
 let node: MisbehavingNode;
+let others: MisbehavingNode[];
 let app: TestingModule;
 let cassandra: CassandraService;
 let lines: LoggedLine[];
 let directory: string;
 
-async function start(settings: Partial<CassandraSettings> = {}, more: Partial<Settings> = {}): Promise<void> {
+async function init(settings: Partial<CassandraSettings> = {}): Promise<void> {
   const all = Object.assign(new CassandraSettings(), { hosts: [node.address], port: node.port }, settings);
-  app = await cassandraModule(Object.assign(new Settings(), { cassandra: all }, more), lines)
+  app = await cassandraModule(Object.assign(new Settings(), { cassandra: all }), lines)
     .overrideProvider(ClusterClock)
     .useValue({})
     .compile();
   await app.init();
   cassandra = app.get(CassandraService);
+}
+
+async function start(settings?: Partial<CassandraSettings>): Promise<void> {
+  await init(settings);
   await eventually(read);
+}
+
+/** Starts a further node, at 127.0.0.2 and so on. */
+async function addNode(options: NodeOptions = {}): Promise<MisbehavingNode> {
+  const address = `127.0.0.${others.length + 2}`;
+  others.push(await MisbehavingNode.start({ address, port: node.port, ...options }));
+  return others.at(-1)!;
+}
+
+function join(...nodes: MisbehavingNode[]): void {
+  for (const each of nodes) each.peers = nodes.filter((peer) => peer !== each);
+}
+
+function reset({ connections }: MisbehavingNode): void {
+  for (const connection of connections) connection.cut();
+}
+
+/** The node resets its connections, and accepts no new ones. */
+function shutOut(each: MisbehavingNode): void {
+  each.on(OPCODE.startup, (_, { socket }) => void socket.resetAndDestroy());
+  reset(each);
 }
 
 const read = () => cassandra.run({ statement: 'get', row });
 const write = (value = VALUE) => cassandra.run({ statement: 'set', row, values: [value, 0], timestamp: 1 });
 
+function untilFailure(reason: string): Promise<void> {
+  const cause = { message: expect.stringContaining(reason) as string };
+  return eventually(() => expect(read()).rejects.toMatchObject({ cause }), 20_000);
+}
+
 /** Resolves when a request has succeeded on a new connection. */
 async function reconnect(): Promise<void> {
   const before = node.connections.length;
-  for (const connection of node.connections) connection.cut();
+  reset(node);
   await eventually(read, 20_000);
   expect(node.connections.length).toBeGreaterThan(before);
 }
 
 beforeEach(async () => {
   lines = [];
+  others = [];
   directory = mkdtempSync(path.join(tmpdir(), 'kask-'));
   node = await MisbehavingNode.start();
 });
 
 afterEach(async () => {
   await app.close();
-  await node.stop();
+  await Promise.all([node, ...others].map((each) => each.stop()));
   rmSync(directory, { recursive: true });
   jest.restoreAllMocks();
   expect(JSON.stringify(lines)).not.toContain('MWSession');
 });
 
-it('prepares the statements before the first request, and opens one connection', async () => {
+it('prepares the statements before the first request, and keeps one connection', async () => {
   await start();
   const prepares = (): number => node.messages.filter(({ opcode }) => opcode === OPCODE.prepare).length;
   expect([prepares(), node.executions().length]).toEqual([5, 1]);
   await write();
   expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });
-  expect([prepares(), node.connections.length]).toEqual([5, 1]);
+  expect(prepares()).toBe(5);
+  await eventually(() => expect(node.connections.map(({ isOpen }) => isOpen)).toEqual([false, true]));
 });
 
 it('executes each statement at its consistency level', async () => {
@@ -103,25 +137,153 @@ it('executes each statement at its consistency level', async () => {
 });
 
 it('serves without waiting for a node that hangs while it connects', async () => {
-  const peers = await Promise.all(
-    ['127.0.0.2', '127.0.0.3'].map((address) => MisbehavingNode.start({ address, port: node.port })),
-  );
-  node.peers = peers;
-  peers[1]!.on(OPCODE.startup, () => undefined);
-  try {
-    await start({ connect_timeout_ms: 10_000 });
-    for (let i = 0; i < 3; i++) await write();
-    // The driver has not given up its first attempt yet.
-    expect(peers[1]!.connections.map(({ isOpen }) => isOpen)).toEqual([true]);
-  } finally {
-    await Promise.all(peers.map((peer) => peer.stop()));
+  const hanging = await addNode();
+  join(node, hanging);
+  hanging.on(OPCODE.startup, () => undefined);
+  await start({ connect_timeout_ms: 10_000 });
+  for (let i = 0; i < 3; i++) await write();
+  // The driver has not given up its first attempt yet.
+  expect(hanging.connections.map(({ isOpen }) => isOpen)).toEqual([true]);
+});
+
+describe('a silent entry of hosts', () => {
+  const connect_timeout_ms = 600_000;
+
+  it('does not delay the connection to a node that starts later', async () => {
+    const silent = await addNode();
+    silent.on(OPCODE.startup, () => undefined);
+    shutOut(node);
+    await init({ hosts: [silent.address, node.address], connect_timeout_ms });
+    node.behave(OPCODE.startup);
+    await eventually(read, 20_000);
+    expect(silent.connections.map(({ isOpen }) => isOpen)).toEqual([true]);
+  });
+
+  it('does not delay the connection if it is a name, and has one lookup at a time', async () => {
+    const lookup = jest.spyOn(dns, 'lookup');
+    const found = Promise.resolve([{ address: node.address, family: 4 }]);
+    lookup.mockImplementation(
+      (name) => (name === 'silent.invalid' ? new Promise(() => undefined) : found) as never,
+    );
+    shutOut(node);
+    await init({ hosts: ['silent.invalid', node.address] });
+    node.behave(OPCODE.startup);
+    await eventually(read, 20_000);
+    expect(lookup.mock.calls.filter(([name]) => name === 'silent.invalid')).toHaveLength(1);
+  });
+});
+
+describe('after the loss of all connections', () => {
+  it('keeps the client of the driver, which has sorted the tokens already', async () => {
+    await start();
+    const [host] = cassandra.connectedHosts();
+    await reconnect();
+    expect(cassandra.connectedHosts()[0]).toBe(host);
+  });
+
+  it.each<[string, (peer: MisbehavingNode) => void]>([
+    ['a reset', reset],
+    [
+      'a mixed-up answer',
+      (peer) =>
+        peer.on(OPCODE.execute, (message, from) => {
+          peer.behave(OPCODE.execute);
+          from.reply(message, OPCODE.result, VOID);
+        }),
+    ],
+  ])('finds a node that is not in hosts: %s', async (_, disturb) => {
+    const peer = await addNode();
+    join(node, peer);
+    await start();
+    shutOut(node);
+    await eventually(() => expect(cassandra.counts().hostsUp).toBe(1));
+    disturb(peer);
+    await read().catch(() => undefined);
+    await eventually(read, 20_000);
+    expect(peer.connections.length).toBeGreaterThan(1);
+  });
+
+  it('finds a node at a new address, and gives up the old one', async () => {
+    const moved = await addNode();
+    const lookup = jest.spyOn(dns, 'lookup');
+    lookup.mockResolvedValue([{ address: node.address, family: 4 }] as never);
+    const shutdown = jest.spyOn(ClusterClient.prototype, 'close');
+    await start({ hosts: ['cassandra.invalid'] });
+    lookup.mockResolvedValue([{ address: moved.address, family: 4 }] as never);
+    shutOut(node);
+    await eventually(read, 20_000);
+    expect([moved.executions().length, shutdown.mock.calls.length]).toEqual([1, 1]);
+  });
+
+  it('stays in its datacenter, also without local_dc', async () => {
+    const remote = await addNode({ datacenter: 'codfw' });
+    join(node, remote);
+    const lookup = jest.spyOn(dns, 'lookup');
+    lookup.mockResolvedValue([{ address: node.address, family: 4 }] as never);
+    await start({ hosts: ['cassandra.invalid'] });
+    lookup.mockResolvedValue([{ address: remote.address, family: 4 }] as never);
+    shutOut(node);
+    await untilFailure('no node in eqiad is up');
+  });
+});
+
+describe('a node of another cluster or datacenter', () => {
+  const FOREIGN = 'belongs to the cluster "other", not "sessions"';
+  const refusals = () => lines.filter(({ msg }) => msg === 'Cassandra node refused');
+  const refusalOf = ({ address }: MisbehavingNode, reason = FOREIGN) => [
+    { level: 'error', node: address, reason },
+  ];
+
+  async function expectRefusal(foreign: MisbehavingNode, reason?: string): Promise<void> {
+    await eventually(() => expect(refusals()).toMatchObject(refusalOf(foreign, reason)), 20_000);
+    for (let i = 0; i < 4; i++) await write();
+    expect(foreign.executions().filter(({ statement }) => statement === 'set')).toEqual([]);
+    expect(cassandra.counts().hostsUp).toBe(1);
   }
+
+  it.each([
+    ['system.peers', false],
+    ['system.peers, and first in hosts', true],
+  ])('is refused at the start if it is in %s', async (_, isInHosts) => {
+    const foreign = await addNode({ cluster: 'other' });
+    node.peers = [foreign];
+    await start({ hosts: isInHosts ? [foreign.address, node.address] : [node.address] });
+    await expectRefusal(foreign);
+  });
+
+  it.each([
+    [{ cluster: 'other' }, FOREIGN],
+    [{ datacenter: 'codfw' }, 'is in the datacenter codfw, not eqiad'],
+  ])('is refused while it has the address of a known node: %j', async (change, reason) => {
+    const peer = await addNode();
+    join(node, peer);
+    await start();
+    reset(Object.assign(peer, change));
+    await expectRefusal(peer, reason);
+    reset(Object.assign(peer, { cluster: 'sessions', datacenter: 'eqiad' }));
+    await eventually(() => expect(cassandra.connectedHosts()).toHaveLength(2), 20_000);
+  });
+
+  it('is refused, and logged once, if no other node is left', async () => {
+    await start();
+    node.cluster = 'other';
+    reset(node);
+    await untilFailure(FOREIGN);
+    expect([refusals(), node.executions().length]).toMatchObject([refusalOf(node), 1]);
+  });
+
+  it('prevents the start if hosts does not show which cluster is meant', async () => {
+    const foreign = await addNode({ cluster: 'other' });
+    await init({ hosts: [foreign.address, node.address] });
+    await untilFailure('several clusters: "other" at 127.0.0.2 and "sessions" at 127.0.0.1');
+  });
 });
 
 it('leaves the driver no contact points, from which it would connect again by itself', async () => {
   const connect = jest.spyOn(Client.prototype, 'connect');
   await start();
-  expect((connect.mock.contexts[0] as { options: ClientOptions }).options.contactPoints).toEqual([]);
+  const clients = connect.mock.contexts as { options: ClientOptions }[];
+  expect(clients.flatMap(({ options }) => options.contactPoints)).toEqual([]);
 });
 
 describe('the answer to another request', () => {
@@ -173,8 +335,7 @@ it('lets the probe report slowness while a silent node keeps its connection, and
   await expect(read()).rejects.toMatchObject({ kind: 'timeout' });
   await eventually(() => expect(cassandra.connectedHosts()).toEqual([]), 30_000);
   await expect(probe()).rejects.toMatchObject({ isSlowness: true });
-  node.on(OPCODE.startup, (_, connection) => connection.cut());
-  node.lastConnection.cut();
+  shutOut(node);
   await eventually(() => expect(probe()).rejects.toMatchObject({ isSlowness: false }), 30_000);
 });
 
@@ -189,14 +350,11 @@ it.each([
   ['eqiad', 0],
   ['codfw', 2],
 ])('uses only local_dc behind an address that balances, starting in %s', async (_, first) => {
-  const others = [
-    await MisbehavingNode.start({ address: '127.0.0.2', port: node.port }),
-    await MisbehavingNode.start({ address: '127.0.0.3', port: node.port, datacenter: 'codfw' }),
-  ] as const;
-  const [nodes, remote] = [[node, ...others], others[1]];
-  for (const each of nodes) each.peers = nodes.filter((peer) => peer !== each);
+  const [local, remote] = [await addNode(), await addNode({ datacenter: 'codfw' })];
+  const nodes = [node, local, remote];
+  join(...nodes);
   let connections = 0;
-  const balancer = createServer((socket) => (connections++ === 0 ? nodes[first]! : remote).accept(socket));
+  const balancer = createServer((socket) => (connections++ < 2 ? nodes[first]! : remote).accept(socket));
   await once(balancer.listen(node.port, '127.0.0.9'), 'listening');
   try {
     await start({ hosts: ['127.0.0.9'], local_dc: 'eqiad' });
@@ -205,13 +363,12 @@ it.each([
         .connectedHosts()
         .map(({ address }) => address)
         .sort(),
-    ).toEqual([node, others[0]].map(({ address, port }) => `${address}:${port}`));
-    for (const connection of node.connections) connection.cut();
+    ).toEqual([node, local].map(({ address, port }) => `${address}:${port}`));
+    reset(node);
     await eventually(() => expect(node.openConnections).toBe(1));
     for (let i = 0; i < 10; i++) await read();
-    expect([remote.executions(), remote.openConnections, connections]).toEqual([[], 0, 1]);
+    expect([remote.executions(), remote.openConnections, connections]).toEqual([[], 0, 2]);
   } finally {
-    await Promise.all(others.map((each) => each.stop()));
     balancer.close();
   }
 });

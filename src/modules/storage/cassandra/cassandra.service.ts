@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
@@ -11,8 +12,9 @@ import { Settings } from '../../../config/settings.js';
 import type { RequestTrace } from '../../tracing/request-trace.js';
 import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs } from '../storage-timeout.js';
-import { explain } from './cassandra-errors.js';
+import { explainConnectError } from './cassandra-errors.js';
 import { connectionOptions } from './client-options.js';
+import { RETRY_MS } from './contact-points.js';
 import { LocalClient, type NodeCounts } from './local-client.js';
 import { datacentersOf } from './local-datacenter.js';
 import { requireSessionTable } from './session-table.js';
@@ -27,11 +29,8 @@ import {
   type TableStatements,
 } from './statements.js';
 
-const RECONNECT_MS = 500;
 /** After the last connection is lost, requests wait up to this long for a new one. */
 const MAX_WAIT_MS = 1_000;
-/** Connections that lasted this long are replaced at once when they are lost. */
-const STABLE_MS = 2_000;
 /** How long the service waits for Cassandra when it starts and when it stops. */
 const START_STOP_MS = 1_000;
 
@@ -45,8 +44,8 @@ export interface RunOptions {
 export type Limits = RunOptions & { readonly deadline: number };
 
 /**
- * Connects to Cassandra in the background, so that the service can start before the cluster. The driver reconnects to single
- * nodes by itself. When all nodes were down, its client is replaced.
+ * Connects to Cassandra in the background, so that the service can start before the cluster. The driver reconnects to the
+ * nodes by itself. While none is up, a new client also searches for them, in case their addresses have changed (ADR 0024).
  */
 @Injectable()
 export class CassandraService implements OnModuleInit, OnApplicationShutdown {
@@ -58,12 +57,15 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   private readonly connection: ClientOptions;
   /** Without `request_id`: what a request has set off in the driver outlasts it. */
   private readonly logger: Logger;
-  private readonly stopped = new AbortController();
+  /** The last client that has connected. It stays open during an outage. */
+  private latest: LocalClient | undefined;
+  /** The same client, but undefined during an outage. */
   private client: LocalClient | undefined;
-  /** Without a connection, the current attempt or the next one. */
-  private connecting: Promise<void> | undefined;
+  /** Aborted when the current outage ends, or the service stops. */
+  private outage = newOutage();
+  /** Refusals that have been logged since a node went down. Each attempt to connect would repeat them. */
+  private readonly refusals = new Set<string>();
   private connectionError = notConnected('no attempt has ended yet', { isSlowness: true });
-  private connectedAt = 0;
   private lostAt = -Infinity;
 
   constructor(
@@ -88,15 +90,15 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   }
 
   async onModuleInit(): Promise<void> {
-    this.connecting = this.connect();
     const waitMs = Math.min(this.settings.connect_timeout_ms, START_STOP_MS);
-    await Promise.race([this.connecting, sleep(waitMs, undefined, { ref: false })]);
+    await Promise.race([this.connect(this.outage.signal), sleep(waitMs, undefined, { ref: false })]);
   }
 
   /** Does not wait for outstanding answers, unlike `Client.shutdown`. */
   async onApplicationShutdown(): Promise<void> {
-    this.stopped.abort();
-    await Promise.race([this.client?.close(), sleep(START_STOP_MS, undefined, { ref: false })]);
+    this.outage.abort();
+    this.client = undefined;
+    await Promise.race([this.latest?.close(), sleep(START_STOP_MS, undefined, { ref: false })]);
   }
 
   /** Resolves with the row that a read finds. Rejects with a StorageError if the cluster is at fault. */
@@ -173,34 +175,38 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   private async reconnected(deadline: number): Promise<LocalClient> {
     while (!this.client) {
       const waitMs = Math.min(this.lostAt + MAX_WAIT_MS, deadline) - performance.now();
-      if (waitMs <= 0 || this.stopped.signal.aborted) throw this.connectionError;
-      // The timer keeps the process alive while it starts: nothing else may be open then.
-      await Promise.race([this.connecting, sleep(waitMs)]);
+      const { signal } = this.outage;
+      if (waitMs <= 0 || signal.aborted) throw this.connectionError;
+      await sleep(waitMs, undefined, { signal }).catch(() => undefined);
     }
     return this.client;
   }
 
-  /** Resolves after one attempt. If it failed, `connecting` is then the next one. */
-  private async connect(delayMs = 0): Promise<void> {
+  /** Resolves after one attempt. Further ones follow until the outage ends. */
+  private async connect(outage: AbortSignal, delayMs = 0): Promise<void> {
     if (delayMs > 0) await sleep(delayMs, undefined, { ref: false });
-    if (this.stopped.signal.aborted) return;
+    if (outage.aborted) return;
     try {
-      const client = await this.openClient();
-      if (this.stopped.signal.aborted) return await client.close();
-      this.client = client;
-      this.connectedAt = performance.now();
+      const client = await this.openClient(outage);
+      if (outage.aborted) return await client.close();
+      void this.latest?.close();
+      this.latest = client;
       this.watch(client);
     } catch (error) {
-      this.connectionError = error instanceof StorageError ? error : notConnected(this.reasonOf(error));
+      if (outage.aborted) return;
+      this.connectionError =
+        error instanceof StorageError ? error : notConnected(explainConnectError(error, this.settings));
       this.logger.debug({ msg: 'connecting to Cassandra failed', reason: this.connectionError.message });
-      this.connecting = this.connect(RECONNECT_MS);
+      void this.connect(outage, RETRY_MS);
     }
   }
 
-  /** Uses a new client each time, so that host names are resolved again. */
-  private async openClient(): Promise<LocalClient> {
+  private async openClient(signal: AbortSignal): Promise<LocalClient> {
     const client: LocalClient = await LocalClient.connect(this.settings, {
       connection: this.connection,
+      known: this.latest?.cluster,
+      signal,
+      onRefusal: (node, reason) => this.logRefusal(node, reason),
       statements: [...this.tables.values()].flatMap((table) => Object.values(table)),
       onHedge: ({ name }) => this.hedges.inc({ operation: name }),
       onRetry: () => this.retries.inc(),
@@ -208,7 +214,8 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
       onMixedUpAnswer: (node) => {
         this.logger.error({ msg: 'Cassandra node sent the answer to another request', node });
         // The next wrong answer may be "no row", which has no key to check.
-        this.replace(client, 'answers were mixed up');
+        this.beginOutage(client, 'answers were mixed up');
+        void client.close();
       },
     });
     try {
@@ -217,25 +224,23 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
       void client.close();
       throw error;
     }
-    this.logConnected(client);
     return client;
   }
 
-  /** A node that requires TLS closes an unencrypted connection without a reason. */
-  private reasonOf(error: unknown): string {
-    const reason = explain(error);
-    const isHungUp = !this.settings.tls && /ECONNRESET|Socket was closed/.test(reason);
-    return isHungUp ? `${reason} (set cassandra.tls if the nodes require TLS)` : reason;
-  }
-
   private logConnected({ driver, datacenter }: LocalClient): void {
-    const hosts = driver.hosts.values();
+    const hosts = driver.nodes();
     if (!this.settings.local_dc)
       this.logger.warn({
         msg: `cassandra.local_dc is not set: taking ${datacenter} from the contact points`,
         datacenters: datacentersOf(hosts),
       });
     this.logger.info({ msg: 'connected to Cassandra', datacenter, nodes: hosts.map((host) => host.address) });
+  }
+
+  private logRefusal(node: string, reason: string): void {
+    if (this.refusals.has(`${node} ${reason}`)) return;
+    this.refusals.add(`${node} ${reason}`);
+    this.logger.error({ msg: 'Cassandra node refused', node, reason });
   }
 
   private logHealth(node: string, isDeprioritized: boolean, reason: string): void {
@@ -245,28 +250,45 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
   }
 
   private watch(client: LocalClient): void {
-    // The driver does not reconnect once its last node is lost: see LocalDatacenterPolicy.
-    const replaceIfLost = (): void => {
-      if (!client.isConnected) this.replace(client, 'no node is up');
+    const update = (): void => {
+      if (client.isConnected) this.endOutage(client);
+      else this.beginOutage(client, 'no node is up');
     };
     client.driver.on('hostUp', ({ address: node }: Host) =>
       this.logger.info({ msg: 'Cassandra node is up', node }),
     );
     client.driver.on('hostDown', ({ address: node }: Host) => {
       this.logger.warn({ msg: 'Cassandra node is down', node });
-      replaceIfLost();
+      this.refusals.clear();
     });
-    replaceIfLost();
+    for (const event of ['memberUp', 'hostDown', 'hostRemove']) client.driver.on(event, update);
+    this.endOutage(client);
+    update();
   }
 
-  private replace(client: LocalClient, reason: string): void {
+  private endOutage(client: LocalClient): void {
+    if (this.outage.signal.aborted) return;
+    this.client = client;
+    this.outage.abort();
+    this.logConnected(client);
+  }
+
+  private beginOutage(client: LocalClient, reason: string): void {
     if (this.client !== client) return;
     this.client = undefined;
     this.connectionError = notConnected(reason);
     this.lostAt = performance.now();
-    void client.close();
-    this.connecting = this.connect(this.lostAt - this.connectedAt > STABLE_MS ? 0 : RECONNECT_MS);
+    this.outage = newOutage();
+    // The driver gets the first chance: on a large ring, a new client blocks the process while it sorts the tokens.
+    void this.connect(this.outage.signal, RETRY_MS);
   }
+}
+
+function newOutage(): AbortController {
+  const outage = new AbortController();
+  // Each waiting request adds a listener.
+  setMaxListeners(0, outage.signal);
+  return outage;
 }
 
 function notConnected(reason: string, { isSlowness = false } = {}): StorageError {

@@ -2,35 +2,48 @@ import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { connect as connectTcp } from 'node:net';
 import { connect as connectTls, TLSSocket } from 'node:tls';
-import { Client, errors, policies } from 'cassandra-driver';
+import { errors } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../config/cassandra-settings.js';
 import { innerErrors } from './cassandra-errors.js';
 import { connectionOptions, tlsOptions } from './client-options.js';
-import { connect } from './connect.js';
+import { ClusterClient } from './cluster-client.js';
+import { addressOf, greet } from './contact-points.js';
 
-const { AllowListPolicy, RoundRobinPolicy } = policies.loadBalancing;
 const SCHEMA_CHANGE_MS = 30_000;
+
+/** An address in `cassandra.hosts` or `system.peers` that gets no requests. */
+export interface IgnoredAddress {
+  address: string;
+  /** Why the node at this address is refused. Undefined for a left-over row of `system.peers`. */
+  refusal?: string;
+}
 
 /** Calls `use` with a client that reaches every node of every datacenter, and closes it afterwards. */
 export async function withOperatorClient<T>(
   settings: CassandraSettings,
-  use: (client: Client) => Promise<T>,
+  use: (client: ClusterClient, ignored: readonly IgnoredAddress[]) => Promise<T>,
 ): Promise<T> {
-  const options = connectionOptions(settings);
-  const client = await connect(settings, (contactPoints) => ({
-    ...options,
-    contactPoints: [...contactPoints],
-    protocolOptions: {
-      ...options.protocolOptions,
-      maxSchemaAgreementWaitSeconds: SCHEMA_CHANGE_MS / 1000,
+  const connection = connectionOptions(settings);
+  const ignored = new Map<string, string | undefined>();
+  const client = await ClusterClient.create(settings, {
+    connection,
+    onRefusal: (address, reason) => ignored.set(address, reason),
+    driver: {
+      protocolOptions: {
+        ...connection.protocolOptions,
+        maxSchemaAgreementWaitSeconds: SCHEMA_CHANGE_MS / 1000,
+      },
+      queryOptions: { prepare: false, readTimeout: SCHEMA_CHANGE_MS, isIdempotent: true },
     },
-    policies: { loadBalancing: new RoundRobinPolicy() },
-    queryOptions: { prepare: false, readTimeout: SCHEMA_CHANGE_MS, isIdempotent: true },
-  }));
+  });
+  for (const host of client.hosts.values()) if (!host.datacenter) ignored.set(addressOf(host), undefined);
   try {
-    return await use(client);
+    return await use(
+      client,
+      [...ignored].map(([address, refusal]) => ({ address, refusal })),
+    );
   } finally {
-    await client.shutdown().catch(() => undefined);
+    await client.close();
   }
 }
 
@@ -54,7 +67,7 @@ export async function visitNode(
   try {
     const visit = await measureHandshakes(settings, host, signal);
     const aborted = once(signal, 'abort').then(() => signal.throwIfAborted());
-    await Promise.race([logIn(settings, host), aborted]);
+    await Promise.race([greet(host, connectionOptions(settings)), aborted]);
     return visit;
   } catch (error) {
     if (signal.aborted) throw new Error(`no answer within ${timeoutMs} ms`, { cause: error });
@@ -84,17 +97,6 @@ async function measureHandshakes(
   } finally {
     socket.on('error', () => undefined).destroy();
   }
-}
-
-async function logIn(settings: CassandraSettings, host: string): Promise<void> {
-  const client = new Client({
-    ...connectionOptions(settings),
-    contactPoints: [host],
-    policies: { loadBalancing: new AllowListPolicy(new RoundRobinPolicy(), [`${host}:${settings.port}`]) },
-    isMetadataSyncEnabled: false,
-  });
-  await client.connect();
-  await client.shutdown();
 }
 
 /** The certificate of a node, and whether it meets the settings, regardless of `enable_host_verification`. */

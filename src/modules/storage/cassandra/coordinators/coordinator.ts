@@ -16,6 +16,8 @@ const NO_RETRY = new policies.retry.FallthroughRetryPolicy();
 export interface CoordinatorOptions {
   /** A read that tests whether a deprioritized node has recovered. */
   probe: BoundStatement;
+  /** Whether a node has reported the right cluster name on its current connection. */
+  isMember: (host: Host) => boolean;
   isLastNode: (node: Coordinator) => boolean;
   onHealthChange?: (address: string, isDeprioritized: boolean, reason: string) => void;
   /** The connection to this node cannot be trusted any more. */
@@ -66,7 +68,7 @@ export class Coordinator {
    * fails. TCP alone notices the death of a node only after many minutes.
    */
   get isAvailable(): boolean {
-    return this.host.isUp() && this.silentSeconds <= SILENT_SECONDS;
+    return this.options.isMember(this.host) && this.silentSeconds <= SILENT_SECONDS;
   }
 
   /**

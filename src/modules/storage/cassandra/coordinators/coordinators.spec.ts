@@ -144,6 +144,7 @@ beforeEach(() => {
   client = new Coordinators(driver as unknown as Client, {
     datacenter: 'eqiad',
     probe: PROBE,
+    isMember: (host) => host.isUp(),
     convertError: (error) => error,
     onHedge: ({ name }) => hedges.push(name),
     onRetry: () => retries++,

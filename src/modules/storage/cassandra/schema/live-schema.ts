@@ -1,4 +1,4 @@
-import type { Client } from 'cassandra-driver';
+import type { ClusterClient } from '../cluster-client.js';
 import { columnsOf } from '../session-table.js';
 import { qualified, type TableName } from '../statements.js';
 import type { ClusterFacts } from './session-schema.js';
@@ -13,8 +13,8 @@ export interface LiveNode {
   /** `host:port` */
   address: string;
   datacenter: string;
-  /** The release of Cassandra. */
-  release: string;
+  /** The release of Cassandra, unless the row in `system.peers` lacks it. */
+  release: string | undefined;
   isUp: boolean;
 }
 
@@ -39,7 +39,10 @@ export interface LiveSchema {
   hintWindowSeconds: number;
 }
 
-export async function readLiveSchema(client: Client, names: readonly TableName[]): Promise<LiveSchema> {
+export async function readLiveSchema(
+  client: ClusterClient,
+  names: readonly TableName[],
+): Promise<LiveSchema> {
   const keyspaces = new Map<string, LiveKeyspace>();
   const tables = new Map<string, LiveTable>();
   const read = async (name: TableName): Promise<void> => {
@@ -60,12 +63,12 @@ export async function readLiveSchema(client: Client, names: readonly TableName[]
   return { nodes: nodesOf(client), keyspaces, tables, hintWindowSeconds };
 }
 
-export function nodesOf(client: Client): LiveNode[] {
-  return client.hosts.values().map((host) => ({
+export function nodesOf(client: ClusterClient): LiveNode[] {
+  return client.nodes().map((host) => ({
     address: host.address,
     datacenter: host.datacenter,
-    release: host.cassandraVersion,
-    isUp: host.isUp(),
+    release: host.cassandraVersion ?? undefined,
+    isUp: client.isUp(host),
   }));
 }
 
@@ -74,7 +77,7 @@ export function factsOf(nodes: readonly Pick<LiveNode, 'datacenter' | 'release'>
   const replicas: Record<string, number> = {};
   for (const { datacenter } of nodes)
     replicas[datacenter] = Math.min((replicas[datacenter] ?? 0) + 1, MAX_REPLICAS);
-  const releases = nodes.map(({ release }) => release);
+  const releases = nodes.flatMap(({ release }) => release ?? []);
   releases.sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
   return { replicas, release: releases[0] ?? '' };
 }

@@ -1,4 +1,4 @@
-import type { Client } from 'cassandra-driver';
+import type { ClusterClient } from '../cluster-client.js';
 import { parseTable } from '../statements.js';
 
 /** Each node refreshes its estimates every five minutes, from its files. Every role may read them. */
@@ -13,13 +13,14 @@ export interface TableSize {
 
 /** Estimates the size of a table from all nodes of a datacenter. Returns undefined if one of them does not answer. */
 export async function estimateSize(
-  client: Client,
+  client: ClusterClient,
   name: string,
   datacenter: string | undefined,
 ): Promise<TableSize | undefined> {
   const { keyspace, table } = parseTable(name);
-  const hosts = client.hosts.values();
+  const hosts = client.nodes();
   const local = hosts.filter((host) => host.datacenter === (datacenter ?? hosts[0]?.datacenter));
+  if (!local.every((host) => client.isMember(host))) return undefined;
   try {
     const results = await Promise.all(
       local.map((host) => client.execute(ESTIMATES, [keyspace, table], { host })),
