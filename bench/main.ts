@@ -4,15 +4,17 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Argument, program } from 'commander';
 import { format } from 'prettier';
+import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import { CertificateAuthority, type KeyPair } from '../test/harness/certificates.js';
 import { KaskProcess } from '../test/harness/kask.js';
 import { peakMib } from '../test/harness/process-memory.js';
+import { compareFailures } from './failures.js';
 import { buildPrograms, type Figures, measure, preload, send, shuffled, type Traffic } from './load.js';
 import { goReferences, imageRuntime, kaskOnCassandra, type Peer, startCassandra } from './peers.js';
 import { lineOf, linesOf, median, table } from './report.js';
 import { type Row, ROWS } from './rows.js';
 
-const DESCRIPTION = `Compares the service with a Go service of the same interface, on one Cassandra node.
+const DESCRIPTION = `Compares the service with a Go service of the same interface: on one Cassandra node, and while one of three fails.
 Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later.`;
 const ROUNDS = 5;
 const STARTS = 3;
@@ -26,21 +28,53 @@ await program
   .name('npm run bench --')
   .description(DESCRIPTION)
   .addArgument(
-    new Argument('[rows...]', 'all by default').choices([...ROWS.map(({ name }) => name), 'start']),
+    new Argument('[rows...]', 'all by default').choices([
+      ...ROWS.map(({ name }) => name),
+      'start',
+      'failures',
+    ]),
   )
   .action((names: string[]) => run((name) => names.length === 0 || names.includes(name)))
   .parseAsync();
 
 async function run(isChosen: (name: string) => boolean): Promise<void> {
   const [reference, runtime] = await Promise.all([buildPrograms(), imageRuntime()]);
+  const peersOn = (cluster: CassandraCluster) => [
+    kaskOnCassandra(runtime, cluster),
+    ...goReferences(reference, cluster),
+  ];
+  const flags = runtime.options ? ` and \`${runtime.options}\`` : '';
+  const parts = [
+    `Measured on ${new Date().toISOString().slice(0, 10)} with Node.js ${runtime.version}${flags}.`,
+  ];
+  if (isChosen('start') || ROWS.some(({ name }) => isChosen(name))) {
+    const lines = await onCluster(1, (cluster) => compareLoads(peersOn(cluster), isChosen));
+    parts.push(table(['Load', 'Measure', 'Kask', 'Go', 'Kask / Go'], lines));
+  }
+  if (isChosen('failures')) {
+    const lines = await onCluster(3, (cluster) => compareFailures(peersOn(cluster).slice(0, 2), cluster));
+    parts.push(table(['Failure of a node', 'Measure', 'Kask', 'Go'], lines));
+  }
+  console.log(await format(parts.join('\n\n'), { parser: 'markdown' }));
+}
+
+async function onCluster<T>(nodes: number, use: (cluster: CassandraCluster) => Promise<T>): Promise<T> {
+  const cluster = await startCassandra(nodes);
+  try {
+    return await use(cluster);
+  } finally {
+    await KaskProcess.killAll();
+    await cluster.stop();
+  }
+}
+
+/** The first peer is Kask. */
+async function compareLoads(peers: Peer[], isChosen: (name: string) => boolean): Promise<string[][]> {
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-bench-'));
   const authority = CertificateAuthority.create(directory, 'Benchmark');
   const keyPair = authority.issueServer('server', { addresses: ['127.0.0.1'] });
-  const cluster = await startCassandra();
   try {
-    const references = goReferences(reference, cluster);
-    const peers = [kaskOnCassandra(runtime, cluster), ...references];
-    await preloadWith(references[0] as Peer);
+    await preloadWith(peers[1] as Peer);
     const rows = ROWS.filter(({ name }) => isChosen(name));
     const plain = await compare(
       peers,
@@ -51,13 +85,8 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
       rows.filter(({ traffic }) => traffic.isTls),
       keyPair,
     );
-    const start = isChosen('start') ? [await compareStarts(peers)] : [];
-    const flags = runtime.options ? ` and \`${runtime.options}\`` : '';
-    const caption = `Measured on ${new Date().toISOString().slice(0, 10)} with Node.js ${runtime.version}${flags}.`;
-    console.log(await format(`${caption}\n\n${table([...plain, ...tls, ...start])}`, { parser: 'markdown' }));
+    return [...plain, ...tls, ...(isChosen('start') ? [await compareStarts(peers)] : [])];
   } finally {
-    await KaskProcess.killAll();
-    await cluster.stop();
     rmSync(directory, { recursive: true });
   }
 }

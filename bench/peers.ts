@@ -30,9 +30,9 @@ export async function imageRuntime(): Promise<Runtime> {
 }
 
 /** With optimized code and a periodic commit log, as in production. The small nodes of the tests would be a bottleneck. */
-export async function startCassandra(): Promise<CassandraCluster> {
+export async function startCassandra(nodes = 1): Promise<CassandraCluster> {
   const cluster = await CassandraCluster.start({
-    datacenters: { [DATACENTER]: 1 },
+    datacenters: { [DATACENTER]: nodes },
     jvm: ['-Xms1g', '-Xmx1g', '-XX:TieredStopAtLevel=4'],
     yaml: { commitlog_sync: 'periodic', commitlog_sync_period: '10s' },
   });

@@ -1,5 +1,5 @@
 import type { Figures } from './load.js';
-import { linesOf } from './report.js';
+import { failureLines, linesOf } from './report.js';
 
 const figures = (cpuMicros: number, perSecond: number): Figures => ({
   cpuMicros,
@@ -20,5 +20,14 @@ it('compares the median of Kask with that of the best Go reference for each meas
   expect(linesOf(row, [kask, ...references])).toEqual([
     ['a load', 'requests a second', '600', '1000', '0.60'],
     ['', 'CPU for a request, µs', '300', '200', '1.50'],
+  ]);
+});
+
+it('counts failed requests, and includes them in the p99', () => {
+  const fast = Array.from({ length: 98 }, () => ({ hasFailed: false, durationMs: 2 }));
+  const late = { hasFailed: true, durationMs: 3_000 };
+  expect(failureLines('frozen', [fast, [late, late, ...fast]])).toEqual([
+    ['frozen', 'failed requests', '0 of 98', '2 of 100'],
+    ['', 'p99, ms', '2', '3000'],
   ]);
 });

@@ -32,12 +32,30 @@ export function lineOf(load: string, measure: Measure, [kask = NaN, ...reference
   return [load, title, kask.toFixed(digits), go.toFixed(digits), (kask / go).toFixed(2)];
 }
 
-export function table(lines: string[][]): string {
-  const head = [
-    ['Load', 'Measure', 'Kask', 'Go', 'Kask / Go'],
-    ['---', '---', '--:', '--:', '--:'],
+/** One request during a failure. */
+export interface Outcome {
+  hasFailed: boolean;
+  durationMs: number;
+}
+
+/** Returns the lines of a failure. `outcomes` has the requests of Kask first, then those of Go. */
+export function failureLines(title: string, outcomes: Outcome[][]): string[][] {
+  const failed = (all: Outcome[]) => `${all.filter(({ hasFailed }) => hasFailed).length} of ${all.length}`;
+  const p99 = (all: Outcome[]) =>
+    all
+      .map(({ durationMs }) => durationMs)
+      .sort((a, b) => a - b)
+      [Math.floor(all.length * 0.99)]!.toFixed(0);
+  return [
+    [title, 'failed requests', ...outcomes.map(failed)],
+    ['', 'p99, ms', ...outcomes.map(p99)],
   ];
-  return [...head, ...lines].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
+}
+
+/** The first two columns are text, the others numbers. */
+export function table(head: string[], lines: string[][]): string {
+  const alignments = head.map((_, i) => (i < 2 ? '---' : '--:'));
+  return [head, alignments, ...lines].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
 
 export function median(values: readonly number[]): number {

@@ -1,0 +1,97 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
+import type { CassandraNode } from '../test/harness/cassandra/node.js';
+import { eventually } from '../test/harness/cassandra/poll.js';
+import type { KaskProcess } from '../test/harness/kask.js';
+import { send } from '../test/harness/send.js';
+import type { Peer } from './peers.js';
+import { failureLines, type Outcome } from './report.js';
+
+/** The load of one pod in production. */
+const RATE = 110;
+const WRITE_SHARE = 0.25;
+const VALUE = Buffer.alloc(2_000, 'session ');
+const SESSIONS = 300;
+/** Longer than the time limit of Kask, so that its errors count with their duration. */
+const CLIENT_TIMEOUT_MS = 3_000;
+const WARM_UP_MS = 45_000;
+const FAILURE_MS = 12_000;
+/** For the nodes to notice that one is back, and for the services to use it again. */
+const RECOVERY_MS = 15_000;
+const TICK_MS = 5;
+
+interface Failure {
+  title: string;
+  /** The requests that start before this resolves are counted. */
+  play: (cluster: CassandraCluster, node: CassandraNode) => Promise<void>;
+  /** Time after that in which requests are sent, but not counted. */
+  pauseMs?: number;
+}
+
+const FAILURES: Failure[] = [
+  { title: 'none', play: () => sleep(FAILURE_MS / 3) },
+  {
+    title: 'one is frozen for 12 s',
+    pauseMs: RECOVERY_MS,
+    async play(cluster, node) {
+      cluster.freeze(node);
+      await sleep(FAILURE_MS);
+      cluster.thaw(node);
+    },
+  },
+  {
+    title: 'one is killed and restarted',
+    async play(cluster, node) {
+      await cluster.kill(node);
+      await cluster.restart(node);
+      await sleep(RECOVERY_MS);
+    },
+  },
+];
+
+/** Each failure hits each node once. All services get their requests at the same time, so that they meet the same failure. */
+export async function compareFailures(peers: Peer[], cluster: CassandraCluster): Promise<string[][]> {
+  const services = await Promise.all(peers.map((start) => start()));
+  for (let key = 0; key < SESSIONS; key++)
+    await eventually(async () => {
+      if ((await request(services[0]!, key, true)).hasFailed) throw new Error('A session was not stored');
+    });
+  await underLoad(services, () => sleep(WARM_UP_MS));
+  const lines: string[][] = [];
+  for (const { title, play, pauseMs } of FAILURES) {
+    console.error(`measuring the failure: ${title} …`);
+    const outcomes = services.map((): Outcome[] => []);
+    for (const node of cluster.nodes) {
+      const round = await underLoad(services, () => play(cluster, node));
+      round.forEach((ofService, i) => outcomes[i]!.push(...ofService));
+      if (pauseMs) await underLoad(services, () => sleep(pauseMs));
+    }
+    lines.push(...failureLines(title, outcomes));
+  }
+  return lines;
+}
+
+/** Starts requests at a constant rate, however long the answers take. Resolves with the outcomes for each service. */
+async function underLoad(services: KaskProcess[], action: () => Promise<void>): Promise<Outcome[][]> {
+  const requests = services.map((): Promise<Outcome>[] => []);
+  const startedAt = performance.now();
+  const timer = setInterval(() => {
+    const due = ((performance.now() - startedAt) * RATE) / 1_000;
+    for (const [i, service] of services.entries())
+      while (requests[i]!.length < due)
+        requests[i]!.push(
+          request(service, Math.floor(Math.random() * SESSIONS), Math.random() < WRITE_SHARE),
+        );
+  }, TICK_MS);
+  await action().finally(() => clearInterval(timer));
+  return Promise.all(requests.map((ofService) => Promise.all(ofService)));
+}
+
+async function request(service: KaskProcess, key: number, isWrite: boolean): Promise<Outcome> {
+  const write = isWrite && { method: 'POST', body: VALUE };
+  const { status, durationMs } = await send(service.url(`wiki:MWSession:${key}`), {
+    ...write,
+    timeoutMs: CLIENT_TIMEOUT_MS,
+  });
+  return { hasFailed: status !== (isWrite ? 201 : 200), durationMs };
+}
