@@ -157,6 +157,8 @@ describe('a silent entry of hosts', () => {
     node.behave(OPCODE.startup);
     await eventually(read, 20_000);
     expect(silent.connections.map(({ isOpen }) => isOpen)).toEqual([true]);
+    // After an ordinary close, the timer of the driver would keep Jest running.
+    silent.lastConnection.socket.resetAndDestroy();
   });
 
   it('does not delay the connection if it is a name, and has one lookup at a time', async () => {
