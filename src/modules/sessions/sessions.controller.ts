@@ -14,7 +14,7 @@ import {
   type Write,
 } from './sessions.service.js';
 
-/** Has the members of a problem document, but not the media type or the status of an error (ADR 0017). */
+/** Has the members of a problem document, but not the media type or the status of an error (ADR 0006). */
 const DELETE_PENDING = {
   type: `${PROBLEM_TYPES}delete_pending`,
   title: 'Delete pending',

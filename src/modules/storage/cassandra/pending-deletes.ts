@@ -50,7 +50,7 @@ interface PendingDelete {
 }
 
 /**
- * Deletes sessions in every datacenter (ADR 0006, 0017). A delete that a datacenter does not acknowledge is pending: it is repeated until
+ * Deletes sessions in every datacenter (ADR 0006). A delete that a datacenter does not acknowledge is pending: it is repeated until
  * it succeeds. Session keys are credentials, so they stay in memory.
  */
 @Injectable()
