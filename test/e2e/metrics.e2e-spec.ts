@@ -192,6 +192,7 @@ describe('labels', () => {
     expect(info!.value).toBe(1);
   });
 
+  // README: "Sessions are secrets."
   it('contain no key, and have a bounded number of values', async () => {
     const kask = await Application.start(EMBEDDED);
     const methods = [...METHODS.filter((method) => method !== 'CONNECT'), MARK, 'get'];

@@ -26,6 +26,7 @@ export const ALWAYS_PLAYED = ['one-frozen', 'unavailable-coordinator', 'datacent
 
 export const SCENARIOS: Scenario[] = [
   {
+    // README: "Requests succeed while one of three Cassandra nodes fails."
     name: 'one-killed',
     title: 'One node is killed',
     fail: ({ cluster, eqiad }) => cluster.kill(eqiad[0]),
@@ -43,6 +44,7 @@ export const SCENARIOS: Scenario[] = [
     allowed: { codfw: PENDING_DELETE },
   },
   {
+    // README: "Requests succeed while one of three Cassandra nodes fails."
     name: 'one-frozen',
     title: 'One node is frozen',
     fail: ({ cluster, eqiad }) => Promise.resolve(cluster.freeze(eqiad[0])),

@@ -19,6 +19,7 @@ describe('two datacenters under load', () => {
   const played = SCENARIOS.filter(({ name }) => PLAYS_ALL || ALWAYS_PLAYED.includes(name));
   it.each(played)('$title ($name)', (scenario) => play(scenario, stage));
 
+  // README: "A logout is final."
   it('A closed session stays deleted while pages write it (logouts)', async () => {
     await stage.withoutLoad(() => playLogouts(stage));
   }, 600_000);
