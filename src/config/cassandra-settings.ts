@@ -11,7 +11,7 @@ export class AuthenticationSettings {
   @Text({ expected: 'a string', required: true })
   username!: string;
 
-  /** Password of the role. A secret: `KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE` can name a file with it. */
+  /** Password of the role. `KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE` can name a file with it. */
   @Text({ expected: 'a string', required: true, secret: true })
   password!: string;
 }

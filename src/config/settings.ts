@@ -62,7 +62,7 @@ export class ManagementSettings {
 export class LimitsSettings {
   /**
    * Maximum number of open client connections. Each one takes 15 KiB of memory, or 70 KiB with TLS. At the limit, a new
-   * connection replaces the one of 64 whose last request is the longest ago.
+   * connection replaces one of the least recently used.
    */
   @WholeNumber({ min: 1, max: 1000000 })
   connections = 4000;
@@ -78,7 +78,7 @@ export class EmbeddedSettings {
 }
 
 export class EncryptionSettings {
-  /** Keys that encrypt sessions, and secrets that replace session keys. Without it both are stored as they are. */
+  /** Keys that encrypt sessions and hash session keys. Without it, both are stored as they are. */
   @Text({ expected: 'the path of a key file', required: true })
   key_file!: string;
 }
@@ -157,10 +157,7 @@ export class Settings {
   @WholeNumber({ min: 0, max: 630720000, unit: 'seconds' })
   default_ttl = 86400;
 
-  /**
-   * Longest TTL that a client may set. Default: `default_ttl`, if that is longer. In Cassandra, `gc_grace_seconds` of the table
-   * should be at least as long; `kask schema check` compares them.
-   */
+  /** Longest TTL that a client may set. Default: `default_ttl`, if that is longer. Keep it within `gc_grace_seconds` of the table. */
   @WholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
   max_ttl = 864000;
 
@@ -178,10 +175,7 @@ export class Settings {
   @Text({ expected: 'the path of a file' })
   openapi_spec?: string;
 
-  /**
-   * Whether to serve Swagger UI at `/docs`, for the document at `/openapi`. For development only, because it allows requests from
-   * a browser.
-   */
+  /** Whether to serve Swagger UI at `/docs`. For development only, because it allows requests from a browser. */
   @Flag()
   docs_page = false;
 
@@ -223,10 +217,7 @@ export class Settings {
   @Section(CassandraSettings)
   cassandra = new CassandraSettings();
 
-  /**
-   * Maximum size of a session. Cassandra refuses writes above half of its `commitlog_segment_size`, which is 16 MiB by default.
-   * Requests and responses above 64 KiB may take 4 times this size of memory together, and at least 8 MiB.
-   */
+  /** Maximum size of a session. By default, Cassandra refuses more than 16 MiB. A higher limit needs more memory. */
   @WholeNumber({ min: 1, max: 104857600, unit: 'bytes' })
   max_value_bytes = 8388608;
 

@@ -22,7 +22,7 @@ export interface ManualBlock {
 export const MANUAL_PAGES = [
   'install.md',
   'capacity.md',
-  'secrets.md',
+  'security.md',
   'encryption.md',
   'backup-and-restore.md',
   'log-out.md',
