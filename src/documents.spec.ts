@@ -13,7 +13,6 @@ const documents = [
   'CONTRIBUTING.md',
   'CHANGELOG.md',
   'charts/kask/README.md',
-  'clients/typescript/express-session.md',
   ...readdirSync(path.join(root, 'docs'), { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.md'))
     .map((file) => path.join('docs', file)),

@@ -1,7 +1,7 @@
 /** The reason why a node cannot be connected to, and what to do about it. */
 interface ConnectionFix {
   reason: RegExp;
-  /** A reason as docs/run/doctor.md shows it. */
+  /** A reason as docs/run/operations.md shows it. */
   example: string;
   /** Limits the fix to services with or without cassandra.tls. */
   isTls?: boolean;

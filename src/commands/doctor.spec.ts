@@ -5,23 +5,24 @@ import { CONNECTION_FIXES, connectionFix } from './connection-fix.js';
 import { CHECKS } from './doctor.js';
 import { previousFindings } from './doctor/previous.js';
 
-const document = readFileSync(path.resolve(__dirname, '../../docs/run/doctor.md'), 'utf8').replaceAll(
+const document = readFileSync(path.resolve(__dirname, '../../docs/run/operations.md'), 'utf8').replaceAll(
   / +/g,
   ' ',
 );
 
-function firstColumn(heading: string): string[] {
-  const section = document.split(`\n## ${heading}\n`)[1]?.split('\n## ')[0] ?? '';
-  return [...section.matchAll(/^\| (.+?) \|/gm)].map(([, cell]) => cell as string).slice(2);
+function matchesIn(heading: string, pattern: RegExp): string[] {
+  const section = document.split(`\n### ${heading}\n`)[1]?.split('\n#')[0] ?? '';
+  return [...section.matchAll(pattern)].map(([, text]) => text as string);
 }
 
-it('lists every check in docs/run/doctor.md, in the order of the output', () => {
+it('lists every check in docs/run/operations.md, in the order of the output', () => {
   const names = CHECKS.map(({ name }) => name);
-  expect(firstColumn('Checks')).toEqual(['configuration', ...names]);
+  expect(matchesIn('Checks', /^- `(.+?)`:/gm)).toEqual(['configuration', ...names]);
 });
 
-it('lists every fault of a connection in docs/run/doctor.md, with its fix', () => {
-  expect(firstColumn('Connections to nodes')).toHaveLength(CONNECTION_FIXES.length);
+it('lists every fault of a connection in docs/run/operations.md, with its fix', () => {
+  const reasons = matchesIn('Connections to nodes', /^\| (.+?) \|/gm).slice(2);
+  expect(reasons).toHaveLength(CONNECTION_FIXES.length);
   for (const { example, isTls, fix } of CONNECTION_FIXES) {
     expect(document).toMatch(`| ${example} | ${fix} |`);
     expect(connectionFix(example, isTls ?? true)).toBe(fix);

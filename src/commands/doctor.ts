@@ -22,7 +22,7 @@ import { ExitCode, fail, type Finding, Terminal, warn } from './terminal.js';
 const TIMEOUT_MS = 25_000;
 
 interface Check {
-  /** The same name as in docs/run/doctor.md. */
+  /** The same name as in docs/run/operations.md. */
   name: string;
   /** The storage that needs the check. By default, both do. */
   storage?: Settings['storage'];

@@ -3,6 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { KaskProcess } from '../harness/kask.js';
+import { fencesOf } from '../harness/manual-blocks.js';
 import { REPOSITORY } from '../harness/repository.js';
 
 jest.setTimeout(180_000);
@@ -26,7 +27,7 @@ describe('the package kask-client, installed as the README says', () => {
       DEPENDENCIES.map((name) => [name, `file:${path.join(REPOSITORY, 'node_modules', name)}`]),
     );
     writeFileSync(at('package.json'), JSON.stringify({ type: 'module', dependencies }));
-    const commands = firstBlock('README.md', 'sh').replace('npm ci && ', '').replaceAll('../shop', directory);
+    const commands = blockOf('Install').replace('npm ci && ', '').replaceAll('../shop', directory);
     expect(commands).toMatch(/^npm pack .*\ncd .* && npm install .*\n$/);
     run('sh', ['-ec', commands], REPOSITORY);
     kask = await KaskProcess.start({ storage: 'embedded' });
@@ -36,10 +37,10 @@ describe('the package kask-client, installed as the README says', () => {
     rmSync(directory, { recursive: true });
   });
 
-  /** The first block of code of a document, with the URL of the running service. */
-  function firstBlock(name: string, language = 'js'): string {
-    const document = readFileSync(path.join(REPOSITORY, 'clients/typescript', name), 'utf8');
-    const block = document.split(`\n\`\`\`${language}\n`)[1]?.split('```')[0] ?? '';
+  /** The code below a heading of the README, with the URL of the running service. */
+  function blockOf(heading: string): string {
+    const fences = fencesOf(readFileSync(path.join(REPOSITORY, 'clients/typescript/README.md'), 'utf8'));
+    const block = `${fences.find((fence) => fence.heading === heading)?.text ?? ''}\n`;
     return block.replace('http://127.0.0.1:8080', kask?.origin ?? '');
   }
 
@@ -52,17 +53,17 @@ describe('the package kask-client, installed as the README says', () => {
     const installed = at('node_modules/kask-client');
     const files = readdirSync(installed, { recursive: true, encoding: 'utf8' }).sort();
     const others = files.filter((file) => !/^dist\/[\w-]+(\.d\.ts|\.js)$/.test(file));
-    expect(others).toEqual(['LICENSE', 'README.md', 'dist', 'express-session.md', 'package.json']);
+    expect(others).toEqual(['LICENSE', 'README.md', 'dist', 'package.json']);
     const manifest = JSON.parse(readFileSync(path.join(installed, 'package.json'), 'utf8')) as object;
     expect(manifest).not.toHaveProperty('dependencies');
     expect(manifest).toMatchObject({ peerDependenciesMeta: { 'express-session': { optional: true } } });
   });
 
   it('runs the first example of README.md', () => {
-    expect(runModule('first.mjs', firstBlock('README.md'))).toBe('a session of Alice\n');
+    expect(runModule('first.mjs', blockOf('Use'))).toBe('a session of Alice\n');
   });
 
-  it('runs the first example of express-session.md', () => {
+  it('runs the example for express-session', () => {
     const visit = `
       app.get('/', ({ session }, response) => response.end(String((session.visits = (session.visits ?? 0) + 1))));
       const server = app.listen(0, '127.0.0.1', async () => {
@@ -73,7 +74,7 @@ describe('the package kask-client, installed as the README says', () => {
         console.log(await (await fetch(url, { headers: { cookie } })).text());
         process.exit();
       });`;
-    expect(runModule('store.mjs', firstBlock('express-session.md') + visit)).toBe('2\n');
+    expect(runModule('store.mjs', blockOf('express-session') + visit)).toBe('2\n');
   });
 
   it('works with require, and does not keep a process alive', () => {
