@@ -1,4 +1,6 @@
-import { makeGaugeProvider } from '@willsoto/nestjs-prometheus';
+import { getOrCreateMetric, getToken, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
+import { register } from 'prom-client';
+import { Settings } from './settings.js';
 
 /** Each module that reloads files lists this provider. They share one gauge, and each sets its own label. */
 export const reloadRefusedMetric = makeGaugeProvider({
@@ -7,9 +9,17 @@ export const reloadRefusedMetric = makeGaugeProvider({
   labelNames: ['file'],
 });
 
-/** Shared in the same way. */
-export const tlsExpiryMetric = makeGaugeProvider({
-  name: 'kask_tls_expiry_timestamp_seconds',
-  help: 'Unix time when the first certificate or revocation list of a file expires',
-  labelNames: ['file'],
-});
+const TLS_EXPIRY = 'kask_tls_expiry_timestamp_seconds';
+
+/** Shared in the same way, and only exposed if the service or its connections to Cassandra use TLS. */
+export const tlsExpiryMetric = {
+  provide: getToken(TLS_EXPIRY),
+  inject: [Settings],
+  useFactory: ({ tls, cassandra }: Settings) =>
+    getOrCreateMetric('Gauge', {
+      name: TLS_EXPIRY,
+      help: 'Unix time when the first certificate or revocation list of a file expires',
+      labelNames: ['file'],
+      registers: tls || cassandra.tls ? [register] : [],
+    }),
+};

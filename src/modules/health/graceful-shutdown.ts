@@ -30,7 +30,7 @@ export class GracefulShutdown implements BeforeApplicationShutdown {
       this.logger.info({ signal, delay_ms }, 'shutting down: not ready, still serving');
       await sleep(delay_ms, undefined, { signal: this.delay.signal }).catch(() =>
         this.logger.info(
-          { signal: this.delay.signal.reason },
+          { signal: this.delay.signal.reason as string },
           'second signal: draining without further delay',
         ),
       );
