@@ -475,6 +475,7 @@ describe('a name that is not a setting', () => {
     ['clients: {a: {may: [read]}}', {}, 'authorization.clients'],
     ['authz: {clients: {a: {may: [read]}}}', {}, 'authorization'],
     ['acl: {a: {may: [read]}}', {}, 'authorization'],
+    ['ssl: {client_auth: required}', {}, 'tls'],
     ['client_ca: /ca.pem', {}, 'tls.client_ca'],
     ['cassandra: {authorization: {}}', {}, 'authorization'],
     ['tls: {clientAuth: required}', {}, 'tls.client_auth'],

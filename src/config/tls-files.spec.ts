@@ -176,7 +176,7 @@ describe('client certificates', () => {
   });
 
   it.each([
-    ['client_ca: DIR/one.crt', /^tls\.client_ca has no effect, because tls\.client_auth is none$/],
+    ['client_ca: DIR/one.crt', /^tls\.client_ca identifies no client, because tls\.client_auth is none$/],
     [
       'client_ca: DIR/one.crt, client_auth: required, client_crl: DIR/past.crl',
       /^tls\.client_crl has an expired list of CN=one\.example\.org: its clients are refused$/,

@@ -59,7 +59,7 @@ export function readTlsFiles(tls: TlsSettings, findings: Findings): TlsFiles | u
   const { client_ca, client_crl, client_auth = 'none' } = tls;
   const identity = readIdentity('tls', tls, findings);
   if (client_ca && client_auth === 'none')
-    findings.warn('tls.client_ca', 'has no effect, because tls.client_auth is none');
+    findings.warn('tls.client_ca', 'identifies no client, because tls.client_auth is none');
   if (!client_ca && (client_crl || client_auth !== 'none'))
     findings.fault('tls.client_ca', 'is missing', 'a PEM file for tls.client_auth and tls.client_crl');
   const clientCa = readCertificates('tls.client_ca', client_ca, findings);

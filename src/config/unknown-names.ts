@@ -24,21 +24,21 @@ export function reportUnknownName(
     likely = `${section.path}.${likely}`;
   if (likely && restrictsAccess(likely) && likelySpelling(lastPartOf(name), [lastPartOf(likely)]))
     return findings.fault(path, 'is not a setting', `${likely} in its place`);
-  if (hasPermissions(section.content))
-    return findings.fault(path, 'is not a setting', 'authorization in its place');
+  const meant = accessSectionIn(section.content);
+  if (meant) return findings.fault(path, 'is not a setting', `${meant} in its place`);
   // `{password:hunter2}`, without a space, is a name. Next to a secret, only misspelt settings are shown.
   const isNextToSecret = [...settingsOf(section.type).values()].some(({ secret }) => secret);
   const isShown = /^[\w.-]{1,64}$/.test(name) && (likely !== undefined || !isNextToSecret);
   findings.warn(isShown ? path : '(a name that is not shown)', notASetting(likely));
 }
 
-/** Recognizes the section `authorization` under any name. */
-function hasPermissions(content: unknown): boolean {
-  if (!(content instanceof Map)) return false;
-  return (
-    ['clients', 'proxies', 'may'].some((name) => content.has(name)) ||
-    [...content.values()].some((each) => each instanceof Map && each.has('may'))
-  );
+/** Recognizes a section that keeps clients out under any name. */
+function accessSectionIn(content: unknown): 'authorization' | 'tls' | undefined {
+  const has = (part: unknown, ...names: string[]) =>
+    part instanceof Map && names.some((name) => part.has(name));
+  if (has(content, 'client_ca', 'client_auth', 'client_crl')) return 'tls';
+  const hasClient = content instanceof Map && [...content.values()].some((each) => has(each, 'may'));
+  return hasClient || has(content, 'clients', 'proxies', 'may') ? 'authorization' : undefined;
 }
 
 /** Finds the first setting that a name abbreviates, such as `default_ttl` for `ttl`, or else the nearest spelling. */
