@@ -20,6 +20,7 @@ import { CassandraService } from './cassandra.service.js';
 import { CassandraProbe } from './cassandra-probe.js';
 import { ClusterClient } from './cluster-client.js';
 import { ClusterClock } from './cluster-clock.js';
+import { STRAGGLER_MS } from './contact-points.js';
 import { STATEMENT_NAMES } from './statements.js';
 
 const KEY = 'MWSession:ada';
@@ -68,6 +69,14 @@ function reset({ connections }: MisbehavingNode): void {
 function shutOut(each: MisbehavingNode): void {
   each.on(OPCODE.startup, (_, { socket }) => void socket.resetAndDestroy());
   reset(each);
+}
+
+/** The login takes longer than Kask waits for stragglers. */
+function slowLogin(each: MisbehavingNode): void {
+  each.on(
+    OPCODE.startup,
+    (message, connection) => void setTimeout(() => each.answer(message, connection), 2 * STRAGGLER_MS),
+  );
 }
 
 const read = () => cassandra.run({ statement: 'get', row });
@@ -229,6 +238,26 @@ describe('after the loss of all connections', () => {
   });
 });
 
+it('leaves no connection open to a node that refuses the first queries', async () => {
+  const OVERLOADED = 0x1001;
+  node.on(OPCODE.query, (message, connection) => connection.replyError(message, OVERLOADED));
+  await init();
+  await eventually(() => expect(node.connections.length).toBeGreaterThan(1));
+  await eventually(() => expect(node.connections[0]?.isOpen).toBe(false), 5_000);
+});
+
+it('does not keep a load balancer as a node, also if logins are slow', async () => {
+  const second = await addNode();
+  join(node, second);
+  for (const each of [node, second]) slowLogin(each);
+  const balancer = createServer((socket) => node.accept(socket))
+    .listen(node.port, '127.0.0.50')
+    .unref();
+  await start({ hosts: ['127.0.0.50'] });
+  balancer.close();
+  expect(cassandra.connectedHosts().map(({ address }) => address)).not.toContain(`127.0.0.50:${node.port}`);
+});
+
 describe('a node of another cluster or datacenter', () => {
   const FOREIGN = 'belongs to the cluster "other", not "sessions"';
   const refusals = () => lines.filter(({ msg }) => msg === 'Cassandra node refused');
@@ -264,6 +293,14 @@ describe('a node of another cluster or datacenter', () => {
     await expectRefusal(peer, reason);
     reset(Object.assign(peer, { cluster: 'sessions', datacenter: 'eqiad' }));
     await eventually(() => expect(cassandra.connectedHosts()).toHaveLength(2), 20_000);
+  });
+
+  it('is refused at the start if it answers before all other hosts', async () => {
+    const [second, foreign] = [await addNode(), await addNode({ cluster: 'other' })];
+    join(node, second);
+    for (const each of [node, second]) slowLogin(each);
+    await start({ hosts: [foreign.address, node.address, second.address] });
+    expect([refusals(), foreign.executions()]).toMatchObject([refusalOf(foreign), []]);
   });
 
   it('is refused, and logged once, if no other node is left', async () => {

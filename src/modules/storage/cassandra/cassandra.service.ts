@@ -14,7 +14,7 @@ import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs } from '../storage-timeout.js';
 import { explainConnectError } from './cassandra-errors.js';
 import { connectionOptions } from './client-options.js';
-import { RETRY_MS } from './contact-points.js';
+import { MAX_RETRY_MS, RETRY_MS } from './contact-points.js';
 import { LocalClient, type NodeCounts } from './local-client.js';
 import { datacentersOf } from './local-datacenter.js';
 import { requireSessionTable } from './session-table.js';
@@ -197,7 +197,7 @@ export class CassandraService implements OnModuleInit, OnApplicationShutdown {
       this.connectionError =
         error instanceof StorageError ? error : notConnected(explainConnectError(error, this.settings));
       this.logger.debug({ msg: 'connecting to Cassandra failed', reason: this.connectionError.message });
-      void this.connect(outage, RETRY_MS);
+      void this.connect(outage, Math.min(Math.max(2 * delayMs, RETRY_MS), MAX_RETRY_MS));
     }
   }
 

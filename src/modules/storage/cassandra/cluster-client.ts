@@ -9,7 +9,14 @@ import {
   types,
 } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../config/cassandra-settings.js';
-import { addressOf, findContactPoint, RETRY_MS, type SearchOptions, STRAGGLER_MS } from './contact-points.js';
+import {
+  addressOf,
+  connectOrClose,
+  findContactPoint,
+  RETRY_MS,
+  type SearchOptions,
+  STRAGGLER_MS,
+} from './contact-points.js';
 import { identify, refusalOf } from './node-identity.js';
 
 const POLL_MS = 10;
@@ -69,7 +76,11 @@ export class ClusterClient extends Client {
     const openAt = (address: string): Promise<ClusterClient> => {
       options.signal?.throwIfAborted();
       const all = { ...options.connection, ...options.driver, contactPoints: [address] };
-      return new ClusterClient(all, scope).open(settings.connect_timeout_ms);
+      const isBalancer = address === contact.address && address !== contact.announcedAddress;
+      return new ClusterClient(all, scope).open(
+        settings.connect_timeout_ms,
+        isBalancer ? address : undefined,
+      );
     };
     const client = await openAt(contact.address);
     const members = client.members().map(addressOf);
@@ -110,9 +121,12 @@ export class ClusterClient extends Client {
     await this.shutdown().catch(() => undefined);
   }
 
-  /** Resolves when each node in use is a member or down, or soon after enough are: one for the service, most for a command. */
-  private async open(timeoutMs: number): Promise<this> {
-    await this.connect();
+  /**
+   * Resolves when each node in use is a member or down, or soon after enough are: one for the service, most for a command.
+   * The address of a load balancer is not enough.
+   */
+  private async open(timeoutMs: number, balancer?: string): Promise<this> {
+    await connectOrClose(this);
     // When no node is left, the driver (4.10) starts again from the contact points. Each time it leaves a connection open, and
     // an early error on the new one ends the process with an unhandled rejection. Without them it waits for its nodes.
     this.driverOptions.contactPoints.length = 0;
@@ -124,7 +138,8 @@ export class ClusterClient extends Client {
       const candidates = this.hosts.values().filter((host) => this.isCandidate(host)).length;
       const members = this.members().length;
       if (members === candidates) break;
-      const isEnough = members > (this.datacenter === undefined ? candidates / 2 : 0);
+      const hasNode = this.members().some((host) => addressOf(host) !== balancer);
+      const isEnough = hasNode && (this.datacenter !== undefined || members > candidates / 2);
       if (isEnough) deadline = Math.min(deadline, performance.now() + STRAGGLER_MS);
       await sleep(POLL_MS);
     }

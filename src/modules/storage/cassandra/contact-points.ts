@@ -7,6 +7,8 @@ import { identify, type NodeIdentity, refusalOf } from './node-identity.js';
 /** How long the last nodes may take to answer once others have. A node that hangs must not delay the service. */
 export const STRAGGLER_MS = 250;
 export const RETRY_MS = 500;
+/** Failed searches are repeated less and less often: checking a password costs a node much CPU time. */
+export const MAX_RETRY_MS = 2_000;
 
 /** A lookup cannot be cancelled, and Node.js runs only two at a time. Retries must not queue up behind a silent DNS server. */
 const lookups = new Map<string, Promise<string[]>>();
@@ -73,7 +75,7 @@ async function greetAll({ hosts, port }: CassandraSettings, { connection, known,
     try {
       const contact = await greet(address, connection);
       answers.set(address, contact);
-      if (!known || contact.cluster === known.name) onUsable();
+      if (known ? contact.cluster === known.name : hasHalf(answers, contact, resolved)) onUsable();
     } catch (error) {
       if (error instanceof errors.NoHostAvailableError) Object.assign(failures, error.innerErrors);
       else failures[`${address}:${port}`] = error;
@@ -98,14 +100,43 @@ async function greetAll({ hosts, port }: CassandraSettings, { connection, known,
 function mainCluster(contacts: readonly ContactPoint[], addresses: readonly string[]): string | undefined {
   const clusters = [...new Set(contacts.map(({ cluster }) => cluster))].map((name) => {
     const nodes = contacts.filter(({ cluster }) => cluster === name);
-    const all = nodes.flatMap(({ address, peers }) => [address, ...peers]);
-    const size = addresses.filter((address) => all.includes(address)).length;
+    const size = countIn(contacts, name, addresses);
     return { name, size, description: `"${name}" at ${nodes.map(({ address }) => address).join(', ')}` };
   });
   const [first, second] = clusters.sort((a, b) => b.size - a.size);
   if (!second || second.size < first!.size) return first?.name;
   const found = clusters.map(({ description }) => description).join(' and ');
   throw new Error(`cassandra.hosts has nodes of several clusters: ${found}`);
+}
+
+/** At the start, the fastest node may be a stray one of another cluster. */
+function hasHalf(
+  answers: Map<string, ContactPoint>,
+  { cluster }: ContactPoint,
+  resolved: string[][],
+): boolean {
+  const addresses = [...new Set(resolved.flat())];
+  return 2 * countIn([...answers.values()], cluster, addresses) >= addresses.length;
+}
+
+/** Counts the addresses that are nodes of a cluster, according to its nodes among the contacts. */
+function countIn(contacts: readonly ContactPoint[], name: string, addresses: readonly string[]): number {
+  const nodes = contacts.flatMap(({ cluster, address, peers }) =>
+    cluster === name ? [address, ...peers] : [],
+  );
+  return addresses.filter((address) => nodes.includes(address)).length;
+}
+
+/** If the first queries fail, the driver (4.10) leaves their connection open, and has no public method to close it. */
+export async function connectOrClose(client: Client): Promise<void> {
+  try {
+    await client.connect();
+  } catch (error) {
+    (
+      client as { controlConnection?: { connection?: { close(): void } } }
+    ).controlConnection?.connection?.close();
+    throw error;
+  }
 }
 
 /** Logs in to one node, and disconnects again. */
@@ -127,7 +158,7 @@ export async function greet(address: string, connection: ClientOptions): Promise
     pooling: { warmup: false },
     isMetadataSyncEnabled: false,
   });
-  await client.connect();
+  await connectOrClose(client);
   // See ClusterClient.open.
   contactPoints.length = 0;
   try {
