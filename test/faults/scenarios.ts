@@ -119,7 +119,7 @@ export const SCENARIOS: Scenario[] = [
       inTurn(stage.pools, async (pool) => {
         for (const kask of [...pool.processes]) {
           await pool.stop(kask);
-          await pool.start();
+          await pool.startPolitely();
           await pool.untilReady();
           await stage.untilRequests(CATCH_UP_REQUESTS);
         }

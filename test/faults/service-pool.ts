@@ -1,3 +1,6 @@
+import { execFileSync } from 'node:child_process';
+import { existsSync, writeFileSync } from 'node:fs';
+import { LOW_PRIORITY } from '../harness/cassandra/cluster.js';
 import { KaskProcess } from '../harness/kask.js';
 import { readiness, untilReady } from '../harness/readiness.js';
 
@@ -14,9 +17,21 @@ export class ServicePool {
 
   constructor(private readonly settings: () => Record<string, unknown>) {}
 
-  async start(): Promise<void> {
+  async start(under?: string[]): Promise<KaskProcess> {
     const settings = { ...this.settings(), shutdown_delay_ms: SHUTDOWN_DELAY_MS };
-    this.processes.push(await KaskProcess.start(settings));
+    const kask = await KaskProcess.start(settings, { under });
+    this.processes.push(kask);
+    return kask;
+  }
+
+  /**
+   * Starts a process with the low priority of the nodes, until it listens. Otherwise it would take their cores for two seconds,
+   * which no pod does in production, and requests would time out.
+   */
+  async startPolitely(): Promise<void> {
+    const { pid } = await this.start(['setsid', 'sh', '-c', LOW_PRIORITY, 'sh']);
+    execFileSync('chrt', ['--all-tasks', '--other', '--pid', '0', String(pid)]);
+    if (existsSync(`/proc/${pid}/autogroup`)) writeFileSync(`/proc/${pid}/autogroup`, '0');
   }
 
   /** Shuts a process down as a rolling update does. Node.js warns of leaked event listeners on standard error. */

@@ -40,7 +40,7 @@ const REPLICAS = 3;
  * Runs its arguments at the lowest priority. `chrt` is not enough: Linux first divides the CPU among autogroups, and each node has
  * its own. Without CAP_SYS_ADMIN, Linux accepts only one change of an autogroup in 100 ms.
  */
-const LOW_PRIORITY = `
+export const LOW_PRIORITY = `
 [ -w /proc/self/autogroup ] && for attempt in $(seq 20); do echo 19 >/proc/self/autogroup && break; sleep 0.1; done 2>/dev/null
 exec chrt --idle 0 "$@"
 `;
