@@ -794,7 +794,8 @@ describe('helm test', () => {
   it.each(['plain', 'TLS', 'mutual TLS'])('stores, reads and deletes a session: %s', async (kind) => {
     const tls = { cert: certificates.serverCertificate, key: certificates.serverKey };
     const client = { client_ca: certificates.ca, client_auth: 'required' };
-    const settings = { TLS: { tls }, 'mutual TLS': { tls: { ...tls, ...client } } }[kind] ?? {};
+    const settings =
+      { TLS: { tls }, 'mutual TLS': { tls: { ...tls, ...client }, authentication: 'none' } }[kind] ?? {};
     const embedded = { storage: 'embedded', embedded: { path: path.join(directory, 'data') } };
     const kask = await KaskProcess.start({ ...embedded, ...settings });
     const env = {
