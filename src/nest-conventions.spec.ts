@@ -335,7 +335,7 @@ describe('pipes', () => {
   });
 
   it.each([
-    ['of tiny chunks', 1, '1\r\n \r\n'.repeat(30_000), 'unread_body'],
+    ['of tiny chunks', 1, '1\r\n \r\n'.repeat(60_000), 'unread_body'],
     ['that never end', 60, '1\r\n \r\n', 'memory|slow_request'],
   ])('bodies %s cannot fill the memory before the guard decides', async (_, count, chunks, reason) => {
     const head =
