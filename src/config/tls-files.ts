@@ -75,11 +75,10 @@ export function readTlsFiles(tls: TlsSettings, findings: Findings): TlsFiles | u
 
 /** Returns the time at which the first certificate or revocation list in each file expires, in milliseconds. */
 export function expiriesOf({ cert, clientCa, clientCrl }: TlsFiles): [file: string, time: number][] {
-  const certificates = (pem: string) => certificatesIn(pem).map(({ validTo }) => Date.parse(validTo));
   const lists = (pem: string) => revocationListsIn(pem).map(({ nextUpdate }) => nextUpdate);
   return [
-    ['cert', Math.min(...certificates(cert))],
-    ...(clientCa ? [['client_ca', Math.min(...certificates(clientCa))] as [string, number]] : []),
+    ['cert', firstExpiry(certificatesIn(cert))],
+    ...(clientCa ? [['client_ca', firstExpiry(certificatesIn(clientCa))] as [string, number]] : []),
     ...(clientCrl ? [['client_crl', Math.min(...lists(clientCrl))] as [string, number]] : []),
   ];
 }
@@ -94,8 +93,12 @@ export function cassandraExpiriesOf(tls: CassandraTlsSettings): [file: string, t
     const pem = file && parsePem(file, 'certificates');
     const certificates = pem && typeof pem === 'string' ? certificatesIn(pem) : [];
     if (certificates.length === 0 || isBundle(certificates)) return [];
-    return [[name, Math.min(...certificates.map(({ validTo }) => Date.parse(validTo)))]];
+    return [[name, firstExpiry(certificates)]];
   });
+}
+
+function firstExpiry(certificates: readonly X509Certificate[]): number {
+  return Math.min(...certificates.map(({ validTo }) => Date.parse(validTo)));
 }
 
 /** Throws if a text has no certificate, or an invalid one. */
