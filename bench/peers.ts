@@ -37,6 +37,8 @@ export async function startCassandra(nodes = 1): Promise<CassandraCluster> {
     yaml: { commitlog_sync: 'periodic', commitlog_sync_period: '10s' },
   });
   await cluster.createSessionTables(KEYSPACE);
+  // With the defaults, healthy nodes wait longer for a frozen replica each time, whichever service sends the read.
+  await cluster.setRetryOptions(KEYSPACE);
   return cluster;
 }
 

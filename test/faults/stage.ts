@@ -17,8 +17,7 @@ const TABLES = ['values', 'moved'];
 const REQUESTS_PER_SECOND = 50;
 /** New nodes need the CPU to compile their code. On a slow machine, a failure at that time makes the remaining replicas time out. */
 const WARM_UP_REQUESTS = 3_000;
-/** The settings of tables and nodes that docs/run/cassandra.md recommends. */
-const SPECULATION = `speculative_retry = 'MIN(99P,50ms)' AND additional_write_policy = 'MIN(99P,50ms)'`;
+/** The settings of nodes that docs/run/cassandra.md recommends. */
 const AUTH_CACHES = {
   roles_validity: '10m',
   roles_update_interval: '2s',
@@ -57,8 +56,7 @@ export class Stage {
     const stage = new Stage(cluster);
     await cluster.createSessionTables(KEYSPACE, TABLES);
     await cluster.createServiceRole(KEYSPACE, TABLES);
-    for (const table of TABLES)
-      await cluster.execute(`ALTER TABLE ${KEYSPACE}."${table}" WITH ${SPECULATION}`);
+    await cluster.setRetryOptions(KEYSPACE, TABLES);
     for (const pool of stage.pools) await pool.start();
     await stage.untilHealthy();
     await Promise.all(stage.loads.map((load) => load.createSessions()));
