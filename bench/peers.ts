@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { CassandraCluster } from '../test/harness/cassandra/cluster.js';
+import { alterRetryOptions } from '../test/harness/cassandra/retry-options.js';
 import type { KeyPair } from '../test/harness/certificates.js';
 import { KaskProcess } from '../test/harness/kask.js';
 import { nodeRelease } from '../test/harness/node-release.js';
@@ -38,7 +39,7 @@ export async function startCassandra(nodes = 1): Promise<CassandraCluster> {
   });
   await cluster.createSessionTables(KEYSPACE);
   // With the defaults, healthy nodes wait longer for a frozen replica each time, whichever service sends the read.
-  await cluster.setRetryOptions(KEYSPACE);
+  await cluster.execute(alterRetryOptions(KEYSPACE));
   return cluster;
 }
 

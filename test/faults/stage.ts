@@ -5,6 +5,7 @@ import { CassandraCluster } from '../harness/cassandra/cluster.js';
 import type { CassandraNode } from '../harness/cassandra/node.js';
 import { SERVICE_ROLE, withClient } from '../harness/cassandra/node-client.js';
 import { eventually } from '../harness/cassandra/poll.js';
+import { alterRetryOptions } from '../harness/cassandra/retry-options.js';
 import { KeyFileWriter } from '../harness/key-file-writer.js';
 import { metric } from '../harness/metrics.js';
 import { send } from '../harness/send.js';
@@ -56,7 +57,7 @@ export class Stage {
     const stage = new Stage(cluster);
     await cluster.createSessionTables(KEYSPACE, TABLES);
     await cluster.createServiceRole(KEYSPACE, TABLES);
-    await cluster.setRetryOptions(KEYSPACE, TABLES);
+    for (const table of TABLES) await cluster.execute(alterRetryOptions(KEYSPACE, table));
     for (const pool of stage.pools) await pool.start();
     await stage.untilHealthy();
     await Promise.all(stage.loads.map((load) => load.createSessions()));

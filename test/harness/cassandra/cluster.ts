@@ -160,12 +160,6 @@ export class CassandraCluster {
     await this.withClient((client) => createSessionTables(client, keyspace, tables));
   }
 
-  /** Sets the options of the recommended schema that limit how long a coordinator waits for a replica that hangs. */
-  async setRetryOptions(keyspace: string, tables: readonly string[] = ['values']): Promise<void> {
-    const options = `speculative_retry = 'MIN(99P,50ms)' AND additional_write_policy = 'MIN(99P,50ms)'`;
-    for (const table of tables) await this.execute(`ALTER TABLE "${keyspace}"."${table}" WITH ${options}`);
-  }
-
   /** Creates SERVICE_ROLE with the permissions in docs/run/cassandra.md. */
   async createServiceRole(keyspace: string, tables: readonly string[]): Promise<void> {
     const { username, password } = SERVICE_ROLE;
