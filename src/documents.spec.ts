@@ -21,6 +21,10 @@ const documents = [
     .filter((file) => existsSync(path.join(root, file))),
 ];
 
+function read(file: string): string {
+  return readFileSync(path.join(root, file), 'utf8');
+}
+
 /** Returns the targets of links to files, relative to the root. */
 function linked(document: string, text: string): string[] {
   const targets = [...text.matchAll(/\]\(([^)\s#]+)[^)]*\)/g)].map(([, target]) => target as string);
@@ -45,7 +49,7 @@ function anchored(document: string, text: string): string[] {
 
 /** Returns the anchors of a document's headings, as GitHub builds them. */
 function anchorsOf(document: string): string[] {
-  const headings = readFileSync(path.join(root, document), 'utf8').matchAll(/^#+ (.+)$/gm);
+  const headings = read(document).matchAll(/^#+ (.+)$/gm);
   return [...headings].map(([, heading = '']) => {
     const words = heading.replace(/\]\([^)]*\)/g, '').replace(/[^\p{L}\p{N} _-]/gu, '');
     return `${document}#${words.toLowerCase().replaceAll(' ', '-')}`;
@@ -53,7 +57,7 @@ function anchorsOf(document: string): string[] {
 }
 
 describe.each(documents)('%s', (document) => {
-  const text = readFileSync(path.join(root, document), 'utf8');
+  const text = read(document);
 
   it('mentions and links to existing files only', () => {
     const files = [...linked(document, text), ...named(text)];
@@ -67,9 +71,7 @@ describe.each(documents)('%s', (document) => {
 });
 
 it('links and mentioned paths are found', () => {
-  const texts = documents.map(
-    (document) => [document, readFileSync(path.join(root, document), 'utf8')] as const,
-  );
+  const texts = documents.map((document) => [document, read(document)] as const);
   expect(texts.flatMap(([document, text]) => linked(document, text))).toContain(
     'docs/change/decisions/0002-lmdb-for-the-embedded-store.md',
   );
@@ -85,10 +87,62 @@ it('generated parts are up to date', () => {
   expect(check).not.toThrow();
 });
 
+describe('the release', () => {
+  /** Returns the cells for Kask and Go in each table row with this measure. */
+  function figures(document: string, measure: string): string[][] {
+    const rows = read(document).matchAll(new RegExp(`\\| ${measure}[^|]*\\|([^|]+)\\|([^|]+)\\|`, 'g'));
+    return [...rows].map((cells) => cells.slice(1).map((cell) => cell.trim()));
+  }
+
+  it('has a test that names each promise of the README', () => {
+    const [top = ''] = read('README.md').split('\n## ');
+    const promises = [...top.matchAll(/^- \*\*(.+?)\*\*/gm)].map(([, promise]) => promise);
+    const tests = ['src', 'test']
+      .flatMap((folder) =>
+        readdirSync(path.join(root, folder), { recursive: true, encoding: 'utf8' }).map((file) =>
+          path.join(folder, file),
+        ),
+      )
+      .filter((file) => file.endsWith('.ts'));
+    const names = tests.flatMap((file) =>
+      [...read(file).matchAll(/^ *\/\/ README: "(.+)"/gm)].map(([, name]) => name),
+    );
+    expect(promises).not.toEqual([]);
+    expect(new Set(names)).toEqual(new Set(promises));
+  });
+
+  it.each([
+    { name: 'Kask', column: 0 },
+    { name: 'Go', column: 1 },
+  ])('has the figures of the performance page for $name in the README', ({ column }) => {
+    const measured = (measure: string, row = 0) =>
+      figures('docs/change/performance.md', measure)[row]![column]!;
+    const stated = (measure: string) => figures('README.md', measure)[0]![column];
+    const [failed, sent] = measured('failed requests', 1).split(' of ').map(Number) as [number, number];
+    expect(stated('Failed requests')).toBe(`${Math.round((100 * failed) / sent)} %`);
+    expect(stated('Latency')).toBe(`${measured('p50')}, ${measured('p99')} ms`);
+    expect(stated('CPU time')).toBe(`${(Number(measured('CPU for')) / 1_000).toFixed(1)} ms`);
+    expect(stated('Peak memory')).toBe(`${measured('peak memory')} MiB`);
+  });
+
+  it('has a section in the changelog', () => {
+    const { version } = JSON.parse(read('package.json')) as { version: string };
+    expect(read('CHANGELOG.md')).toContain(`\n## [${version}] - `);
+  });
+
+  it('has no document that the README does not lead to', () => {
+    const reached = new Set(['README.md']);
+    for (const document of reached)
+      for (const target of linked(document, read(document)))
+        if (documents.includes(target)) reached.add(target);
+    expect(documents.filter((document) => !reached.has(document))).toEqual([]);
+  });
+});
+
 describe('the settings on a page', () => {
   const pages = ['docs/run/namespaces.md', 'docs/run/move-sessions.md'];
   const examples = pages.flatMap((page) =>
-    fencesOf(readFileSync(path.join(root, page), 'utf8'))
+    fencesOf(read(page))
       .filter(({ info }) => info === 'yaml')
       .map(({ line, text }) => [`${page}:${line}`, text] as const),
   );
