@@ -80,25 +80,23 @@ describe('a service with a wrong clock', () => {
     for (const service of [kask, other]) expect(await status(service, 'get', 'lock')).toBe(200);
   });
 
+  it('loses no write after its clock has jumped to the right time, as when a paused machine resumes', async () => {
+    shift(-3_600_000);
+    expect(await status(kask, 'put', 'before the pause')).toBe(201);
+    await eventually(async () => expect(await offset()).toBeLessThan(-3_000), PATIENCE_MS);
+    await request(other.url('resumed')).put('').send('Bob').expect(201);
+    shift(0);
+    await request(kask.url('resumed')).put('').send('Ada').expect(201);
+    await request(other.url('resumed')).get('').expect(200, Buffer.from('Ada'));
+  });
+
   it('reads and deletes its own writes after every change of the clock', async () => {
     for (const ms of [5_000, -5_000, 0, 60_000, -60_000]) {
       shift(ms);
-      expect(await status(kask, 'put', 'key')).toBe(201);
-      expect(await status(kask, 'get', 'key')).toBe(200);
-      expect(await status(kask, 'delete', 'key')).toBe(204);
-      expect(await status(kask, 'get', 'key')).toBe(404);
-    }
-  });
-
-  it('loses no later write of another process after a jump of an hour', async () => {
-    for (const ms of [3_600_000, 0]) {
-      shift(ms);
-      expect(await status(kask, 'put', 'jump')).toBe(201);
-      // The earlier tests have left the timestamps up to 900 ms ahead.
-      await eventually(async () => {
-        await request(other.url('jump')).put('').send('Bob').expect(201);
-        await request(kask.url('jump')).get('').expect(200, Buffer.from('Bob'));
-      }, PATIENCE_MS);
+      expect(await status(kask, 'put', `key${ms}`)).toBe(201);
+      expect(await status(kask, 'get', `key${ms}`)).toBe(200);
+      expect(await status(kask, 'delete', `key${ms}`)).toBe(204);
+      expect(await status(kask, 'get', `key${ms}`)).toBe(404);
     }
   });
 });

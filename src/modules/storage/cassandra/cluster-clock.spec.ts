@@ -3,7 +3,6 @@ import { register } from 'prom-client';
 import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClock } from './cluster-clock.js';
-import { Timestamps } from './timestamps.js';
 
 const NOON = Date.UTC(2026, 0, 1, 12);
 
@@ -17,7 +16,6 @@ interface FakeNode {
 let nodes: FakeNode[];
 let startedAt: number;
 let measurements: number;
-let timestamps: Timestamps;
 let lines: LoggedLine[];
 let clock: ClusterClock;
 
@@ -41,8 +39,6 @@ async function start(): Promise<void> {
   const module = await cassandraModule(undefined, lines)
     .overrideProvider(CassandraService)
     .useValue(cassandra)
-    .overrideProvider(Timestamps)
-    .useValue(timestamps)
     .compile();
   clock = module.get(ClusterClock);
   clock.onApplicationBootstrap();
@@ -53,7 +49,6 @@ beforeEach(() => {
   startedAt = performance.now();
   nodes = [{ aheadMs: 0 }, { aheadMs: 0 }, { aheadMs: 0 }];
   measurements = 0;
-  timestamps = new Timestamps();
   lines = [];
 });
 
@@ -149,29 +144,5 @@ describe('the offset of the clock', () => {
     nodes = [{ aheadMs: -9_000 }];
     await jest.advanceTimersByTimeAsync(3_000);
     expect(lines).toHaveLength(1);
-  });
-});
-
-describe.each([3_600_000, -3_600_000])('a jump of the clock by %d ms', (jumpMs) => {
-  const errorMs = (): number => Math.abs(timestamps.next() / 1000 - trueTime());
-
-  it('is reported, but not followed, if it leads away from the nodes', async () => {
-    await start();
-    await untilConfirmed();
-    jest.setSystemTime(trueTime() + jumpMs);
-    await jest.advanceTimersByTimeAsync(3_000);
-    expect([errorMs(), await offset()]).toEqual([0, expect.closeTo(jumpMs / 1000, 2)]);
-    expect(lines).toMatchObject([{ level: 'error' }]);
-  });
-
-  it('is followed within a second if it corrects the clock', async () => {
-    jest.setSystemTime(NOON - jumpMs);
-    timestamps = new Timestamps();
-    await start();
-    await untilConfirmed();
-    expect(errorMs()).toBe(Math.abs(jumpMs));
-    jest.setSystemTime(trueTime());
-    await jest.advanceTimersByTimeAsync(1_010);
-    expect(errorMs()).toBe(0);
   });
 });

@@ -2,9 +2,8 @@ import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } f
 import type { types } from 'cassandra-driver';
 import { PinoLogger } from 'nestjs-pino';
 import { CassandraService } from './cassandra.service.js';
-import { Timestamps } from './timestamps.js';
 
-/** The clocks are compared at every tenth tick, and at every tick while a change or a jump is not confirmed. */
+/** The clocks are compared at every tenth tick, and at every tick while a change is not confirmed. */
 const TICK_MS = 1_000;
 const TICKS_PER_MEASUREMENT = 10;
 const READ_TIMEOUT_MS = 2_000;
@@ -19,9 +18,8 @@ const NOW = 'SELECT toUnixTimestamp(now()) AS now FROM system.local';
 export type ClockState = 'ok' | 'warning' | 'error';
 
 /**
- * Compares the system clock with the clocks of the nodes, for the log and a metric, and to decide whether a jump of it
- * was a correction. Writes of a process that is behind lose against older writes; writes of a process that is ahead win
- * against newer ones.
+ * Compares the system clock with the clocks of the nodes, for the log and a metric. Writes of a process that is behind lose
+ * against older writes; writes of a process that is ahead win against newer ones.
  *
  * The readiness of a running process does not depend on it: if the clocks of most nodes are wrong, every process sees an
  * offset, and all of them would stop serving although they agree with each other.
@@ -38,7 +36,6 @@ export class ClusterClock implements OnApplicationBootstrap, OnApplicationShutdo
 
   constructor(
     private readonly cassandra: CassandraService,
-    private readonly timestamps: Timestamps,
     private readonly logger: PinoLogger,
   ) {}
 
@@ -68,18 +65,14 @@ export class ClusterClock implements OnApplicationBootstrap, OnApplicationShutdo
   private async tick(): Promise<void> {
     const isDue = --this.ticksLeft <= 0;
     const isConfirmed = !Number.isNaN(this.offsetMs) && this.measuredState === this.state;
-    if (isDue || !isConfirmed || this.timestamps.jumpMs !== 0) await this.measure();
+    if (isDue || !isConfirmed) await this.measure();
     if (!this.isStopped) this.timer = setTimeout(() => void this.tick(), TICK_MS).unref();
   }
 
   private async measure(): Promise<void> {
     this.ticksLeft = TICKS_PER_MEASUREMENT;
-    const { jumpMs } = this.timestamps;
     const offsetMs = await this.readOffset();
-    // After another jump, the offset may belong to either time.
-    if (offsetMs === undefined || Math.abs(this.timestamps.jumpMs - jumpMs) > MAX_ROUND_TRIP_MS) return;
-    if (Math.abs(offsetMs) < Math.abs(offsetMs - jumpMs)) this.timestamps.acceptJump();
-    this.update(offsetMs);
+    if (offsetMs !== undefined) this.update(offsetMs);
   }
 
   /** A change needs two measurements, because a pause of the process during one looks like a wrong clock. */

@@ -30,14 +30,16 @@ describe('Timestamps', () => {
     expect(timestamps.next()).toBe((NOON + 1_000) * 1000);
   });
 
-  it.each([HOUR_MS, -HOUR_MS])('ignore a jump of the clock by %d ms, and its correction', (jumpMs) => {
-    jest.setSystemTime(NOON + jumpMs);
-    jest.advanceTimersByTime(5);
-    expect([timestamps.jumpMs, timestamps.next()]).toEqual([jumpMs, (NOON + 5) * 1000]);
-    jest.setSystemTime(NOON + 5);
-    jest.advanceTimersByTime(5);
-    expect([timestamps.jumpMs, timestamps.next()]).toEqual([0, (NOON + 10) * 1000]);
-  });
+  it.each([HOUR_MS, -HOUR_MS, 1_500, -1_500])(
+    'follow a jump of the clock by %d ms, and its correction',
+    (jumpMs) => {
+      timestamps.next();
+      jest.setSystemTime(NOON + jumpMs);
+      expect(timestamps.next()).toBe((NOON + jumpMs) * 1000);
+      jest.setSystemTime(NOON + 5);
+      expect(timestamps.next()).toBe((NOON + 5) * 1000);
+    },
+  );
 
   it('advance past `earliest` only if it is at most 2 ms ahead', () => {
     const soon = (NOON + 1) * 1000;
