@@ -8,8 +8,8 @@ import { CertificateAuthority, createCertificates } from '../test/harness/certif
 import { KeyFileWriter } from '../test/harness/key-file-writer.js';
 import { storageTestingModule } from '../test/harness/storage-module.js';
 import { SessionHash } from './logging/session-hash.js';
-import { tlsOptions } from './modules/storage/cassandra/client-options.js';
-import { CredentialFiles } from './modules/storage/cassandra/credential-files.js';
+import { tlsOptions } from './modules/storage/cassandra/connection/client-options.js';
+import { CredentialFiles } from './modules/storage/cassandra/connection/credential-files.js';
 import { ConcurrencyLimit } from './modules/storage/concurrency-limit.js';
 import { EncryptionKeyFiles } from './modules/storage/encryption/encryption-keys.js';
 import { storageMetrics } from './modules/storage/storage.metrics.js';

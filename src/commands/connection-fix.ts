@@ -20,12 +20,12 @@ export const CONNECTION_FIXES: readonly ConnectionFix[] = [
   {
     reason: /nodes of several clusters/,
     example: 'cassandra.hosts has nodes of several clusters: …',
-    fix: 'remove the wrong ones from cassandra.hosts',
+    fix: 'remove the wrong ones from cassandra.hosts, and set cassandra.cluster_name',
   },
   {
     reason: /belongs to the cluster/,
     example: 'belongs to the cluster …, not …',
-    fix: 'correct cassandra.hosts or DNS; if the cluster was replaced, restart Kask',
+    fix: 'correct cassandra.hosts, DNS or cassandra.cluster_name',
   },
   {
     reason: /No host could be resolved|ENOTFOUND|EAI_AGAIN/,
@@ -95,10 +95,11 @@ export const CONNECTION_FIXES: readonly ConnectionFix[] = [
     fix: 'set cassandra.tls if the nodes require TLS',
   },
   {
-    reason: /(?:)/,
-    example: 'connect ECONNREFUSED …, and all others',
+    reason: /\bconnect E[A-Z]+|timeout|no answer|did not reply|is up$|No connection|DOWN/,
+    example: 'connect ECONNREFUSED …, or no answer',
     fix: 'start Cassandra there, or check cassandra.hosts, cassandra.port and firewalls',
   },
+  { reason: /(?:)/, example: 'all others', fix: 'see nodetool status, and the logs of the nodes' },
 ];
 
 /** @param isTls whether cassandra.tls is set */

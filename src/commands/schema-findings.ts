@@ -1,5 +1,5 @@
-import { datacentersOf } from '../modules/storage/cassandra/local-datacenter.js';
-import type { IgnoredAddress } from '../modules/storage/cassandra/operator-client.js';
+import { datacentersOf } from '../modules/storage/cassandra/connection/local-datacenter.js';
+import type { IgnoredAddress } from '../modules/storage/cassandra/connection/operator-client.js';
 import type { LiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
 import {
   alterKeyspace,
@@ -41,9 +41,9 @@ export function schemaFindings(
   ];
 }
 
-export function ignoredFinding({ address, refusal }: IgnoredAddress): Finding {
-  if (refusal !== undefined)
-    return warn(`node ${address}`, `refused: ${refusal}`, 'correct cassandra.hosts, or see nodetool status');
+export function ignoredFinding({ address, mismatch }: IgnoredAddress): Finding {
+  if (mismatch !== undefined)
+    return warn(`node ${address}`, `refused: ${mismatch}`, 'correct cassandra.hosts, or see nodetool status');
   const fix =
     'if nodetool status does not list it, delete it from system.peers and system.peers_v2 on each node';
   return warn('system.peers', `the row for ${address} has no datacenter, and is ignored`, fix);

@@ -1,10 +1,14 @@
 import type { Settings } from '../config/settings.js';
-import type { ClusterClient } from '../modules/storage/cassandra/cluster-client.js';
-import { type IgnoredAddress, withOperatorClient } from '../modules/storage/cassandra/operator-client.js';
+import {
+  type OperatorCluster,
+  withOperatorClient,
+} from '../modules/storage/cassandra/connection/operator-client.js';
 import { factsOf, nodesOf, readLiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
 import {
   creationOf,
   describeSchemas,
+  isSupported,
+  OLDEST_RELEASE,
   type SessionSchema,
   sessionSchemas,
 } from '../modules/storage/cassandra/schema/session-schema.js';
@@ -13,9 +17,6 @@ import type { CommandContext } from './command-line.js';
 import { reportCassandraError } from './cassandra-error.js';
 import { ignoredFinding, schemaFindings } from './schema-findings.js';
 import { ExitCode, fail, ok, Terminal } from './terminal.js';
-
-/** The oldest supported release of Cassandra. Later ones accept its CQL, which `schema print` writes without a cluster. */
-const OLDEST_RELEASE = '4.0';
 
 /** The number of replicas, by datacenter. */
 export type Replicas = Record<string, number>;
@@ -33,8 +34,10 @@ export async function run({ source }: CommandContext, action: Action, replicas?:
     return print(sessionSchemas(settings, { replicas, release: OLDEST_RELEASE }));
   terminal.showProgress(`connecting to ${settings.cassandra.hosts.join(', ')} …`);
   try {
-    return await withOperatorClient(settings.cassandra, (client, ignored) =>
-      new SchemaCommand(client, settings, terminal).run(action, replicas, ignored),
+    return await withOperatorClient(
+      settings.cassandra,
+      action === 'apply' ? 'changing' : 'reading',
+      (cluster) => new SchemaCommand(cluster, settings, terminal).run(action, replicas),
     );
   } catch (error) {
     return reportCassandraError(error, settings.cassandra, terminal);
@@ -48,20 +51,17 @@ function print(schemas: readonly SessionSchema[]): number {
 
 class SchemaCommand {
   constructor(
-    private readonly client: ClusterClient,
+    private readonly cluster: OperatorCluster,
     private readonly settings: Settings,
     private readonly terminal: Terminal,
   ) {}
 
-  async run(
-    action: Action,
-    wanted: Replicas | undefined,
-    ignored: readonly IgnoredAddress[],
-  ): Promise<number> {
-    const { client, settings, terminal } = this;
+  async run(action: Action, wanted: Replicas | undefined): Promise<number> {
+    const { settings, terminal } = this;
+    const { client, name, ignored } = this.cluster;
     const facts = factsOf(nodesOf(client));
     const replicas = wanted ?? facts.replicas;
-    const unknown = Object.keys(replicas).filter((name) => !(name in facts.replicas));
+    const unknown = Object.keys(replicas).filter((datacenter) => !(datacenter in facts.replicas));
     if (unknown.length > 0) {
       const fix = `name datacenters of the cluster: ${Object.keys(facts.replicas).join(', ')}`;
       terminal.report(fail('--datacenter', `no node is in ${unknown.join(', ')}`, fix));
@@ -69,7 +69,15 @@ class SchemaCommand {
     }
     const schemas = sessionSchemas(settings, { ...facts, replicas });
     if (action === 'print') return print(schemas);
+    terminal.report(ok('cluster', name));
     for (const each of ignored) terminal.report(ignoredFinding(each));
+    if (action === 'apply' && !isSupported(facts.release)) {
+      const found = `a node runs Cassandra ${facts.release}, but schema apply needs ${OLDEST_RELEASE} or later`;
+      const fix =
+        'upgrade Cassandra, or create the tables yourself with the columns key text PRIMARY KEY, value blob';
+      terminal.report(fail('release', found, fix));
+      return ExitCode.faults;
+    }
     if (action === 'apply') await this.createMissing(schemas.filter(({ isPrevious }) => !isPrevious));
     const live = await readLiveSchema(client, schemas);
     for (const finding of schemaFindings(live, schemas, settings.cassandra.local_dc))
@@ -82,7 +90,7 @@ class SchemaCommand {
     const label = (what: string, name: string) => (schemas.length > 1 ? `${what} ${name}` : what);
     for (const schema of schemas) {
       const { keyspace, table } = creationOf(schema);
-      const live = await readLiveSchema(this.client, [schema]);
+      const live = await readLiveSchema(this.cluster.client, [schema]);
       if (!live.keyspaces.has(schema.keyspace))
         await this.create(label('keyspace', quoted(schema.keyspace)), keyspace);
       if (!live.tables.has(qualified(schema))) await this.create(label('table', qualified(schema)), table);
@@ -90,7 +98,8 @@ class SchemaCommand {
   }
 
   private async create(what: string, statement: string): Promise<void> {
-    const { client, terminal } = this;
+    const { terminal } = this;
+    const { client } = this.cluster;
     // Commands that run at the same time have to use the same node, and a retry must not use another one: two nodes that
     // create the same table would give it two ids.
     const [host] = client

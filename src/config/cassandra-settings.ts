@@ -70,9 +70,17 @@ export class CassandraSettings {
   @Text(cqlName)
   table = 'values';
 
+  /** The `cluster_name` in `cassandra.yaml` of the nodes. Nodes with another name are refused. Default: any cluster is accepted. */
+  @Text({ expected: 'the name of a cluster' })
+  cluster_name?: string;
+
   /** Datacenter whose nodes coordinate requests. Default: that of `cassandra.hosts`. */
   @Text({ expected: 'the name of a datacenter' })
   local_dc?: string;
+
+  /** Whether another datacenter serves the sessions while `cassandra.local_dc` is down. With `false`, Kask connects only to local nodes. */
+  @Flag()
+  remote_fallback = true;
 
   /** How long a request may wait for Cassandra. The shorter of this and `request_timeout_ms` applies. */
   @WholeNumber({ min: 1, max: 600000, unit: 'milliseconds' })

@@ -1,15 +1,27 @@
+import { OPCODE } from '../harness/cassandra/frames.js';
 import { MisbehavingNode } from '../harness/cassandra/misbehaving-node.js';
 import { KaskProcess } from '../harness/kask.js';
 
 let node: MisbehavingNode;
 let foreign: MisbehavingNode;
 
-beforeAll(async () => {
+beforeEach(async () => {
   node = await MisbehavingNode.start({ address: '127.0.0.3' });
   foreign = await MisbehavingNode.start({ address: '127.0.0.2', port: node.port, cluster: 'other' });
   node.peers = [foreign, { address: '127.0.0.1' }];
 });
-afterAll(() => Promise.all([node.stop(), foreign.stop()]));
+afterEach(() => Promise.all([node.stop(), foreign.stop()]));
+
+async function run(command: string, settings: object = {}): Promise<KaskProcess> {
+  const cassandra = { hosts: [node.address], port: node.port, local_dc: 'eqiad', ...settings };
+  const namespaces = { echo: { base_uri: '/echo', table: 'echo' } };
+  const kask = KaskProcess.spawn({ cassandra, namespaces }, { args: command.split(' ') });
+  await kask.exited;
+  return kask;
+}
+
+const changesAt = ({ messages }: MisbehavingNode): string[] =>
+  messages.map(({ body }) => String(body)).filter((text) => /CREATE|TRUNCATE/.test(text));
 
 // The simulated node has no schema, so a command that works reports a missing keyspace.
 it.each([
@@ -20,10 +32,7 @@ it.each([
 ])(
   '%s names and ignores a left-over row of system.peers, and a node of another cluster',
   async (command, result) => {
-    const cassandra = { hosts: [node.address], port: node.port, local_dc: 'eqiad' };
-    const namespaces = { echo: { base_uri: '/echo', table: 'echo' } };
-    const kask = KaskProcess.spawn({ cassandra, namespaces }, { args: command.split(' ') });
-    await kask.exited;
+    const kask = await run(command);
     expect(kask.stdout).toContain(result);
     expect(kask.stdout).toContain('warn  system.peers: the row for 127.0.0.1 has no datacenter');
     expect(kask.stdout).toContain(
@@ -34,3 +43,51 @@ it.each([
     expect(received.filter((text) => /CREATE|TRUNCATE|system_schema/.test(text))).toEqual([]);
   },
 );
+
+describe.each([
+  ['schema apply', 'ok    cluster: sessions'],
+  ['namespace empty echo --yes', 'of the cluster "sessions"'],
+])('%s with a stray node in hosts that answers first', (command, naming) => {
+  const hosts = ['127.0.0.2', '127.0.0.3'];
+  beforeEach(() => {
+    node.peers = [];
+    node.on(OPCODE.startup, (message, from) => {
+      node.behave(OPCODE.startup);
+      setTimeout(() => node.answer(message, from), 1_500);
+    });
+  });
+
+  it('stops, and changes neither cluster', async () => {
+    const kask = await run(command, { hosts });
+    expect(kask.stdout).toContain('several clusters: "other" at 127.0.0.2, "sessions" at 127.0.0.3');
+    expect([await kask.exited, changesAt(node), changesAt(foreign)]).toEqual([69, [], []]);
+  });
+
+  it('changes and names the cluster of cluster_name', async () => {
+    const kask = await run(command, { hosts, cluster_name: 'sessions' });
+    expect(kask.stdout).toContain(naming);
+    expect([changesAt(node).length > 0, changesAt(foreign)]).toEqual([true, []]);
+  });
+});
+
+it('doctor recommends cluster_name', async () => {
+  expect((await run('doctor')).stdout).toMatch(
+    /^warn +cassandra.cluster_name: not set.* cluster_name: "sessions"$/m,
+  );
+});
+
+it('schema apply names the release of Cassandra that it needs, and creates nothing on an older one', async () => {
+  node.release = '3.11.17';
+  const { stdout } = await run('schema apply');
+  expect(stdout).toContain('a node runs Cassandra 3.11.17, but schema apply needs 4.0 or later');
+  expect(changesAt(node)).toEqual([]);
+});
+
+it('a command does not advise to start a node that has refused its statement', async () => {
+  const SYNTAX_ERROR = 0x2000;
+  node.on(
+    OPCODE.query,
+    (message, from) => !String(message.body).includes('CREATE') || from.replyError(message, SYNTAX_ERROR),
+  );
+  expect((await run('schema apply')).stdout).toContain('as the test wants it -> see nodetool status');
+});

@@ -8,7 +8,10 @@ import {
   describeOffset,
   medianOffset,
 } from '../../modules/storage/cassandra/cluster-clock.js';
-import { type IgnoredAddress, withOperatorClient } from '../../modules/storage/cassandra/operator-client.js';
+import {
+  type IgnoredAddress,
+  withOperatorClient,
+} from '../../modules/storage/cassandra/connection/operator-client.js';
 import {
   factsOf,
   type LiveSchema,
@@ -28,6 +31,7 @@ const CLOCK_READINGS = 3;
 
 /** The state of the cluster for several checks, or the error that prevents reading it. */
 export interface Cluster {
+  name?: string;
   schema?: LiveSchema;
   ignored?: readonly IgnoredAddress[];
   /** How far our clock is ahead of the nodes in our datacenter; missing if no node answered quickly. */
@@ -41,11 +45,12 @@ export async function readCluster(settings: Settings): Promise<Cluster> {
   const { cassandra } = settings;
   const { local_dc } = cassandra;
   const tables = tablesOf(settings).map(parseTable);
-  const read = withOperatorClient(cassandra, async (client, ignored) => {
+  const read = withOperatorClient(cassandra, 'reading', async ({ client, name, ignored }) => {
     const hosts = client.members().filter((host) => !local_dc || host.datacenter === local_dc);
     const offsets = await Promise.all(hosts.map((host) => offsetTo(client, host)));
     const commitLogSyncs = await Promise.all(hosts.map((host) => commitLogSyncOf(client, host)));
     return {
+      name,
       schema: await readLiveSchema(client, tables),
       ignored,
       offsetMs: medianOffset(offsets),
@@ -74,10 +79,21 @@ export async function clusterFindings(
   { cassandra }: Settings,
   cluster: Promise<Cluster>,
 ): Promise<Finding[]> {
-  const { error, ignored = [] } = await cluster;
-  if (error === undefined) return ignored.map(ignoredFinding);
-  const reason = explain(error);
-  return [fail('cluster', reason, connectionFix(reason, cassandra.tls !== undefined))];
+  const { error, name = '', ignored = [] } = await cluster;
+  if (error !== undefined) {
+    const reason = explain(error);
+    return [fail('cluster', reason, connectionFix(reason, cassandra.tls !== undefined))];
+  }
+  const what = 'cassandra.cluster_name';
+  const finding =
+    cassandra.cluster_name === undefined
+      ? warn(
+          what,
+          'not set: a node of another cluster would be used',
+          `set cluster_name: ${JSON.stringify(name)}`,
+        )
+      : ok(what, name);
+  return [finding, ...ignored.map(ignoredFinding)];
 }
 
 /** Reports the findings of `kask schema check`, with all table options in one. */

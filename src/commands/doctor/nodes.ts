@@ -2,13 +2,13 @@ import { errorCode } from '../../config/files.js';
 import type { CassandraSettings } from '../../config/cassandra-settings.js';
 import type { Settings } from '../../config/settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
-import { addressesOf, addressOf } from '../../modules/storage/cassandra/contact-points.js';
-import { type NodeVisit, visitNode } from '../../modules/storage/cassandra/operator-client.js';
+import { addressesOf, addressOf } from '../../modules/storage/cassandra/connection/contact-points.js';
 import type { LiveNode } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { connectionFix } from '../connection-fix.js';
 import { fail, type Finding, ok, warn } from '../terminal.js';
 import { expiryFinding } from './certificates.js';
 import type { Cluster } from './cluster.js';
+import { type NodeVisit, visitNode } from './test-connections.js';
 
 export const MAX_CONNECT_MS = 5_000;
 /** More healthy nodes are counted instead of listed. */
@@ -82,7 +82,7 @@ async function connect(
   try {
     visit = await visitNode(cassandra, address, Math.min(cassandra.connect_timeout_ms, MAX_CONNECT_MS));
   } catch (error) {
-    // The service does not connect to nodes of other datacenters.
+    // The service needs the nodes of other datacenters only for its fallback.
     const isRemote = node && cassandra.local_dc && node.datacenter !== cassandra.local_dc;
     const reason = explain(error);
     const fix = connectionFix(reason, cassandra.tls !== undefined);

@@ -1,9 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import { tablesOf } from '../../config/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { explain, NOT_ACCEPTED } from '../../modules/storage/cassandra/cassandra-errors.js';
-import { connectionOptions } from '../../modules/storage/cassandra/client-options.js';
-import { LocalClient } from '../../modules/storage/cassandra/local-client.js';
+import { explain, NOT_ACCEPTED, toStorageError } from '../../modules/storage/cassandra/cassandra-errors.js';
+import type { ClusterClient } from '../../modules/storage/cassandra/connection/cluster-client.js';
+import { datacentersOf } from '../../modules/storage/cassandra/connection/local-datacenter.js';
+import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
+import { Coordinators } from '../../modules/storage/cassandra/coordinators/coordinators.js';
 import { isSessionTable } from '../../modules/storage/cassandra/session-table.js';
 import {
   parseTable,
@@ -39,7 +41,7 @@ interface Table extends TableName {
   statements: TableStatements;
 }
 
-/** Writes, reads and deletes a row in each table of sessions, in the same way as the service. */
+/** Writes, reads and deletes a row in each table of sessions, in the same way as the service. Also tries the fallback. */
 export async function sessionFindings(settings: Settings, cluster: Promise<Cluster>): Promise<Finding[]> {
   const { cassandra } = settings;
   const { schema } = await cluster;
@@ -50,30 +52,55 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
     .map((name) => ({ ...parseTable(name), statements: statementsFor(name) }))
     .filter((name) => isSessionTable(schema?.tables.get(qualified(name))?.columns ?? []));
   if (!hasDatacenter || tables.length === 0) return [];
-  let client: LocalClient | undefined;
   try {
-    client = await LocalClient.connect(cassandra, {
-      connection: connectionOptions(cassandra),
-      statements: tables.flatMap(({ statements }) => Object.values(statements)),
+    return await withOperatorClient(cassandra, 'reading', async ({ client }) => {
+      const attemptIn = (datacenter: string) =>
+        newAttempt(client, { datacenter, table: tables[0]!, settings });
+      const local = attemptIn(client.datacenter);
+      const findings: Finding[] = [];
+      for (const operation of OPERATIONS) findings.push(...(await tryOperation(operation, tables, local)));
+      const remotes = datacentersOf(client.nodes()).filter((each) => each !== client.datacenter);
+      const fallbacks = remotes.map((datacenter) => tryFallback(datacenter, tables, attemptIn(datacenter)));
+      return [...findings, ...(await Promise.all(fallbacks))];
     });
-    const key = `kask:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.');
-    const findings: Finding[] = [];
-    for (const operation of OPERATIONS) {
-      findings.push(...(await tryOperation(operation, tables, { client, key, settings })));
-    }
-    return findings;
   } catch (error) {
     const reason = explain(error);
     return [fail('sessions', reason, connectionFix(reason, cassandra.tls !== undefined))];
-  } finally {
-    await client?.close();
   }
 }
 
 interface Attempt {
-  client: LocalClient;
+  coordinators: Coordinators;
   key: string;
   settings: Settings;
+}
+
+function newAttempt(
+  client: ClusterClient,
+  { datacenter, table, settings }: { datacenter: string; table: Table; settings: Settings },
+): Attempt {
+  const key = `kask:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.');
+  const coordinators = new Coordinators(client, {
+    datacenter,
+    probe: { statement: table.statements.get, key, values: [key] },
+    isMember: (host) => client.isMember(host),
+    convertError: toStorageError,
+  });
+  return { coordinators, key, settings };
+}
+
+/** Reads from each table in a remote datacenter, as the service would while the local one is down. */
+async function tryFallback(datacenter: string, tables: readonly Table[], attempt: Attempt): Promise<Finding> {
+  const what = `fallback to ${datacenter}`;
+  if (!attempt.settings.cassandra.remote_fallback) return ok(what, 'turned off by cassandra.remote_fallback');
+  try {
+    const durations = await Promise.all(tables.map((table) => measure({ statement: 'get' }, table, attempt)));
+    return ok(what, `a read at LOCAL_QUORUM takes ${Math.max(...durations).toFixed(1)} ms`);
+  } catch (error) {
+    const fix =
+      'see the findings about its nodes and its replication, or set cassandra.remote_fallback: false';
+    return warn(what, `would not work: ${reasonOf(error)}`, fix);
+  }
 }
 
 /** Returns a finding for each reason why the operation fails, and one for all tables with which it succeeds. */
@@ -123,9 +150,9 @@ function fixOf(
 
 /** Returns the median duration in milliseconds. */
 async function measure(
-  { statement }: Operation,
+  { statement }: Pick<Operation, 'statement'>,
   { statements }: Table,
-  { client, key, settings }: Attempt,
+  { coordinators, key, settings }: Attempt,
 ): Promise<number> {
   const values = statement === 'set' ? [key, Buffer.from('kask doctor'), TTL_SECONDS] : [key];
   const timeoutMs = storageTimeoutMs(settings);
@@ -133,7 +160,7 @@ async function measure(
   while (durations.length < ATTEMPTS) {
     const startedAt = performance.now();
     const request = { statement: statements[statement], key, values, timestamp: Date.now() * 1000 };
-    await client.coordinators.execute(request, startedAt + timeoutMs);
+    await coordinators.execute(request, startedAt + timeoutMs);
     durations.push(performance.now() - startedAt);
   }
   return durations.sort((a, b) => a - b)[Math.floor(ATTEMPTS / 2)] as number;

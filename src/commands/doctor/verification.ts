@@ -1,13 +1,10 @@
 import { isCertificateName } from '../../config/addresses.js';
 import type { Settings } from '../../config/settings.js';
-import { verifiesNodes } from '../../modules/storage/cassandra/client-options.js';
-import {
-  type NodeCertificate,
-  readNodeCertificate,
-} from '../../modules/storage/cassandra/operator-client.js';
+import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
 import { type Finding, warn } from '../terminal.js';
 import type { Cluster } from './cluster.js';
 import { MAX_CONNECT_MS, nodeAddresses } from './nodes.js';
+import { type NodeCertificate, readNodeCertificate } from './test-connections.js';
 
 /** Codes of Node.js for a certificate whose authority is not in `cassandra.tls.ca`. */
 const UNKNOWN_AUTHORITY = /ISSUER|SELF_SIGNED|VERIFY_LEAF/;

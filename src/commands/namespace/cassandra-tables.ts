@@ -1,7 +1,7 @@
 import { errors, types } from 'cassandra-driver';
 import type { CassandraSettings } from '../../config/cassandra-settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
-import type { ClusterClient } from '../../modules/storage/cassandra/cluster-client.js';
+import type { OperatorCluster } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { nodesOf } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { estimateSize } from '../../modules/storage/cassandra/schema/table-size.js';
 import { parseTable, qualified } from '../../modules/storage/cassandra/statements.js';
@@ -15,28 +15,29 @@ const TRUNCATE_ERROR: number = types.responseErrorCodes.truncateError;
 /** The tables of a cluster. */
 export class CassandraTables {
   constructor(
-    private readonly client: ClusterClient,
+    private readonly cluster: OperatorCluster,
     private readonly settings: CassandraSettings,
   ) {}
 
   async describe(table: string): Promise<string> {
-    const size = await estimateSize(this.client, table, this.settings.local_dc);
-    const nodes = nodesOf(this.client);
+    const { client, name } = this.cluster;
+    const size = await estimateSize(client, table, this.settings.local_dc);
+    const nodes = nodesOf(client);
     const datacenters = [...new Set(nodes.map(({ datacenter }) => datacenter))].sort();
     const sessions = size
       ? `about ${size.sessions.toLocaleString('en')} sessions, ${describeBytes(size.bytes)}`
       : 'an unknown number of sessions';
-    return `${sessions}, on ${nodes.length} nodes in ${new Intl.ListFormat('en').format(datacenters)}`;
+    return `${sessions}, on ${nodes.length} nodes of the cluster "${name}" in ${new Intl.ListFormat('en').format(datacenters)}`;
   }
 
   /** Cassandra refuses this while a node is down, because that node would keep its sessions. */
   async empty(table: string): Promise<Finding | void> {
     const options = { readTimeout: TRUNCATE_MS, isIdempotent: false };
     try {
-      await this.client.execute(`TRUNCATE ${qualified(parseTable(table))}`, [], options);
+      await this.cluster.client.execute(`TRUNCATE ${qualified(parseTable(table))}`, [], options);
     } catch (error) {
       if (!(error instanceof errors.ResponseError && error.code === TRUNCATE_ERROR)) throw error;
-      const down = nodesOf(this.client).filter(({ isUp }) => !isUp);
+      const down = nodesOf(this.cluster.client).filter(({ isUp }) => !isUp);
       const names = down.map(({ address, datacenter }) => `${address} in ${datacenter}`).join(', ');
       const fix = names && `start ${names}, or remove it from the cluster; then `;
       return fail(table, `may still have sessions: ${explain(error)}`, `${fix}run the same command again`);

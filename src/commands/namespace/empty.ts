@@ -1,7 +1,7 @@
 import { createInterface } from 'node:readline';
 import type { NamespaceConfig } from '../../config/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { withOperatorClient } from '../../modules/storage/cassandra/operator-client.js';
+import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { EmbeddedTables } from '../../modules/storage/embedded/embedded-tables.js';
 import { UsageError } from '../command-line.js';
 import { ignoredFinding } from '../schema-findings.js';
@@ -66,9 +66,9 @@ async function withTables(
 ): Promise<number> {
   const { storage, cassandra } = settings;
   if (storage === 'cassandra')
-    return withOperatorClient(cassandra, (client, ignored) => {
-      for (const each of ignored) terminal.report(ignoredFinding(each));
-      return use(new CassandraTables(client, cassandra));
+    return withOperatorClient(cassandra, 'changing', (cluster) => {
+      for (const each of cluster.ignored) terminal.report(ignoredFinding(each));
+      return use(new CassandraTables(cluster, cassandra));
     });
   const tables = new EmbeddedTables(settings);
   try {

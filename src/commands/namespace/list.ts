@@ -1,6 +1,6 @@
 import type { NamespaceConfig } from '../../config/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { withOperatorClient } from '../../modules/storage/cassandra/operator-client.js';
+import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { estimateSize, type TableSize } from '../../modules/storage/cassandra/schema/table-size.js';
 import { ExitCode, type Terminal } from '../terminal.js';
 import { requestRates } from './request-rates.js';
@@ -35,7 +35,7 @@ export async function listNamespaces(
 
 async function sizesOf(tables: Iterable<string>, { storage, cassandra }: Settings): Promise<Sizes> {
   if (storage !== 'cassandra') return new Map();
-  return withOperatorClient(cassandra, async (client) => {
+  return withOperatorClient(cassandra, 'reading', async ({ client }) => {
     const sizes: Sizes & Map<string, TableSize | undefined> = new Map();
     for (const table of tables) sizes.set(table, await estimateSize(client, table, cassandra.local_dc));
     return sizes;

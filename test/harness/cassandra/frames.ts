@@ -20,6 +20,7 @@ export const OPCODE = {
   prepare: 0x09,
   execute: 0x0a,
   register: 0x0b,
+  event: 0x0c,
   authResponse: 0x0f,
   authSuccess: 0x10,
 };

@@ -15,6 +15,7 @@ export interface ClientMessage {
 
 export interface Execution {
   statement: 'get' | 'set' | 'delete';
+  consistency: number;
   key: string;
   value?: Buffer;
 }
@@ -46,7 +47,7 @@ export class MisbehavingNode {
   readonly messages: ClientMessage[] = [];
   readonly connections: ClientConnection[] = [];
   readonly rows = new Map<string, Buffer>();
-  readonly release = '5.0.6';
+  release = '5.0.6';
   peers: Peer[] = [];
   private readonly behaviours = new Map<number, Behaviour>();
 
@@ -93,6 +94,18 @@ export class MisbehavingNode {
   /** Answers messages of this kind correctly again. */
   behave(opcode: number): void {
     this.behaviours.delete(opcode);
+  }
+
+  /** Tells the clients that have registered for events that a node has joined. */
+  announce({ address }: Peer): void {
+    const event = [
+      string('TOPOLOGY_CHANGE'),
+      string('NEW_NODE'),
+      Buffer.of(4),
+      inet(address),
+      int(this.port),
+    ];
+    for (const each of this.connections) each.reply({ stream: -1 }, OPCODE.event, Buffer.concat(event));
   }
 
   async stop(): Promise<void> {
@@ -203,7 +216,7 @@ export function frame(stream: number, opcode: number, body: Buffer = Buffer.allo
 
 /** This node uses the text of a prepared statement as its id. */
 function executionOf(message: Buffer): Execution {
-  const { cql, values } = readExecution(new Reader(message), String);
+  const { cql, consistency, values } = readExecution(new Reader(message), String);
   const statement = cql.startsWith('SELECT') ? 'get' : cql.startsWith('INSERT') ? 'set' : 'delete';
-  return { statement, key: String(values[0]), value: values[1] ?? undefined };
+  return { statement, consistency, key: String(values[0]), value: values[1] ?? undefined };
 }

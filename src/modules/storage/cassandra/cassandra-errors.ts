@@ -6,6 +6,8 @@ const code = types.responseErrorCodes;
 const UNAUTHORIZED: number = code.unauthorized;
 const INVALID: number = code.invalid;
 const OVERLOADED: number = code.overloaded;
+const NO_QUORUM: number = code.unavailableException;
+const CONNECTION_LOST = 'a connection to Cassandra was lost';
 const WRONG_CREDENTIALS = 'Cassandra refuses the user name or password';
 const UNREADABLE_ROLES = 'a Cassandra node cannot read roles and permissions';
 export const NOT_ACCEPTED = 'Cassandra does not accept the statement; run kask doctor';
@@ -44,6 +46,7 @@ const TOO_LARGE =
 const TTL_TOO_LONG = /^ttl is too large|with ttl of \d+ seconds exceeds/;
 const ROLES_UNREADABLE = /^Unable to perform auth/;
 const ROLES_TOO_SLOW = /^Unable to perform auth.* timed out/;
+const ROLES_UNAVAILABLE = /^Unable to perform auth.* Cannot achieve consistency level/;
 /** A guardrail can forbid a consistency level, and some servers that speak CQL lack one. */
 const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|ONE)\b/;
 
@@ -58,6 +61,18 @@ export class MixedUpAnswer extends Error {
   constructor() {
     super('a Cassandra node sent the answer to another request');
   }
+}
+
+/** The nodes of a datacenter answer Unavailable, or none is connected. Another datacenter may execute the statement. */
+export class DatacenterDownError extends StorageError {
+  constructor(reason: string, cause: Error) {
+    super('unavailable', reason, { cause });
+  }
+}
+
+/** Returns whether a request has failed only because its connections broke. */
+export function isConnectionLoss(error: unknown): boolean {
+  return error instanceof StorageError && error.reason === CONNECTION_LOST;
 }
 
 /**
@@ -152,11 +167,22 @@ function fromNodes(error: errors.NoHostAvailableError): StorageError {
     converted.find((each) => each.kind === 'timeout') ??
     converted[0] ??
     new StorageError('unavailable', 'no Cassandra node can be reached');
+  const answers = converted.filter((each) => !isConnectionLoss(each));
+  if (answers.length > 0 && answers.every(({ cause }) => lacksQuorum(cause)))
+    return new DatacenterDownError(reason, new Error(explain(error)));
   const mayNameKey = converted.some((each) => each.kind === 'too_large');
   return new StorageError(kind, reason, {
     ...(!mayNameKey && { cause: new Error(explain(error)) }),
     isSlowness: converted.some((each) => each.isSlowness),
   });
+}
+
+/** A node without a quorum may already fail when it reads the permissions of the role. */
+function lacksQuorum(error: unknown): boolean {
+  return (
+    error instanceof errors.ResponseError &&
+    (error.code === NO_QUORUM || ROLES_UNAVAILABLE.test(error.message))
+  );
 }
 
 function fromResponse(error: errors.ResponseError): Error {
@@ -177,7 +203,7 @@ function reasonOf(error: Error): string | undefined {
   if (error instanceof errors.AuthenticationError)
     return cannotReadRoles(error) ? UNREADABLE_ROLES : WRONG_CREDENTIALS;
   if (error instanceof MixedUpAnswer) return error.message;
-  return isOfConnection(error) ? 'a connection to Cassandra was lost' : undefined;
+  return isOfConnection(error) ? CONNECTION_LOST : undefined;
 }
 
 /** The driver has no class for errors of its sockets and pools. */

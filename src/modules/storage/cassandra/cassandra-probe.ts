@@ -1,10 +1,10 @@
 import { Injectable } from '@nestjs/common';
 import { tablesOf } from '../../../config/namespaces.js';
 import { Settings } from '../../../config/settings.js';
-import { PROBE_KEY, type Row } from '../session-store.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClock, describeOffset } from './cluster-clock.js';
+import { probeRow } from './statements.js';
 
 /** Smaller offsets cause an alert, but must not keep processes from starting: the clocks of the nodes may be the wrong ones. */
 const MAX_CLOCK_OFFSET_MS = 60_000;
@@ -52,17 +52,12 @@ export class CassandraProbe {
   }
 
   private async read(table: string): Promise<void> {
-    await this.cassandra.run({ statement: 'get', row: randomRow(table) });
+    await this.cassandra.run({ statement: 'get', row: probeRow(table) });
   }
 
   /** Needs the permission MODIFY, but no other datacenter. */
   private async write(table: string): Promise<void> {
-    const row = randomRow(table);
+    const row = probeRow(table);
     await this.cassandra.run({ statement: 'deleteLocally', row, timestamp: OLDEST_TIMESTAMP });
   }
-}
-
-/** Another row each time: if only some replicas are down, reads of other rows still succeed. */
-function randomRow(table: string): Row {
-  return { table, key: `${PROBE_KEY}:${Math.random()}` };
 }

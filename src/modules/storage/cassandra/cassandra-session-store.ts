@@ -15,8 +15,9 @@ import { CassandraService, type Limits } from './cassandra.service.js';
 import { FINAL, PendingDeletes } from './pending-deletes.js';
 import { Timestamps } from './timestamps.js';
 
-/** Shares of the time limit of a delete: for reading write times, and of the rest for waiting until the clock has passed them. */
-const READ_SHARE = 0.4;
+/** Share of the time limit of a delete for reading write times. By default, the read can still fall back to another datacenter. */
+const READ_SHARE = 0.5;
+/** Share of the remaining time for waiting until the clock has passed these write times. */
 const WAIT_SHARE = 0.5;
 /** Lets a delete win over concurrent renewals, which add one microsecond each. */
 const DELETE_MARGIN_MICROS = 1_000;

@@ -2,8 +2,8 @@ import type { Provider, Type } from '@nestjs/common';
 import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
-import { verifiesNodes } from './client-options.js';
 import { ClusterClock } from './cluster-clock.js';
+import { verifiesNodes } from './connection/client-options.js';
 import { PendingDeletes } from './pending-deletes.js';
 
 /** docs/run/metrics.md describes them. */
@@ -50,6 +50,11 @@ export const cassandraMetrics: Provider[] = [
     name: 'kask_cassandra_requests_in_flight',
     help: 'Requests that wait for an answer of Cassandra',
     read: (cassandra) => cassandra.counts().inFlight,
+  }),
+  gaugeOf(CassandraService, {
+    name: 'kask_cassandra_remote_fallback_active',
+    help: '1 while the statements go to a remote datacenter',
+    read: (cassandra) => (cassandra.remoteDatacenter === undefined ? 0 : 1),
   }),
   gaugeOf(Settings, {
     name: 'kask_cassandra_tls_verified',

@@ -6,7 +6,8 @@ import { CassandraService } from './cassandra.service.js';
 import { CassandraProbe } from './cassandra-probe.js';
 import { CassandraSessionStore } from './cassandra-session-store.js';
 import { ClusterClock } from './cluster-clock.js';
-import { CredentialFiles } from './credential-files.js';
+import { ClusterConnection } from './connection/cluster-connection.js';
+import { CredentialFiles } from './connection/credential-files.js';
 import { PendingDeletes } from './pending-deletes.js';
 import { Timestamps } from './timestamps.js';
 
@@ -18,6 +19,7 @@ export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   ClusterClock,
   Timestamps,
   CassandraService,
+  ClusterConnection,
   CredentialFiles,
   reloadRefusedMetric,
   tlsExpiryMetric,

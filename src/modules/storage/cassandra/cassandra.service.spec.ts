@@ -4,7 +4,7 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from '
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import type { TLSSocket } from 'node:tls';
+import tls, { type TLSSocket } from 'node:tls';
 import { inspect } from 'node:util';
 import type { TestingModule } from '@nestjs/testing';
 import { Client, type ClientOptions, type QueryOptions, types } from 'cassandra-driver';
@@ -12,15 +12,26 @@ import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassa
 import { OPCODE } from '../../../../test/harness/cassandra/frames.js';
 import { MisbehavingNode, type NodeOptions } from '../../../../test/harness/cassandra/misbehaving-node.js';
 import { eventually } from '../../../../test/harness/cassandra/poll.js';
-import { rows, sessionRows, string, TYPE, VOID } from '../../../../test/harness/cassandra/results.js';
+import {
+  int,
+  rows,
+  sessionRows,
+  short,
+  string,
+  TYPE,
+  VOID,
+} from '../../../../test/harness/cassandra/results.js';
 import { CertificateAuthority } from '../../../../test/harness/certificates.js';
+import { register } from 'prom-client';
 import { CassandraSettings } from '../../../config/cassandra-settings.js';
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { CassandraProbe } from './cassandra-probe.js';
-import { ClusterClient } from './cluster-client.js';
 import { ClusterClock } from './cluster-clock.js';
-import { STRAGGLER_MS } from './contact-points.js';
+import { ClusterClient } from './connection/cluster-client.js';
+import { ClusterConnection } from './connection/cluster-connection.js';
+import { STRAGGLER_MS } from './connection/contact-points.js';
+import { FINAL, PendingDeletes } from './pending-deletes.js';
 import { STATEMENT_NAMES } from './statements.js';
 
 const KEY = 'MWSession:ada';
@@ -170,6 +181,13 @@ describe('a silent entry of hosts', () => {
     silent.lastConnection.socket.resetAndDestroy();
   });
 
+  it('does not delay the start if there are two of them, and one node answers', async () => {
+    const silent = [await addNode(), await addNode()];
+    for (const each of silent) each.on(OPCODE.startup, () => undefined);
+    await start({ hosts: [...silent.map(({ address }) => address), node.address], connect_timeout_ms });
+    for (const each of silent) each.lastConnection.socket.resetAndDestroy();
+  });
+
   it('does not delay the connection if it is a name, and has one lookup at a time', async () => {
     const lookup = jest.spyOn(dns, 'lookup');
     const found = Promise.resolve([{ address: node.address, family: 4 }]);
@@ -184,8 +202,38 @@ describe('a silent entry of hosts', () => {
   });
 });
 
+it('does not let the driver sort the tokens of the ring', async () => {
+  join(node, await addNode());
+  await start();
+  expect(app.get(ClusterConnection).client?.metadata.getTokenRanges().size).toBe(0);
+});
+
+it.each([
+  ['a new address', false],
+  ['the address of a left-over row of system.peers', true],
+])('sends statements in turn also to a node that joins at %s', async (_, isLeftOver) => {
+  if (isLeftOver) node.peers = [{ address: '127.0.0.2' }];
+  await start();
+  const joining = await addNode();
+  join(node, joining);
+  node.announce(joining);
+  await eventually(() => expect(cassandra.connectedHosts()).toHaveLength(2), 20_000);
+  for (let i = 0; i < 10; i++) await read();
+  expect(joining.executions().length).toBeGreaterThanOrEqual(5);
+});
+
 describe('after the loss of all connections', () => {
-  it('keeps the client of the driver, which has sorted the tokens already', async () => {
+  it('repeats a request that was in flight', async () => {
+    await start();
+    node.on(OPCODE.execute, (_, from) => {
+      node.behave(OPCODE.execute);
+      from.cut();
+    });
+    await write();
+    expect(node.rows.get(KEY)).toEqual(VALUE);
+  });
+
+  it('keeps the client of the driver', async () => {
     await start();
     const [host] = cassandra.connectedHosts();
     await reconnect();
@@ -231,7 +279,7 @@ describe('after the loss of all connections', () => {
     join(node, remote);
     const lookup = jest.spyOn(dns, 'lookup');
     lookup.mockResolvedValue([{ address: node.address, family: 4 }] as never);
-    await start({ hosts: ['cassandra.invalid'] });
+    await start({ hosts: ['cassandra.invalid'], remote_fallback: false });
     lookup.mockResolvedValue([{ address: remote.address, family: 4 }] as never);
     shutOut(node);
     await untilFailure('no node in eqiad is up');
@@ -260,6 +308,7 @@ it('does not keep a load balancer as a node, also if logins are slow', async () 
 
 describe('a node of another cluster or datacenter', () => {
   const FOREIGN = 'belongs to the cluster "other", not "sessions"';
+  const cluster_name = 'sessions';
   const refusals = () => lines.filter(({ msg }) => msg === 'Cassandra node refused');
   const refusalOf = ({ address }: MisbehavingNode, reason = FOREIGN) => [
     { level: 'error', node: address, reason },
@@ -278,7 +327,7 @@ describe('a node of another cluster or datacenter', () => {
   ])('is refused at the start if it is in %s', async (_, isInHosts) => {
     const foreign = await addNode({ cluster: 'other' });
     node.peers = [foreign];
-    await start({ hosts: isInHosts ? [foreign.address, node.address] : [node.address] });
+    await start({ hosts: isInHosts ? [foreign.address, node.address] : [node.address], cluster_name });
     await expectRefusal(foreign);
   });
 
@@ -288,7 +337,7 @@ describe('a node of another cluster or datacenter', () => {
   ])('is refused while it has the address of a known node: %j', async (change, reason) => {
     const peer = await addNode();
     join(node, peer);
-    await start();
+    await start({ cluster_name });
     reset(Object.assign(peer, change));
     await expectRefusal(peer, reason);
     reset(Object.assign(peer, { cluster: 'sessions', datacenter: 'eqiad' }));
@@ -299,22 +348,219 @@ describe('a node of another cluster or datacenter', () => {
     const [second, foreign] = [await addNode(), await addNode({ cluster: 'other' })];
     join(node, second);
     for (const each of [node, second]) slowLogin(each);
-    await start({ hosts: [foreign.address, node.address, second.address] });
+    await start({ hosts: [foreign.address, node.address, second.address], cluster_name });
     expect([refusals(), foreign.executions()]).toMatchObject([refusalOf(foreign), []]);
   });
 
   it('is refused, and logged once, if no other node is left', async () => {
-    await start();
+    await start({ cluster_name });
     node.cluster = 'other';
     reset(node);
     await untilFailure(FOREIGN);
     expect([refusals(), node.executions().length]).toMatchObject([refusalOf(node), 1]);
   });
 
-  it('prevents the start if hosts does not show which cluster is meant', async () => {
+  it('is refused if it answers alone at the start, and the right cluster is used later', async () => {
     const foreign = await addNode({ cluster: 'other' });
-    await init({ hosts: [foreign.address, node.address] });
-    await untilFailure('several clusters: "other" at 127.0.0.2 and "sessions" at 127.0.0.1');
+    shutOut(node);
+    await init({ hosts: [foreign.address, node.address], cluster_name });
+    await untilFailure(FOREIGN);
+    node.behave(OPCODE.startup);
+    await eventually(read, 20_000);
+    expect(foreign.executions()).toEqual([]);
+  });
+});
+
+describe('without cluster_name', () => {
+  it('uses a cluster that has got another name', async () => {
+    await start();
+    node.cluster = 'renamed';
+    await reconnect();
+  });
+
+  it('logs that hosts disagree, and passes over a cluster without the table', async () => {
+    const foreign = await addNode({ cluster: 'other' });
+    foreign.on(OPCODE.query, (message, from) => {
+      if (!String(message.body).includes('system_schema.columns')) return true;
+      return from.reply(message, OPCODE.result, rows({ column_name: TYPE.text }, []));
+    });
+    await start({ hosts: [foreign.address, node.address] });
+    expect(foreign.executions()).toEqual([]);
+    expect(lines.filter(({ level }) => level === 'error').map(({ msg }) => msg)).toEqual([
+      'cassandra.hosts has nodes of several clusters: "other" at 127.0.0.2, "sessions" at 127.0.0.1; set cassandra.cluster_name',
+    ]);
+  });
+});
+
+describe('a remote datacenter', () => {
+  const code = types.responseErrorCodes;
+  const { localQuorum, eachQuorum } = types.consistencies;
+  const NO_QUORUM = Buffer.concat([short(localQuorum), int(2), int(1)]);
+  let remote: MisbehavingNode;
+
+  const refuse = (each: MisbehavingNode, number: number, message?: string, details?: Buffer): void =>
+    each.on(OPCODE.execute, (request, from) => from.replyError(request, number, message, details));
+  const loseQuorum = (each: MisbehavingNode): void => refuse(each, code.unavailableException, '', NO_QUORUM);
+  const gauge = async () =>
+    (await register.getSingleMetric('kask_cassandra_remote_fallback_active')?.get())?.values[0]?.value;
+
+  async function startWithRemote(settings: Partial<CassandraSettings> = {}): Promise<void> {
+    await start({ local_dc: 'eqiad', ...settings });
+    await eventually(() => expect(app.get(ClusterConnection).isConnectedTo('codfw')).toBe(true));
+  }
+
+  beforeEach(async () => {
+    remote = await addNode({ datacenter: 'codfw' });
+    join(node, remote);
+  });
+
+  // README: "Requests succeed while any datacenter has a quorum."
+  it.each<[string, () => void]>([
+    ['are not connected', () => shutOut(node)],
+    ['die during a request', () => node.on(OPCODE.execute, () => shutOut(node))],
+    ['answer Unavailable', () => loseQuorum(node)],
+    [
+      'have no quorum to read the permissions',
+      () =>
+        refuse(
+          node,
+          code.unauthorized,
+          'Unable to perform authorization: x Cannot achieve consistency level ONE',
+        ),
+    ],
+  ])('executes the statements at the same level if the local nodes %s', async (_, fail) => {
+    await startWithRemote();
+    expect(await gauge()).toBe(0);
+    const execute = jest.spyOn(Client.prototype, 'execute');
+    fail();
+    await write();
+    expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });
+    expect([remote.rows.get(KEY), await gauge()]).toEqual([VALUE, 1]);
+    const calls = execute.mock.calls as unknown as [string, unknown, QueryOptions][];
+    expect(calls.filter(([, , { consistency }]) => consistency !== localQuorum)).toEqual([]);
+    expect(lines).toContainEqual(
+      expect.objectContaining({ level: 'warn', msg: 'using a remote datacenter' }),
+    );
+  });
+
+  it.each<[string, () => void]>([
+    ['are silent', () => node.on(OPCODE.execute, () => undefined)],
+    ['report a timeout', () => refuse(node, code.readTimeout, '', Buffer.concat([NO_QUORUM, Buffer.of(0)]))],
+    ['are overloaded', () => refuse(node, code.overloaded)],
+    ['refuse the permission', () => refuse(node, code.unauthorized)],
+    [
+      'read the permissions too slowly',
+      () => refuse(node, code.unauthorized, 'Unable to perform authorization: timed out'),
+    ],
+  ])('gets no statement if the local nodes %s', async (_, fail) => {
+    await startWithRemote({ query_timeout_ms: 300 });
+    fail();
+    await expect(read()).rejects.toThrow();
+    expect([remote.executions(), await gauge()]).toEqual([[], 0]);
+  });
+
+  it('gets no statement if one local node answers Unavailable, and another one is overloaded', async () => {
+    const second = await addNode();
+    join(node, second, remote);
+    await startWithRemote();
+    await eventually(() => expect(cassandra.connectedHosts()).toHaveLength(2));
+    loseQuorum(node);
+    refuse(second, code.overloaded);
+    for (let i = 0; i < 2; i++) await expect(read()).rejects.toMatchObject({ isSlowness: true });
+    expect(remote.executions()).toEqual([]);
+  });
+
+  it('gets no statement during a reset of the local connections, even if the deadline is shorter', async () => {
+    await startWithRemote();
+    reset(node);
+    await eventually(() => expect(node.openConnections).toBe(0));
+    const deadline = performance.now() + 5;
+    await Promise.all([
+      cassandra.run({ statement: 'get', row }, { deadline }).catch(() => undefined),
+      write(),
+    ]);
+    expect(remote.executions()).toEqual([]);
+  });
+
+  it('gets no delete that fails at EACH_QUORUM, because the remote nodes may be the cause', async () => {
+    await startWithRemote();
+    refuse(node, code.unavailableException, '', Buffer.concat([short(eachQuorum), int(2), int(0)]));
+    await expect(cassandra.run({ statement: 'delete', row, timestamp: 1 })).rejects.toThrow(
+      'too few replicas',
+    );
+    expect([remote.executions(), await gauge()]).toEqual([[], 0]);
+  });
+
+  it('gets no connection with remote_fallback: false', async () => {
+    await start({ remote_fallback: false });
+    loseQuorum(node);
+    await expect(read()).rejects.toThrow('too few replicas');
+    expect(remote.connections).toEqual([]);
+  });
+
+  it('stays in use when the local nodes return, until it fails itself', async () => {
+    await startWithRemote();
+    loseQuorum(node);
+    await write();
+    node.behave(OPCODE.execute);
+    reset(remote);
+    expect(await read()).toMatchObject({ value: VALUE });
+    shutOut(remote);
+    expect([await read(), await gauge()]).toEqual([undefined, 0]);
+  });
+
+  it('gets the logouts that only the local datacenter has acknowledged', async () => {
+    await startWithRemote();
+    remote.rows.set(KEY, VALUE);
+    // Refuses the deletes at EACH_QUORUM, as nodes do while the datacenters are cut off from each other.
+    for (const each of [node, remote])
+      each.on(OPCODE.execute, (request, from) => {
+        if (request.execution?.consistency !== eachQuorum) return true;
+        return from.replyError(request, code.unavailableException, '', NO_QUORUM);
+      });
+    const options = { timestamp: FINAL, deadline: performance.now() + 10_000 };
+    expect(await app.get(PendingDeletes).delete(row, options)).toBe('pending');
+    shutOut(node);
+    await eventually(async () => expect(await read()).toBeUndefined(), 20_000);
+  });
+
+  it('serves a process that starts while the local nodes are down, if hosts has one of its nodes', async () => {
+    shutOut(node);
+    await start({ hosts: [node.address, remote.address] });
+    expect(cassandra.remoteDatacenter).toBe('codfw');
+  });
+
+  it('is not used at the start because it answers before the local nodes', async () => {
+    slowLogin(node);
+    await start({ hosts: [node.address, remote.address] });
+    expect(remote.executions()).toEqual([]);
+  });
+
+  it('does not delay the start if it is silent', async () => {
+    remote.on(OPCODE.startup, () => undefined);
+    await start({ connect_timeout_ms: 600_000 });
+    await eventually(() => remote.lastConnection.socket.resetAndDestroy());
+  });
+
+  it('is logged once, and the authorities are parsed once, however often its certificate is refused', async () => {
+    const authority = CertificateAuthority.create(directory, 'CA');
+    const identityOf = (issuer: CertificateAuthority, name: string) => {
+      const { certificate, key } = issuer.issueServer(name, { addresses: [node.address, remote.address] });
+      return { cert: readFileSync(certificate), key: readFileSync(key) };
+    };
+    const stranger = identityOf(CertificateAuthority.create(directory, 'other CA'), 'remote');
+    await Promise.all([node.stop(), others.pop()?.stop()]);
+    node = await MisbehavingNode.start({ tls: identityOf(authority, 'local') });
+    let attempts = 0;
+    const unverified = tls.createServer(stranger).on('connection', () => attempts++);
+    await once(unverified.listen(node.port, remote.address).unref(), 'listening');
+    node.peers = [remote];
+    const parse = jest.spyOn(tls, 'createSecureContext');
+    await start({ local_dc: 'eqiad', tls: { ca: authority.certificate } });
+    await eventually(() => expect(attempts).toBeGreaterThan(4), 20_000);
+    unverified.close();
+    expect(lines.filter(({ level }) => level !== 'info').length).toBeLessThanOrEqual(1);
+    expect(parse).toHaveBeenCalledTimes(1);
   });
 });
 
@@ -326,7 +572,7 @@ it('leaves the driver no contact points, from which it would connect again by it
 });
 
 describe('the answer to another request', () => {
-  const { text, blob, int, bigint } = TYPE;
+  const { text, blob, bigint } = TYPE;
   const time = Buffer.alloc(8);
   const run = (statement: 'getWritten' | 'getWriteTime') => () => cassandra.run({ statement, row });
 
@@ -335,7 +581,7 @@ describe('the answer to another request', () => {
     [
       'another key for the read of a renewal',
       run('getWritten'),
-      rows({ key: text, value: blob, ttl: int, written: bigint }, [[OTHER_KEY, VALUE, null, time]]),
+      rows({ key: text, value: blob, ttl: TYPE.int, written: bigint }, [[OTHER_KEY, VALUE, null, time]]),
     ],
     [
       'another key for a write time',
@@ -386,31 +632,36 @@ it('resolves host names with the resolver of the system', async () => {
 });
 
 it.each([
-  ['eqiad', 0],
-  ['codfw', 2],
-])('uses only local_dc behind an address that balances, starting in %s', async (_, first) => {
-  const [local, remote] = [await addNode(), await addNode({ datacenter: 'codfw' })];
-  const nodes = [node, local, remote];
-  join(...nodes);
-  let connections = 0;
-  const balancer = createServer((socket) => (connections++ < 2 ? nodes[first]! : remote).accept(socket));
-  await once(balancer.listen(node.port, '127.0.0.9'), 'listening');
-  try {
-    await start({ hosts: ['127.0.0.9'], local_dc: 'eqiad' });
-    expect(
-      cassandra
-        .connectedHosts()
-        .map(({ address }) => address)
-        .sort(),
-    ).toEqual([node, local].map(({ address, port }) => `${address}:${port}`));
-    reset(node);
-    await eventually(() => expect(node.openConnections).toBe(1));
-    for (let i = 0; i < 10; i++) await read();
-    expect([remote.executions(), remote.openConnections, connections]).toEqual([[], 0, 2]);
-  } finally {
-    balancer.close();
-  }
-});
+  ['eqiad', false, 0],
+  ['codfw', false, 2],
+  ['codfw', true, 2],
+])(
+  'uses only local_dc behind an address that balances, starting in %s; fallback: %s',
+  async (_, remote_fallback, first) => {
+    const [local, remote] = [await addNode(), await addNode({ datacenter: 'codfw' })];
+    const nodes = [node, local, remote];
+    join(...nodes);
+    let connections = 0;
+    const balancer = createServer((socket) => (connections++ < 2 ? nodes[first]! : remote).accept(socket));
+    await once(balancer.listen(node.port, '127.0.0.9'), 'listening');
+    try {
+      await start({ hosts: ['127.0.0.9'], local_dc: 'eqiad', remote_fallback });
+      expect(
+        cassandra
+          .connectedHosts()
+          .map(({ address }) => address)
+          .sort(),
+      ).toEqual([node, local].map(({ address, port }) => `${address}:${port}`));
+      reset(node);
+      await eventually(() => expect(node.openConnections).toBe(1));
+      for (let i = 0; i < 10; i++) await read();
+      await eventually(() => expect(remote.openConnections).toBe(Number(remote_fallback)), 20_000);
+      expect([remote.executions(), connections]).toEqual([[], 2]);
+    } finally {
+      balancer.close();
+    }
+  },
+);
 
 it('logs in with the current password, and with the last one while its file is missing', async () => {
   const file = path.join(directory, 'password');

@@ -46,7 +46,8 @@ interface PendingDelete {
   /** The time of the first failure, of `performance.now()`. */
   readonly since: number;
   readonly failures: Record<Scope, number>;
-  isDeletedLocally: boolean;
+  /** The datacenter that has acknowledged the delete at LOCAL_QUORUM. */
+  deletedIn?: string;
 }
 
 /**
@@ -129,9 +130,10 @@ export class PendingDeletes implements OnApplicationShutdown {
 
   private async deleteLocally(entry: PendingDelete, options?: RunOptions): Promise<void> {
     const request = this.stamp(entry.row, entry.timestamp);
+    const datacenter = this.datacenter;
     try {
       await this.cassandra.run({ statement: 'deleteLocally', ...request }, options);
-      entry.isDeletedLocally = true;
+      entry.deletedIn = datacenter;
     } catch (error) {
       // Cassandra refuses a delete without a quorum before it writes. At consistency level ONE it deletes at every replica that is up.
       if (isWorthRepeating(error) && error.kind === 'unavailable')
@@ -148,7 +150,7 @@ export class PendingDeletes implements OnApplicationShutdown {
     const previous = this.pending.get(rowId(row));
     if (previous && previous.timestamp > timestamp) return previous;
     const since = previous?.since ?? performance.now();
-    const entry = { row, timestamp, since, failures: { locally: 0, everywhere: 0 }, isDeletedLocally: false };
+    const entry = { row, timestamp, since, failures: { locally: 0, everywhere: 0 } };
     this.pending.set(rowId(row), entry);
     if (previous) return entry;
     this.events.inc({ event: 'remembered' });
@@ -238,8 +240,13 @@ export class PendingDeletes implements OnApplicationShutdown {
     return true;
   }
 
+  /** After a change of the datacenter in use, the new one may still have the sessions that were deleted in the previous one. */
   private notDeletedLocally(): PendingDelete[] {
-    return [...this.pending.values()].filter(({ isDeletedLocally }) => !isDeletedLocally);
+    return [...this.pending.values()].filter(({ deletedIn }) => deletedIn !== this.datacenter);
+  }
+
+  private get datacenter(): string {
+    return this.cassandra.remoteDatacenter ?? 'local';
   }
 
   private remind(): void {

@@ -1,7 +1,7 @@
 import type { Client } from 'cassandra-driver';
-import { requireSessionTable } from './session-table.js';
+import { requireSessionTables } from './session-table.js';
 
-const NAMES = { keyspace: 'kask', table: 'values' };
+const NAMES = ['kask.values'];
 
 /** A driver whose cluster has a table with these columns. */
 function cluster(columns: string[]): Client {
@@ -13,7 +13,7 @@ function cluster(columns: string[]): Client {
 }
 
 async function explanation(client: Client): Promise<string> {
-  const error = await requireSessionTable(client, NAMES).then(
+  const error = await requireSessionTables(client, NAMES).then(
     () => undefined,
     (thrown: Error) => thrown,
   );
@@ -26,7 +26,7 @@ describe('the session table', () => {
     [['key text partition_key', 'value blob regular']],
     [['owner text regular', 'value blob regular', 'key text partition_key']],
   ])('is accepted with the columns %j', async (columns) => {
-    await expect(requireSessionTable(cluster(columns), NAMES)).resolves.toBeUndefined();
+    await expect(requireSessionTables(cluster(columns), NAMES)).resolves.toBeUndefined();
   });
 
   it.each([

@@ -1,6 +1,6 @@
 import type { Client } from 'cassandra-driver';
 import { StorageError } from '../storage-error.js';
-import { qualified, type TableName } from './statements.js';
+import { parseTable, qualified, type TableName } from './statements.js';
 
 // Every role may read the schema.
 const COLUMNS =
@@ -8,14 +8,16 @@ const COLUMNS =
 /** Prepared statements fill a cache of the node, which belongs to the statements of sessions. */
 const UNPREPARED = { prepare: false };
 
-/** Throws a StorageError that names the table if it is missing or has other columns. */
-export async function requireSessionTable(client: Client, name: TableName): Promise<void> {
-  const columns = await columnsOf(client, name);
-  if (isSessionTable(columns)) return;
-  const fault = columns.length > 0 ? `has the wrong columns (${columns.join(', ')})` : 'is missing';
-  throw new StorageError('unavailable', 'Cassandra has no usable session table', {
-    cause: new Error(`table ${qualified(name)} ${fault}; run kask schema apply`),
-  });
+/** Throws a StorageError that names a table if it is missing or has other columns. */
+export async function requireSessionTables(client: Client, tables: Iterable<string>): Promise<void> {
+  for (const name of [...tables].map(parseTable)) {
+    const columns = await columnsOf(client, name);
+    if (isSessionTable(columns)) continue;
+    const fault = columns.length > 0 ? `has the wrong columns (${columns.join(', ')})` : 'is missing';
+    throw new StorageError('unavailable', 'Cassandra has no usable session table', {
+      cause: new Error(`table ${qualified(name)} ${fault}; run kask schema apply`),
+    });
+  }
 }
 
 /** Returns each column as `name type kind`. The list is empty if the table does not exist. */

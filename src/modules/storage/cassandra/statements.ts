@@ -1,5 +1,5 @@
 import { types } from 'cassandra-driver';
-import type { Row, Session } from '../session-store.js';
+import { PROBE_KEY, type Row, type Session } from '../session-store.js';
 
 export const STATEMENT_NAMES = [
   'get',
@@ -16,8 +16,6 @@ export interface Statement {
   /** Used in metrics. */
   readonly name: string;
   readonly cql: string;
-  /** The replicas of a row depend on its keyspace. */
-  readonly keyspace: string;
   readonly consistency: types.consistencies;
   /** The columns with which its result begins. A write has none. */
   readonly columns?: readonly string[];
@@ -48,7 +46,7 @@ export interface RequestObserver {
 }
 
 /** One execution of a statement for a row. */
-export interface StatementRequest extends Pick<BoundStatement, 'timestamp' | 'observer'> {
+export interface StatementRequest extends Pick<BoundStatement, 'timestamp'> {
   readonly statement: StatementName;
   readonly row: Row;
   /** For `set`, the value and its TTL in seconds; 0 means no expiry, whatever the default of the table. */
@@ -63,15 +61,19 @@ export interface SessionRow extends Partial<Session> {
 
 /** The statements for a table. */
 export type TableStatements = Readonly<Record<StatementName, Statement>>;
-type Template = Omit<Statement, 'name' | 'keyspace'>;
+type Template = Omit<Statement, 'name'>;
 
 export function statementsFor(table: string): TableStatements {
-  const { keyspace } = parseTable(table);
   const statements = Object.entries(sessionStatements(table)).map(([name, template]) => [
     name,
-    { name, keyspace, ...template },
+    { name, ...template },
   ]);
   return Object.fromEntries(statements) as TableStatements;
+}
+
+/** Returns another row each time: if only some replicas are down, reads of other rows still succeed. */
+export function probeRow(table: string): Row {
+  return { table, key: `${PROBE_KEY}:${Math.random()}` };
 }
 
 /**

@@ -16,7 +16,7 @@ const NO_RETRY = new policies.retry.FallthroughRetryPolicy();
 export interface CoordinatorOptions {
   /** A read that tests whether a deprioritized node has recovered. */
   probe: BoundStatement;
-  /** Whether a node has reported the right cluster name on its current connection. */
+  /** Whether a node has reported the expected cluster and datacenter on its current connection. */
   isMember: (host: Host) => boolean;
   isLastNode: (node: Coordinator) => boolean;
   onHealthChange?: (address: string, isDeprioritized: boolean, reason: string) => void;
@@ -33,7 +33,7 @@ export interface Attempt {
   readonly onDeprioritized?: () => void;
 }
 
-/** A node of the local datacenter. The driver owns its connection. */
+/** A node that coordinates statements. The driver owns its connection. */
 export class Coordinator {
   readonly address: string;
   readonly health = new NodeHealth({

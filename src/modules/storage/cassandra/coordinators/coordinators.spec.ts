@@ -11,11 +11,10 @@ const { localQuorum, eachQuorum } = types.consistencies;
 const READ: Statement = {
   name: 'read',
   cql: 'SELECT',
-  keyspace: 'sessions',
   consistency: localQuorum,
   columns: ['value'],
 };
-const DELETE: Statement = { name: 'delete', cql: 'DELETE', keyspace: 'sessions', consistency: eachQuorum };
+const DELETE: Statement = { name: 'delete', cql: 'DELETE', consistency: eachQuorum };
 const PROBE: BoundStatement = { statement: READ, key: 'probe', values: ['probe'] };
 const LOST = Object.assign(new Error('Socket was closed'), { isSocketError: true });
 const REFUSAL = new errors.ResponseError(code.unavailableException, 'refused');
@@ -87,9 +86,6 @@ class FakeNode {
 }
 
 let nodes: FakeNode[];
-let replicas: FakeNode[] | null;
-/** By datacenter. */
-let factors: Record<string, string>;
 let driver: EventEmitter;
 let client: Coordinators;
 let hedges: string[];
@@ -102,13 +98,11 @@ function addNodes(count: number, datacenter = 'eqiad'): FakeNode[] {
     (_, i) => new FakeNode(`10.0.0.${nodes.length + i}:9042`, datacenter),
   );
   nodes.push(...added);
-  for (const node of added) driver.emit('hostAdd', node);
   return added;
 }
 
 function connect(count: number): [FakeNode, FakeNode, FakeNode] {
-  replicas = addNodes(count);
-  return replicas as [FakeNode, FakeNode, FakeNode];
+  return addNodes(count) as [FakeNode, FakeNode, FakeNode];
 }
 
 function execute(request: Partial<BoundStatement> = {}): Promise<unknown> {
@@ -128,8 +122,6 @@ async function executeTimes(count: number): Promise<void> {
 beforeEach(() => {
   jest.useFakeTimers();
   nodes = [];
-  replicas = null;
-  factors = {};
   hedges = [];
   retries = 0;
   healthChanges = [];
@@ -137,9 +129,6 @@ beforeEach(() => {
     hosts: { values: () => nodes },
     execute: (cql: string, values: unknown[], options: QueryOptions) =>
       (options.host as unknown as FakeNode).execute(cql, values, options),
-    metadata: { keyspaces: { sessions: { strategyOptions: factors } } },
-    getReplicas: (keyspace: string, key: Buffer) =>
-      keyspace === 'sessions' && String(key) === 'key' ? replicas : null,
   });
   client = new Coordinators(driver as unknown as Client, {
     datacenter: 'eqiad',
@@ -154,7 +143,7 @@ beforeEach(() => {
 });
 
 afterEach(() => {
-  client.close();
+  driver.emit('close');
   jest.useRealTimers();
 });
 
@@ -162,17 +151,17 @@ describe('the nodes in use', () => {
   it('are those of the local datacenter', async () => {
     addNodes(2, 'codfw');
     connect(2);
-    replicas = null;
     await executeTimes(10);
     expect(counts()).toEqual([0, 0, 5, 5]);
   });
 
   it('follow the driver when it finds or removes a node', async () => {
     const [first] = connect(1);
-    addNodes(1);
-    driver.emit('hostRemove', first);
+    await execute();
+    const [second] = addNodes(1);
+    driver.emit('hostRemove', nodes.shift());
     await executeTimes(3);
-    expect(counts()).toEqual([0, 3]);
+    expect([counts([first, second!]), jest.getTimerCount()]).toEqual([[1, 3], 1]);
   });
 
   it('omit a node while the driver considers it down', async () => {
@@ -184,11 +173,10 @@ describe('the nodes in use', () => {
     expect([counts(), retries]).toEqual([[2, 6], 0]);
   });
 
-  it('are none after the end, whatever the driver reports', async () => {
+  it('have no timers after the driver has closed', async () => {
     connect(1);
-    client.close();
-    addNodes(1);
-    expect(await failureOf(execute())).toBeInstanceOf(errors.NoHostAvailableError);
+    await execute();
+    driver.emit('close');
     expect(jest.getTimerCount()).toBe(0);
   });
 });
@@ -241,32 +229,10 @@ describe('a silent node', () => {
 });
 
 describe('requests are sent', () => {
-  it('to the replicas of the local datacenter in turn, and only then to other nodes', async () => {
-    const remote = addNodes(2, 'codfw');
-    const local = connect(4);
-    replicas = [...remote, ...local.slice(0, 2)];
-    await executeTimes(10);
-    expect(counts()).toEqual([0, 0, 5, 5, 0, 0]);
-    for (const node of local.slice(0, 2)) node.answer = fail(REFUSAL);
-    await executeTimes(4);
-    expect(counts(local)).toEqual([9, 9, 2, 2]);
-  });
-
-  it('to all nodes in turn while the replicas are unknown', async () => {
-    connect(3);
-    replicas = null;
-    await executeTimes(30);
-    expect(counts()).toEqual([10, 10, 10]);
-  });
-
-  it.each([
-    ['2', [30, 0, 0]],
-    ['3', [10, 10, 10]],
-  ])('to all of three nodes only if each is a replica: replication factor %s', async (eqiad, expected) => {
-    replicas = connect(3).slice(0, 1);
-    factors.eqiad = eqiad;
-    await executeTimes(30);
-    expect(counts()).toEqual(expected);
+  it('to all nodes in turn, also if there are more nodes than replicas', async () => {
+    addNodes(4);
+    await executeTimes(40);
+    expect(counts()).toEqual([10, 10, 10, 10]);
   });
 
   it('to a deprioritized node only if all others fail, until it recovers', async () => {

@@ -9,30 +9,23 @@ export interface CoordinatorsOptions extends Omit<CoordinatorOptions, 'isLastNod
   datacenter: string;
 }
 
-interface Keyspace {
-  /** The replication factor, by datacenter. */
-  readonly strategyOptions?: Readonly<Record<string, string>>;
-}
-
 /**
- * Chooses the nodes that execute a statement (ADR 0007). The driver reports which nodes exist, which are up, and which
- * hold a key. Its own policies cannot refuse a hedge, and have no deadline for all attempts together.
+ * Chooses the nodes of one datacenter that execute a statement (ADR 0007). The driver reports which nodes exist, and which are
+ * up. Its own policies cannot refuse a hedge, and have no deadline for all attempts together.
  */
 export class Coordinators {
-  private readonly nodes = new Map<string, Coordinator>();
+  private readonly nodes = new Map<Host, Coordinator>();
   private readonly hedgePolicies = new Map<Statement, HedgePolicy>();
   private readonly shared: SharedState;
   private requests = 0;
-  private isClosed = false;
 
   constructor(
     private readonly driver: Client,
     private readonly options: CoordinatorsOptions,
   ) {
     this.shared = { options, lastAnswerAt: -Infinity, answeredSentAt: -Infinity };
-    for (const host of driver.hosts.values()) this.add(host);
-    driver.on('hostAdd', (host: Host) => this.add(host));
     driver.on('hostRemove', (host: Host) => this.remove(host));
+    driver.once('close', () => this.nodes.forEach(({ host }) => this.remove(host)));
   }
 
   /**
@@ -41,50 +34,33 @@ export class Coordinators {
    */
   execute(request: BoundStatement, deadline: number): Promise<types.Row | undefined> {
     const hedgePolicy = this.hedgePolicyOf(request.statement);
-    const plan = this.queryPlan(request);
-    return new RequestExecution(this.shared, { request, deadline, plan, hedgePolicy }).run();
-  }
-
-  /**
-   * Returns the nodes in the order in which they are tried. Replicas of the key come first, as they need not ask another
-   * node for the row; requests alternate between them. Deprioritized nodes come last.
-   */
-  private queryPlan({ statement, key }: BoundStatement): Coordinator[] {
-    const turn = this.requests++;
-    const replicas: Coordinator[] = [];
-    for (const node of this.replicasOf(statement.keyspace, key))
-      if (node?.isAvailable && !node.health.isDeprioritized) replicas.push(node);
-    const plan = rotate(replicas, turn);
-    if (plan.length === this.nodes.size) return plan;
-    const others = this.available().filter((node) => !replicas.includes(node));
-    for (const isDeprioritized of [false, true]) {
-      const group = others.filter(({ health }) => health.isDeprioritized === isDeprioritized);
-      plan.push(...rotate(group, turn));
-    }
-    return plan;
+    return new RequestExecution(this.shared, {
+      request,
+      deadline,
+      plan: this.queryPlan(),
+      hedgePolicy,
+    }).run();
   }
 
   available(): Coordinator[] {
-    return [...this.nodes.values()].filter((node) => node.isAvailable);
+    const { datacenter, isMember } = this.options;
+    const members = this.driver.hosts
+      .values()
+      .filter((host) => host.datacenter === datacenter && isMember(host));
+    return members.map((host) => this.nodes.get(host) ?? this.add(host)).filter((node) => node.isAvailable);
   }
 
   get deprioritizedNodes(): number {
     return [...this.nodes.values()].filter(({ health }) => health.isDeprioritized).length;
   }
 
-  close(): void {
-    this.isClosed = true;
-    for (const { host } of this.nodes.values()) this.remove(host);
-  }
-
-  private replicasOf(keyspace: string, key: string): Iterable<Coordinator | undefined> {
-    // The types of the driver lack the options.
-    const { strategyOptions: factors } = (this.driver.metadata.keyspaces[keyspace] ?? {}) as Keyspace;
-    // If each node is a replica, the token of the key is not needed. It takes longer to compute than the rest of the plan.
-    if (Number(factors?.[this.options.datacenter]) >= this.nodes.size) return this.nodes.values();
-    // The driver knows no replicas until it has read the schema.
-    const hosts = this.driver.getReplicas(keyspace, Buffer.from(key)) ?? [];
-    return hosts.map(({ address }) => this.nodes.get(address));
+  /** Returns the nodes in the order in which they are tried: in round robin, with deprioritized nodes last. */
+  private queryPlan(): Coordinator[] {
+    const turn = this.requests++;
+    const nodes = this.available();
+    const healthy = nodes.filter(({ health }) => !health.isDeprioritized);
+    const deprioritized = nodes.filter(({ health }) => health.isDeprioritized);
+    return [...rotate(healthy, turn), ...rotate(deprioritized, turn)];
   }
 
   private hedgePolicyOf(statement: Statement): HedgePolicy {
@@ -93,17 +69,17 @@ export class Coordinators {
     return policy;
   }
 
-  private add(host: Host): void {
-    // The driver may still report nodes while it shuts down.
-    if (this.isClosed || host.datacenter !== this.options.datacenter) return;
+  private add(host: Host): Coordinator {
     const isLastNode = (node: Coordinator): boolean =>
       this.available().every((other) => other === node || other.health.isDeprioritized);
-    this.nodes.set(host.address, new Coordinator(this.driver, host, { ...this.options, isLastNode }));
+    const node = new Coordinator(this.driver, host, { ...this.options, isLastNode });
+    this.nodes.set(host, node);
+    return node;
   }
 
-  private remove({ address }: Host): void {
-    this.nodes.get(address)?.close();
-    this.nodes.delete(address);
+  private remove(host: Host): void {
+    this.nodes.get(host)?.close();
+    this.nodes.delete(host);
   }
 }
 

@@ -29,8 +29,6 @@ const BUDGETS = {
  * Decides when, and how often, the requests of one statement are hedged, that is sent to a second node while the first is
  * slow (Dean and Barroso, "The Tail at Scale", 2013). The delay follows the latency of the statement. The budget keeps
  * hedges few, and allows none once every node is slow, so that an overloaded cluster does not get more requests.
- *
- * New policies are created when the process starts, and again after all nodes were lost.
  */
 export class HedgePolicy {
   /** In milliseconds. */

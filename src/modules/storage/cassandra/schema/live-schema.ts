@@ -1,4 +1,4 @@
-import type { ClusterClient } from '../cluster-client.js';
+import type { ClusterClient } from '../connection/cluster-client.js';
 import { columnsOf } from '../session-table.js';
 import { qualified, type TableName } from '../statements.js';
 import type { ClusterFacts } from './session-schema.js';

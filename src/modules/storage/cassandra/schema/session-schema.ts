@@ -28,6 +28,8 @@ export interface SessionSchema extends TableName {
   isPrevious: boolean;
 }
 
+/** The oldest release of Cassandra that has all recommended options. Later ones accept its CQL. */
+export const OLDEST_RELEASE = '4.0';
 const TEN_DAYS = 864_000;
 const MAX_COMMENT = 97;
 const REPLICATION =
@@ -44,12 +46,16 @@ export function sessionSchemas(settings: Settings, { replicas, release }: Cluste
     return {
       ...parseTable(name),
       replicas,
-      // The other options are not worth a change of a table that is soon dropped.
-      options: isPrevious ? [grace] : [grace, compaction, ...OPTIONS],
+      // The other options are not worth a change of a table that is soon dropped, and old releases lack some of them.
+      options: isPrevious || !isSupported(release) ? [grace] : [grace, compaction, ...OPTIONS],
       ttlSeconds,
       isPrevious,
     };
   });
+}
+
+export function isSupported(release: string): boolean {
+  return !(Number.parseInt(release) < Number.parseInt(OLDEST_RELEASE));
 }
 
 function gcGrace(ttlSeconds: number): TableOption {

@@ -1,4 +1,4 @@
-import type { ClusterClient } from '../cluster-client.js';
+import type { ClusterClient } from '../connection/cluster-client.js';
 import { parseTable } from '../statements.js';
 
 /** Each node refreshes its estimates every five minutes, from its files. Every role may read them. */

@@ -3,49 +3,10 @@ import { once } from 'node:events';
 import { connect as connectTcp } from 'node:net';
 import { connect as connectTls, TLSSocket } from 'node:tls';
 import { errors } from 'cassandra-driver';
-import type { CassandraSettings } from '../../../config/cassandra-settings.js';
-import { innerErrors } from './cassandra-errors.js';
-import { connectionOptions, tlsOptions } from './client-options.js';
-import { ClusterClient } from './cluster-client.js';
-import { addressOf, greet } from './contact-points.js';
-
-const SCHEMA_CHANGE_MS = 30_000;
-
-/** An address in `cassandra.hosts` or `system.peers` that gets no requests. */
-export interface IgnoredAddress {
-  address: string;
-  /** Why the node at this address is refused. Undefined for a left-over row of `system.peers`. */
-  refusal?: string;
-}
-
-/** Calls `use` with a client that reaches every node of every datacenter, and closes it afterwards. */
-export async function withOperatorClient<T>(
-  settings: CassandraSettings,
-  use: (client: ClusterClient, ignored: readonly IgnoredAddress[]) => Promise<T>,
-): Promise<T> {
-  const connection = connectionOptions(settings);
-  const ignored = new Map<string, string | undefined>();
-  const client = await ClusterClient.create(settings, {
-    connection,
-    onRefusal: (address, reason) => ignored.set(address, reason),
-    driver: {
-      protocolOptions: {
-        ...connection.protocolOptions,
-        maxSchemaAgreementWaitSeconds: SCHEMA_CHANGE_MS / 1000,
-      },
-      queryOptions: { prepare: false, readTimeout: SCHEMA_CHANGE_MS, isIdempotent: true },
-    },
-  });
-  for (const host of client.hosts.values()) if (!host.datacenter) ignored.set(addressOf(host), undefined);
-  try {
-    return await use(
-      client,
-      [...ignored].map(([address, refusal]) => ({ address, refusal })),
-    );
-  } finally {
-    await client.close();
-  }
-}
+import type { CassandraSettings } from '../../config/cassandra-settings.js';
+import { innerErrors } from '../../modules/storage/cassandra/cassandra-errors.js';
+import { connectionOptions, tlsOptions } from '../../modules/storage/cassandra/connection/client-options.js';
+import { greet } from '../../modules/storage/cassandra/connection/contact-points.js';
 
 /** The result of a test connection to a node. */
 export interface NodeVisit {

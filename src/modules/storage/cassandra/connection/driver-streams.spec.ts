@@ -1,6 +1,6 @@
 import { Client } from 'cassandra-driver';
-import { OPCODE } from '../../../../test/harness/cassandra/frames.js';
-import { MisbehavingNode } from '../../../../test/harness/cassandra/misbehaving-node.js';
+import { OPCODE } from '../../../../../test/harness/cassandra/frames.js';
+import { MisbehavingNode } from '../../../../../test/harness/cassandra/misbehaving-node.js';
 import './driver-streams.js';
 
 const OVERLOADED = 0x1001;

@@ -2,10 +2,10 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { auth, type DseClientOptions } from 'cassandra-driver';
-import { buildInfo } from '../../../config/build-info.js';
-import type { AuthenticationSettings, CassandraSettings } from '../../../config/cassandra-settings.js';
-import { currentSecret } from '../../../config/environment.js';
-import { readText } from '../../../config/files.js';
+import { buildInfo } from '../../../../config/build-info.js';
+import type { AuthenticationSettings, CassandraSettings } from '../../../../config/cassandra-settings.js';
+import { currentSecret } from '../../../../config/environment.js';
+import { readText } from '../../../../config/files.js';
 import './driver-streams.js';
 
 /** The driver would first try the versions of DataStax Enterprise. */
@@ -22,7 +22,24 @@ export function connectionOptions(settings: CassandraSettings): DseClientOptions
     authProvider: authentication && new ReloadingAuthProvider(authentication),
     sslOptions: tlsOptions(settings),
     socketOptions: { connectTimeout: timeoutMs, readTimeout: timeoutMs },
+    // If the first connection breaks during the warm-up, `connect` rejects, `shutdown` does nothing, and the client
+    // reconnects for ever.
+    pooling: { warmup: false },
+    // Otherwise the first request for a statement waits for every node, also for one that hangs.
+    prepareOnAllHosts: false,
+    isMetadataSyncEnabled: false,
+    encoding: { set: EmptySet },
   };
+}
+
+/**
+ * Discards the contents of a CQL set. The only sets that the driver reads for Kask are the tokens of the nodes. Kask does not
+ * route by token, and sorting those of 90 nodes would block the process for a second.
+ */
+class EmptySet extends Set {
+  constructor() {
+    super();
+  }
 }
 
 /** Keeps the last password while its file is empty or cannot be read. */
@@ -51,21 +68,23 @@ export function tlsOptions(settings: CassandraSettings) {
   if (!tls) return undefined;
   const names = [...hosts, ...(tls.server_names ?? [])];
   const isVerified = verifiesNodes(settings);
-  let context: SecureContext | undefined;
+  let last: { files: string; context: SecureContext } | undefined;
   return {
     /** Keeps the last context while the files are unusable, for example between the renewal of certificate and key. */
     get secureContext(): SecureContext {
       try {
+        const ca = isVerified ? readFileSync(tls.ca, 'utf8') : readIfPossible(tls.ca);
+        const [cert, key] = [tls.cert, tls.key].map((file) => file && readFileSync(file, 'utf8'));
+        const files = [ca, cert, key].join();
+        // Parsing a bundle of authorities blocks the process for tens of milliseconds, and unreachable nodes are tried often.
+        if (files === last?.files) return last.context;
         // Throws for a file without a certificate, which createSecureContext would accept.
-        if (isVerified) new X509Certificate(readFileSync(tls.ca));
-        context = createSecureContext({
-          ca: isVerified ? readFileSync(tls.ca) : readIfPossible(tls.ca),
-          ...(tls.cert && tls.key && { cert: readFileSync(tls.cert), key: readFileSync(tls.key) }),
-        });
+        if (isVerified) new X509Certificate(String(ca));
+        last = { files, context: createSecureContext({ ca, cert, key }) };
       } catch (error) {
-        if (!context) throw error;
+        if (!last) throw error;
       }
-      return context;
+      return last.context;
     },
     // The driver does not verify certificates by default.
     rejectUnauthorized: isVerified,

@@ -1,0 +1,202 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import {
+  Client,
+  type DseClientOptions,
+  type EmptyCallback,
+  type Host,
+  type HostMap,
+  policies,
+  types,
+} from 'cassandra-driver';
+import type { CassandraSettings } from '../../../../config/cassandra-settings.js';
+import {
+  addressOf,
+  connectOnce,
+  type ContactPoint,
+  identify,
+  mismatchOf,
+  type NodeIdentity,
+  RETRY_MS,
+  type SearchOptions,
+  STRAGGLER_MS,
+} from './contact-points.js';
+import { datacenterOf } from './local-datacenter.js';
+
+const POLL_MS = 10;
+/** Longer than the heartbeat interval of the service: the driver tests only an idle connection. */
+const CHECK_TIMEOUT_MS = 12_000;
+
+export interface ClusterClientOptions extends Pick<SearchOptions, 'onMismatch'> {
+  /** The node from which the client reads the list of all nodes. */
+  contact: ContactPoint;
+  /** The addresses of `cassandra.hosts`, which decide the local datacenter if `local_dc` is not set. */
+  addresses: readonly string[];
+  driver: DseClientOptions;
+  /** Commands wait for the nodes of all datacenters, and the service only for local ones. */
+  waitsForAll?: boolean;
+}
+
+/**
+ * A client of the driver that uses only members: nodes that have reported the expected cluster and datacenter on their current
+ * connection (ADR 0024). A caller that chooses the `host` of a statement has to choose a member. Emits `memberUp` and `memberDown`.
+ */
+export class ClusterClient extends Client {
+  /** The local datacenter. The driver's own option for it leaves a connection open if the datacenter does not exist. */
+  datacenter = '';
+  isClosed = false;
+  /** Has the value `undefined` for a node that has not answered yet. */
+  private readonly identities = new Map<Host, NodeIdentity | undefined>();
+  private checkTimer: NodeJS.Timeout | undefined;
+
+  private constructor(
+    private readonly settings: CassandraSettings,
+    private readonly clusterOptions: ClusterClientOptions,
+    private readonly contactPoints: string[],
+  ) {
+    const { driver } = clusterOptions;
+    super({ ...driver, contactPoints, policies: { ...driver.policies, loadBalancing: new MembersPolicy() } });
+    this.on('hostUp', () => this.checkNodes());
+    for (const event of ['hostDown', 'hostRemove']) this.on(event, (host: Host) => this.forget(host));
+  }
+
+  /**
+   * Returns a client that is connected to the addresses that the nodes announce. The driver keeps a contact point as the
+   * address of the first node. If that address balances over several nodes, each new connection would reach another one,
+   * perhaps in another datacenter. A second client therefore starts from a node that the first one has found.
+   */
+  static async open(settings: CassandraSettings, options: ClusterClientOptions): Promise<ClusterClient> {
+    const { address, announcedAddress } = options.contact;
+    const balancer = address === announcedAddress ? undefined : address;
+    const client = await new ClusterClient(settings, options, [address]).untilUsable(balancer);
+    const members = client.awaitedNodes().flatMap((host) => (client.isMember(host) ? addressOf(host) : []));
+    const other = members.find((each) => each !== address);
+    // Without another node, the contact point may be the only way to the cluster, such as a forwarded port.
+    if ((!balancer && members.includes(address)) || !other) return client;
+    void client.close();
+    return new ClusterClient(settings, options, [other]).untilUsable();
+  }
+
+  /** Returns the nodes of all datacenters. A left-over row of `system.peers` has no datacenter, and is not a node. */
+  nodes(): Host[] {
+    return this.hosts.values().filter(({ datacenter }) => Boolean(datacenter));
+  }
+
+  /** Returns the members of one datacenter, or of all. */
+  members(datacenter?: string): Host[] {
+    return this.hosts
+      .values()
+      .filter((host) => host.datacenter === (datacenter ?? host.datacenter) && this.isMember(host));
+  }
+
+  isMember(host: Host): boolean {
+    return this.identities.get(host) !== undefined && this.uses(host) && !this.mismatchOf(host);
+  }
+
+  /** A node is down while another one has its address. */
+  isUp(host: Host): boolean {
+    return host.isUp() && !this.mismatchOf(host);
+  }
+
+  uses({ datacenter }: Host): boolean {
+    return Boolean(datacenter) && (this.settings.remote_fallback || datacenter === this.datacenter);
+  }
+
+  /** Called once, when the driver has read the list of nodes. */
+  chooseDatacenter(): void {
+    this.datacenter =
+      this.settings.local_dc ?? datacenterOf(this.clusterOptions.addresses, this.nodes()) ?? '';
+  }
+
+  /** Fails the requests in flight. Never rejects. */
+  async close(): Promise<void> {
+    this.isClosed = true;
+    clearInterval(this.checkTimer);
+    for (const host of this.identities.keys()) this.forget(host);
+    this.emit('close');
+    await this.shutdown().catch(() => undefined);
+  }
+
+  /** Resolves when each awaited node is a member or down, or soon after enough are members. */
+  private async untilUsable(balancer?: string): Promise<this> {
+    await connectOnce(this, this.contactPoints);
+    // The driver reports no event for the first connection to a node, and a check may fail.
+    this.checkTimer = setInterval(() => this.checkNodes(), RETRY_MS).unref();
+    let deadline = performance.now() + this.settings.connect_timeout_ms;
+    while (performance.now() < deadline) {
+      this.checkNodes();
+      const awaited = this.awaitedNodes();
+      const members = awaited.filter((host) => this.isMember(host));
+      if (members.length === awaited.length) break;
+      const isEnough = this.clusterOptions.waitsForAll
+        ? members.length > awaited.length / 2 && awaited.every((host) => this.members(host.datacenter)[0])
+        : members.some((host) => addressOf(host) !== balancer);
+      if (isEnough) deadline = Math.min(deadline, performance.now() + STRAGGLER_MS);
+      await sleep(POLL_MS);
+    }
+    return this;
+  }
+
+  /** The service waits for remote nodes only if all local ones are down. */
+  private awaitedNodes(): Host[] {
+    const all = this.hosts.values().filter((host) => this.uses(host) && this.isUp(host));
+    const local = all.filter(({ datacenter }) => datacenter === this.datacenter);
+    return this.clusterOptions.waitsForAll || local.length === 0 ? all : local;
+  }
+
+  private checkNodes(): void {
+    for (const host of this.getState().getConnectedHosts())
+      if (this.uses(host) && host.isUp() && !this.identities.has(host)) void this.check(host);
+  }
+
+  private async check(host: Host): Promise<void> {
+    this.identities.set(host, undefined);
+    const node = await identify(this, { host, readTimeout: CHECK_TIMEOUT_MS }).catch(() => undefined);
+    // The connection was lost meanwhile.
+    if (!this.identities.has(host)) return;
+    if (!node) return void this.identities.delete(host);
+    this.identities.set(host, node);
+    const mismatch = this.mismatchOf(host);
+    if (mismatch) this.clusterOptions.onMismatch?.(addressOf(host), mismatch);
+    else this.emit('memberUp', host);
+  }
+
+  private forget(host: Host): void {
+    const wasMember = this.isMember(host);
+    this.identities.delete(host);
+    if (wasMember) this.emit('memberDown', host);
+  }
+
+  private mismatchOf(host: Host): string | undefined {
+    const node = this.identities.get(host);
+    return node && mismatchOf(node, { cluster: this.settings.cluster_name, datacenter: host.datacenter });
+  }
+}
+
+/** Chooses the nodes for the driver's own queries, so that it reads the list of nodes from a member. Local ones come first. */
+class MembersPolicy extends policies.loadBalancing.RoundRobinPolicy {
+  private owner!: ClusterClient;
+  private turn = 0;
+
+  override init(client: ClusterClient, hosts: HostMap, callback: EmptyCallback): void {
+    this.owner = client;
+    client.chooseDatacenter();
+    super.init(client, hosts, callback);
+  }
+
+  /** A left-over row of `system.peers` is not ignored: the driver would not connect to a node that joins at its address. */
+  override getDistance(host: Host): types.distance {
+    return this.owner.uses(host) || !host.datacenter ? types.distance.local : types.distance.ignored;
+  }
+
+  override newQueryPlan(
+    _keyspace: string,
+    _options: unknown,
+    callback: (error: Error, plan: Iterator<Host>) => void,
+  ): void {
+    const local = this.owner.members(this.owner.datacenter);
+    const members = local.length > 0 ? local : this.owner.members();
+    const first = this.turn++ % members.length;
+    // The types of the driver require an error.
+    callback(null as unknown as Error, [...members.slice(first), ...members.slice(0, first)].values());
+  }
+}

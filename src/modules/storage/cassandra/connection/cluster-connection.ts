@@ -1,0 +1,216 @@
+import { EventEmitter, once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import { type DseClientOptions, type Host, policies } from 'cassandra-driver';
+import { PinoLogger } from 'nestjs-pino';
+import type { Logger } from 'pino';
+import type { CassandraSettings } from '../../../../config/cassandra-settings.js';
+import { tablesOf } from '../../../../config/namespaces.js';
+import { Settings } from '../../../../config/settings.js';
+import { StorageError } from '../../storage-error.js';
+import { DatacenterDownError, explainConnectError } from '../cassandra-errors.js';
+import { requireSessionTables } from '../session-table.js';
+import { statementsFor } from '../statements.js';
+import { connectionOptions } from './client-options.js';
+import { ClusterClient } from './cluster-client.js';
+import { addressOf, disagreementOf, findContactPoints, RETRY_MS } from './contact-points.js';
+import { datacentersOf, requireDatacenter } from './local-datacenter.js';
+
+/** After the last connection to a datacenter is lost, requests wait up to this long for a new one. */
+const RESET_MS = 1_000;
+/** How long the service waits for Cassandra when it starts and when it stops. */
+const START_STOP_MS = 1_000;
+/** Failed attempts to connect are repeated less and less often: checking a password costs a node much CPU time. */
+const RECONNECT_MS = { min: 50, max: 2_000 };
+const HEARTBEAT_MS = 5_000;
+/**
+ * More overdue answers than this end a connection: half of its streams. The driver's default of 64 is too low for an
+ * overloaded node, which needs many seconds to accept a new connection (ADR 0021).
+ */
+const MAX_OVERDUE = 1_024;
+const NOT_CONNECTED = 'not connected to Cassandra';
+
+/**
+ * Connects to Cassandra in the background, so that the service can start before the cluster. The driver reconnects to the
+ * nodes by itself. While none is up, a new client also searches `cassandra.hosts`, whose addresses may have changed (ADR 0024).
+ */
+@Injectable()
+export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
+  /** The last client that has connected. It stays open during an outage. */
+  client: ClusterClient | undefined;
+  private readonly settings: CassandraSettings;
+  private readonly tables: readonly string[];
+  private readonly connection: DseClientOptions;
+  /** Without `request_id`, because the work of the driver outlasts the request that has caused it. */
+  private readonly logger: Logger;
+  /** Emits `memberUp` to the requests that wait for a connection. */
+  private readonly events = new EventEmitter().setMaxListeners(0);
+  /** By datacenter, the time of `performance.now()` at which a connection was last lost. */
+  private readonly lostAt = new Map<string, number>();
+  /** Aborted while any node is connected, and when the service stops. */
+  private outage = new AbortController();
+  private searchError: StorageError | undefined = notConnected('no attempt has ended yet', {
+    isSlowness: true,
+  });
+  /** Faults that have been logged since a member was lost. Each attempt to connect would repeat them. */
+  private readonly logged = new Set<string>();
+
+  constructor(settings: Settings, { logger }: PinoLogger) {
+    this.logger = logger;
+    this.settings = settings.cassandra;
+    this.tables = tablesOf(settings);
+    this.connection = connectionOptions(this.settings);
+  }
+
+  async onModuleInit(): Promise<void> {
+    const waitMs = Math.min(this.settings.connect_timeout_ms, START_STOP_MS);
+    await Promise.race([this.search(this.outage.signal), sleep(waitMs, undefined, { ref: false })]);
+  }
+
+  /** Does not wait for outstanding answers, unlike `Client.shutdown`. */
+  async onApplicationShutdown(): Promise<void> {
+    this.outage.abort();
+    const closed = this.client?.removeAllListeners('memberDown').close();
+    await Promise.race([closed, sleep(START_STOP_MS, undefined, { ref: false })]);
+  }
+
+  /** Returns the datacenters that may get statements, the local one first. Throws before the first connection. */
+  datacenters(): string[] {
+    const { client } = this;
+    if (!client) throw this.searchError!;
+    return [
+      ...new Set([client.datacenter, ...datacentersOf(client.nodes().filter((host) => client.uses(host)))]),
+    ];
+  }
+
+  isConnectedTo(datacenter: string): boolean {
+    return Boolean(this.client?.members(datacenter).length);
+  }
+
+  /**
+   * Returns a client with a connection to the datacenter. Waits for a new connection after a reset, because it usually follows
+   * soon. Rejects with a DatacenterDownError once the datacenter has been without connections for a second.
+   */
+  async clientFor(datacenter: string, deadline: number): Promise<ClusterClient> {
+    while (!this.isConnectedTo(datacenter)) {
+      const downAt = (this.lostAt.get(datacenter) ?? -Infinity) + RESET_MS;
+      const waitMs = Math.ceil(Math.min(downAt, deadline) - performance.now());
+      const reason = `no node in ${datacenter} is up`;
+      if (waitMs <= 0 && deadline < downAt) throw notConnected(reason);
+      if (waitMs <= 0) throw this.searchError ?? new DatacenterDownError(NOT_CONNECTED, new Error(reason));
+      await once(this.events, 'memberUp', { signal: AbortSignal.timeout(waitMs) }).catch(() => undefined);
+    }
+    return this.client!;
+  }
+
+  /** Resolves after one attempt. Further ones follow until the outage ends. */
+  private async search(outage: AbortSignal, failures = 0): Promise<void> {
+    try {
+      const client = await this.openClient(outage, failures);
+      if (outage.aborted) return await client.close();
+      void this.client?.close();
+      this.use(client);
+    } catch (error) {
+      if (outage.aborted) return;
+      this.searchError =
+        error instanceof StorageError ? error : notConnected(explainConnectError(error, this.settings));
+      this.logger.debug({ msg: 'connecting to Cassandra failed', reason: this.searchError.message });
+      const delayMs = Math.min(RETRY_MS * 2 ** failures, RECONNECT_MS.max);
+      setTimeout(() => void this.search(outage, failures + 1), delayMs).unref();
+    }
+  }
+
+  private async openClient(signal: AbortSignal, failures: number): Promise<ClusterClient> {
+    signal.throwIfAborted();
+    const { connection, client: previous } = this;
+    // An open client reconnects to its nodes by itself.
+    const known = previous?.isClosed ? previous.nodes().filter((host) => previous.uses(host)) : [];
+    const hosts = [...this.settings.hosts, ...known.map(addressOf)];
+    const settings = { ...this.settings, hosts, local_dc: previous?.datacenter ?? this.settings.local_dc };
+    const onMismatch = (node: string, reason: string) =>
+      this.logOnce({ msg: 'Cassandra node refused', node, reason });
+    const { contacts, addresses } = await findContactPoints(settings, { connection, signal, onMismatch });
+    signal.throwIfAborted();
+    const disagreement = disagreementOf(contacts);
+    if (disagreement) this.logOnce({ msg: `${disagreement}; set cassandra.cluster_name` });
+    contacts.sort(
+      (a, b) => Number(b.datacenter === settings.local_dc) - Number(a.datacenter === settings.local_dc),
+    );
+    // After a failure the next contact point has its turn, because the first one may belong to a cluster without our tables.
+    const contact = contacts[failures % contacts.length]!;
+    const driver = serviceOptions(connection);
+    const client = await ClusterClient.open(settings, { contact, addresses, driver, onMismatch });
+    try {
+      requireDatacenter(client.datacenter, client.nodes());
+      await this.prepare(client);
+      if (client.members().length === 0) throw new Error(`no node in ${client.datacenter} is up`);
+      return client;
+    } catch (error) {
+      void client.close();
+      throw error;
+    }
+  }
+
+  /**
+   * Prepares the statements now. The driver would do it at their first use, on a node of its choice, and no hedge helps if that
+   * node hangs. It has no method for this: without values, `execute` prepares a statement and then rejects, before it sends it.
+   */
+  private async prepare(client: ClusterClient): Promise<void> {
+    const statements = this.tables.flatMap((table) => Object.values(statementsFor(table)));
+    await Promise.allSettled(statements.map(({ cql }) => client.execute(cql, {}, { prepare: true })));
+    if (client.members().length > 0) await requireSessionTables(client, this.tables);
+  }
+
+  private use(client: ClusterClient): void {
+    this.client = client;
+    client.on('hostUp', ({ address: node }: Host) => this.logger.info({ msg: 'Cassandra node is up', node }));
+    client.on('hostDown', ({ address: node, datacenter }: Host) => {
+      if (datacenter) this.logger.warn({ msg: 'Cassandra node is down', node, datacenter });
+    });
+    client.on('memberUp', () => this.onMemberUp(client));
+    client.on('memberDown', ({ datacenter }: Host) => {
+      this.lostAt.set(datacenter, performance.now());
+      this.logged.clear();
+      if (client.members().length > 0) return;
+      const { signal } = (this.outage = new AbortController());
+      // The driver gets the first chance, because it needs only one login for each node.
+      setTimeout(() => void this.search(signal), RETRY_MS).unref();
+    });
+    this.onMemberUp(client);
+  }
+
+  private onMemberUp(client: ClusterClient): void {
+    this.events.emit('memberUp');
+    if (this.outage.signal.aborted) return;
+    this.outage.abort();
+    this.searchError = undefined;
+    const { datacenter } = client;
+    const nodes = client.nodes();
+    if (!this.settings.local_dc)
+      this.logger.warn({
+        msg: `cassandra.local_dc is not set: taking ${datacenter} from the contact points`,
+        datacenters: datacentersOf(nodes),
+      });
+    this.logger.info({ msg: 'connected to Cassandra', datacenter, nodes: nodes.map((host) => host.address) });
+  }
+
+  private logOnce(line: Record<string, string>): void {
+    if (!this.logged.has(JSON.stringify(line))) this.logger.error(line);
+    this.logged.add(JSON.stringify(line));
+  }
+}
+
+function serviceOptions(connection: DseClientOptions): DseClientOptions {
+  const { min, max } = RECONNECT_MS;
+  return {
+    ...connection,
+    socketOptions: { ...connection.socketOptions, defunctReadTimeoutThreshold: MAX_OVERDUE },
+    pooling: { ...connection.pooling, heartBeatInterval: HEARTBEAT_MS },
+    policies: { reconnection: new policies.reconnection.ExponentialReconnectionPolicy(min, max, false) },
+    queryOptions: { isIdempotent: true, fetchSize: 0 },
+  };
+}
+
+function notConnected(reason: string, { isSlowness = false } = {}): StorageError {
+  return new StorageError('unavailable', NOT_CONNECTED, { cause: new Error(reason), isSlowness });
+}

@@ -1,0 +1,165 @@
+import { lookup } from 'node:dns/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Client, type ClientOptions, errors, type Host, policies, type QueryOptions } from 'cassandra-driver';
+import type { CassandraSettings } from '../../../../config/cassandra-settings.js';
+
+/** How long the last nodes may take to answer once others have. A node that hangs must not delay the service. */
+export const STRAGGLER_MS = 250;
+export const RETRY_MS = 500;
+
+// Every role may read this table.
+const IDENTITY = "SELECT cluster_name, data_center, rpc_address FROM system.local WHERE key = 'local'";
+
+/** A lookup cannot be cancelled, and Node.js runs only two at a time. Retries must not queue up behind a silent DNS server. */
+const lookups = new Map<string, Promise<string[]>>();
+
+/** A node's description of itself. */
+export interface NodeIdentity {
+  cluster: string;
+  datacenter: string;
+  announcedAddress: string;
+}
+
+/** A node that has answered at an address of `cassandra.hosts`. */
+export interface ContactPoint extends NodeIdentity {
+  address: string;
+}
+
+export interface SearchOptions {
+  /** The result of `connectionOptions`. */
+  connection: ClientOptions;
+  /** How long to wait for the other hosts after the first usable answer. */
+  stragglerMs?: number;
+  signal?: AbortSignal;
+  /** Called for a node that gets no requests, because it is not the expected one. */
+  onMismatch?: (address: string, reason: string) => void;
+}
+
+/**
+ * Returns the nodes that answer, and all addresses, both in the order of `cassandra.hosts`. Rejects if no node of
+ * `cassandra.cluster_name` answers. Tries all hosts at the same time: the driver would wait for each silent one in turn.
+ */
+export async function findContactPoints(
+  { hosts, port, cluster_name }: CassandraSettings,
+  { connection, stragglerMs = STRAGGLER_MS, signal, onMismatch }: SearchOptions,
+): Promise<{ contacts: ContactPoint[]; addresses: string[] }> {
+  const resolved = hosts.map((): string[] => []);
+  const greetings = new Map<string, Promise<void>>();
+  const answers = new Map<string, ContactPoint>();
+  const failures: Record<string, unknown> = {};
+  let isOver = false;
+  let onAnswer = (): void => undefined;
+  const firstAnswer = new Promise<void>((resolve) => (onAnswer = resolve));
+
+  const tryAddress = async (address: string): Promise<void> => {
+    if (isOver || signal?.aborted || answers.has(address)) return;
+    try {
+      const contact = await greet(address, connection);
+      const mismatch = mismatchOf(contact, { cluster: cluster_name });
+      if (mismatch) {
+        onMismatch?.(address, mismatch);
+        throw new Error(mismatch);
+      }
+      answers.set(address, contact);
+      onAnswer();
+    } catch (error) {
+      if (error instanceof errors.NoHostAvailableError) Object.assign(failures, error.innerErrors);
+      else failures[`${address}:${port}`] = error;
+    }
+  };
+  const tryHost = async (host: string, i: number): Promise<void> => {
+    const addresses = (resolved[i] = await addressesOf(host).catch(() => resolved[i]!));
+    await Promise.all(addresses.map((address) => shared(greetings, address, tryAddress)));
+  };
+  const tryAll = () => Promise.all(hosts.map(tryHost));
+
+  // While one host is silent, another one may start.
+  const retries = setInterval(() => void tryAll(), RETRY_MS).unref();
+  await Promise.race([tryAll(), firstAnswer.then(() => sleep(stragglerMs, undefined, { ref: false }))]);
+  isOver = true;
+  clearInterval(retries);
+  const addresses = [...new Set(resolved.flat())];
+  const contacts = addresses.flatMap((address) => answers.get(address) ?? []);
+  if (contacts.length > 0) return { contacts, addresses };
+  throw new errors.NoHostAvailableError(failures, addresses.length ? undefined : 'No host could be resolved');
+}
+
+/** Returns a message if the contact points belong to more than one cluster. */
+export function disagreementOf(contacts: readonly ContactPoint[]): string | undefined {
+  if (new Set(contacts.map(({ cluster }) => cluster)).size === 1) return undefined;
+  const nodes = contacts.map(({ cluster, address }) => `"${cluster}" at ${address}`);
+  return `cassandra.hosts has nodes of several clusters: ${nodes.join(', ')}`;
+}
+
+/** Returns why a node must get no requests, or undefined if it is the expected one. */
+export function mismatchOf(node: NodeIdentity, expected: Partial<NodeIdentity>): string | undefined {
+  const { cluster = node.cluster, datacenter = node.datacenter } = expected;
+  if (node.cluster !== cluster) return `belongs to the cluster "${node.cluster}", not "${cluster}"`;
+  if (node.datacenter !== datacenter) return `is in the datacenter ${node.datacenter}, not ${datacenter}`;
+  return undefined;
+}
+
+export async function identify(client: Client, options: QueryOptions = {}): Promise<NodeIdentity> {
+  const row = (await client.execute(IDENTITY, [], options)).first();
+  const cluster: unknown = row?.get('cluster_name');
+  if (typeof cluster !== 'string') throw new Error('system.local has no cluster name');
+  return {
+    cluster,
+    datacenter: String(row.get('data_center')),
+    announcedAddress: String(row.get('rpc_address')),
+  };
+}
+
+/** Logs in to one node, and disconnects again. */
+export async function greet(address: string, connection: ClientOptions): Promise<ContactPoint> {
+  const contactPoints = [address];
+  // The driver skips a peer without an address, and does not connect to it.
+  const translate = (_peer: string, _port: number, callback: () => void): void => callback();
+  const client = new Client({
+    ...connection,
+    contactPoints,
+    policies: {
+      loadBalancing: new policies.loadBalancing.RoundRobinPolicy(),
+      addressResolution: Object.assign(policies.defaultAddressTranslator(), { translate }),
+    },
+  });
+  await connectOnce(client, contactPoints);
+  try {
+    return { ...(await identify(client)), address };
+  } finally {
+    void client.shutdown().catch(() => undefined);
+  }
+}
+
+/** Connects a client, and avoids two faults of the driver (4.10). `contactPoints` is the array in the options of the client. */
+export async function connectOnce(client: Client, contactPoints: string[]): Promise<void> {
+  try {
+    await client.connect();
+  } catch (error) {
+    // If the first queries fail, the driver leaves their connection open, and has no public method to close it.
+    (
+      client as { controlConnection?: { connection?: { close(): void } } }
+    ).controlConnection?.connection?.close();
+    throw error;
+  }
+  // When no node is left, the driver starts again from the contact points. Each time it leaves a connection open, and an
+  // early error on the new one ends the process with an unhandled rejection. Without contact points, it waits for its nodes.
+  contactPoints.length = 0;
+}
+
+/** Resolves a name as other programs do. The driver would ask DNS before the hosts file. */
+export function addressesOf(host: string): Promise<string[]> {
+  return shared(lookups, host, async () => (await lookup(host, { all: true })).map(({ address }) => address));
+}
+
+/** Returns the IP address of a node, without the port. */
+export function addressOf({ address }: Pick<Host, 'address'>): string {
+  return address.slice(0, address.lastIndexOf(':'));
+}
+
+/** Calls `start`, unless a call for this key is still running. */
+function shared<T>(running: Map<string, Promise<T>>, key: string, start: (key: string) => Promise<T>) {
+  const result = running.get(key) ?? start(key).finally(() => running.delete(key));
+  running.set(key, result);
+  return result;
+}
