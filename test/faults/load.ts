@@ -15,15 +15,23 @@ export interface Sample {
   failure?: string;
 }
 
+/** Failures that contradict an acknowledged write or logout. */
+export const WRONG_ANSWER = /^(GET|PATCH) (404 not_found|older value|alive after its logout)$/;
+
 const VALUE_BYTES = 2_000;
 /** Two cores that start three nodes delay the clients themselves by seconds. */
 const CLIENT_TIMEOUT_MS = 20_000;
 const SESSIONS = 200;
 /** The oldest sessions are only read and deleted: a concurrent write could create a deleted session again. */
 const READ_ONLY = 25;
+/** The logouts of about two minutes are read again. */
+const RECENT_LOGOUTS = 60;
 const TICK_MS = 5;
 
-/** Clients in one datacenter that start requests at a constant rate, however long the answers take. */
+/**
+ * Clients in one datacenter that start requests at a constant rate, however long the answers take. Each answer is
+ * checked against the writes and logouts that were acknowledged before its request began.
+ */
 export class Load {
   /** By session, the number of the last write that was acknowledged. */
   readonly latest = new Map<string, number>();
@@ -31,6 +39,8 @@ export class Load {
   readonly deleted = new Map<string, string>();
   /** Sessions that were written and not deleted, oldest first. */
   private readonly sessions: string[] = [];
+  /** Sessions whose logout was acknowledged, oldest first. */
+  private readonly loggedOut: string[] = [];
   private readonly inWrites = new Set<string>();
   private readonly running = new Set<Promise<void>>();
   private timer: NodeJS.Timeout | undefined;
@@ -82,6 +92,7 @@ export class Load {
   private async sendNext(): Promise<void> {
     const draw = Math.random();
     if (draw < 0.02) await this.request('GET', `absent${draw}`, 404);
+    else if (draw < 0.07) await this.request('GET', this.anyLoggedOut(), 404);
     else if (draw < 0.75) await this.request('GET', this.anySession(), 200);
     else if (draw < 0.77) await this.create();
     else if (draw < 0.82) await this.request('PATCH', this.anySession(), 204);
@@ -113,11 +124,14 @@ export class Load {
     this.deleted.set(session, 'no answer yet');
     this.latest.delete(session);
     const headers = { 'kask-final': String(this.deleted.size % 2 === 0) };
-    this.deleted.set(session, reasonOf(await this.request('DELETE', session, 204, headers)));
+    const reply = await this.request('DELETE', session, 204, headers);
+    this.deleted.set(session, reasonOf(reply));
+    if (reply.status === 202 || reply.status === 204) this.loggedOut.push(session);
   }
 
   private async request(method: string, session: string, expected: number, headers = {}): Promise<Reply> {
     const at = performance.now();
+    const acknowledged = this.latest.get(session) ?? 0;
     const body = method === 'POST' ? Buffer.alloc(VALUE_BYTES, `${Load.writeCount} `) : undefined;
     const reply = await send(this.services.url(session), {
       method,
@@ -126,9 +140,16 @@ export class Load {
       timeoutMs: CLIENT_TIMEOUT_MS,
     });
     const isDeleted = reply.status === 404 && this.deleted.has(session);
-    const failure = reply.status === expected || isDeleted ? undefined : `${method} ${reasonOf(reply)}`;
+    let failure = reply.status === expected || isDeleted ? undefined : `${method} ${reasonOf(reply)}`;
+    if (reply.status === 200 && expected === 404) failure = 'GET alive after its logout';
+    else if (reply.status === 200 && parseInt(reply.body.toString()) < acknowledged)
+      failure = 'GET older value';
     this.samples.push({ at, durationMs: reply.durationMs, datacenter: this.datacenter, failure });
     return reply;
+  }
+
+  private anyLoggedOut(): string {
+    return this.loggedOut.at(-1 - Math.floor(Math.random() * RECENT_LOGOUTS)) ?? 'absent';
   }
 
   private anySession(from = 0): string {

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Datacenter, DATACENTERS, type Sample } from './load.js';
+import { type Datacenter, DATACENTERS, type Sample, WRONG_ANSWER } from './load.js';
 import type { Stage } from './stage.js';
 
 /** A failure of Cassandra nodes or of the service while clients send requests. */
@@ -88,11 +88,18 @@ function violationsIn(
     p99(samples.filter(({ at }) => at >= failed && at < repaired)),
   ];
   process.stdout.write(
-    `${scenario.name}, ${datacenter}: ${samples.length} requests, ${failures.length} failed, ` +
+    `${scenario.name}, ${datacenter}: ${describeCounts(samples)}, ` +
       `p99 ${during.toFixed(0)} ms (before: ${before.toFixed(0)} ms), slowest ${slowestMs.toFixed(0)} ms, ` +
       `recovered after ${Math.max(0, recoveryMs).toFixed(0)} ms\n`,
   );
   return unexpected.map(({ failure }) => `${datacenter}: ${failure}`);
+}
+
+export function describeCounts(samples: readonly Sample[]): string {
+  const failures = samples.flatMap(({ failure }) => failure ?? []);
+  const pending = failures.filter((failure) => PENDING_DELETE.test(failure)).length;
+  const wrong = failures.filter((failure) => WRONG_ANSWER.test(failure)).length;
+  return `${samples.length} requests, ${failures.length - pending - wrong} failed, ${wrong} wrong, ${pending} pending logouts`;
 }
 
 function p99(samples: readonly Sample[]): number {

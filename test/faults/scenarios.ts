@@ -5,13 +5,17 @@ import type { CassandraNode } from '../harness/cassandra/node.js';
 import { metric } from '../harness/metrics.js';
 import { send } from '../harness/send.js';
 import { LastWrites } from './last-writes.js';
-import { NO_FAILURE, PENDING_DELETE, type Scenario } from './scenario.js';
+import { Load, type Sample } from './load.js';
+import { describeCounts, NO_FAILURE, PENDING_DELETE, type Scenario } from './scenario.js';
+import { ServicePool } from './service-pool.js';
 import type { Stage } from './stage.js';
 
 const { localQuorum, quorum } = types.consistencies;
 const NODE_FAILURE_MS = 15_000;
 /** After this time every node knows that the others are gone. */
 const OUTAGE_MS = 40_000;
+/** The load on a process without the fallback, whose answers are only counted. */
+const COMPARED_PER_SECOND = 30;
 const PROCESSES = 2;
 /** Requests between two replacements, like `minReadySeconds`. The nodes share two cores with the start, and have to catch up. */
 const CATCH_UP_REQUESTS = 1_000;
@@ -22,7 +26,7 @@ const NO_FAILURES = { eqiad: NO_FAILURE, codfw: NO_FAILURE };
 let lastWrites: LastWrites;
 
 /** Scenarios that are part of `npm run test:all`. */
-export const ALWAYS_PLAYED = ['one-frozen', 'unavailable-coordinator', 'datacenters-parted'];
+export const ALWAYS_PLAYED = ['one-frozen', 'unavailable-coordinator', 'three-killed', 'datacenters-parted'];
 
 export const SCENARIOS: Scenario[] = [
   {
@@ -36,11 +40,11 @@ export const SCENARIOS: Scenario[] = [
     allowed: NO_FAILURES,
   },
   {
+    // README: "Requests succeed while any datacenter has a quorum."
     name: 'two-killed',
-    title: 'Two of three nodes are killed',
-    fail: ({ cluster, eqiad }) => forAll(eqiad.slice(1), (node) => cluster.kill(node)),
-    lastsMs: OUTAGE_MS,
-    repair: (stage) => restart(stage, stage.eqiad.slice(1)),
+    title: 'Two of three local nodes are killed, and return',
+    ...localOutage(({ eqiad }) => eqiad.slice(1)),
+    // Requests time out until the remaining node has noticed that the others are gone.
     allowed: { codfw: PENDING_DELETE },
   },
   {
@@ -66,15 +70,11 @@ export const SCENARIOS: Scenario[] = [
     allowed: NO_FAILURES,
   },
   {
-    name: 'datacenter-killed',
-    title: 'The other datacenter is killed',
-    fail: async (stage) => {
-      await forAll(stage.codfw, (node) => stage.cluster.kill(node));
-      await expectPendingDelete(stage);
-    },
-    lastsMs: OUTAGE_MS,
-    repair: (stage) => restart(stage, stage.codfw),
-    allowed: { eqiad: PENDING_DELETE },
+    // README: "Requests succeed while any datacenter has a quorum."
+    name: 'three-killed',
+    title: 'All local nodes are killed, and return',
+    ...localOutage(({ eqiad }) => eqiad),
+    allowed: { eqiad: PENDING_DELETE, codfw: PENDING_DELETE },
   },
   {
     name: 'datacenters-parted',
@@ -199,7 +199,51 @@ export const SCENARIOS: Scenario[] = [
   },
 ];
 
-/** Checks that a delete is not acknowledged while codfw cannot take part in it. */
+/**
+ * Kills nodes in eqiad, restarts them, and ends when the service uses them again. No request may fail once the service has
+ * changed to codfw. A further process with `remote_fallback: false` serves other sessions, for comparison.
+ */
+function localOutage(nodesOf: (stage: Stage) => readonly CassandraNode[]): Omit<Scenario, 'name' | 'title'> {
+  const compared: Sample[] = [];
+  let pool: ServicePool;
+  let load: Load;
+  let changedAt: number;
+  return {
+    prepare: async (stage) => {
+      pool = new ServicePool(() => stage.settingsIn('eqiad', { remote_fallback: false }));
+      await pool.startPolitely();
+      await pool.untilReady();
+      load = new Load('eqiad', pool, compared);
+      await load.createSessions();
+      compared.length = 0;
+      load.start(COMPARED_PER_SECOND);
+    },
+    fail: async (stage) => {
+      await forAll(nodesOf(stage), (node) => stage.cluster.kill(node));
+      await stage.services.eqiad.untilUsing('remote');
+      await expectPendingDelete(stage);
+      // The concurrency limit has to rise again after timeouts.
+      await stage.untilRequests(CATCH_UP_REQUESTS);
+      changedAt = performance.now();
+    },
+    lastsMs: NODE_FAILURE_MS,
+    repair: async (stage) => {
+      await restart(stage, nodesOf(stage));
+      await stage.services.eqiad.untilUsing('local');
+      await stage.untilRequests(CATCH_UP_REQUESTS);
+      await load.stop();
+      await pool.kill();
+      process.stdout.write(`eqiad with remote_fallback: false: ${describeCounts(compared)}\n`);
+    },
+    verify: async (stage) => {
+      const failures = stage.samples.flatMap(({ at, failure }) => (at > changedAt && failure) || []);
+      expect(failures.filter((failure) => !PENDING_DELETE.test(failure))).toEqual([]);
+      await stage.expectLatestValues();
+    },
+  };
+}
+
+/** Checks that a delete is not acknowledged while one datacenter cannot take part in it. */
 async function expectPendingDelete({ services }: Stage): Promise<void> {
   const { status, body } = await send(services.eqiad.url('absent'), { method: 'DELETE' });
   expect([status, body.toString()]).toEqual([202, expect.stringContaining('/errors/delete_pending')]);

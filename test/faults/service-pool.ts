@@ -1,7 +1,9 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import { LOW_PRIORITY } from '../harness/cassandra/cluster.js';
+import { eventually } from '../harness/cassandra/poll.js';
 import { KaskProcess } from '../harness/kask.js';
+import { metric } from '../harness/metrics.js';
 import { readiness, untilReady } from '../harness/readiness.js';
 
 const PROBE_INTERVAL_MS = 200;
@@ -44,6 +46,15 @@ export class ServicePool {
   async untilReady(): Promise<void> {
     await Promise.all(this.processes.map((kask) => untilReady(kask)));
     await this.probe();
+  }
+
+  /** Resolves when all processes use a remote datacenter, or when all use the local one. */
+  async untilUsing(datacenter: 'local' | 'remote'): Promise<void> {
+    const expected = Number(datacenter === 'remote');
+    for (const kask of this.processes)
+      await eventually(async () =>
+        expect(await metric(kask, 'kask_cassandra_remote_fallback_active')).toBe(expected),
+      );
   }
 
   /** Returns the URL of a session at the next ready process. If none is ready, uses the newest, because older ones may be draining. */

@@ -76,10 +76,11 @@ export class Stage {
     return Object.values(this.services);
   }
 
-  /** Resolves when all nodes see each other and the service is ready. */
+  /** Resolves when all nodes see each other and the service is ready in its own datacenter. */
   async untilHealthy(): Promise<void> {
     await Promise.all(this.cluster.nodes.map((node) => untilServes(node, types.consistencies.all)));
     await Promise.all(this.pools.map((pool) => pool.untilReady()));
+    await Promise.all(this.pools.map((pool) => pool.untilUsing('local')));
   }
 
   /** Resolves when so many more requests have ended. */
@@ -142,7 +143,7 @@ export class Stage {
     await action().finally(() => this.loads.forEach((load) => load.start(REQUESTS_PER_SECOND)));
   }
 
-  settingsIn(datacenter: Datacenter): Record<string, unknown> {
+  settingsIn(datacenter: Datacenter, cassandra: object = {}): Record<string, unknown> {
     return {
       namespaces: this.namespaces,
       cassandra: {
@@ -150,6 +151,7 @@ export class Stage {
         keyspace: KEYSPACE,
         local_dc: datacenter,
         authentication: SERVICE_ROLE,
+        ...cassandra,
       },
     };
   }

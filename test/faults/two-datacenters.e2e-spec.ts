@@ -2,8 +2,9 @@ import { playLogouts } from './logouts.js';
 import { play } from './scenario.js';
 import { ALWAYS_PLAYED, SCENARIOS } from './scenarios.js';
 import { Stage } from './stage.js';
+import { playWikiUsers } from './wiki-users.js';
 
-jest.setTimeout(300_000);
+jest.setTimeout(600_000);
 
 const PLAYS_ALL = process.env.KASK_TEST_FAULTS === 'all';
 
@@ -22,5 +23,10 @@ describe('two datacenters under load', () => {
   // README: "A logout is final."
   it('A closed session stays deleted while pages write it (logouts)', async () => {
     await stage.withoutLoad(() => playLogouts(stage));
-  }, 600_000);
+  });
+
+  if (PLAYS_ALL)
+    it('Users of a wiki stay logged in while all local nodes are killed and return (wiki)', async () => {
+      await stage.withoutLoad(() => playWikiUsers(stage));
+    });
 });

@@ -1,0 +1,54 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { coreClient, MediaWiki } from '../harness/mediawiki.js';
+import { WikiUser } from '../harness/wiki-user.js';
+import type { Stage } from './stage.js';
+
+const SECOND_USER = { name: 'Bob', password: 'another long password' };
+/** Leaves the cores to the nodes most of the time. */
+const PAGE_INTERVAL_MS = 1_000;
+
+/**
+ * One user logs in before the local nodes are killed, and one after. The nodes return with other addresses, as in Kubernetes. The
+ * wiki has the client of MediaWiki's core, which logs a user out after a single failed read.
+ */
+export async function playWikiUsers(stage: Stage): Promise<void> {
+  const { cluster, eqiad, services } = stage;
+  await stage.untilHealthy();
+  const wiki = await MediaWiki.install();
+  try {
+    await wiki.serve(coreClient({ url: services.eqiad.url('') }));
+    await wiki.runCommands(
+      `php maintenance/run.php createAndPromote ${SECOND_USER.name} '${SECOND_USER.password}'`,
+    );
+    const users = new Map<string, WikiUser>();
+    let pages = 0;
+    const logIn = async ({ name, password }: typeof SECOND_USER): Promise<WikiUser> => {
+      users.set(name, new WikiUser(wiki));
+      await users.get(name)!.logIn(name, password);
+      return users.get(name)!;
+    };
+    const readPagesDuring = async (action: Promise<unknown>): Promise<void> => {
+      const end = action.then(() => true);
+      do {
+        for (const [name, user] of users) expect((await user.read('Main Page')).userName).toBe(name);
+        pages += users.size;
+      } while (!(await Promise.race([end, sleep(PAGE_INTERVAL_MS)])));
+    };
+
+    await logIn(wiki.admin);
+    await readPagesDuring(Promise.all(eqiad.map((node) => cluster.kill(node))));
+    await readPagesDuring(services.eqiad.untilUsing('remote'));
+    const saved = await (await logIn(SECOND_USER)).edit('Outage', 'Written while eqiad was down.');
+    expect(saved).toMatchObject({
+      userName: SECOND_USER.name,
+      text: expect.stringContaining('Written while') as string,
+    });
+    await readPagesDuring(Promise.all(eqiad.map((node) => cluster.restartElsewhere(node))));
+    await readPagesDuring(services.eqiad.untilUsing('local'));
+    await readPagesDuring(stage.untilDeletedEverywhere());
+    expect(wiki.errors()).toEqual([]);
+    process.stdout.write(`wiki: both users were logged in on all ${pages} pages\n`);
+  } finally {
+    await wiki.remove();
+  }
+}
