@@ -18,6 +18,12 @@ export const STORAGE_ROWS: Record<string, Panel[]> = {
       },
       alert: 'KaskNodeDown',
     }),
+    graph('Remote datacenter', {
+      description: '1 while the process uses the Cassandra nodes of another datacenter.',
+      unit: 'none',
+      series: { '{{instance}}': 'kask_cassandra_remote_fallback_active' },
+      alert: 'KaskUsesRemoteDatacenter',
+    }),
     graph('Hedges', {
       description:
         'Share of operations that were also sent to a second node because the first was slow. Below 4 % is normal.',

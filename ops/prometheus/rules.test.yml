@@ -575,6 +575,25 @@ tests:
           exp_samples: [],
         }
 
+  - name: a process uses another datacenter for a minute, and later for long
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - {
+          series: 'kask_cassandra_remote_fallback_active{job="kask", datacenter="eqiad", instance="a"}',
+          values: '0x9 1 1 0x7 1x40',
+        }
+    promql_expr_test:
+      - {
+          eval_time: 12m,
+          expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
+          exp_samples: [],
+        }
+      - eval_time: 23m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskUsesRemoteDatacenter", severity="page"}', value: 1 }
+
   - name: a node is down
     interval: 1m
     input_series:

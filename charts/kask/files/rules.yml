@@ -213,6 +213,16 @@ groups:
           description: 'Only {{ $value | humanizePercentage }} of the processes can read from the storage.'
           runbook_url: docs/run/runbook.md#kaskstoragedown
           dashboard: *dashboard
+      # After a short failure, a process returns to its datacenter before this alert fires.
+      - alert: KaskUsesRemoteDatacenter
+        expr: sum by (job, kubernetes_namespace, datacenter) (kask_cassandra_remote_fallback_active{job="kask"}) > 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: Processes use the Cassandra nodes of another datacenter
+          description: 'Processes whose local Cassandra nodes are down or catching up: {{ $value }}. Requests succeed, but take longer.'
+          runbook_url: docs/run/runbook.md#kaskusesremotedatacenter
+          dashboard: *dashboard
       - alert: KaskInstanceWithoutStorage
         expr: kask_storage_up{job="kask"} == 0
         for: 10m
