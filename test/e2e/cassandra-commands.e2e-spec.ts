@@ -63,6 +63,13 @@ describe.each([
     expect([await kask.exited, changesAt(node), changesAt(foreign)]).toEqual([69, [], []]);
   });
 
+  it('stops if the right node does not answer', async () => {
+    node.on(OPCODE.startup, (_, from) => from.cut());
+    const kask = await run(command, { hosts });
+    expect(kask.stdout).toContain('several clusters: "other", and no answer from 127.0.0.3');
+    expect([await kask.exited, changesAt(foreign)]).toEqual([69, []]);
+  });
+
   it('changes and names the cluster of cluster_name', async () => {
     const kask = await run(command, { hosts, cluster_name: 'sessions' });
     expect(kask.stdout).toContain(naming);

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { types } from 'cassandra-driver';
 import { untilRefuses, untilServes } from '../harness/cassandra/availability.js';
 import type { CassandraNode } from '../harness/cassandra/node.js';
+import { eventually } from '../harness/cassandra/poll.js';
 import { metric } from '../harness/metrics.js';
 import { send } from '../harness/send.js';
 import { LastWrites } from './last-writes.js';
@@ -15,7 +16,7 @@ const NODE_FAILURE_MS = 15_000;
 /** After this time every node knows that the others are gone. */
 const OUTAGE_MS = 40_000;
 /** The load on a process without the fallback, whose answers are only counted. */
-const COMPARED_PER_SECOND = 30;
+const COMPARED_PER_SECOND = 10;
 const PROCESSES = 2;
 /** Requests between two replacements, like `minReadySeconds`. The nodes share two cores with the start, and have to catch up. */
 const CATCH_UP_REQUESTS = 1_000;
@@ -223,7 +224,10 @@ function localOutage(nodesOf: (stage: Stage) => readonly CassandraNode[]): Omit<
       await stage.services.eqiad.untilUsing('remote');
       await expectPendingDelete(stage);
       // The concurrency limit has to rise again after timeouts.
-      await stage.untilRequests(CATCH_UP_REQUESTS);
+      const [kask] = stage.services.eqiad.processes;
+      await eventually(async () =>
+        expect(await metric(kask!, 'kask_storage_operations_limit')).toBeGreaterThan(200),
+      );
       changedAt = performance.now();
     },
     lastsMs: NODE_FAILURE_MS,

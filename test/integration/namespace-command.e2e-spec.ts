@@ -104,7 +104,7 @@ describe('kask namespace in two datacenters', () => {
     await cluster.terminate(node);
     const { status, output } = await run(settings, 'empty', 'other', '--yes');
     expect(status).toBe(69);
-    expect(output).toContain('on 3 nodes in codfw and eqiad');
+    expect(output).toContain('on 3 nodes of the cluster "kask-test" in codfw and eqiad');
     expect(output).toMatch(
       new RegExp(
         `^fail  kask.values: .* -> start ${node.address}:9042 in codfw, .* run the same command again$`,

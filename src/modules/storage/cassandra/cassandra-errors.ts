@@ -65,7 +65,7 @@ export class MixedUpAnswer extends Error {
 
 /** The nodes of a datacenter answer Unavailable, or none is connected. Another datacenter may execute the statement. */
 export class DatacenterDownError extends StorageError {
-  constructor(reason: string, cause: Error) {
+  constructor(reason: string, cause: unknown) {
     super('unavailable', reason, { cause });
   }
 }

@@ -378,6 +378,12 @@ describe('without cluster_name', () => {
     await reconnect();
   });
 
+  it('uses a cluster that has another datacenter than the previous one, unless local_dc is set', async () => {
+    await start();
+    Object.assign(node, { cluster: 'rebuilt', datacenter: 'codfw' });
+    await reconnect();
+  });
+
   it('logs that hosts disagree, and passes over a cluster without the table', async () => {
     const foreign = await addNode({ cluster: 'other' });
     foreign.on(OPCODE.query, (message, from) => {
@@ -506,7 +512,46 @@ describe('a remote datacenter', () => {
     reset(remote);
     expect(await read()).toMatchObject({ value: VALUE });
     shutOut(remote);
-    expect([await read(), await gauge()]).toEqual([undefined, 0]);
+    expect(await read()).toBeUndefined();
+    await eventually(async () => expect(await gauge()).toBe(0), 30_000);
+  });
+
+  it('stays in use while a local node is found at a new address of hosts', async () => {
+    const lookup = jest.spyOn(dns, 'lookup');
+    lookup.mockResolvedValue([{ address: node.address, family: 4 }] as never);
+    await startWithRemote({ hosts: ['cassandra.invalid'] });
+    shutOut(node);
+    await write();
+    const moved = await addNode();
+    moved.peers = [remote];
+    slowLogin(remote);
+    lookup.mockResolvedValue([{ address: moved.address, family: 4 }] as never);
+    const values = new Set<unknown>();
+    await eventually(async () => {
+      const isFound = app.get(ClusterConnection).isConnectedTo('eqiad');
+      values.add(String((await read())?.value));
+      expect(isFound).toBe(true);
+    }, 20_000);
+    expect(values).toEqual(new Set(['Ada']));
+  });
+
+  it('does not hide why the local nodes refuse connections', async () => {
+    await startWithRemote();
+    node.on(OPCODE.startup, (message, from) =>
+      from.replyError(message, code.badCredentials, 'wrong password'),
+    );
+    reset(node);
+    const line = { level: 'error', reason: expect.stringContaining('wrong password') as string };
+    await eventually(() => expect(lines).toContainEqual(expect.objectContaining(line)), 20_000);
+    await write();
+  });
+
+  it('is not used at the start because of a reset of the local connections', async () => {
+    shutOut(node);
+    await init({ hosts: [node.address, remote.address] });
+    node.behave(OPCODE.startup);
+    await eventually(read);
+    expect(remote.executions()).toEqual([]);
   });
 
   it('gets the logouts that only the local datacenter has acknowledged', async () => {

@@ -47,7 +47,8 @@ export class CassandraService implements OnApplicationShutdown {
   /** By datacenter, for the current client. */
   private readonly coordinators = new Map<string, Coordinators>();
   private readonly fallback = new DatacenterFallback({
-    datacenters: () => this.connection.datacenters(),
+    local: () => this.connection.localDatacenter(),
+    remotes: () => this.connection.remoteDatacenters(),
     probe: (datacenter) => this.executeIn(datacenter, this.probe(), performance.now() + this.timeoutMs),
     onChange: (datacenter, reason) => {
       if (this.remoteDatacenter) this.logger.warn({ msg: 'using a remote datacenter', datacenter, reason });

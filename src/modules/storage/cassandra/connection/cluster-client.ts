@@ -31,8 +31,10 @@ export interface ClusterClientOptions extends Pick<SearchOptions, 'onMismatch'> 
   contact: ContactPoint;
   /** The addresses of `cassandra.hosts`, which decide the local datacenter if `local_dc` is not set. */
   addresses: readonly string[];
+  /** The local datacenter of the client that this one replaces. It takes precedence over `addresses`. */
+  previousDatacenter?: string;
   driver: DseClientOptions;
-  /** Commands wait for the nodes of all datacenters, and the service only for local ones. */
+  /** Whether to wait for the nodes of all datacenters, instead of only local ones. */
   waitsForAll?: boolean;
 }
 
@@ -101,10 +103,19 @@ export class ClusterClient extends Client {
     return Boolean(datacenter) && (this.settings.remote_fallback || datacenter === this.datacenter);
   }
 
+  /** Whether a node of this cluster has an address that the client does not know. */
+  lacks({ cluster, announcedAddress }: ContactPoint): boolean {
+    return (
+      cluster === this.clusterOptions.contact.cluster &&
+      !this.nodes().map(addressOf).includes(announcedAddress)
+    );
+  }
+
   /** Called once, when the driver has read the list of nodes. */
   chooseDatacenter(): void {
-    this.datacenter =
-      this.settings.local_dc ?? datacenterOf(this.clusterOptions.addresses, this.nodes()) ?? '';
+    const { addresses, previousDatacenter } = this.clusterOptions;
+    const previous = this.nodes().find(({ datacenter }) => datacenter === previousDatacenter)?.datacenter;
+    this.datacenter = this.settings.local_dc ?? previous ?? datacenterOf(addresses, this.nodes()) ?? '';
   }
 
   /** Fails the requests in flight. Never rejects. */

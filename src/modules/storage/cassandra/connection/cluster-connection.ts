@@ -8,12 +8,18 @@ import type { CassandraSettings } from '../../../../config/cassandra-settings.js
 import { tablesOf } from '../../../../config/namespaces.js';
 import { Settings } from '../../../../config/settings.js';
 import { StorageError } from '../../storage-error.js';
-import { DatacenterDownError, explainConnectError } from '../cassandra-errors.js';
+import { DatacenterDownError, explain, explainConnectError } from '../cassandra-errors.js';
 import { requireSessionTables } from '../session-table.js';
 import { statementsFor } from '../statements.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
-import { addressOf, disagreementOf, findContactPoints, RETRY_MS } from './contact-points.js';
+import {
+  addressOf,
+  type ContactPoint,
+  disagreementOf,
+  findContactPoints,
+  RETRY_MS,
+} from './contact-points.js';
 import { datacentersOf, requireDatacenter } from './local-datacenter.js';
 
 /** After the last connection to a datacenter is lost, requests wait up to this long for a new one. */
@@ -32,7 +38,7 @@ const NOT_CONNECTED = 'not connected to Cassandra';
 
 /**
  * Connects to Cassandra in the background, so that the service can start before the cluster. The driver reconnects to the
- * nodes by itself. While none is up, a new client also searches `cassandra.hosts`, whose addresses may have changed (ADR 0024).
+ * nodes by itself. While no local one is up, a new client also searches `cassandra.hosts`, whose addresses may have changed (ADR 0024).
  */
 @Injectable()
 export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
@@ -47,12 +53,12 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
   private readonly events = new EventEmitter().setMaxListeners(0);
   /** By datacenter, the time of `performance.now()` at which a connection was last lost. */
   private readonly lostAt = new Map<string, number>();
-  /** Aborted while any node is connected, and when the service stops. */
+  /** Aborted while a local node is connected, and when the service stops. */
   private outage = new AbortController();
   private searchError: StorageError | undefined = notConnected('no attempt has ended yet', {
     isSlowness: true,
   });
-  /** Faults that have been logged since a member was lost. Each attempt to connect would repeat them. */
+  /** Faults that have been logged since a local node was lost. Each attempt to connect would repeat them. */
   private readonly logged = new Set<string>();
 
   constructor(settings: Settings, { logger }: PinoLogger) {
@@ -74,13 +80,16 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
     await Promise.race([closed, sleep(START_STOP_MS, undefined, { ref: false })]);
   }
 
-  /** Returns the datacenters that may get statements, the local one first. Throws before the first connection. */
-  datacenters(): string[] {
-    const { client } = this;
-    if (!client) throw this.searchError!;
-    return [
-      ...new Set([client.datacenter, ...datacentersOf(client.nodes().filter((host) => client.uses(host)))]),
-    ];
+  /** Throws the reason if no client has connected yet. */
+  localDatacenter(): string {
+    if (!this.client) throw this.searchError!;
+    return this.client.datacenter;
+  }
+
+  /** Returns the other datacenters that may get statements. */
+  remoteDatacenters(): string[] {
+    const nodes = this.client?.nodes().filter((host) => this.client?.uses(host)) ?? [];
+    return datacentersOf(nodes).filter((each) => each !== this.localDatacenter());
   }
 
   isConnectedTo(datacenter: string): boolean {
@@ -95,60 +104,85 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
     while (!this.isConnectedTo(datacenter)) {
       const downAt = (this.lostAt.get(datacenter) ?? -Infinity) + RESET_MS;
       const waitMs = Math.ceil(Math.min(downAt, deadline) - performance.now());
-      const reason = `no node in ${datacenter} is up`;
-      if (waitMs <= 0 && deadline < downAt) throw notConnected(reason);
-      if (waitMs <= 0) throw this.searchError ?? new DatacenterDownError(NOT_CONNECTED, new Error(reason));
+      if (waitMs <= 0) {
+        const { reason, cause } = this.searchError ?? notConnected(`no node in ${datacenter} is up`);
+        throw deadline < downAt
+          ? new StorageError('unavailable', reason, { cause })
+          : new DatacenterDownError(reason, cause);
+      }
       await once(this.events, 'memberUp', { signal: AbortSignal.timeout(waitMs) }).catch(() => undefined);
     }
     return this.client!;
   }
 
-  /** Resolves after one attempt. Further ones follow until the outage ends. */
-  private async search(outage: AbortSignal, failures = 0): Promise<void> {
+  /** Resolves after one attempt. Further ones follow until a local node is connected. */
+  private async search(outage: AbortSignal, attempt = 0): Promise<void> {
     try {
-      const client = await this.openClient(outage, failures);
-      if (outage.aborted) return await client.close();
-      void this.client?.close();
-      this.use(client);
+      const client = await this.openClient(outage, attempt);
+      if (outage.aborted) void client.close();
+      else this.use(client);
     } catch (error) {
       if (outage.aborted) return;
       this.searchError =
         error instanceof StorageError ? error : notConnected(explainConnectError(error, this.settings));
-      this.logger.debug({ msg: 'connecting to Cassandra failed', reason: this.searchError.message });
-      const delayMs = Math.min(RETRY_MS * 2 ** failures, RECONNECT_MS.max);
-      setTimeout(() => void this.search(outage, failures + 1), delayMs).unref();
+      const line = { msg: 'connecting to Cassandra failed', reason: explain(this.searchError.cause) };
+      // While another datacenter serves, readiness does not show the reason.
+      if (this.client?.members().length) this.logOnce(line);
+      else this.logger.debug(line);
     }
+    const delayMs = Math.min(RETRY_MS * 2 ** attempt, RECONNECT_MS.max);
+    if (!outage.aborted) setTimeout(() => void this.search(outage, attempt + 1), delayMs).unref();
   }
 
-  private async openClient(signal: AbortSignal, failures: number): Promise<ClusterClient> {
+  private async openClient(signal: AbortSignal, attempt: number): Promise<ClusterClient> {
     signal.throwIfAborted();
-    const { connection, client: previous } = this;
+    const { settings, connection, client: previous } = this;
     // An open client reconnects to its nodes by itself.
     const known = previous?.isClosed ? previous.nodes().filter((host) => previous.uses(host)) : [];
-    const hosts = [...this.settings.hosts, ...known.map(addressOf)];
-    const settings = { ...this.settings, hosts, local_dc: previous?.datacenter ?? this.settings.local_dc };
+    const hosts = [...settings.hosts, ...known.map(addressOf)];
+    const connected = previous?.members().map(addressOf) ?? [];
     const onMismatch = (node: string, reason: string) =>
       this.logOnce({ msg: 'Cassandra node refused', node, reason });
-    const { contacts, addresses } = await findContactPoints(settings, { connection, signal, onMismatch });
-    signal.throwIfAborted();
-    const disagreement = disagreementOf(contacts);
-    if (disagreement) this.logOnce({ msg: `${disagreement}; set cassandra.cluster_name` });
-    contacts.sort(
-      (a, b) => Number(b.datacenter === settings.local_dc) - Number(a.datacenter === settings.local_dc),
+    const found = await findContactPoints(
+      { ...settings, hosts },
+      { connection, signal, onMismatch, skipped: connected },
     );
-    // After a failure the next contact point has its turn, because the first one may belong to a cluster without our tables.
-    const contact = contacts[failures % contacts.length]!;
-    const driver = serviceOptions(connection);
-    const client = await ClusterClient.open(settings, { contact, addresses, driver, onMismatch });
+    signal.throwIfAborted();
+    const client = await ClusterClient.open(settings, {
+      contact: this.chooseContact(found.contacts, attempt),
+      addresses: found.addresses.flat(),
+      previousDatacenter: previous?.datacenter,
+      driver: serviceOptions(connection),
+      // The new client must also serve the datacenter that is in use meanwhile.
+      waitsForAll: connected.length > 0,
+      onMismatch,
+    });
     try {
       requireDatacenter(client.datacenter, client.nodes());
       await this.prepare(client);
-      if (client.members().length === 0) throw new Error(`no node in ${client.datacenter} is up`);
+      const needed = connected.length > 0 ? client.datacenter : undefined;
+      if (client.members(needed).length === 0) throw new Error(`no node in ${client.datacenter} is up`);
       return client;
     } catch (error) {
       void client.close();
       throw error;
     }
+  }
+
+  private chooseContact(contacts: readonly ContactPoint[], attempt: number): ContactPoint {
+    const disagreement = disagreementOf(contacts);
+    if (disagreement) this.logOnce({ msg: `${disagreement}; set cassandra.cluster_name` });
+    const { client } = this;
+    const local = contacts.filter(
+      ({ datacenter }) => datacenter === (client?.datacenter ?? this.settings.local_dc),
+    );
+    // A client with remote connections is replaced only for a local node of its cluster that it does not know.
+    const usable = client?.members().length
+      ? local.filter((contact) => client.lacks(contact))
+      : [...new Set([...local, ...contacts])];
+    if (usable.length === 0) throw new Error(`no node in ${client?.datacenter} is up`);
+    // After a failure the next contact point has its turn, because the first one may belong to a cluster without our tables.
+    return usable[attempt % usable.length]!;
   }
 
   /**
@@ -162,7 +196,11 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
   }
 
   private use(client: ClusterClient): void {
+    void this.client?.removeAllListeners('memberDown').close();
     this.client = client;
+    this.searchError = undefined;
+    // At the start, local nodes get the same time to connect as after a reset.
+    if (this.lostAt.size === 0) this.lostAt.set(client.datacenter, performance.now());
     client.on('hostUp', ({ address: node }: Host) => this.logger.info({ msg: 'Cassandra node is up', node }));
     client.on('hostDown', ({ address: node, datacenter }: Host) => {
       if (datacenter) this.logger.warn({ msg: 'Cassandra node is down', node, datacenter });
@@ -170,8 +208,8 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
     client.on('memberUp', () => this.onMemberUp(client));
     client.on('memberDown', ({ datacenter }: Host) => {
       this.lostAt.set(datacenter, performance.now());
-      this.logged.clear();
-      if (client.members().length > 0) return;
+      if (datacenter === client.datacenter) this.logged.clear();
+      if (this.isConnectedTo(client.datacenter) || !this.outage.signal.aborted) return;
       const { signal } = (this.outage = new AbortController());
       // The driver gets the first chance, because it needs only one login for each node.
       setTimeout(() => void this.search(signal), RETRY_MS).unref();
@@ -181,7 +219,7 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
 
   private onMemberUp(client: ClusterClient): void {
     this.events.emit('memberUp');
-    if (this.outage.signal.aborted) return;
+    if (this.outage.signal.aborted || !this.isConnectedTo(client.datacenter)) return;
     this.outage.abort();
     this.searchError = undefined;
     const { datacenter } = client;

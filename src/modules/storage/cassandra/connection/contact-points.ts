@@ -30,19 +30,21 @@ export interface SearchOptions {
   connection: ClientOptions;
   /** How long to wait for the other hosts after the first usable answer. */
   stragglerMs?: number;
+  /** Addresses that are not tried. */
+  skipped?: readonly string[];
   signal?: AbortSignal;
   /** Called for a node that gets no requests, because it is not the expected one. */
   onMismatch?: (address: string, reason: string) => void;
 }
 
 /**
- * Returns the nodes that answer, and all addresses, both in the order of `cassandra.hosts`. Rejects if no node of
+ * Returns the nodes that answer, and the addresses of each host, both in the order of `cassandra.hosts`. Rejects if no node of
  * `cassandra.cluster_name` answers. Tries all hosts at the same time: the driver would wait for each silent one in turn.
  */
 export async function findContactPoints(
   { hosts, port, cluster_name }: CassandraSettings,
-  { connection, stragglerMs = STRAGGLER_MS, signal, onMismatch }: SearchOptions,
-): Promise<{ contacts: ContactPoint[]; addresses: string[] }> {
+  { connection, stragglerMs = STRAGGLER_MS, skipped = [], signal, onMismatch }: SearchOptions,
+): Promise<{ contacts: ContactPoint[]; addresses: string[][] }> {
   const resolved = hosts.map((): string[] => []);
   const greetings = new Map<string, Promise<void>>();
   const answers = new Map<string, ContactPoint>();
@@ -52,7 +54,7 @@ export async function findContactPoints(
   const firstAnswer = new Promise<void>((resolve) => (onAnswer = resolve));
 
   const tryAddress = async (address: string): Promise<void> => {
-    if (isOver || signal?.aborted || answers.has(address)) return;
+    if (isOver || signal?.aborted || answers.has(address) || skipped.includes(address)) return;
     try {
       const contact = await greet(address, connection);
       const mismatch = mismatchOf(contact, { cluster: cluster_name });
@@ -80,7 +82,7 @@ export async function findContactPoints(
   clearInterval(retries);
   const addresses = [...new Set(resolved.flat())];
   const contacts = addresses.flatMap((address) => answers.get(address) ?? []);
-  if (contacts.length > 0) return { contacts, addresses };
+  if (contacts.length > 0) return { contacts, addresses: resolved };
   throw new errors.NoHostAvailableError(failures, addresses.length ? undefined : 'No host could be resolved');
 }
 

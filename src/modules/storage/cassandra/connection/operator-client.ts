@@ -30,7 +30,8 @@ export async function withOperatorClient<T>(
   const connection = connectionOptions(settings);
   const ignored = new Map<string, IgnoredAddress>();
   const onMismatch = (address: string, mismatch?: string) => void ignored.set(address, { address, mismatch });
-  const stragglerMs = STRAGGLER_MS[settings.cluster_name === undefined ? purpose : 'reading'];
+  const isStrict = purpose === 'changing' && settings.cluster_name === undefined;
+  const stragglerMs = STRAGGLER_MS[isStrict ? 'changing' : 'reading'];
   const { contacts, addresses } = await findContactPoints(settings, { connection, stragglerMs, onMismatch });
   const disagreement = disagreementOf(contacts);
   if (disagreement) throw new Error(disagreement);
@@ -45,10 +46,19 @@ export async function withOperatorClient<T>(
   };
   const client = await ClusterClient.open(
     { ...settings, cluster_name: contact.cluster, remote_fallback: true },
-    { contact, addresses, driver, onMismatch, waitsForAll: true },
+    { contact, addresses: addresses.flat(), driver, onMismatch, waitsForAll: true },
   );
   for (const host of client.hosts.values()) if (!host.datacenter) onMismatch(addressOf(host));
   try {
+    // A host that has not answered may be the only one of the right cluster.
+    const known = [...contacts, ...client.nodes().map((host) => ({ address: addressOf(host) }))];
+    const unknown = settings.hosts.filter(
+      (_, i) => !known.some(({ address }) => addresses[i]!.includes(address)),
+    );
+    if (isStrict && unknown.length > 0)
+      throw new Error(
+        `cassandra.hosts may have nodes of several clusters: "${contact.cluster}", and no answer from ${unknown.join(', ')}`,
+      );
     return await use({ client, name: contact.cluster, ignored: [...ignored.values()] });
   } finally {
     await client.close();

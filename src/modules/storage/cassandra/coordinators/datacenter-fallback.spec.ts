@@ -4,8 +4,11 @@ import { DatacenterFallback } from './datacenter-fallback.js';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
+const LATE = new StorageError('timeout', 'late');
 
 let down: Set<string>;
+/** Datacenters whose probes time out. */
+let slow: Set<string>;
 let changes: string[];
 let fallback: DatacenterFallback;
 
@@ -27,10 +30,12 @@ async function localOutage(ms: number): Promise<void> {
 beforeEach(() => {
   jest.useFakeTimers();
   down = new Set();
+  slow = new Set();
   changes = [];
   fallback = new DatacenterFallback({
-    datacenters: () => ['eqiad', 'codfw', 'ulsfo'],
-    probe: executeIn,
+    local: () => 'eqiad',
+    remotes: () => ['codfw', 'ulsfo'],
+    probe: (datacenter) => (slow.has(datacenter) ? Promise.reject(LATE) : executeIn(datacenter)),
     onChange: (datacenter) => changes.push(datacenter),
   });
 });
@@ -51,12 +56,23 @@ it.each([
   },
 );
 
-it('counts a second failure before the return as part of the same outage', async () => {
+it('adds a second outage before the return to the rest of the first', async () => {
   await localOutage(2 * MINUTE_MS);
   await pass(MINUTE_MS);
   await localOutage(MINUTE_MS);
-  await pass(4 * MINUTE_MS - 1_000);
+  await pass(2 * MINUTE_MS - 1_000);
   expect(await execute()).toBe('codfw');
+});
+
+it('returns although a probe times out now and then', async () => {
+  await localOutage(10 * MINUTE_MS);
+  for (let i = 0; i < 7; i++) {
+    slow.add('eqiad');
+    await pass(1_000);
+    slow.clear();
+    await pass(99_000);
+  }
+  expect(await execute()).toBe('eqiad');
 });
 
 it('does not count an earlier outage after the return', async () => {
@@ -67,11 +83,21 @@ it('does not count an earlier outage after the return', async () => {
   expect(await execute()).toBe('eqiad');
 });
 
-it('returns at once if the remote datacenter fails, and stays when that one is back', async () => {
+it('uses the local datacenter during a short failure of the remote ones, and stays away', async () => {
   await localOutage(10 * MINUTE_MS);
-  down.add('codfw');
+  down = new Set(['codfw', 'ulsfo']);
+  await pass(4_000);
   expect(await execute()).toBe('eqiad');
   down.clear();
+  await pass(10_000);
+  expect(await execute()).toBe('codfw');
+});
+
+it('returns if the remote datacenter fails in any way for five seconds, and stays when it is back', async () => {
+  await localOutage(10 * MINUTE_MS);
+  slow.add('codfw');
+  await pass(5_000);
+  slow.clear();
   expect([await execute(), jest.getTimerCount()]).toEqual(['eqiad', 0]);
 });
 
@@ -100,9 +126,8 @@ it('rejects with the local error if all datacenters are down, and changes nothin
 
 it('rejects with the timeout of a remote datacenter, where a write may have been applied', async () => {
   down.add('eqiad');
-  const late = new StorageError('timeout', 'late');
   const result = fallback.execute((datacenter) =>
-    down.has(datacenter) ? executeIn(datacenter) : Promise.reject(late),
+    down.has(datacenter) ? executeIn(datacenter) : Promise.reject(LATE),
   );
-  await expect(result).rejects.toBe(late);
+  await expect(result).rejects.toBe(LATE);
 });

@@ -1,35 +1,41 @@
 import { DatacenterDownError } from '../cassandra-errors.js';
 
+/** The constants below count probes, and so seconds. */
 const PROBE_INTERVAL_MS = 1_000;
-/** Limits of the time for which the local datacenter is avoided after its outage. Cassandra keeps hints for three hours. */
-const CATCH_UP_MS = { min: 60_000, max: 3 * 3_600_000 };
+/** The local datacenter has to answer so many probes in a row. */
+const MIN_ANSWERED = 60;
+/** Cassandra keeps hints for three hours. */
+const MAX_BACKLOG = 3 * 3_600;
+/** The remote datacenter is given up after so many failed probes in a row. */
+const MAX_REMOTE_FAILURES = 5;
 
 export interface FallbackOptions {
-  /** Returns the datacenters that may get statements, the local one first. */
-  datacenters(): readonly string[];
+  local(): string;
+  /** Returns the other datacenters that may get statements. */
+  remotes(): readonly string[];
   /** Resolves if the datacenter executes a read at LOCAL_QUORUM. */
   probe(datacenter: string): Promise<unknown>;
   onChange(datacenter: string, reason: string): void;
 }
 
 /**
- * Chooses the datacenter whose nodes coordinate the statements (ADR 0025). If that datacenter is down, the next one that
+ * Chooses the datacenter whose nodes coordinate the statements (ADR 0025). If the local one is down, the first remote one that
  * answers takes its place. Nodes that return lack the writes of the outage until their hints arrive, and would report live
  * sessions as absent. The local datacenter is therefore used again only when it has answered for as long as it was down.
  */
 export class DatacenterFallback {
   /** The datacenter in use, unless it is the local one. */
   remote: string | undefined;
-  /** Times of `performance.now()`. */
-  private leftAt = 0;
-  private returnAt = 0;
+  /** Grows with each failed probe of the local datacenter, and shrinks with each answered one. */
+  private backlog = 0;
+  private answered = 0;
+  private remoteFailures = 0;
   private timer: NodeJS.Timeout | undefined;
-  private local: string | undefined;
 
   constructor(private readonly options: FallbackOptions) {}
 
   get current(): string {
-    return this.remote ?? (this.local ??= this.options.datacenters()[0]!);
+    return this.remote ?? this.options.local();
   }
 
   /** Runs a statement at LOCAL_QUORUM. If all datacenters are down, rejects with the error of the first one. */
@@ -39,11 +45,13 @@ export class DatacenterFallback {
       return await executeIn(first);
     } catch (error) {
       if (!(error instanceof DatacenterDownError)) throw error;
-      for (const datacenter of this.options.datacenters().filter((each) => each !== first)) {
+      const local = this.options.local();
+      for (const datacenter of [...this.options.remotes(), local].filter((each) => each !== first)) {
         try {
           const result = await executeIn(datacenter);
-          // Another request may have changed the datacenter meanwhile.
-          if (this.current === first) this.changeTo(datacenter, `${first}: ${error.reason}`);
+          // Only the probes decide the return. Another request may have changed the datacenter meanwhile.
+          if (datacenter !== local && this.current === first)
+            this.leave(datacenter, `${first}: ${error.reason}`);
           return result;
         } catch (next) {
           if (!(next instanceof DatacenterDownError)) throw next;
@@ -57,29 +65,27 @@ export class DatacenterFallback {
     clearInterval(this.timer);
   }
 
-  private changeTo(datacenter: string, reason: string): void {
+  private leave(datacenter: string, reason: string): void {
     if (this.remote === undefined) {
-      this.leftAt = performance.now();
-      this.postponeReturn();
+      this.backlog = this.answered = this.remoteFailures = 0;
       this.timer = setInterval(() => void this.probe(), PROBE_INTERVAL_MS).unref();
     }
-    this.remote = datacenter === this.local ? undefined : datacenter;
-    if (this.remote === undefined) clearInterval(this.timer);
+    this.remote = datacenter;
     this.options.onChange(datacenter, reason);
   }
 
   private async probe(): Promise<void> {
-    try {
-      await this.options.probe(this.local!);
-    } catch {
-      return this.postponeReturn();
-    }
-    if (this.remote !== undefined && performance.now() >= this.returnAt)
-      this.changeTo(this.local!, 'its nodes have had time to receive their hints');
-  }
-
-  private postponeReturn(): void {
-    const now = performance.now();
-    this.returnAt = now + Math.min(Math.max(now - this.leftAt, CATCH_UP_MS.min), CATCH_UP_MS.max);
+    const [local, remote] = [this.options.local(), this.current];
+    const probes = await Promise.allSettled([local, remote].map((each) => this.options.probe(each)));
+    const [isLocalUp, isRemoteUp] = probes.map(({ status }) => status === 'fulfilled');
+    this.backlog = Math.min(Math.max(this.backlog + (isLocalUp ? -1 : 1), 0), MAX_BACKLOG);
+    this.answered = isLocalUp ? this.answered + 1 : 0;
+    this.remoteFailures = isRemoteUp ? 0 : this.remoteFailures + 1;
+    const hasCaughtUp = this.backlog === 0 && this.answered >= MIN_ANSWERED;
+    const isRemoteLost = isLocalUp && this.remoteFailures >= MAX_REMOTE_FAILURES;
+    if (this.remote === undefined || !(hasCaughtUp || isRemoteLost)) return;
+    this.remote = undefined;
+    this.close();
+    this.options.onChange(local, hasCaughtUp ? 'its nodes have had time for their hints' : `${remote} fails`);
   }
 }
