@@ -218,7 +218,7 @@ paths:
         '504':
           $ref: '#/components/responses/GatewayTimeout'
     patch:
-      operationId: touchSession
+      operationId: renewSession
       summary: Renews the expiry of a value
       description: >-
         The request has no body. The value stays the same, and its TTL starts again. Concurrent writes and deletes take

@@ -40,7 +40,7 @@ export const SERVICE_ROWS: Record<string, Panel[]> = {
     stat('Deprioritized nodes', {
       description: 'Cassandra nodes that receive requests only if no other replica is available.',
       unit: 'none',
-      query: 'max(kask_cassandra_nodes_put_aside)',
+      query: 'max(kask_cassandra_nodes_deprioritized)',
       limits: [1, 2],
       alert: 'KaskNodeDeprioritized',
     }),
@@ -164,7 +164,7 @@ export const SERVICE_ROWS: Record<string, Panel[]> = {
       description: 'Operations that were rejected because the storage is overloaded.',
       unit: 'ops',
       series: {
-        '{{operation}}': 'sum by (operation) (rate(kask_storage_operations_total{result="refused"}))',
+        '{{operation}}': 'sum by (operation) (rate(kask_storage_operations_total{result="rejected"}))',
       },
       alert: 'KaskOverloaded',
     }),

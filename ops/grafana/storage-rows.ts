@@ -14,7 +14,7 @@ export const STORAGE_ROWS: Record<string, Panel[]> = {
       series: {
         known: 'max(kask_cassandra_hosts)',
         available: 'min(kask_cassandra_hosts_up)',
-        deprioritized: 'max(kask_cassandra_nodes_put_aside)',
+        deprioritized: 'max(kask_cassandra_nodes_deprioritized)',
       },
       alert: 'KaskNodeDown',
     }),
@@ -35,13 +35,13 @@ export const STORAGE_ROWS: Record<string, Panel[]> = {
     graph('Retries', {
       description: 'Requests that were retried on another node after a refusal or a broken connection.',
       unit: 'ops',
-      series: { '{{instance}}': 'rate(kask_cassandra_next_tries_total)' },
+      series: { '{{instance}}': 'rate(kask_cassandra_retries_total)' },
       alert: 'KaskNodeFlaps',
     }),
     graph('Deprioritizations', {
       description: 'How often nodes were deprioritized in the last hour.',
       unit: 'none',
-      series: { '{{instance}}': 'increase(kask_cassandra_put_aside_total[1h])' },
+      series: { '{{instance}}': 'increase(kask_cassandra_deprioritizations_total[1h])' },
       limits: [1, 5],
       alert: 'KaskNodeFlaps',
     }),
@@ -122,7 +122,7 @@ export const STORAGE_ROWS: Record<string, Panel[]> = {
     graph('Sessions that cannot be decrypted', {
       description: 'The encryption key is missing, or the stored value is damaged.',
       unit: 'ops',
-      series: { '{{reason}}': 'sum by (reason) (rate(kask_encryption_unopenable_total))' },
+      series: { '{{reason}}': 'sum by (reason) (rate(kask_encryption_decryption_failures_total))' },
       alert: 'KaskSessionsDamaged',
     }),
   ],

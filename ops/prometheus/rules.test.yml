@@ -26,11 +26,11 @@ tests:
       - { series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a"}', values: '6x180' }
       - { series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a"}', values: '6x180' }
       - {
-          series: 'kask_cassandra_nodes_put_aside{job="kask", datacenter="eqiad", instance="a"}',
+          series: 'kask_cassandra_nodes_deprioritized{job="kask", datacenter="eqiad", instance="a"}',
           values: '0x180',
         }
       - {
-          series: 'kask_cassandra_put_aside_total{job="kask", datacenter="eqiad", instance="a"}',
+          series: 'kask_cassandra_deprioritizations_total{job="kask", datacenter="eqiad", instance="a"}',
           values: '7x180',
         }
       # NaN before the first measurement, then a few milliseconds.
@@ -74,11 +74,11 @@ tests:
           values: '0x9 1x3 0x166',
         }
       - {
-          series: 'kask_encryption_unopenable_total{job="kask", datacenter="eqiad", instance="a", reason="unknown_key"}',
+          series: 'kask_encryption_decryption_failures_total{job="kask", datacenter="eqiad", instance="a", reason="unknown_key"}',
           values: '0x180',
         }
       - {
-          series: 'kask_encryption_unopenable_total{job="kask", datacenter="eqiad", instance="a", reason="damaged"}',
+          series: 'kask_encryption_decryption_failures_total{job="kask", datacenter="eqiad", instance="a", reason="damaged"}',
           values: '0x180',
         }
       - {
@@ -505,7 +505,7 @@ tests:
           values: '0+6000x60',
         }
       - {
-          series: 'kask_storage_operations_total{job="kask", datacenter="eqiad", instance="a", operation="get", result="refused"}',
+          series: 'kask_storage_operations_total{job="kask", datacenter="eqiad", instance="a", operation="get", result="rejected"}',
           values: '0x9 0+60x50',
         }
     promql_expr_test:
@@ -524,11 +524,11 @@ tests:
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
       - {
-          series: 'kask_cassandra_nodes_put_aside{job="kask", datacenter="eqiad", instance="a"}',
+          series: 'kask_cassandra_nodes_deprioritized{job="kask", datacenter="eqiad", instance="a"}',
           values: '0x9 1x20 0x20',
         }
       - {
-          series: 'kask_cassandra_put_aside_total{job="kask", datacenter="eqiad", instance="a"}',
+          series: 'kask_cassandra_deprioritizations_total{job="kask", datacenter="eqiad", instance="a"}',
           values: '0x9 1x40',
         }
     promql_expr_test:
@@ -552,11 +552,11 @@ tests:
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
       - {
-          series: 'kask_cassandra_nodes_put_aside{job="kask", datacenter="eqiad", instance="a"}',
+          series: 'kask_cassandra_nodes_deprioritized{job="kask", datacenter="eqiad", instance="a"}',
           values: '0x9 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 0x20',
         }
       - {
-          series: 'kask_cassandra_put_aside_total{job="kask", datacenter="eqiad", instance="a"}',
+          series: 'kask_cassandra_deprioritizations_total{job="kask", datacenter="eqiad", instance="a"}',
           values: '0x9 1 1 2 2 3 3 4 4 5 5 6 6 7 7 8 8 9 9 10 10 10x60',
         }
     promql_expr_test:
@@ -903,11 +903,11 @@ tests:
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
       - {
-          series: 'kask_encryption_unopenable_total{job="kask", datacenter="eqiad", instance="a", reason="unknown_key"}',
+          series: 'kask_encryption_decryption_failures_total{job="kask", datacenter="eqiad", instance="a", reason="unknown_key"}',
           values: '0x9 0+3x30 90x10',
         }
       - {
-          series: 'kask_encryption_unopenable_total{job="kask", datacenter="eqiad", instance="a", reason="damaged"}',
+          series: 'kask_encryption_decryption_failures_total{job="kask", datacenter="eqiad", instance="a", reason="damaged"}',
           values: '0x29 1x40',
         }
     promql_expr_test:

@@ -63,7 +63,7 @@ export function undecryptableRowsContract(name: string, open: () => Promise<Open
         const sessions = await prepare();
         register.resetMetrics();
         expect(await sessions.get(key)).toBeUndefined();
-        const failures = await register.getSingleMetricAsString('kask_encryption_unopenable_total');
+        const failures = await register.getSingleMetricAsString('kask_encryption_decryption_failures_total');
         expect(failures).toContain(`{reason="${reason}"} 1`);
         expect(await sessions.renew(key, DAY)).toBeUndefined();
         await sessions.set(key, NEW, DAY);

@@ -137,10 +137,10 @@ describe('requests', () => {
       'get miss': 3,
       'get ok': 3,
       'set ok': 3,
-      'touch miss': 1,
+      'renew miss': 1,
     });
     const timed = valuesOf(text, 'kask_storage_operation_duration_seconds_count', 'operation');
-    expect(timed).toEqual({ delete: 2, get: 6, set: 3, touch: 1 });
+    expect(timed).toEqual({ delete: 2, get: 6, set: 3, renew: 1 });
     expect(text).toMatch(/^kask_embedded_sessions 1$/m);
     expect(text).toMatch(/^kask_storage_up 1$/m);
     expect(new Set(seen.map((request) => request.split(' ')[1]))).toEqual(
@@ -162,7 +162,7 @@ describe('requests', () => {
       'delete unavailable': 1,
       'get unavailable': 2,
       'set unavailable': 2,
-      'touch unavailable': 1,
+      'renew unavailable': 1,
     });
     expect(text).toMatch(/^kask_storage_up 0$/m);
   });

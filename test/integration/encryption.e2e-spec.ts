@@ -119,7 +119,7 @@ describe('a value that cannot be decrypted', () => {
     const [, id] = /^DecryptionError unknown_key (\w{16})\n/.exec(String(line.reason)) ?? [];
     expect(other.stdout).not.toContain(MARK);
     const metrics = await request(other.origin).get('/metrics');
-    expect(metrics.text).toContain('kask_encryption_unopenable_total{reason="unknown_key"} 1');
+    expect(metrics.text).toContain('kask_encryption_decryption_failures_total{reason="unknown_key"} 1');
 
     appendFileSync(keyFile('keys-1'), `lost: ${id}\n`);
     await other.waitForLog(({ lost }) => lost !== undefined);

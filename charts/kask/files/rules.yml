@@ -234,7 +234,7 @@ groups:
           dashboard: *dashboard
       - alert: KaskOverloaded
         expr: |
-          sum by (job, kubernetes_namespace, datacenter) (rate(kask_storage_operations_total{job="kask", result="refused"}[5m]))
+          sum by (job, kubernetes_namespace, datacenter) (rate(kask_storage_operations_total{job="kask", result="rejected"}[5m]))
           / sum by (job, kubernetes_namespace, datacenter) (rate(kask_storage_operations_total{job="kask"}[5m])) > 0.001
         for: 5m
         labels: { severity: ticket }
@@ -244,7 +244,7 @@ groups:
           runbook_url: docs/run/runbook.md#kaskoverloaded
           dashboard: *dashboard
       - alert: KaskNodeDeprioritized
-        expr: max by (job, kubernetes_namespace, datacenter) (kask_cassandra_nodes_put_aside{job="kask"}) > 0
+        expr: max by (job, kubernetes_namespace, datacenter) (kask_cassandra_nodes_deprioritized{job="kask"}) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -253,7 +253,7 @@ groups:
           runbook_url: docs/run/runbook.md#kasknodedeprioritized
           dashboard: *dashboard
       - alert: KaskNodeFlaps
-        expr: max by (job, kubernetes_namespace, datacenter) (increase(kask_cassandra_put_aside_total{job="kask"}[1h])) > 4
+        expr: max by (job, kubernetes_namespace, datacenter) (increase(kask_cassandra_deprioritizations_total{job="kask"}[1h])) > 4
         labels: { severity: ticket }
         annotations:
           summary: A Cassandra node is deprioritized repeatedly
@@ -397,7 +397,7 @@ groups:
           runbook_url: docs/run/runbook.md#kaskreloadrefused
           dashboard: *dashboard
       - alert: KaskEncryptionKeyMissing
-        expr: sum by (job, kubernetes_namespace, datacenter) (increase(kask_encryption_unopenable_total{job="kask", reason="unknown_key"}[5m])) > 0
+        expr: sum by (job, kubernetes_namespace, datacenter) (increase(kask_encryption_decryption_failures_total{job="kask", reason="unknown_key"}[5m])) > 0
         labels: { severity: page }
         annotations:
           summary: Sessions are encrypted with a key that is not in the key file
@@ -405,7 +405,7 @@ groups:
           runbook_url: docs/run/runbook.md#kaskencryptionkeymissing
           dashboard: *dashboard
       - alert: KaskSessionsDamaged
-        expr: sum by (job, kubernetes_namespace, datacenter) (increase(kask_encryption_unopenable_total{job="kask", reason="damaged"}[15m])) > 0
+        expr: sum by (job, kubernetes_namespace, datacenter) (increase(kask_encryption_decryption_failures_total{job="kask", reason="damaged"}[15m])) > 0
         labels: { severity: ticket }
         annotations:
           summary: Stored sessions are damaged

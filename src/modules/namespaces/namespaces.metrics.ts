@@ -12,7 +12,7 @@ import type { NamespaceConfig } from '../../config/namespaces.js';
 const RESULTS = {
   get: ['ok', 'miss', 'error', 'over_budget'],
   set: ['ok', 'error', 'over_budget'],
-  touch: ['ok', 'miss', 'error', 'over_budget'],
+  renew: ['ok', 'miss', 'error', 'over_budget'],
   delete: ['ok', 'pending', 'error'],
 };
 

@@ -58,7 +58,7 @@ it('a renewal that the budget refuses is not counted as a write', async () => {
   await namespace.set('one', Buffer.alloc(1_000), { ttlSeconds: 1 });
   await expect(namespace.renew('one', { ttlSeconds: 1 })).rejects.toMatchObject({ problem: 'over_budget' });
   expect(await operations()).toContain('{namespace="one",operation="set",result="over_budget"} 0');
-  expect(await operations()).toContain('{namespace="one",operation="touch",result="over_budget"} 1');
+  expect(await operations()).toContain('{namespace="one",operation="renew",result="over_budget"} 1');
 });
 
 it('a namespace with max_concurrent refuses further reads, but no deletes and nothing of another namespace', async () => {

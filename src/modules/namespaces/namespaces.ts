@@ -55,7 +55,7 @@ export class Namespace {
   }
 
   /** Throws the 429 if the budget does not allow a write of this size now. */
-  requireBudget(bytes: number, operation: 'set' | 'touch' = 'set'): void {
+  requireBudget(bytes: number, operation: 'set' | 'renew' = 'set'): void {
     const seconds = this.budget?.secondsUntil(bytes) ?? 0;
     if (seconds === 0) return;
     this.metrics.operations.inc({ namespace: this.name, operation, result: 'over_budget' });
@@ -84,8 +84,8 @@ export class Namespace {
   }
 
   async renew(key: string, options: WriteOptions): Promise<Session | undefined> {
-    this.requireBudget(0, 'touch');
-    const session = await this.run('touch', () => this.sessions.renew(key, options), okOrMiss);
+    this.requireBudget(0, 'renew');
+    const session = await this.run('renew', () => this.sessions.renew(key, options), okOrMiss);
     if (!session || !this.budget) return session;
     // The storage has written the session again.
     const bytes = storedBytes(key, session.value);

@@ -14,10 +14,10 @@ import {
 } from './session-store.js';
 import { OverloadError, StorageError, type StorageErrorKind } from './storage-error.js';
 
-const OPERATIONS = ['get', 'set', 'touch', 'delete'] as const;
+const OPERATIONS = ['get', 'set', 'renew', 'delete'] as const;
 
 type Operation = (typeof OPERATIONS)[number];
-type Result = DeleteOutcome | 'miss' | StorageErrorKind | 'error' | 'refused';
+type Result = DeleteOutcome | 'miss' | StorageErrorKind | 'error' | 'rejected';
 
 /** Counts and times the operations of the storage. */
 @Injectable()
@@ -44,7 +44,7 @@ export class MeasuredSessionStore extends SessionStore {
   }
 
   renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
-    return this.measure('touch', () => this.store.renew(row, options), okOrMiss);
+    return this.measure('renew', () => this.store.renew(row, options), okOrMiss);
   }
 
   delete(row: Row, options?: DeleteOptions): Promise<DeleteOutcome> {
@@ -72,12 +72,12 @@ export class MeasuredSessionStore extends SessionStore {
       result = resultOf(found);
       return found;
     } catch (error) {
-      if (error instanceof StorageError) result = error instanceof OverloadError ? 'refused' : error.kind;
+      if (error instanceof StorageError) result = error instanceof OverloadError ? 'rejected' : error.kind;
       throw error;
     } finally {
       this.results.inc({ operation, result });
       // Rejections take no time, and would make an overloaded storage look fast.
-      if (result !== 'refused') this.durations.observe({ operation }, (performance.now() - start) / 1000);
+      if (result !== 'rejected') this.durations.observe({ operation }, (performance.now() - start) / 1000);
     }
   }
 }

@@ -31,7 +31,7 @@ export const storageMetrics = [
     registers: [],
   }),
   makeCounterProvider({
-    name: 'kask_encryption_unopenable_total',
+    name: 'kask_encryption_decryption_failures_total',
     help: 'Sessions that could not be decrypted',
     labelNames: ['reason'],
     registers: [],

@@ -36,8 +36,8 @@ describe('the SessionStore of StorageModule', () => {
     await expect(store.renew(rowOf('key'), MINUTE)).rejects.toMatchObject(REJECTED);
     expect(await store.delete(rowOf('key'))).toBe('ok');
     const counts = await register.getSingleMetricAsString('kask_storage_operations_total');
-    expect(counts).toContain('{operation="set",result="refused"} 1');
-    expect(await register.metrics()).not.toMatch(/duration_seconds_count\{operation="(set|touch).*"\} [1-9]/);
+    expect(counts).toContain('{operation="set",result="rejected"} 1');
+    expect(await register.metrics()).not.toMatch(/duration_seconds_count\{operation="(set|renew).*"\} [1-9]/);
   });
 
   it('lowers the limit after timeouts', async () => {

@@ -14,11 +14,11 @@ export const cassandraMetrics: Provider[] = [
     labelNames: ['operation'],
   }),
   makeCounterProvider({
-    name: 'kask_cassandra_next_tries_total',
+    name: 'kask_cassandra_retries_total',
     help: 'Requests that were sent to another node because one had failed',
   }),
   makeCounterProvider({
-    name: 'kask_cassandra_put_aside_total',
+    name: 'kask_cassandra_deprioritizations_total',
     help: 'Times that a node was deprioritized after repeated failures',
   }),
   makeCounterProvider({
@@ -37,7 +37,7 @@ export const cassandraMetrics: Provider[] = [
     read: (cassandra) => cassandra.counts().hostsUp,
   }),
   gaugeOf(CassandraService, {
-    name: 'kask_cassandra_nodes_put_aside',
+    name: 'kask_cassandra_nodes_deprioritized',
     help: 'Cassandra nodes that are deprioritized after repeated failures',
     read: (cassandra) => cassandra.counts().deprioritized,
   }),

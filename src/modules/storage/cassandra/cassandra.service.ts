@@ -61,8 +61,8 @@ export class CassandraService implements OnApplicationShutdown {
     settings: Settings,
     { logger }: PinoLogger,
     @InjectMetric('kask_cassandra_hedges_total') private readonly hedges: Counter<'operation'>,
-    @InjectMetric('kask_cassandra_next_tries_total') private readonly retries: Counter,
-    @InjectMetric('kask_cassandra_put_aside_total') private readonly deprioritizations: Counter,
+    @InjectMetric('kask_cassandra_retries_total') private readonly retries: Counter,
+    @InjectMetric('kask_cassandra_deprioritizations_total') private readonly deprioritizations: Counter,
   ) {
     this.logger = logger;
     this.timeoutMs = storageTimeoutMs(settings);

@@ -185,7 +185,7 @@ describe('PendingDeletes', () => {
       await jest.advanceTimersByTimeAsync(1_100);
       expect(attempts.map(({ key }) => key)).toEqual(Array.from({ length: 200 }, (_, i) => `key${i}`));
       expect([concurrent[7], concurrent[8], Math.max(...concurrent)]).toEqual([8, 1, 64]);
-      expect(await metric('kask_pending_deletes_total')).toEqual({ remembered: 200, done: 200, dropped: 0 });
+      expect(await metric('kask_pending_deletes_total')).toEqual({ added: 200, done: 200, dropped: 0 });
     });
 
     it.each(['delete', 'deleteLocally'] as const)(
@@ -224,7 +224,7 @@ describe('PendingDeletes', () => {
       expect(await metric('kask_pending_deletes_oldest_seconds')).toBeCloseTo(1);
       answers = {};
       await remove();
-      expect(await metric('kask_pending_deletes_total')).toEqual({ remembered: 1, done: 1, dropped: 0 });
+      expect(await metric('kask_pending_deletes_total')).toEqual({ added: 1, done: 1, dropped: 0 });
       expect(jest.getTimerCount()).toBe(0);
     });
 
@@ -279,7 +279,7 @@ describe('PendingDeletes', () => {
       for (let i = 0; i < 100_003; i++) await deletes.delete(rowOf(`key${i}`), options);
       expect(await metric('kask_pending_deletes')).toBe(100_000);
       expect(await metric('kask_pending_deletes_total')).toEqual({
-        remembered: 100_003,
+        added: 100_003,
         done: 0,
         dropped: 3,
       });
@@ -305,7 +305,7 @@ describe('PendingDeletes', () => {
       for (let i = 0; i < 100; i++) await remove(`key${i}`);
       answers = {};
       await deletes.onApplicationShutdown();
-      expect(await metric('kask_pending_deletes_total')).toEqual({ remembered: 100, done: 100, dropped: 0 });
+      expect(await metric('kask_pending_deletes_total')).toEqual({ added: 100, done: 100, dropped: 0 });
       expect(logs.at(-2)).toMatchObject({ msg: 'trying pending deletes a last time', pending: 100 });
     });
 

@@ -75,7 +75,7 @@ export class PendingDeletes implements OnApplicationShutdown {
     private readonly logger: PinoLogger,
   ) {
     this.shutdownMs = Math.min(MAX_SHUTDOWN_MS, settings.shutdown_timeout_ms * MAX_SHUTDOWN_SHARE);
-    for (const event of ['remembered', 'done', 'dropped']) events.inc({ event }, 0);
+    for (const event of ['added', 'done', 'dropped']) events.inc({ event }, 0);
   }
 
   get count(): number {
@@ -153,7 +153,7 @@ export class PendingDeletes implements OnApplicationShutdown {
     const entry = { row, timestamp, since, failures: { locally: 0, everywhere: 0 } };
     this.pending.set(rowId(row), entry);
     if (previous) return entry;
-    this.events.inc({ event: 'remembered' });
+    this.events.inc({ event: 'added' });
     this.keyCharacters += key.length;
     while (this.pending.size > MAX_PENDING || this.keyCharacters > MAX_KEY_CHARACTERS) this.dropOldest();
     if (this.pending.size > 1) return entry;

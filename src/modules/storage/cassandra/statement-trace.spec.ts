@@ -54,7 +54,7 @@ describe('the span of a statement', () => {
     });
     expect(spans[0]?.events.map(({ name, attributes }) => [name, attributes?.['server.address']])).toEqual([
       ['hedge', '192.0.2.2'],
-      ['next try', '2001:db8::3'],
+      ['retry', '2001:db8::3'],
     ]);
   });
 

@@ -39,7 +39,7 @@ export class StatementTrace implements RequestObserver {
 
   retried(address: string): void {
     this.attempts++;
-    this.request.addEvent(this.span, 'next try', serverOf(address));
+    this.request.addEvent(this.span, 'retry', serverOf(address));
   }
 
   answered(address: string): void {

@@ -48,7 +48,7 @@ export class EncryptionKeyFiles implements OnApplicationShutdown {
 
   constructor(
     @InjectMetric('kask_encryption_reads_total') readonly reads: Counter,
-    @InjectMetric('kask_encryption_unopenable_total') readonly failures: Counter,
+    @InjectMetric('kask_encryption_decryption_failures_total') readonly failures: Counter,
     @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
     private readonly logger: PinoLogger,
   ) {}

@@ -50,7 +50,7 @@ describe('StoredSessions', () => {
     await set(open(ENCRYPTED), 'value');
     const other = open({ keys: 'value b, row a' });
     await expect(other.get(KEY)).rejects.toMatchObject({ reason: 'unknown_key' });
-    const failures = await register.getSingleMetricAsString('kask_encryption_unopenable_total');
+    const failures = await register.getSingleMetricAsString('kask_encryption_decryption_failures_total');
     expect(failures).toContain('{reason="unknown_key"} 1');
     await set(other, 'new');
     expect(await get(other)).toBe('new');
