@@ -190,15 +190,6 @@ export const STORAGE_ROWS: Record<string, Panel[]> = {
           ' / sum by (namespace) (rate(kask_namespace_operations_total{operation="get", result=~"ok|miss"}))',
       },
     }),
-    graph('Unchanged writes', {
-      description: 'Share of comparable writes whose value was already stored.',
-      unit: 'percentunit',
-      series: {
-        '{{namespace}}':
-          'sum by (namespace) (rate(kask_namespace_compared_writes_total{result="unchanged"}))' +
-          ' / sum by (namespace) (rate(kask_namespace_compared_writes_total))',
-      },
-    }),
     graph('Write budget usage', {
       description: 'Share of the write budget that a namespace uses, in the process with the highest share.',
       unit: 'percentunit',

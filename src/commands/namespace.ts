@@ -1,5 +1,4 @@
 import { namespacesOf } from '../config/namespaces.js';
-import type { Settings } from '../config/settings.js';
 import { StorageError } from '../modules/storage/storage-error.js';
 import { reportCassandraError } from './cassandra-error.js';
 import { type CommandContext, UsageError } from './command-line.js';
@@ -7,28 +6,18 @@ import { emptyNamespaces } from './namespace/empty.js';
 import { listNamespaces } from './namespace/list.js';
 import { ExitCode, fail, Terminal } from './terminal.js';
 
-/** Shows the table, size and requests of each namespace. */
-export function list({ source }: CommandContext): Promise<number> {
-  const { settings } = source.load();
-  return reportingErrors(settings, (terminal) => listNamespaces(namespacesOf(settings), settings, terminal));
+/** Shows the path, table and TTL of each namespace. */
+export function list({ source }: CommandContext): number {
+  listNamespaces(namespacesOf(source.load().settings), new Terminal());
+  return ExitCode.ok;
 }
 
 /** Ends all sessions of the named namespaces. */
-export function empty({ source }: CommandContext, names: string[], isConfirmed: boolean): Promise<number> {
+export async function empty({ source }: CommandContext, names: string[], isConfirmed: boolean): Promise<number> {
   const { settings } = source.load();
-  const namespaces = namespacesOf(settings);
-  return reportingErrors(settings, (terminal) =>
-    emptyNamespaces(names, { namespaces, settings, terminal, isConfirmed }),
-  );
-}
-
-async function reportingErrors(
-  settings: Settings,
-  run: (terminal: Terminal) => Promise<number>,
-): Promise<number> {
   const terminal = new Terminal();
   try {
-    return await run(terminal);
+    return await emptyNamespaces(names, { namespaces: namespacesOf(settings), settings, terminal, isConfirmed });
   } catch (error) {
     if (error instanceof UsageError) throw error;
     if (!(error instanceof StorageError)) return reportCassandraError(error, settings.cassandra, terminal);

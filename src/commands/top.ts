@@ -1,9 +1,10 @@
+import type { ManagementSettings } from '../config/settings.js';
 import type { Top } from '../modules/namespaces/recent-writes.js';
 import { type CommandContext, UsageError } from './command-line.js';
-import { fetchPage, managementUrl } from './management.js';
 import { ExitCode, fail, Terminal } from './terminal.js';
 
 const MAX_ROWS = 20;
+const TIMEOUT_MS = 5_000;
 
 /** Lists the sessions that are written most, as the running service counted them. */
 export async function run({ source }: CommandContext): Promise<number> {
@@ -41,4 +42,28 @@ function row(...[session = '', namespace = '', writes = '', share = '', bytes = 
 
 function formatted(number: number): string {
   return number.toLocaleString('en');
+}
+
+/** Returns a URL on the management port of the service that runs on this machine. */
+function managementUrl({ listen_address, listen_port }: ManagementSettings, path: string): string {
+  return `http://${hostOf(listen_address)}:${listen_port}${path}`;
+}
+
+/** Throws the reason if there is no answer or an error. */
+async function fetchPage(url: string): Promise<Response> {
+  try {
+    const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+    if (response.ok) return response;
+    throw new Error(`status ${response.status}`);
+  } catch (error) {
+    // fetch throws "fetch failed", and the reason is its cause.
+    throw error instanceof Error && error.cause instanceof Error ? error.cause : error;
+  }
+}
+
+/** A service that listens on all addresses also listens on loopback. */
+function hostOf(address: string): string {
+  if (address === '0.0.0.0' || address === 'localhost') return '127.0.0.1';
+  if (address === '::') return '[::1]';
+  return address.includes(':') ? `[${address}]` : address;
 }

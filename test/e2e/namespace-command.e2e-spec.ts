@@ -1,10 +1,8 @@
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Application } from '../harness/application.js';
 import { EmbeddedStore, get, put } from '../harness/embedded-store.js';
-import { freePorts } from '../harness/free-ports.js';
 import { REPOSITORY } from '../harness/repository.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
@@ -13,7 +11,7 @@ const NAMESPACES = { echo: { base_uri: '/echoseen/v1/', table: 'echo' }, locks: 
 
 describe('kask namespace', () => {
   const store = EmbeddedStore.forEachTest();
-  const start = (more = {}) => Application.start({ ...store.settings, namespaces: NAMESPACES, ...more });
+  const start = () => Application.start({ ...store.settings, namespaces: NAMESPACES });
   afterEach(() => Application.stopRunning());
 
   async function run(...args: string[]): Promise<{ status: number | null; output: string }> {
@@ -95,22 +93,14 @@ describe('kask namespace', () => {
     expect(await run(...args)).toEqual({ status: 64, output: `kask: ${message}\n` });
   });
 
-  it('lists each namespace with the requests per second of the running service', async () => {
-    const [listen_port] = await freePorts(1);
-    const management = { listen_address: '127.0.0.1', listen_port };
-    const kask = await start({ management });
-    const command = store.spawn({ namespaces: NAMESPACES, management }, { args: ['namespace', 'list'] });
-    while (command.isRunning) await Promise.all([get(kask, 'absent'), sleep(50)]);
-    expect([await command.exited, command.stderr]).toEqual([0, '']);
-    const lines = command.stdout.split('\n').map((line) => line.split(/ {2,}/));
-    const [rate] = lines[3]!.splice(-1);
-    expect(Number(rate?.replace(',', ''))).toBeGreaterThan(0);
-    expect(lines).toEqual([
-      ['NAMESPACE', 'PATH', 'TABLE', 'TTL', 'SESSIONS', 'SIZE', 'REQUESTS/S'],
-      ['echo', '/echoseen/v1/', 'kask.echo', '86,400 s', '-', '-', '0'],
-      ['locks', '/sessions/v1/', 'kask.values', '86,400 s', '-', '-', '0'],
-      ['other', '/sessions/v1/', 'kask.values', '86,400 s'],
-      [''],
-    ]);
+  it('lists each namespace', async () => {
+    expect(await run('list')).toEqual({
+      status: 0,
+      output:
+        'NAMESPACE  PATH           TABLE        TTL\n' +
+        'echo       /echoseen/v1/  kask.echo    86,400 s\n' +
+        'locks      /sessions/v1/  kask.values  86,400 s\n' +
+        'other      /sessions/v1/  kask.values  86,400 s\n',
+    });
   });
 });

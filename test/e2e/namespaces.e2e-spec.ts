@@ -36,7 +36,7 @@ async function counted(service: Application): Promise<Record<string, number>> {
 }
 
 describe('metrics of namespaces', () => {
-  it('count operations, bytes as clients see them, and writes that change nothing', async () => {
+  it('count operations, and bytes as clients see them', async () => {
     const key_file = path.join(directory, 'keys');
     new KeyFileWriter().write(key_file, ['value a', 'row a']);
     const kask = await Application.start({ namespaces: NAMESPACES, encryption: { key_file } });
@@ -56,8 +56,6 @@ describe('metrics of namespaces', () => {
       'operations_total{sessions,delete,ok}': 1,
       'operations_total{centralauth,set,ok}': 1,
       'operations_total{other,get,miss}': 1,
-      'compared_writes_total{sessions,changed}': 1,
-      'compared_writes_total{sessions,unchanged}': 1,
       'value_bytes_sum{sessions,read}': 1_000,
       'value_bytes_count{sessions,read}': 2,
       'value_bytes_sum{sessions,written}': 1_600,

@@ -1,4 +1,7 @@
 import { concurrent } from 'cassandra-driver';
+import { CassandraSettings } from '../../src/config/cassandra-settings.js';
+import { withOperatorClient } from '../../src/modules/storage/cassandra/connection/operator-client.js';
+import { estimateSize } from '../../src/modules/storage/cassandra/schema/table-size.js';
 import { CassandraCluster } from '../harness/cassandra/cluster.js';
 import { withClient } from '../harness/cassandra/node-client.js';
 import { eventually } from '../harness/cassandra/poll.js';
@@ -91,12 +94,14 @@ describe('kask namespace in two datacenters', () => {
     );
     // The estimates are made from files, and start 30 s after the node.
     await cluster.execute('ALTER TABLE kask."values" WITH memtable_flush_period_in_ms = 1000');
-    await eventually(async () => {
-      const { output } = await run(settings, 'list');
-      const [, sessions = '', megabytes] = / s +([\d,]+) +(\d+) MB +-\n$/.exec(output) ?? [];
-      expect(Math.abs(Number(sessions.replace(',', '')) - 5_000)).toBeLessThan(1_500);
-      expect([5, 6, 7]).toContain(Number(megabytes));
-    }, 90_000);
+    const cassandra = Object.assign(new CassandraSettings(), settings.cassandra);
+    await withOperatorClient(cassandra, 'reading', ({ client }) =>
+      eventually(async () => {
+        const found = await estimateSize(client, 'kask.values', 'eqiad');
+        expect(Math.abs(Number(found?.sessions) - 5_000)).toBeLessThan(1_500);
+        expect([5, 6, 7]).toContain(Math.ceil(Number(found?.bytes) / 1e6));
+      }, 90_000),
+    );
   });
 
   it('names the node that is down, because Cassandra empties a table on all nodes', async () => {

@@ -6,7 +6,6 @@ import { nodesOf } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { estimateSize } from '../../modules/storage/cassandra/schema/table-size.js';
 import { parseTable, qualified } from '../../modules/storage/cassandra/statements.js';
 import { fail, type Finding } from '../terminal.js';
-import { describeBytes } from './list.js';
 
 /** Longer than `truncate_request_timeout` of Cassandra, which is a minute by default. */
 const TRUNCATE_MS = 600_000;
@@ -25,7 +24,7 @@ export class CassandraTables {
     const nodes = nodesOf(client);
     const datacenters = [...new Set(nodes.map(({ datacenter }) => datacenter))].sort();
     const sessions = size
-      ? `about ${size.sessions.toLocaleString('en')} sessions, ${describeBytes(size.bytes)}`
+      ? `about ${size.sessions.toLocaleString('en')} sessions, ${Math.ceil(size.bytes / 1e6).toLocaleString('en')} MB`
       : 'an unknown number of sessions';
     return `${sessions}, on ${nodes.length} nodes of the cluster "${name}" in ${new Intl.ListFormat('en').format(datacenters)}`;
   }

@@ -23,7 +23,6 @@ export type Operation = keyof typeof RESULTS;
 export class NamespaceMetrics {
   constructor(
     @InjectMetric('kask_namespace_operations_total') readonly operations: Counter,
-    @InjectMetric('kask_namespace_compared_writes_total') readonly comparedWrites: Counter,
     @InjectMetric('kask_namespace_value_bytes') readonly valueBytes: Histogram,
     @InjectMetric('kask_namespace_budget_bytes_per_second') private readonly budget: Gauge,
     @InjectMetric('kask_namespace_budget_used_bytes_total') readonly budgetUsed: Counter,
@@ -33,7 +32,6 @@ export class NamespaceMetrics {
   initialize({ name: namespace, write_bytes_per_second }: NamespaceConfig): void {
     for (const [operation, results] of Object.entries(RESULTS))
       for (const result of results) this.operations.inc({ namespace, operation, result }, 0);
-    for (const result of ['changed', 'unchanged']) this.comparedWrites.inc({ namespace, result }, 0);
     for (const direction of ['read', 'written']) this.valueBytes.zero({ namespace, direction });
     if (write_bytes_per_second > 0) {
       register.registerMetric(this.budget);
@@ -50,11 +48,6 @@ export const namespacesMetrics = [
     name: 'kask_namespace_operations_total',
     help: 'Operations on sessions, by namespace and result',
     labelNames: ['namespace', 'operation', 'result'],
-  }),
-  makeCounterProvider({
-    name: 'kask_namespace_compared_writes_total',
-    help: 'Writes to recently written sessions, by whether they changed the value',
-    labelNames: ['namespace', 'result'],
   }),
   makeHistogramProvider({
     name: 'kask_namespace_value_bytes',

@@ -80,7 +80,8 @@ export class Namespace {
       throw error;
     }
     if (this.budget) this.metrics.budgetUsed.inc({ namespace: this.name }, bytes);
-    this.recordWrite(key, value);
+    this.metrics.valueBytes.observe({ namespace: this.name, direction: 'written' }, value.length);
+    this.recentWrites.record(key, value.length, this.name);
   }
 
   async renew(key: string, options: WriteOptions): Promise<Session | undefined> {
@@ -95,19 +96,11 @@ export class Namespace {
   }
 
   delete(key: string, options: DeleteOptions): Promise<DeleteOutcome> {
-    this.recentWrites.forget(key, this.name);
     return this.run(
       'delete',
       () => this.sessions.delete(key, options),
       (outcome) => outcome,
     );
-  }
-
-  private recordWrite(key: string, value: Buffer): void {
-    const namespace = this.name;
-    this.metrics.valueBytes.observe({ namespace, direction: 'written' }, value.length);
-    const compared = this.recentWrites.record(key, value, namespace);
-    if (compared) this.metrics.comparedWrites.inc({ namespace, result: compared });
   }
 
   /** Counts the outcome of an operation. Deletes have no limit: they are few and small, and clients do not repeat a logout. */

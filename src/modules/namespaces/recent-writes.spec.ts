@@ -23,38 +23,7 @@ beforeEach(() => {
 
 afterEach(() => jest.restoreAllMocks());
 
-const write = (key: string, value = 'value') => writes.record(key, Buffer.from(value), 'sessions');
-
-describe('record', () => {
-  it('compares a value with the latest one of the session', () => {
-    const results = [write('a'), write('a'), write('a', 'other'), write('b'), write('a', 'other')];
-    expect(results).toEqual([undefined, 'unchanged', 'changed', undefined, 'unchanged']);
-  });
-
-  it('does not compare the first value after a delete', () => {
-    write('a');
-    now = 11 * MINUTE_MS;
-    writes.forget('a', 'sessions');
-    writes.forget('never written', 'sessions');
-    expect([write('a'), write('a')]).toEqual([undefined, 'unchanged']);
-  });
-
-  it('does not compare sessions with the same key in two namespaces', () => {
-    write('a');
-    expect(writes.record('a', Buffer.from('value'), 'anonymous')).toBeUndefined();
-    writes.forget('a', 'anonymous');
-    expect(write('a')).toBe('unchanged');
-    expect(writes.top().sessions).toMatchObject([{ namespace: 'sessions', writes: 2 }]);
-  });
-
-  it('forgets only the least recently written sessions when it is full', () => {
-    const keys = Array.from({ length: 20_000 }, (_, n) => `session ${n}`);
-    for (const key of keys) write(key);
-    const remembered = keys.reverse().findIndex((key) => write(key) !== 'unchanged');
-    expect(remembered).toBeGreaterThanOrEqual(7_680);
-    expect(remembered).toBeLessThan(8_192);
-  });
-});
+const write = (key: string) => writes.record(key, 5, 'sessions');
 
 describe('top', () => {
   it('shows the same hashes as the log, or without a log key those of a random secret', () => {
@@ -80,6 +49,11 @@ describe('top', () => {
     ]);
   });
 
+  it('counts the same key in two namespaces apart', () => {
+    for (const namespace of ['sessions', 'anonymous', 'sessions']) writes.record('a', 5, namespace);
+    expect(writes.top().sessions).toMatchObject([{ namespace: 'sessions', writes: 2 }]);
+  });
+
   it('covers the last ten to twenty minutes', () => {
     const counts = () => [writes.top().writes, writes.top().sessions.map((each) => each.writes)];
     for (const key of ['a', 'a']) write(key);
@@ -88,7 +62,6 @@ describe('top', () => {
     expect(counts()).toEqual([3, [3]]);
     now = 22 * MINUTE_MS;
     expect(counts()).toEqual([1, []]);
-    expect(write('a')).toBe('unchanged');
     now = 60 * MINUTE_MS;
     expect(counts()).toEqual([0, []]);
   });

@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { crc32 } from 'node:zlib';
 import { Injectable } from '@nestjs/common';
 import { LogKey, SessionHash } from '../../logging/session-hash.js';
 
@@ -32,8 +31,6 @@ export interface RewrittenSession {
 interface WrittenSession {
   writes: number;
   bytes: number;
-  /** Checksum of the latest value; undefined after a delete. */
-  checksum: number | undefined;
 }
 
 class Window {
@@ -44,7 +41,7 @@ class Window {
   readonly sessions = new Map<string, WrittenSession>();
 }
 
-/** Counts the writes of each recently written session. Keeps keyed hashes and checksums in place of keys and values. */
+/** Counts the writes of each recently written session. Keeps keyed hashes in place of the keys. */
 @Injectable()
 export class RecentWrites {
   private readonly processKey = new LogKey(randomBytes(32));
@@ -53,34 +50,19 @@ export class RecentWrites {
 
   constructor(private readonly sessionHash: SessionHash) {}
 
-  /** Returns whether the value differs from the session's latest one; undefined if that is unknown. */
-  record(key: string, value: Buffer, namespace: string): 'changed' | 'unchanged' | undefined {
+  record(key: string, bytes: number, namespace: string): void {
     this.rotate();
-    const { previous, current } = this;
+    const { current } = this;
     const id = this.idOf(key, namespace);
-    const known = current.sessions.get(id);
-    const before = (known ?? previous.sessions.get(id))?.checksum;
-    const session = known ?? { writes: 0, bytes: 0, checksum: undefined };
-    session.checksum = crc32(value);
+    const session = current.sessions.get(id) ?? { writes: 0, bytes: 0 };
     for (const counts of [session, current]) {
       counts.writes++;
-      counts.bytes += value.length;
+      counts.bytes += bytes;
     }
     current.sessions.delete(id);
     current.sessions.set(id, session);
     if (current.sessions.size === MAX_SESSIONS_PER_WINDOW)
       current.sessions.delete(current.sessions.keys().next().value!);
-    if (before === undefined) return undefined;
-    return before === session.checksum ? 'unchanged' : 'changed';
-  }
-
-  /** Forgets the latest value of a deleted session. */
-  forget(key: string, namespace: string): void {
-    const id = this.idOf(key, namespace);
-    for (const { sessions } of [this.previous, this.current]) {
-      const session = sessions.get(id);
-      if (session) session.checksum = undefined;
-    }
   }
 
   top(): Top {
