@@ -228,7 +228,7 @@ paths:
         - $ref: '#/components/parameters/KaskTtl'
       responses:
         '204':
-          $ref: '#/components/responses/Touched'
+          $ref: '#/components/responses/Renewed'
         '400':
           $ref: '#/components/responses/BadWrite'
         '401':
@@ -490,7 +490,7 @@ components:
           $ref: '#/components/headers/CacheControl'
         X-Content-Type-Options:
           $ref: '#/components/headers/ContentTypeOptions'
-    Touched:
+    Renewed:
       description: The expiry of the value is renewed
       headers:
         Cache-Control:

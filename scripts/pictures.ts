@@ -1,5 +1,5 @@
 // Draws the pictures in docs/images for `npm run docs`.
-import { type ProblemName, PROBLEMS } from '../src/http/problem.js';
+import { type ProblemName, PROBLEMS } from '../src/http/problems/problem.js';
 
 const WIDTH = 800;
 

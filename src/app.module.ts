@@ -1,8 +1,8 @@
 import { type DynamicModule, Module } from '@nestjs/common';
-import { APP_OPTIONS, ConfigModule } from './config/config.module.js';
+import { APP_OPTIONS, SettingsModule } from './config/settings.module.js';
 import type { Settings } from './config/settings.js';
-import type { SettingsSource } from './config/settings-source.js';
-import { TlsModule } from './http/tls.module.js';
+import type { SettingsSource } from './config/reader/settings-source.js';
+import { TlsModule } from './http/tls/tls.module.js';
 import { type Log, LoggingModule } from './logging/logging.module.js';
 import { DocsModule, DocsPageModule } from './modules/docs/docs.module.js';
 import { HealthModule } from './modules/health/health.module.js';
@@ -20,7 +20,7 @@ export interface AppOptions {
 
 @Module({
   imports: [
-    ConfigModule,
+    SettingsModule,
     LoggingModule,
     SessionsModule,
     StorageModule,

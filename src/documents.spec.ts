@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { KeyFileWriter } from '../test/harness/key-file-writer.js';
 import { fencesOf } from '../test/harness/manual-blocks.js';
-import { SettingsSource } from './config/settings-source.js';
+import { SettingsSource } from './config/reader/settings-source.js';
 
 const root = path.resolve(__dirname, '..');
 const documents = [

@@ -39,11 +39,11 @@ import { eventually } from '../test/harness/cassandra/poll.js';
 import { exchange, RawConnection } from '../test/harness/raw-http.js';
 import { AppModule } from './app.module.js';
 import { stop } from './application.js';
-import { SESSIONS_PATH } from './http/request-target.js';
+import { SESSIONS_PATH } from './http/base-uris.js';
 import { Requires } from './modules/access/access.decorators.js';
 import { HealthModule } from './modules/health/health.module.js';
 import { MetricsModule } from './modules/metrics/metrics.module.js';
-import { Session } from './modules/sessions/session.decorator.js';
+import { SessionParam } from './modules/sessions/session-param.decorator.js';
 import { SessionsController } from './modules/sessions/sessions.controller.js';
 import { SessionsModule } from './modules/sessions/sessions.module.js';
 import { type SessionAddress, SessionsService } from './modules/sessions/sessions.service.js';
@@ -79,7 +79,7 @@ describe('controllers', () => {
 
     @Get(':key/ttl')
     @Requires('read')
-    async ttl(@Session() session: SessionAddress): Promise<number> {
+    async ttl(@SessionParam() session: SessionAddress): Promise<number> {
       return (await this.sessions.read(session)).ttlSeconds;
     }
 

@@ -13,8 +13,8 @@ import { CredentialFiles } from './modules/storage/cassandra/connection/credenti
 import { ConcurrencyLimit } from './modules/storage/concurrency-limit.js';
 import { EncryptionKeyFiles } from './modules/storage/encryption/encryption-keys.js';
 import { storageMetrics } from './modules/storage/storage.metrics.js';
-import { tlsExpiryMetric } from './config/reload.metrics.js';
-import { CassandraSettings } from './config/cassandra-settings.js';
+import { tlsExpiryMetric } from './config/files/reload.metrics.js';
+import { CassandraSettings } from './config/sections/cassandra-settings.js';
 
 const certificates = createCertificates();
 const file = path.join(certificates.directory, 'changing');

@@ -1,6 +1,6 @@
 import { errors } from 'cassandra-driver';
-import type { CassandraSettings } from '../config/cassandra-settings.js';
-import { explain, isRefusal } from '../modules/storage/cassandra/cassandra-errors.js';
+import type { CassandraSettings } from '../config/sections/cassandra-settings.js';
+import { explain, isUnauthorized } from '../modules/storage/cassandra/cassandra-errors.js';
 import { connectionFix } from './connection-fix.js';
 import { ExitCode, fail, type Terminal } from './terminal.js';
 
@@ -8,6 +8,6 @@ import { ExitCode, fail, type Terminal } from './terminal.js';
 export function reportCassandraError(error: unknown, { tls }: CassandraSettings, terminal: Terminal): number {
   const reason = explain(error);
   terminal.report(fail('cassandra', reason, connectionFix(reason, tls !== undefined)));
-  if (isRefusal(error)) return ExitCode.noPermission;
+  if (isUnauthorized(error)) return ExitCode.noPermission;
   return error instanceof errors.ResponseError ? ExitCode.faults : ExitCode.unavailable;
 }

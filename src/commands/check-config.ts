@@ -1,4 +1,4 @@
-import { describeSettings } from '../config/settings-source.js';
+import { describeSettings } from '../config/reader/settings-source.js';
 import type { CommandContext } from './command-line.js';
 import { ExitCode } from './terminal.js';
 

@@ -1,4 +1,4 @@
-import type { SettingsSource } from '../config/settings-source.js';
+import type { SettingsSource } from '../config/reader/settings-source.js';
 import type { StopSignals } from './stop-signals.js';
 
 /** The parameters that every command gets. */

@@ -1,5 +1,5 @@
 import { buffer } from 'node:stream/consumers';
-import { readLogSecret } from '../config/key-files.js';
+import { readLogSecret } from '../config/files/key-files.js';
 import { LogKey } from '../logging/session-hash.js';
 import { type CommandContext, UsageError } from './command-line.js';
 import { ExitCode } from './terminal.js';

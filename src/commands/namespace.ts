@@ -1,4 +1,4 @@
-import { namespacesOf } from '../config/namespaces.js';
+import { namespacesOf } from '../config/namespaces/namespaces.js';
 import { StorageError } from '../modules/storage/storage-error.js';
 import { reportCassandraError } from './cassandra-error.js';
 import { type CommandContext, UsageError } from './command-line.js';

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { buildInfo } from '../config/build-info.js';
-import { likelySpelling } from '../config/unknown-names.js';
+import { likelySpelling } from '../config/reader/unknown-names.js';
 import type { CommandContext } from './command-line.js';
 import type { Replicas } from './schema.js';
 

@@ -1,6 +1,6 @@
 import { constants } from 'node:os';
 import { CommanderError } from 'commander';
-import { InvalidSettings, SettingsSource } from '../config/settings-source.js';
+import { InvalidSettings, SettingsSource } from '../config/reader/settings-source.js';
 import { UsageError } from './command-line.js';
 import { createProgram, normalizeArguments } from './program.js';
 import { StopSignals } from './stop-signals.js';

@@ -1,4 +1,4 @@
-import type { NamespaceSettings } from '../config/namespace-settings.js';
+import type { NamespaceSettings } from '../config/sections/namespace-settings.js';
 import { Settings } from '../config/settings.js';
 import type { LiveKeyspace, LiveSchema, LiveTable } from '../modules/storage/cassandra/schema/live-schema.js';
 import { sessionSchemas } from '../modules/storage/cassandra/schema/session-schema.js';

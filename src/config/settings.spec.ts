@@ -1,4 +1,4 @@
-import { allSettings, type SectionClass } from './schema.js';
+import { allSettings, type SectionClass } from './reader/schema.js';
 import { Settings } from './settings.js';
 
 it('optional sections have no defaults, which would make them present', () => {

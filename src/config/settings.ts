@@ -1,8 +1,8 @@
 import { isHost, isTracingEndpoint, listenAddress, parseSyslogAddress } from './addresses.js';
-import { AuthorizationSettings } from './authorization-settings.js';
-import { CassandraSettings } from './cassandra-settings.js';
-import { basePath, NamespaceSettings, PreviousSettings } from './namespace-settings.js';
-import { Flag, Fraction, NamedSections, OneOf, Section, Text, WholeNumber } from './schema.js';
+import { AuthorizationSettings } from './sections/authorization-settings.js';
+import { CassandraSettings } from './sections/cassandra-settings.js';
+import { basePath, NamespaceSettings, PreviousSettings } from './sections/namespace-settings.js';
+import { Flag, Fraction, NamedSections, OneOf, Section, Text, WholeNumber } from './reader/schema.js';
 
 // `npm run docs` copies the description of each setting to docs/run/configuration.md.
 

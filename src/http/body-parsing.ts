@@ -1,9 +1,9 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import type { HttpConnection } from './connection.js';
-import { Problem } from './problem.js';
+import type { HttpConnection } from './connections/connection.js';
+import { Problem } from './problems/problem.js';
 import { sendContinue } from './request-rules.js';
-import { SESSION_ROUTE } from './request-target.js';
-import { discardBody, hasBody } from './unread-body.js';
+import { SESSION_ROUTE } from './base-uris.js';
+import { discardBody, hasBody } from './connections/unread-body.js';
 
 /** The limit for every body but the value of a session. */
 export const MAX_BODY_BYTES = 64 * 1024;

@@ -3,15 +3,15 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyServerOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
 import { MAX_BODY_BYTES, METHODS_WITH_BODY } from './body-parsing.js';
-import { BaseUri, isSessionRoute, SESSION_ROUTE } from './request-target.js';
+import { BaseUris, isSessionRoute, SESSION_ROUTE } from './base-uris.js';
 import { createServer } from './server.js';
-import { tlsOptions } from './server-tls.js';
+import { serverTlsOptions } from './tls/server-tls.js';
 
 /** Creates Fastify on our own server. HttpServers connects the two, and handles the errors of connections. */
 export function createFastifyAdapter(settings: Settings): FastifyAdapter {
-  const baseUri = new BaseUri(settings);
+  const baseUri = new BaseUris(settings);
   const options: FastifyServerOptions = {
-    serverFactory: () => createServer(settings.tls && tlsOptions(settings.tls)),
+    serverFactory: () => createServer(settings.tls && serverTlsOptions(settings.tls)),
     clientErrorHandler: () => undefined,
     rewriteUrl: (request) => baseUri.routerPathOf(request),
     bodyLimit: MAX_BODY_BYTES,

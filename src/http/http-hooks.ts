@@ -7,12 +7,12 @@ import { Settings } from '../config/settings.js';
 import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
 import { requestIdOf } from '../logging/request-id.js';
 import { configureParsers, prepareBody } from './body-parsing.js';
-import { HttpConnections, isOnManagementPort } from './connections.js';
+import { HttpConnections, isOnManagementPort } from './connections/connections.js';
 import { closeAfter, HEADERS } from './headers.js';
-import { NOTHING_AT_PATH, Problem } from './problem.js';
+import { NOTHING_AT_PATH, Problem } from './problems/problem.js';
 import { refuseMethod, validateRequest } from './request-rules.js';
-import { BaseUri, isDecodable, isSessionRoute, withoutQuery } from './request-target.js';
-import { discardRestOfBody } from './unread-body.js';
+import { BaseUris, isDecodable, isSessionRoute, withoutQuery } from './base-uris.js';
+import { discardRestOfBody } from './connections/unread-body.js';
 
 const NOT_FOUND = new Problem('not_found', NOTHING_AT_PATH);
 const NO_MEMORY = new Problem('unavailable', 'Too many large headers are in transit', { 'retry-after': '1' });
@@ -31,7 +31,7 @@ export class HttpHooks implements OnModuleInit {
 
   constructor(
     private readonly adapterHost: HttpAdapterHost<FastifyAdapter>,
-    private readonly baseUri: BaseUri,
+    private readonly baseUri: BaseUris,
     private readonly connections: HttpConnections,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,

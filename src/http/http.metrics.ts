@@ -1,5 +1,5 @@
 import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
-import { HttpConnections } from './connections.js';
+import { HttpConnections } from './connections/connections.js';
 import { HttpServers } from './servers.js';
 
 export const httpMetrics = [

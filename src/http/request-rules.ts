@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { closeAfter } from './headers.js';
-import { Problem } from './problem.js';
+import { Problem } from './problems/problem.js';
 
 /** The default of Envoy and Apache. Each field costs much more memory than its bytes. */
 export const MAX_HEADER_FIELDS = 100;

@@ -4,7 +4,7 @@ import { createServer as createHttpServer, type Server, type ServerOptions } fro
 import { createServer as createHttpsServer } from 'node:https';
 import { type AddressInfo, connect } from 'node:net';
 import type { TlsOptions } from 'node:tls';
-import { errorCode } from '../config/files.js';
+import { errorCode } from '../config/files/files.js';
 import type { Settings } from '../config/settings.js';
 import { MAX_HEADER_FIELDS } from './request-rules.js';
 

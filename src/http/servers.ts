@@ -8,11 +8,11 @@ import { HttpAdapterHost } from '@nestjs/core';
 import type { FastifyAdapter } from '@nestjs/platform-fastify';
 import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../config/settings.js';
-import { limitClientHello } from './client-hello.js';
-import { ConnectionLimits, connectionLimits } from './connection-limits.js';
-import { HttpConnections, type PortOptions } from './connections.js';
+import { limitClientHello } from './tls/client-hello.js';
+import { ConnectionLimits, connectionLimits } from './connections/connection-limits.js';
+import { HttpConnections, type PortOptions } from './connections/connections.js';
 import { CHECK_CONNECTIONS_EVERY_MS, createServer, listen } from './server.js';
-import { clientErrorHandler } from './unparsable-requests.js';
+import { clientErrorHandler } from './connections/unparsable-requests.js';
 
 /** The management port has few clients: Prometheus and health checks. */
 const MAX_MANAGEMENT_CONNECTIONS = 128;

@@ -3,7 +3,7 @@ import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
 import { LoggerModule, type Params } from 'nestjs-pino';
 import { type Logger, pino } from 'pino';
-import { APP_OPTIONS } from '../config/config.module.js';
+import { APP_OPTIONS } from '../config/settings.module.js';
 import { requestIdOf } from './request-id.js';
 
 export interface Log {

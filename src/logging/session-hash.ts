@@ -3,8 +3,8 @@ import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
-import { FileWatch } from '../config/file-watch.js';
-import { readLogSecret } from '../config/key-files.js';
+import { FileWatch } from '../config/files/file-watch.js';
+import { readLogSecret } from '../config/files/key-files.js';
 import { Settings } from '../config/settings.js';
 
 const ID_DIGITS = 4;

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { StoredSessions } from '../../src/modules/storage/moves/stored-sessions.js';
+import type { SessionRepository } from '../../src/modules/storage/session-repository.js';
 import type { Row, SessionStore } from '../../src/modules/storage/session-store.js';
 
 export interface Opened<Store> {
@@ -12,7 +12,7 @@ export interface Opened<Store> {
 
 /** `tables` are two tables that the store has. */
 export type OpenStore = Opened<SessionStore> & { tables: readonly [string, string] };
-export type OpenSessions = Opened<StoredSessions>;
+export type OpenSessions = Opened<SessionRepository>;
 
 const SECONDS_PER_DAY = 86_400;
 const DAY = { ttlSeconds: SECONDS_PER_DAY };
@@ -33,7 +33,7 @@ function withStore<T extends Opened<unknown>>(open: () => Promise<T>, use: (open
 /** The rules of every SessionStore, as a namespace sees them. */
 export function sessionStoreContract(name: string, open: () => Promise<OpenSessions>): void {
   describe(`${name}: the contract of session stores`, () => {
-    let store: StoredSessions;
+    let store: SessionRepository;
     let expiryToleranceMs: number;
     let count = 0;
     const newKey = (): string => `enwiki:MWSession:${Date.now()}-${count++}`;

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { register } from 'prom-client';
-import type { StoredSessions } from '../../src/modules/storage/moves/stored-sessions.js';
+import type { SessionRepository } from '../../src/modules/storage/session-repository.js';
 import type { Row } from '../../src/modules/storage/session-store.js';
 import { SessionProcesses } from '../harness/stored-sessions.js';
 import type { OpenStore } from './session-store-contract.js';
@@ -42,13 +42,13 @@ export function undecryptableRowsContract(name: string, open: () => Promise<Open
       return processes.open(WITH_KEY);
     };
 
-    async function copy(): Promise<StoredSessions> {
+    async function copy(): Promise<SessionRepository> {
       const row = await store();
       await opened.store.set({ ...row, table: opened.tables[1] }, row.value, DAY);
       return processes.open({ ...WITH_KEY, isInOtherTable: true });
     }
 
-    async function loseKey(): Promise<StoredSessions> {
+    async function loseKey(): Promise<SessionRepository> {
       await store();
       return processes.open(KEY_LOST);
     }

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
-import { PROBLEM_CONTENT_TYPE, PROBLEMS } from '../../src/http/problem.js';
-import { SESSIONS_PATH } from '../../src/http/request-target.js';
+import { PROBLEM_CONTENT_TYPE, PROBLEMS } from '../../src/http/problems/problem.js';
+import { SESSIONS_PATH } from '../../src/http/base-uris.js';
 import { Application } from '../harness/application.js';
 import { exchange, type RawAnswer, type RawRequest } from '../harness/raw-http.js';
 

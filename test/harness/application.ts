@@ -8,7 +8,7 @@ import { PARAMS_PROVIDER_TOKEN, PinoLogger } from 'nestjs-pino';
 import type { DestinationStream } from 'pino';
 import { register } from 'prom-client';
 import { AppModule } from '../../src/app.module.js';
-import { SettingsSource } from '../../src/config/settings-source.js';
+import { SettingsSource } from '../../src/config/reader/settings-source.js';
 import { createFastifyAdapter } from '../../src/http/fastify-adapter.js';
 import { HttpServers } from '../../src/http/servers.js';
 import { createLogger, FrameworkLogger } from '../../src/logging/logger.js';

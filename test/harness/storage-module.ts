@@ -2,7 +2,7 @@ import type { ModuleMetadata } from '@nestjs/common';
 import { Test, type TestingModuleBuilder } from '@nestjs/testing';
 import { PinoLogger } from 'nestjs-pino';
 import { register } from 'prom-client';
-import { ConfigModule } from '../../src/config/config.module.js';
+import { SettingsModule } from '../../src/config/settings.module.js';
 import { Settings } from '../../src/config/settings.js';
 import { LoggingModule } from '../../src/logging/logging.module.js';
 import { EmbeddedSessionStore } from '../../src/modules/storage/embedded/embedded-session-store.js';
@@ -14,7 +14,7 @@ export function storageTestingModule(
   settings: object = {},
 ): TestingModuleBuilder {
   register.clear();
-  return Test.createTestingModule({ imports: [ConfigModule, LoggingModule, ...imports], providers })
+  return Test.createTestingModule({ imports: [SettingsModule, LoggingModule, ...imports], providers })
     .overrideProvider(Settings)
     .useValue(Object.assign(new Settings(), settings))
     .overrideProvider(PinoLogger)

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { Settings } from '../../src/config/settings.js';
 import { ConcurrencyLimit } from '../../src/modules/storage/concurrency-limit.js';
 import { EncryptionKeyFiles } from '../../src/modules/storage/encryption/encryption-keys.js';
-import { StoredSessions } from '../../src/modules/storage/moves/stored-sessions.js';
+import { SessionRepository } from '../../src/modules/storage/session-repository.js';
 import type { Row, SessionStore } from '../../src/modules/storage/session-store.js';
 import { storageMetrics } from '../../src/modules/storage/storage.metrics.js';
 import { KeyFileWriter } from './key-file-writer.js';
@@ -47,9 +47,9 @@ export class SessionProcesses {
     return new SessionProcesses(store, tables, module.get(EncryptionKeyFiles));
   }
 
-  open({ previous, ...place }: Places = {}, settings: Partial<Settings> = {}): StoredSessions {
+  open({ previous, ...place }: Places = {}, settings: Partial<Settings> = {}): SessionRepository {
     const until = previous?.until ?? '2000-01-01';
-    return new StoredSessions(
+    return new SessionRepository(
       { ...this.locate(place), previous: previous && { ...this.locate(previous), until } },
       { store: this.store, keyFiles: this.keyFiles, settings: Object.assign(new Settings(), settings) },
     );

@@ -1,5 +1,5 @@
-import { CassandraSettings } from '../../src/config/cassandra-settings.js';
-import { NamespaceSettings } from '../../src/config/namespace-settings.js';
+import { CassandraSettings } from '../../src/config/sections/cassandra-settings.js';
+import { NamespaceSettings } from '../../src/config/sections/namespace-settings.js';
 import { Settings } from '../../src/config/settings.js';
 import { CassandraSessionStore } from '../../src/modules/storage/cassandra/cassandra-session-store.js';
 import { cassandraModule } from '../harness/cassandra/cassandra-module.js';

@@ -1,7 +1,7 @@
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { allSettings } from '../../src/config/schema.js';
+import { allSettings } from '../../src/config/reader/schema.js';
 import { Settings } from '../../src/config/settings.js';
 import { ChartRelease } from '../harness/chart-release.js';
 import {

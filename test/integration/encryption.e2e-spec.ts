@@ -113,9 +113,9 @@ describe('a value that cannot be decrypted', () => {
     const service = await start(['value a', 'row a']);
     await put(service, MARK, VALUE).expect(201);
     const other = await start(['value b', 'row a']);
-    const answer = await get(other, MARK).set('X-Request-ID', 'unopenable').expect(500);
+    const answer = await get(other, MARK).set('X-Request-ID', 'undecryptable').expect(500);
     expect(answer.body).toMatchObject({ title: 'Internal server error' });
-    const line = await other.waitForLog(({ request_id }) => request_id === 'unopenable');
+    const line = await other.waitForLog(({ request_id }) => request_id === 'undecryptable');
     const [, id] = /^DecryptionError unknown_key (\w{16})\n/.exec(String(line.reason)) ?? [];
     expect(other.stdout).not.toContain(MARK);
     const metrics = await request(other.origin).get('/metrics');

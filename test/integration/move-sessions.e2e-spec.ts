@@ -6,7 +6,7 @@ import { register } from 'prom-client';
 import request from 'supertest';
 import { parse, stringify } from 'yaml';
 import { start } from '../../src/application.js';
-import { SettingsSource } from '../../src/config/settings-source.js';
+import { SettingsSource } from '../../src/config/reader/settings-source.js';
 import { HttpServers } from '../../src/http/servers.js';
 import { createLogger } from '../../src/logging/logger.js';
 import { PROTOCOL } from '../harness/cassandra/node-client.js';

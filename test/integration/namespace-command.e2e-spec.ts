@@ -1,5 +1,5 @@
 import { concurrent } from 'cassandra-driver';
-import { CassandraSettings } from '../../src/config/cassandra-settings.js';
+import { CassandraSettings } from '../../src/config/sections/cassandra-settings.js';
 import { withOperatorClient } from '../../src/modules/storage/cassandra/connection/operator-client.js';
 import { estimateSize } from '../../src/modules/storage/cassandra/schema/table-size.js';
 import { CassandraCluster } from '../harness/cassandra/cluster.js';

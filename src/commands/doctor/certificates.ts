@@ -1,7 +1,7 @@
 import type { X509Certificate } from 'node:crypto';
-import { readText } from '../../config/files.js';
+import { readText } from '../../config/files/files.js';
 import type { Settings } from '../../config/settings.js';
-import { certificatesIn, isBundle } from '../../config/tls-files.js';
+import { certificatesIn, isBundle } from '../../config/tls/tls-files.js';
 import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
 import { fail, type Finding, ok, warn } from '../terminal.js';
 

@@ -1,5 +1,5 @@
 import type { Client, Host } from 'cassandra-driver';
-import { tablesOf } from '../../config/namespaces.js';
+import { tablesOf } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import {

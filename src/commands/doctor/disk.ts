@@ -1,6 +1,6 @@
 import { statfsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { nearestExisting } from '../../config/files.js';
+import { nearestExisting } from '../../config/files/files.js';
 import type { Settings } from '../../config/settings.js';
 import { fail, type Finding, ok, warn } from '../terminal.js';
 

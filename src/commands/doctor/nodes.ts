@@ -1,5 +1,5 @@
-import { errorCode } from '../../config/files.js';
-import type { CassandraSettings } from '../../config/cassandra-settings.js';
+import { errorCode } from '../../config/files/files.js';
+import type { CassandraSettings } from '../../config/sections/cassandra-settings.js';
 import type { Settings } from '../../config/settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import { addressesOf, addressOf } from '../../modules/storage/cassandra/connection/contact-points.js';

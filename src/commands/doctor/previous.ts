@@ -1,5 +1,5 @@
-import { RENEWALS_STAY_MS } from '../../config/namespace-settings.js';
-import { longestTtl, namespacesOf } from '../../config/namespaces.js';
+import { RENEWALS_STAY_MS } from '../../config/sections/namespace-settings.js';
+import { longestTtl, namespacesOf } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { type Finding, ok, warn } from '../terminal.js';
 

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { tablesOf } from '../../config/namespaces.js';
+import { tablesOf } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { explain, NOT_ACCEPTED, toStorageError } from '../../modules/storage/cassandra/cassandra-errors.js';
 import type { ClusterClient } from '../../modules/storage/cassandra/connection/cluster-client.js';
@@ -54,13 +54,13 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
   if (!hasDatacenter || tables.length === 0) return [];
   try {
     return await withOperatorClient(cassandra, 'reading', async ({ client }) => {
-      const attemptIn = (datacenter: string) =>
-        newAttempt(client, { datacenter, table: tables[0]!, settings });
-      const local = attemptIn(client.datacenter);
+      const trialIn = (datacenter: string) =>
+        newTrial(client, { datacenter, table: tables[0]!, settings });
+      const local = trialIn(client.datacenter);
       const findings: Finding[] = [];
       for (const operation of OPERATIONS) findings.push(...(await tryOperation(operation, tables, local)));
       const remotes = datacentersOf(client.nodes()).filter((each) => each !== client.datacenter);
-      const fallbacks = remotes.map((datacenter) => tryFallback(datacenter, tables, attemptIn(datacenter)));
+      const fallbacks = remotes.map((datacenter) => tryFallback(datacenter, tables, trialIn(datacenter)));
       return [...findings, ...(await Promise.all(fallbacks))];
     });
   } catch (error) {
@@ -69,16 +69,16 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
   }
 }
 
-interface Attempt {
+interface Trial {
   coordinators: Coordinators;
   key: string;
   settings: Settings;
 }
 
-function newAttempt(
+function newTrial(
   client: ClusterClient,
   { datacenter, table, settings }: { datacenter: string; table: Table; settings: Settings },
-): Attempt {
+): Trial {
   const key = `kask:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.');
   const coordinators = new Coordinators(client, {
     datacenter,
@@ -90,11 +90,11 @@ function newAttempt(
 }
 
 /** Reads from each table in a remote datacenter, as the service would while the local one is down. */
-async function tryFallback(datacenter: string, tables: readonly Table[], attempt: Attempt): Promise<Finding> {
+async function tryFallback(datacenter: string, tables: readonly Table[], trial: Trial): Promise<Finding> {
   const what = `fallback to ${datacenter}`;
-  if (!attempt.settings.cassandra.remote_fallback) return ok(what, 'turned off by cassandra.remote_fallback');
+  if (!trial.settings.cassandra.remote_fallback) return ok(what, 'turned off by cassandra.remote_fallback');
   try {
-    const durations = await Promise.all(tables.map((table) => measure({ statement: 'get' }, table, attempt)));
+    const durations = await Promise.all(tables.map((table) => measure({ statement: 'get' }, table, trial)));
     return ok(what, `a read at LOCAL_QUORUM takes ${Math.max(...durations).toFixed(1)} ms`);
   } catch (error) {
     const fix =
@@ -107,16 +107,16 @@ async function tryFallback(datacenter: string, tables: readonly Table[], attempt
 async function tryOperation(
   operation: Operation,
   tables: readonly Table[],
-  attempt: Attempt,
+  trial: Trial,
 ): Promise<Finding[]> {
   const { what, slowMs } = operation;
   const results = await Promise.all(
-    tables.map((table) => measure(operation, table, attempt).catch(reasonOf)),
+    tables.map((table) => measure(operation, table, trial).catch(reasonOf)),
   );
   const reasons = new Set(results.filter((result) => typeof result === 'string'));
   const findings = [...reasons].map((reason) => {
     const failed = tables.filter((_table, i) => results[i] === reason);
-    const fix = fixOf(reason, failed, { operation, settings: attempt.settings });
+    const fix = fixOf(reason, failed, { operation, settings: trial.settings });
     return fail(what + describeTables(failed, tables), reason, fix);
   });
   const durations = results.filter((result) => typeof result === 'number');
@@ -152,7 +152,7 @@ function fixOf(
 async function measure(
   { statement }: Pick<Operation, 'statement'>,
   { statements }: Table,
-  { coordinators, key, settings }: Attempt,
+  { coordinators, key, settings }: Trial,
 ): Promise<number> {
   const values = statement === 'set' ? [key, Buffer.from('kask doctor'), TTL_SECONDS] : [key];
   const timeoutMs = storageTimeoutMs(settings);

@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import { connect as connectTcp } from 'node:net';
 import { connect as connectTls, TLSSocket } from 'node:tls';
 import { errors } from 'cassandra-driver';
-import type { CassandraSettings } from '../../config/cassandra-settings.js';
+import type { CassandraSettings } from '../../config/sections/cassandra-settings.js';
 import { innerErrors } from '../../modules/storage/cassandra/cassandra-errors.js';
-import { connectionOptions, tlsOptions } from '../../modules/storage/cassandra/connection/client-options.js';
+import { connectionOptions, cassandraTlsOptions } from '../../modules/storage/cassandra/connection/client-options.js';
 import { greet } from '../../modules/storage/cassandra/connection/contact-points.js';
 
 /** The result of a test connection to a node. */
@@ -44,7 +44,7 @@ async function measureHandshakes(
   signal: AbortSignal,
 ): Promise<NodeVisit> {
   const { port } = settings;
-  const tls = settings.tls && { ...tlsOptions(settings) };
+  const tls = settings.tls && { ...cassandraTlsOptions(settings) };
   const startedAt = performance.now();
   const socket = tls ? connectTls({ host, port, ...tls }) : connectTcp({ host, port });
   try {
@@ -78,7 +78,7 @@ export async function readNodeCertificate(
   host: string,
   timeoutMs: number,
 ): Promise<NodeCertificate> {
-  const tls = tlsOptions(settings);
+  const tls = cassandraTlsOptions(settings);
   const unverified = { rejectUnauthorized: false, checkServerIdentity: () => undefined };
   const socket = connectTls({ host, port: settings.port, ...tls, ...unverified });
   try {

@@ -1,5 +1,5 @@
 import { errors, types } from 'cassandra-driver';
-import type { CassandraSettings } from '../../config/cassandra-settings.js';
+import type { CassandraSettings } from '../../config/sections/cassandra-settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import type { OperatorCluster } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { nodesOf } from '../../modules/storage/cassandra/schema/live-schema.js';

@@ -1,5 +1,5 @@
 import { createInterface } from 'node:readline';
-import type { NamespaceConfig } from '../../config/namespaces.js';
+import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { EmbeddedTables } from '../../modules/storage/embedded/embedded-tables.js';

@@ -1,4 +1,4 @@
-import type { NamespaceConfig } from '../../config/namespaces.js';
+import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
 import type { Terminal } from '../terminal.js';
 
 const HEADINGS = ['NAMESPACE', 'PATH', 'TABLE', 'TTL'];

@@ -1,5 +1,5 @@
-import { settingOf } from '../../config/namespace-checks.js';
-import { type NamespaceConfig, OTHER_NAMESPACE } from '../../config/namespaces.js';
+import { settingOf } from '../../config/namespaces/namespace-checks.js';
+import { type NamespaceConfig, OTHER_NAMESPACE } from '../../config/namespaces/namespaces.js';
 import { fail, type Finding } from '../terminal.js';
 
 type Location = Pick<NamespaceConfig, 'name' | 'table'> & { previous?: Pick<NamespaceConfig, 'table'> };

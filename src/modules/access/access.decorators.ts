@@ -1,5 +1,5 @@
 import { Reflector } from '@nestjs/core';
-import type { Permission } from '../../config/authorization-settings.js';
+import type { Permission } from '../../config/sections/authorization-settings.js';
 
 /** The permission that a client needs for a route. */
 export const Requires = Reflector.createDecorator<Permission>();

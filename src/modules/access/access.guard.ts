@@ -4,10 +4,10 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import type { FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
 import type { Counter } from 'prom-client';
-import type { Permission } from '../../config/authorization-settings.js';
+import type { Permission } from '../../config/sections/authorization-settings.js';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
-import { isOnManagementPort } from '../../http/connections.js';
-import { Problem } from '../../http/problem.js';
+import { isOnManagementPort } from '../../http/connections/connections.js';
+import { Problem } from '../../http/problems/problem.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { Public, Requires } from './access.decorators.js';
 import { type Client, ClientIdentification } from './client-identity.js';
@@ -21,7 +21,7 @@ const NOT_AUTHORIZED = new Problem('not_authorized', undefined, { 'www-authentic
 const FORBIDDEN = new Problem('forbidden');
 
 /** Whether a problem is one of AccessGuard, which logs its refusals itself. */
-export function isRefusal(problem: Problem | undefined): boolean {
+export function isAccessDenied(problem: Problem | undefined): boolean {
   return problem === NOT_AUTHORIZED || problem === FORBIDDEN;
 }
 

@@ -1,13 +1,13 @@
 import { Module } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
-import { reloadRefusedMetric } from '../../config/reload.metrics.js';
-import { HttpModule } from '../../http/http.module.js';
+import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
+import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessGuard } from './access.guard.js';
 import { AuthorizationReload } from './authorization-reload.js';
 
 @Module({
-  imports: [HttpModule],
+  imports: [HttpServerModule],
   providers: [
     AccessGuard,
     AuthorizationReload,

@@ -4,8 +4,8 @@ import path from 'node:path';
 import type { PinoLogger } from 'nestjs-pino';
 import { Gauge } from 'prom-client';
 import type { Settings } from '../../config/settings.js';
-import { SettingsSource } from '../../config/settings-source.js';
-import type { HttpConnections } from '../../http/connections.js';
+import { SettingsSource } from '../../config/reader/settings-source.js';
+import type { HttpConnections } from '../../http/connections/connections.js';
 import type { AccessGuard } from './access.guard.js';
 import { AuthorizationReload } from './authorization-reload.js';
 

@@ -4,8 +4,8 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
-import { SettingsSource } from '../../config/settings-source.js';
-import { HttpConnections } from '../../http/connections.js';
+import { SettingsSource } from '../../config/reader/settings-source.js';
+import { HttpConnections } from '../../http/connections/connections.js';
 import { AccessGuard } from './access.guard.js';
 
 /** Invalid settings are read again after this time: the cause may be another file, such as a certificate. */

@@ -1,4 +1,4 @@
-import type { ClientSettings } from '../../config/authorization-settings.js';
+import type { ClientSettings } from '../../config/sections/authorization-settings.js';
 import { Settings } from '../../config/settings.js';
 import { type ClientPermissions, Permissions, type RequestedSession } from './permissions.js';
 

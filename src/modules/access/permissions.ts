@@ -1,12 +1,12 @@
 import { normalizeIdentity } from '../../config/addresses.js';
-import type { ClientSettings, Permission } from '../../config/authorization-settings.js';
-import { KeyPattern } from '../../config/key-pattern.js';
+import type { ClientSettings, Permission } from '../../config/sections/authorization-settings.js';
+import { KeyPattern } from '../../config/namespaces/key-pattern.js';
 import {
   type NamespaceConfig,
   type NamespaceFinder,
   namespaceFinder,
   namespacesOf,
-} from '../../config/namespaces.js';
+} from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 
 /** The settings in `authorization`, by client identity. */

@@ -1,7 +1,7 @@
 import { Module } from '@nestjs/common';
 import { TerminusModule } from '@nestjs/terminus';
 import { makeGaugeProvider } from '@willsoto/nestjs-prometheus';
-import { HttpModule } from '../../http/http.module.js';
+import { HttpServerModule } from '../../http/http-server.module.js';
 import { StorageModule } from '../storage/storage.module.js';
 import { GracefulShutdown } from './graceful-shutdown.js';
 import { HealthController } from './health.controller.js';
@@ -10,7 +10,7 @@ import { StorageHealthIndicator } from './storage.health.js';
 
 @Module({
   // Terminus would log every health check that fails; StorageHealthIndicator logs each outage once.
-  imports: [TerminusModule.forRoot({ logger: false }), HttpModule, StorageModule],
+  imports: [TerminusModule.forRoot({ logger: false }), HttpServerModule, StorageModule],
   controllers: [HealthController],
   providers: [
     Readiness,

@@ -6,7 +6,7 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { Settings } from '../../config/settings.js';
-import { HttpConnections } from '../../http/connections.js';
+import { HttpConnections } from '../../http/connections/connections.js';
 
 /** `depool_file` is checked, not watched for changes: after a missed change the service would stay depooled. */
 const CHECK_EVERY_MS = 500;

@@ -6,7 +6,7 @@ import {
   makeHistogramProvider,
 } from '@willsoto/nestjs-prometheus';
 import { Counter, Gauge, Histogram, register } from 'prom-client';
-import type { NamespaceConfig } from '../../config/namespaces.js';
+import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
 
 /** The possible results of each operation. */
 const RESULTS = {

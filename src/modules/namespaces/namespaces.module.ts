@@ -1,5 +1,5 @@
 import { Module } from '@nestjs/common';
-import { reloadRefusedMetric } from '../../config/reload.metrics.js';
+import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
 import { SessionHash } from '../../logging/session-hash.js';
 import { StorageModule } from '../storage/storage.module.js';
 import { Namespaces } from './namespaces.js';

@@ -1,6 +1,6 @@
 import { register } from 'prom-client';
 import { storageTestingModule } from '../../../test/harness/storage-module.js';
-import { NamespaceSettings } from '../../config/namespace-settings.js';
+import { NamespaceSettings } from '../../config/sections/namespace-settings.js';
 import { type Row, SessionStore } from '../storage/session-store.js';
 import { type Namespace, Namespaces } from './namespaces.js';
 import { NamespacesModule } from './namespaces.module.js';

@@ -4,12 +4,12 @@ import {
   type NamespaceFinder,
   namespaceFinder,
   namespacesOf,
-} from '../../config/namespaces.js';
+} from '../../config/namespaces/namespaces.js';
 import { Settings } from '../../config/settings.js';
-import { Problem } from '../../http/problem.js';
+import { Problem } from '../../http/problems/problem.js';
 import { EncryptionKeyFiles } from '../storage/encryption/encryption-keys.js';
 import { okOrMiss } from '../storage/measured-session-store.js';
-import { StoredSessions } from '../storage/moves/stored-sessions.js';
+import { SessionRepository } from '../storage/session-repository.js';
 import {
   type DeleteOptions,
   type DeleteOutcome,
@@ -33,7 +33,7 @@ export class Namespace {
 
   constructor(
     readonly config: NamespaceConfig,
-    private readonly sessions: StoredSessions,
+    private readonly sessions: SessionRepository,
     private readonly recentWrites: RecentWrites,
     private readonly metrics: NamespaceMetrics,
   ) {
@@ -140,7 +140,7 @@ export class Namespaces {
   ) {
     const dependencies = { store, keyFiles, settings };
     this.all = namespacesOf(settings).map(
-      (config) => new Namespace(config, new StoredSessions(config, dependencies), writes, metrics),
+      (config) => new Namespace(config, new SessionRepository(config, dependencies), writes, metrics),
     );
     this.find = namespaceFinder(this.all.map(({ config }) => config));
   }

@@ -1,4 +1,4 @@
-import { Problem } from '../../http/problem.js';
+import { Problem } from '../../http/problems/problem.js';
 
 /** Short, because a request that has waited needs its whole time limit for the storage. */
 const MAX_WAIT_MS = 50;

@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
 import type { FastifyReply } from 'fastify';
 import { Settings } from '../../config/settings.js';
-import type { HttpConnections } from '../../http/connections.js';
+import type { HttpConnections } from '../../http/connections/connections.js';
 import { BufferBudget } from './buffer-budget.js';
 
 const KIBIBYTE = 1_024;

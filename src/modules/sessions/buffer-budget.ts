@@ -1,11 +1,11 @@
 import type { ServerResponse } from 'node:http';
 import { Injectable } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
-import { namespacesOf } from '../../config/namespaces.js';
+import { namespacesOf } from '../../config/namespaces/namespaces.js';
 import { Settings } from '../../config/settings.js';
-import { HttpConnections } from '../../http/connections.js';
-import { MemoryBudget } from '../../http/memory-budget.js';
-import { Problem } from '../../http/problem.js';
+import { HttpConnections } from '../../http/connections/connections.js';
+import { MemoryBudget } from '../../http/connections/memory-budget.js';
+import { Problem } from '../../http/problems/problem.js';
 
 /** Values up to this size have a budget of their own, so that they never wait for large ones. */
 const SMALL_BYTES = 64 * 1024;

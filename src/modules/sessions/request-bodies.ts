@@ -1,9 +1,9 @@
 import { Injectable } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
-import { HttpConnections } from '../../http/connections.js';
-import { Problem } from '../../http/problem.js';
+import { HttpConnections } from '../../http/connections/connections.js';
+import { Problem } from '../../http/problems/problem.js';
 import { sendContinue } from '../../http/request-rules.js';
-import { hasBody } from '../../http/unread-body.js';
+import { hasBody } from '../../http/connections/unread-body.js';
 import type { Namespace } from '../namespaces/namespaces.js';
 import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.js';
 

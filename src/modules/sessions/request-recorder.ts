@@ -2,11 +2,11 @@ import { Injectable } from '@nestjs/common';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
-import { BaseUri } from '../../http/request-target.js';
+import { BaseUris } from '../../http/base-uris.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { requestIdOf } from '../../logging/request-id.js';
 import { SessionHash } from '../../logging/session-hash.js';
-import { isRefusal } from '../access/access.guard.js';
+import { isAccessDenied } from '../access/access.guard.js';
 import { RequestMetrics } from '../metrics/request-metrics.js';
 import type { RequestTrace } from '../tracing/request-trace.js';
 import { Tracer } from '../tracing/tracer.js';
@@ -30,7 +30,7 @@ export class RequestRecorder {
   private readonly lines: Record<'warn' | 'error', RateLimitedLogger>;
 
   constructor(
-    private readonly baseUri: BaseUri,
+    private readonly baseUri: BaseUris,
     private readonly metrics: RequestMetrics,
     private readonly sessionHash: SessionHash,
     private readonly tracer: Tracer,
@@ -95,5 +95,5 @@ function levelOf({ request, failure }: FastifyReply, status: number): 'debug' | 
   if (status >= 500) return 'error';
   if (status === CLIENT_DISCONNECTED) return 'warn';
   const isMiss = status === 404 && request.session !== undefined;
-  return status < 400 || isMiss || isRefusal(failure?.problem) ? 'debug' : 'warn';
+  return status < 400 || isMiss || isAccessDenied(failure?.problem) ? 'debug' : 'warn';
 }

@@ -6,15 +6,15 @@ import type { FastifyRequest } from 'fastify';
 import { isLocalHost } from '../../config/addresses.js';
 import { Settings } from '../../config/settings.js';
 import { HttpHooks } from '../../http/http-hooks.js';
-import { Problem } from '../../http/problem.js';
+import { Problem } from '../../http/problems/problem.js';
 import { refuseMethod } from '../../http/request-rules.js';
 import {
-  BaseUri,
+  BaseUris,
   encodedKeyOf,
   SESSION_ROUTE,
   type SessionTarget,
   withoutQuery,
-} from '../../http/request-target.js';
+} from '../../http/base-uris.js';
 import { RequestRecorder } from './request-recorder.js';
 import { parseSessionKey } from './session-key.js';
 import { SessionsService } from './sessions.service.js';
@@ -27,7 +27,7 @@ export class SessionHooks implements OnModuleInit {
   constructor(
     private readonly adapterHost: HttpAdapterHost<FastifyAdapter>,
     private readonly httpHooks: HttpHooks,
-    private readonly baseUri: BaseUri,
+    private readonly baseUri: BaseUris,
     private readonly recorder: RequestRecorder,
     private readonly sessions: SessionsService,
     private readonly settings: Settings,
@@ -57,7 +57,7 @@ export class SessionHooks implements OnModuleInit {
       return void parseSessionKey(rest);
     }
     const query = rest.slice(withoutQuery(rest).length);
-    // The router has not seen the key: see `BaseUri.routerPathOf`.
+    // The router has not seen the key: see `BaseUris.routerPathOf`.
     const key = (params.key = parseSessionKey(encodedKeyOf(target) + query));
     request.session = { key, namespace: this.sessions.namespaceOf(baseUri, key), trace: request.trace };
   }

@@ -1,5 +1,5 @@
-import { Problem } from '../../http/problem.js';
-import { withoutQuery } from '../../http/request-target.js';
+import { Problem } from '../../http/problems/problem.js';
+import { withoutQuery } from '../../http/base-uris.js';
 
 /** Below the limits of the stores: 65,535 bytes in Cassandra, 1,978 in LMDB. */
 const MAX_KEY_BYTES = 1024;

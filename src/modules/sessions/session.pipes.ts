@@ -1,10 +1,10 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { createParamDecorator, type ExecutionContext, Injectable, type PipeTransform } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
-import type { NamespaceConfig } from '../../config/namespaces.js';
-import { Problem } from '../../http/problem.js';
+import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
+import { Problem } from '../../http/problems/problem.js';
 import { RequestBodies } from './request-bodies.js';
-import { sessionOf } from './session.decorator.js';
+import { sessionOf } from './session-param.decorator.js';
 import type { Deletion, Renewal, Write } from './sessions.service.js';
 
 /** The TTL of a session in seconds, in requests and responses; 0 means that it never expires. */

@@ -1,10 +1,10 @@
 import { Controller, Delete, Get, HttpCode, HttpStatus, Patch, Post, Put, Res } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
-import { PROBLEM_TYPES } from '../../http/problem.js';
-import { BaseUri, SESSIONS_PATH } from '../../http/request-target.js';
+import { PROBLEM_TYPES } from '../../http/problems/problem.js';
+import { BaseUris, SESSIONS_PATH } from '../../http/base-uris.js';
 import { Requires } from '../access/access.decorators.js';
 import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.js';
-import { Session } from './session.decorator.js';
+import { SessionParam } from './session-param.decorator.js';
 import { DeletionPipe, Parsed, RenewalPipe, TTL_HEADER, WritePipe } from './session.pipes.js';
 import {
   type Deletion,
@@ -34,14 +34,14 @@ export class SessionsController {
   constructor(
     private readonly sessions: SessionsService,
     private readonly buffers: BufferBudget,
-    private readonly baseUri: BaseUri,
+    private readonly baseUri: BaseUris,
   ) {}
 
   /** Fastify derives the route for HEAD from this one. */
   @Get(':key')
   @Requires('read')
   async read(
-    @Session() session: SessionAddress,
+    @SessionParam() session: SessionAddress,
     @Res({ passthrough: true }) reply: FastifyReply,
   ): Promise<Buffer> {
     const { value, ttlSeconds } = await this.sessions.read(session);
@@ -52,7 +52,7 @@ export class SessionsController {
 
   @Post(':key')
   @Requires('write')
-  post(@Session() session: SessionAddress, @Parsed(WritePipe) write: Write): Promise<void> {
+  post(@SessionParam() session: SessionAddress, @Parsed(WritePipe) write: Write): Promise<void> {
     return this.sessions.write(session, write);
   }
 
@@ -60,7 +60,7 @@ export class SessionsController {
   @Put(':key')
   @Requires('write')
   @HttpCode(HttpStatus.CREATED)
-  put(@Session() session: SessionAddress, @Parsed(WritePipe) write: Write): Promise<void> {
+  put(@SessionParam() session: SessionAddress, @Parsed(WritePipe) write: Write): Promise<void> {
     return this.sessions.write(session, write);
   }
 
@@ -68,7 +68,7 @@ export class SessionsController {
   @Requires('write')
   @HttpCode(HttpStatus.NO_CONTENT)
   async renew(
-    @Session() session: SessionAddress,
+    @SessionParam() session: SessionAddress,
     @Parsed(RenewalPipe) renewal: Renewal,
     @Res({ passthrough: true }) reply: FastifyReply,
   ): Promise<void> {
@@ -80,7 +80,7 @@ export class SessionsController {
   @Requires('delete')
   @HttpCode(HttpStatus.NO_CONTENT)
   async delete(
-    @Session() session: SessionAddress,
+    @SessionParam() session: SessionAddress,
     @Parsed(DeletionPipe) deletion: Deletion,
     @Res({ passthrough: true }) reply: FastifyReply,
   ): Promise<Buffer | void> {

@@ -1,5 +1,5 @@
 import { Module } from '@nestjs/common';
-import { HttpModule } from '../../http/http.module.js';
+import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessModule } from '../access/access.module.js';
 import { MetricsModule } from '../metrics/metrics.module.js';
 import { NamespacesModule } from '../namespaces/namespaces.module.js';
@@ -12,7 +12,7 @@ import { SessionsController } from './sessions.controller.js';
 import { SessionsService } from './sessions.service.js';
 
 @Module({
-  imports: [HttpModule, AccessModule, NamespacesModule, MetricsModule, TracingModule],
+  imports: [HttpServerModule, AccessModule, NamespacesModule, MetricsModule, TracingModule],
   controllers: [SessionsController],
   providers: [SessionsService, SessionHooks, RequestRecorder, RequestBodies, BufferBudget],
   exports: [SessionsService],

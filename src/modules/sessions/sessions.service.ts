@@ -1,5 +1,5 @@
 import { Injectable } from '@nestjs/common';
-import { Problem } from '../../http/problem.js';
+import { Problem } from '../../http/problems/problem.js';
 import { type Namespace, Namespaces } from '../namespaces/namespaces.js';
 import type { DeleteOutcome, Session } from '../storage/session-store.js';
 import type { RequestTrace } from '../tracing/request-trace.js';

@@ -1,5 +1,5 @@
 import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
-import { reloadRefusedMetric } from '../../config/reload.metrics.js';
+import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
 import { ConcurrencyLimit } from './concurrency-limit.js';
 
 export const storageMetrics = [

@@ -1,5 +1,5 @@
 import { type DynamicModule, Module, type Provider, type Type } from '@nestjs/common';
-import { ConfigModule } from '../../config/config.module.js';
+import { SettingsModule } from '../../config/settings.module.js';
 import type { Settings } from '../../config/settings.js';
 import { LoggingModule } from '../../logging/logging.module.js';
 import { ConcurrencyLimit } from './concurrency-limit.js';
@@ -14,7 +14,7 @@ class BackingStoreModule {}
 
 /** Provides the SessionStore. All modules that import this class share one. */
 @Module({
-  imports: [ConfigModule, LoggingModule],
+  imports: [SettingsModule, LoggingModule],
   providers: [
     { provide: SessionStore, useClass: MeasuredSessionStore },
     LimitedSessionStore,

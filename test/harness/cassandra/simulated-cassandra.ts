@@ -5,7 +5,7 @@ import type { CassandraService } from '../../../src/modules/storage/cassandra/ca
 import type { CassandraProbe } from '../../../src/modules/storage/cassandra/cassandra-probe.js';
 import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session-store.js';
 import { PendingDeletes } from '../../../src/modules/storage/cassandra/pending-deletes.js';
-import type { SessionRow, StatementRequest } from '../../../src/modules/storage/cassandra/statements.js';
+import type { SelectedColumns, StatementRequest } from '../../../src/modules/storage/cassandra/statements.js';
 import { rowId } from '../../../src/modules/storage/session-store.js';
 import { Timestamps } from '../../../src/modules/storage/cassandra/timestamps.js';
 import { TABLES } from '../stored-sessions.js';
@@ -21,7 +21,7 @@ export class SimulatedCassandra {
   /** Called before a request is executed, and again before it is answered. May delay it, or reject. */
   beforeEach: (request: StatementRequest) => Promise<void> | void = () => undefined;
 
-  async run(request: StatementRequest): Promise<SessionRow | undefined> {
+  async run(request: StatementRequest): Promise<SelectedColumns | undefined> {
     const { statement, values: [value] = [], timestamp = 0 } = request;
     const id = rowId(request.row);
     await this.beforeEach(request);

@@ -1,5 +1,5 @@
 import { errors, types } from 'cassandra-driver';
-import type { CassandraSettings } from '../../../config/cassandra-settings.js';
+import type { CassandraSettings } from '../../../config/sections/cassandra-settings.js';
 import { StorageError } from '../storage-error.js';
 
 const code = types.responseErrorCodes;
@@ -121,8 +121,8 @@ export function isMissingGrant(error: unknown): boolean {
 }
 
 /** Returns whether a node has refused the credentials, or the role lacks a permission. */
-export function isRefusal(error: unknown): boolean {
-  if (error instanceof errors.NoHostAvailableError) return Object.values(innerErrors(error)).some(isRefusal);
+export function isUnauthorized(error: unknown): boolean {
+  if (error instanceof errors.NoHostAvailableError) return Object.values(innerErrors(error)).some(isUnauthorized);
   return error instanceof errors.AuthenticationError ? !cannotReadRoles(error) : isMissingGrant(error);
 }
 

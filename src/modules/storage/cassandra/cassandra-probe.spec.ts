@@ -1,6 +1,6 @@
 import { cassandraModule } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
-import { NamespaceSettings } from '../../../config/namespace-settings.js';
+import { NamespaceSettings } from '../../../config/sections/namespace-settings.js';
 import { Settings } from '../../../config/settings.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';

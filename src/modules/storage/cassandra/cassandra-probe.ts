@@ -1,5 +1,5 @@
 import { Injectable } from '@nestjs/common';
-import { tablesOf } from '../../../config/namespaces.js';
+import { tablesOf } from '../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../config/settings.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';

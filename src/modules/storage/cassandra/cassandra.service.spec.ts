@@ -23,7 +23,7 @@ import {
 } from '../../../../test/harness/cassandra/results.js';
 import { CertificateAuthority } from '../../../../test/harness/certificates.js';
 import { register } from 'prom-client';
-import { CassandraSettings } from '../../../config/cassandra-settings.js';
+import { CassandraSettings } from '../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { CassandraProbe } from './cassandra-probe.js';

@@ -4,7 +4,7 @@ import { type Host, types } from 'cassandra-driver';
 import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
 import { Counter } from 'prom-client';
-import { defaultTable, tablesOf } from '../../../config/namespaces.js';
+import { defaultTable, tablesOf } from '../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../config/settings.js';
 import type { RequestTrace } from '../../tracing/request-trace.js';
 import { StorageError } from '../storage-error.js';
@@ -19,7 +19,7 @@ import { StatementTrace } from './statement-trace.js';
 import {
   type BoundStatement,
   probeRow,
-  type SessionRow,
+  type SelectedColumns,
   STATEMENT_NAMES,
   type StatementRequest,
   statementsFor,
@@ -86,7 +86,7 @@ export class CassandraService implements OnApplicationShutdown {
   }
 
   /** Resolves with the row that a read finds. Rejects with a StorageError if the cluster is at fault. */
-  async run(request: StatementRequest, options: RunOptions = {}): Promise<SessionRow | undefined> {
+  async run(request: StatementRequest, options: RunOptions = {}): Promise<SelectedColumns | undefined> {
     const { deadline = performance.now() + this.timeoutMs, trace } = options;
     const statement = this.tables.get(request.row.table)![request.statement];
     const observer = trace && new StatementTrace(trace, statement, request.row.table);

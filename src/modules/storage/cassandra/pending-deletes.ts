@@ -35,7 +35,7 @@ const MAX_SHUTDOWN_SHARE = 0.25;
 const SCOPES = ['locally', 'everywhere'] as const;
 type Scope = (typeof SCOPES)[number];
 
-interface DeleteOptions extends Limits {
+interface PendingDeleteOptions extends Limits {
   /** Microseconds since the epoch, or FINAL. All attempts use it, so that none of them deletes a later write. */
   readonly timestamp: number;
 }
@@ -88,7 +88,7 @@ export class PendingDeletes implements OnApplicationShutdown {
   }
 
   /** Rejects if the local datacenter does not acknowledge the delete either. The delete is repeated in that case too. */
-  async delete(row: Row, { timestamp, deadline, trace }: DeleteOptions): Promise<DeleteOutcome> {
+  async delete(row: Row, { timestamp, deadline, trace }: PendingDeleteOptions): Promise<DeleteOutcome> {
     const start = performance.now();
     const maxMs = this.pending.size > 0 ? SUSPECT_MS : Infinity;
     const eachDeadline = start + Math.min((deadline - start) * EACH_DATACENTER_SHARE, maxMs);

@@ -19,7 +19,7 @@ export interface Statement {
   readonly consistency: types.consistencies;
   /** The columns with which its result begins. A write has none. */
   readonly columns?: readonly string[];
-  readonly readRow?: (row: types.Row) => SessionRow | undefined;
+  readonly readRow?: (row: types.Row) => SelectedColumns | undefined;
 }
 
 /** A statement with its values. */
@@ -54,7 +54,7 @@ export interface StatementRequest extends Pick<BoundStatement, 'timestamp'> {
 }
 
 /** The columns that a statement selects. */
-export interface SessionRow extends Partial<Session> {
+export interface SelectedColumns extends Partial<Session> {
   /** Microseconds since the epoch. */
   readonly writtenAt?: number;
 }
@@ -130,12 +130,12 @@ function sessionStatements(table: string): Record<StatementName, Template> {
   };
 }
 
-function readSession(row: types.Row): SessionRow | undefined {
+function readSession(row: types.Row): SelectedColumns | undefined {
   const value = row.value as Buffer | null;
   return value ? { value, ttlSeconds: (row.ttl as number | null) ?? 0 } : undefined;
 }
 
-function readWriteTime(row: types.Row): SessionRow {
+function readWriteTime(row: types.Row): SelectedColumns {
   return { writtenAt: (row.written as types.Long | null)?.toNumber() };
 }
 

@@ -3,9 +3,9 @@ import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import { Counter, type Gauge, register } from 'prom-client';
-import { FileWatch } from '../../../config/file-watch.js';
-import { type NamedSecret, readEncryptionKeys } from '../../../config/key-files.js';
-import { NOT_ENCRYPTED } from '../../../config/namespace-settings.js';
+import { FileWatch } from '../../../config/files/file-watch.js';
+import { type NamedSecret, readEncryptionKeys } from '../../../config/files/key-files.js';
+import { NOT_ENCRYPTED } from '../../../config/sections/namespace-settings.js';
 
 /** The first byte occurs in no UTF-8 text, the second is the format. */
 export const MAGIC = Buffer.from([0xff, 0x01]);

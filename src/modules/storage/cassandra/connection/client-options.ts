@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs';
 import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { auth, type DseClientOptions } from 'cassandra-driver';
 import { buildInfo } from '../../../../config/build-info.js';
-import type { AuthenticationSettings, CassandraSettings } from '../../../../config/cassandra-settings.js';
-import { currentSecret } from '../../../../config/environment.js';
-import { readText } from '../../../../config/files.js';
+import type { AuthenticationSettings, CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
+import { currentSecret } from '../../../../config/reader/environment.js';
+import { readText } from '../../../../config/files/files.js';
 import './driver-streams.js';
 
 /** The driver would first try the versions of DataStax Enterprise. */
@@ -20,7 +20,7 @@ export function connectionOptions(settings: CassandraSettings): DseClientOptions
     applicationVersion: buildInfo.version,
     protocolOptions: { port, maxVersion: PROTOCOL_VERSION },
     authProvider: authentication && new ReloadingAuthProvider(authentication),
-    sslOptions: tlsOptions(settings),
+    sslOptions: cassandraTlsOptions(settings),
     socketOptions: { connectTimeout: timeoutMs, readTimeout: timeoutMs },
     // If the first connection breaks during the warm-up, `connect` rejects, `shutdown` does nothing, and the client
     // reconnects for ever.
@@ -63,7 +63,7 @@ export function verifiesNodes({ tls }: CassandraSettings): boolean {
   return tls !== undefined && (tls.enable_host_verification ?? true);
 }
 
-export function tlsOptions(settings: CassandraSettings) {
+export function cassandraTlsOptions(settings: CassandraSettings) {
   const { tls, hosts } = settings;
   if (!tls) return undefined;
   const names = [...hosts, ...(tls.server_names ?? [])];

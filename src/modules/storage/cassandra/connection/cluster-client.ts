@@ -8,7 +8,7 @@ import {
   policies,
   types,
 } from 'cassandra-driver';
-import type { CassandraSettings } from '../../../../config/cassandra-settings.js';
+import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import {
   addressOf,
   connectOnce,

@@ -4,8 +4,8 @@ import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nest
 import { type DseClientOptions, type Host, policies } from 'cassandra-driver';
 import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
-import type { CassandraSettings } from '../../../../config/cassandra-settings.js';
-import { tablesOf } from '../../../../config/namespaces.js';
+import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
+import { tablesOf } from '../../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../../config/settings.js';
 import { StorageError } from '../../storage-error.js';
 import { DatacenterDownError, explain, explainConnectError } from '../cassandra-errors.js';

@@ -2,11 +2,11 @@ import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
-import { currentSecret, secretFile } from '../../../../config/environment.js';
-import { FileWatch } from '../../../../config/file-watch.js';
-import { Findings } from '../../../../config/findings.js';
+import { currentSecret, secretFile } from '../../../../config/reader/environment.js';
+import { FileWatch } from '../../../../config/files/file-watch.js';
+import { Findings } from '../../../../config/reader/findings.js';
 import { Settings } from '../../../../config/settings.js';
-import { cassandraExpiriesOf, checkCassandraTls } from '../../../../config/tls-files.js';
+import { cassandraExpiriesOf, checkCassandraTls } from '../../../../config/tls/tls-files.js';
 
 const PASSWORD = 'cassandra.authentication.password';
 

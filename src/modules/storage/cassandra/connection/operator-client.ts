@@ -1,4 +1,4 @@
-import type { CassandraSettings } from '../../../../config/cassandra-settings.js';
+import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
 import { addressOf, disagreementOf, findContactPoints } from './contact-points.js';

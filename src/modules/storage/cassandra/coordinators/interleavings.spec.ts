@@ -11,7 +11,7 @@ import { sessionRows, string } from '../../../../../test/harness/cassandra/resul
 import { Settings } from '../../../../config/settings.js';
 import { StorageError } from '../../storage-error.js';
 import { CassandraService } from '../cassandra.service.js';
-import { type SessionRow, statementsFor } from '../statements.js';
+import { type SelectedColumns, statementsFor } from '../statements.js';
 
 const TABLE = 'kask.values';
 const ROUNDS = 8;
@@ -39,7 +39,7 @@ interface Held {
 
 /** Executes requests on a node that answers them in any order, late, wrongly or never. */
 class Interleaving {
-  readonly sent: { key: string; outcome: Promise<SessionRow | undefined | Error> }[] = [];
+  readonly sent: { key: string; outcome: Promise<SelectedColumns | undefined | Error> }[] = [];
   private held: Held[] = [];
 
   constructor(
@@ -155,7 +155,7 @@ it.each(Array.from({ length: ROUNDS }, (_, i) => i + 1))(
         }
         answered++;
         const value = valueOf(key);
-        expect(row && String((row as SessionRow).value)).toBe(value && String(value));
+        expect(row && String((row as SelectedColumns).value)).toBe(value && String(value));
       }
       expect(interleaving.sent.length).toBeGreaterThan(100);
       expect(answered).toBeGreaterThan(0);

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { CassandraSettings } from '../../../../config/cassandra-settings.js';
+import { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../../config/settings.js';
 import { factsOf } from './live-schema.js';
 import { creationOf, describeSchemas, type SessionSchema, sessionSchemas } from './session-schema.js';

@@ -1,4 +1,4 @@
-import { longestTtl, namespacesOf, tablesOf } from '../../../../config/namespaces.js';
+import { longestTtl, namespacesOf, tablesOf } from '../../../../config/namespaces/namespaces.js';
 import type { Settings } from '../../../../config/settings.js';
 import { literal, parseTable, qualified, quoted, replication, type TableName } from '../statements.js';
 

@@ -1,0 +1,211 @@
+import { type Findings, quote } from '../reader/findings.js';
+import { haveCommonRows } from '../files/key-files.js';
+import { KeyPattern } from './key-pattern.js';
+import type { NamespaceSettings } from '../sections/namespace-settings.js';
+import { type NamespaceConfig, namespacesOf, OTHER_NAMESPACE } from './namespaces.js';
+import type { Settings } from '../settings.js';
+
+/** Each namespace adds time series to several metrics, and patterns to match in every request. */
+const MAX_NAMESPACES = 32;
+/** Settings that are compared with each other. */
+const COMPARED =
+  /^(base_uri|default_ttl|max_ttl|cassandra\.(keyspace|table)|encryption|previous|namespaces)\b/;
+/** The settings of `other`, which are those of the service. */
+const SETTINGS_OF_OTHER = {
+  base_uri: 'base_uri',
+  table: 'cassandra.table',
+  key_file: 'encryption.key_file',
+  previous: 'previous',
+} as const;
+
+type PlaceSetting = keyof typeof SETTINGS_OF_OTHER;
+
+/**
+ * Checks that each session has one namespace and one place, and that no namespace affects the sessions of another. Does nothing if a
+ * setting is invalid on its own, because comparisons with it would be misleading.
+ */
+export function checkNamespaces(settings: Settings, findings: Findings): void {
+  const { namespaces = {} } = settings;
+  checkOther(namespaces[OTHER_NAMESPACE], findings);
+  if ([...findings.wrong].some((path) => COMPARED.test(path))) return;
+  const all = namespacesOf(settings);
+  const count = all.length - 1;
+  if (count > MAX_NAMESPACES)
+    findings.fault('namespaces', `has ${count} names`, `at most ${MAX_NAMESPACES} besides other`);
+  if (settings.docs_page) checkDocsPage(all, findings);
+  checkClients(settings, all, findings);
+  for (const path of new Set(all.map(({ base_uri }) => base_uri))) checkPath(path, all, findings);
+  checkKeyspaces(settings, findings);
+  for (const [i, namespace] of all.entries()) {
+    const { name, default_ttl, max_ttl } = namespace;
+    if (max_ttl < default_ttl)
+      findings.fault(
+        `namespaces.${name}.max_ttl`,
+        `is ${max_ttl}`,
+        `at least its default_ttl, ${default_ttl}`,
+      );
+    checkTable(namespace, all.slice(i + 1), findings);
+    checkPatterns(namespace, all.slice(0, i), findings);
+    // The top-level `previous` is checked once, for `other`.
+    const hasOwnPrevious = name === OTHER_NAMESPACE || namespaces[name]?.previous;
+    if (hasOwnPrevious) checkPrevious(namespace, all, findings);
+  }
+}
+
+function checkOther(own: NamespaceSettings | undefined, findings: Findings): void {
+  for (const [name, instead] of Object.entries(SETTINGS_OF_OTHER))
+    if (own?.[name as PlaceSetting])
+      findings.fault(`namespaces.other.${name}`, 'is set', `${instead} in its place`);
+  if (own?.keys)
+    findings.fault(
+      'namespaces.other.keys',
+      'is set',
+      'no such setting, because other has the sessions that are in no other namespace',
+    );
+}
+
+function checkDocsPage(all: NamespaceConfig[], findings: Findings): void {
+  const namespace = all.find(({ base_uri }) => /^\/(docs\/|$)/.test(base_uri));
+  if (!namespace) return;
+  const found = `is true with ${settingOf(namespace, 'base_uri')} ${namespace.base_uri}`;
+  findings.fault('docs_page', found, 'a base_uri other than / and /docs');
+}
+
+function checkClients({ authorization }: Settings, all: NamespaceConfig[], findings: Findings): void {
+  const names = all.map(({ name }) => name);
+  for (const [identity, { namespaces = [] }] of Object.entries(authorization?.clients ?? {}))
+    for (const unknown of namespaces.filter((name) => !names.includes(name)))
+      findings.fault(
+        `authorization.clients.${identity}.namespaces`,
+        `has ${quote(unknown)}`,
+        `a list of ${names.join(', ')}`,
+      );
+}
+
+/** Every key below a path needs exactly one namespace. */
+function checkPath(base_uri: string, all: NamespaceConfig[], findings: Findings): void {
+  const below = all.filter((each) => each.base_uri === base_uri);
+  const [rest, secondRest] = below.filter(({ keys }) => !keys);
+  // The last one sets its path, or is `other`.
+  const owner = below.at(-1)!;
+  const longer = all.findLast((each) => each.base_uri !== base_uri && each.base_uri.startsWith(base_uri));
+  if (longer)
+    findings.fault(
+      settingOf(longer, 'base_uri'),
+      `is ${longer.base_uri}, which begins with ${settingOf(owner, 'base_uri')}, ${base_uri}`,
+      'separate paths',
+    );
+  if (!rest)
+    findings.fault(
+      `namespaces.${owner.name}.keys`,
+      `is set, and no namespace has the other keys below ${base_uri}`,
+      'a namespace with the same base_uri and without keys',
+    );
+  if (rest && secondRest)
+    findings.fault(
+      `namespaces.${rest.name}.keys`,
+      `is missing, and ${secondRest.name} has all other keys below ${base_uri}`,
+      'a list of patterns, or a base_uri of its own',
+    );
+}
+
+/** @param earlier the namespaces before this one, so that each conflict is reported once */
+function checkPatterns(
+  { name, base_uri, keys = [] }: NamespaceConfig,
+  earlier: NamespaceConfig[],
+  findings: Findings,
+): void {
+  for (const pattern of keys)
+    for (const other of earlier.filter((each) => each.base_uri === base_uri)) {
+      const own = new KeyPattern(pattern);
+      const rival = other.keys?.find((each) => new KeyPattern(each).isAmbiguousWith(own));
+      if (!rival) continue;
+      const found = `has ${quote(pattern)} and namespaces.${other.name}.keys has ${quote(rival)}, which can match the same key`;
+      return findings.fault(
+        `namespaces.${name}.keys`,
+        found,
+        'a longer text in the pattern that gets such a key',
+      );
+    }
+}
+
+/** @param later the namespaces after this one, so that each conflict is reported once */
+function checkTable(namespace: NamespaceConfig, later: NamespaceConfig[], findings: Findings): void {
+  const { table } = namespace;
+  for (const other of later) {
+    const reason = other.table === table ? reasonToSeparate(namespace, other) : undefined;
+    if (!reason) continue;
+    const path = settingOf(namespace, 'table');
+    if (findings.wrong.has(path)) return;
+    return findings.fault(
+      path,
+      `is ${table}, like ${settingOf(other, 'table')}`,
+      `separate tables, because ${reason}`,
+    );
+  }
+}
+
+function reasonToSeparate(one: NamespaceConfig, two: NamespaceConfig): string | undefined {
+  if (one.base_uri !== two.base_uri)
+    return `${one.base_uri} and ${two.base_uri} would have the same sessions`;
+  if (one.key_file === two.key_file) return undefined;
+  return `${settingOf(one, 'key_file')} and ${settingOf(two, 'key_file')} differ`;
+}
+
+/** A table without a keyspace would be another one, without sessions, when the keyspace of the service changes. */
+function checkKeyspaces({ cassandra, previous, namespaces = {} }: Settings, findings: Findings): void {
+  const [before, hasKeyspace] = previous?.table?.split('.') ?? [];
+  if (!hasKeyspace || before === cassandra.keyspace) return;
+  for (const [name, own] of Object.entries(namespaces))
+    if (own.table && !own.table.includes('.') && !own.previous?.table)
+      findings.fault(
+        `namespaces.${name}.table`,
+        `is ${own.table} without a keyspace, while previous.table is in another one`,
+        `${before}.${own.table}, if its sessions stay there`,
+      );
+}
+
+function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], findings: Findings): void {
+  const { table, key_file, previous } = namespace;
+  if (!previous) return;
+  const path = settingOf(namespace, 'previous');
+  if (previous.table === table) {
+    if (haveCommonRows(previous.key_file, key_file))
+      findings.fault(
+        path,
+        'is where the sessions are now',
+        'another table, or a key_file with another row secret',
+      );
+    return;
+  }
+  for (const owner of all.filter((each) => each.table === previous.table)) {
+    const found = `names ${previous.table}, like ${settingOf(owner, 'table')}`;
+    const expected = reasonAgainstPaths(namespace, owner) ?? reasonAgainstMove(namespace, owner);
+    if (expected) return findings.fault(path, found, expected);
+  }
+  // From the end, so that the top-level `previous` is named, not a namespace that inherits it.
+  for (const other of all.filter((each) => each.previous?.table === previous.table).reverse()) {
+    const otherPath = settingOf(other, 'previous');
+    if (findings.wrong.has(otherPath)) return;
+    const expected = reasonAgainstPaths(namespace, other);
+    if (expected) return findings.fault(path, `names ${previous.table}, like ${otherPath}`, expected);
+  }
+}
+
+/** A row has no path, and a move also writes and deletes in the previous table. */
+function reasonAgainstPaths(one: NamespaceConfig, two: NamespaceConfig): string | undefined {
+  if (one.base_uri === two.base_uri) return undefined;
+  return `another table, because ${one.base_uri} would read, overwrite and delete the sessions of ${two.base_uri}`;
+}
+
+function reasonAgainstMove({ name, previous }: NamespaceConfig, owner: NamespaceConfig): string | undefined {
+  if (owner.previous) return `a later move, because the sessions of ${owner.name} still move`;
+  if (name === OTHER_NAMESPACE)
+    return `a namespace for the keys that leave ${owner.name}, because previous applies to all keys of other`;
+  return owner.key_file === previous?.key_file ? undefined : `the key_file of ${owner.name}`;
+}
+
+/** Returns the path of a setting that says where the sessions of a namespace are. */
+export function settingOf({ name }: Pick<NamespaceConfig, 'name'>, setting: PlaceSetting): string {
+  return name === OTHER_NAMESPACE ? SETTINGS_OF_OTHER[setting] : `namespaces.${name}.${setting}`;
+}

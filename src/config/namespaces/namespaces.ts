@@ -1,0 +1,98 @@
+import { KeyPattern } from './key-pattern.js';
+import { NamespaceSettings, NOT_ENCRYPTED, type PreviousSettings } from '../sections/namespace-settings.js';
+import type { Settings } from '../settings.js';
+
+/** The namespace of all sessions that are in no other one. */
+export const OTHER_NAMESPACE = 'other';
+
+/** Where sessions are stored. */
+export interface PlaceConfig {
+  /** The keyspace and the table, with a dot between them. */
+  readonly table: string;
+  /** The path of a key file, or `none`. */
+  readonly key_file: string;
+}
+
+/** A namespace with all its settings. */
+export interface NamespaceConfig extends PlaceConfig, Omit<NamespaceSettings, 'table' | 'key_file' | 'previous'> {
+  readonly name: string;
+  readonly base_uri: string;
+  readonly previous: (PlaceConfig & Pick<PreviousSettings, 'until'>) | undefined;
+  readonly default_ttl: number;
+  readonly max_ttl: number;
+  readonly max_value_bytes: number;
+}
+
+/** Returns every namespace; the last one is `other`. A namespace inherits what it does not set from the service. */
+export function namespacesOf(settings: Settings): NamespaceConfig[] {
+  const { base_uri, max_value_bytes, default_ttl, max_ttl, namespaces = {} } = settings;
+  const { [OTHER_NAMESPACE]: other = new NamespaceSettings(), ...named } = namespaces;
+  return Object.entries({ ...named, [OTHER_NAMESPACE]: other }).map(([name, own]) => ({
+    base_uri,
+    max_value_bytes,
+    default_ttl,
+    max_ttl: Math.max(max_ttl, own.default_ttl ?? 0),
+    ...own,
+    name,
+    ...placesOf(own, settings),
+  }));
+}
+
+/** Returns the namespace of a session, or undefined if no namespace has that `base_uri`. */
+export type NamespaceFinder = (baseUri: string, key: string) => NamespaceConfig | undefined;
+
+/** The most specific pattern decides. The order of the namespaces must not: Helm and other tools sort YAML maps. */
+export function namespaceFinder(namespaces: readonly NamespaceConfig[]): NamespaceFinder {
+  const patterns = namespaces
+    .flatMap((namespace) =>
+      (namespace.keys ?? []).map((text) => ({ namespace, pattern: new KeyPattern(text) })),
+    )
+    .sort((a, b) => a.pattern.compare(b.pattern));
+  return (baseUri, key) =>
+    patterns.find(({ namespace, pattern }) => namespace.base_uri === baseUri && pattern.matches(key))
+      ?.namespace ?? namespaces.find(({ base_uri, keys }) => base_uri === baseUri && !keys);
+}
+
+function placesOf(
+  own: NamespaceSettings,
+  settings: Settings,
+): Pick<NamespaceConfig, keyof PlaceConfig | 'previous'> {
+  const { cassandra, encryption } = settings;
+  const withKeyspace = (table: string) => (table.includes('.') ? table : `${cassandra.keyspace}.${table}`);
+  const table = withKeyspace(own.table ?? cassandra.table);
+  const key_file = own.key_file ?? encryption?.key_file ?? NOT_ENCRYPTED;
+  const previous = own.previous ?? inheritedPrevious(own, settings);
+  if (!previous) return { table, key_file, previous };
+  const { until } = previous;
+  const before = { table: withKeyspace(previous.table ?? table), key_file: previous.key_file ?? key_file };
+  return { table, key_file, previous: { ...before, until } };
+}
+
+/** A move of all sessions to another table or key file does not affect namespaces that have their own. */
+function inheritedPrevious(own: NamespaceSettings, { previous }: Settings): PreviousSettings | undefined {
+  if (!previous || !(own.table || own.key_file)) return previous;
+  const table = own.table ? undefined : previous.table;
+  const key_file = own.key_file ? undefined : previous.key_file;
+  return (table ?? key_file) ? { table, key_file, until: previous.until } : undefined;
+}
+
+/** Returns the table with the sessions of `other`. */
+export function defaultTable({ cassandra: { keyspace, table } }: Settings): string {
+  return `${keyspace}.${table}`;
+}
+
+/** Returns every table with sessions, the default one first. */
+export function tablesOf(settings: Settings): string[] {
+  const tables = namespacesOf(settings).flatMap(({ table, previous }) => [table, previous?.table ?? table]);
+  return [...new Set([defaultTable(settings), ...tables])];
+}
+
+/** Returns the longest TTL that a session in these tables can have, in seconds; 0 means no expiry. */
+export function longestTtl(settings: Settings, tables: readonly string[]): number {
+  const users = namespacesOf(settings).filter(({ table, previous = { table } }) =>
+    [table, previous.table].some((each) => tables.includes(each)),
+  );
+  return users.some(({ default_ttl }) => default_ttl === 0)
+    ? 0
+    : Math.max(0, ...users.map(({ max_ttl }) => max_ttl));
+}

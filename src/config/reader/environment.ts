@@ -1,0 +1,69 @@
+import { readText, Unreadable } from '../files/files.js';
+import { type Findings, Unusable, type Written } from './findings.js';
+import { allSettings, type Setting } from './schema.js';
+import { Settings } from '../settings.js';
+import { likelySetting, notASetting, restrictsAccess } from './unknown-names.js';
+
+/** Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named `kask-cassandra`. */
+const SERVICE_LINK = /^(tcp|udp|sctp):\/\//;
+/** Variables that Kubernetes sets for Services, and those of tests and of the command line. */
+const OTHER_VARIABLES = /^KASK_(CONFIG|PORT(_.*)?|(.+_)?SERVICE_(HOST|PORT(_.*)?)|.+_PORT_\d+_.*|TEST_.*)$/;
+
+function variableOf(path: string): string {
+  return `KASK_${path.replaceAll('.', '_').toUpperCase()}`;
+}
+
+/** Returns the settings in the environment, by path. An empty variable counts as not set. */
+export function readEnvironment(env: NodeJS.ProcessEnv, findings: Findings): Map<string, Written> {
+  const variables = new Map(Object.entries(env).filter(([name, value]) => value && name.startsWith('KASK_')));
+  const settings = allSettings(Settings).filter(([path, { section }]) => !section && !path.includes('*'));
+  const written = new Map<string, Written>();
+  for (const [path, setting] of settings) {
+    const variable = variableOf(path);
+    const value = variables.get(variable);
+    const file = setting.secret ? variables.get(`${variable}_FILE`) : undefined;
+    if (value && SERVICE_LINK.test(value)) {
+      const reason = 'Kubernetes set it for a Service; enableServiceLinks: false prevents that';
+      findings.warn(variable, `is ignored, because ${reason}`);
+    } else if (value) written.set(path, { variable, value: valueOf(setting, value, file) });
+    else if (file) written.set(path, { variable: `${variable}_FILE`, value: readSecret(file) });
+    variables.delete(variable);
+    if (file) variables.delete(`${variable}_FILE`);
+  }
+  const paths = settings.map(([path]) => path);
+  for (const [variable, value = ''] of variables)
+    if (!OTHER_VARIABLES.test(variable) && !SERVICE_LINK.test(value))
+      reportUnknown(variable, paths, findings);
+  return written;
+}
+
+function valueOf({ isList }: Setting, value: string, file: string | undefined): Written['value'] {
+  if (file) return new Unusable('is set, and so is the variable for a file');
+  return isList ? value.split(',').map((item) => item.trim()) : value;
+}
+
+/** Returns the path of the file with a secret setting, if a variable names one. */
+export function secretFile(path: string): string | undefined {
+  return process.env[`${variableOf(path)}_FILE`];
+}
+
+/** Reads the file of a secret setting again. Returns nothing if no file is named, or if it is empty or unusable. */
+export function currentSecret(path: string): string | undefined {
+  const file = secretFile(path);
+  const secret = file && readSecret(file);
+  return typeof secret === 'string' && secret !== '' ? secret : undefined;
+}
+
+/** Does not quote the path of an unreadable file: it may be the secret itself, in the wrong variable. */
+function readSecret(file: string): Written['value'] {
+  const text = readText(file);
+  if (text instanceof Unreadable) return new Unusable(`names a file that ${text.reason}`);
+  return text.replace(/\r?\n$/, '');
+}
+
+function reportUnknown(variable: string, paths: readonly string[], findings: Findings): void {
+  const likely = likelySetting(variable.replace('KASK_', ''), paths);
+  if (likely && restrictsAccess(likely))
+    return findings.fault(variable, 'is not a setting', `${variableOf(likely)} in its place`);
+  findings.warn(variable, notASetting(likely && variableOf(likely)));
+}

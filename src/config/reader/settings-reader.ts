@@ -1,0 +1,112 @@
+import { validateSync } from 'class-validator';
+import { type Findings, quote, Unusable, type Written } from './findings.js';
+import { keysOf, NUMBER, type SectionClass, type Setting, settingsOf } from './schema.js';
+import { Settings } from '../settings.js';
+import { reportUnknownName } from './unknown-names.js';
+
+/** A part of the file: a string, null, an array, a Map of parts, or undefined if the file does not have it. */
+interface Part {
+  path: string;
+  content: unknown;
+  /** In sections that the operator names, unknown and empty settings are faults: ignoring them could grant more than intended. */
+  isStrict?: boolean;
+}
+
+/** Builds the settings from the file and the environment, and validates each one. Invalid settings stay undefined. */
+export class SettingsReader {
+  constructor(
+    private readonly variables: Map<string, Written>,
+    private readonly findings: Findings,
+  ) {}
+
+  read(content: unknown): Settings {
+    return this.readSection(Settings, { path: '', content }) as Settings;
+  }
+
+  private readSection(type: SectionClass, part: Part, isOptional = false): object | undefined {
+    const { path, isStrict } = part;
+    const section = new type();
+    const children = new Map(this.childrenOf(part, `a section with ${keysOf(type)}`));
+    for (const [key, setting] of settingsOf(type)) {
+      const child = { path: join(path, key), content: children.get(key), isStrict };
+      const value = this.readValue(setting, child, Reflect.get(section, key) === undefined);
+      if (value !== undefined) Reflect.set(section, key, value);
+      children.delete(key);
+    }
+    for (const [name, content] of children)
+      if (isStrict) this.findings.fault(path, `has the name ${quote(name)}`, keysOf(type));
+      else reportUnknownName(name, { path, type, content }, this.findings);
+    // A flag alone, such as `cassandra.tls.enable_host_verification`, does not enable its section.
+    if (isOptional && Object.values(section).every((value) => typeof value === 'boolean')) return undefined;
+    this.validate(section, path);
+    return section;
+  }
+
+  private readValue(setting: Setting, part: Part, isOptional: boolean): unknown {
+    if (setting.names) return this.readNamedSections(setting, part);
+    const isSet = setting.canBeEmpty && part.content !== undefined;
+    if (setting.section) return this.readSection(setting.section, part, isOptional && !isSet);
+    if (isSet && isEmpty(part.content)) return [];
+    const written = this.variables.get(part.path) ?? writtenIn(part, isOptional);
+    if (!written) return undefined;
+    this.findings.written.set(part.path, written);
+    const value: unknown = written.value;
+    return typeof value === 'string' && setting.convert ? setting.convert(value) : value;
+  }
+
+  private readNamedSections({ section, names, expected }: Setting, part: Part): object | undefined {
+    if (isEmpty(part.content)) return undefined;
+    const sections = this.childrenOf(part, expected).flatMap(([name, content]) => {
+      const child = { path: join(part.path, name), content, isStrict: true };
+      if (names!.accepts(name)) return [[name, this.readSection(section!, child)]];
+      this.findings.fault(part.path, `has the name ${quote(name)}`, names!.expected);
+      return [];
+    });
+    return sections.length > 0 ? (Object.fromEntries(sections) as object) : undefined;
+  }
+
+  private childrenOf({ path, content }: Part, expected: string): [name: string, content: unknown][] {
+    if (content instanceof Map)
+      return [...content].map(([name, child]) => [typeof name === 'string' ? name : '', child]);
+    const found = Array.isArray(content) ? 'is a list' : 'is a single value';
+    if (content !== undefined && content !== null) this.findings.fault(path || 'the file', found, expected);
+    return [];
+  }
+
+  private validate(section: object, parent: string): void {
+    const settings = settingsOf(section.constructor as SectionClass);
+    // By default class-validator refuses an object without rules, such as a section that contains only sections.
+    for (const { property } of validateSync(section, { forbidUnknownValues: false })) {
+      const path = join(parent, property);
+      const { expected, secret } = settings.get(property)!;
+      this.findings.fault(path, describe(this.findings.written.get(path), secret), expected);
+      Reflect.deleteProperty(section, property);
+    }
+  }
+}
+
+function writtenIn({ content, isStrict }: Part, isOptional: boolean): Written | undefined {
+  if (content === undefined) return undefined;
+  const isText = [content].flat().every((item) => typeof item === 'string');
+  // Charts render values that are not set as empty text.
+  if (content === null || (isOptional && isEmpty(content)))
+    return isStrict ? { value: new Unusable('is empty') } : undefined;
+  return { value: isText ? (content as string) : new Unusable('is neither a string nor a list of strings') };
+}
+
+function isEmpty(content: unknown): boolean {
+  return content === null || content === '' || (Array.isArray(content) && content.length === 0);
+}
+
+function describe(written: Written | undefined, isSecret = false): string {
+  if (!written) return 'is missing';
+  const { value } = written;
+  if (value instanceof Unusable) return value.found;
+  if (isSecret) return 'is invalid (the value is not shown)';
+  if (Array.isArray(value)) return `is [${value.map(quote).join(', ')}]`;
+  return `is ${NUMBER.test(value) ? value : quote(value)}`;
+}
+
+function join(path: string, key: string): string {
+  return path ? `${path}.${key}` : key;
+}

@@ -1,0 +1,93 @@
+import { LineCounter, parseDocument, stringify } from 'yaml';
+import { checkSettings } from './checks.js';
+import { readEnvironment } from './environment.js';
+import { FileWatch } from '../files/file-watch.js';
+import { readText, Unreadable } from '../files/files.js';
+import { Findings } from './findings.js';
+import { type SectionClass, settingsOf } from './schema.js';
+import type { Settings } from '../settings.js';
+import { SettingsReader } from './settings-reader.js';
+
+export class InvalidSettings extends Error {
+  constructor(
+    file: string,
+    readonly faults: string[],
+    readonly warnings: string[],
+  ) {
+    const lines = [...faults, ...warnings.map((warning) => `(warning) ${warning}`)];
+    super(`invalid settings in ${file} or the environment:\n  ${lines.join('\n  ')}`);
+    this.name = 'InvalidSettings';
+  }
+}
+
+/** The configuration file and the environment, which takes precedence. */
+export class SettingsSource {
+  /** Watches the file since before it was first read, so that no change is missed. */
+  readonly watch: FileWatch;
+
+  constructor(
+    readonly file: string,
+    private readonly env: NodeJS.ProcessEnv,
+  ) {
+    this.watch = new FileWatch([file]);
+  }
+
+  /** Throws InvalidSettings with every fault in the file and the environment. */
+  load(): { settings: Settings; warnings: string[] } {
+    const findings = new Findings();
+    const settings = this.read(findings);
+    checkSettings(settings, findings);
+    const { faults, warnings } = findings;
+    if (faults.length > 0) throw new InvalidSettings(this.file, faults, warnings);
+    return { settings: freeze(settings), warnings };
+  }
+
+  /** Returns the settings that are valid on their own, for a command that has to work although others are not. */
+  loadPartly(): Partial<Settings> {
+    return this.read(new Findings());
+  }
+
+  private read(findings: Findings): Settings {
+    const content = parse(this.file);
+    return new SettingsReader(readEnvironment(this.env, findings), findings).read(content);
+  }
+}
+
+/** Returns the settings as YAML, without secrets. */
+export function describeSettings(settings: Settings): string {
+  const hideSecrets = function (this: object, key: unknown, value: unknown): unknown {
+    return settingsOf(this.constructor as SectionClass).get(String(key))?.secret ? '(hidden)' : value;
+  };
+  return stringify(settings, hideSecrets, { lineWidth: 0 });
+}
+
+/** Returns the content of a YAML file: strings, null, arrays and Maps. */
+function parse(file: string): unknown {
+  const text = readText(file);
+  if (text instanceof Unreadable) throw new InvalidSettings(file, [`${file} ${text.reason}`], []);
+  const lineCounter = new LineCounter();
+  // The failsafe schema keeps the source text of each value, as the Go service does: a password of 007 is not 7.
+  const document = parseDocument(text, {
+    schema: 'failsafe',
+    customTags: ['null'],
+    prettyErrors: false,
+    lineCounter,
+  });
+  // The parser's own messages quote the line, which may contain a password.
+  const faults = document.errors.map(({ code, pos }) => {
+    const { line, col } = lineCounter.linePos(pos[0]);
+    return `${file}, line ${line}, column ${col}: invalid YAML: ${code.toLowerCase().replaceAll('_', ' ')}`;
+  });
+  if (faults.length > 0) throw new InvalidSettings(file, faults, []);
+  try {
+    return document.toJS({ mapAsMap: true });
+  } catch {
+    throw new InvalidSettings(file, [`${file} has an alias without an anchor, or too many aliases`], []);
+  }
+}
+
+function freeze<T extends object>(section: T): T {
+  for (const value of Object.values(section) as unknown[])
+    if (typeof value === 'object' && value) freeze(value);
+  return Object.freeze(section);
+}

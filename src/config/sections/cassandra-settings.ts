@@ -1,0 +1,98 @@
+import { isCertificateName, parseHostAndPort } from '../addresses.js';
+import { Flag, Section, Text, TextList, WholeNumber } from '../reader/schema.js';
+
+const cqlName = {
+  expected: '1 to 48 letters, digits and underscores; case matters',
+  accepts: (name: string) => /^\w{1,48}$/.test(name),
+};
+
+export class AuthenticationSettings {
+  /** Role to log in with. */
+  @Text({ expected: 'a string', required: true })
+  username!: string;
+
+  /** Password of the role. `KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE` can name a file with it. */
+  @Text({ expected: 'a string', required: true, secret: true })
+  password!: string;
+}
+
+export class CassandraTlsSettings {
+  /**
+   * Authorities that sign the certificates of the nodes. Enables TLS. The Kask image contains those of Debian in
+   * `/etc/ssl/certs/ca-certificates.crt`.
+   */
+  @Text({ expected: 'the path of a PEM file', required: true })
+  ca!: string;
+
+  /** Certificate that Kask presents to the nodes. Requires `cassandra.tls.key`. */
+  @Text({ expected: 'the path of a PEM file' })
+  cert?: string;
+
+  /** Private key of `cassandra.tls.cert`, not encrypted. */
+  @Text({ expected: 'the path of a PEM file' })
+  key?: string;
+
+  /**
+   * Names to accept in the certificate of a node, besides its address and `cassandra.hosts`. `*.example.org` accepts one label
+   * before `.example.org`.
+   */
+  @TextList({
+    expected: 'a list of host names, whose leftmost label may be `*`',
+    accepts: isCertificateName,
+  })
+  server_names?: string[];
+
+  /**
+   * Whether the certificates of nodes are verified. With `false`, an attacker in the network can read and change every session.
+   * Default: true. The Go service has the default false.
+   */
+  @Flag()
+  enable_host_verification?: boolean;
+}
+
+export class CassandraSettings {
+  /** Nodes to connect to first; Kask finds the other nodes through them. */
+  @TextList({
+    expected: 'a list of host names or IP addresses, with or without a port',
+    accepts: (host) => parseHostAndPort(host) !== undefined,
+  })
+  hosts = ['localhost'];
+
+  /** CQL port of every node, unless `cassandra.hosts` contains it. */
+  @WholeNumber({ min: 1, max: 65535 })
+  port = 9042;
+
+  /** Keyspace of the table. */
+  @Text(cqlName)
+  keyspace = 'kask';
+
+  /** Table with the sessions. */
+  @Text(cqlName)
+  table = 'values';
+
+  /** The `cluster_name` in `cassandra.yaml` of the nodes. Nodes with another name are refused. Default: any cluster is accepted. */
+  @Text({ expected: 'the name of a cluster' })
+  cluster_name?: string;
+
+  /** Datacenter whose nodes coordinate requests. Default: that of `cassandra.hosts`. */
+  @Text({ expected: 'the name of a datacenter' })
+  local_dc?: string;
+
+  /** Whether another datacenter serves the sessions while `cassandra.local_dc` is down. With `false`, Kask connects only to local nodes. */
+  @Flag()
+  remote_fallback = true;
+
+  /** How long a request may wait for Cassandra. The shorter of this and `request_timeout_ms` applies. */
+  @WholeNumber({ min: 1, max: 600000, unit: 'milliseconds' })
+  query_timeout_ms = 12000;
+
+  /** How long connecting to a node may take. */
+  @WholeNumber({ min: 1, max: 600000, unit: 'milliseconds' })
+  connect_timeout_ms = 5000;
+
+  @Section(AuthenticationSettings)
+  authentication?: AuthenticationSettings;
+
+  @Section(CassandraTlsSettings)
+  tls?: CassandraTlsSettings;
+}

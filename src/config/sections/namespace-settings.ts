@@ -1,0 +1,80 @@
+import { isBasePath } from '../addresses.js';
+import { keyPatterns } from '../namespaces/key-pattern.js';
+import { Section, Text, TextList, Timestamp, WholeNumber } from '../reader/schema.js';
+
+export const basePath = {
+  expected: 'a path of `A-Z a-z 0-9 . _ ~ - /`, not below `/healthz`, `/metrics` or `/openapi`',
+  accepts: isBasePath,
+  convert: (path: string) => path && path.replace(/^(?!\/)/, '/').replace(/(?<!\/)$/, '/'),
+};
+
+const tableName = {
+  expected: 'the name of a table, such as `values` or `sessions.values`',
+  accepts: (name: string) => /^(\w{1,48}\.)?\w{1,48}$/.test(name),
+};
+
+/** The value of `key_file` for sessions that are stored as they are. */
+export const NOT_ENCRYPTED = 'none';
+const keyFile = { expected: `the path of a key file, or \`${NOT_ENCRYPTED}\`` };
+
+/**
+ * How long after `until` renewals leave sessions in the previous place. Another process may still write there, because the write is
+ * slow or the clock of that process is behind. A renewal that moves the session and fails halfway would hide that write.
+ */
+export const RENEWALS_STAY_MS = 60_000;
+
+export class PreviousSettings {
+  /** Table in which the sessions were before. Default: the same as now. */
+  @Text(tableName)
+  table?: string;
+
+  /** Key file with which they were encrypted, or `none`. Default: the same as now. */
+  @Text(keyFile)
+  key_file?: string;
+
+  /** When processes stop writing there. By then, every process must have this setting. */
+  @Timestamp({ required: true })
+  until!: string;
+}
+
+export class NamespaceSettings {
+  /** Session keys in this namespace. Default: all keys below its `base_uri` that are in no other namespace. */
+  @TextList(keyPatterns)
+  keys?: string[];
+
+  /** Path that precedes its session keys. Default: `base_uri` of the service. */
+  @Text(basePath)
+  base_uri?: string;
+
+  /** Table with its sessions. Default: that of `cassandra`. */
+  @Text(tableName)
+  table?: string;
+
+  /** Key file that encrypts its sessions, or `none`. Default: `encryption.key_file`. */
+  @Text(keyFile)
+  key_file?: string;
+
+  /** Where the sessions of all its keys were before they moved. */
+  @Section(PreviousSettings)
+  previous?: PreviousSettings;
+
+  /** TTL of its sessions whose client does not set one. Default: `default_ttl` of the service. */
+  @WholeNumber({ min: 0, max: 630720000, unit: 'seconds' })
+  default_ttl?: number;
+
+  /** Longest TTL that a client may set. Default: `max_ttl` of the service, or `default_ttl` if that is longer. */
+  @WholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
+  max_ttl?: number;
+
+  /** Maximum size of a session. Default: `max_value_bytes` of the service. */
+  @WholeNumber({ min: 1, max: 104857600, unit: 'bytes' })
+  max_value_bytes?: number;
+
+  /** How much this process may write per second, on average, including keys; `0` means no limit. */
+  @WholeNumber({ min: 0, max: 1000000000000, unit: 'bytes' })
+  write_bytes_per_second = 0;
+
+  /** Maximum number of concurrent reads and writes in this process; `0` means no limit. */
+  @WholeNumber({ min: 0, max: 2048 })
+  max_concurrent = 0;
+}

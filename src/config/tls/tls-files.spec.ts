@@ -1,0 +1,240 @@
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import tls from 'node:tls';
+import { CertificateAuthority } from '../../../test/harness/certificates.js';
+import { InvalidSettings, SettingsSource } from '../reader/settings-source.js';
+import { serverContextOptions } from './tls-context.js';
+
+let directory: string;
+const file = (name: string) => join(directory, name);
+
+/** A self-signed certificate, `NAME.crt`, and its key, `NAME.key`. */
+function makeIdentity(name: string, rsaBits?: number): CertificateAuthority {
+  const authority = CertificateAuthority.create(file(`of-${name}`), `${name}.example.org`, rsaBits);
+  copyFileSync(authority.certificate, file(`${name}.crt`));
+  copyFileSync(join(file(`of-${name}`), 'ca.key'), file(`${name}.key`));
+  return authority;
+}
+
+function makeList(name: string, authority: CertificateAuthority, days?: number): void {
+  copyFileSync(authority.revocationList(name, days), file(`${name}.crl`));
+}
+
+beforeAll(() => {
+  directory = mkdtempSync(join(tmpdir(), 'kask-tls-'));
+  const one = makeIdentity('one');
+  const two = makeIdentity('two');
+  makeIdentity('rsa', 2048);
+  makeIdentity('weak', 512);
+  const key = createPrivateKey(readFileSync(file('one.key')));
+  const locked = key.export({ type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'x' });
+  writeFileSync(file('locked.key'), locked);
+  writeFileSync(file('one.der'), new X509Certificate(readFileSync(file('one.crt'))).raw);
+  writeFileSync(
+    file('both.crt'),
+    readFileSync(file('one.crt'), 'utf8') + readFileSync(file('two.crt'), 'utf8'),
+  );
+  writeFileSync(file('broken.crt'), readFileSync(file('one.crt'), 'utf8').replace(/\n.{20}/, '\nAAAA'));
+  writeFileSync(file('empty.crt'), '');
+  makeList('one', one);
+  makeList('two', two);
+  // Times from 2050 on are written in another form (RFC 5280 section 4.1.2.5).
+  makeList('late', one, 30 * 365);
+  makeList('past', one, -1);
+  writeFileSync(
+    file('both.crl'),
+    readFileSync(file('one.crl'), 'utf8') + readFileSync(file('two.crl'), 'utf8'),
+  );
+  writeFileSync(file('broken.crl'), readFileSync(file('one.crl'), 'utf8').replace(/\n.{20}/, '\nAAAA'));
+  // More elements than the parser accepts by default.
+  two.revoke({ certificate: file('two.crt'), key: file('two.key') }, 3_500);
+  makeList('long', two);
+  mkdirSync(file('folder'));
+});
+afterAll(() => rmSync(directory, { recursive: true }));
+afterEach(() => jest.restoreAllMocks());
+
+function load(yaml: string, env: NodeJS.ProcessEnv = {}): { faults: string[]; warnings: string[] } {
+  const clients = 'authorization: {clients: {a.example: {may: [read]}}}';
+  writeFileSync(file('config.yaml'), `${clients}\n${yaml.replaceAll('DIR', directory)}`);
+  try {
+    return { faults: [], warnings: new SettingsSource(file('config.yaml'), env).load().warnings };
+  } catch (error) {
+    if (error instanceof InvalidSettings) return error;
+    throw error;
+  }
+}
+
+const identity = (cert: string, key: string) => load(`tls: {cert: DIR/${cert}, key: DIR/${key}}`);
+const nodes = (settings: string) => load(`cassandra: {tls: {${settings}}}`);
+const clients = (settings: string) => load(`tls: {cert: DIR/one.crt, key: DIR/one.key, ${settings}}`);
+const VALID = { faults: [], warnings: [] };
+
+describe('an OpenSSL that lacks curves, as in FIPS mode,', () => {
+  /** Node.js comes without a FIPS module, so the curves get a name that OpenSSL does not know. */
+  function withoutCurves(names: RegExp): void {
+    const { createSecureContext } = tls;
+    jest
+      .spyOn(tls, 'createSecureContext')
+      .mockImplementation((options) =>
+        createSecureContext({ ...options, ecdhCurve: options?.ecdhCurve?.replace(names, 'unknown') }),
+      );
+  }
+
+  it('serves with the other curves', () => {
+    withoutCurves(/X25519/);
+    expect(identity('one.crt', 'one.key')).toMatchObject(VALID);
+    const files = { cert: readFileSync(file('one.crt'), 'utf8'), key: readFileSync(file('one.key'), 'utf8') };
+    expect(serverContextOptions(files, files).ecdhCurve).toBe('prime256v1:secp384r1');
+  });
+
+  it('is a fault of the settings if no curve is left', () => {
+    withoutCurves(/\w+/g);
+    expect(identity('one.crt', 'one.key').faults).toEqual([
+      expect.stringMatching(/^tls is refused by OpenSSL \(ERR_/),
+    ]);
+  });
+});
+
+describe('the certificate of the service', () => {
+  it.each([
+    ['one.crt', 'one.key'],
+    ['rsa.crt', 'rsa.key'],
+    ['both.crt', 'one.key'],
+  ])('may be %s with %s', (cert, key) => expect(identity(cert, key)).toMatchObject(VALID));
+
+  it.each([
+    ['one.crt', 'two.key', 'do not belong together'],
+    ['one.crt', 'rsa.key', 'do not belong together'],
+    ['both.crt', 'two.key', 'do not belong together'],
+    ['weak.crt', 'weak.key', 'are refused by OpenSSL (ERR_SSL_EE_KEY_TOO_SMALL)'],
+  ])('may not be %s with %s', (cert, key, reason) => {
+    expect(identity(cert, key).faults).toEqual([
+      `tls.cert and tls.key ${reason}; expected a certificate and its private key`,
+    ]);
+  });
+
+  it.each([
+    ['none.crt', 'cannot be read (ENOENT)'],
+    ['folder', 'cannot be read (EISDIR)'],
+    ['one.der', 'is not UTF-8'],
+    ['one.key', 'does not contain certificates'],
+    ['broken.crt', 'does not contain certificates'],
+    ['empty.crt', 'does not contain certificates'],
+  ])('may not be in %s', (cert, reason) => {
+    const fault = `is "${file(cert)}", which ${reason}; expected the path of a PEM file with certificates`;
+    expect(identity(cert, 'one.key').faults).toEqual([`tls.cert ${fault}`]);
+    expect(load(`log: {syslog: {address: "tls://a:6514", ca: DIR/${cert}}}`).faults).toEqual([
+      `log.syslog.ca ${fault}`,
+    ]);
+    expect(nodes(`ca: DIR/${cert}`).faults).toEqual([
+      `cassandra.tls.ca ${fault}, or enable_host_verification: false, the default of the Go service`,
+    ]);
+  });
+
+  it.each(['none.key', 'locked.key', 'one.crt', 'empty.crt'])('may not have its key in %s', (key) => {
+    expect(identity('one.crt', key).faults).toEqual([
+      expect.stringMatching(/^tls\.key is ".*", which .*; expected .* with an unencrypted private key$/),
+    ]);
+  });
+
+  it('is reported with its key, under the names of their variables', () => {
+    const { faults } = load('tls: {cert: /none.crt}', { KASK_TLS_KEY: '/none.key' });
+    expect(faults.map((fault) => fault.split(' ', 1)[0])).toEqual(['tls.cert', 'KASK_TLS_KEY']);
+  });
+});
+
+describe('client certificates', () => {
+  const CA = 'client_ca: DIR/both.crt, client_auth: required';
+
+  it.each([
+    CA,
+    'client_ca: DIR/one.crt, client_auth: Optional',
+    `${CA}, client_crl: DIR/both.crl, min_version: 1.3`,
+    'client_auth: none, min_version: "1.2"',
+    'client_ca: DIR/one.crt, client_auth: required, client_crl: DIR/late.crl',
+    'client_ca: DIR/two.crt, client_auth: required, client_crl: DIR/long.crl',
+  ])('are configured by %s', (settings) => expect(clients(settings)).toMatchObject(VALID));
+
+  it.each([
+    ['client_auth: required', /^tls\.client_ca is missing; expected a PEM file for /],
+    ['client_crl: DIR/one.crl', /^tls\.client_ca is missing; expected a PEM file for /],
+    ['client_ca: DIR/one.key, client_auth: optional', /^tls\.client_ca is .* does not contain certificates/],
+    [
+      `${CA}, client_crl: DIR/one.crl`,
+      /^tls\.client_crl has no list of CN=two\.example\.org; expected a list of/,
+    ],
+    [`${CA}, client_crl: DIR/one.crt`, /^tls\.client_crl is .* does not contain revocation lists/],
+    [`${CA}, client_crl: DIR/broken.crl`, /^tls\.client_crl is .* does not contain revocation lists/],
+    [`${CA}, client_crl: DIR/none.crl`, /^tls\.client_crl is .* cannot be read \(ENOENT\)/],
+    ['client_ca: DIR/one.crt, client_auth: maybe', /^tls\.client_auth is "maybe"; expected one of none, /],
+    ['min_version: 1.1', /^tls\.min_version is 1\.1; expected one of 1\.2, 1\.3/],
+  ])('are not configured by %s', (settings, fault) => {
+    expect(clients(settings).faults).toEqual([expect.stringMatching(fault)]);
+  });
+
+  it.each([
+    ['client_ca: DIR/one.crt', /^tls\.client_ca identifies no client, because tls\.client_auth is none$/],
+    [
+      'client_ca: DIR/one.crt, client_auth: required, client_crl: DIR/past.crl',
+      /^tls\.client_crl has an expired list of CN=one\.example\.org: its clients are refused$/,
+    ],
+  ])('have a warning with %s', (settings, warning) => {
+    expect(clients(settings)).toMatchObject({ faults: [], warnings: [expect.stringMatching(warning)] });
+  });
+});
+
+describe('TLS to Cassandra', () => {
+  it.each(['ca: DIR/both.crt', 'ca: DIR/rsa.crt, cert: DIR/one.crt, key: DIR/one.key'])(
+    'is configured by %s',
+    (settings) => expect(nodes(settings)).toMatchObject(VALID),
+  );
+
+  it('needs the key of its certificate', () => {
+    expect(nodes('ca: DIR/rsa.crt, cert: DIR/one.crt, key: DIR/two.key').faults).toEqual([
+      expect.stringMatching(/^cassandra\.tls\.cert and cassandra\.tls\.key do not belong together/),
+    ]);
+  });
+
+  const UNVERIFIED = expect.stringMatching(/^cassandra\.tls\.enable_host_verification: false: /) as string;
+
+  it('has a warning if nodes are not verified', () => {
+    expect(nodes('ca: DIR/one.crt, enable_host_verification: false').warnings).toEqual([UNVERIFIED]);
+  });
+
+  it.each([
+    ['none.crt', 'cannot be read (ENOENT)'],
+    ['one.key', 'does not contain certificates'],
+  ])('accepts %s as its authorities if nodes are not verified', (ca, reason) => {
+    expect(nodes(`ca: DIR/${ca}, enable_host_verification: false`)).toMatchObject({
+      faults: [],
+      warnings: [
+        UNVERIFIED,
+        `cassandra.tls.ca is "${file(ca)}", which ${reason}: ignored, because nodes are not verified`,
+      ],
+    });
+  });
+
+  it('is not checked with the embedded store', () => {
+    expect(load('storage: embedded\ncassandra: {tls: {ca: /none}}')).toMatchObject(VALID);
+  });
+});
+
+it.each([
+  [60, 'that expired on'],
+  [-60, 'that is not valid before'],
+])('warns about certificates that are not valid in %i days', (days, reason) => {
+  const then = Date.now() + days * 86_400_000;
+  jest.spyOn(Date, 'now').mockReturnValue(then);
+  const warning = expect.stringContaining(`tls.cert has a certificate of CN=one.example.org ${reason} `);
+  expect(identity('one.crt', 'one.key')).toMatchObject({ faults: [], warnings: [warning] });
+  expect(nodes('ca: DIR/both.crt').warnings).toHaveLength(2);
+});
+
+it('does not warn about expired authorities in the bundle of a distribution', () => {
+  writeFileSync(file('bundle.crt'), readFileSync(file('one.crt'), 'utf8').repeat(13));
+  jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 60 * 86_400_000);
+  expect(nodes('ca: DIR/bundle.crt')).toMatchObject(VALID);
+});

@@ -1,0 +1,203 @@
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { createSecureContext } from 'node:tls';
+import type { CassandraTlsSettings } from '../sections/cassandra-settings.js';
+import { readText, Unreadable } from '../files/files.js';
+import { type Findings, quote } from '../reader/findings.js';
+import { encodedSubject, parseRevocationList, type RevocationList } from './revocation-list.js';
+import type { Settings, TlsSettings } from '../settings.js';
+import { secureContextError, revocationListBlocks, serverContextOptions, type TlsFiles } from './tls-context.js';
+
+const UNVERIFIED_NODES =
+  'cassandra.tls.enable_host_verification: false: nodes are not verified, so an attacker in the network can read and change every session; kask doctor lists the steps to verify them';
+
+const NODE_AUTHORITIES =
+  'the path of a PEM file with certificates, or enable_host_verification: false, the default of the Go service';
+
+/** The content that a setting needs, with a function that throws for anything else. */
+const PARSERS = {
+  certificates: certificatesIn,
+  'an unencrypted private key': createPrivateKey,
+  'revocation lists': revocationListsIn,
+};
+
+/** Reads every TLS file at start, so that a wrong one does not fail the first connection. */
+export function checkTlsFiles({ tls, cassandra, storage, log }: Settings, findings: Findings): void {
+  if (tls) readTlsFiles(tls, findings);
+  readCertificates('log.syslog.ca', log?.syslog?.ca, findings);
+  if (cassandra.tls && storage === 'cassandra') checkCassandraTls(cassandra.tls, findings);
+}
+
+export function checkCassandraTls(tls: CassandraTlsSettings, findings: Findings): void {
+  checkNodeAuthorities(tls, findings);
+  const { cert, key } = tls;
+  if (cert && !key) findings.fault('cassandra.tls.key', 'is missing', 'the key of cassandra.tls.cert');
+  if (key && !cert)
+    findings.fault('cassandra.tls.cert', 'is missing', 'the certificate of cassandra.tls.key');
+  readIdentity('cassandra.tls', { cert, key }, findings);
+}
+
+/** An unusable `ca` prevents the start only if nodes are verified: values of the Go service may name a file of its image. */
+function checkNodeAuthorities(
+  { ca, enable_host_verification: isVerified = true }: CassandraTlsSettings,
+  findings: Findings,
+): void {
+  if (!isVerified) findings.warnings.push(UNVERIFIED_NODES);
+  if (!ca) return;
+  const pem = parsePem(ca, 'certificates');
+  if (typeof pem === 'string') {
+    if (isVerified) warnAboutDates('cassandra.tls.ca', pem, findings);
+    return;
+  }
+  const found = `is ${quote(ca)}, which ${pem.reason}`;
+  if (isVerified) findings.fault('cassandra.tls.ca', found, NODE_AUTHORITIES);
+  else findings.warn('cassandra.tls.ca', `${found}: ignored, because nodes are not verified`);
+}
+
+/** Returns undefined if a file is invalid. */
+export function readTlsFiles(tls: TlsSettings, findings: Findings): TlsFiles | undefined {
+  const faultsBefore = findings.faults.length;
+  const { client_ca, client_crl, client_auth = 'none' } = tls;
+  const identity = readIdentity('tls', tls, findings);
+  if (client_ca && client_auth === 'none')
+    findings.warn('tls.client_ca', 'identifies no client, because tls.client_auth is none');
+  if (!client_ca && (client_crl || client_auth !== 'none'))
+    findings.fault('tls.client_ca', 'is missing', 'a PEM file for tls.client_auth and tls.client_crl');
+  const clientCa = readCertificates('tls.client_ca', client_ca, findings);
+  const clientCrl = readPem('tls.client_crl', client_crl, { content: 'revocation lists', findings });
+  if (clientCa && clientCrl) checkRevocationLists(clientCa, clientCrl, findings);
+  if (!identity || findings.faults.length > faultsBefore) return undefined;
+  const files = { ...identity, clientCa, clientCrl };
+  const refusal = secureContextError(serverContextOptions(files, tls));
+  if (!refusal) return files;
+  findings.fault('tls', `is refused by OpenSSL (${refusal})`, 'an OpenSSL that allows ECDHE and AES-GCM');
+  return undefined;
+}
+
+/** Returns the time at which the first certificate or revocation list in each file expires, in milliseconds. */
+export function expiriesOf({ cert, clientCa, clientCrl }: TlsFiles): [file: string, time: number][] {
+  const lists = (pem: string) => revocationListsIn(pem).map(({ nextUpdate }) => nextUpdate);
+  return [
+    ['cert', firstExpiry(certificatesIn(cert))],
+    ...(clientCa ? [['client_ca', firstExpiry(certificatesIn(clientCa))] as [string, number]] : []),
+    ...(clientCrl ? [['client_crl', Math.min(...lists(clientCrl))] as [string, number]] : []),
+  ];
+}
+
+/** The same for the files of `cassandra.tls` that are in use and can be read. */
+export function cassandraExpiriesOf(tls: CassandraTlsSettings): [file: string, time: number][] {
+  const files = {
+    cassandra_cert: tls.cert,
+    cassandra_ca: tls.enable_host_verification === false ? undefined : tls.ca,
+  };
+  return Object.entries(files).flatMap(([name, file]) => {
+    const pem = file && parsePem(file, 'certificates');
+    const certificates = pem && typeof pem === 'string' ? certificatesIn(pem) : [];
+    if (certificates.length === 0 || isBundle(certificates)) return [];
+    return [[name, firstExpiry(certificates)]];
+  });
+}
+
+function firstExpiry(certificates: readonly X509Certificate[]): number {
+  return Math.min(...certificates.map(({ validTo }) => Date.parse(validTo)));
+}
+
+/** Throws if a text has no certificate, or an invalid one. */
+export function certificatesIn(pem: string): X509Certificate[] {
+  const blocks = pem.match(/-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----/gs) ?? [''];
+  return blocks.map((block) => new X509Certificate(block));
+}
+
+/** Whether these are all authorities of a distribution. Some of them have always expired, which does no harm. */
+export function isBundle(certificates: readonly X509Certificate[]): boolean {
+  return certificates.length > 12;
+}
+
+function readIdentity(
+  section: string,
+  files: Partial<Pick<TlsFiles, 'cert' | 'key'>>,
+  findings: Findings,
+): Pick<TlsFiles, 'cert' | 'key'> | undefined {
+  const cert = readCertificates(`${section}.cert`, files.cert, findings);
+  const key = readPem(`${section}.key`, files.key, { content: 'an unencrypted private key', findings });
+  if (!cert || !key) return undefined;
+  const reason = whyUnusable(cert, key);
+  if (!reason) return { cert, key };
+  const names = `${findings.nameOf(`${section}.cert`)} and ${findings.nameOf(`${section}.key`)}`;
+  findings.fault(names, reason, 'a certificate and its private key');
+  return undefined;
+}
+
+function whyUnusable(cert: string, key: string): string | undefined {
+  // createSecureContext accepts an RSA key with an EC certificate, and handshakes then fail.
+  if (!certificatesIn(cert)[0]?.checkPrivateKey(createPrivateKey(key))) return 'do not belong together';
+  const refusal = secureContextError({ cert, key });
+  return refusal && `are refused by OpenSSL (${refusal})`;
+}
+
+/** OpenSSL refuses every client whose authority has no revocation list, once it has a list of any authority. */
+function checkRevocationLists(authorities: string, pem: string, findings: Findings): void {
+  const lists = revocationListsIn(pem);
+  for (const { raw, subject } of certificatesIn(authorities)) {
+    const list = lists.find(({ issuer }) => issuer.equals(encodedSubject(raw)));
+    const found = `list of ${subject.replaceAll('\n', ', ')}`;
+    if (!list)
+      findings.fault('tls.client_crl', `has no ${found}`, 'a list of each authority in tls.client_ca');
+    else if (list.nextUpdate < Date.now())
+      findings.warn('tls.client_crl', `has an expired ${found}: its clients are refused`);
+  }
+}
+
+/** A long list takes seconds to parse, and each scrape of the metrics needs its expiry. */
+let lastParsed: { pem: string; lists: RevocationList[] } | undefined;
+
+/** Throws if a text has no revocation list, or an invalid one. */
+function revocationListsIn(pem: string): RevocationList[] {
+  if (lastParsed?.pem === pem) return lastParsed.lists;
+  const blocks = revocationListBlocks(pem);
+  if (blocks.length === 0) throw new Error('no revocation list');
+  createSecureContext({ crl: blocks });
+  const encoded = blocks.map((block) => block.replace(/-----.*-----/g, ''));
+  const lists = encoded.map((base64) => parseRevocationList(Buffer.from(base64, 'base64')));
+  lastParsed = { pem, lists };
+  return lists;
+}
+
+function readCertificates(path: string, file: string | undefined, findings: Findings): string | undefined {
+  const pem = readPem(path, file, { content: 'certificates', findings });
+  if (pem) warnAboutDates(path, pem, findings);
+  return pem;
+}
+
+function warnAboutDates(path: string, pem: string, findings: Findings): void {
+  const certificates = certificatesIn(pem);
+  if (isBundle(certificates)) return;
+  for (const { subject, validFrom, validTo } of certificates) {
+    const certificate = `has a certificate of ${subject.replaceAll('\n', ', ')}`;
+    if (Date.parse(validTo) < Date.now()) findings.warn(path, `${certificate} that expired on ${validTo}`);
+    if (Date.parse(validFrom) > Date.now())
+      findings.warn(path, `${certificate} that is not valid before ${validFrom}`);
+  }
+}
+
+function readPem(
+  path: string,
+  file: string | undefined,
+  { content, findings }: { content: keyof typeof PARSERS; findings: Findings },
+): string | undefined {
+  if (!file) return undefined;
+  const pem = parsePem(file, content);
+  if (typeof pem === 'string') return pem;
+  findings.fault(path, `is ${quote(file)}, which ${pem.reason}`, `the path of a PEM file with ${content}`);
+  return undefined;
+}
+
+function parsePem(file: string, content: keyof typeof PARSERS): string | Unreadable {
+  const text = readText(file);
+  try {
+    if (typeof text === 'string') PARSERS[content](text);
+    return text;
+  } catch {
+    // The error may quote the file, which may be a private key.
+    return new Unreadable(`does not contain ${content}`);
+  }
+}

@@ -1,0 +1,66 @@
+import type { Logger } from 'pino';
+import { processLimit } from '../../config/files/files.js';
+import type { Settings } from '../../config/settings.js';
+
+/** File descriptors that are not available to clients: connections to Cassandra, files and logs need them. */
+const OTHER_DESCRIPTORS = 256;
+
+/** How many connections are compared at most to make room for one, so that a flood of connections costs little CPU time. */
+const MAX_COMPARED = 64;
+
+export interface LimitedConnection {
+  /** Whether the service works on a request. Other connections may be closed to make room. */
+  readonly isBusy: boolean;
+  /** When a request began or ended last, or the connection was opened: a time of `performance.now()`. */
+  readonly idleSince: number;
+  close(reason: 'full'): void;
+}
+
+/**
+ * Limits the number of connections. At the limit, a new connection replaces another:
+ * of up to 64 that are compared, the one whose last request is the longest ago. All states in which the service waits for
+ * the client count alike (a handshake, half a request, an unread response, an idle connection), because an attacker could
+ * choose any of them.
+ */
+export class ConnectionLimits {
+  private readonly open = new Set<LimitedConnection>();
+
+  constructor(readonly max: number) {}
+
+  /** Returns false if the connection has to be refused. */
+  admit(connection: LimitedConnection): boolean {
+    if (this.open.size >= this.max && !this.makeRoom()) return false;
+    this.open.add(connection);
+    return true;
+  }
+
+  /** Has to be called when a connection is closed. */
+  remove(connection: LimitedConnection): void {
+    this.open.delete(connection);
+  }
+
+  private makeRoom(): boolean {
+    const connections = this.open;
+    let oldest: LimitedConnection | undefined;
+    let compared = 0;
+    for (const connection of connections) {
+      if (compared++ === Math.min(connections.size, MAX_COMPARED)) break;
+      // Moves it to the end, so that the next call compares other connections.
+      connections.delete(connection);
+      connections.add(connection);
+      if (!connection.isBusy && (!oldest || connection.idleSince < oldest.idleSince)) oldest = connection;
+    }
+    if (!oldest) return false;
+    this.remove(oldest);
+    oldest.close('full');
+    return true;
+  }
+}
+
+/** The limit of the settings, lowered to the number of files that the process may open. */
+export function connectionLimits(limits: Settings['limits'], logger: Logger): ConnectionLimits {
+  const possible = Math.max(1, (processLimit('open files') ?? Infinity) - OTHER_DESCRIPTORS);
+  if (possible < limits.connections)
+    logger.warn({ limit: possible }, 'limits.connections is above the limit of open files (ulimit -n)');
+  return new ConnectionLimits(Math.min(limits.connections, possible));
+}

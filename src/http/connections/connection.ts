@@ -1,0 +1,218 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
+import type { Counter } from 'prom-client';
+import type { CloseReason } from './close-reasons.js';
+import type { LimitedConnection } from './connection-limits.js';
+import { closeAfter } from '../headers.js';
+import { afterHandler, isInProgress, type MemoryBudget } from './memory-budget.js';
+import { Problem } from '../problems/problem.js';
+import { discardBody } from './unread-body.js';
+
+/** How long a client may take to read a response, in milliseconds, from the first check that finds it written and unread. */
+const READ_TIMEOUT_MS = 30_000;
+
+/** Estimates of the heap that a request needs: for itself, each header field, and each character of its head or response. */
+const BYTES_PER_REQUEST = 8 * 1024;
+const BYTES_PER_FIELD = 100;
+const BYTES_PER_CHARACTER = 3;
+/** Node.js keeps pipelined requests until the connection is closed. With more, the current response is lost. */
+const MAX_DROPPED_BYTES = 64 * 1024;
+
+const TOO_SLOW = new Problem('request_timeout');
+
+export interface ConnectionOptions {
+  isTls: boolean;
+  isManagement: boolean;
+  isKeepAliveOff: boolean;
+  /** Counts closed connections by reason. */
+  closed: Counter<'reason'>;
+  /** For everything but values. */
+  budget: MemoryBudget;
+}
+
+/** The connection of a client, from before its TLS handshake until it is closed. It serves one request at a time. */
+export class HttpConnection implements LimitedConnection {
+  /** Can be 2: with TLS, the next request may arrive before Node.js reports that the previous response is written. */
+  requestsInFlight = 0;
+  idleSince = performance.now();
+  /** Expiry of the client certificate, in milliseconds since the epoch. */
+  trustedUntil = Infinity;
+  /** Whether the connection was opened on the management port. */
+  readonly isManagement: boolean;
+
+  private isKeepAliveOff: boolean;
+  /** Whether no further request is executed. */
+  private isClosing = false;
+  private droppedBytes = 0;
+  /** The response to the last request that was executed; undefined if the connection is idle. */
+  private response: ServerResponse | undefined;
+  /** The socket below TLS, whose reads can contain several records. */
+  private readonly tcp: Socket;
+  /** `tcp.bytesRead` when that request arrived, and the memory that it needs. */
+  private bytesRead = -1;
+  private reservedBytes = 0;
+  /** Why its body will not arrive, and the reader that waits for it. */
+  private bodyFault: Problem | undefined;
+  private abortBody: ((problem: Problem) => void) | undefined;
+  /** When a check first found that the client has not read a response. */
+  private unreadSince: number | undefined;
+
+  /** @param socket is replaced by the TLS socket after the handshake */
+  constructor(
+    public socket: Socket,
+    private readonly options: ConnectionOptions,
+  ) {
+    this.tcp = socket;
+    this.isManagement = options.isManagement;
+    this.isKeepAliveOff = options.isKeepAliveOff;
+  }
+
+  /** Whether the service works on a request, even if its client has disconnected. */
+  get isBusy(): boolean {
+    return this.response !== undefined && isInProgress(this.response);
+  }
+
+  /** Whether the client has shown a certificate, or may still do so in a handshake that has begun. */
+  get mayHaveCertificate(): boolean {
+    if (!this.options.isTls) return false;
+    return !(this.socket instanceof TLSSocket) || this.socket.getPeerX509Certificate() !== undefined;
+  }
+
+  /** Whether the client cannot have the previous response yet. The service may end it before Node.js parses the rest of a read. */
+  private get isNextPipelined(): boolean {
+    const isUnanswered = this.response?.writableEnded === false;
+    return isUnanswered || this.requestsInFlight > 1 || this.tcp.bytesRead === this.bytesRead;
+  }
+
+  /** Has to be called for each request. Returns false if it must not be executed. */
+  begin(response: ServerResponse): boolean {
+    if (this.isClosing || !this.socket.writable || this.isNextPipelined) {
+      this.drop(response.req);
+      return false;
+    }
+    this.response = response;
+    this.bytesRead = this.tcp.bytesRead;
+    this.reservedBytes = 0;
+    this.requestsInFlight++;
+    this.idleSince = performance.now();
+    response.once('close', () => this.end());
+    if (this.isKeepAliveOff) closeAfter(response);
+    return true;
+  }
+
+  /** Reserves memory for the head of a request. Returns false if there is not enough. */
+  reserveHead(request: IncomingMessage): boolean {
+    return this.reserve(bytesOf(request));
+  }
+
+  /** Reserves memory for a body that is a text, or closes the connection. */
+  reserveText(characters: number): void {
+    if (!this.reserve(BYTES_PER_CHARACTER * characters)) this.close('memory');
+  }
+
+  /** Has to be called when the socket is closed. Calls back when the service no longer works on a request. */
+  release(callback: () => void): void {
+    if (this.response) afterHandler(this.response, callback);
+    else callback();
+  }
+
+  /** Calls back if the body of the request is malformed or too slow, even if that was found before this call. */
+  onBodyFault(abort: (problem: Problem) => void): void {
+    if (this.bodyFault) abort(this.bodyFault);
+    else this.abortBody = abort;
+  }
+
+  /** Reports a fault to the reader of the body. Returns false unless a request with an incomplete body awaits its response. */
+  failBody(problem: Problem): boolean {
+    const { response } = this;
+    if (!response || response.req.complete || response.headersSent) return false;
+    closeAfter(response);
+    this.bodyFault ??= problem;
+    this.abortBody?.(problem);
+    return true;
+  }
+
+  /**
+   * Answers bytes that could not be parsed, and closes the connection. Returns false without an answer if the client could take it
+   * for that to another request.
+   */
+  sendFinalResponse(text: string): boolean {
+    if (this.isClosing || this.isNextPipelined || this.response?.req.complete === false) {
+      this.closeAfterResponse();
+      return false;
+    }
+    this.socket.end(text);
+    return true;
+  }
+
+  closeAfterNextResponse(): void {
+    this.isKeepAliveOff = true;
+    if (this.response) closeAfter(this.response);
+  }
+
+  close(reason: CloseReason): void {
+    if (this.socket.destroyed) return;
+    this.options.closed.inc({ reason });
+    this.socket.destroy();
+  }
+
+  /** Closes the connection of a slow client whose memory other clients need. */
+  evict(): void {
+    this.close(this.response?.req.complete === false ? 'slow_request' : 'slow_reader');
+    // Drops the body now. Node.js reports the closed connection only after it has read all others.
+    this.failBody(TOO_SLOW);
+  }
+
+  /** Closes the connection if its last request was before `time` (of `performance.now()`). */
+  closeIfIdleSince(time: number): void {
+    if (this.requestsInFlight > 0 || this.idleSince > time) return;
+    if (this.socket.writable) this.options.closed.inc({ reason: 'idle' });
+    this.socket.destroySoon();
+  }
+
+  /** Has to be called at intervals. */
+  closeIfSlowReader(now: number): void {
+    if (this.socket.writableLength === 0) this.unreadSince = undefined;
+    else if (now - (this.unreadSince ??= now) >= READ_TIMEOUT_MS) this.close('slow_reader');
+  }
+
+  private reserve(moreBytes: number): boolean {
+    const { response } = this;
+    if (response && !this.options.budget.reserve(response, this.reservedBytes + moreBytes)) return false;
+    this.reservedBytes += moreBytes;
+    return true;
+  }
+
+  /** The client has to send a pipelined request again, on another connection (RFC 9112 section 9.3.2). */
+  private drop(request: IncomingMessage): void {
+    if (!this.isClosing) this.options.closed.inc({ reason: 'pipelined' });
+    this.closeAfterResponse();
+    this.droppedBytes += bytesOf(request);
+    if (this.droppedBytes <= MAX_DROPPED_BYTES) discardBody(request, this);
+    else this.socket.destroy();
+  }
+
+  private closeAfterResponse(): void {
+    if (this.isClosing) return;
+    this.isClosing = true;
+    this.closeAfterNextResponse();
+    if (this.requestsInFlight === 0) this.socket.destroySoon();
+  }
+
+  private end(): void {
+    this.requestsInFlight--;
+    this.unreadSince = undefined;
+    this.idleSince = performance.now();
+    if (this.requestsInFlight > 0) return;
+    this.abortBody = undefined;
+    if (this.isClosing) this.socket.destroySoon();
+    // Without its last request and response, an idle connection needs 40 % less heap.
+    if (this.response?.req.complete && this.response.writableEnded) this.response = undefined;
+  }
+}
+
+function bytesOf({ url = '', rawHeaders }: IncomingMessage): number {
+  const characters = rawHeaders.reduce((sum, text) => sum + text.length, url.length);
+  return BYTES_PER_REQUEST + (BYTES_PER_FIELD * rawHeaders.length) / 2 + BYTES_PER_CHARACTER * characters;
+}

@@ -1,0 +1,79 @@
+import { STATUS_CODES } from 'node:http';
+import type { Socket } from 'node:net';
+import type { Logger } from 'pino';
+import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
+import type { CloseReason } from './close-reasons.js';
+import type { HttpConnections } from './connections.js';
+import { HEADERS } from '../headers.js';
+import { Problem, PROBLEM_CONTENT_TYPE } from '../problems/problem.js';
+
+const TIMEOUT = 'ERR_HTTP_REQUEST_TIMEOUT';
+
+interface Fault {
+  problem: Problem;
+  reason?: CloseReason;
+}
+
+/** By the error codes of Node's HTTP parser. */
+const FAULTS: Record<string, Fault> = {
+  HPE_INVALID_EOF_STATE: { problem: new Problem('bad_request', 'The request body ended early') },
+  HPE_HEADER_OVERFLOW: { problem: new Problem('headers_too_large'), reason: 'headers_too_large' },
+  [TIMEOUT]: { problem: new Problem('request_timeout'), reason: 'slow_request' },
+};
+const OTHER_FAULT: Fault = { problem: new Problem('bad_request', 'The request could not be read as HTTP') };
+
+/** Handles the event `clientError` of a server: failed TLS handshakes, and bytes that Node cannot parse as HTTP. */
+export function clientErrorHandler(connections: HttpConnections, logger: Logger) {
+  const requestLines = new RateLimitedLogger(logger);
+  const handshakeLines = new RateLimitedLogger(logger);
+
+  return (error: Error & { code?: string }, socket: Socket): void => {
+    const { code = '' } = error;
+    const tlsFault = isTlsError(code) ? code : connections.has(socket) ? undefined : certificateFault(socket);
+    if (tlsFault !== undefined) {
+      connections.closed.inc({ reason: 'tls' });
+      handshakeLines.warn({ msg: 'TLS handshake failed', reason: tlsFault });
+      return void socket.destroy();
+    }
+    // On a broken connection the response would never be written.
+    if (!/^(HPE|ERR_HTTP)_/.test(code) || !socket.writable) return void socket.destroy();
+
+    const { problem, reason = 'not_http' } = FAULTS[code] ?? OTHER_FAULT;
+    const connection = connections.of({ socket });
+    // A client that is just sending its first request would take a response for the answer to it.
+    if (code === TIMEOUT && socket.bytesRead === 0) return connection.close(reason);
+    // The fault is in the body of a request, which is answered like any other.
+    if (connection.failBody(problem)) return;
+    if (!connection.sendFinalResponse(responseText(problem))) return;
+    connections.closed.inc({ reason });
+    requestLines.warn({
+      msg: 'invalid HTTP request',
+      status: problem.getStatus(),
+      reason: problem.detail,
+    });
+  };
+}
+
+/** Node reports a failed handshake in the same way as one that took too long. */
+function isTlsError(code: string): boolean {
+  return code === 'ERR_TLS_HANDSHAKE_TIMEOUT' || code === 'EPROTO' || code.startsWith('ERR_SSL_');
+}
+
+/** If a client certificate was rejected, the error only says that the connection is closed. */
+function certificateFault(socket: Socket): string | undefined {
+  return 'authorizationError' in socket && typeof socket.authorizationError === 'string'
+    ? socket.authorizationError
+    : undefined;
+}
+
+function responseText(problem: Problem): string {
+  const document = problem.document('/');
+  const head = [
+    `HTTP/1.1 ${problem.getStatus()} ${STATUS_CODES[problem.getStatus()]}`,
+    `content-type: ${PROBLEM_CONTENT_TYPE}`,
+    `content-length: ${Buffer.byteLength(document)}`,
+    ...Object.entries(HEADERS).map(([name, value]) => `${name}: ${value}`),
+    'connection: close',
+  ];
+  return `${head.join('\r\n')}\r\n\r\n${document}`;
+}

@@ -1,0 +1,85 @@
+import { ServerResponse } from 'node:http';
+import { type ArgumentsHost, Catch, type ExceptionFilter } from '@nestjs/common';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import { PinoLogger } from 'nestjs-pino';
+import { stackWithoutMessage } from '../../logging/error-stack.js';
+import { StorageError } from '../../modules/storage/storage-error.js';
+import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
+import { Problem, PROBLEM_CONTENT_TYPE, toProblem } from './problem.js';
+import { BaseUris, encodedKeyOf } from '../base-uris.js';
+
+declare module 'fastify' {
+  interface FastifyReply {
+    /** Set if the response is an error. The reason is for the log, and contains no session key. */
+    failure?: { problem: Problem; reason: string };
+  }
+}
+
+const NO_ROUTE = new Problem('server_error', 'The service has no route for this request');
+
+/**
+ * Answers every error with a problem document. If a request may have a session key, the message of its error is not logged.
+ * Another global filter replaces this one for what it catches, and a Problem is an HttpException.
+ */
+@Catch()
+export class ProblemFilter implements ExceptionFilter {
+  private readonly lines: RateLimitedLogger;
+
+  constructor(
+    private readonly baseUri: BaseUris,
+    private readonly logger: PinoLogger,
+  ) {
+    this.lines = new RateLimitedLogger(logger.logger);
+  }
+
+  catch(error: unknown, host: ArgumentsHost): void {
+    const http = host.switchToHttp();
+    const reply = http.getResponse<FastifyReply | ServerResponse>();
+    // Middleware has no reply of Fastify. Its error comes back here with one.
+    if (reply instanceof ServerResponse) return http.getNext<(error: unknown) => void>()(error);
+    const { request } = reply;
+    const { problem, reason } = (reply.failure = this.failureOf(error, request));
+    // A request for a session has its own log line.
+    if (problem.getStatus() >= 500 && !this.baseUri.targetOf(request) && this.lines.mayLog())
+      this.logger.error({ msg: 'request failed', route: request.routeOptions.url, reason });
+    // The client must not take the first part of a response for all of it.
+    if (reply.raw.headersSent) return void reply.raw.destroy();
+    void reply
+      .code(problem.getStatus())
+      .headers({ ...problem.headers, 'content-type': PROBLEM_CONTENT_TYPE })
+      // For a string Fastify would add a charset, which this media type does not have.
+      .send(Buffer.from(problem.document(this.baseUri.instanceOf(request.originalUrl))));
+  }
+
+  private failureOf(error: unknown, request: FastifyRequest): NonNullable<FastifyReply['failure']> {
+    const target = this.baseUri.targetOf(request);
+    const keys = target ? [encodedKeyOf(target)] : possibleKeys(request);
+    // If a client has a wrong base URI, any part of a path without a route may be a key.
+    const hasKey = request.is404 || keys.length > 0;
+    const problem = toProblem(
+      error,
+      (message) => !request.is404 && !keys.some((key) => quotes(message, key)),
+    );
+    if (error instanceof Problem || error instanceof StorageError) return { problem, reason: problem.detail };
+    // The 404 of the router would look like an absent session.
+    if (target && request.is404 && problem.getStatus() === 404)
+      return { problem: NO_ROUTE, reason: NO_ROUTE.detail };
+    return {
+      problem,
+      reason: hasKey ? stackWithoutMessage(error) : (error instanceof Error && error.stack) || String(error),
+    };
+  }
+}
+
+/** The parameters of a route or a query that are named `key`, or are as random as one. */
+function possibleKeys({ params, query }: FastifyRequest): string[] {
+  return [...Object.entries(params ?? {}), ...Object.entries(query ?? {})]
+    .filter(([name, value]) => name === 'key' || /[a-z0-9]{16}/i.test(String(value)))
+    .map(([, value]) => String(value));
+}
+
+/** Also finds a key that is quoted, encoded in another way or shortened, by the beginning of its longest word. */
+function quotes(message: string, key: string): boolean {
+  const [longest = ''] = key.split(/%[0-9a-f]{2}|[^a-z0-9]/i).sort((a, b) => b.length - a.length);
+  return message.toLowerCase().includes(longest.slice(0, 8).toLowerCase());
+}

@@ -1,0 +1,19 @@
+import { Module } from '@nestjs/common';
+import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
+import { reloadRefusedMetric, tlsExpiryMetric } from '../../config/files/reload.metrics.js';
+import { HttpServerModule } from '../http-server.module.js';
+import { ServerTls } from './server-tls.js';
+
+const tlsMetrics = [
+  makeCounterProvider({
+    name: 'kask_tls_reloads_total',
+    help: 'Reloads of changed TLS files, by result',
+    labelNames: ['result'],
+  }),
+  reloadRefusedMetric,
+  tlsExpiryMetric,
+];
+
+/** Only imported if the settings have a section `tls`. */
+@Module({ imports: [HttpServerModule], providers: [ServerTls, ...tlsMetrics] })
+export class TlsModule {}

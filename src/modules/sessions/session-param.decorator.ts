@@ -1,0 +1,20 @@
+import { createParamDecorator, type ExecutionContext } from '@nestjs/common';
+import type { FastifyRequest } from 'fastify';
+import type { SessionAddress } from './sessions.service.js';
+
+declare module 'fastify' {
+  interface FastifyRequest {
+    /** The session that the path names. SessionHooks sets it before the guards run, because permissions depend on it. */
+    session?: SessionAddress;
+  }
+}
+
+/** The SessionAddress of a route with the parameter `:key`. */
+export const SessionParam = createParamDecorator((_: unknown, context: ExecutionContext) =>
+  sessionOf(context.switchToHttp().getRequest<FastifyRequest>()),
+);
+
+export function sessionOf({ session }: FastifyRequest): SessionAddress {
+  if (!session) throw new Error('The route has no parameter :key');
+  return session;
+}
