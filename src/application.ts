@@ -5,6 +5,7 @@ import { PARAMS_PROVIDER_TOKEN, PinoLogger } from 'nestjs-pino';
 import { AppModule, type AppOptions } from './app.module.js';
 import { Settings } from './config/settings.js';
 import { createFastifyAdapter } from './http/fastify-adapter.js';
+import { HttpHooks } from './http/http-hooks.js';
 import { HttpServers } from './http/servers.js';
 import { FrameworkLogger } from './logging/logger.js';
 import { GracefulShutdown } from './modules/health/graceful-shutdown.js';
@@ -19,13 +20,23 @@ export async function start(options: AppOptions): Promise<INestApplication> {
     // Only JSON is parsed: Nest's parser for forms would take `curl -d '{…}'` for a form without known fields.
     { bufferLogs: true, autoFlushLogs: false, abortOnError: false, bodyParser: false },
   );
-  app.useLogger(new FrameworkLogger(await app.resolve(PinoLogger), app.get(PARAMS_PROVIDER_TOKEN)));
-  app.flushLogs();
-  await app.init();
-  // `app.listen` knows neither the management port nor the mode of a Unix socket.
-  const origins = await app.get(HttpServers).listen();
+  await configure(app);
+  const origins = await listen(app);
   log.logger.info({ ...origins, base_uri: settings.base_uri, storage: settings.storage }, 'listening');
   return app;
+}
+
+/** The place for `app.useGlobalGuards`, `app.useGlobalPipes` and the like. The tests call this function too. */
+export async function configure(app: INestApplication): Promise<void> {
+  app.useLogger(new FrameworkLogger(await app.resolve(PinoLogger), app.get(PARAMS_PROVIDER_TOKEN)));
+  app.flushLogs();
+}
+
+/** Replaces `app.listen`, which knows neither the management port nor the mode of a Unix socket. Resolves with the origins. */
+export async function listen(app: INestApplication): ReturnType<HttpServers['listen']> {
+  await app.init();
+  app.get(HttpHooks).requireContract();
+  return app.get(HttpServers).listen();
 }
 
 /**

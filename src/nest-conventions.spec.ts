@@ -1,3 +1,4 @@
+import { readdirSync, readFileSync } from 'node:fs';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import {
   type ArgumentsHost,
@@ -11,6 +12,7 @@ import {
   type ExceptionFilter,
   type ExecutionContext,
   Get,
+  Global,
   HttpException,
   Injectable,
   Logger,
@@ -22,6 +24,7 @@ import {
   ParseIntPipe,
   Post,
   Query,
+  Scope,
   type Type,
   UnauthorizedException,
   UseFilters,
@@ -34,12 +37,13 @@ import { IsBoolean, IsOptional } from 'class-validator';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PARAMS_PROVIDER_TOKEN, type Params } from 'nestjs-pino';
 import { register } from 'prom-client';
-import { Application } from '../test/harness/application.js';
+import { of, tap } from 'rxjs';
+import { Application, type Changes } from '../test/harness/application.js';
 import { eventually } from '../test/harness/cassandra/poll.js';
 import { exchange, RawConnection } from '../test/harness/raw-http.js';
 import { AppModule } from './app.module.js';
 import { stop } from './application.js';
-import { SESSIONS_PATH } from './http/base-uris.js';
+import { RequestRecorder } from './modules/sessions/request-recorder.js';
 import { Requires } from './modules/access/access.decorators.js';
 import { HealthModule } from './modules/health/health.module.js';
 import { MetricsModule } from './modules/metrics/metrics.module.js';
@@ -53,6 +57,7 @@ import { StorageModule } from './modules/storage/storage.module.js';
 // What a maintainer adds after reading the overview of Nest's documentation, by its chapters.
 
 const KEY = 'enwiki:MWSession:markedsessionkey';
+const SESSIONS_PATH = '/sessions/v1/';
 const SECRET = 'markedse';
 const METHODS = ['put', 'post', 'get', 'head', 'patch', 'delete'] as const;
 
@@ -98,12 +103,29 @@ describe('controllers', () => {
   });
 
   it('a route that would hide a session prevents the start', async () => {
-    @Controller('v1/notes')
+    @Controller('sessions/v1/notes')
     class Notes {
       @Get()
       list(): void {}
     }
-    await expect(add({ controllers: [Notes] })).rejects.toThrow('The route /v1/notes cannot be reached');
+    await expect(add({ controllers: [Notes] })).rejects.toThrow('The route /sessions/v1/notes collides');
+  });
+
+  it.each([
+    ['/sessions/v1/', 'v1/notes'],
+    ['/sessions/v1/', 'sessions/v1/notes/all'],
+    ['/', 'v1/notes'],
+  ])('with the base URI %s, a controller %s is an ordinary one', async (base_uri, path) => {
+    @Controller(path)
+    class Notes {
+      @Get()
+      list(): string {
+        return 'notes';
+      }
+    }
+    await add({ controllers: [Notes] }, { base_uri });
+    await kask.http.get(`/${path}`).expect(200, 'notes');
+    await expectSessionsToWork();
   });
 
   it('a new route is refused until it names a permission', async () => {
@@ -127,19 +149,85 @@ describe('providers and modules', () => {
     const session = await kask.app.get(Notes).store.get({ table: 'kask.values', key: KEY });
     expect(session?.value.toString()).toBe('value');
   });
+
+  @Injectable({ scope: Scope.REQUEST })
+  class PerRequest {}
+
+  const dependingOnRequest = (provider: Type, useClass: Type): Changes => {
+    @Global()
+    @Module({ providers: [PerRequest], exports: [PerRequest] })
+    class PerRequestModule {}
+    return {
+      imports: [PerRequestModule],
+      override: (builder) => builder.overrideProvider(provider).useClass(useClass),
+    };
+  };
+
+  it('SessionsService can depend on a request-scoped provider', async () => {
+    const seen = new Set<PerRequest>();
+    @Injectable()
+    class ScopedService extends SessionsService {
+      constructor(perRequest: PerRequest) {
+        super();
+        seen.add(perRequest);
+      }
+    }
+    kask = await Application.start({}, dependingOnRequest(SessionsService, ScopedService));
+    await expectSessionsToWork();
+    expect(seen.size).toBe(2);
+    expect(await register.metrics()).toContain('http_requests_total{code="200",method="GET"} 1');
+  });
+
+  it('a request-scoped provider that would disable the hooks prevents the start', async () => {
+    @Injectable()
+    class ScopedRecorder {
+      constructor(readonly perRequest: PerRequest) {}
+    }
+    const started = Application.start({}, dependingOnRequest(RequestRecorder, ScopedRecorder));
+    await expect(started).rejects.toThrow('must not depend on a request-scoped provider');
+  });
+});
+
+describe('methods of the application, just before it listens', () => {
+  it('useGlobalGuards applies to sessions', async () => {
+    kask = await Application.start({}, { use: (app) => app.useGlobalGuards({ canActivate: () => false }) });
+    await ask('put').expect(403);
+  });
+
+  it('useGlobalPipes applies to sessions', async () => {
+    const transform = (): never => {
+      throw new ConflictException();
+    };
+    kask = await Application.start({}, { use: (app) => app.useGlobalPipes({ transform }) });
+    await ask('put').expect(409);
+  });
+
+  it.each([
+    [[], '/sessions/v1/:key, /healthz'],
+    [['sessions/v1/:key'], ': /healthz, /healthz/live, /healthz/ready, /metrics, /openapi'],
+  ])('setGlobalPrefix prevents the start if it excludes only %j', async (exclude, missing) => {
+    const started = Application.start({}, { use: (app) => app.setGlobalPrefix('api', { exclude }) });
+    await expect(started).rejects.toThrow(missing);
+  });
+
+  it('setGlobalPrefix works if it excludes the routes that clients rely on', async () => {
+    const exclude = ['sessions/v1/:key', 'healthz', 'healthz/live', 'healthz/ready', 'metrics', 'openapi'];
+    kask = await Application.start({}, { use: (app) => app.setGlobalPrefix('api', { exclude }) });
+    await expectSessionsToWork();
+  });
 });
 
 describe('middleware', () => {
   type Middleware = (request: IncomingMessage, response: ServerResponse, next: () => void) => unknown;
 
-  function use(middleware: Middleware, route: string | Type): Promise<void> {
+  function use(middleware: Middleware, route: string | Type, added?: ModuleMetadata): Promise<void> {
     @Module({})
     class WithMiddleware implements NestModule {
       configure(consumer: MiddlewareConsumer): void {
         consumer.apply(middleware).forRoutes(route);
       }
     }
-    return add({ imports: [WithMiddleware] });
+    return add({ ...added, imports: [WithMiddleware] });
   }
 
   const mark: Middleware = (_request, response, next) => {
@@ -157,6 +245,26 @@ describe('middleware', () => {
     await use(mark, route);
     await expectSessionsToWork();
     for (const method of METHODS) await ask(method).expect('marked', 'yes');
+  });
+
+  it("and a cache by URL, such as CacheInterceptor, give no user another user's session", async () => {
+    const cache = new Map<string, unknown>();
+    const intercept = (context: ExecutionContext, next: CallHandler) => {
+      const request = context.switchToHttp().getRequest<FastifyRequest>();
+      const url = (kask.app.getHttpAdapter() as FastifyAdapter).getRequestUrl(request);
+      if (request.method !== 'GET') return next.handle();
+      return cache.has(url) ? of(cache.get(url)) : next.handle().pipe(tap((value) => cache.set(url, value)));
+    };
+    await use(mark, '{*all}', { providers: [{ provide: APP_INTERCEPTOR, useValue: { intercept } }] });
+    const keys = ['ada', 'bob', 'a%2Fb', 'a%252Fb'];
+    for (const key of keys)
+      await kask.http
+        .put(SESSIONS_PATH + key)
+        .send(key)
+        .expect(201);
+    for (const key of [...keys, ...keys])
+      await kask.http.get(SESSIONS_PATH + key).expect(200, Buffer.from(key));
+    expect([...cache.keys()]).toEqual(keys.map((key) => SESSIONS_PATH + key));
   });
 
   it('can refuse a request, which is counted and gets a problem document', async () => {
@@ -268,8 +376,8 @@ describe('exception filters', () => {
     await kask.http.get(`${kask.path(KEY)}/notes`).expect(500);
   });
 
-  it('a filter of a route answers its exceptions, and finds no key in the URL', async () => {
-    await kask.http.get(`${kask.path(KEY)}/filtered`).expect(409, { path: '/v1/:key/filtered' });
+  it('a filter of a route answers its exceptions', async () => {
+    await kask.http.get(`${kask.path(KEY)}/filtered`).expect(409, { path: `${kask.path(KEY)}/filtered` });
   });
 });
 
@@ -443,6 +551,20 @@ describe('lifecycle', () => {
     await new Promise(setImmediate);
     kill.mockRestore();
   });
+});
+
+it('an exported name has one meaning, and is none of Nest', () => {
+  const files = readdirSync(__dirname, { recursive: true, encoding: 'utf8' }).filter((file) =>
+    /(?<!spec)\.ts$/.test(file),
+  );
+  const exported = /^export (?:abstract |async )?(?:interface|type|class|function|const) (\w+)/gm;
+  const names = files
+    .flatMap((file) => [...readFileSync(`${__dirname}/${file}`, 'utf8').matchAll(exported)])
+    .map(([, name]) => name as string)
+    // Each command has this function.
+    .filter((name) => name !== 'run');
+  const taken = [...Object.keys(jest.requireActual('@nestjs/common')), 'ConfigModule', 'HttpModule'];
+  expect(names.filter((name, i) => names.indexOf(name) !== i || taken.includes(name))).toEqual([]);
 });
 
 describe('testing', () => {

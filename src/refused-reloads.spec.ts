@@ -8,7 +8,7 @@ import { CertificateAuthority, createCertificates } from '../test/harness/certif
 import { KeyFileWriter } from '../test/harness/key-file-writer.js';
 import { storageTestingModule } from '../test/harness/storage-module.js';
 import { SessionHash } from './logging/session-hash.js';
-import { tlsOptions } from './modules/storage/cassandra/connection/client-options.js';
+import { cassandraTlsOptions } from './modules/storage/cassandra/connection/client-options.js';
 import { CredentialFiles } from './modules/storage/cassandra/connection/credential-files.js';
 import { ConcurrencyLimit } from './modules/storage/concurrency-limit.js';
 import { EncryptionKeyFiles } from './modules/storage/encryption/encryption-keys.js';
@@ -81,7 +81,7 @@ describe('kask_reload_refused', () => {
     copyFileSync(certificates.ca, file);
     await start(CredentialFiles, { cassandra });
     await expectRefusalWhileEmpty('cassandra');
-    const options = tlsOptions(cassandra)!;
+    const options = cassandraTlsOptions(cassandra)!;
     const { secureContext } = options;
     writeFileSync(file, 'half');
     expect(options.secureContext).toBe(secureContext);

@@ -11,3 +11,8 @@ export interface CommandContext {
 export class UsageError extends Error {
   override readonly name = 'UsageError';
 }
+
+/** The type `never` makes the compiler name each command that a new store has to be added to. */
+export function unknownStore(command: string, storage: never): UsageError {
+  return new UsageError(`'${command}' does not know the storage ${String(storage)}`);
+}

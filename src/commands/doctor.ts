@@ -1,7 +1,7 @@
 import type { Settings } from '../config/settings.js';
 import { explain } from '../modules/storage/cassandra/cassandra-errors.js';
 import { withTimeout } from '../modules/storage/storage-timeout.js';
-import type { CommandContext } from './command-line.js';
+import { type CommandContext, unknownStore } from './command-line.js';
 import { certificateFindings } from './doctor/certificates.js';
 import {
   type Cluster,
@@ -62,6 +62,8 @@ export async function run({ source }: CommandContext): Promise<number> {
 }
 
 function start(settings: Settings): { name: string; findings: Promise<Finding[]> }[] {
+  if (settings.storage !== 'cassandra' && settings.storage !== 'embedded')
+    throw unknownStore('doctor', settings.storage);
   const cluster = settings.storage === 'cassandra' ? readCluster(settings) : Promise.resolve({});
   const checks = CHECKS.filter(({ storage }) => storage === undefined || storage === settings.storage);
   return checks.map(({ name, run }) => ({

@@ -124,7 +124,7 @@ function addNamespaceCommands(program: Command, run: Run): void {
   const namespace = program.command('namespace').description('list or empty namespaces');
   namespace
     .command('list')
-    .description('show the table, size and requests of each namespace')
+    .description('show the path, table and TTL of each namespace')
     .action(() => run(async (context) => (await import('./namespace.js')).list(context)));
   namespace
     .command('empty')

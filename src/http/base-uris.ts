@@ -1,94 +1,76 @@
-import type { IncomingMessage } from 'node:http';
 import { Injectable } from '@nestjs/common';
 import type { FastifyRequest } from 'fastify';
 import { namespacesOf } from '../config/namespaces/namespaces.js';
 import { Settings } from '../config/settings.js';
 import { isOnManagementPort } from './connections/connections.js';
 
-/** The path of SessionsController in the router. Clients use a `base_uri` in its place, whose default is the same. */
-export const SESSIONS_PATH = '/v1/';
-export const SESSION_ROUTE = `${SESSIONS_PATH}:key`;
+declare module 'fastify' {
+  interface FastifyRequest {
+    /** Set by HttpHooks if the request is for a session, even an invalid one. */
+    sessionTarget?: SessionTarget;
+  }
+}
 
-/** A path without a route. */
-const NOWHERE = '/-';
+const ENDPOINTS = ['/healthz', '/healthz/live', '/healthz/ready', '/metrics', '/openapi'];
 
-/** Endpoints that take precedence over session keys if `base_uri` is `/`. */
-const OTHER_ENDPOINTS = new Set(['/healthz', '/healthz/live', '/healthz/ready', '/metrics', '/openapi']);
-
-/** The target of a request for a session. */
 export interface SessionTarget {
   readonly baseUri: string;
   /** The encoded key, and the query string if there is one. */
   readonly rest: string;
 }
 
-/** Recognizes requests for sessions by the request target as it was sent (RFC 9112 section 3.2). */
+/** The base URIs of all namespaces. SessionsController is mounted at each of them. */
 @Injectable()
 export class BaseUris {
-  private readonly baseUris: readonly string[];
+  readonly all: readonly string[];
+  /** The other paths that clients rely on. They take precedence over session keys if `base_uri` is `/`. */
+  readonly endpoints: readonly string[];
   private readonly showsPaths: boolean;
 
   constructor(settings: Settings) {
-    this.baseUris = [...new Set(namespacesOf(settings).map(({ base_uri }) => base_uri))];
+    this.all = [...new Set(namespacesOf(settings).map(({ base_uri }) => base_uri))];
+    this.endpoints = settings.management ? [...ENDPOINTS, '/top'] : ENDPOINTS;
     this.showsPaths = settings.problem_instance === 'path';
   }
 
-  /** Returns nothing for requests that are not for a session, and so for all on the management port. */
-  targetOf({ raw, originalUrl }: Pick<FastifyRequest, 'raw' | 'originalUrl'>): SessionTarget | undefined {
-    return isOnManagementPort(raw) ? undefined : this.split(originalUrl);
+  /** Returns the base URI with which a path or a route begins. Base URIs cannot be nested. */
+  of(path: string): string | undefined {
+    return this.endpoints.includes(path) ? undefined : this.all.find((each) => path.startsWith(each));
+  }
+
+  /** Whether a route of Fastify is `:key` after a base URI, or is below that. */
+  isSessionRoute(route: string): boolean {
+    return this.all.some((each) => `${route}/`.startsWith(`${each}:key/`));
   }
 
   /**
-   * The path that Fastify routes, and that middleware and `request.url` show. Every base URI becomes SESSIONS_PATH, and the key
-   * becomes the text `:key`, so that nobody logs it by mistake.
+   * Returns nothing on the management port, and if the router has found a route that is not for sessions. A request without a
+   * route has a target too if it is below a base URI: it is then counted, and gets the error of an invalid key.
    */
-  routerPathOf(raw: IncomingMessage): string {
-    const originalUrl = raw.url as string;
-    const target = this.targetOf({ raw, originalUrl });
-    if (target) {
-      const below = withoutQuery(target.rest).slice(encodedKeyOf(target).length);
-      return SESSION_ROUTE + (isDecodable(below) ? below : NOWHERE);
-    }
-    // Fastify runs no hooks for targets such as `*` and `/%zz`.
-    const path = pathOf(originalUrl);
-    if (!path.startsWith('/') || !isDecodable(path)) return NOWHERE;
-    // The routes of sessions are reached only through a base URI, and so never from the management port.
-    return isSessionRoute(decodeURIComponent(withoutQuery(path))) ? NOWHERE : path;
-  }
-
-  /** Returns nothing for a request target outside the base URIs. */
-  split(target: string): SessionTarget | undefined {
-    const path = pathOf(target);
-    const baseUri = this.baseUris.find((each) => path.startsWith(each));
-    if (!baseUri || (baseUri === '/' && isOtherEndpoint(path))) return undefined;
-    return { baseUri, rest: path.slice(baseUri.length) };
+  targetOf({ raw, url, routeOptions }: FastifyRequest): SessionTarget | undefined {
+    const route = routeOptions.url;
+    if (isOnManagementPort(raw) || (route !== undefined && !this.isSessionRoute(route))) return undefined;
+    const target = originFormOf(url);
+    // The router also matches `/se%73sions/`. Kask refuses that form, because it would evade the path rules of a proxy.
+    const baseUri = this.of(withoutQuery(target));
+    return baseUri === undefined ? undefined : { baseUri, rest: target.slice(baseUri.length) };
   }
 
   /**
    * The `instance` of a problem document. A path is only shown if `problem_instance` allows it, because it contains the
    * session key; if a client has a wrong base URI, any path may contain one.
    */
-  instanceOf(target: string): string {
-    if (this.showsPaths || isOtherEndpoint(target)) return withoutQuery(pathOf(target));
-    return this.routeOf(target);
-  }
-
-  /** Returns the path of a request for a session with `:key` in place of the key, and `/` for other requests. */
-  routeOf(target: string): string {
-    const session = this.split(target);
-    return session ? `${session.baseUri}:key` : '/';
+  instanceOf({ url }: FastifyRequest): string {
+    const path = pathOf(url);
+    if (this.showsPaths || this.endpoints.includes(path)) return path;
+    const baseUri = this.of(path);
+    return baseUri === undefined ? '/' : `${baseUri}:key`;
   }
 }
 
-/** The first segment after the base URI, as it was sent. */
-export function encodedKeyOf({ rest }: SessionTarget): string {
-  const end = rest.search(/[/?]/);
-  return end === -1 ? rest : rest.slice(0, end);
-}
-
-/** Whether a path of the router is one of SessionsController. */
-export function isSessionRoute(path: string): boolean {
-  return `${path}/`.startsWith(SESSIONS_PATH);
+/** Returns the path of a request target, still percent-encoded. */
+export function pathOf(target: string): string {
+  return withoutQuery(originFormOf(target));
 }
 
 export function withoutQuery(target: string): string {
@@ -96,25 +78,7 @@ export function withoutQuery(target: string): string {
   return query === -1 ? target : target.slice(0, query);
 }
 
-/** Whether the percent-encoding of the path is valid UTF-8. */
-export function isDecodable(target: string): boolean {
-  try {
-    decodeURIComponent(withoutQuery(pathOf(target)));
-    return true;
-  } catch {
-    return false;
-  }
-}
-
-/** Proxies may send the absolute form, `http://host/path`. */
-function pathOf(target: string): string {
-  if (target.startsWith('/')) return target;
-  const scheme = target.indexOf('://');
-  if (scheme === -1) return target;
-  const path = target.slice(scheme + 3).search(/[/?]/);
-  return path === -1 ? '/' : target.slice(scheme + 3 + path);
-}
-
-function isOtherEndpoint(target: string): boolean {
-  return OTHER_ENDPOINTS.has(withoutQuery(pathOf(target)));
+/** Proxies may send the absolute form, `http://host/path` (RFC 9112 section 3.2.2). */
+function originFormOf(target: string): string {
+  return target.startsWith('/') ? target : target.replace(/^https?:\/\/[^/?]*\/?/i, '/');
 }

@@ -2,7 +2,6 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpConnection } from './connections/connection.js';
 import { Problem } from './problems/problem.js';
 import { sendContinue } from './request-rules.js';
-import { SESSION_ROUTE } from './base-uris.js';
 import { discardBody, hasBody } from './connections/unread-body.js';
 
 /** The limit for every body but the value of a session. */
@@ -39,8 +38,9 @@ export function prepareBody(request: FastifyRequest, reply: FastifyReply, connec
 }
 
 /** Health checks succeed with any body, as with the Go service. */
-function isParsed({ method, routeOptions }: FastifyRequest): boolean {
+function isParsed({ method, routeOptions, sessionTarget }: FastifyRequest): boolean {
   if (!METHODS_WITH_BODY.includes(method)) return false;
   const { url } = routeOptions;
-  return url !== undefined && url !== SESSION_ROUTE && !url.startsWith('/healthz');
+  const isValue = sessionTarget !== undefined && url === `${sessionTarget.baseUri}:key`;
+  return url !== undefined && !isValue && !url.startsWith('/healthz');
 }

@@ -1,33 +1,45 @@
-import { METHODS } from 'node:http';
+import { maxHeaderSize, METHODS } from 'node:http';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
-import type { FastifyServerOptions } from 'fastify';
+import type { FastifyReply, FastifyRequest, FastifyServerOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
+import { BaseUris } from './base-uris.js';
 import { MAX_BODY_BYTES, METHODS_WITH_BODY } from './body-parsing.js';
-import { BaseUris, isSessionRoute, SESSION_ROUTE } from './base-uris.js';
 import { createServer } from './server.js';
 import { serverTlsOptions } from './tls/server-tls.js';
 
+declare module 'fastify' {
+  interface FastifyInstance {
+    /** Answers a request whose target the router cannot decode. HttpHooks adds this method. */
+    refuseMalformedUrl(request: FastifyRequest, reply: FastifyReply): void;
+  }
+}
+
 /** Creates Fastify on our own server. HttpServers connects the two, and handles the errors of connections. */
 export function createFastifyAdapter(settings: Settings): FastifyAdapter {
-  const baseUri = new BaseUris(settings);
   const options: FastifyServerOptions = {
     serverFactory: () => createServer(settings.tls && serverTlsOptions(settings.tls)),
     clientErrorHandler: () => undefined,
-    rewriteUrl: (request) => baseUri.routerPathOf(request),
+    // Fastify's own answers to a malformed URL and to a long parameter quote the path, and so the session key.
+    frameworkErrors: (_error, request: FastifyRequest, reply: FastifyReply) =>
+      request.server.refuseMalformedUrl(request, reply),
+    routerOptions: { maxParamLength: maxHeaderSize },
     bodyLimit: MAX_BODY_BYTES,
     return503OnClosing: false,
   };
   const adapter = new FastifyAdapter(options);
+  const fastify = adapter.getInstance();
   // Health checks answer every method.
   for (const method of METHODS)
-    adapter
-      .getInstance()
-      .addHttpMethod(method, { hasBody: METHODS_WITH_BODY.includes(method), overrideExisting: true });
-  adapter.getInstance().addHook('onRoute', ({ url }) => {
-    if (isSessionRoute(url) && !`${url}/`.startsWith(`${SESSION_ROUTE}/`))
-      throw new Error(
-        `The route ${url} cannot be reached: routes for sessions have to begin with ${SESSION_ROUTE}`,
-      );
-  });
+    fastify.addHttpMethod(method, { hasBody: METHODS_WITH_BODY.includes(method), overrideExisting: true });
+  const baseUris = new BaseUris(settings);
+  fastify.addHook('onRoute', ({ url }) => refuseCollision(url, baseUris));
   return adapter;
+}
+
+/** The router prefers a route such as `/sessions/v1/notes` to `:key`, so that route would hide the session `notes`. */
+function refuseCollision(route: string, baseUris: BaseUris): void {
+  const baseUri = baseUris.of(route);
+  if (baseUri === undefined || baseUris.isSessionRoute(route)) return;
+  if (/^[^/*][^/]*$/.test(route.slice(baseUri.length)))
+    throw new Error(`The route ${route} collides with the keys of sessions below ${baseUri}`);
 }

@@ -6,42 +6,50 @@ import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../config/settings.js';
 import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
 import { requestIdOf } from '../logging/request-id.js';
+import { BaseUris, pathOf, type SessionTarget } from './base-uris.js';
 import { configureParsers, prepareBody } from './body-parsing.js';
 import { HttpConnections, isOnManagementPort } from './connections/connections.js';
+import { discardRestOfBody } from './connections/unread-body.js';
 import { closeAfter, HEADERS } from './headers.js';
+import { ProblemFilter } from './problems/problem.filter.js';
 import { NOTHING_AT_PATH, Problem } from './problems/problem.js';
 import { refuseMethod, validateRequest } from './request-rules.js';
-import { BaseUris, isDecodable, isSessionRoute, withoutQuery } from './base-uris.js';
-import { discardRestOfBody } from './connections/unread-body.js';
 
 const NOT_FOUND = new Problem('not_found', NOTHING_AT_PATH);
+const MALFORMED_URL = new Problem('bad_request');
 const NO_MEMORY = new Problem('unavailable', 'Too many large headers are in transit', { 'retry-after': '1' });
 /** Only on the management port, if there is one. */
 const MANAGEMENT = /^\/(metrics|top)$/;
 /** Never on the management port: the docs page sends requests for sessions to the port that it was loaded from. */
 const DOCS = /^\/docs(\/|$)/;
 
-type RequestListener = (request: FastifyRequest, reply: FastifyReply) => void;
+/** The steps that SessionsModule adds for requests below a base URI. */
+export interface SessionSteps {
+  /** Runs first, before any middleware. */
+  begin(request: FastifyRequest, reply: FastifyReply): void;
+  /** Runs before the body is read and before the guards. Throws a Problem unless the request has a route and a valid key. */
+  accept(request: FastifyRequest, target: SessionTarget): void;
+}
 
 /** Hooks of Fastify for all requests. Unlike guards and interceptors, hooks also run for requests without a route. */
 @Injectable()
 export class HttpHooks implements OnModuleInit {
-  private readonly listeners: RequestListener[] = [];
+  private sessionSteps: SessionSteps | undefined;
   private readonly notFoundLines: RateLimitedLogger;
 
   constructor(
     private readonly adapterHost: HttpAdapterHost<FastifyAdapter>,
-    private readonly baseUri: BaseUris,
+    private readonly baseUris: BaseUris,
     private readonly connections: HttpConnections,
+    private readonly problems: ProblemFilter,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
   ) {
     this.notFoundLines = new RateLimitedLogger(logger.logger);
   }
 
-  /** Calls back for each request before any middleware. Fastify's own hook `onRequest` runs after that. */
-  onRequest(listener: RequestListener): void {
-    this.listeners.push(listener);
+  useForSessions(steps: SessionSteps): void {
+    this.sessionSteps = steps;
   }
 
   onModuleInit(): void {
@@ -51,16 +59,10 @@ export class HttpHooks implements OnModuleInit {
     const fastify = adapter.getInstance();
     configureParsers(fastify);
     adapter.setOnRequestHook((request, reply, done) => this.begin(request, reply, done));
-    // Not `onRequest`: a request is counted there, also if it is then refused.
+    // The checks are a hook of their own, so that middleware also sees the requests that they refuse.
     fastify.addHook('preParsing', (request, reply, _body, done) => {
-      validateRequest(request, reply);
-      const connection = this.connections.of(request.raw);
-      if (!connection.reserveHead(request.raw)) {
-        closeAfter(reply.raw);
-        throw NO_MEMORY;
-      }
-      if (!this.baseUri.targetOf(request)) this.requireRoute(request, reply);
-      prepareBody(request, reply, connection);
+      this.check(request, reply);
+      prepareBody(request, reply, this.connections.of(request.raw));
       done();
     });
     fastify.addHook('onSend', (request, reply, payload, done) => {
@@ -69,37 +71,76 @@ export class HttpHooks implements OnModuleInit {
       if (typeof payload === 'string') connection.reserveText(payload.length);
       discardRestOfBody(reply.raw, connection, done);
     });
+    fastify.decorate('refuseMalformedUrl', (request, reply) =>
+      this.begin(request, reply, () => this.refuseMalformedUrl(request, reply)),
+    );
+  }
+
+  /** Throws if a change to the application has moved a route that clients rely on, or has disabled the steps for sessions. */
+  requireContract(): void {
+    const fastify = this.adapterHost.httpAdapter.getInstance();
+    const routes = [...this.baseUris.all.map((baseUri) => `${baseUri}:key`), ...this.baseUris.endpoints];
+    const missing = routes.filter((url) => !fastify.hasRoute({ method: 'GET', url }));
+    if (missing.length > 0)
+      throw new Error(
+        `These routes are missing; exclude them from any prefix or version: ${missing.join(', ')}`,
+      );
+    if (!this.sessionSteps)
+      throw new Error('SessionHooks has not started; it must not depend on a request-scoped provider');
   }
 
   private begin(request: FastifyRequest, reply: FastifyReply, next: () => void): void {
-    // Fastify keeps the value of the first access. For middleware, @fastify/middie replaces it with the router's path.
-    void request.originalUrl;
     reply.headers(HEADERS);
-    for (const listener of this.listeners) listener(request, reply);
+    request.sessionTarget = this.baseUris.targetOf(request);
+    if (request.sessionTarget) this.sessionSteps?.begin(request, reply);
     const request_id = requestIdOf(request.headers);
     if (request_id === undefined) next();
     else this.logger.runInContext(next, { bindings: { request_id } });
   }
 
-  /** Throws the 400, 404 or 405 of a request outside the base URIs. */
+  private check(request: FastifyRequest, reply: FastifyReply): void {
+    validateRequest(request, reply);
+    if (!this.connections.of(request.raw).reserveHead(request.raw)) {
+      closeAfter(reply.raw);
+      throw NO_MEMORY;
+    }
+    if (!request.sessionTarget) return this.requireRoute(request, reply);
+    // The router's 404 would look like an absent session.
+    if (!this.sessionSteps) throw new Error('The application has no routes for sessions');
+    this.sessionSteps.accept(request, request.sessionTarget);
+  }
+
+  /** Fastify runs no hooks for such a request, so this method takes the same steps. */
+  private refuseMalformedUrl(request: FastifyRequest, reply: FastifyReply): void {
+    let error: unknown = MALFORMED_URL;
+    try {
+      this.check(request, reply);
+    } catch (thrown) {
+      if (thrown instanceof Problem) error = thrown;
+    }
+    discardRestOfBody(reply.raw, this.connections.of(request.raw), () => this.problems.send(error, reply));
+  }
+
+  /** Throws the 400, 404 or 405 of a request that is not for a session. */
   private requireRoute(request: FastifyRequest, reply: FastifyReply): void {
-    if (!isDecodable(request.originalUrl)) throw new Problem('bad_request');
-    if (this.isServed(request)) {
-      if (!request.is404) return;
-      refuseMethod(request);
+    const route = request.routeOptions.url;
+    const hasRoute = route !== undefined && !this.baseUris.isSessionRoute(route);
+    const path = hasRoute ? route : decoded(pathOf(request.url));
+    if (this.isServedOnPort(request, path)) {
+      if (hasRoute) return;
+      // The routes of sessions do not count here. With the base URI `/`, they also match the path of an endpoint.
+      if (this.baseUris.endpoints.includes(path)) refuseMethod(request, { route: path });
+      else if (path.startsWith('/') && !this.baseUris.of(path)) refuseMethod(request);
     }
     this.logNotFound(request, reply);
     throw NOT_FOUND;
   }
 
-  private isServed({ raw, url, routeOptions }: FastifyRequest): boolean {
-    const path = routeOptions.url ?? withoutQuery(url);
-    // A 404 would look like an absent session.
-    if (isSessionRoute(path)) throw new Error('A route for sessions was reached without a base URI');
+  private isServedOnPort({ raw }: FastifyRequest, path: string): boolean {
     return !this.settings.management || !(isOnManagementPort(raw) ? DOCS : MANAGEMENT).test(path);
   }
 
-  /** Without the path: if a client has a wrong base URI, it contains a session key. */
+  /** The line omits the path: if a client has a wrong base URI, the path contains a session key. */
   private logNotFound({ method }: FastifyRequest, reply: FastifyReply): void {
     if (!this.notFoundLines.mayLog()) return;
     this.logger.warn({
@@ -109,5 +150,14 @@ export class HttpHooks implements OnModuleInit {
       duration_ms: Math.round(reply.elapsedTime * 10) / 10,
       reason: NOTHING_AT_PATH,
     });
+  }
+}
+
+/** Decodes a path as the router does. Throws the 400 if its percent-encoding is not valid UTF-8. */
+function decoded(path: string): string {
+  try {
+    return decodeURI(path);
+  } catch {
+    throw MALFORMED_URL;
   }
 }

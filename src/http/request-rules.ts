@@ -17,11 +17,11 @@ const HOST = /^[\w.~!$&'()*+,;=%:[\]-]*$/;
  * request closes its connection: a proxy may have read it in another way, and request smuggling would follow.
  */
 export function validateRequest(
-  { raw: request, originalUrl }: FastifyRequest,
+  { raw: request, url }: FastifyRequest,
   { raw: response }: FastifyReply,
 ): void {
   const hasTooManyFields = request.rawHeaders.length > 2 * MAX_HEADER_FIELDS;
-  const fault = faultOf(request, originalUrl) ?? hostFault(request);
+  const fault = faultOf(request, url) ?? hostFault(request);
   if (hasTooManyFields || fault !== undefined) {
     closeAfter(response);
     throw hasTooManyFields ? new Problem('headers_too_large') : new Problem('bad_request', fault);
@@ -30,9 +30,14 @@ export function validateRequest(
   if (request.headers.upgrade !== undefined) closeAfter(response);
 }
 
-/** Throws the 405 if the path has routes, but none for the method of the request. */
-export function refuseMethod({ server, method, url }: FastifyRequest, path = url): void {
-  const allowed = METHODS.filter((each) => server.findRoute({ method: each, url: path }));
+/** Throws the 405 if the URL of the request, or else the given route, has other methods but not that of the request. */
+export function refuseMethod(
+  { server, method, url }: FastifyRequest,
+  { route }: { route?: string } = {},
+): void {
+  const allowed = METHODS.filter((each) =>
+    route ? server.hasRoute({ method: each, url: route }) : server.findRoute({ method: each, url }),
+  );
   if (allowed.length === 0 || allowed.includes(method)) return;
   const allow = allowed.join(', ');
   throw new Problem('method_not_allowed', `${method} is not allowed; ${allow} are`, { allow });

@@ -4,7 +4,6 @@ import path from 'node:path';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
 import { PROBLEM_CONTENT_TYPE, PROBLEMS } from '../../src/http/problems/problem.js';
-import { SESSIONS_PATH } from '../../src/http/base-uris.js';
 import { Application } from '../harness/application.js';
 import { exchange, type RawAnswer, type RawRequest } from '../harness/raw-http.js';
 
@@ -168,7 +167,7 @@ describe('the document', () => {
     const mapped = kask.logs().flatMap(({ msg }) => {
       const [, route, method] = /^Mapped \{(.*), (\w+)\} route/.exec(msg) ?? [];
       // The health checks answer every method, and the document describes GET.
-      const operation = `${method?.replace('ALL', 'GET')} ${route?.replace(`${SESSIONS_PATH}:key`, KEY_PATH)}`;
+      const operation = `${method?.replace('ALL', 'GET')} ${route?.replace(':key', '{key}')}`;
       return route ? [operation] : [];
     });
     mapped.push(`HEAD ${KEY_PATH}`); // Fastify derives it from GET.

@@ -4,18 +4,20 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { INestApplication, ModuleMetadata } from '@nestjs/common';
 import { Test, type TestingModuleBuilder } from '@nestjs/testing';
-import { PARAMS_PROVIDER_TOKEN, PinoLogger } from 'nestjs-pino';
 import type { DestinationStream } from 'pino';
 import { register } from 'prom-client';
 import { AppModule } from '../../src/app.module.js';
+import { configure, listen } from '../../src/application.js';
 import { SettingsSource } from '../../src/config/reader/settings-source.js';
 import { createFastifyAdapter } from '../../src/http/fastify-adapter.js';
 import { HttpServers } from '../../src/http/servers.js';
-import { createLogger, FrameworkLogger } from '../../src/logging/logger.js';
+import { createLogger } from '../../src/logging/logger.js';
 import { Service, writeConfig } from './service.js';
 
 /** Modules, controllers and providers beside those of AppModule, and providers to replace. */
 export interface Changes extends ModuleMetadata {
+  /** Called just before the application listens. */
+  use?: (app: INestApplication) => unknown;
   override?: (builder: TestingModuleBuilder) => TestingModuleBuilder;
 }
 
@@ -38,7 +40,7 @@ export class Application extends Service {
   }
 
   /** Resolves when the application listens. The settings are those of a configuration file. */
-  static async start(settings: object = {}, changes: Changes = {}): Promise<Application> {
+  static async start(settings: object = {}, { use, ...changes }: Changes = {}): Promise<Application> {
     await Application.stopRunning();
     resetMetrics();
     resetRootLogger();
@@ -46,7 +48,8 @@ export class Application extends Service {
     Application.running = kask;
     const output = { write: (line: string) => (kask.stdout += line) };
     kask.app = await create(new SettingsSource(kask.configFile, {}), output, changes);
-    const { origin, management = '' } = await kask.app.get(HttpServers).listen();
+    use?.(kask.app);
+    const { origin, management = '' } = await listen(kask.app);
     return Object.assign(kask, { origin, management });
   }
 
@@ -85,8 +88,8 @@ async function create(
   // As NestFactory does. It decides the order of hooks and middleware.
   await adapter.init();
   const app = module.createNestApplication<INestApplication<Server>>(adapter, { bodyParser: false });
-  app.useLogger(new FrameworkLogger(await app.resolve(PinoLogger), app.get(PARAMS_PROVIDER_TOKEN)));
-  return app.init();
+  await configure(app);
+  return app;
 }
 
 async function close(app: INestApplication): Promise<void> {

@@ -3,7 +3,7 @@ import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { EmbeddedTables } from '../../modules/storage/embedded/embedded-tables.js';
-import { UsageError } from '../command-line.js';
+import { unknownStore, UsageError } from '../command-line.js';
 import { ignoredFinding } from '../schema-findings.js';
 import { ExitCode, type Finding, ok, type Terminal } from '../terminal.js';
 import { CassandraTables } from './cassandra-tables.js';
@@ -70,6 +70,7 @@ async function withTables(
       for (const each of cluster.ignored) terminal.report(ignoredFinding(each));
       return use(new CassandraTables(cluster, cassandra));
     });
+  if (storage !== 'embedded') throw unknownStore('namespace empty', storage);
   const tables = new EmbeddedTables(settings);
   try {
     return await use(tables);

@@ -6,7 +6,7 @@ import { stackWithoutMessage } from '../../logging/error-stack.js';
 import { StorageError } from '../../modules/storage/storage-error.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { Problem, PROBLEM_CONTENT_TYPE, toProblem } from './problem.js';
-import { BaseUris, encodedKeyOf } from '../base-uris.js';
+import { BaseUris } from '../base-uris.js';
 
 declare module 'fastify' {
   interface FastifyReply {
@@ -14,8 +14,6 @@ declare module 'fastify' {
     failure?: { problem: Problem; reason: string };
   }
 }
-
-const NO_ROUTE = new Problem('server_error', 'The service has no route for this request');
 
 /**
  * Answers every error with a problem document. If a request may have a session key, the message of its error is not logged.
@@ -26,7 +24,7 @@ export class ProblemFilter implements ExceptionFilter {
   private readonly lines: RateLimitedLogger;
 
   constructor(
-    private readonly baseUri: BaseUris,
+    private readonly baseUris: BaseUris,
     private readonly logger: PinoLogger,
   ) {
     this.lines = new RateLimitedLogger(logger.logger);
@@ -37,10 +35,14 @@ export class ProblemFilter implements ExceptionFilter {
     const reply = http.getResponse<FastifyReply | ServerResponse>();
     // Middleware has no reply of Fastify. Its error comes back here with one.
     if (reply instanceof ServerResponse) return http.getNext<(error: unknown) => void>()(error);
+    this.send(error, reply);
+  }
+
+  send(error: unknown, reply: FastifyReply): void {
     const { request } = reply;
     const { problem, reason } = (reply.failure = this.failureOf(error, request));
     // A request for a session has its own log line.
-    if (problem.getStatus() >= 500 && !this.baseUri.targetOf(request) && this.lines.mayLog())
+    if (problem.getStatus() >= 500 && !request.sessionTarget && this.lines.mayLog())
       this.logger.error({ msg: 'request failed', route: request.routeOptions.url, reason });
     // The client must not take the first part of a response for all of it.
     if (reply.raw.headersSent) return void reply.raw.destroy();
@@ -48,12 +50,11 @@ export class ProblemFilter implements ExceptionFilter {
       .code(problem.getStatus())
       .headers({ ...problem.headers, 'content-type': PROBLEM_CONTENT_TYPE })
       // For a string Fastify would add a charset, which this media type does not have.
-      .send(Buffer.from(problem.document(this.baseUri.instanceOf(request.originalUrl))));
+      .send(Buffer.from(problem.document(this.baseUris.instanceOf(request))));
   }
 
   private failureOf(error: unknown, request: FastifyRequest): NonNullable<FastifyReply['failure']> {
-    const target = this.baseUri.targetOf(request);
-    const keys = target ? [encodedKeyOf(target)] : possibleKeys(request);
+    const keys = possibleKeys(request);
     // If a client has a wrong base URI, any part of a path without a route may be a key.
     const hasKey = request.is404 || keys.length > 0;
     const problem = toProblem(
@@ -61,9 +62,6 @@ export class ProblemFilter implements ExceptionFilter {
       (message) => !request.is404 && !keys.some((key) => quotes(message, key)),
     );
     if (error instanceof Problem || error instanceof StorageError) return { problem, reason: problem.detail };
-    // The 404 of the router would look like an absent session.
-    if (target && request.is404 && problem.getStatus() === 404)
-      return { problem: NO_ROUTE, reason: NO_ROUTE.detail };
     return {
       problem,
       reason: hasKey ? stackWithoutMessage(error) : (error instanceof Error && error.stack) || String(error),

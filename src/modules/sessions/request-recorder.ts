@@ -2,7 +2,6 @@ import { Injectable } from '@nestjs/common';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
-import { BaseUris } from '../../http/base-uris.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { requestIdOf } from '../../logging/request-id.js';
 import { SessionHash } from '../../logging/session-hash.js';
@@ -30,7 +29,6 @@ export class RequestRecorder {
   private readonly lines: Record<'warn' | 'error', RateLimitedLogger>;
 
   constructor(
-    private readonly baseUri: BaseUris,
     private readonly metrics: RequestMetrics,
     private readonly sessionHash: SessionHash,
     private readonly tracer: Tracer,
@@ -49,12 +47,12 @@ export class RequestRecorder {
   }
 
   private end(reply: FastifyReply, durationMs: number): void {
-    const { method, trace, session, originalUrl, raw } = reply.request;
+    const { method, trace, session, sessionTarget, raw } = reply.request;
     const status = isDisconnected(reply) ? CLIENT_DISCONNECTED : reply.statusCode;
     this.metrics.end({ code: status, method }, durationMs / 1000);
     trace?.end({
       method,
-      route: this.baseUri.routeOf(originalUrl),
+      route: `${sessionTarget?.baseUri}:key`,
       status,
       version: raw.httpVersion,
       scheme: 'encrypted' in raw.socket ? 'https' : 'http',

@@ -1,65 +1,51 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { Injectable, type OnModuleInit } from '@nestjs/common';
-import { HttpAdapterHost } from '@nestjs/core';
-import type { FastifyAdapter } from '@nestjs/platform-fastify';
-import type { FastifyRequest } from 'fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { isLocalHost } from '../../config/addresses.js';
 import { Settings } from '../../config/settings.js';
-import { HttpHooks } from '../../http/http-hooks.js';
+import type { SessionTarget } from '../../http/base-uris.js';
+import { HttpHooks, type SessionSteps } from '../../http/http-hooks.js';
 import { Problem } from '../../http/problems/problem.js';
 import { refuseMethod } from '../../http/request-rules.js';
-import {
-  BaseUris,
-  encodedKeyOf,
-  SESSION_ROUTE,
-  type SessionTarget,
-  withoutQuery,
-} from '../../http/base-uris.js';
+import { Namespaces } from '../namespaces/namespaces.js';
 import { RequestRecorder } from './request-recorder.js';
-import { parseSessionKey } from './session-key.js';
-import { SessionsService } from './sessions.service.js';
+import { problemOfUnroutedKey, refuseQuery, validateKey } from './session-key.js';
 
 const OTHER_SITE = new Problem('forbidden', 'Pages of other sites have no access to sessions');
 
-/** Hooks of Fastify for the requests under a base URI. They run before the guards, and also for requests without a route. */
+/**
+ * The first steps of a request below a base URI. They run before the guards, and also for requests without a route. Nest calls
+ * no lifecycle hooks of a request-scoped provider, so this class must not depend on one.
+ */
 @Injectable()
-export class SessionHooks implements OnModuleInit {
+export class SessionHooks implements SessionSteps, OnModuleInit {
   constructor(
-    private readonly adapterHost: HttpAdapterHost<FastifyAdapter>,
     private readonly httpHooks: HttpHooks,
-    private readonly baseUri: BaseUris,
     private readonly recorder: RequestRecorder,
-    private readonly sessions: SessionsService,
+    private readonly namespaces: Namespaces,
     private readonly settings: Settings,
   ) {}
 
   onModuleInit(): void {
-    this.httpHooks.onRequest((request, reply) => {
-      if (this.baseUri.targetOf(request)) this.recorder.begin(request, reply);
-    });
-    this.adapterHost.httpAdapter?.getInstance().addHook('preValidation', (request, _reply, done) => {
-      const target = this.baseUri.targetOf(request);
-      if (target) this.accept(request, target);
-      done();
-    });
+    this.httpHooks.useForSessions(this);
   }
 
-  /** Throws a Problem unless the request has a route and a valid key. */
-  private accept(request: FastifyRequest, target: SessionTarget): void {
-    const { baseUri, rest } = target;
+  begin(request: FastifyRequest, reply: FastifyReply): void {
+    this.recorder.begin(request, reply);
+  }
+
+  accept(request: FastifyRequest, { baseUri, rest }: SessionTarget): void {
     if (this.isFromOtherSite(request.headers)) throw OTHER_SITE;
-    const params = request.params as { key?: string };
-    if (request.is404 || params.key === undefined) {
+    if (request.is404) {
       refuseMethod(request);
-      // A path without any route is taken for an invalid key, which has more specific problems.
-      refuseMethod(request, SESSION_ROUTE);
-      // If the key is valid, the route is missing by our fault, and ProblemFilter answers 500.
-      return void parseSessionKey(rest);
+      refuseMethod(request, { route: `${baseUri}:key` });
+      refuseQuery(rest);
+      throw problemOfUnroutedKey(rest);
     }
-    const query = rest.slice(withoutQuery(rest).length);
-    // The router has not seen the key: see `BaseUris.routerPathOf`.
-    const key = (params.key = parseSessionKey(encodedKeyOf(target) + query));
-    request.session = { key, namespace: this.sessions.namespaceOf(baseUri, key), trace: request.trace };
+    refuseQuery(rest);
+    const { key } = request.params as { key: string };
+    validateKey(key);
+    request.session = { key, namespace: this.namespaces.of(baseUri, key), trace: request.trace };
   }
 
   /**

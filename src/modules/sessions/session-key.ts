@@ -12,23 +12,31 @@ const BAD_UTF8 = new Problem('bad_request', 'The key is not valid UTF-8');
 const NUL = new Problem('bad_request', 'The key contains a NUL character');
 const TOO_LONG = new Problem('bad_request', `The key is longer than ${MAX_KEY_BYTES} bytes`);
 
-/**
- * Parses the request target after the base URI: one path segment, percent-decoded once (RFC 3986 section 2.1), so `%2F` is
- * part of the key. Throws a Problem, which does not contain the key.
- */
-export function parseSessionKey(rest: string): string {
-  const segment = withoutQuery(rest);
-  // An empty query string is accepted, as by the Go service that Kask replaces.
-  if (rest.length > segment.length + 1) throw QUERY;
-  if (segment === '') throw NO_KEY;
-  if (segment.includes('/')) throw SEVERAL_SEGMENTS;
-  let key: string;
-  try {
-    key = decodeURIComponent(segment);
-  } catch {
-    throw /%(?![0-9a-f]{2})/i.test(segment) ? BAD_ESCAPE : BAD_UTF8;
-  }
+/** Checks a key that the router has decoded. Like all problems in this file, the one that it throws does not contain the key. */
+export function validateKey(key: string): void {
+  if (key === '') throw NO_KEY;
   if (key.includes('\0')) throw NUL;
   if (Buffer.byteLength(key) > MAX_KEY_BYTES) throw TOO_LONG;
-  return key;
+}
+
+/**
+ * The router takes `a?b` for the key `a`. An empty query string is accepted, as by the Go service that Kask replaces.
+ *
+ * @param rest the request target after the base URI
+ */
+export function refuseQuery(rest: string): void {
+  if (rest.length > withoutQuery(rest).length + 1) throw QUERY;
+}
+
+/** Explains why the router has found no route for the request target after the base URI. */
+export function problemOfUnroutedKey(rest: string): Error {
+  const segment = withoutQuery(rest);
+  if (segment.includes('/')) return SEVERAL_SEGMENTS;
+  try {
+    decodeURIComponent(segment);
+  } catch {
+    return /%(?![0-9a-f]{2})/i.test(segment) ? BAD_ESCAPE : BAD_UTF8;
+  }
+  // The key is valid, and a 404 would look like an absent session.
+  return new Error('The route for sessions is missing');
 }

@@ -1,7 +1,7 @@
 import { Controller, Delete, Get, HttpCode, HttpStatus, Patch, Post, Put, Res } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
 import { PROBLEM_TYPES } from '../../http/problems/problem.js';
-import { BaseUris, SESSIONS_PATH } from '../../http/base-uris.js';
+import { BaseUris } from '../../http/base-uris.js';
 import { Requires } from '../access/access.decorators.js';
 import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.js';
 import { SessionParam } from './session-param.decorator.js';
@@ -23,18 +23,16 @@ const DELETE_PENDING = {
 };
 
 /**
- * Serves the sessions under every `base_uri`: Fastify rewrites each of them to SESSIONS_PATH. Two things differ from other controllers:
+ * Serves the sessions. SessionsModule mounts this class at every `base_uri`. Two things differ from other controllers:
  * - On the route `:key`, `@Body()` is undefined. A pipe reads the value, after the guard has decided.
- * - The key is a credential, and is part of `request.originalUrl`. Neither may be logged, or be in the message of an exception.
- *
- * Middleware sees the path `/v1/:key`, whatever the `base_uri`: apply it with `forRoutes(SessionsController)`.
+ * - The key is a credential, and is part of `request.url`. Neither may be logged, or be in the message of an exception.
  */
-@Controller(SESSIONS_PATH)
+@Controller()
 export class SessionsController {
   constructor(
     private readonly sessions: SessionsService,
     private readonly buffers: BufferBudget,
-    private readonly baseUri: BaseUris,
+    private readonly baseUris: BaseUris,
   ) {}
 
   /** Fastify derives the route for HEAD from this one. */
@@ -85,7 +83,7 @@ export class SessionsController {
     @Res({ passthrough: true }) reply: FastifyReply,
   ): Promise<Buffer | void> {
     if ((await this.sessions.delete(session, deletion)) === 'ok') return;
-    const instance = this.baseUri.instanceOf(reply.request.originalUrl);
+    const instance = this.baseUris.instanceOf(reply.request);
     reply.status(HttpStatus.ACCEPTED).type('application/json');
     return Buffer.from(`${JSON.stringify({ ...DELETE_PENDING, instance })}\n`);
   }

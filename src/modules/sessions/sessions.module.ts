@@ -1,4 +1,5 @@
-import { Module } from '@nestjs/common';
+import { Controller, Module } from '@nestjs/common';
+import { BaseUris } from '../../http/base-uris.js';
 import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessModule } from '../access/access.module.js';
 import { MetricsModule } from '../metrics/metrics.module.js';
@@ -17,4 +18,9 @@ import { SessionsService } from './sessions.service.js';
   providers: [SessionsService, SessionHooks, RequestRecorder, RequestBodies, BufferBudget],
   exports: [SessionsService],
 })
-export class SessionsModule {}
+export class SessionsModule {
+  /** The paths come from the settings, so the decorator is applied here. Nest reads it later, in `app.init()`. */
+  constructor(baseUris: BaseUris) {
+    Controller([...baseUris.all])(SessionsController);
+  }
+}

@@ -1,6 +1,6 @@
 import { Injectable } from '@nestjs/common';
 import { Problem } from '../../http/problems/problem.js';
-import { type Namespace, Namespaces } from '../namespaces/namespaces.js';
+import type { Namespace } from '../namespaces/namespaces.js';
 import type { DeleteOutcome, Session } from '../storage/session-store.js';
 import type { RequestTrace } from '../tracing/request-trace.js';
 
@@ -34,13 +34,6 @@ export interface Write extends Renewal {
  */
 @Injectable()
 export class SessionsService {
-  constructor(private readonly namespaces: Namespaces) {}
-
-  /** `baseUri` is the one in the path of the request. */
-  namespaceOf(baseUri: string, key: string): Namespace {
-    return this.namespaces.of(baseUri, key);
-  }
-
   async read({ namespace, key, trace }: SessionAddress): Promise<Session> {
     return found(await namespace.get(key, { trace }));
   }

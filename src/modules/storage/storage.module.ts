@@ -27,22 +27,17 @@ class BackingStoreModule {}
 export class StorageModule {
   /** Opens the store that the setting `storage` selects, and makes its providers global. Only AppModule calls this. */
   static async forRoot(storage: Settings['storage']): Promise<DynamicModule> {
-    const [Store, ...dependencies] = await (storage === 'cassandra' ? cassandra() : embedded());
+    const [Store, ...dependencies] = await STORES[storage]();
     const providers = [{ provide: BACKING_STORE, useExisting: Store }, Store, ...dependencies];
     return { module: BackingStoreModule, global: true, providers, exports: providers };
   }
 }
 
-type StoreWithDependencies = [Type<SessionStore>, ...Provider[]];
-
-// Imported on demand: a service uses either the driver of Cassandra or LMDB, and the other one would cost memory.
-
-async function cassandra(): Promise<StoreWithDependencies> {
-  return (await import('./cassandra/cassandra.providers.js')).cassandraProviders;
-}
-
-async function embedded(): Promise<StoreWithDependencies> {
-  const { EmbeddedSessionStore } = await import('./embedded/embedded-session-store.js');
-  const { embeddedMetrics } = await import('./embedded/embedded.metrics.js');
-  return [EmbeddedSessionStore, ...embeddedMetrics];
-}
+/** Imported on demand: a service uses either the driver of Cassandra or LMDB, and the other one would cost memory. */
+const STORES: Record<Settings['storage'], () => Promise<[Type<SessionStore>, ...Provider[]]>> = {
+  cassandra: async () => (await import('./cassandra/cassandra.providers.js')).cassandraProviders,
+  embedded: async () => [
+    (await import('./embedded/embedded-session-store.js')).EmbeddedSessionStore,
+    ...(await import('./embedded/embedded.metrics.js')).embeddedMetrics,
+  ],
+};

@@ -18,6 +18,9 @@ export interface Execution {
   consistency: number;
   key: string;
   value?: Buffer;
+  ttlSeconds?: number;
+  /** In microseconds since the epoch. */
+  timestamp?: number;
 }
 
 /** Replaces the correct answer to a message. If it returns `true`, the correct answer follows. */
@@ -216,7 +219,14 @@ export function frame(stream: number, opcode: number, body: Buffer = Buffer.allo
 
 /** This node uses the text of a prepared statement as its id. */
 function executionOf(message: Buffer): Execution {
-  const { cql, consistency, values } = readExecution(new Reader(message), String);
+  const { cql, consistency, values, timestamp } = readExecution(new Reader(message), String);
   const statement = cql.startsWith('SELECT') ? 'get' : cql.startsWith('INSERT') ? 'set' : 'delete';
-  return { statement, consistency, key: String(values[0]), value: values[1] ?? undefined };
+  return {
+    statement,
+    consistency,
+    key: String(values[0]),
+    value: values[1] ?? undefined,
+    ttlSeconds: values[2]?.readInt32BE(),
+    timestamp: timestamp === undefined ? undefined : Number(timestamp),
+  };
 }

@@ -10,7 +10,11 @@ import type { TestingModule } from '@nestjs/testing';
 import { Client, type ClientOptions, type QueryOptions, types } from 'cassandra-driver';
 import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { OPCODE } from '../../../../test/harness/cassandra/frames.js';
-import { MisbehavingNode, type NodeOptions } from '../../../../test/harness/cassandra/misbehaving-node.js';
+import {
+  type Execution,
+  MisbehavingNode,
+  type NodeOptions,
+} from '../../../../test/harness/cassandra/misbehaving-node.js';
 import { eventually } from '../../../../test/harness/cassandra/poll.js';
 import {
   int,
@@ -27,6 +31,7 @@ import { CassandraSettings } from '../../../config/sections/cassandra-settings.j
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { CassandraProbe } from './cassandra-probe.js';
+import { CassandraSessionStore } from './cassandra-session-store.js';
 import { ClusterClock } from './cluster-clock.js';
 import { ClusterClient } from './connection/cluster-client.js';
 import { ClusterConnection } from './connection/cluster-connection.js';
@@ -153,6 +158,58 @@ it('executes each statement at its consistency level', async () => {
     delete: ['DELETE', eachQuorum],
     deleteLocally: ['DELETE', localQuorum],
     deleteAtOne: ['DELETE', one],
+  });
+});
+
+describe('a statement of the store on the wire', () => {
+  const NOON_MICROS = Date.UTC(2030, 0, 1, 12) * 1_000;
+  const WRITTEN = NOON_MICROS - 5_000_000;
+  let store: CassandraSessionStore;
+
+  beforeEach(async () => {
+    await start();
+    store = app.get(CassandraSessionStore);
+    jest.spyOn(Date, 'now').mockReturnValue(NOON_MICROS / 1_000);
+    const { text, blob, bigint } = TYPE;
+    const time = Buffer.alloc(8);
+    time.writeBigInt64BE(BigInt(WRITTEN));
+    node.on(OPCODE.execute, (message, from) => {
+      if (message.execution?.statement !== 'get') return true;
+      const result = String(message.body).includes('TTL(value)')
+        ? rows({ key: text, value: blob, ttl: TYPE.int, written: bigint }, [[KEY, VALUE, int(60), time]])
+        : rows({ key: text, written: bigint }, [[KEY, time]]);
+      return from.reply(message, OPCODE.result, result);
+    });
+  });
+
+  it.each<[string, () => Promise<unknown>, Partial<Execution>]>([
+    [
+      'a write has the present time, and its TTL in seconds',
+      () => store.set(row, VALUE, { ttlSeconds: 3_600 }),
+      { statement: 'set', value: VALUE, ttlSeconds: 3_600, timestamp: NOON_MICROS },
+    ],
+    [
+      'a renewal is just after the stored value',
+      () => store.renew(row, { ttlSeconds: 7_200 }),
+      { statement: 'set', value: VALUE, ttlSeconds: 7_200, timestamp: WRITTEN + 1 },
+    ],
+    [
+      'a delete has the present time',
+      () => store.delete(row),
+      { statement: 'delete', timestamp: NOON_MICROS },
+    ],
+    [
+      'a final delete is five hours ahead',
+      () => store.delete(row, { isFinal: true }),
+      { statement: 'delete', timestamp: NOON_MICROS + 5 * 3_600e6 },
+    ],
+  ])('%s', async (_, operation, expected) => {
+    await operation();
+    expect(node.executions().at(-1)).toMatchObject({ key: KEY, ...expected });
+  });
+
+  it('a read returns the TTL in seconds', async () => {
+    expect(await store.get(row)).toEqual({ value: VALUE, ttlSeconds: 60 });
   });
 });
 

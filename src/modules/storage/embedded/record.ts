@@ -45,7 +45,7 @@ export function indexKey(time: number, session: string): Buffer {
   return key;
 }
 
-export function sessionOf(indexKey: Buffer): string {
+export function indexedKeyOf(indexKey: Buffer): string {
   return indexKey.toString('utf8', INDEX_SESSION);
 }
 

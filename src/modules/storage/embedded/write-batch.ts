@@ -1,6 +1,6 @@
 import { DiskSpace } from './disk-space.js';
 import type { Environment } from './environment.js';
-import { decodeRecord, encodeRecord, indexKey, sessionOf, type StoredSession } from './record.js';
+import { decodeRecord, encodeRecord, indexKey, indexedKeyOf, type StoredSession } from './record.js';
 
 const EMPTY = Buffer.alloc(0);
 
@@ -50,7 +50,7 @@ export class WriteBatch {
 
   /** Removes an entry of the expiry index whose time has come. Returns whether its session has expired and is deleted too. */
   expire(entry: Buffer): boolean {
-    const key = sessionOf(entry);
+    const key = indexedKeyOf(entry);
     const session = this.find(key);
     this.indexChanges.push({ key: entry, isAdded: false });
     if (!session) return false;

@@ -1,0 +1,14 @@
+import { Settings } from '../config/settings.js';
+import type { CommandContext } from './command-line.js';
+import * as doctor from './doctor.js';
+import * as namespace from './namespace.js';
+
+const settings = Object.assign(new Settings(), { storage: 'third' });
+const context = { source: { load: () => ({ settings, warnings: [] }) } } as unknown as CommandContext;
+
+it.each([
+  ['doctor', () => doctor.run(context)],
+  ['namespace empty', () => namespace.empty(context, ['other'], true)],
+])('%s refuses a store that it does not know', async (command, run) => {
+  await expect(run()).rejects.toThrow(`'${command}' does not know the storage third`);
+});

@@ -1,0 +1,133 @@
+import fc from 'fast-check';
+import { Application } from '../harness/application.js';
+import { scrape } from '../harness/metrics.js';
+import { exchange } from '../harness/raw-http.js';
+
+const SECRET = 'markedsessionkey';
+const management = { listen_address: '127.0.0.1', listen_port: 0 };
+
+let kask: Application;
+
+async function ask(method: string, target: string, origin = kask.origin) {
+  const { status, body } = await exchange(origin, {
+    method,
+    target,
+    ...(method === 'PUT' && { body: target }),
+  });
+  return { status, text: body.toString() };
+}
+
+describe.each(['/sessions/v1/', '/'])('with the base URI %s', (base) => {
+  beforeAll(async () => {
+    kask = await Application.start({ base_uri: base, management, log_level: 'debug' });
+  });
+
+  it('each odd key is a session of its own, however it is encoded', async () => {
+    const parts = fc.constantFrom(
+      ...'/%;:.?#*+ ',
+      '%2F',
+      '%25',
+      '%zz',
+      '..',
+      '😀',
+      '\uFEFF',
+      '__proto__',
+      ':key',
+    );
+    const keys = new Set(
+      fc.sample(fc.array(parts, { minLength: 1, maxLength: 5 }), 150).map((all) => all.join('')),
+    );
+    keys.add('A'.repeat(1_024));
+    for (const key of keys) expect((await ask('PUT', base + encodeURIComponent(key))).status).toBe(201);
+    for (const key of keys) {
+      const allEscaped = Buffer.from(key).toString('hex').replace(/../g, '%$&');
+      expect(await ask('GET', base + allEscaped)).toEqual({
+        status: 200,
+        text: base + encodeURIComponent(key),
+      });
+    }
+  });
+
+  it.each<readonly [string, string, number, string]>([
+    ['GET', '%zz', 400, 'percent sign without two hexadecimal digits'],
+    ['GET', '%', 400, 'percent sign without two hexadecimal digits'],
+    ...['%FF', '%C0%AF', '%ED%A0%80', '%C3'].map((rest) => ['GET', rest, 400, 'not valid UTF-8'] as const),
+    ['GET', '%00', 400, 'NUL character'],
+    ['GET', '%C3%A9'.repeat(505), 400, 'longer than 1024 bytes'],
+    ['GET', 'x'.repeat(15_000), 400, 'longer than 1024 bytes'],
+    ['GET', '?b', 400, 'query string'],
+    ['GET', '#b', 400, 'fragment'],
+    ['GET', '/b', 404, 'one path segment'],
+    ['GET', '/%zz', 404, 'one path segment'],
+    ['OPTIONS', '', 405, 'is not allowed'],
+    ['OPTIONS', '%zz', 405, 'is not allowed'],
+  ])(
+    '%s of a key and %.12s gets %i, which is counted and does not quote the key',
+    async (method, rest, status, detail) => {
+      const count = async () => {
+        const sample = new RegExp(
+          `^http_requests_total\\{code="${status}",method="${method}"\\} (\\d+)`,
+          'm',
+        );
+        return Number(sample.exec(await scrape(kask))?.[1] ?? 0);
+      };
+      const before = await count();
+      const answer = await ask(method, base + SECRET + rest);
+      expect(answer).toEqual({ status, text: expect.stringContaining(detail) as string });
+      expect(await count()).toBe(before + 1);
+      expect(answer.text + kask.stdout).not.toContain(SECRET);
+    },
+  );
+
+  it.each(['GET', 'PUT', 'DELETE', 'OPTIONS'])(
+    'the management port has no sessions for %s',
+    async (method) => {
+      await ask('PUT', base + SECRET);
+      for (const target of [
+        base + SECRET,
+        base.replace('s', '%73') + SECRET,
+        `http://kask.test${base}${SECRET}`,
+      ])
+        expect(await ask(method, target, kask.management)).toEqual({
+          status: 404,
+          text: expect.not.stringContaining(SECRET) as string,
+        });
+      expect((await ask('GET', base + SECRET)).status).toBe(200);
+    },
+  );
+
+  it('endpoints are no keys, and keep to their port', async () => {
+    const statuses = async (method: string, path: string) =>
+      Promise.all(
+        [kask.origin, kask.management].map(async (origin) => (await ask(method, path, origin)).status),
+      );
+    for (const path of ['/metrics', '/top']) {
+      expect(await statuses('GET', path)).toEqual([404, 200]);
+      expect(await statuses('PUT', path)).toEqual([404, 405]);
+    }
+    expect(await statuses('GET', '/%6detrics')).toEqual([404, 200]);
+    expect(await statuses('PUT', '/openapi')).toEqual([405, 405]);
+    expect(await statuses('PUT', '/healthz')).toEqual([200, 200]);
+  });
+
+  it.each<readonly [string, string, number, string]>([
+    '*',
+    `http://[${SECRET}/`,
+    `http:///sessions/v1/${SECRET}`,
+    `ftp://kask.test/sessions/v1/${SECRET}`,
+  ])('the target %s gets a problem document without the key', async (target) => {
+    const answer = await ask('GET', target);
+    expect(answer.status).toBeLessThan(500);
+    expect(answer.text).toMatch(/^{"type":/);
+    expect(answer.text + kask.stdout).not.toContain(SECRET);
+  });
+});
+
+it('a base URI with percent-encoded letters reaches no session', async () => {
+  kask = await Application.start();
+  for (const method of ['PUT', 'GET', 'OPTIONS'])
+    expect(await ask(method, '/se%73sions/v1/key')).toEqual({
+      status: 404,
+      text: expect.stringContaining('nothing at this path') as string,
+    });
+});
