@@ -110,7 +110,7 @@ describe.each(['/sessions/v1/', '/'])('with the base URI %s', (base) => {
     expect(await statuses('PUT', '/healthz')).toEqual([200, 200]);
   });
 
-  it.each<readonly [string, string, number, string]>([
+  it.each([
     '*',
     `http://[${SECRET}/`,
     `http:///sessions/v1/${SECRET}`,
