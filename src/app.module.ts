@@ -11,7 +11,7 @@ import { TopModule } from './modules/namespaces/namespaces.module.js';
 import { SessionsModule } from './modules/sessions/sessions.module.js';
 import { StorageModule } from './modules/storage/storage.module.js';
 
-/** What the command line has loaded. It reports mistakes in the settings before Nest starts. */
+/** What the command line loads before Nest starts, so that mistakes in the settings are reported without Nest. */
 export interface AppOptions {
   settings: Settings;
   source: SettingsSource;

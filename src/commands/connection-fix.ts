@@ -10,7 +10,7 @@ interface ConnectionFix {
 
 const CLOSED = /ECONNRESET|EPIPE|Socket was closed|closed the connection/;
 
-/** The first one that matches counts. */
+/** The order matters: `connectionFix` returns the first entry that matches the reason. */
 export const CONNECTION_FIXES: readonly ConnectionFix[] = [
   {
     reason: /cassandra\.local_dc is/,

@@ -18,13 +18,13 @@ import { sessionFindings } from './doctor/sessions.js';
 import { verificationFindings } from './doctor/verification.js';
 import { ExitCode, fail, type Finding, Terminal, warn } from './terminal.js';
 
-/** The checks run at the same time, so all of them together take no longer. */
+/** The time limit of each check. The checks run at the same time, so it is also the time limit of the whole command. */
 const TIMEOUT_MS = 25_000;
 
 interface Check {
   /** The same name as in docs/run/operations.md. */
   name: string;
-  /** The storage that needs the check. By default, both do. */
+  /** The check runs only with this storage. If this is undefined, the check runs with every storage. */
   storage?: Settings['storage'];
   run: (settings: Settings, cluster: Promise<Cluster>) => Promise<Finding[]> | Finding[];
 }

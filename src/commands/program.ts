@@ -5,7 +5,7 @@ import { likelySpelling } from '../config/reader/unknown-names.js';
 import type { CommandContext } from './command-line.js';
 import type { Replicas } from './schema.js';
 
-/** The second is the default in the image of the Go service. */
+/** The default configuration file is the first of these that exists. The image of the Go service uses the second path. */
 const CONFIG_FILES = ['/etc/kask/config.yaml', '/etc/mediawiki-services-kask/config.yaml'];
 
 /**
@@ -44,8 +44,8 @@ export function createProgram(run: Run): Command {
 }
 
 /**
- * Accepts the command lines of the Go service: its options can have one dash, and the command for its image begins with the program,
- * which our image has as its entry point.
+ * Accepts the command lines of the Go service. Its options can have a single dash. The command for its image begins with the path
+ * of the program, which is removed here, because our image already has the program as its entry point.
  */
 export function normalizeArguments(given: string[]): string[] {
   const args = /^([^-].*\/|\/)?kask$/.test(given[0] ?? '') ? given.slice(1) : given;

@@ -20,8 +20,8 @@ const RECOMMENDED_REPLICAS = 3;
 const LAST_EXPIRY_MS = 2 ** 31 * 1000;
 
 /**
- * Compares the schema of a cluster with the recommended one. It fails if sessions cannot be stored or a logout may not take
- * effect. Other differences are warnings, such as the options of the table that the Go service uses.
+ * Compares the schema of a cluster with the recommended one. A finding is a failure if sessions cannot be stored or a logout may
+ * not take effect. Other differences are warnings, such as the options of the table that the Go service uses.
  */
 export function schemaFindings(
   live: LiveSchema,
@@ -57,7 +57,7 @@ function datacenterFinding({ nodes }: LiveSchema, name: string | undefined): Fin
   return (name === undefined ? warn : fail)('cassandra.local_dc', found, fix);
 }
 
-/** @param of names the keyspace if there are several */
+/** @param of a text such as ` of "kask"` that adds the keyspace to a finding; empty if there is only one keyspace */
 function keyspaceFindings(
   { nodes, keyspaces }: LiveSchema,
   schema: SessionSchema,

@@ -85,7 +85,7 @@ class SchemaCommand {
     return terminal.counts.fail > 0 ? ExitCode.faults : ExitCode.ok;
   }
 
-  /** Sends no statement for what exists, so a role without the permission to create can run `schema apply` too. */
+  /** Creates only missing keyspaces and tables, so that a role that may not create them can run `schema apply` if all exist. */
   private async createMissing(schemas: readonly SessionSchema[]): Promise<void> {
     const label = (what: string, name: string) => (schemas.length > 1 ? `${what} ${name}` : what);
     for (const schema of schemas) {

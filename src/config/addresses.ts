@@ -4,7 +4,7 @@ import { networkInterfaces } from 'node:os';
 export type SyslogAddress =
   { transport: 'unix'; path: string } | { transport: 'udp' | 'tcp' | 'tls'; host: string; port: number };
 
-// RFC 1123, and underscores, which container names contain.
+// A label of a host name as in RFC 1123. Underscores are allowed too, because the names of containers contain them.
 const LABEL = '[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?';
 const NAME = new RegExp(`^(?=.{1,254}$)${LABEL}(?:\\.${LABEL})*\\.?$`);
 const MAX_PORT = 65_535;
@@ -39,7 +39,7 @@ export function parseSyslogAddress(text: string): SyslogAddress | undefined {
   return { transport: transport as 'udp' | 'tcp' | 'tls', host, port };
 }
 
-/** Accepts `*` as the leftmost label, as certificates do (RFC 6125 section 6.4.3), but not above a single label. */
+/** Accepts `*` as the leftmost label, as certificates do (RFC 6125 section 6.4.3), but only before at least two more labels. */
 export function isCertificateName(text: string): boolean {
   return isHostName(text.replace(/^\*\.(?=.*\.)/, ''));
 }

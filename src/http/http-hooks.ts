@@ -18,7 +18,7 @@ import { refuseMethod, validateRequest } from './request-rules.js';
 const NOT_FOUND = new Problem('not_found', NOTHING_AT_PATH);
 const MALFORMED_URL = new Problem('bad_request');
 const NO_MEMORY = new Problem('unavailable', 'Too many large headers are in transit', { 'retry-after': '1' });
-/** Only on the management port, if there is one. */
+/** These paths are served only on the management port, if there is one. */
 const MANAGEMENT = /^\/(metrics|top)$/;
 /** Never on the management port: the docs page sends requests for sessions to the port that it was loaded from. */
 const DOCS = /^\/docs(\/|$)/;
@@ -110,7 +110,7 @@ export class HttpHooks implements OnModuleInit {
     this.sessionSteps.accept(request, request.sessionTarget);
   }
 
-  /** Fastify runs no hooks for such a request, so this method takes the same steps. */
+  /** Fastify runs no hooks for a request whose URL it cannot decode, so this method takes the steps of the hooks itself. */
   private refuseMalformedUrl(request: FastifyRequest, reply: FastifyReply): void {
     let error: unknown = MALFORMED_URL;
     try {

@@ -52,7 +52,7 @@ export function sendContinue(response: ServerResponse): void {
 function faultOf({ httpVersion, headers }: IncomingMessage, target: string): string | undefined {
   // Node also accepts `HTTP/2.0`, and a request line without a version as in HTTP/0.9.
   if (httpVersion !== '1.1' && httpVersion !== '1.0') return 'The request is neither HTTP/1.1 nor HTTP/1.0';
-  // RFC 9112 section 3.2 allows none. A proxy may remove it and ask for another key than its client did.
+  // RFC 9112 section 3.2 allows no fragment. A proxy may remove the fragment, and so ask for another key than its client did.
   if (target.includes('#')) return 'The request target has a fragment';
   // RFC 9112 section 6.1. Node undoes `chunked` only, ignores an empty list, and accepts codings in HTTP/1.0.
   const coding = headers['transfer-encoding'];

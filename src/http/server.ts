@@ -42,8 +42,8 @@ export function createServer(tls?: TlsOptions): Server {
   const server = tls
     ? createHttpsServer({ ...OPTIONS, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, ...tls })
     : createHttpServer(OPTIONS);
-  // Node 24 and 26 answer 431 to further fields. Node 20 silently drops them, so one more than the limit shows validateRequest
-  // that there were too many.
+  // Node 24 and 26 answer 431 if a request has more fields than this, but Node 20 silently drops them. Keeping one field more
+  // than the limit lets validateRequest see that there were too many.
   server.maxHeadersCount = MAX_HEADER_FIELDS + 1;
   // Node would send 100 before the request is checked, and a bare 417 for an expectation that it does not know. A server
   // may ignore such an expectation (RFC 9110 section 10.1.1).

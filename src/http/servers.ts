@@ -17,7 +17,7 @@ import { clientErrorHandler } from './connections/unparsable-requests.js';
 /** The management port has few clients: Prometheus and health checks. */
 const MAX_MANAGEMENT_CONNECTIONS = 128;
 
-/** While the server drains. */
+/** How often idle connections are closed while the server drains. */
 const CLOSE_IDLE_EVERY_MS = 50;
 
 /** Fastify's server and, if `management` is set, a second one without TLS for metrics and health. */
@@ -67,7 +67,8 @@ export class HttpServers implements OnModuleInit, OnApplicationShutdown {
   async drain(timeoutMs: number): Promise<number> {
     if (!this.main?.listening) return 0;
     const closeIdle = setInterval(() => this.connections.closeIdle(), CLOSE_IDLE_EVERY_MS);
-    // The method of http.Server would also cut off responses that clients are still reading, and stop the time limits.
+    // Calls `close` of net.Server. That of http.Server would also cut off responses that clients are still reading, and stop
+    // checking the time limits of requests.
     TcpServer.prototype.close.call(this.main);
     await Promise.race([once(this.main, 'close'), sleep(timeoutMs, undefined, { ref: false })]);
     clearInterval(closeIdle);

@@ -27,8 +27,8 @@ export class LogKey {
   }
 
   /**
-   * Takes a quarter of the time of an HMAC. That would only be safer if logs showed all digits: readers could then compute the hashes
-   * of longer keys.
+   * Hashes the secret followed by the text, which takes a quarter of the time of an HMAC. An HMAC would only be safer if logs
+   * showed all digits of a hash: a reader of the logs could then compute the hashes of longer keys (length extension).
    */
   private digits(text: string, count: number): string {
     return hash('sha256', this.#secret + text).slice(0, count);

@@ -74,7 +74,7 @@ function nonBlocking(fd: number): number {
     // Opening a pipe as a socket makes it non-blocking.
     new Socket({ fd, readable: false, writable: true });
   } catch {
-    // A file, which does not block for long, or the terminal of another user.
+    // The descriptor stays as it is. It belongs to a file, which does not block for long, or to the terminal of another user.
   }
   return fd;
 }

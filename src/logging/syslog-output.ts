@@ -59,7 +59,7 @@ export class SyslogOutput {
     this.connect();
   }
 
-  /** @param level the number that pino has for it */
+  /** @param level the level of the line, as a number of pino */
   write(line: string, level: number): void {
     const priority = this.facility * 8 + SEVERITIES.find((severity) => level >= severity.level)!.code;
     const header = `<${priority}>1 ${new Date().toISOString()} ${this.origin}`;
@@ -110,7 +110,7 @@ export class SyslogOutput {
   private reconnect(error: Error | undefined): void {
     this.connection = undefined;
     this.isOpen = false;
-    // Some of them may have arrived. Duplicates are better than gaps.
+    // The messages that were being sent are sent again, although some may have arrived: duplicates are better than gaps.
     this.waiting.unshift(...this.sending);
     this.sending = [];
     if (this.onEnd) return this.onEnd();

@@ -26,7 +26,7 @@ import { fail, type Finding, ok, warn } from '../terminal.js';
 
 const READ_TIMEOUT_MS = 10_000;
 const NODE_TIMEOUT_MS = 2_000;
-/** Per node. The first one is slow, because its code is not compiled yet. */
+/** How often the clock of each node is read. The first reading is slow, because its code is not compiled yet. */
 const CLOCK_READINGS = 3;
 
 /** The state of the cluster for several checks, or the error that prevents reading it. */

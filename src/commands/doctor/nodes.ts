@@ -11,7 +11,7 @@ import type { Cluster } from './cluster.js';
 import { type NodeVisit, visitNode } from './test-connections.js';
 
 export const MAX_CONNECT_MS = 5_000;
-/** More healthy nodes are counted instead of listed. */
+/** If more nodes than this are healthy, the output has their number for each datacenter instead of a line for each node. */
 const MAX_LISTED = 12;
 
 /** Looks up each host with the resolver of this machine, as the service does. */

@@ -21,11 +21,11 @@ import { fail, type Finding, ok, warn } from '../terminal.js';
 import { describeTables } from '../schema-findings.js';
 import type { Cluster } from './cluster.js';
 
-/** One more than a session key can have, so that no client can name the row of this check. */
+/** The key of the test row is one byte longer than a session key can be, so that no client can access that row. */
 const KEY_BYTES = 1_025;
-/** Removes the row if its delete fails. */
+/** The test row expires after this time, so that it does not stay in the table if its delete fails. */
 const TTL_SECONDS = 60;
-/** The first attempt is slow, so the median counts. */
+/** How often each statement is executed. The median duration is reported, because the first attempt is slow. */
 const ATTEMPTS = 5;
 
 /** The statements of sessions, and durations above which users notice them. */
@@ -54,8 +54,7 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
   if (!hasDatacenter || tables.length === 0) return [];
   try {
     return await withOperatorClient(cassandra, 'reading', async ({ client }) => {
-      const trialIn = (datacenter: string) =>
-        newTrial(client, { datacenter, table: tables[0]!, settings });
+      const trialIn = (datacenter: string) => newTrial(client, { datacenter, table: tables[0]!, settings });
       const local = trialIn(client.datacenter);
       const findings: Finding[] = [];
       for (const operation of OPERATIONS) findings.push(...(await tryOperation(operation, tables, local)));
@@ -110,9 +109,7 @@ async function tryOperation(
   trial: Trial,
 ): Promise<Finding[]> {
   const { what, slowMs } = operation;
-  const results = await Promise.all(
-    tables.map((table) => measure(operation, table, trial).catch(reasonOf)),
-  );
+  const results = await Promise.all(tables.map((table) => measure(operation, table, trial).catch(reasonOf)));
   const reasons = new Set(results.filter((result) => typeof result === 'string'));
   const findings = [...reasons].map((reason) => {
     const failed = tables.filter((_table, i) => results[i] === reason);
@@ -127,7 +124,10 @@ async function tryOperation(
   return [...findings, slowest <= slowMs ? ok(what, found) : warn(what, found, fix)];
 }
 
-/** The service points to this command if a statement is not accepted. The words of the node name no session here. */
+/**
+ * If Cassandra does not accept a statement, the service only advises to run `kask doctor`, so this function returns the node's
+ * own message. That is safe here, because the key of the test row belongs to no session.
+ */
 function reasonOf(error: unknown): string {
   const isNotAccepted = error instanceof StorageError && error.reason === NOT_ACCEPTED;
   return explain(isNotAccepted ? error.cause : error);

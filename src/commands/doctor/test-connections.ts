@@ -5,7 +5,10 @@ import { connect as connectTls, TLSSocket } from 'node:tls';
 import { errors } from 'cassandra-driver';
 import type { CassandraSettings } from '../../config/sections/cassandra-settings.js';
 import { innerErrors } from '../../modules/storage/cassandra/cassandra-errors.js';
-import { connectionOptions, cassandraTlsOptions } from '../../modules/storage/cassandra/connection/client-options.js';
+import {
+  connectionOptions,
+  cassandraTlsOptions,
+} from '../../modules/storage/cassandra/connection/client-options.js';
 import { greet } from '../../modules/storage/cassandra/connection/contact-points.js';
 
 /** The result of a test connection to a node. */
@@ -91,7 +94,7 @@ export async function readNodeCertificate(
       names: [...(certificate.subjectAltName ?? '').matchAll(/DNS:([^\s,"]+)/g)].map(
         ([, name]) => name as string,
       ),
-      // Declared as an error, but a text. Null if there is none.
+      // The types declare `authorizationError` as an Error, but it is a string, or null if the certificate is valid.
       fault: (socket.authorizationError as unknown as string | null) ?? undefined,
       isNamed: identityError === undefined,
     };

@@ -10,8 +10,8 @@ import { type NodeCertificate, readNodeCertificate } from './test-connections.js
 const UNKNOWN_AUTHORITY = /ISSUER|SELF_SIGNED|VERIFY_LEAF/;
 
 /**
- * Lists the changes with which all nodes pass verification. If it is disabled, the last finding is how to enable it. This
- * order is safe, because the other changes have no effect before that.
+ * Lists the changes that are needed for the certificates of all nodes to pass verification. If verification is disabled, the last
+ * finding says how to enable it. That order is safe, because the other changes have no effect until it is enabled.
  */
 export async function verificationFindings(
   { cassandra }: Settings,

@@ -21,7 +21,7 @@ interface Context {
 interface Tables {
   /** Says how many sessions a table has, and where it is. */
   describe(table: string): Promise<string> | string;
-  /** Returns the reason if that was not possible. */
+  /** Deletes all sessions of a table. Returns a finding with the reason if the table could not be emptied. */
   empty(table: string): Promise<Finding | void>;
 }
 

@@ -33,7 +33,7 @@ function placesOf(namespace: Location): { setting: string; table: string }[] {
 }
 
 function howToEndOnly({ name, table }: Location, shared: { setting: string; table: string }): string {
-  // Its table is also that of each namespace that sets none.
+  // There is no such advice for `other`, because every namespace that sets no table shares the table of `other`.
   if (name === OTHER_NAMESPACE) return '';
   const steps =
     shared.table === table

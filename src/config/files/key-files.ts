@@ -8,7 +8,7 @@ const BASE64_SECRET = /^[A-Za-z0-9+/]{43}=$/;
 const KEY_LINE = /^(value|row) ([\w.-]{1,32}): *(\S+)$/;
 const LOST_LINE = /^lost: *([0-9a-f]{16})$/;
 
-/** A key file is used only without faults. Faults name lines and never quote them. */
+/** The result of reading a key file. `keys` is set only if there are no faults. A fault names a line, and never quotes it. */
 export interface KeyFile<Keys> {
   keys?: Keys;
   faults: string[];
@@ -22,7 +22,7 @@ export interface NamedSecret {
 
 /** Content of `encryption.key_file`. */
 export interface EncryptionSecrets {
-  /** The first one encrypts; the others decrypt older values. */
+  /** The first secret encrypts; the others decrypt older values. */
   values: NamedSecret[];
   /** Hashes session keys into the keys of rows. */
   row: NamedSecret;

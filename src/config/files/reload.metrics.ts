@@ -11,7 +11,7 @@ export const reloadRefusedMetric = makeGaugeProvider({
 
 const TLS_EXPIRY = 'kask_tls_expiry_timestamp_seconds';
 
-/** Shared in the same way, and only exposed if the service or its connections to Cassandra use TLS. */
+/** Modules share this gauge like `reloadRefusedMetric`. It is exposed only if `tls` or `cassandra.tls` is set. */
 export const tlsExpiryMetric = {
   provide: getToken(TLS_EXPIRY),
   inject: [Settings],

@@ -86,7 +86,8 @@ function checkClients({ authorization }: Settings, all: NamespaceConfig[], findi
 function checkPath(base_uri: string, all: NamespaceConfig[], findings: Findings): void {
   const below = all.filter((each) => each.base_uri === base_uri);
   const [rest, secondRest] = below.filter(({ keys }) => !keys);
-  // The last one sets its path, or is `other`.
+  // Faults name the last namespace with this path. That namespace either sets `base_uri` itself or is `other`, so the setting
+  // that a fault names is the source of the path.
   const owner = below.at(-1)!;
   const longer = all.findLast((each) => each.base_uri !== base_uri && each.base_uri.startsWith(base_uri));
   if (longer)
@@ -152,7 +153,10 @@ function reasonToSeparate(one: NamespaceConfig, two: NamespaceConfig): string | 
   return `${settingOf(one, 'key_file')} and ${settingOf(two, 'key_file')} differ`;
 }
 
-/** A table without a keyspace would be another one, without sessions, when the keyspace of the service changes. */
+/**
+ * Refuses a namespace's table without a keyspace while the service moves to another keyspace. The name would then mean a table in
+ * the new keyspace, which does not have the sessions of the namespace.
+ */
 function checkKeyspaces({ cassandra, previous, namespaces = {} }: Settings, findings: Findings): void {
   const [before, hasKeyspace] = previous?.table?.split('.') ?? [];
   if (!hasKeyspace || before === cassandra.keyspace) return;
@@ -192,7 +196,10 @@ function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], findi
   }
 }
 
-/** A row has no path, and a move also writes and deletes in the previous table. */
+/**
+ * Namespaces with different paths must not share a previous table: a row does not record the path of its session, and a move also
+ * writes and deletes rows in the previous table.
+ */
 function reasonAgainstPaths(one: NamespaceConfig, two: NamespaceConfig): string | undefined {
   if (one.base_uri === two.base_uri) return undefined;
   return `another table, because ${one.base_uri} would read, overwrite and delete the sessions of ${two.base_uri}`;

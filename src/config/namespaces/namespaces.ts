@@ -14,7 +14,8 @@ export interface PlaceConfig {
 }
 
 /** A namespace with all its settings. */
-export interface NamespaceConfig extends PlaceConfig, Omit<NamespaceSettings, 'table' | 'key_file' | 'previous'> {
+export interface NamespaceConfig
+  extends PlaceConfig, Omit<NamespaceSettings, 'table' | 'key_file' | 'previous'> {
   readonly name: string;
   readonly base_uri: string;
   readonly previous: (PlaceConfig & Pick<PreviousSettings, 'until'>) | undefined;
@@ -41,7 +42,10 @@ export function namespacesOf(settings: Settings): NamespaceConfig[] {
 /** Returns the namespace of a session, or undefined if no namespace has that `base_uri`. */
 export type NamespaceFinder = (baseUri: string, key: string) => NamespaceConfig | undefined;
 
-/** The most specific pattern decides. The order of the namespaces must not: Helm and other tools sort YAML maps. */
+/**
+ * The most specific matching pattern decides the namespace of a key. The order of the namespaces in the file must not matter,
+ * because Helm and other tools sort YAML maps.
+ */
 export function namespaceFinder(namespaces: readonly NamespaceConfig[]): NamespaceFinder {
   const patterns = namespaces
     .flatMap((namespace) =>

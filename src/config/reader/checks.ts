@@ -80,7 +80,7 @@ function checkAccess(settings: Settings, findings: Findings): void {
   if (!listen_socket && !isLocal && clientAuth === 'none') findings.warnings.push(NO_IDENTITY);
 }
 
-/** Of two spellings of one DNS name, the order in the file would decide which permissions apply. */
+/** Refuses two spellings of one DNS name, because their order in the file would decide which permissions apply. */
 function checkClientNames(names: string[], findings: Findings): void {
   const identities = names.map(normalizeIdentity);
   for (const [i, identity] of identities.entries())

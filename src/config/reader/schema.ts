@@ -54,7 +54,7 @@ export function settingsOf(section: SectionClass): Map<string, Setting> {
   return settings;
 }
 
-/** The names of the rules show how to convert the text. */
+/** Describes a setting that has only rules of class-validator. The names of the rules show which type its text is converted to. */
 function settingFor(rules: { name?: string; constraints?: unknown[] }[]): Setting {
   const checks = rules.filter(({ name }) => name && name !== 'isOptional');
   const has = (pattern: RegExp): boolean => checks.some(({ name }) => pattern.test(name!));
@@ -150,7 +150,10 @@ function isNotEmpty(text: string): boolean {
   return text !== '';
 }
 
-/** Section 5.6 of the RFC; a date alone means its midnight in UTC. Date.parse accepts the 31st of February. */
+/**
+ * Checks the format of RFC 3339 section 5.6; a date alone means its midnight in UTC. The day is checked separately, because
+ * Date.parse accepts the 31st of February.
+ */
 function isTimestamp(text: string): boolean {
   const [, date, time = ''] =
     /^(\d{4}-\d\d-\d\d)(T\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d))?$/i.exec(text) ?? [];

@@ -5,7 +5,12 @@ import { readText, Unreadable } from '../files/files.js';
 import { type Findings, quote } from '../reader/findings.js';
 import { encodedSubject, parseRevocationList, type RevocationList } from './revocation-list.js';
 import type { Settings, TlsSettings } from '../settings.js';
-import { secureContextError, revocationListBlocks, serverContextOptions, type TlsFiles } from './tls-context.js';
+import {
+  secureContextError,
+  revocationListBlocks,
+  serverContextOptions,
+  type TlsFiles,
+} from './tls-context.js';
 
 const UNVERIFIED_NODES =
   'cassandra.tls.enable_host_verification: false: nodes are not verified, so an attacker in the network can read and change every session; kask doctor lists the steps to verify them';
@@ -36,7 +41,10 @@ export function checkCassandraTls(tls: CassandraTlsSettings, findings: Findings)
   readIdentity('cassandra.tls', { cert, key }, findings);
 }
 
-/** An unusable `ca` prevents the start only if nodes are verified: values of the Go service may name a file of its image. */
+/**
+ * An unusable `ca` prevents the start only if nodes are verified. Settings that were written for the Go service may name a file
+ * that exists only in the image of that service.
+ */
 function checkNodeAuthorities(
   { ca, enable_host_verification: isVerified = true }: CassandraTlsSettings,
   findings: Findings,
@@ -83,7 +91,7 @@ export function expiriesOf({ cert, clientCa, clientCrl }: TlsFiles): [file: stri
   ];
 }
 
-/** The same for the files of `cassandra.tls` that are in use and can be read. */
+/** Returns the time at which the first certificate expires, in milliseconds, for each readable file of `cassandra.tls` in use. */
 export function cassandraExpiriesOf(tls: CassandraTlsSettings): [file: string, time: number][] {
   const files = {
     cassandra_cert: tls.cert,
@@ -107,7 +115,10 @@ export function certificatesIn(pem: string): X509Certificate[] {
   return blocks.map((block) => new X509Certificate(block));
 }
 
-/** Whether these are all authorities of a distribution. Some of them have always expired, which does no harm. */
+/**
+ * Whether a file seems to be the bundle of authorities of an operating system, judged by the number of certificates. Such a
+ * bundle always contains some expired certificates, which do no harm.
+ */
 export function isBundle(certificates: readonly X509Certificate[]): boolean {
   return certificates.length > 12;
 }
@@ -147,7 +158,10 @@ function checkRevocationLists(authorities: string, pem: string, findings: Findin
   }
 }
 
-/** A long list takes seconds to parse, and each scrape of the metrics needs its expiry. */
+/**
+ * Caches the revocation lists that were parsed last. A long list takes seconds to parse, and both the check of the files and the
+ * metric of their expiry need the result.
+ */
 let lastParsed: { pem: string; lists: RevocationList[] } | undefined;
 
 /** Throws if a text has no revocation list, or an invalid one. */

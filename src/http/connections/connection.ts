@@ -16,7 +16,10 @@ const READ_TIMEOUT_MS = 30_000;
 const BYTES_PER_REQUEST = 8 * 1024;
 const BYTES_PER_FIELD = 100;
 const BYTES_PER_CHARACTER = 3;
-/** Node.js keeps pipelined requests until the connection is closed. With more, the current response is lost. */
+/**
+ * Node.js keeps dropped pipelined requests in memory until the connection is closed. If they need more than this, the connection
+ * is closed at once, and the client loses the current response.
+ */
 const MAX_DROPPED_BYTES = 64 * 1024;
 
 const TOO_SLOW = new Problem('request_timeout');
@@ -27,7 +30,7 @@ export interface ConnectionOptions {
   isKeepAliveOff: boolean;
   /** Counts closed connections by reason. */
   closed: Counter<'reason'>;
-  /** For everything but values. */
+  /** The memory budget for request heads and for bodies that are text. The values of sessions use BufferBudget instead. */
   budget: MemoryBudget;
 }
 
@@ -49,10 +52,10 @@ export class HttpConnection implements LimitedConnection {
   private response: ServerResponse | undefined;
   /** The socket below TLS, whose reads can contain several records. */
   private readonly tcp: Socket;
-  /** `tcp.bytesRead` when that request arrived, and the memory that it needs. */
+  /** `tcp.bytesRead` when the last executed request arrived, and the memory that is reserved for that request. */
   private bytesRead = -1;
   private reservedBytes = 0;
-  /** Why its body will not arrive, and the reader that waits for it. */
+  /** Why the body of the current request will not arrive, and the callback that reports this to the reader of the body. */
   private bodyFault: Problem | undefined;
   private abortBody: ((problem: Problem) => void) | undefined;
   /** When a check first found that the client has not read a response. */
@@ -79,7 +82,10 @@ export class HttpConnection implements LimitedConnection {
     return !(this.socket instanceof TLSSocket) || this.socket.getPeerX509Certificate() !== undefined;
   }
 
-  /** Whether the client cannot have the previous response yet. The service may end it before Node.js parses the rest of a read. */
+  /**
+   * Whether the client has sent the next request before it could have received the previous response. The bytes read are compared
+   * too, because the service may end a response before Node.js has parsed the rest of the same read from the socket.
+   */
   private get isNextPipelined(): boolean {
     const isUnanswered = this.response?.writableEnded === false;
     return isUnanswered || this.requestsInFlight > 1 || this.tcp.bytesRead === this.bytesRead;
@@ -134,8 +140,8 @@ export class HttpConnection implements LimitedConnection {
   }
 
   /**
-   * Answers bytes that could not be parsed, and closes the connection. Returns false without an answer if the client could take it
-   * for that to another request.
+   * Answers bytes that could not be parsed, and closes the connection. Returns false without an answer if the client could
+   * mistake the answer for the response to another request.
    */
   sendFinalResponse(text: string): boolean {
     if (this.isClosing || this.isNextPipelined || this.response?.req.complete === false) {

@@ -13,13 +13,13 @@ import { MemoryBudget } from './memory-budget.js';
 const MAX_IDLE_MS = 72_000;
 
 /**
- * When a client certificate is no longer trusted, the next response closes its connection. A connection without a request
- * is closed after the first time, in milliseconds, and any other after the second.
+ * When a client certificate is no longer trusted, the next response closes its connection. If there is no such response, an idle
+ * connection is closed after UNTRUSTED_IDLE_MS, and any other connection after UNTRUSTED_MS.
  */
 const UNTRUSTED_IDLE_MS = 5_000;
 const UNTRUSTED_MS = 9_000;
 
-/** For heads, and for responses other than values. A request with 2 KiB of headers is never refused. */
+/** The memory budget for request heads, and for bodies other than values. A request with 2 KiB of headers is never refused. */
 const HEADS = { freeBytes: 16 * 1024, maxBytes: 8 * 1024 * 1024, graceMs: 1_000 };
 
 /** How long a write may make no progress after a TLS client has closed its side, in milliseconds. */
@@ -43,7 +43,7 @@ export interface PortOptions {
 @Injectable()
 export class HttpConnections {
   private readonly open = new Set<HttpConnection>();
-  /** The connections with TLS, because Node.js does not say which TCP socket a TLS socket uses. */
+  /** The TLS connections by their addresses and port, because Node.js does not say which TCP socket a TLS socket uses. */
   private readonly byEndpoints = new Map<string, HttpConnection>();
   private readonly budget = new MemoryBudget({ ...HEADS, evict: ({ req }) => this.of(req).evict() });
   private isKeepAliveOff = false;
@@ -141,7 +141,8 @@ export class HttpConnections {
       this.open.add(connection);
       socket.on('close', () => {
         this.open.delete(connection);
-        // Otherwise a client could start any number of requests by disconnecting after each.
+        // The connection counts toward the limit until the service has finished its request. Otherwise a client could start any
+        // number of requests by disconnecting after each.
         connection.release(() => limits?.remove(connection));
       });
     }
@@ -163,7 +164,8 @@ export class HttpConnections {
     if (!connection) return void socket.destroy();
     connection.socket = socket;
     CONNECTIONS.set(socket, connection);
-    // If a reset makes Node.js fail to send the session tickets, no later write ever ends, and the reset looks like this event.
+    // If the client resets the connection while Node.js sends the session tickets, no later write ever completes. Such a reset
+    // shows only as the event `end`, so a timeout closes the socket.
     socket.once('end', () => socket.setTimeout(HALF_CLOSED_MS, () => socket.destroy()));
     const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined;
     // Node also sets `authorized` if a client resumes a session of TLS 1.3 in which it had shown no certificate.

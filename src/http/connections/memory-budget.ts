@@ -19,8 +19,9 @@ export class MemoryBudget {
   constructor(private readonly options: BudgetOptions) {}
 
   /**
-   * Sets the reservation of a request, and closes the connections of the slowest clients to make room. Returns false if that
-   * is not enough. An empty budget grants any size, because the storage may have values from before their limit was lowered.
+   * Sets the reservation of a request, and closes the connections of the slowest clients to make room. Returns false if there is
+   * still not enough room. An empty budget grants any size, because the storage may have values from before their limit was
+   * lowered.
    */
   reserve(response: ServerResponse, bytes: number): boolean {
     // If the client has disconnected, a reservation would never be released.

@@ -40,7 +40,7 @@ export function clientErrorHandler(connections: HttpConnections, logger: Logger)
 
     const { problem, reason = 'not_http' } = FAULTS[code] ?? OTHER_FAULT;
     const connection = connections.of({ socket });
-    // A client that is just sending its first request would take a response for the answer to it.
+    // Closes without a response: a client that is just sending its first request would mistake the 408 for the answer to it.
     if (code === TIMEOUT && socket.bytesRead === 0) return connection.close(reason);
     // The fault is in the body of a request, which is answered like any other.
     if (connection.failBody(problem)) return;

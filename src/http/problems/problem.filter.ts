@@ -17,7 +17,8 @@ declare module 'fastify' {
 
 /**
  * Answers every error with a problem document. If a request may have a session key, the message of its error is not logged.
- * Another global filter replaces this one for what it catches, and a Problem is an HttpException.
+ * Another global filter would replace this one for the errors that it catches. A filter for HttpException would also catch every
+ * Problem.
  */
 @Catch()
 export class ProblemFilter implements ExceptionFilter {
@@ -33,7 +34,7 @@ export class ProblemFilter implements ExceptionFilter {
   catch(error: unknown, host: ArgumentsHost): void {
     const http = host.switchToHttp();
     const reply = http.getResponse<FastifyReply | ServerResponse>();
-    // Middleware has no reply of Fastify. Its error comes back here with one.
+    // An error of middleware arrives without a Fastify reply. Passed on to Fastify, it reaches this filter again with a reply.
     if (reply instanceof ServerResponse) return http.getNext<(error: unknown) => void>()(error);
     this.send(error, reply);
   }
@@ -76,7 +77,10 @@ function possibleKeys({ params, query }: FastifyRequest): string[] {
     .map(([, value]) => String(value));
 }
 
-/** Also finds a key that is quoted, encoded in another way or shortened, by the beginning of its longest word. */
+/**
+ * Whether a message contains the key. Only the beginning of the longest word in the key is searched for, so that a key is also
+ * found if the message has quoted, encoded or shortened it.
+ */
 function quotes(message: string, key: string): boolean {
   const [longest = ''] = key.split(/%[0-9a-f]{2}|[^a-z0-9]/i).sort((a, b) => b.length - a.length);
   return message.toLowerCase().includes(longest.slice(0, 8).toLowerCase());

@@ -33,7 +33,7 @@ export class AuthorizationReload implements OnApplicationBootstrap, OnApplicatio
   }
 
   onApplicationBootstrap(): void {
-    // Also without authentication: an operator who adds clients has to learn that the service is still open.
+    // The file is watched even without authentication: an operator who adds clients has to learn that the service is still open.
     this.source.watch.follow(() => this.reload());
   }
 
@@ -63,7 +63,7 @@ export class AuthorizationReload implements OnApplicationBootstrap, OnApplicatio
     if (isRequired !== isAuthenticationRequired(previous))
       throw new Error(isRequired ? NEEDS_RESTART : WOULD_OPEN);
     this.settings = settings;
-    // Also if `authorization` is unchanged: the names of namespaces in it may stand for other keys now.
+    // The guard reloads even if `authorization` is unchanged, because the namespaces that it names may have other keys now.
     this.guard.reload(settings);
     if (isDeepStrictEqual(settings.authorization, previous.authorization)) return;
     this.connections.closeAuthenticated();

@@ -82,7 +82,10 @@ export class ClientIdentification {
     return this.settings.listen_socket !== undefined || isLoopback(request.socket.remoteAddress ?? '');
   }
 
-  /** Of several names, each one that is listed has to allow a request. A revoked name counts even if it is no identity. */
+  /**
+   * Returns the client that has these names. If `authorization.clients` lists several of them, each has to allow a request. A
+   * revoked DNS name revokes the client even if that name is not an identity, as in a certificate that also has a URI.
+   */
   private clientWith(names: ClientNames = { uris: [], dns: [] }): Client {
     const identities = identitiesOf(names).sort();
     const others = identities.length > 0 ? names.dns.map((name) => name.toLowerCase()) : [];

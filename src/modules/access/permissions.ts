@@ -75,7 +75,10 @@ export class ClientPermissions {
     return isOwnKey && this.isInOwnNamespace(session);
   }
 
-  /** A reloaded file may put the key in another namespace than the running process does. The client needs both. */
+  /**
+   * A reloaded file may put the key in another namespace than the running process does. The client needs access to both
+   * namespaces.
+   */
   private isInOwnNamespace({ key, namespace: { config } }: RequestedSession): boolean {
     const { namespaces } = this.settings;
     if (!namespaces) return true;

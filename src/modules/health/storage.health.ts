@@ -14,7 +14,7 @@ const FIRST_RESULT_MS = 900;
 const SLOW_START_MS = 30_000;
 /** How many equal results in a row change the state. */
 const CHANGE_AFTER = { up: 2, down: 3 };
-/** An outage is logged again after the first time, or after the second if its reason has changed: reasons may alternate. */
+/** An outage is logged again after REPEAT_LOG_MS. A new reason is logged sooner, but not at once, because reasons may alternate. */
 const REPEAT_LOG_MS = 60_000;
 const REPEAT_LOG_WITH_NEW_REASON_MS = 10_000;
 
@@ -32,9 +32,12 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
   private equalResults = 0;
   private timer: NodeJS.Timeout | undefined;
   private isRunning = false;
-  /** A time of `performance.now()`. The start ends earlier if the storage is up, or fails for another reason than slowness. */
+  /**
+   * Until this time of `performance.now()`, a slow storage is not logged as an error. Set to 0 as soon as the storage is up, or
+   * fails for another reason than slowness.
+   */
   private startEndsAt = performance.now() + SLOW_START_MS;
-  /** The reason is empty if the storage was up. */
+  /** What was logged last, and when. The reason is empty if the storage was up. */
   private logged = { reason: '', at: 0, isStarting: false };
 
   constructor(

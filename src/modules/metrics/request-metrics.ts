@@ -7,7 +7,7 @@ import {
 } from '@willsoto/nestjs-prometheus';
 import type { Counter, Gauge, Histogram } from 'prom-client';
 
-/** The first two have the names, labels and buckets of the Go service, which existing dashboards expect. */
+/** The first two metrics have the names, labels and buckets of the Go service, which existing dashboards expect. */
 export const requestMetrics = [
   makeCounterProvider({
     name: 'http_requests_total',

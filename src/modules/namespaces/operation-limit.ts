@@ -1,6 +1,6 @@
 import { Problem } from '../../http/problems/problem.js';
 
-/** Short, because a request that has waited needs its whole time limit for the storage. */
+/** How long an operation may wait for its turn. It is short, because the request still needs its whole time limit for the storage. */
 const MAX_WAIT_MS = 50;
 /** Maximum waiting operations, as a multiple of the concurrent ones. */
 const MAX_WAITING = 16;

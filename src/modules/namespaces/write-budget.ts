@@ -30,7 +30,7 @@ export class WriteBudget {
     return Math.max(0, Math.min(bytes, this.burst) - this.available) / this.bytesPerSecond;
   }
 
-  /** @param bytes negative to return those of a write that failed */
+  /** @param bytes a negative number gives the bytes of a failed write back to the budget */
   take(bytes: number): void {
     this.available -= bytes;
   }

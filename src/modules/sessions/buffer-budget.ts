@@ -10,7 +10,7 @@ import { Problem } from '../../http/problems/problem.js';
 /** Values up to this size have a budget of their own, so that they never wait for large ones. */
 const SMALL_BYTES = 64 * 1024;
 const SMALL = { freeBytes: 8 * 1024, maxBytes: 16 * 1024 * 1024, graceMs: 0 };
-/** The budget for larger values has room for four of the maximum size, but at least for `maxBytes`. */
+/** The budget for larger values has room for four values of the maximum size, and is never smaller than this `maxBytes`. */
 const LARGE = { freeBytes: 0, maxBytes: 8 * 1024 * 1024, graceMs: 5_000 };
 
 export const TOO_MANY_VALUES = new Problem('unavailable', 'Too many large values are in transit', {

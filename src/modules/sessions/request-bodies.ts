@@ -36,7 +36,7 @@ export class RequestBodies {
   private receive(reply: FastifyReply, maxBytes: number): Promise<Buffer> {
     const { req } = reply.raw;
     return new Promise((resolve, reject) => {
-      // A list of the chunks would need 200 bytes for each, and each may be a single byte.
+      // The chunks are copied into one buffer. A list would need 200 bytes for each chunk, and a chunk may be a single byte.
       let body: Buffer = EMPTY;
       let size = 0;
       const stop = (problem: Problem): void => {

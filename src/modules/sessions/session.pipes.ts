@@ -72,7 +72,10 @@ export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Del
   }
 }
 
-/** A client that sends a precondition relies on it, so its write must not be executed without one (RFC 9110 section 13.1.1). */
+/**
+ * A client that sends a precondition relies on it, so its write is refused instead of executed unconditionally (RFC 9110 section
+ * 13.1.1).
+ */
 function refusePreconditions(headers: IncomingHttpHeaders): void {
   if (headers['if-match'] !== undefined || headers['if-none-match'] !== undefined) throw CONDITIONAL;
 }

@@ -8,14 +8,14 @@ const NOT_FOUND = new Problem('not_found');
 
 /** The session of a request. */
 export interface SessionAddress {
-  /** Decoded. It is a credential, so no log, metric, trace or error may contain it. */
+  /** The decoded session key. It is a credential, so no log, metric, trace or error may contain it. */
   readonly key: string;
   readonly namespace: Namespace;
   readonly trace?: RequestTrace;
 }
 
 export interface Deletion {
-  /** Whether the delete closes the key (ADR 0023). */
+  /** Whether the delete closes the key, so that writes to it have no effect for some hours (ADR 0023). */
   readonly isFinal: boolean;
 }
 

@@ -17,7 +17,10 @@ const TIMEOUT_SHARE = 0.8;
 /** The limit is adjusted after at least so much time and so many operations. */
 const WINDOW_MS = 100;
 const WINDOW_OPERATIONS = 20;
-/** An operation is slow if it takes this many times the usual duration; always above the maximum, never below the minimum. */
+/**
+ * An operation is slow if it takes this many times the usual duration. That threshold is kept between MIN_SLOW_MS and
+ * MAX_SLOW_MS.
+ */
 const SLOW_FACTOR = 2;
 /** A node at its CPU limit pauses in each period of 100 ms, so operations take up to two periods even without a queue. */
 const MIN_SLOW_MS = 250;
@@ -80,7 +83,7 @@ export class ConcurrencyLimit {
     const areMostSlow = this.slow * 2 > this.ended;
     if (meanMs > this.timeoutMs * TIMEOUT_SHARE) return Math.min(max, mostRunning) * DECREASE_AT_TIMEOUT;
     if (mostRunning >= max * USED_SHARE) return max * (areMostSlow ? DECREASE : INCREASE);
-    // Operations also end fast while the storage is unavailable.
+    // Fast operations do not raise the limit while the storage is unavailable, because failures are fast too.
     if (areMostSlow || this.wasUnavailable || max >= INITIAL_LIMIT) return max;
     return Math.min(max * INCREASE, INITIAL_LIMIT);
   }

@@ -22,7 +22,10 @@ interface Dependencies {
   readonly settings: Settings;
 }
 
-/** How much earlier older rows expire. Their TTL is changed after the newer row is written, within the time limit of a request. */
+/**
+ * How much earlier a session's row in the previous place expires than its row in the present place. The margin is needed because
+ * the TTL of the older row is set after the newer row is written, up to the time limit of a request later.
+ */
 const EXPIRY_MARGIN_SECONDS = 5;
 
 /**
@@ -88,7 +91,8 @@ export class SessionRepository {
   private async find(rows: readonly SessionRow[], options?: ReadOptions): Promise<Session | undefined> {
     for (const row of rows) {
       const stored = await this.store.get(row, options);
-      // Also if the session counts as absent: an older row has a value that was replaced.
+      // The search ends here even if the value cannot be decrypted and counts as absent, because an older row has an outdated
+      // value.
       if (stored) return this.decrypt(row, stored);
     }
     return undefined;

@@ -5,7 +5,10 @@ export const PROBE_KEY = 'kask:probe';
 
 /** A final delete closes its key for at least this long. It is Cassandra's default window for hints (ADR 0023). */
 export const MIN_CLOSED_SECONDS = 3 * 3600;
-/** How long a key is closed by the clock of the deleting process. That clock may be an hour behind, and a writer's an hour ahead. */
+/**
+ * How long a final delete closes its key, measured on the clock of the deleting process. The two extra hours allow for that clock
+ * being an hour behind, and for the clock of a writing process being an hour ahead.
+ */
 export const CLOSED_SECONDS = MIN_CLOSED_SECONDS + 2 * 3600;
 
 /** Where a session is stored. */
@@ -22,7 +25,7 @@ export interface Session {
 }
 
 export interface ReadOptions {
-  /** Receives a span for each request to a Cassandra node. */
+  /** The trace of the request, which gets a span for each statement that is sent to Cassandra. */
   readonly trace?: RequestTrace;
 }
 

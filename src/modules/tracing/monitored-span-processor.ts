@@ -71,7 +71,7 @@ export class MonitoredSpanProcessor implements SpanProcessor {
   }
 }
 
-/** The code is the status of a response, or that of a system error. */
+/** The `code` of an export error is either the HTTP status of the collector's response, or the code of a system error. */
 function reasonOf(error: (Error & { code?: number | string }) | undefined): string | undefined {
   return typeof error?.code === 'number' ? `status ${error.code}` : (error?.code ?? error?.message);
 }

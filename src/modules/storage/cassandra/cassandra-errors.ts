@@ -40,7 +40,10 @@ const PERMANENT = new Set<number>([
   code.functionFailure,
 ]);
 
-/** The limits are half a commit log segment, a frame, a message and a guardrail. Wordings differ between versions. */
+/**
+ * Matches the messages for a value above one of Cassandra's limits: half a commit log segment, the size of a frame or a message,
+ * or a guardrail. Wordings differ between versions.
+ */
 const TOO_LARGE =
   /oversized mutation|mutation of .+ is too large|request is too big|cql message of size .+ exceeds|guardrail column_\w*value_size violated/i;
 const TTL_TOO_LONG = /^ttl is too large|with ttl of \d+ seconds exceeds/;
@@ -122,7 +125,8 @@ export function isMissingGrant(error: unknown): boolean {
 
 /** Returns whether a node has refused the credentials, or the role lacks a permission. */
 export function isUnauthorized(error: unknown): boolean {
-  if (error instanceof errors.NoHostAvailableError) return Object.values(innerErrors(error)).some(isUnauthorized);
+  if (error instanceof errors.NoHostAvailableError)
+    return Object.values(innerErrors(error)).some(isUnauthorized);
   return error instanceof errors.AuthenticationError ? !cannotReadRoles(error) : isMissingGrant(error);
 }
 
@@ -211,7 +215,7 @@ function isOfConnection(error: Error): boolean {
   return 'isSocketError' in error || 'syscall' in error || error.message === 'No connection available';
 }
 
-/** Returns the error of each node by its address. Some are texts. */
+/** Returns the error of each node by its address. Some of the errors are strings, not Error objects. */
 export function innerErrors(error: errors.NoHostAvailableError): Record<string, unknown> {
   return (error.innerErrors ?? {}) as Record<string, unknown>;
 }

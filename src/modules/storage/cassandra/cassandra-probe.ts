@@ -6,7 +6,10 @@ import { CassandraService } from './cassandra.service.js';
 import { ClusterClock, describeOffset } from './cluster-clock.js';
 import { probeRow } from './statements.js';
 
-/** Smaller offsets cause an alert, but must not keep processes from starting: the clocks of the nodes may be the wrong ones. */
+/**
+ * A process does not become ready if its clock differs from those of the nodes by more than this. A smaller offset only causes an
+ * alert, because the clocks of the nodes may be the wrong ones.
+ */
 const MAX_CLOCK_OFFSET_MS = 60_000;
 /** Older than every session, so that a delete with this timestamp removes nothing. */
 const OLDEST_TIMESTAMP = 1;
@@ -33,7 +36,8 @@ export class CassandraProbe {
       else await this.checkEverything();
       this.hasSucceeded = true;
     } catch (error) {
-      // Answers may only be late. If the nodes are gone, the driver closes the connections after a failed heartbeat.
+      // Silent nodes may just be slow, so this counts as a timeout. If they are gone, the driver closes the connections after a
+      // failed heartbeat.
       if (this.cassandra.isSilent) throw new StorageError('timeout', 'Cassandra did not answer in time');
       // If a table is missing or wrong, this throws an error that says so.
       if (error instanceof StorageError && !error.isSlowness) await this.cassandra.requireTables();
@@ -55,7 +59,7 @@ export class CassandraProbe {
     await this.cassandra.run({ statement: 'get', row: probeRow(table) });
   }
 
-  /** Needs the permission MODIFY, but no other datacenter. */
+  /** Tests the permission MODIFY with a delete that removes nothing, and that does not wait for other datacenters. */
   private async write(table: string): Promise<void> {
     const row = probeRow(table);
     await this.cassandra.run({ statement: 'deleteLocally', row, timestamp: OLDEST_TIMESTAMP });

@@ -15,11 +15,17 @@ import { CassandraService, type Limits } from './cassandra.service.js';
 import { FINAL, PendingDeletes } from './pending-deletes.js';
 import { Timestamps } from './timestamps.js';
 
-/** Share of the time limit of a delete for reading write times. By default, the read can still fall back to another datacenter. */
+/**
+ * Share of the time limit of a delete for reading the write times of its rows. With the default limit, this leaves the read
+ * enough time to fall back to another datacenter.
+ */
 const READ_SHARE = 0.5;
-/** Share of the remaining time for waiting until the clock has passed these write times. */
+/** Share of the remaining time for waiting until the clock has passed the write times that a delete has read. */
 const WAIT_SHARE = 0.5;
-/** Lets a delete win over concurrent renewals, which add one microsecond each. */
+/**
+ * The timestamp of a delete is at least this much later than the last write, so that the delete wins over concurrent renewals.
+ * Each renewal adds one microsecond to the write time.
+ */
 const DELETE_MARGIN_MICROS = 1_000;
 /** The deletes of several rows start one after the other, or after this time if one is slow. */
 const DELETE_INTERVAL_MS = 100;
@@ -87,7 +93,8 @@ export class CassandraSessionStore extends SessionStore {
     try {
       timestamp = isFinal ? FINAL : await this.timestampAfterWrites(rows, limits);
     } catch (error) {
-      // Most clocks are right, so this delete probably works. It is not confirmed, because a clock that is ahead would defeat it.
+      // The write times could not be read, so the delete uses the present time, which works if the clocks are right. The client
+      // still gets the error, because a write from a process whose clock is ahead would survive this delete.
       await this.deleteRows(rows, this.timestamps.next(), limits);
       throw error;
     }
@@ -108,8 +115,9 @@ export class CassandraSessionStore extends SessionStore {
   }
 
   /**
-   * Returns a timestamp after the last writes, which may come from a process whose clock is ahead. Waits until the own clock has
-   * reached it: a delete with a timestamp in the future would also delete the next session.
+   * Returns a timestamp after the last writes, which may come from a process whose clock is ahead. Waits, if the deadline allows,
+   * until the clock of this process has reached that timestamp: a delete with a timestamp in the future would also delete the
+   * next session.
    */
   private async timestampAfterWrites(rows: readonly Row[], { deadline, trace }: Limits): Promise<number> {
     const readLimits = { deadline: performance.now() + this.cassandra.timeoutMs * READ_SHARE, trace };

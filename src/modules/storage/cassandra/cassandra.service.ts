@@ -133,13 +133,16 @@ export class CassandraService implements OnApplicationShutdown {
     };
   }
 
-  /** Returns the first row that one of `connectedHosts`, and no other node, answers. */
+  /** Executes a query on one node of `connectedHosts`, without trying another node, and returns the first row. */
   async queryNode(host: Host, cql: string, timeoutMs: number): Promise<types.Row> {
     const options = { host, consistency: types.consistencies.one, readTimeout: timeoutMs };
     return (await this.connection.client!.execute(cql, [], options)).first();
   }
 
-  /** Only a failure at LOCAL_QUORUM shows that the datacenter of the coordinator is down. Other levels also involve the rest. */
+  /**
+   * Only a failure at LOCAL_QUORUM shows that the datacenter of the coordinator is down. Statements at other consistency levels
+   * also involve the other datacenters, so they do not start a fallback.
+   */
   private execute(request: BoundStatement, deadline: number): Promise<types.Row | undefined> {
     const executeIn = (datacenter: string) => this.executeIn(datacenter, request, deadline);
     return request.statement.consistency === types.consistencies.localQuorum

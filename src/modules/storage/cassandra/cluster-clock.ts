@@ -110,7 +110,10 @@ export async function clockOffset(
   return before + roundTripMs / 2 - Number(row.get('now'));
 }
 
-/** Returns the median, so that one node with a wrong clock does not matter. Of two offsets, the smaller one counts. */
+/**
+ * Returns the median, so that one node with a wrong clock does not matter. With an even number of offsets, returns the one of the
+ * middle two that is closer to zero.
+ */
 export function medianOffset(readings: readonly (number | undefined)[]): number | undefined {
   const offsets = readings.filter((offset) => offset !== undefined).sort((a, b) => a - b);
   const middle = (offsets.length - 1) / 2;

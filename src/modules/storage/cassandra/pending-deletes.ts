@@ -17,14 +17,17 @@ export const FINAL = Infinity;
 
 /** Share of the time limit in which all datacenters can acknowledge a delete. The rest is for the local one alone. */
 const EACH_DATACENTER_SHARE = 0.8;
-/** Shorter limit while deletes are pending, because a datacenter is probably silent. */
+/** How long a delete waits for all datacenters while other deletes are pending. It is short, because one is probably silent. */
 const SUSPECT_MS = 300;
 
-/** A round of attempts that fails ends after its first group, so it needs no backoff. */
+/** The interval between rounds of attempts. It needs no backoff, because a round ends as soon as a whole group of deletes fails. */
 const RETRY_MS = 1_000;
 const FIRST_GROUP = 8;
 const MAX_CONCURRENT = 64;
-/** Both limits together keep the heap that pending deletes use below 50 MB. The second one counts the characters of keys. */
+/**
+ * Both limits together keep the heap that pending deletes use below 50 MB. MAX_KEY_CHARACTERS limits the total length of their
+ * keys.
+ */
 const MAX_PENDING = 100_000;
 const MAX_KEY_CHARACTERS = 8_000_000;
 const REMINDER_MS = 60_000;
@@ -123,7 +126,10 @@ export class PendingDeletes implements OnApplicationShutdown {
     });
   }
 
-  /** A datacenter that is cut off accepts writes until the delete arrives, so a final one counts its hours from each attempt. */
+  /**
+   * Returns the row and timestamp for an attempt. A final delete gets a timestamp CLOSED_SECONDS after each attempt, not after
+   * the first one, because a datacenter that is cut off accepts writes until the delete arrives.
+   */
   private stamp(row: Row, timestamp: number): Pick<StatementRequest, 'row' | 'timestamp'> {
     return { row, timestamp: timestamp === FINAL ? this.timestamps.now() + CLOSED_SECONDS * 1e6 : timestamp };
   }
@@ -145,7 +151,7 @@ export class PendingDeletes implements OnApplicationShutdown {
   /** A later delete of the same row replaces the earlier one, and keeps its age. */
   private add({ table, key }: Row, timestamp: number, error: StorageError): PendingDelete {
     this.lastReason = error.reason;
-    // A copy, because an encrypted row also keeps its session key.
+    // Copies only the table and the key, because an EncryptedRow would also keep its session key in memory.
     const row = { table, key };
     const previous = this.pending.get(rowId(row));
     if (previous && previous.timestamp > timestamp) return previous;

@@ -5,7 +5,7 @@ import { parseTable, qualified, type TableName } from './statements.js';
 // Every role may read the schema.
 const COLUMNS =
   'SELECT column_name, type, kind FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?';
-/** Prepared statements fill a cache of the node, which belongs to the statements of sessions. */
+/** The query is not prepared, so that the node's cache of prepared statements is left to the statements of sessions. */
 const UNPREPARED = { prepare: false };
 
 /** Throws a StorageError that names a table if it is missing or has other columns. */

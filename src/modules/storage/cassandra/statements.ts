@@ -95,7 +95,7 @@ export function isAnswerTo(
  * - Deletes at EACH_QUORUM take effect in every datacenter before the logout is answered. Cassandra refuses them while a
  *   datacenter has no quorum. The same delete at LOCAL_QUORUM or ONE then still goes to every replica that is up.
  *
- * The TTL is a bound value. In the text, each TTL would need a prepared statement of its own.
+ * The TTL is a bound value. If it were part of the CQL text, each TTL would need a prepared statement of its own.
  */
 function sessionStatements(table: string): Record<StatementName, Template> {
   const name = qualified(parseTable(table));

@@ -90,7 +90,8 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
   delete(row: Row, { isFinal, alsoDelete = [] }: DeleteOptions = {}): Promise<DeleteOutcome> {
     const rows = [...alsoDelete, row];
     return this.write((batch) => {
-      // A closed key takes the place of its session. Without one, it needs new space, and must not use up that for logouts.
+      // The record of a closed key replaces that of its session. If there is no record to replace, the new one counts as a value,
+      // so that it cannot use up the disk space that is kept for logouts.
       const hasRecord = (each: Row) => batch.get(rowKey(each)) ?? batch.get(closedKey(each));
       if (isFinal && !rows.some(hasRecord)) batch.space.reserveForValue(0);
       batch.space.reserveForDeletes(isFinal ? 2 * rows.length : rows.length);

@@ -26,7 +26,7 @@ const OPTIONS: RootDatabaseOptions & { permissionsMode: number } = {
   eventTurnBatching: false,
 };
 
-/** LMDB's word for an open file. */
+/** An open LMDB file, which LMDB calls an environment, with its databases. */
 export interface Environment {
   directory: string;
   root: RootDatabase<Buffer, Buffer>;
@@ -83,7 +83,8 @@ function lock(root: RootDatabase<Buffer, Buffer>, directory: string): Environmen
     checkFormat(root);
     const sessions = root.openDB({ name: 'sessions', ...BINARY });
     const expiries = root.openDB({ name: 'expiries', ...BINARY });
-    // Registers as a reader. Opening a database would undo it, and an idle reader keeps no old page in use.
+    // Registers this process as a reader. This comes last, because opening a database would undo the registration. The
+    // transaction ends at once, so that it keeps no old page in use.
     root.useReadTransaction().done();
     return { directory, root, sessions, expiries };
   });

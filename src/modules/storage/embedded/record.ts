@@ -57,7 +57,7 @@ function writeTime(buffer: Buffer, time: number, offset: number): void {
   buffer.writeUIntBE(time === Infinity ? 0 : time, offset, TIME_BYTES);
 }
 
-/** One file has all tables. */
+/** Returns the LMDB key of a row. It begins with the name of the table, because the rows of all tables are in one database. */
 export function rowKey({ table, key }: Row): string {
   return `${table}\0${key}`;
 }
@@ -67,7 +67,7 @@ export function rowRange(table: string): { start: Buffer; end: Buffer } {
   return { start: Buffer.from(`${table}\0`), end: Buffer.from(`${table}\x01`) };
 }
 
-/** Has an empty row, with a TTL, for each row that a final delete has closed. No other table has an empty name. */
+/** The table that has an empty row, with a TTL, for each row that a final delete has closed. No other table has an empty name. */
 export const CLOSED_TABLE = '';
 
 export function closedKey(row: Row): string {

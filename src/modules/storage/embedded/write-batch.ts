@@ -9,7 +9,7 @@ const EMPTY = Buffer.alloc(0);
  * Only one batch exists at a time, so a session cannot change between reading and writing it.
  *
  * The expiry index has an entry for each session that expires, at its expiry or earlier. When a session is renewed, its entry
- * stays: moving it would write more pages than the session itself. The sweep moves it when it gets there.
+ * stays: moving it would write more pages than the session itself. ExpirySweeper moves the entry when its time has come.
  */
 export class WriteBatch {
   readonly space: DiskSpace;

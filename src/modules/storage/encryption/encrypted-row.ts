@@ -15,8 +15,9 @@ const VALUE_OFFSET = HEADER_BYTES + NONCE_BYTES;
 const OVERHEAD_BYTES = VALUE_OFFSET + TAG_BYTES;
 
 /**
- * Another process may have an `unknown_key`, so clients get 500, and users stay logged in. For the other reasons, no process can
- * decrypt the value. Its session counts as absent, because errors would prevent a new login (ADR 0009).
+ * A stored value cannot be decrypted. With the reason `unknown_key`, another process may have the key, so the client gets a 500
+ * and the user stays logged in. With the other reasons, no process can decrypt the value. Its session then counts as absent,
+ * because errors would prevent a new login (ADR 0009).
  */
 export class DecryptionError extends Error {
   override readonly name = 'DecryptionError';

@@ -7,7 +7,7 @@ import { FileWatch } from '../../../config/files/file-watch.js';
 import { type NamedSecret, readEncryptionKeys } from '../../../config/files/key-files.js';
 import { NOT_ENCRYPTED } from '../../../config/sections/namespace-settings.js';
 
-/** The first byte occurs in no UTF-8 text, the second is the format. */
+/** The start of every encrypted value. The first byte occurs in no UTF-8 text, and the second is the number of the format. */
 export const MAGIC = Buffer.from([0xff, 0x01]);
 const ID_BYTES = 8;
 export const HEADER_BYTES = MAGIC.length + ID_BYTES;
@@ -23,7 +23,7 @@ export interface ValueKey {
 }
 
 export interface EncryptionKeys {
-  /** The first one encrypts; the others decrypt older values. */
+  /** The first key encrypts; the others decrypt older values. */
   readonly values: readonly ValueKey[];
   /** Hashes session keys into the keys of rows. */
   readonly row: NamedSecret;

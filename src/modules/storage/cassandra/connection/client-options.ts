@@ -3,12 +3,15 @@ import { readFileSync } from 'node:fs';
 import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { auth, type DseClientOptions } from 'cassandra-driver';
 import { buildInfo } from '../../../../config/build-info.js';
-import type { AuthenticationSettings, CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
+import type {
+  AuthenticationSettings,
+  CassandraSettings,
+} from '../../../../config/sections/cassandra-settings.js';
 import { currentSecret } from '../../../../config/reader/environment.js';
 import { readText } from '../../../../config/files/files.js';
 import './driver-streams.js';
 
-/** The driver would first try the versions of DataStax Enterprise. */
+/** Without a maximum version, the driver would first try the protocol versions of DataStax Enterprise. */
 const PROTOCOL_VERSION = 4;
 
 /** Options for every client of the driver. The password file and the files of TLS are read for each connection. */
@@ -108,7 +111,7 @@ export function checkNodeIdentity(
   names: readonly string[],
   { subjectaltname }: Pick<PeerCertificate, 'subjectaltname'>,
 ): Error | undefined {
-  // Without the subject: Node.js would accept a common name, which is no identity (RFC 9525, section 6.3).
+  // The subject is left out, because Node.js would accept its common name, which is no identity (RFC 9525, section 6.3).
   const certificate = { subjectaltname, subject: {} } as PeerCertificate;
   for (const name of [address, ...names])
     if (!checkServerIdentity(coveredName(name, subjectaltname), certificate)) return undefined;
@@ -118,7 +121,10 @@ export function checkNodeIdentity(
   );
 }
 
-/** `*.example.org` in the configuration accepts each name below it. Returns the one that the certificate has. */
+/**
+ * For a configured name such as `*.example.org`, returns the name in the certificate that matches it. Returns `name` itself if it
+ * has no wildcard, or if nothing matches.
+ */
 function coveredName(name: string, subjectaltname = ''): string {
   if (!name.startsWith('*.')) return name;
   const suffix = name.slice(1).toLowerCase();

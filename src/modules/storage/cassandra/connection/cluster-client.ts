@@ -94,7 +94,7 @@ export class ClusterClient extends Client {
     return this.identities.get(host) !== undefined && this.uses(host) && !this.mismatchOf(host);
   }
 
-  /** A node is down while another one has its address. */
+  /** A node also counts as down while a node of another cluster or datacenter answers at its address. */
   isUp(host: Host): boolean {
     return host.isUp() && !this.mismatchOf(host);
   }

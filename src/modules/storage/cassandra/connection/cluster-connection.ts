@@ -30,8 +30,8 @@ const START_STOP_MS = 1_000;
 const RECONNECT_MS = { min: 50, max: 2_000 };
 const HEARTBEAT_MS = 5_000;
 /**
- * More overdue answers than this end a connection: half of its streams. The driver's default of 64 is too low for an
- * overloaded node, which needs many seconds to accept a new connection (ADR 0021).
+ * The driver closes a connection with more overdue answers than this, which is half of its streams. The driver's default of 64 is
+ * too low for an overloaded node, which needs many seconds to accept a new connection (ADR 0021).
  */
 const MAX_OVERDUE = 1_024;
 const NOT_CONNECTED = 'not connected to Cassandra';
@@ -115,7 +115,7 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
     return this.client!;
   }
 
-  /** Resolves after one attempt. Further ones follow until a local node is connected. */
+  /** Tries to open a new client, and resolves after the first attempt. Further attempts follow until a local node is connected. */
   private async search(outage: AbortSignal, attempt = 0): Promise<void> {
     try {
       const client = await this.openClient(outage, attempt);
@@ -137,7 +137,7 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
   private async openClient(signal: AbortSignal, attempt: number): Promise<ClusterClient> {
     signal.throwIfAborted();
     const { settings, connection, client: previous } = this;
-    // An open client reconnects to its nodes by itself.
+    // The nodes of the previous client are tried only if that client is closed. An open client reconnects to them by itself.
     const known = previous?.isClosed ? previous.nodes().filter((host) => previous.uses(host)) : [];
     const hosts = [...settings.hosts, ...known.map(addressOf)];
     const connected = previous?.members().map(addressOf) ?? [];
@@ -187,7 +187,8 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
 
   /**
    * Prepares the statements now. The driver would do it at their first use, on a node of its choice, and no hedge helps if that
-   * node hangs. It has no method for this: without values, `execute` prepares a statement and then rejects, before it sends it.
+   * node hangs. The driver has no method that only prepares: without values, `execute` prepares a statement and then rejects,
+   * before it sends it.
    */
   private async prepare(client: ClusterClient): Promise<void> {
     const statements = this.tables.flatMap((table) => Object.values(statementsFor(table)));
@@ -211,7 +212,7 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
       if (datacenter === client.datacenter) this.logged.clear();
       if (this.isConnectedTo(client.datacenter) || !this.outage.signal.aborted) return;
       const { signal } = (this.outage = new AbortController());
-      // The driver gets the first chance, because it needs only one login for each node.
+      // The search for a new client waits, so that the driver can reconnect first: the driver needs only one login for each node.
       setTimeout(() => void this.search(signal), RETRY_MS).unref();
     });
     this.onMemberUp(client);

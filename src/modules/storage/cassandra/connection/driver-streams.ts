@@ -16,7 +16,7 @@ const { pop } = streamIds;
  */
 streamIds.pop = function (): number | null {
   let id = pop.call(this);
-  // Each error on stream 0 adds the id once more.
+  // This is a loop, because each error on stream 0 makes the driver put the id 0 on its stack of free ids once more.
   while (id === 0) {
     this.inUse--;
     id = pop.call(this);

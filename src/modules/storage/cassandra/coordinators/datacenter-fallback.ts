@@ -1,10 +1,10 @@
 import { DatacenterDownError } from '../cassandra-errors.js';
 
-/** The constants below count probes, and so seconds. */
+/** There is one probe a second, so the constants below, which count probes, are also times in seconds. */
 const PROBE_INTERVAL_MS = 1_000;
-/** The local datacenter has to answer so many probes in a row. */
+/** The local datacenter is used again after it has answered at least this many probes in a row, unless the remote one fails. */
 const MIN_ANSWERED = 60;
-/** Cassandra keeps hints for three hours. */
+/** The limit of `backlog`. Cassandra keeps hints for three hours, so a longer outage leaves no more hints to wait for. */
 const MAX_BACKLOG = 3 * 3_600;
 /** The remote datacenter is given up after so many failed probes in a row. */
 const MAX_REMOTE_FAILURES = 5;
@@ -49,7 +49,7 @@ export class DatacenterFallback {
       for (const datacenter of [...this.options.remotes(), local].filter((each) => each !== first)) {
         try {
           const result = await executeIn(datacenter);
-          // Only the probes decide the return. Another request may have changed the datacenter meanwhile.
+          // Only the probes switch back to the local datacenter. Another request may have changed the datacenter meanwhile.
           if (datacenter !== local && this.current === first)
             this.leave(datacenter, `${first}: ${error.reason}`);
           return result;

@@ -2,7 +2,10 @@ import { types } from 'cassandra-driver';
 
 /** Percentage of answers that are slower than the hedge delay. */
 const SLOW_PERCENT = 2;
-/** Pauses of garbage collectors are shorter than the minimum. The maximum holds while slow answers of an outage still count. */
+/**
+ * The limits of the hedge delay. The minimum is longer than a pause of a garbage collector. The maximum keeps the delay short
+ * after an outage, while the slow answers from that outage still count in the percentile.
+ */
 const DELAY_MS = { min: 10, max: 250 };
 /** Answers between two calculations of the delay, and the weight that earlier answers then keep. */
 const ANSWERS_PER_CALCULATION = 100;
@@ -14,9 +17,9 @@ const BUCKETS_PER_DOUBLING = 4;
 const SHORTEST_MS = 2 ** -4;
 
 /**
- * The first delay applies before there are enough answers. Each answer in time adds tokens, and a hedge costs one, so at
- * most 4 % of local requests are hedged. The saved tokens suffice to notice a node that hangs. Each hedge of a request comes
- * later than the one before by the factor `backoff`.
+ * `firstDelayMs` is the hedge delay until there are enough answers to calculate one. Each answer in time adds tokens, and a hedge
+ * costs one, so at most 4 % of local requests are hedged. The saved tokens suffice to notice a node that hangs. Each hedge of a
+ * request comes later than the one before by the factor `backoff`.
  *
  * Requests that wait for every datacenter are rare and may need several hedges, see `RequestExecution.hedge`.
  */

@@ -8,7 +8,10 @@ const MAX_PROBE_RETRY_MS = 4_000;
 /** The node recovers after this many successful probes in a row. */
 const PROBES = 3;
 const PROBE_INTERVAL_MS = 200;
-/** A node that fails again this soon passes probes but not requests. Its first probe then comes later each time. */
+/**
+ * A node that is deprioritized again this soon after its recovery answers probes, but fails real requests. The wait for its first
+ * probe then grows each time.
+ */
 const RELAPSE_MS = 3_000;
 const MAX_FIRST_PROBE_MS = 30_000;
 

@@ -4,7 +4,10 @@ import type { BoundStatement, Statement } from '../statements.js';
 import type { Attempt, Coordinator } from './coordinator.js';
 import type { HedgePolicy } from './hedge-policy.js';
 
-/** A node is suspected if it has answered nothing for this time. Slow nodes, and pauses of garbage collectors, answer sooner. */
+/**
+ * A node that has answered nothing for this time is suspected to hang. A node that is only slow, or pauses for garbage
+ * collection, answers sooner.
+ */
 const SILENCE_MS = 500;
 /** Once this many nodes have refused a request, others would refuse it as well. */
 const MAX_REFUSALS = 3;
@@ -86,8 +89,9 @@ export class RequestExecution {
 
   private hedge(): void {
     const { hedgePolicy, plan, request } = this.planned;
-    // A coordinator forwards a write to one random node of each other datacenter. If that node hangs, the coordinator seems
-    // slow, but may choose another one the next time.
+    // A coordinator forwards a write to one random node of each other datacenter. If that node hangs, the coordinator seems slow,
+    // but may choose another remote node the next time. A request for all datacenters may therefore go to the same coordinator
+    // again.
     const node =
       this.nextNode() ?? (hedgePolicy.isGlobal ? plan[this.attempts.length % plan.length] : undefined);
     if (!node || this.isLate) return this.hedgeIn(Infinity);
@@ -185,7 +189,7 @@ export class RequestExecution {
     }
   }
 
-  /** Records a failure without a hedge, when there are no tokens: the node is silent while other nodes answer later requests. */
+  /** Called when the hedge budget has no token. Records a failure if the node is silent while other nodes answer later requests. */
   private suspectSilentNode(): void {
     const attempt = this.attempts.at(-1) as SentAttempt;
     const hasHung =

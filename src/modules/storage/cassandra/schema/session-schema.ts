@@ -80,7 +80,7 @@ const UNIFIED: TableOption = {
     'Cassandra 5.0, use LeveledCompactionStrategy. TimeWindowCompactionStrategy is only for rows that are written once.',
 };
 
-/** Every release has this strategy, so no release warns about it: a cluster keeps it when it is upgraded. */
+/** `kask schema check` accepts this strategy with every release of Cassandra, because a cluster keeps it when it is upgraded. */
 export const LEVELED: TableOption = {
   name: 'compaction',
   value: { class: 'LeveledCompactionStrategy' },
