@@ -127,7 +127,7 @@ export class Settings {
 
   /**
    * Path that precedes every session key. A missing `/` at either end is added. With `/`, the keys `healthz`, `metrics` and
-   * `openapi` cannot be used, nor `top` with `management`.
+   * `openapi` cannot be used.
    */
   @Text(basePath)
   base_uri = '/v1/';

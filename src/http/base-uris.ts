@@ -11,7 +11,8 @@ declare module 'fastify' {
   }
 }
 
-const ENDPOINTS = ['/healthz', '/healthz/live', '/healthz/ready', '/metrics', '/openapi'];
+/** The other paths that clients rely on. They take precedence over session keys if `base_uri` is `/`. */
+export const ENDPOINTS = ['/healthz', '/healthz/live', '/healthz/ready', '/metrics', '/openapi'];
 
 export interface SessionTarget {
   readonly baseUri: string;
@@ -23,19 +24,16 @@ export interface SessionTarget {
 @Injectable()
 export class BaseUris {
   readonly all: readonly string[];
-  /** The other paths that clients rely on. They take precedence over session keys if `base_uri` is `/`. */
-  readonly endpoints: readonly string[];
   private readonly showsPaths: boolean;
 
   constructor(settings: Settings) {
     this.all = [...new Set(namespacesOf(settings).map(({ base_uri }) => base_uri))];
-    this.endpoints = settings.management ? [...ENDPOINTS, '/top'] : ENDPOINTS;
     this.showsPaths = settings.problem_instance === 'path';
   }
 
   /** Returns the base URI with which a path or a route begins. Base URIs cannot be nested. */
   of(path: string): string | undefined {
-    return this.endpoints.includes(path) ? undefined : this.all.find((each) => path.startsWith(each));
+    return ENDPOINTS.includes(path) ? undefined : this.all.find((each) => path.startsWith(each));
   }
 
   /** Whether a route of Fastify is `:key` after a base URI, or is below that. */
@@ -62,7 +60,7 @@ export class BaseUris {
    */
   instanceOf({ url }: FastifyRequest): string {
     const path = pathOf(url);
-    if (this.showsPaths || this.endpoints.includes(path)) return path;
+    if (this.showsPaths || ENDPOINTS.includes(path)) return path;
     const baseUri = this.of(path);
     return baseUri === undefined ? '/' : `${baseUri}:key`;
   }

@@ -1,9 +1,10 @@
-import { maxHeaderSize, METHODS } from 'node:http';
+import { type IncomingMessage, maxHeaderSize, METHODS } from 'node:http';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyReply, FastifyRequest, FastifyServerOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
 import { BaseUris } from './base-uris.js';
 import { MAX_BODY_BYTES, METHODS_WITH_BODY } from './body-parsing.js';
+import { portOf } from './connections/connections.js';
 import { createServer } from './server.js';
 import { serverTlsOptions } from './tls/server-tls.js';
 
@@ -14,6 +15,17 @@ declare module 'fastify' {
   }
 }
 
+/** A route with `@RouteConstraints({ port: 'management' })` does not exist on the main port. */
+const PORT_CONSTRAINT = {
+  name: 'port',
+  storage: <Handler>() => {
+    const handlers = new Map<string, Handler>();
+    return { get: (port: string) => handlers.get(port) ?? null, set: handlers.set.bind(handlers) };
+  },
+  deriveConstraint: (request: IncomingMessage) => portOf(request),
+  validate: () => undefined,
+};
+
 /** Creates Fastify on our own server. HttpServers connects the two, and handles the errors of connections. */
 export function createFastifyAdapter(settings: Settings): FastifyAdapter {
   const options: FastifyServerOptions = {
@@ -22,7 +34,7 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
     // Fastify's own answers to a malformed URL and to a long parameter quote the path, and so the session key.
     frameworkErrors: (_error, request: FastifyRequest, reply: FastifyReply) =>
       request.server.refuseMalformedUrl(request, reply),
-    routerOptions: { maxParamLength: maxHeaderSize },
+    routerOptions: { maxParamLength: maxHeaderSize, constraints: { port: PORT_CONSTRAINT } },
     bodyLimit: MAX_BODY_BYTES,
     return503OnClosing: false,
   };
@@ -32,7 +44,9 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
   for (const method of METHODS)
     fastify.addHttpMethod(method, { hasBody: METHODS_WITH_BODY.includes(method), overrideExisting: true });
   const baseUris = new BaseUris(settings);
-  fastify.addHook('onRoute', ({ url }) => refuseCollision(url, baseUris));
+  fastify.addHook('onRoute', ({ url, constraints }) => {
+    if (constraints?.port !== 'management') refuseCollision(url, baseUris);
+  });
   return adapter;
 }
 

@@ -6,7 +6,7 @@ import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../config/settings.js';
 import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
 import { requestIdOf } from '../logging/request-id.js';
-import { BaseUris, pathOf, type SessionTarget } from './base-uris.js';
+import { BaseUris, ENDPOINTS, pathOf, type SessionTarget } from './base-uris.js';
 import { configureParsers, prepareBody } from './body-parsing.js';
 import { HttpConnections, isOnManagementPort } from './connections/connections.js';
 import { discardRestOfBody } from './connections/unread-body.js';
@@ -19,7 +19,7 @@ const NOT_FOUND = new Problem('not_found', NOTHING_AT_PATH);
 const MALFORMED_URL = new Problem('bad_request');
 const NO_MEMORY = new Problem('unavailable', 'Too many large headers are in transit', { 'retry-after': '1' });
 /** These paths are served only on the management port, if there is one. */
-const MANAGEMENT = /^\/(metrics|top)$/;
+const MANAGEMENT = /^\/metrics$/;
 /** Never on the management port: the docs page sends requests for sessions to the port that it was loaded from. */
 const DOCS = /^\/docs(\/|$)/;
 
@@ -79,7 +79,7 @@ export class HttpHooks implements OnModuleInit {
   /** Throws if a change to the application has moved a route that clients rely on, or has disabled the steps for sessions. */
   requireContract(): void {
     const fastify = this.adapterHost.httpAdapter.getInstance();
-    const routes = [...this.baseUris.all.map((baseUri) => `${baseUri}:key`), ...this.baseUris.endpoints];
+    const routes = [...this.baseUris.all.map((baseUri) => `${baseUri}:key`), ...ENDPOINTS];
     const missing = routes.filter((url) => !fastify.hasRoute({ method: 'GET', url }));
     if (missing.length > 0)
       throw new Error(
@@ -129,7 +129,7 @@ export class HttpHooks implements OnModuleInit {
     if (this.isServedOnPort(request, path)) {
       if (hasRoute) return;
       // The routes of sessions do not count here. With the base URI `/`, they also match the path of an endpoint.
-      if (this.baseUris.endpoints.includes(path)) refuseMethod(request, { route: path });
+      if (ENDPOINTS.includes(path)) refuseMethod(request, { route: path });
       else if (path.startsWith('/') && !this.baseUris.of(path)) refuseMethod(request);
     }
     this.logNotFound(request, reply);

@@ -1,5 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { portOf } from './connections/connections.js';
 import { closeAfter } from './headers.js';
 import { Problem } from './problems/problem.js';
 
@@ -32,11 +33,14 @@ export function validateRequest(
 
 /** Throws the 405 if the URL of the request, or else the given route, has other methods but not that of the request. */
 export function refuseMethod(
-  { server, method, url }: FastifyRequest,
+  { server, method, url, raw }: FastifyRequest,
   { route }: { route?: string } = {},
 ): void {
+  const constraints = { port: portOf(raw) };
   const allowed = METHODS.filter((each) =>
-    route ? server.hasRoute({ method: each, url: route }) : server.findRoute({ method: each, url }),
+    route
+      ? server.hasRoute({ method: each, url: route })
+      : server.findRoute({ method: each, url, constraints }),
   );
   if (allowed.length === 0 || allowed.includes(method)) return;
   const allow = allowed.join(', ');

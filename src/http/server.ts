@@ -58,7 +58,7 @@ type Address = Partial<Pick<Settings, 'listen_address' | 'listen_port' | 'listen
 const listenHost = (address: string): string => (address === 'localhost' ? '127.0.0.1' : address);
 
 /** Resolves with the origin that the server listens on. */
-export async function listen(server: Server, address: Address): Promise<string> {
+export async function listenOn(server: Server, address: Address): Promise<string> {
   const { listen_address, listen_port: port, listen_socket: path } = address;
   if (path === undefined) {
     server.listen({ port, host: listen_address && listenHost(listen_address), backlog: BACKLOG });

@@ -11,7 +11,7 @@ import { Settings } from '../config/settings.js';
 import { limitClientHello } from './tls/client-hello.js';
 import { ConnectionLimits, connectionLimits } from './connections/connection-limits.js';
 import { HttpConnections, type PortOptions } from './connections/connections.js';
-import { CHECK_CONNECTIONS_EVERY_MS, createServer, listen } from './server.js';
+import { CHECK_CONNECTIONS_EVERY_MS, createServer, listenOn } from './server.js';
 import { clientErrorHandler } from './connections/unparsable-requests.js';
 
 /** The management port has few clients: Prometheus and health checks. */
@@ -56,8 +56,9 @@ export class HttpServers implements OnModuleInit, OnApplicationShutdown {
     await this.adapterHost.httpAdapter.getInstance().ready();
     const { settings, main } = this;
     if (!main) throw new Error('The application needs the adapter of createFastifyAdapter');
-    const management = settings.management && (await listen(this.management as Server, settings.management));
-    return { origin: await listen(main, settings), management };
+    const management =
+      settings.management && (await listenOn(this.management as Server, settings.management));
+    return { origin: await listenOn(main, settings), management };
   }
 
   /**

@@ -101,10 +101,9 @@ describe.each(['/sessions/v1/', '/'])('with the base URI %s', (base) => {
       Promise.all(
         [kask.origin, kask.management].map(async (origin) => (await ask(method, path, origin)).status),
       );
-    for (const path of ['/metrics', '/top']) {
-      expect(await statuses('GET', path)).toEqual([404, 200]);
-      expect(await statuses('PUT', path)).toEqual([404, 405]);
-    }
+    for (const path of ['/metrics', '/top']) expect(await statuses('GET', path)).toEqual([404, 200]);
+    expect(await statuses('PUT', '/metrics')).toEqual([404, 405]);
+    expect(await statuses('PUT', '/top')).toEqual(base === '/' ? [201, 404] : [404, 405]);
     expect(await statuses('GET', '/%6detrics')).toEqual([404, 200]);
     expect(await statuses('PUT', '/openapi')).toEqual([405, 405]);
     expect(await statuses('PUT', '/healthz')).toEqual([200, 200]);

@@ -1,5 +1,5 @@
 import { readText, Unreadable } from '../files/files.js';
-import { type Findings, Unusable, type Written } from './findings.js';
+import { type Findings, Unusable, type RawSetting } from './findings.js';
 import { allSettings, type Setting } from './schema.js';
 import { Settings } from '../settings.js';
 import { likelySetting, notASetting, restrictsAccess } from './unknown-names.js';
@@ -14,10 +14,10 @@ function variableOf(path: string): string {
 }
 
 /** Returns the settings in the environment, by path. An empty variable counts as not set. */
-export function readEnvironment(env: NodeJS.ProcessEnv, findings: Findings): Map<string, Written> {
+export function readEnvironment(env: NodeJS.ProcessEnv, findings: Findings): Map<string, RawSetting> {
   const variables = new Map(Object.entries(env).filter(([name, value]) => value && name.startsWith('KASK_')));
   const settings = allSettings(Settings).filter(([path, { section }]) => !section && !path.includes('*'));
-  const written = new Map<string, Written>();
+  const written = new Map<string, RawSetting>();
   for (const [path, setting] of settings) {
     const variable = variableOf(path);
     const value = variables.get(variable);
@@ -37,7 +37,7 @@ export function readEnvironment(env: NodeJS.ProcessEnv, findings: Findings): Map
   return written;
 }
 
-function valueOf({ isList }: Setting, value: string, file: string | undefined): Written['value'] {
+function valueOf({ isList }: Setting, value: string, file: string | undefined): RawSetting['value'] {
   if (file) return new Unusable('is set, and so is the variable for a file');
   return isList ? value.split(',').map((item) => item.trim()) : value;
 }
@@ -55,7 +55,7 @@ export function currentSecret(path: string): string | undefined {
 }
 
 /** Does not quote the path of an unreadable file: it may be the secret itself, in the wrong variable. */
-function readSecret(file: string): Written['value'] {
+function readSecret(file: string): RawSetting['value'] {
   const text = readText(file);
   if (text instanceof Unreadable) return new Unusable(`names a file that ${text.reason}`);
   return text.replace(/\r?\n$/, '');

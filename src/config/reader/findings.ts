@@ -1,5 +1,5 @@
 /** A setting as the file or the environment contains it, before it is converted. */
-export interface Written {
+export interface RawSetting {
   value: string | string[] | Unusable;
   /** The environment variable that sets it, if it is not in the file. */
   variable?: string;
@@ -17,7 +17,7 @@ export class Findings {
   /** The paths of settings that are wrong. */
   readonly wrong = new Set<string>();
   /** The settings that are set, by path. */
-  readonly written = new Map<string, Written>();
+  readonly written = new Map<string, RawSetting>();
 
   /** @param found a predicate, such as `is missing` */
   fault(path: string, found: string, expected: string): void {

@@ -1,5 +1,5 @@
 import { validateSync } from 'class-validator';
-import { type Findings, quote, Unusable, type Written } from './findings.js';
+import { type Findings, quote, Unusable, type RawSetting } from './findings.js';
 import { keysOf, NUMBER, type SectionClass, type Setting, settingsOf } from './schema.js';
 import { Settings } from '../settings.js';
 import { reportUnknownName } from './unknown-names.js';
@@ -15,7 +15,7 @@ interface Part {
 /** Builds the settings from the file and the environment, and validates each one. Invalid settings stay undefined. */
 export class SettingsReader {
   constructor(
-    private readonly variables: Map<string, Written>,
+    private readonly variables: Map<string, RawSetting>,
     private readonly findings: Findings,
   ) {}
 
@@ -85,7 +85,7 @@ export class SettingsReader {
   }
 }
 
-function writtenIn({ content, isStrict }: Part, isOptional: boolean): Written | undefined {
+function writtenIn({ content, isStrict }: Part, isOptional: boolean): RawSetting | undefined {
   if (content === undefined) return undefined;
   const isText = [content].flat().every((item) => typeof item === 'string');
   // Charts render values that are not set as empty text.
@@ -98,7 +98,7 @@ function isEmpty(content: unknown): boolean {
   return content === null || content === '' || (Array.isArray(content) && content.length === 0);
 }
 
-function describe(written: Written | undefined, isSecret = false): string {
+function describe(written: RawSetting | undefined, isSecret = false): string {
   if (!written) return 'is missing';
   const { value } = written;
   if (value instanceof Unusable) return value.found;

@@ -31,6 +31,10 @@ export function isOnManagementPort({ socket }: { socket: Socket }): boolean {
   return CONNECTIONS.get(socket)?.isManagement ?? false;
 }
 
+export function portOf(request: { socket: Socket }): 'main' | 'management' {
+  return isOnManagementPort(request) ? 'management' : 'main';
+}
+
 export interface PortOptions {
   limits?: ConnectionLimits;
   isManagement: boolean;

@@ -650,7 +650,10 @@ describe('a remote datacenter', () => {
       const { certificate, key } = issuer.issueServer(name, { addresses: [node.address, remote.address] });
       return { cert: readFileSync(certificate), key: readFileSync(key) };
     };
-    const stranger = identityOf(CertificateAuthority.create(directory, 'other CA'), 'remote');
+    const stranger = identityOf(
+      CertificateAuthority.create(path.join(directory, 'other'), 'other CA'),
+      'remote',
+    );
     await Promise.all([node.stop(), others.pop()?.stop()]);
     node = await MisbehavingNode.start({ tls: identityOf(authority, 'local') });
     let attempts = 0;

@@ -4,7 +4,7 @@ import type { Row } from '../session-store.js';
  * A row of `sessions`: the number of its format, a byte of zero, `expiresAt`, two bytes of zero, `indexedAt`, the value.
  * Times have six bytes, big-endian; 0 means never.
  */
-const FORMAT = 2;
+const RECORD_FORMAT = 2;
 const HEADER_BYTES = 16;
 const EXPIRES_AT = 2;
 const INDEXED_AT = 10;
@@ -23,7 +23,7 @@ export interface StoredSession {
 
 export function encodeRecord({ value, expiresAt, indexedAt }: StoredSession): Buffer {
   const record = Buffer.allocUnsafe(HEADER_BYTES + value.length).fill(0, 0, HEADER_BYTES);
-  record[0] = FORMAT;
+  record[0] = RECORD_FORMAT;
   writeTime(record, expiresAt, EXPIRES_AT);
   writeTime(record, indexedAt, INDEXED_AT);
   value.copy(record, HEADER_BYTES);

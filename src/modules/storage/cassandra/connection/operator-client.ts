@@ -5,7 +5,7 @@ import { addressOf, disagreementOf, findContactPoints } from './contact-points.j
 
 const SCHEMA_CHANGE_MS = 30_000;
 /** How long a command waits for the other hosts after the first answer. A slow host may be the only one of the right cluster. */
-const STRAGGLER_MS = { reading: 1_000, changing: 60_000 };
+const OTHER_HOSTS_MS = { reading: 1_000, changing: 60_000 };
 
 /** An address in `cassandra.hosts` or `system.peers` that gets no requests. */
 export interface IgnoredAddress {
@@ -24,14 +24,14 @@ export interface OperatorCluster {
 /** Connects, calls `use`, and disconnects. Rejects if `cassandra.hosts` leaves it open which cluster is meant. */
 export async function withOperatorClient<T>(
   settings: CassandraSettings,
-  purpose: keyof typeof STRAGGLER_MS,
+  purpose: keyof typeof OTHER_HOSTS_MS,
   use: (cluster: OperatorCluster) => Promise<T>,
 ): Promise<T> {
   const connection = connectionOptions(settings);
   const ignored = new Map<string, IgnoredAddress>();
   const onMismatch = (address: string, mismatch?: string) => void ignored.set(address, { address, mismatch });
   const isStrict = purpose === 'changing' && settings.cluster_name === undefined;
-  const stragglerMs = STRAGGLER_MS[isStrict ? 'changing' : 'reading'];
+  const stragglerMs = OTHER_HOSTS_MS[isStrict ? 'changing' : 'reading'];
   const { contacts, addresses } = await findContactPoints(settings, { connection, stragglerMs, onMismatch });
   const disagreement = disagreementOf(contacts);
   if (disagreement) throw new Error(disagreement);
