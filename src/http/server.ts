@@ -8,8 +8,8 @@ import { errorCode } from '../config/files/files.js';
 import type { Settings } from '../config/settings.js';
 import { MAX_HEADER_FIELDS } from './request-rules.js';
 
-/** How long a client may take to begin its TLS handshake, and then to complete it, in milliseconds. */
-export const HANDSHAKE_TIMEOUT_MS = 10_000;
+/** How long a client may take for its TLS handshake, in milliseconds. */
+const HANDSHAKE_TIMEOUT_MS = 10_000;
 
 /**
  * Maximum connections that wait to be accepted; the kernel has a limit of its own, mostly 4,096. PHP clients open one for

@@ -2,13 +2,11 @@ import { once } from 'node:events';
 import type { Server } from 'node:http';
 import { Server as TcpServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Server as TlsServer } from 'node:tls';
 import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import type { FastifyAdapter } from '@nestjs/platform-fastify';
 import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../config/settings.js';
-import { limitClientHello } from './tls/client-hello.js';
 import { ConnectionLimits, connectionLimits } from './connections/connection-limits.js';
 import { HttpConnections, type PortOptions } from './connections/connections.js';
 import { CHECK_CONNECTIONS_EVERY_MS, createServer, listenOn } from './server.js';
@@ -86,9 +84,7 @@ export class HttpServers implements OnModuleInit, OnApplicationShutdown {
   private attach(server: Server, port: PortOptions): void {
     const fastify = this.adapterHost.httpAdapter.getInstance();
     this.connections.track(server, port);
-    const onClientError = clientErrorHandler(this.connections, this.logger.logger);
-    server.on('clientError', onClientError);
-    if (server instanceof TlsServer) limitClientHello(server, onClientError);
+    server.on('clientError', clientErrorHandler(this.connections, this.logger.logger));
     server.on('request', (request, response) => {
       if (this.connections.of(request).begin(response)) fastify.routing(request, response);
     });

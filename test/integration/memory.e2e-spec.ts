@@ -2,7 +2,6 @@ import { once } from 'node:events';
 import { readFileSync, rmSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import request from 'supertest';
 import { imageRuntime } from '../../bench/peers.js';
 import { createCertificates } from '../harness/certificates.js';
 import { ChartRelease } from '../harness/chart-release.js';
@@ -10,7 +9,6 @@ import { fetchHelm } from '../harness/helm.js';
 import { KaskProcess } from '../harness/kask.js';
 import { mappedFilesMib, peakMib } from '../harness/process-memory.js';
 import { chunk, exchange, type RawRequest, requestBytes } from '../harness/raw-http.js';
-import { clientHello } from '../harness/tls-records.js';
 
 jest.setTimeout(300_000);
 
@@ -37,6 +35,8 @@ const ATTACKS: Record<string, Attack> = {
   'bodies of single bytes that no route needs': () =>
     text({ method: 'POST', target: '/healthz', headers: CHUNKED }) + SINGLE_BYTES.repeat(10),
   'large heads': () => chunked(fields(97, 150)),
+  'large heads that are refused before their bodies arrive': () =>
+    text({ method: 'PUT', target: '/nothing', headers: { ...fields(97, 150), ...CHUNKED } }),
   'requests just below every budget, with unfinished trailers': () =>
     `${chunked(fields(14, 150))}${String(chunk('x'.repeat(8_192)))}0\r\n${`X: ${'x'.repeat(160)}\r\n`.repeat(98)}`,
   'unfinished values of 64 KiB': () => upload(65_536).slice(0, -1),
@@ -62,7 +62,7 @@ afterEach(async () => {
 });
 
 /** Starts the service with the Node.js of the image, and with the limits and the heap size of the chart. */
-async function start(hasTls: boolean, clientAuth = {}) {
+async function start(hasTls: boolean) {
   const tls = hasTls ? { cert: certificates.serverCertificate, key: certificates.serverKey } : undefined;
   const { config, container } = new ChartRelease({ config: { tls } });
   const { limits, max_value_bytes = 8_388_608 } = config as {
@@ -76,7 +76,7 @@ async function start(hasTls: boolean, clientAuth = {}) {
       authentication: 'none',
       limits,
       max_value_bytes,
-      tls: tls && { ...tls, ...clientAuth },
+      tls,
     },
     { under: [node], env: { NODE_OPTIONS: value } },
   );
@@ -125,33 +125,6 @@ it.each<[title: string, attacks: Attack[], hasTls: boolean]>([
       const stored = await exchange(kask.origin, { ...session, method: 'PUT', body: 'x'.repeat(2_000) }, ca);
       expect([stored.status, (await exchange(kask.origin, session, ca)).status]).toEqual([201, 200]);
     }
-    expectPeakBelow(memoryMib);
-  },
-);
-
-it.each([
-  ['a ClientHello of 16 kB, which is accepted', clientHello(16_000), 0],
-  ['a ClientHello of 128 kB', clientHello(128_000), 0],
-  ['a ClientHello of 128 kB that follows its first bytes', clientHello(128_000), 5],
-])(
-  'clients without a certificate do not exhaust the memory, and others are served: %s',
-  async (_, payload, firstBytes) => {
-    const { connections, memoryMib } = await start(true, {
-      client_ca: certificates.ca,
-      client_auth: 'required',
-    });
-    const options = { host: '127.0.0.1', port: Number(new URL(kask.origin).port) };
-    const [cert, key] = [readFileSync(certificates.clientCertificate), readFileSync(certificates.clientKey)];
-    const read = () => request(kask.origin).get(KEY).ca(ca).cert(cert).key(key).expect(404);
-    while (sockets.length < connections - 10) {
-      const socket = connect(options).on('error', () => undefined);
-      sockets.push(socket);
-      await once(socket, 'connect');
-      socket.write(payload.subarray(0, firstBytes));
-    }
-    await read();
-    for (const socket of sockets) socket.write(payload.subarray(firstBytes));
-    for (let i = 0; i < 20; i++) await read();
     expectPeakBelow(memoryMib);
   },
 );

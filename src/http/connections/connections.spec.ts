@@ -13,7 +13,6 @@ import { eventually } from '../../../test/harness/cassandra/poll.js';
 import { createCertificates } from '../../../test/harness/certificates.js';
 import { RawConnection } from '../../../test/harness/raw-http.js';
 import { clientHello } from '../../../test/harness/tls-records.js';
-import { limitClientHello } from '../tls/client-hello.js';
 import type { HttpConnection } from './connection.js';
 import { ConnectionLimits } from './connection-limits.js';
 import { HttpConnections } from './connections.js';
@@ -219,7 +218,7 @@ describe('a TLS handshake', () => {
     server = createServer({ cert, key, ca, requestCert: true });
     connections = createConnections();
     connections.track(server, { isManagement: false });
-    limitClientHello(server, clientErrorHandler(connections, pino({ enabled: false })));
+    server.on('clientError', clientErrorHandler(connections, pino({ enabled: false })));
     await once(server.listen(0, host), 'listening');
   });
   afterEach(() => {
@@ -252,13 +251,9 @@ describe('a TLS handshake', () => {
     expect(connections.count).toBe(3);
   });
 
-  it.each([
-    ['a ClientHello of more than 16 KiB', clientHello(17_000)],
-    ['a first record that is too short to show that size', Buffer.from('16030300010116030300030042', 'hex')],
-    ['a request without TLS', Buffer.from('GET / HTTP/1.1\r\n')],
-  ])('is refused for %s', async (_, bytes) => {
+  it('is refused for a request without TLS', async () => {
     const { client } = await openTcp();
-    client.resume().write(bytes);
+    client.resume().write('GET / HTTP/1.1\r\n');
     await new Promise((resolve) => client.on('close', resolve));
     expect([client.bytesRead, await closedFor(connections, 'tls')]).toEqual([0, 1]);
   });
@@ -272,16 +267,6 @@ describe('a TLS handshake', () => {
     startTls((await openTcp()).client);
     await once(server, 'secureConnection');
     expect(connections.count).toBe(101);
-  });
-
-  it('begins after a ClientHello that arrives byte by byte', async () => {
-    const { client } = await openTcp();
-    client.setNoDelay();
-    for (const byte of clientHello(4)) {
-      client.write(Buffer.from([byte]));
-      await nextTurn();
-    }
-    await once(client, 'data');
   });
 
   it('leaves no connection open after a TCP probe', async () => {
