@@ -69,7 +69,7 @@ export class HttpHooks implements OnModuleInit {
       const connection = this.connections.of(request.raw);
       // Values are in Buffers, and have a budget of their own.
       if (typeof payload === 'string') connection.reserveText(payload.length);
-      discardRestOfBody(reply.raw, connection, done);
+      discardRestOfBody(reply, connection, done);
     });
     fastify.decorate('refuseMalformedUrl', (request, reply) =>
       this.begin(request, reply, () => this.refuseMalformedUrl(request, reply)),
@@ -118,7 +118,7 @@ export class HttpHooks implements OnModuleInit {
     } catch (thrown) {
       if (thrown instanceof Problem) error = thrown;
     }
-    discardRestOfBody(reply.raw, this.connections.of(request.raw), () => this.problems.send(error, reply));
+    discardRestOfBody(reply, this.connections.of(request.raw), () => this.problems.send(error, reply));
   }
 
   /** Throws the 400, 404 or 405 of a request that is not for a session. */

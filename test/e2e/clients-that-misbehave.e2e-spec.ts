@@ -80,3 +80,46 @@ describe('many large values at once', () => {
     await Promise.all([0, 1, 2, 3].map((i) => upload(`at-once${i}`, 201)));
   });
 });
+
+describe('a request that is answered before its body has ended', () => {
+  const LARGE_HEAD = { X: 'x'.repeat(15_000) };
+
+  beforeAll(async () => {
+    const authorization = { clients: { 'wiki.example': { may: ['write'] } } };
+    kask = await Application.start({ authorization, management: { listen_address: '127.0.0.1', listen_port: 0 } });
+  });
+
+  async function open(key: string, headers: Record<string, string> = {}): Promise<RawConnection> {
+    const connection = await RawConnection.open(kask.origin);
+    connection.send(put(key, { 'Content-Length': String(1_024 * MEBIBYTE), ...headers }));
+    return connection;
+  }
+
+  it.each([
+    ['of a stranger', 'key', {}, 401],
+    ['with an invalid key', '%zz', {}, 400],
+    ['with too large a value', 'key', { 'X-Forwarded-Client-Cert': 'DNS=wiki.example' }, 413],
+  ])('%s cannot go on sending', async (_, key, headers, status) => {
+    const connection = await open(key, headers);
+    expect((await connection.answer('PUT')).status).toBe(status);
+    for (let sent = 0; sent < 64 && !connection.closed; sent++) await connection.deliver(Buffer.alloc(MEBIBYTE));
+    expect(connection.closed).toBe(true);
+  });
+
+  it('does not keep a large head in memory', async () => {
+    const connection = await open('key', LARGE_HEAD);
+    expect(await connection.answer('PUT')).toMatchObject({ status: 401, headers: { connection: 'close' } });
+    await connection.untilEnded();
+  });
+
+  it('leaves the management port its memory', async () => {
+    const headers = { ...LARGE_HEAD, 'Content-Length': '100', 'X-Forwarded-Client-Cert': 'DNS=wiki.example' };
+    // Within their second of grace, these requests cannot be closed to make room.
+    const clock = jest.spyOn(performance, 'now').mockReturnValue(performance.now());
+    const connections = await Promise.all(Array.from({ length: 200 }, () => open('key', headers)));
+    expect((await Promise.any(connections.map((each) => each.answer('PUT')))).status).toBe(503);
+    expect(await exchange(kask.management, { target: '/metrics' })).toMatchObject({ status: 200 });
+    clock.mockRestore();
+    for (const connection of connections) connection.destroy();
+  });
+});

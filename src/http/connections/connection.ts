@@ -76,6 +76,11 @@ export class HttpConnection implements LimitedConnection {
     return this.response !== undefined && isInProgress(this.response);
   }
 
+  /** Whether the current request needs more memory than each connection may use. */
+  get hasLargeHead(): boolean {
+    return this.reservedBytes > this.options.budget.options.freeBytes;
+  }
+
   /** Whether the client has shown a certificate, or may still do so in a handshake that has begun. */
   get mayHaveCertificate(): boolean {
     if (!this.options.isTls) return false;

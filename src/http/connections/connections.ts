@@ -49,7 +49,8 @@ export class HttpConnections {
   private readonly open = new Set<HttpConnection>();
   /** The TLS connections by their addresses and port, because Node.js does not say which TCP socket a TLS socket uses. */
   private readonly byEndpoints = new Map<string, HttpConnection>();
-  private readonly budget = new MemoryBudget({ ...HEADS, evict: ({ req }) => this.of(req).evict() });
+  /** One for each port, so that clients of the main port cannot cut off a scrape. */
+  private readonly budgets = { main: this.newBudget(), management: this.newBudget() };
   private isKeepAliveOff = false;
 
   /** @param closed counts the connections that the service has closed */
@@ -136,7 +137,7 @@ export class HttpConnections {
       isManagement,
       isKeepAliveOff: this.isKeepAliveOff,
       closed: this.closed,
-      budget: this.budget,
+      budget: isManagement ? this.budgets.management : this.budgets.main,
     });
     CONNECTIONS.set(socket, connection);
     if (limits && !limits.admit(connection)) {
@@ -151,6 +152,10 @@ export class HttpConnections {
       });
     }
     return connection;
+  }
+
+  private newBudget(): MemoryBudget {
+    return new MemoryBudget({ ...HEADS, evict: ({ req }) => this.of(req).evict() });
   }
 
   private beginHandshake(connection: HttpConnection): void {

@@ -16,7 +16,7 @@ export class MemoryBudget {
   /** The oldest first. */
   private readonly reservations = new Map<ServerResponse, { bytes: number; since: number }>();
 
-  constructor(private readonly options: BudgetOptions) {}
+  constructor(readonly options: BudgetOptions) {}
 
   /**
    * Sets the reservation of a request, and closes the connections of the slowest clients to make room. Returns false if there is

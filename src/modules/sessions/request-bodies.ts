@@ -8,6 +8,7 @@ import type { Namespace } from '../namespaces/namespaces.js';
 import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.js';
 
 const EMPTY = Buffer.alloc(0);
+const MIN_UNREAD_BYTES = 16 * 1024 * 1024;
 export const DISCONNECTED = new Problem('bad_request', 'The client disconnected within the request body');
 
 /** Reads request bodies as bytes, whatever their Content-Type. */
@@ -22,6 +23,8 @@ export class RequestBodies {
   async read(reply: FastifyReply, namespace: Namespace, { isValue = false } = {}): Promise<Buffer> {
     const { headers, errored, readableEnded } = reply.raw.req;
     const { max_value_bytes } = namespace.config;
+    // Many clients read the 413 only after they have sent the whole value.
+    reply.request.maxUnreadBytes = Math.max(2 * max_value_bytes, MIN_UNREAD_BYTES);
     const length = Number(headers['content-length'] ?? 0);
     if (length > max_value_bytes) throw tooLarge(max_value_bytes);
     if (isValue) namespace.requireBudget(length);
