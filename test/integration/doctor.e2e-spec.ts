@@ -118,8 +118,8 @@ describe('kask doctor', () => {
 
   it('reports the warnings about the settings, and the free space of the embedded store', async () => {
     const embedded = { path: path.join(directory, 'data') };
-    const { stdout } = await doctor({ storage: 'embedded', embedded, listn_port: 1 });
-    expect(stdout).toMatch(/^warn {2}configuration: listn_port is not a setting.+listen_port/m);
+    const { stdout } = await doctor({ storage: 'embedded', embedded });
+    expect(stdout).toMatch(/^warn {2}configuration: authentication: none/m);
     expect(stdout).toMatch(/^\w+ +disk: \d+ MiB free/m);
   });
 

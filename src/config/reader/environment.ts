@@ -2,7 +2,7 @@ import { readText, Unreadable } from '../files/files.js';
 import { type Findings, Unusable, type RawSetting } from './findings.js';
 import { allSettings, type Setting } from './schema.js';
 import { Settings } from '../settings.js';
-import { likelySetting, notASetting, restrictsAccess } from './unknown-names.js';
+import { likelySetting } from './unknown-names.js';
 
 /** Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named `kask-cassandra`. */
 const SERVICE_LINK = /^(tcp|udp|sctp):\/\//;
@@ -61,9 +61,9 @@ function readSecret(file: string): RawSetting['value'] {
   return text.replace(/\r?\n$/, '');
 }
 
+/** Only a warning, because Kubernetes adds variables of its own. */
 function reportUnknown(variable: string, paths: readonly string[], findings: Findings): void {
   const likely = likelySetting(variable.replace('KASK_', ''), paths);
-  if (likely && restrictsAccess(likely))
-    return findings.fault(variable, 'is not a setting', `${variableOf(likely)} in its place`);
-  findings.warn(variable, notASetting(likely && variableOf(likely)));
+  const suggestion = likely ? `; did you mean ${variableOf(likely)}?` : '';
+  findings.warn(variable, `is not a setting and is ignored${suggestion}`);
 }

@@ -8,7 +8,7 @@ import { reportUnknownName } from './unknown-names.js';
 interface Part {
   path: string;
   content: unknown;
-  /** In sections that the operator names, unknown and empty settings are faults: ignoring them could grant more than intended. */
+  /** In sections that the operator names, empty settings are faults too: ignoring them could grant more than intended. */
   isStrict?: boolean;
 }
 
@@ -33,9 +33,9 @@ export class SettingsReader {
       if (value !== undefined) Reflect.set(section, key, value);
       children.delete(key);
     }
-    for (const [name, content] of children)
+    for (const name of children.keys())
       if (isStrict) this.findings.fault(path, `has the name ${quote(name)}`, keysOf(type));
-      else reportUnknownName(name, { path, type, content }, this.findings);
+      else reportUnknownName(name, { path, type }, this.findings);
     // A flag alone, such as `cassandra.tls.enable_host_verification`, does not enable its section.
     if (isOptional && Object.values(section).every((value) => typeof value === 'boolean')) return undefined;
     this.validate(section, path);

@@ -143,7 +143,7 @@ service_name: sessions
     ['service_name: [a, b]', 'service_name is ["a", "b"]; expected a string'],
     ['listen_port: {a: 1}', 'listen_port is neither a string nor a list of strings; expected '],
     [
-      'a: &a {port: 1}\ncassandra: {<<: *a}',
+      'embedded: &a {}\ncassandra: {<<: *a}',
       'cassandra.<< is a merge key; expected settings that are written',
     ],
   ])('with the wrong structure is refused: %s', (yaml, fault) => {
@@ -156,20 +156,17 @@ service_name: sessions
   });
 
   it('does no harm with recursive or exploding aliases, or names that JavaScript knows', () => {
-    const recursive = load('cassandra: &c\n  tls: *c\n  port: 1\n');
-    expect(recursive.settings.cassandra.port).toBe(1);
-    expect(recursive.warnings).toHaveLength(2);
+    expect(faults('cassandra: &c\n  tls: *c\n  port: 1\n')).toHaveLength(2);
     const levels = Array.from(
       { length: 30 },
       (_, i) => `b${i + 1}: &b${i + 1} [${Array(10).fill(`*b${i}`).join(', ')}]`,
     );
     expect(faults(`b0: &b0 x\n${levels.join('\n')}\ncassandra: {hosts: *b30}`)).toHaveLength(1);
-    const names = load(
+    const names = faults(
       '__proto__: {service_name: evil, polluted: 1}\nconstructor: 1\ncassandra: {__proto__: {port: 1}}',
     );
-    expect(names.settings).toEqual(new Settings());
     expect(({} as { polluted?: number }).polluted).toBeUndefined();
-    expect(names.warnings).toHaveLength(3);
+    expect(names).toHaveLength(3);
   });
 });
 
@@ -468,51 +465,47 @@ describe('empty permissions', () => {
   });
 });
 
-describe('a name that is not a setting', () => {
-  it.each<[string, NodeJS.ProcessEnv, string]>([
-    ['authorisation: {}', {}, 'authorization'],
-    ['authentification: required', {}, 'authentication'],
-    ['clients: {a: {may: [read]}}', {}, 'authorization.clients'],
-    ['authz: {clients: {a: {may: [read]}}}', {}, 'authorization'],
-    ['acl: {a: {may: [read]}}', {}, 'authorization'],
-    ['ssl: {client_auth: required}', {}, 'tls'],
-    ['client_ca: /ca.pem', {}, 'tls.client_ca'],
-    ['cassandra: {authorization: {}}', {}, 'authorization'],
-    ['tls: {clientAuth: required}', {}, 'tls.client_auth'],
-    ['client_crl: /crl.pem', {}, 'tls.client_crl'],
-    ['', { KASK_AUTHENTICATON: 'required' }, 'KASK_AUTHENTICATION'],
-  ])('is a fault if it was meant to restrict access: %s %j', (yaml, env, meant) =>
-    expect(faults(yaml, env)).toEqual([
-      expect.stringContaining(`is not a setting; expected ${meant} in its place`),
-    ]),
+describe('a name in the file that is not a setting', () => {
+  it.each([
+    ['authorisation: {}', 'authorisation', 'authorization'],
+    ['authentification: required', 'authentification', 'authentication'],
+    ['encrytion: {key_file: /keys}', 'encrytion', 'encryption'],
+    ['tls: {crl: /crl.pem}', 'tls.crl', 'tls.client_crl'],
+    ['clients: {a: {may: [read]}}', 'clients', 'authorization.clients'],
+    ['client_ca: /ca.pem', 'client_ca', 'tls.client_ca'],
+    ['tls: {clientAuth: required}', 'tls.clientAuth', 'tls.client_auth'],
+    ['cassandra: {authentification: {}}', 'cassandra.authentification', 'cassandra.authentication'],
+    ['listenPort: 1', 'listenPort', 'listen_port'],
+    ['keyspace: a', 'keyspace', 'cassandra.keyspace'],
+    ['ttl: 1', 'ttl', 'default_ttl'],
+    ['TLS: {}', 'TLS', 'tls'],
+    ['cassandra: {host: a}', 'cassandra.host', 'cassandra.hosts'],
+    ['cassandra: {listen_port: 1}', 'cassandra.listen_port', 'listen_port'],
+    ['cassandra: {authentication: {pasword: a}}', 'cassandra.authentication.pasword', 'cassandra.authentication.password'],
+  ])('is a fault with a suggestion: %s', (yaml, path, meant) =>
+    expect(faults(yaml)).toEqual([`${path} is not a setting; expected ${meant} in its place`]),
   );
 
-  const ignored = 'is not a setting and is ignored';
   it.each([
-    [
-      'cassandra: {authentification: {}}',
-      `cassandra.authentification ${ignored}; did you mean cassandra.authentication?`,
-    ],
-    ['listenPort: 1', `listenPort ${ignored}; did you mean listen_port?`],
-    ['keyspace: a', `keyspace ${ignored}; did you mean cassandra.keyspace?`],
-    ['ttl: 1', `ttl ${ignored}; did you mean default_ttl?`],
-    ['TLS: {}', `TLS ${ignored}; did you mean tls?`],
-    ['cassandra.port: 1', `cassandra.port ${ignored}; did you mean cassandra.port?`],
-    ['cassandra: {host: a}', `cassandra.host ${ignored}; did you mean cassandra.hosts?`],
-    ['cassandra: {listen_port: 1}', `cassandra.listen_port ${ignored}; did you mean listen_port?`],
-    [
-      'cassandra: {authentication: {pasword: a}}',
-      `cassandra.authentication.pasword ${ignored}; did you mean cassandra.authentication.password?`,
-    ],
-    ['cassandra: {auth: a}', `cassandra.auth ${ignored}; did you mean tls.client_auth?`],
-    ['replicas: 8', `replicas ${ignored}`],
-    ['? [a, b]\n: 1', `(a name that is not shown) ${ignored}`],
-    ['"a\\nb": 1', `(a name that is not shown) ${ignored}`],
-  ])('has a warning: %s', (yaml, warning) => expect(warnings(yaml)).toEqual([warning]));
+    ['auth: required', 'auth'],
+    ['acl: {a: {may: [read]}}', 'acl'],
+    ['replicas:', 'replicas'],
+    ['? [a, b]\n: 1', 'a name in the file that is not shown'],
+    ['"a\\nb": 1', 'a name in the file that is not shown'],
+  ])('is a fault whatever it means: %s', (yaml, path) =>
+    expect(faults(yaml)).toEqual([expect.stringContaining(`${path} is not a setting; expected `)]),
+  );
+
+  const sections = allSettings(Settings).filter(([, { section }]) => section);
+  it.each(sections.map(([path]) => path))('is a fault in the section %s', (path) => {
+    const names = path.replace('*', 'a').split('.');
+    const yaml = names.reduceRight((inner, name) => `{${name}: ${inner}}`, '{"unknown name": 1}');
+    expect(faults(yaml).join()).toMatch(/is not a setting|has the name "unknown name"/);
+  });
 
   it('is reported next to the fault that it may explain', () => {
     expect(refusal('cassandra: {authentication: {username: a, pasword: b}}').message).toMatch(
-      /authentication\.password is missing[^]*did you mean cassandra\.authentication\.password\?/,
+      /expected cassandra\.authentication\.password in its place[^]*authentication\.password is missing/,
     );
   });
 });
