@@ -61,12 +61,13 @@ describe.each(graphs.filter(([, { type }]) => type === 'stat'))(
   },
 );
 
-it.each(graphs.filter(([title]) => title.startsWith('Misses')))(
-  'the panel "%s" does not count failed reads as hits',
-  (_, { targets }) => {
-    expect(targets?.[0]?.expr.split(' / ')[1]).toContain('result=~"ok|miss"');
-  },
-);
+it('counts misses by request, because the storage has several during a move, and failed reads not as hits', () => {
+  const queries = graphs.flatMap(([, { targets = [] }]) => targets.map(({ expr }) => expr));
+  const misses = queries.filter((query) => query.includes('result="miss"'));
+  expect(misses).toEqual([
+    expect.stringMatching(/kask_namespace_operations_total.* \/ .*result=~"ok\|miss"/),
+  ]);
+});
 
 it('a revocation list, which is valid only for days, does not colour "Next certificate expiry"', () => {
   const panel = panels.find(({ title }) => title === 'Next certificate expiry');

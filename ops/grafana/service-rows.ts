@@ -97,15 +97,6 @@ export const SERVICE_ROWS: Record<string, Panel[]> = {
       limits: [0.01, 0.144],
       alert: 'KaskReadBudgetBurnsFast',
     }),
-    graph('Misses', {
-      description: 'Share of reads that found no session. 3 % is normal.',
-      unit: 'percentunit',
-      series: {
-        misses:
-          'sum(rate(kask_storage_operations_total{operation="get", result="miss"}))' +
-          ' / sum(rate(kask_storage_operations_total{operation="get", result=~"ok|miss"}))',
-      },
-    }),
   ],
   Latency: [
     heatmap('Latency of reads', {

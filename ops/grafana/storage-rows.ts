@@ -182,13 +182,15 @@ export const STORAGE_ROWS: Record<string, Panel[]> = {
       },
     }),
     graph('Misses by namespace', {
-      description: 'Share of reads that found no session, by namespace.',
+      description:
+        'Share of reads that found no session, by namespace. A sudden rise means that users are logged out.',
       unit: 'percentunit',
       series: {
         '{{namespace}}':
           'sum by (namespace) (rate(kask_namespace_operations_total{operation="get", result="miss"}))' +
           ' / sum by (namespace) (rate(kask_namespace_operations_total{operation="get", result=~"ok|miss"}))',
       },
+      alert: 'KaskSessionsMissing',
     }),
     graph('Write budget usage', {
       description: 'Share of the write budget that a namespace uses, in the process with the highest share.',

@@ -594,6 +594,111 @@ tests:
         exp_samples:
           - { labels: '{alertname="KaskUsesRemoteDatacenter", severity="page"}', value: 1 }
 
+  - name: one process has another row secret for a small namespace
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}',
+          values: '0+6000x60',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}',
+          values: '0+180x60',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="small", operation="get", result="ok"}',
+          values: '0+300x60',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="small", operation="get", result="miss"}',
+          values: '0+9x60',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="b", namespace="other", operation="get", result="ok"}',
+          values: '0+6000x60',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="b", namespace="other", operation="get", result="miss"}',
+          values: '0+180x60',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="b", namespace="small", operation="get", result="ok"}',
+          values: '0+300x30 9150+150x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="b", namespace="small", operation="get", result="miss"}',
+          values: '0+9x30 429+159x29',
+        }
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 34m
+        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskSessionsMissing", instance="b", namespace="small"}', value: 1 }
+
+  - name: a typo in a pattern sends keys to a namespace that had no reads
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="sessions", operation="get", result="ok"}',
+          values: '0+6000x30 180000x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="sessions", operation="get", result="miss"}',
+          values: '0+180x30 5400x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}',
+          values: '0x30 3000+3000x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}',
+          values: '0x30 3180+3180x29',
+        }
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 34m
+        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskSessionsMissing", instance="a", namespace="other"}', value: 1 }
+
+  - name: keys with many misses move to a namespace of their own
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}',
+          values: '0+6000x30 185000+5000x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}',
+          values: '0+1500x30 45100+100x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="anonymous", operation="get", result="ok"}',
+          values: '_x31 1000+1000x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="anonymous", operation="get", result="miss"}',
+          values: '_x31 1400+1400x29',
+        }
+    promql_expr_test:
+      - eval_time: 34m
+        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 40m
+        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 55m
+        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+
   - name: a node is down
     interval: 1m
     input_series:

@@ -86,7 +86,10 @@ describe('a request that is answered before its body has ended', () => {
 
   beforeAll(async () => {
     const authorization = { clients: { 'wiki.example': { may: ['write'] } } };
-    kask = await Application.start({ authorization, management: { listen_address: '127.0.0.1', listen_port: 0 } });
+    kask = await Application.start({
+      authorization,
+      management: { listen_address: '127.0.0.1', listen_port: 0 },
+    });
   });
 
   async function open(key: string, headers: Record<string, string> = {}): Promise<RawConnection> {
@@ -102,7 +105,8 @@ describe('a request that is answered before its body has ended', () => {
   ])('%s cannot go on sending', async (_, key, headers, status) => {
     const connection = await open(key, headers);
     expect((await connection.answer('PUT')).status).toBe(status);
-    for (let sent = 0; sent < 64 && !connection.closed; sent++) await connection.deliver(Buffer.alloc(MEBIBYTE));
+    for (let sent = 0; sent < 64 && !connection.closed; sent++)
+      await connection.deliver(Buffer.alloc(MEBIBYTE));
     expect(connection.closed).toBe(true);
   });
 

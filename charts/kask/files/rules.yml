@@ -331,6 +331,46 @@ groups:
           runbook_url: docs/run/runbook.md#kasklogoutsgivenup
           dashboard: *dashboard
 
+  # A wrong row secret, table or pattern of keys makes sessions look absent, and causes no error.
+  - name: kask-misses
+    interval: 30s
+    rules:
+      - record: instance_namespace:kask_reads:rate5m
+        expr: sum by (job, kubernetes_namespace, datacenter, instance, namespace) (rate(kask_namespace_operations_total{job="kask", operation="get", result=~"ok|miss"}[5m]))
+      - record: instance_namespace:kask_misses:rate5m
+        expr: sum by (job, kubernetes_namespace, datacenter, instance, namespace) (rate(kask_namespace_operations_total{job="kask", operation="get", result="miss"}[5m]))
+      # The misses above the usual share of the namespace in all processes. A namespace without earlier reads has no usual misses.
+      - record: instance_namespace:kask_unusual_misses:rate5m
+        expr: |
+          instance_namespace:kask_misses:rate5m{job="kask"}
+          - instance_namespace:kask_reads:rate5m{job="kask"} * ignoring (instance) group_left () (
+            sum without (instance) (sum_over_time(instance_namespace:kask_misses:rate5m{job="kask"}[6h] offset 15m))
+            / (sum without (instance) (sum_over_time(instance_namespace:kask_reads:rate5m{job="kask"}[6h] offset 15m)) > 0)
+          )
+          or instance_namespace:kask_misses:rate5m{job="kask"}
+      - record: instance:kask_unusual_misses:rate5m
+        expr: |
+          sum without (namespace) (instance_namespace:kask_misses:rate5m{job="kask"})
+          - sum without (namespace) (instance_namespace:kask_reads:rate5m{job="kask"}) * ignoring (instance) group_left () (
+            sum without (instance, namespace) (sum_over_time(instance_namespace:kask_misses:rate5m{job="kask"}[6h] offset 15m))
+            / sum without (instance, namespace) (sum_over_time(instance_namespace:kask_reads:rate5m{job="kask"}[6h] offset 15m))
+          )
+      # Needs more than 30 unusual misses in five minutes. The last condition keeps the alert quiet when keys only change their
+      # namespace, as in a move: the process then has no more misses than before.
+      - alert: KaskSessionsMissing
+        expr: |
+          instance_namespace:kask_unusual_misses:rate5m{job="kask"} / instance_namespace:kask_reads:rate5m{job="kask"} > 0.15
+          and instance_namespace:kask_unusual_misses:rate5m{job="kask"} * 300 > 30
+          and instance_namespace:kask_unusual_misses:rate5m{job="kask"} / 2
+          < ignoring (namespace) group_left () instance:kask_unusual_misses:rate5m{job="kask"}
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: Sessions are not found, and users are logged out
+          description: 'In namespace {{ $labels.namespace }}, {{ $labels.instance }} finds no session for {{ $value | humanizePercentage }} of the reads, besides the usual share.'
+          runbook_url: docs/run/runbook.md#kasksessionsmissing
+          dashboard: *dashboard
+
   - name: kask-clients
     rules:
       # The objectives exclude 401 and 403, but these responses log users out too.

@@ -481,7 +481,11 @@ describe('a name in the file that is not a setting', () => {
     ['TLS: {}', 'TLS', 'tls'],
     ['cassandra: {host: a}', 'cassandra.host', 'cassandra.hosts'],
     ['cassandra: {listen_port: 1}', 'cassandra.listen_port', 'listen_port'],
-    ['cassandra: {authentication: {pasword: a}}', 'cassandra.authentication.pasword', 'cassandra.authentication.password'],
+    [
+      'cassandra: {authentication: {pasword: a}}',
+      'cassandra.authentication.pasword',
+      'cassandra.authentication.password',
+    ],
   ])('is a fault with a suggestion: %s', (yaml, path, meant) =>
     expect(faults(yaml)).toEqual([`${path} is not a setting; expected ${meant} in its place`]),
   );

@@ -4,17 +4,27 @@ import { allSettings, keysOf, type SectionClass, settingsOf } from './schema.js'
 import { Settings } from '../settings.js';
 
 /** Reports a name in a section of the file that is not a setting. Ignoring it could open the service, or log all users out. */
-export function reportUnknownName(name: string, section: { path: string; type: SectionClass }, findings: Findings): void {
+export function reportUnknownName(
+  name: string,
+  section: { path: string; type: SectionClass },
+  findings: Findings,
+): void {
   const path = section.path ? `${section.path}.${name}` : name;
   if (name === '<<') return findings.fault(path, 'is a merge key', 'settings that are written out');
   const paths = allSettings(Settings).map(([known]) => known);
-  const own = [...settingsOf(section.type).keys()].map((key) => (section.path ? `${section.path}.${key}` : key));
+  const own = [...settingsOf(section.type).keys()].map((key) =>
+    section.path ? `${section.path}.${key}` : key,
+  );
   const likely = likelySetting(path, own) ?? likelySetting(name, paths) ?? likelySetting(path, paths);
   // `{password:hunter2}`, without a space, is a name. Next to a secret, only misspelt settings are shown.
   const isNextToSecret = [...settingsOf(section.type).values()].some(({ secret }) => secret);
   const isShown = /^[\w.-]{1,64}$/.test(name) && (likely !== undefined || !isNextToSecret);
   const shown = isShown ? path : `a name in ${section.path || 'the file'} that is not shown`;
-  findings.fault(shown, 'is not a setting', likely ? `${likely} in its place` : `one of ${keysOf(section.type)}`);
+  findings.fault(
+    shown,
+    'is not a setting',
+    likely ? `${likely} in its place` : `one of ${keysOf(section.type)}`,
+  );
 }
 
 /** Finds the first setting that a name abbreviates, such as `default_ttl` for `ttl`, or else the nearest spelling. */

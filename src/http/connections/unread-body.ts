@@ -60,7 +60,8 @@ export function discardRestOfBody(reply: FastifyReply, connection: Connection, c
   const isLast = httpVersion === '1.0' || /close/i.test(headers.connection ?? '');
   const isTooLong = Number(headers['content-length']) > maxUnreadBytes;
   // The service has set the header if the request is faulty. A client with `Expect` may never send the body.
-  if (!isLast || isTooLong || reply.raw.hasHeader('connection') || headers.expect !== undefined) return callback();
+  if (!isLast || isTooLong || reply.raw.hasHeader('connection') || headers.expect !== undefined)
+    return callback();
   finished(request, { signal: AbortSignal.timeout(LINGER_MS) }, () => callback());
 }
 
