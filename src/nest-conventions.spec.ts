@@ -24,6 +24,7 @@ import {
   ParseIntPipe,
   Post,
   Query,
+  RequestMethod,
   Scope,
   type Type,
   UnauthorizedException,
@@ -204,9 +205,14 @@ describe('methods of the application, just before it listens', () => {
 
   it.each([
     [[], '/sessions/v1/:key, /healthz'],
-    [['sessions/v1/:key'], ': /healthz, /healthz/live, /healthz/ready, /metrics, /openapi'],
+    [[{ path: 'sessions/v1/:key', method: RequestMethod.GET }], '/sessions/v1/:key, /healthz'],
+    [['sessions/v1/:key'], ': /healthz, /healthz/live, /healthz/ready, /metrics, /openapi, /top'],
   ])('setGlobalPrefix prevents the start if it excludes only %j', async (exclude, missing) => {
-    const started = Application.start({}, { use: (app) => app.setGlobalPrefix('api', { exclude }) });
+    const management = { listen_address: '127.0.0.1', listen_port: 0 };
+    const started = Application.start(
+      { management },
+      { use: (app) => app.setGlobalPrefix('api', { exclude }) },
+    );
     await expect(started).rejects.toThrow(missing);
   });
 

@@ -8,6 +8,7 @@ import { discardBody, hasBody } from './connections/unread-body.js';
 export const MAX_BODY_BYTES = 64 * 1024;
 export const METHODS_WITH_BODY = ['POST', 'PUT', 'PATCH', 'DELETE'];
 
+const HEALTH = /^\/healthz(\/|$)/;
 const NOT_JSON = new Problem('unsupported_media_type', 'The body has to be application/json');
 
 /**
@@ -36,7 +37,7 @@ export function prepareBody(request: FastifyRequest, reply: FastifyReply, connec
   // Without this, Fastify would parse the body for some content types, and refuse a malformed Content-Type.
   if (hasMethodWithBody) raw.headers['content-type'] = undefined;
   // Node would keep an unread body until the response is sent, with 200 bytes for each piece.
-  if (!hasMethodWithBody || request.routeOptions.url?.startsWith('/healthz'))
+  if (!hasMethodWithBody || HEALTH.test(request.routeOptions.url ?? ''))
     discardBody(raw, connection, MAX_BODY_BYTES);
 }
 
@@ -48,5 +49,5 @@ function isParsed({ method, routeOptions, sessionTarget }: FastifyRequest): bool
   if (!METHODS_WITH_BODY.includes(method)) return false;
   const { url } = routeOptions;
   const isValue = sessionTarget !== undefined && url === `${sessionTarget.baseUri}:key`;
-  return url !== undefined && !isValue && !url.startsWith('/healthz');
+  return url !== undefined && !isValue && !HEALTH.test(url);
 }

@@ -13,10 +13,12 @@ import { discardRestOfBody } from './connections/unread-body.js';
 import { closeAfter, HEADERS } from './headers.js';
 import { ProblemFilter } from './problems/problem.filter.js';
 import { NOTHING_AT_PATH, Problem } from './problems/problem.js';
-import { refuseMethod, validateRequest } from './request-rules.js';
+import { METHODS, refuseMethod, validateRequest } from './request-rules.js';
 
 const NOT_FOUND = new Problem('not_found', NOTHING_AT_PATH);
 const MALFORMED_URL = new Problem('bad_request');
+/** The router also matches other targets, such as `*healthz`. Nest would then answer 404, and skip our checks. */
+const HAS_PATH = /^(\/|https?:\/\/[^/?]+\/)/i;
 const NO_MEMORY = new Problem('unavailable', 'Too many large headers are in transit', { 'retry-after': '1' });
 /** These paths are served only on the management port, if there is one. */
 const MANAGEMENT = /^\/metrics$/;
@@ -58,7 +60,12 @@ export class HttpHooks implements OnModuleInit {
     if (!adapter) return;
     const fastify = adapter.getInstance();
     configureParsers(fastify);
-    adapter.setOnRequestHook((request, reply, done) => this.begin(request, reply, done));
+    const refuse = (request: FastifyRequest, reply: FastifyReply): void =>
+      this.begin(request, reply, () => this.refuseMalformedUrl(request, reply));
+    fastify.decorate('refuseMalformedUrl', refuse);
+    adapter.setOnRequestHook((request, reply, done) =>
+      HAS_PATH.test(request.url) ? this.begin(request, reply, done) : refuse(request, reply),
+    );
     // The checks are a hook of their own, so that middleware also sees the requests that they refuse.
     fastify.addHook('preParsing', (request, reply, _body, done) => {
       this.check(request, reply);
@@ -71,16 +78,19 @@ export class HttpHooks implements OnModuleInit {
       if (typeof payload === 'string') connection.reserveText(payload.length);
       discardRestOfBody(reply, connection, done);
     });
-    fastify.decorate('refuseMalformedUrl', (request, reply) =>
-      this.begin(request, reply, () => this.refuseMalformedUrl(request, reply)),
-    );
   }
 
   /** Throws if a change to the application has moved a route that clients rely on, or has disabled the steps for sessions. */
   requireContract(): void {
     const fastify = this.adapterHost.httpAdapter.getInstance();
-    const routes = [...this.baseUris.all.map((baseUri) => `${baseUri}:key`), ...ENDPOINTS];
-    const missing = routes.filter((url) => !fastify.hasRoute({ method: 'GET', url }));
+    const routes = [
+      ...this.baseUris.all.flatMap((baseUri) => METHODS.map((method) => ({ method, url: `${baseUri}:key` }))),
+      ...ENDPOINTS.map((url) => ({ method: 'GET', url })),
+      ...(this.settings.management
+        ? [{ method: 'GET', url: '/top', constraints: { port: 'management' } }]
+        : []),
+    ];
+    const missing = [...new Set(routes.filter((route) => !fastify.hasRoute(route)).map(({ url }) => url))];
     if (missing.length > 0)
       throw new Error(
         `These routes are missing; exclude them from any prefix or version: ${missing.join(', ')}`,

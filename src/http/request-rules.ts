@@ -8,7 +8,7 @@ import { Problem } from './problems/problem.js';
 export const MAX_HEADER_FIELDS = 100;
 
 /** In the order of the header `Allow`. */
-const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'];
+export const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'];
 
 /** A name, an address or an address in brackets, and a port (RFC 9110 section 4.2.3). */
 const HOST = /^[\w.~!$&'()*+,;=%:[\]-]*$/;

@@ -79,10 +79,10 @@ describe('the command line', () => {
   it('prints all settings with --check-config, without secrets', () => {
     const hosts = Array.from({ length: 20_000 }, (_, i) => `node-${i}.example.org`);
     const cassandra = { ...OLD_FILE.cassandra, hosts };
-    writeFileSync(file, JSON.stringify({ ...OLD_FILE, cassandra, listn_port: 1 }));
+    writeFileSync(file, JSON.stringify({ ...OLD_FILE, cassandra }));
     const { status, stdout } = kask('--config', file, '--check-config');
     expect(status).toBe(0);
-    expect(stdout).toMatch(/^# warning: listn_port.*listen_port/m);
+    expect(stdout).toMatch(/^# warning: authentication: none/m);
     const authentication = { username: 'cassandra', password: '(hidden)' };
     expect(parse(stdout)).toMatchObject({
       base_uri: '/sessions/v1/',

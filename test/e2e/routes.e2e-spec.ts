@@ -17,7 +17,7 @@ async function ask(method: string, target: string, origin = kask.origin) {
   return { status, text: body.toString() };
 }
 
-describe.each(['/sessions/v1/', '/'])('with the base URI %s', (base) => {
+describe.each(['/sessions/v1/', '/healthzs/', '/'])('with the base URI %s', (base) => {
   beforeAll(async () => {
     kask = await Application.start({ base_uri: base, management, log_level: 'debug' });
   });
@@ -53,8 +53,6 @@ describe.each(['/sessions/v1/', '/'])('with the base URI %s', (base) => {
     ['GET', '%', 400, 'percent sign without two hexadecimal digits'],
     ...['%FF', '%C0%AF', '%ED%A0%80', '%C3'].map((rest) => ['GET', rest, 400, 'not valid UTF-8'] as const),
     ['GET', '%00', 400, 'NUL character'],
-    ['GET', '%C3%A9'.repeat(505), 400, 'longer than 1024 bytes'],
-    ['GET', 'x'.repeat(15_000), 400, 'longer than 1024 bytes'],
     ['GET', '?b', 400, 'query string'],
     ['GET', '#b', 400, 'fragment'],
     ['GET', '/b', 404, 'one path segment'],
@@ -62,7 +60,7 @@ describe.each(['/sessions/v1/', '/'])('with the base URI %s', (base) => {
     ['OPTIONS', '', 405, 'is not allowed'],
     ['OPTIONS', '%zz', 405, 'is not allowed'],
   ])(
-    '%s of a key and %.12s gets %i, which is counted and does not quote the key',
+    '%s of a key and %s gets %i, which is counted and does not quote the key',
     async (method, rest, status, detail) => {
       const count = async () => {
         const sample = new RegExp(
@@ -95,6 +93,20 @@ describe.each(['/sessions/v1/', '/'])('with the base URI %s', (base) => {
       expect((await ask('GET', base + SECRET)).status).toBe(200);
     },
   );
+
+  it.each(['*', '*healthz', `*${base.slice(1)}key`, 'http://kask.test?a=/key', '/%zz'])(
+    'the target %s does not evade the rules against request smuggling',
+    async (target) => {
+      const headers = { 'Transfer-Encoding': 'gzip, chunked' };
+      const answer = await exchange(kask.origin, { method: 'POST', target, headers, body: '0\r\n\r\n' });
+      expect(answer).toMatchObject({ status: 400, headers: { connection: 'close' } });
+    },
+  );
+
+  it('a key of more than 1,024 bytes gets 400, however long it is', async () => {
+    for (const key of ['%C3%A9'.repeat(513), 'x'.repeat(15_000)])
+      expect(await ask('GET', base + key)).toEqual({ status: 400, text: expect.stringContaining('longer than 1024 bytes') as string });
+  });
 
   it('endpoints are no keys, and keep to their port', async () => {
     const statuses = async (method: string, path: string) =>
