@@ -41,7 +41,9 @@ class CentralProvider extends CookieSessionProvider {
 			$id = $session->getData()[self::ID] ?? $request->getCookie( 'Session', 'centralauth_' );
 			$store = self::store();
 			$central = [ 'user' => $user->getName(), 'token' => $user->getToken() ];
-			$store->set( $store->makeGlobalKey( 'session', 'centralauth', $id ), $central, $store::TTL_DAY );
+			$key = $store->makeGlobalKey( 'session', 'centralauth', $id );
+			// CentralAuth also reads an ID that it has just made.
+			$store->set( $key, $central + ( $store->get( $key ) ?: [] ), $store::TTL_DAY );
 			$request->response()->setCookie( 'Session', $id, null, self::COOKIE );
 		}
 	}

@@ -17,6 +17,8 @@ export class SessionProxy {
   readonly requests: ProxiedRequest[] = [];
   /** While this is set, each request is answered with this status. */
   failure: number | undefined;
+  /** Reads of such a key are answered with 504. */
+  failingReads: RegExp | undefined;
   /** Requests that store or renew a session with such a key are answered with 504. */
   failingWrites: RegExp | undefined;
   /** This many of the next deletes are answered with 504. */
@@ -46,9 +48,9 @@ export class SessionProxy {
     const record = (status: number) => this.requests.push({ method, sent: body.length, status });
     const isFailingDelete = method === 'DELETE' && this.failingDeletes > 0;
     if (isFailingDelete) this.failingDeletes -= 1;
-    const isWrite = method !== 'GET' && method !== 'DELETE';
-    const isFailingWrite = isWrite && this.failingWrites?.test(unescape(basename(url)));
-    const failure = isFailingDelete || isFailingWrite ? 504 : this.failure;
+    const failingKeys = method === 'GET' ? this.failingReads : this.failingWrites;
+    const isFailingKey = method !== 'DELETE' && failingKeys?.test(unescape(basename(url)));
+    const failure = isFailingDelete || isFailingKey ? 504 : this.failure;
     if (failure) {
       record(failure);
       response.writeHead(failure).end();

@@ -21,6 +21,7 @@ beforeAll(async () => {
   await wiki.serve(`${kaskExtension({ url: proxy.origin + kask.path('') })}\n${CENTRAL_AUTH}`);
 }, 300_000);
 afterEach(() => {
+  proxy.failingReads = undefined;
   proxy.failingWrites = undefined;
   proxy.failingDeletes = 0;
   expect(wiki.errors()).toEqual([]);
@@ -65,6 +66,27 @@ describe('a wiki with CentralAuth', () => {
       status: 503,
       text: expect.stringContaining('You cannot log in or create an account at the moment'),
     });
+  });
+
+  it('completes a login although the read of its new central ID fails', async () => {
+    const user = new WikiUser(wiki);
+    const { name: username, password } = wiki.admin;
+    const login = { username, password, logintoken: await user.apiToken('login'), loginreturnurl: wiki.url };
+    proxy.failingReads = /^global:session:/;
+    expect(await user.callApi({ action: 'clientlogin', ...login })).toHaveProperty(
+      'clientlogin.status',
+      'PASS',
+    );
+    proxy.failingReads = undefined;
+    expect(await nameOf(user)).toBe('Ada');
+  });
+
+  it('keeps a user logged in whose central session cannot be read', async () => {
+    const [user] = await logIn();
+    proxy.failingReads = /^global:session:/;
+    expect((await user.read('Special:BlankPage')).status).toBe(503);
+    proxy.failingReads = undefined;
+    expect(await nameOf(user)).toBe('Ada');
   });
 
   it.each([

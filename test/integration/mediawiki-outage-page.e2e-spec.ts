@@ -21,6 +21,27 @@ const CENTRAL_PROVIDER = `class CentralProvider extends MediaWiki\\Session\\Cook
 }
 $wgSessionProviders[MediaWiki\\Session\\CookieSessionProvider::class]['class'] = CentralProvider::class;`;
 
+/** Stands in for OAuth: a header logs the client in, and determines the ID of its session. */
+const OAUTH = `class OAuthProvider extends MediaWiki\\Session\\ImmutableSessionProviderWithCookie {
+  public function provideSessionInfo( $request ) {
+    $credentials = $request->getHeader( 'Authorization' );
+    return !$credentials ? null : new MediaWiki\\Session\\SessionInfo( 100, [
+      'provider' => $this, 'id' => $this->hashToSessionId( $credentials ), 'persisted' => true, 'forceUse' => true,
+      'userInfo' => MediaWiki\\Session\\UserInfo::newFromName( 'Ada', true ),
+    ] );
+  }
+  public function safeAgainstCsrf() { return true; }
+}
+$wgSessionProviders[] = [ 'class' => OAuthProvider::class ];`;
+
+/** With `?job=ID`, a request changes another session, as the job of an upload does. */
+const JOB = `$wgHooks['BeforeInitialize'][] = static function () {
+  if ( !isset( $_GET['job'] ) ) return;
+  $session = MediaWiki\\Session\\SessionManager::singleton()->getSessionById( $_GET['job'], true );
+  $session->set( 'upload', 'done' );
+  $session->persist();
+};`;
+
 let kask: KaskProcess;
 let proxy: SessionProxy;
 let wiki: MediaWiki;
@@ -39,6 +60,7 @@ function post(path: string, fields: Record<string, string>, headers = {}): Promi
 
 function endOutage(): void {
   proxy.failure = undefined;
+  proxy.failingReads = undefined;
   proxy.failingWrites = undefined;
 }
 
@@ -260,6 +282,42 @@ describe('the APIs during an outage', () => {
   });
 });
 
+describe('a session whose ID is in no cookie', () => {
+  const headers = { authorization: 'Bearer token', cookie: 'GeoIP=NL' };
+
+  beforeAll(() => serve(`${OAUTH}\n${JOB}`));
+  afterAll(() => serve());
+
+  it('lets an OAuth client read during an outage', async () => {
+    proxy.failure = 504;
+    const response = await fetch(`${wiki.url}/api.php?action=query&meta=userinfo&format=json`, { headers });
+    expect(await response.json()).toHaveProperty('query.userinfo.name', 'Ada');
+  });
+
+  it('lets an OAuth client edit through the REST API during an outage', async () => {
+    proxy.failure = 504;
+    const response = await fetch(`${wiki.url}/rest.php/v1/page`, {
+      method: 'POST',
+      headers: { ...headers, 'content-type': 'application/json' },
+      body: JSON.stringify({ title: 'With OAuth', source: 'Saved.', comment: '' }),
+    });
+    expect([response.status, await response.json()]).toMatchObject([201, { source: 'Saved.' }]);
+  });
+
+  it('does not ask an OAuth client to repeat a login, which it does not need', async () => {
+    proxy.failure = 504;
+    const response = await post('api.php', { action: 'login', format: 'json' }, headers);
+    expect(await response.json()).toHaveProperty('login.result', 'Aborted');
+  });
+
+  it('is not replaced by a job in a web request that cannot read it', async () => {
+    proxy.failingReads = /./;
+    const page = await new WikiUser(wiki).read('Special:BlankPage', { job: user.cookie('_session') });
+    endOutage();
+    expect([page.status, (await user.read('Special:BlankPage')).userName]).toEqual([200, 'Ada']);
+  });
+});
+
 describe('the outage page', () => {
   afterEach(() => serve());
 
@@ -271,6 +329,24 @@ describe('the outage page', () => {
     expect(cookies).toContain('UserName=~');
     proxy.failure = 504;
     expect([(await visitor.read('Main Page')).status, visitor.cookieHeader()]).toEqual([503, cookies]);
+  });
+
+  it('is shown to a bot with a cookie, which stays logged in', async () => {
+    const [bot, lgpassword] = [new WikiUser(wiki), 'b'.repeat(32)];
+    await wiki.runCommands(
+      `php maintenance/createBotPassword.php --appid bot --grants basic Ada ${lgpassword}`,
+    );
+    await bot.callApi({
+      action: 'login',
+      lgname: 'Ada@bot',
+      lgpassword,
+      lgtoken: await bot.apiToken('login'),
+    });
+    const query = { action: 'query', meta: 'userinfo' };
+    proxy.failure = 504;
+    expect(await bot.callApi(query)).toHaveProperty('error.code', CODE);
+    endOutage();
+    expect(await bot.callApi(query)).toHaveProperty('query.userinfo.name', 'Ada');
   });
 
   it('is shown to a user whom only the cookies of another provider name, as in CentralAuth', async () => {

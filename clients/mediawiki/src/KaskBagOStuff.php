@@ -9,7 +9,7 @@ use Wikimedia\ObjectCache\RESTBagOStuff;
 
 /**
  * Stores sessions in Kask. Core's class serializes and signs the values. This class adds their expiry, closes the
- * key at a logout, and answers 503 if a session cannot be read.
+ * key at a logout, and answers 503 if the session of a cookie cannot be read.
  */
 class KaskBagOStuff extends RESTBagOStuff {
 	/** The keys of core's sessions and of CentralAuth's. The lock of a session does not match. */
@@ -90,9 +90,13 @@ class KaskBagOStuff extends RESTBagOStuff {
 			if ( !self::isSession( $key ) ) {
 				return $this->fail( $failure );
 			}
-			$this->unwritable[$key] = true;
-			// After the headers, the cookies cannot change, and an error would end up in the middle of the page.
-			if ( $this->outagePage && MW_ENTRY_POINT !== 'cli' && !headers_sent() ) {
+			$isInCookie = in_array( self::idOf( $key ), $_COOKIE, true );
+			// At a login, CentralAuth reads an ID that it has just made, and must then be able to store the session.
+			if ( $isInCookie || MW_ENTRY_POINT === 'cli' || str_contains( $key, ':MWSession:' ) ) {
+				$this->unwritable[$key] = true;
+			}
+			// The error only keeps MediaWiki from deleting the cookie. After the headers, the cookie cannot change.
+			if ( $this->outagePage && $isInCookie && !headers_sent() ) {
 				return ReaderSession::substitute( $key ) ?? throw new SessionsUnavailable();
 			}
 			return $this->fail( $failure );

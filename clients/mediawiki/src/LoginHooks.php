@@ -51,6 +51,10 @@ class LoginHooks {
 
 	private static function storeSession( WebRequest $request ): bool {
 		$session = $request->getSession();
+		// Providers such as OAuth log in each request, without a stored session.
+		if ( !$session->getProvider()->persistsSessionId() ) {
+			return true;
+		}
 		$session->save();
 		return !KaskBagOStuff::hasLastWriteFailed( $session->getId() ) &&
 			!KaskBagOStuff::hasLastWriteFailed( $session->get( 'CentralAuth::centralSessionId' ) ?? '' );
