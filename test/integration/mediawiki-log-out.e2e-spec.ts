@@ -18,7 +18,9 @@ describe('log-out.md', () => {
   let other: WikiUser;
 
   const serve = (tokenVersion: string): Promise<void> =>
-    wiki.serve(`${coreClient({ url: kask.url('') })}\n$wgAuthenticationTokenVersion = '${tokenVersion}';`);
+    wiki.serve(`${coreClient({ url: kask.url('') })}
+      $wgAutoCreateTempUser['enabled'] = true;
+      $wgAuthenticationTokenVersion = '${tokenVersion}';`);
   const names = async (): Promise<unknown[]> => [
     (await remembered.read('Main Page')).userName,
     (await other.read('Main Page')).userName,
@@ -47,6 +49,26 @@ describe('log-out.md', () => {
   it('the end of their sessions does not log out users with "Keep me logged in"', async () => {
     for (const user of [remembered, other]) await fetch(kask.url(user.sessionKey()), { method: 'DELETE' });
     expect(await names()).toEqual([wiki.admin.name, undefined]);
+  });
+
+  it.each<[string, (user: WikiUser) => Promise<unknown>]>([
+    ['a temporary account', (user) => user.edit('Temporary', 'Typed by a visitor.')],
+    [
+      'a client of action=login',
+      async (user) => {
+        const { name: lgname, password: lgpassword } = wiki.admin;
+        return user.callApi({ action: 'login', lgname, lgpassword, lgtoken: await user.apiToken('login') });
+      },
+    ],
+  ])('the end of its session does not log out %s', async (_, logIn) => {
+    const user = new WikiUser(wiki);
+    await logIn(user);
+    const name = decodeURIComponent(user.cookie('UserName'));
+    await fetch(kask.url(user.sessionKey()), { method: 'DELETE' });
+    expect(await user.callApi({ action: 'query', meta: 'userinfo' })).toHaveProperty(
+      'query.userinfo.name',
+      name,
+    );
   });
 
   it('the script logs out one user', async () => {
