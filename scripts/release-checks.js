@@ -11,6 +11,9 @@ const lock = readJson('package-lock.json');
 /** One retry, and a timeout of 30 seconds. */
 const FETCH_OPTIONS = ['--fetch-retries=1', '--fetch-retry-mintimeout=1000', '--fetch-timeout=30000'];
 
+/** Development packages whose files the build copies: see nest-cli.json. Their dependencies are not copied. */
+const COPIED = ['swagger-ui-dist'];
+
 const [, , sbomFile = path.join(root, 'dist/sbom.cdx.json'), ...wantedChecks] = process.argv;
 const checks = {
   vulnerabilities: knownVulnerabilities,
@@ -46,11 +49,11 @@ function registrySignatures() {
 function billOfMaterials(file) {
   const { answer, why } = npm(
     ['sbom', '--sbom-format=cyclonedx', '--sbom-type=application', '--package-lock-only'],
-    productionOnly(),
+    shippedOnly(),
   );
   if (answer?.bomFormat !== 'CycloneDX') return { outcome: 'not checked', detail: why };
   const listed = answer.components.map(({ name, version, hashes }) => entry(name, version, sha512Of(hashes)));
-  const wanted = productionPackages().map(([place, { version, integrity }]) =>
+  const wanted = shippedPackages().map(([place, { version, integrity }]) =>
     entry(place.split('node_modules/').at(-1), version, integrity),
   );
   const missing = wanted.filter((each) => !listed.includes(each));
@@ -70,26 +73,29 @@ function reproducible({ serialNumber, ...bill }) {
 }
 
 /**
- * Creates a folder with the manifest and lock file of the production packages. `npm sbom --omit dev` would omit packages that
+ * Creates a folder with the manifest and lock file of the shipped packages. `npm sbom --omit dev` would omit packages that
  * development packages also need, such as rxjs.
  */
-function productionOnly() {
+function shippedOnly() {
   const folder = path.join(mkdtempSync(path.join(tmpdir(), 'kask-release-')), manifest.name);
   process.once('exit', () => rmSync(path.dirname(folder), { recursive: true }));
   mkdirSync(folder);
   cpSync(path.join(root, '.npmrc'), path.join(folder, '.npmrc'));
-  const packages = { '': { ...lock.packages[''] }, ...Object.fromEntries(productionPackages()) };
-  delete packages[''].devDependencies;
+  const copied = Object.fromEntries(COPIED.map((name) => [name, manifest.devDependencies[name]]));
+  const shipped = { dependencies: { ...manifest.dependencies, ...copied }, devDependencies: undefined };
+  const packages = { '': { ...lock.packages[''], ...shipped }, ...Object.fromEntries(shippedPackages()) };
   writeFileSync(path.join(folder, 'package-lock.json'), JSON.stringify({ ...lock, packages }));
-  writeFileSync(
-    path.join(folder, 'package.json'),
-    JSON.stringify({ ...manifest, devDependencies: undefined }),
-  );
+  writeFileSync(path.join(folder, 'package.json'), JSON.stringify({ ...manifest, ...shipped }));
   return folder;
 }
 
-function productionPackages() {
-  return Object.entries(lock.packages).filter(([place, { dev }]) => place !== '' && !dev);
+function shippedPackages() {
+  const production = Object.entries(lock.packages).filter(([place, { dev }]) => place !== '' && !dev);
+  const copied = COPIED.map((name) => `node_modules/${name}`).map((place) => [
+    place,
+    { ...lock.packages[place], dev: undefined, dependencies: undefined },
+  ]);
+  return [...production, ...copied];
 }
 
 function entry(name, version, integrity) {

@@ -22,8 +22,11 @@ interface BillOfMaterials {
 const lock = JSON.parse(readFileSync(path.join(REPOSITORY, 'package-lock.json'), 'utf8')) as {
   packages: Record<string, LockedPackage>;
 };
-/** Paths and lock entries of the production packages. */
-const production = Object.entries(lock.packages).filter(([place, { dev }]) => place !== '' && !dev);
+const build = readFileSync(path.join(REPOSITORY, 'nest-cli.json'), 'utf8');
+/** Paths and lock entries of the production packages, and of the packages whose files the build copies. */
+const shipped = Object.entries(lock.packages).filter(
+  ([place, { dev }]) => place !== '' && (!dev || build.includes(`../${place}/`)),
+);
 const yaml = lock.packages['node_modules/yaml'] as LockedPackage;
 
 // npm waits for a registry that does not respond.
@@ -109,7 +112,7 @@ describe('the supply chain', () => {
       expect(lines['vulnerabilities']).toBe(`passed: no known vulnerabilities in ${all} packages`);
     });
 
-    it('write a bill of materials with the digest and license of every production package', async () => {
+    it('write a bill of materials with the digest and license of every shipped package', async () => {
       const { lines } = await releaseChecks('http://127.0.0.1:9/', 'bill of materials');
       expect(lines['bill of materials']).toMatch(/^passed: \d+ packages in /);
       const { bomFormat, metadata, components } = JSON.parse(
@@ -118,7 +121,7 @@ describe('the supply chain', () => {
       expect(bomFormat).toBe('CycloneDX');
       expect(metadata.component).toMatchObject({ name: 'kask' });
       const listed = components.map(({ purl, hashes }) => [purl, hashes[0]?.alg, hashes[0]?.content]);
-      const wanted = production.map(([place, { version, integrity }]) => [
+      const wanted = shipped.map(([place, { version, integrity }]) => [
         `pkg:npm/${place.split('node_modules/').at(-1)?.replace('@', '%40')}@${version}`,
         'SHA-512',
         Buffer.from(integrity.slice('sha512-'.length), 'base64').toString('hex'),
