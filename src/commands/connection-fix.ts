@@ -80,7 +80,7 @@ export const CONNECTION_FIXES: readonly ConnectionFix[] = [
   {
     reason: /^(table|keyspace) .+ does not exist/,
     example: 'table … does not exist',
-    fix: 'run kask schema apply',
+    fix: 'run kask schema apply as a role with CREATE',
   },
   {
     reason: CLOSED,

@@ -82,13 +82,19 @@ it('warns about the table options of the Go service, with the statements that ch
     }),
   );
   expect(lines.map((line) => line.split('. ')[0])).toEqual([
-    `warn compaction: {'class': 'SizeTieredCompactionStrategy'}`,
-    `warn compression: {'class': 'LZ4Compressor', 'chunk_length_in_kb': '16'}`,
-    'warn speculative_retry: 99p',
+    `warn compaction: is {'class': 'SizeTieredCompactionStrategy'}`,
+    `warn compression: is {'class': 'LZ4Compressor', 'chunk_length_in_kb': '16'}`,
+    'warn speculative_retry: is 99p',
   ]);
   // Cassandra 4.1 ignores a change of additional_write_policy alone.
   expect(lines[2]).toMatch(
     / -> ALTER TABLE "kask"."values" WITH speculative_retry = 'MIN\(99p,50ms\)' AND additional_write_policy = 'MIN\(99p,50ms\)';$/,
+  );
+});
+
+it('names the recommended value of an option before its reason', () => {
+  expect(faults(withTable({ speculative_retry: '99p' }))[0]).toContain(
+    'speculative_retry: is 99p. Recommended: MIN(99p,50ms). Replaces a slow replica',
   );
 });
 
@@ -126,10 +132,13 @@ function replicas(codfw: number): Record<string, string> {
 
 it.each<[string, ...Parameters<typeof faults>]>([
   [
-    'fail keyspace "kask": missing -> run kask schema apply',
+    'fail keyspace "kask": missing -> run kask schema apply as a role with CREATE',
     live({ keyspaces: new Map(), tables: new Map() }),
   ],
-  ['fail table "kask"."values": missing -> run kask schema apply', live({ tables: new Map() })],
+  [
+    'fail table "kask"."values": missing -> run kask schema apply as a role with CREATE',
+    live({ tables: new Map() }),
+  ],
   ['fail table "kask"."values": has the wrong columns: key blob', withTable({}, ['key blob partition_key'])],
   ['warn cassandra.local_dc: not set; the cluster has codfw, eqiad', live(), {}, ''],
   ['fail cassandra.local_dc: esams; the cluster has codfw, eqiad', live(), {}, 'esams'],

@@ -14,7 +14,7 @@ import { literal, qualified, quoted, type TableName } from '../modules/storage/c
 import { MIN_CLOSED_SECONDS } from '../modules/storage/session-store.js';
 import { fail, type Finding, ok, warn } from './terminal.js';
 
-const APPLY = 'run kask schema apply';
+const APPLY = 'run kask schema apply as a role with CREATE';
 const RECOMMENDED_REPLICAS = 3;
 /** Cassandra stores the expiry of a value in 31 bits of seconds by default. */
 const LAST_EXPIRY_MS = 2 ** 31 * 1000;
@@ -116,7 +116,7 @@ function tableFindings(live: LiveSchema, schema: SessionSchema): Finding[] {
     return [fail(what, 'missing, but the setting `previous` contains it', 'correct or remove this setting')];
   if (!table) return live.keyspaces.has(schema.keyspace) ? [fail(what, 'missing', APPLY)] : [];
   if (!isSessionTable(table.columns)) {
-    const fix = 'name another table in the configuration, and run kask schema apply';
+    const fix = 'name another table in the configuration, and run kask schema apply as a role with CREATE';
     return [fail(what, `has the wrong columns: ${table.columns.join(', ')}`, fix)];
   }
   const differences = schema.options.flatMap((option) => {
@@ -134,7 +134,10 @@ function optionFault(
   { ttlSeconds, hintWindowSeconds }: Pick<SessionSchema & LiveSchema, 'ttlSeconds' | 'hintWindowSeconds'>,
 ): string | undefined {
   if (name === 'compaction' && isEqual(LEVELED.value, found)) return undefined;
-  if (name !== 'gc_grace_seconds') return isEqual(value, found) ? undefined : `${describe(found)}. ${reason}`;
+  if (name !== 'gc_grace_seconds')
+    return isEqual(value, found)
+      ? undefined
+      : `is ${describe(found)}. Recommended: ${describe(value)}. ${reason}`;
   const grace = Number(found);
   if (grace < MIN_CLOSED_SECONDS)
     return `${grace}, less than three hours. A key that a logout has closed can be written again after this time`;

@@ -323,7 +323,7 @@ describe('the readiness probe names a missing table, which kask schema apply cre
 
   it('for keyspace and table', async () => {
     const service = await start({ keyspace: `New_${id}` });
-    const expected = `Cassandra has no usable session table: table "New_${id}"."values" is missing; run kask schema apply`;
+    const expected = `Cassandra has no usable session table: table "New_${id}"."values" is missing; run kask schema apply as a role with CREATE`;
     expect(await readiness(service)).toEqual({ status: 503, reason: expected });
     const errors = lines(service, 'ERROR');
     expect(errors).toMatchObject([{ msg: 'storage does not serve', reason: expected }]);

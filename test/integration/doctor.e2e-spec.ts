@@ -112,7 +112,7 @@ describe('kask doctor', () => {
     expect(status).toBe(1);
     expect(failures).toEqual([
       `cassandra.local_dc: esams; the cluster has ${datacenter} -> set it to the datacenter of this service`,
-      `table "${keyspace.name}"."missing": missing -> run kask schema apply`,
+      `table "${keyspace.name}"."missing": missing -> run kask schema apply as a role with CREATE`,
     ]);
   });
 

@@ -38,11 +38,13 @@ describe('the session table', () => {
     [['key text partition_key', 'version int clustering', 'value blob static']],
   ])('is refused with the columns %j', async (columns) => {
     expect(await explanation(cluster(columns))).toBe(
-      `table "kask"."values" has the wrong columns (${columns.join(', ')}); run kask schema apply`,
+      `table "kask"."values" has the wrong columns (${columns.join(', ')}); run kask schema apply as a role with CREATE`,
     );
   });
 
   it('is reported with its name if it is missing', async () => {
-    expect(await explanation(cluster([]))).toBe('table "kask"."values" is missing; run kask schema apply');
+    expect(await explanation(cluster([]))).toBe(
+      'table "kask"."values" is missing; run kask schema apply as a role with CREATE',
+    );
   });
 });

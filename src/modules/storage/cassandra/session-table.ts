@@ -15,7 +15,7 @@ export async function requireSessionTables(client: Client, tables: Iterable<stri
     if (isSessionTable(columns)) continue;
     const fault = columns.length > 0 ? `has the wrong columns (${columns.join(', ')})` : 'is missing';
     throw new StorageError('unavailable', 'Cassandra has no usable session table', {
-      cause: new Error(`table ${qualified(name)} ${fault}; run kask schema apply`),
+      cause: new Error(`table ${qualified(name)} ${fault}; run kask schema apply as a role with CREATE`),
     });
   }
 }
