@@ -90,7 +90,7 @@ secrets:
     caKey: ca.crt
     certKey: ''
     keyKey: ''
-  # Key file for encryption at rest.
+  # Key file for encryption at rest. All datacenters need the same one.
   encryption:
     keys: ''
     existingSecret: ''
@@ -98,7 +98,7 @@ secrets:
     # Key files for `key_file` in config.namespaces and config.previous, by name: the content, or the key in the existing
     # Secret. Their path is /etc/kask-encryption/NAME.
     files: {}
-  # Secret for the session hashes in the log.
+  # Secret for the session hashes in the log. Use the same one in all datacenters.
   log:
     secret: ''
     existingSecret: ''
