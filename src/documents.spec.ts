@@ -139,6 +139,22 @@ describe('the release', () => {
   });
 });
 
+describe('the guides for operators', () => {
+  const guides = documents.filter((document) => document.startsWith('docs/run/'));
+
+  it('generate each secret on one server only', () => {
+    const generating = guides
+      .flatMap((guide) => fencesOf(read(guide)))
+      .filter(({ text }) => text.includes('openssl rand'));
+    expect(generating).not.toEqual([]);
+    expect(generating.filter(({ before }) => !before.includes('on one server only'))).toEqual([]);
+  });
+
+  it('do not prescribe schema apply, which the role of the service cannot run', () => {
+    expect(guides.filter((guide) => /(run|with)\s+\[?`kask schema apply/i.test(read(guide)))).toEqual([]);
+  });
+});
+
 describe('the settings on a page', () => {
   const pages = ['docs/run/namespaces.md', 'docs/run/move-sessions.md'];
   const examples = pages.flatMap((page) =>

@@ -79,3 +79,10 @@ it('the runbook names only panels that exist', () => {
   expect(named).toContain('Clock');
   expect(named.filter((name) => !panels.some(({ title }) => title === name))).toEqual([]);
 });
+
+it('the runbook looks for a status only in panels that count statuses', () => {
+  const lines = read('docs/run/runbook.md').match(/^.*\bget [45]\d\d\b.*$/gm) ?? [];
+  const named = panels.filter(({ title }) => lines.some((line) => line.includes(`"${title}"`)));
+  expect(named).not.toEqual([]);
+  for (const { targets } of named) expect(targets?.[0]?.expr).toContain('by (code)');
+});

@@ -21,6 +21,7 @@ export interface ManualBlock {
 /** The pages in docs/run whose commands are tested. Later pages depend on earlier ones. */
 export const MANUAL_PAGES = [
   'install.md',
+  'cassandra.md',
   'capacity.md',
   'security.md',
   'encryption.md',

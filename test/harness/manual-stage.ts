@@ -9,7 +9,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { tmpdir, userInfo } from 'node:os';
 import path from 'node:path';
 import { cassandraClassPath } from './cassandra/jars.js';
 import { CassandraCluster } from './cassandra/cluster.js';
@@ -20,6 +20,9 @@ import { freePorts } from './free-ports.js';
 import { Guardian } from './guardian.js';
 import { requireJava } from './prerequisites.js';
 import { REPOSITORY } from './repository.js';
+
+/** The owner that stands for the user `kask`. Only root can give a file to another user. */
+export const SERVICE_UID = userInfo().uid || 65_534;
 
 /**
  * The environment for the commands of the manual: `kask`, `nodetool`, a Cassandra node with authentication, and replacements for
@@ -44,6 +47,8 @@ export class ManualStage {
     const [node] = cluster.nodes;
     if (!node) throw new Error('The cluster has no node');
     const names = new Map([
+      ['/root/', path.join(directory, 'root/')],
+      ['-o kask', `-o ${SERVICE_UID}`],
       ['/etc/kask', path.join(directory, 'etc')],
       ['/var/lib/kask', path.join(directory, 'lib')],
       ['/var/lib/cassandra', path.join(cluster.directory, node.name)],
@@ -53,10 +58,10 @@ export class ManualStage {
       ['localhost:9090', `localhost:${management}`],
       ['listen_port: 9090', `listen_port: ${management}`],
     ]);
-    for (const name of ['bin', 'etc', 'lib']) mkdirSync(path.join(directory, name));
+    for (const name of ['bin', 'etc', 'lib', 'root']) mkdirSync(path.join(directory, name));
     await writePrograms(directory, node.address, jmx);
-    writeFileSync(path.join(directory, 'etc/admin-password'), SUPERUSER.password);
-    writeCertificates(path.join(directory, 'etc'));
+    writeFileSync(path.join(directory, 'etc/new.yaml'), configWithNewTable(node.address));
+    writeCertificates(path.join(directory, 'root'));
     return new ManualStage(directory, cluster, names, guardian);
   }
 
@@ -147,6 +152,18 @@ start() {
   echo $! >pid
 }
 case $1 in restart) stop && start;; enable) start;; *) exit 64;; esac`;
+}
+
+function configWithNewTable(host: string): string {
+  return JSON.stringify({
+    cassandra: {
+      hosts: [host],
+      keyspace: 'sessions',
+      local_dc: 'eqiad',
+      authentication: { username: 'kask_a' },
+    },
+    namespaces: { centralauth: { keys: ['global:*'], table: 'centralauth.values' } },
+  });
 }
 
 /** Writes the current certificates, and in `new` their replacements. */

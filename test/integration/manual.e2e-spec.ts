@@ -1,5 +1,6 @@
+import { statSync } from 'node:fs';
 import { blocksOf, MANUAL_PAGES, printed } from '../harness/manual-blocks.js';
-import { ManualStage } from '../harness/manual-stage.js';
+import { ManualStage, SERVICE_UID } from '../harness/manual-stage.js';
 
 const BOOT_MS = 300_000;
 
@@ -22,5 +23,10 @@ describe('the operations manual', () => {
       if (status !== 0) throw new Error(`${status}: ${found}\n${stage.log}`);
       if (output !== undefined) expect(found.trimEnd()).toMatch(printed(stage.here(output)));
     });
+  });
+
+  it('leaves the TLS key to the user of the service alone', () => {
+    const { uid, mode } = statSync(stage.here('/etc/kask/tls.key'));
+    expect({ uid, mode: mode & 0o777 }).toEqual({ uid: SERVICE_UID, mode: 0o600 });
   });
 });
