@@ -73,6 +73,11 @@ export const CONNECTION_FIXES: readonly ConnectionFix[] = [
     fix: 'set cassandra.authentication',
   },
   {
+    reason: /has no CREATE permission/,
+    example: 'User … has no CREATE permission on …',
+    fix: 'let an administrator execute the output of kask schema print',
+  },
+  {
     reason: /has no .+ permission/,
     example: 'User … has no … permission on …',
     fix: 'grant it to the role',
