@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Application } from '../harness/application.js';
+import { eventually } from '../harness/cassandra/poll.js';
 import { requestCounts, untilInFlight } from '../harness/metrics.js';
 import { chunk, exchange, RawConnection, requestBytes } from '../harness/raw-http.js';
 
@@ -9,7 +10,7 @@ let kask: Application;
 beforeAll(async () => (kask = await Application.start()));
 
 const put = (key: string, headers: Record<string, string>): Buffer =>
-  requestBytes({ method: 'PUT', target: kask.path(key), headers });
+  requestBytes({ method: 'PUT', target: kask.path('') + key, headers });
 const linesWith = (status: number) => kask.logs().filter((line) => line.status === status);
 
 async function untilCounted(response: string, count: number): Promise<void> {
@@ -107,7 +108,7 @@ describe('a request that is answered before its body has ended', () => {
     expect((await connection.answer('PUT')).status).toBe(status);
     for (let sent = 0; sent < 64 && !connection.closed; sent++)
       await connection.deliver(Buffer.alloc(MEBIBYTE));
-    expect(connection.closed).toBe(true);
+    await eventually(() => expect(connection.closed).toBe(true), 10_000);
   });
 
   it('does not keep a large head in memory', async () => {

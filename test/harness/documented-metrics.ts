@@ -51,7 +51,7 @@ function parseLabel(part: string, above: DocumentedMetric[]): [string, string[] 
 
 /** The names of the metrics and recording rules in a PromQL expression. */
 export function metricsIn(expression: string): string[] {
-  return expression.match(/\b(?:datacenter\w*:)?(?:kask|http|nodejs|process)_[\w:]+/g) ?? [];
+  return expression.match(/\b(?:(?:datacenter|instance)\w*:)?(?:kask|http|nodejs|process)_[\w:]+/g) ?? [];
 }
 
 /** The metrics in an expression that neither docs/run/metrics.md nor a recording rule has, and their undocumented labels. */

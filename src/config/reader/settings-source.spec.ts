@@ -1,6 +1,7 @@
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { allSettings } from './schema.js';
 import { describeSettings, InvalidSettings, SettingsSource } from './settings-source.js';
 import { CassandraSettings } from '../sections/cassandra-settings.js';
 import { NamespaceSettings } from '../sections/namespace-settings.js';

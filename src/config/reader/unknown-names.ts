@@ -15,7 +15,7 @@ export function reportUnknownName(
   const own = [...settingsOf(section.type).keys()].map((key) =>
     section.path ? `${section.path}.${key}` : key,
   );
-  const likely = likelySetting(path, own) ?? likelySetting(name, paths) ?? likelySetting(path, paths);
+  const likely = paths.find((known) => known === name) ?? likelySetting(path, own) ?? likelySetting(name, paths) ?? likelySetting(path, paths);
   // `{password:hunter2}`, without a space, is a name. Next to a secret, only misspelt settings are shown.
   const isNextToSecret = [...settingsOf(section.type).values()].some(({ secret }) => secret);
   const isShown = /^[\w.-]{1,64}$/.test(name) && (likely !== undefined || !isNextToSecret);
