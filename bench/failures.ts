@@ -9,15 +9,16 @@ import { failureLines, type Outcome } from './report.js';
 
 /** The load of one pod in production. */
 const RATE = 110;
-const WRITE_SHARE = 0.25;
-const VALUE = Buffer.alloc(2_000, 'session ');
-const SESSIONS = 300;
+export const WRITE_SHARE = 0.25;
+export const VALUE_BYTES = 2_000;
+const VALUE = Buffer.alloc(VALUE_BYTES, 'session ');
+export const SESSIONS = 300;
 /** Longer than the time limit of Kask, so that its errors count with their duration. */
-const CLIENT_TIMEOUT_MS = 3_000;
+export const CLIENT_TIMEOUT_MS = 3_000;
 const WARM_UP_MS = 45_000;
 const FAILURE_MS = 12_000;
 /** For the nodes to notice that one is back, and for the services to use it again. */
-const RECOVERY_MS = 15_000;
+export const RECOVERY_MS = 15_000;
 const TICK_MS = 5;
 
 interface Failure {
@@ -56,15 +57,18 @@ export async function compareFailures(peers: Peer[], cluster: CassandraCluster):
     await eventually(async () => {
       if ((await request(services[0]!, key, true)).hasFailed) throw new Error('A session was not stored');
     });
-  await underLoad(services, () => sleep(WARM_UP_MS));
+  const clients = services.map(
+    (service) => () => request(service, Math.floor(Math.random() * SESSIONS), Math.random() < WRITE_SHARE),
+  );
+  await underLoad(clients, () => sleep(WARM_UP_MS));
   const lines: string[][] = [];
   for (const { title, play, pauseMs } of FAILURES) {
     console.error(`measuring the failure: ${title} …`);
     const outcomes = services.map((): Outcome[] => []);
     for (const node of cluster.nodes) {
-      const round = await underLoad(services, () => play(cluster, node));
+      const round = await underLoad(clients, () => play(cluster, node));
       round.forEach((ofService, i) => outcomes[i]!.push(...ofService));
-      if (pauseMs) await underLoad(services, () => sleep(pauseMs));
+      if (pauseMs) await underLoad(clients, () => sleep(pauseMs));
     }
     lines.push(...failureLines(title, outcomes));
   }
@@ -72,16 +76,16 @@ export async function compareFailures(peers: Peer[], cluster: CassandraCluster):
 }
 
 /** Starts requests at a constant rate, however long the answers take. Resolves with the outcomes for each service. */
-async function underLoad(services: KaskProcess[], action: () => Promise<void>): Promise<Outcome[][]> {
-  const requests = services.map((): Promise<Outcome>[] => []);
+export async function underLoad(
+  clients: (() => Promise<Outcome>)[],
+  action: () => Promise<void>,
+): Promise<Outcome[][]> {
+  const requests = clients.map((): Promise<Outcome>[] => []);
   const startedAt = performance.now();
   const timer = setInterval(() => {
     const due = ((performance.now() - startedAt) * RATE) / 1_000;
-    for (const [i, service] of services.entries())
-      while (requests[i]!.length < due)
-        requests[i]!.push(
-          request(service, Math.floor(Math.random() * SESSIONS), Math.random() < WRITE_SHARE),
-        );
+    for (const [i, sendNext] of clients.entries())
+      while (requests[i]!.length < due) requests[i]!.push(sendNext());
   }, TICK_MS);
   await action().finally(() => clearInterval(timer));
   return Promise.all(requests.map((ofService) => Promise.all(ofService)));

@@ -4,17 +4,26 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Argument, program } from 'commander';
 import { format } from 'prettier';
+import type { Datacenters } from '../test/harness/cassandra/addresses.js';
 import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import { CertificateAuthority, type KeyPair } from '../test/harness/certificates.js';
 import { KaskProcess } from '../test/harness/kask.js';
 import { peakMib } from '../test/harness/process-memory.js';
 import { compareFailures } from './failures.js';
 import { buildPrograms, type Figures, measure, preload, send, shuffled, type Traffic } from './load.js';
-import { goReferences, imageRuntime, kaskOnCassandra, type Peer, startCassandra } from './peers.js';
+import { compareLostDatacenter } from './lost-datacenter.js';
+import {
+  DATACENTER,
+  goReferences,
+  imageRuntime,
+  kaskOnCassandra,
+  type Peer,
+  startCassandra,
+} from './peers.js';
 import { lineOf, linesOf, median, table } from './report.js';
 import { type Row, ROWS } from './rows.js';
 
-const DESCRIPTION = `Compares the service with a Go service of the same interface: on one Cassandra node, and while one of three fails.
+const DESCRIPTION = `Compares the service with a Go service of the same interface: on one Cassandra node, and while nodes fail.
 Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later.`;
 const ROUNDS = 5;
 const STARTS = 3;
@@ -32,6 +41,7 @@ await program
       ...ROWS.map(({ name }) => name),
       'start',
       'failures',
+      'datacenter',
     ]),
   )
   .action((names: string[]) => run((name) => names.length === 0 || names.includes(name)))
@@ -48,18 +58,27 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
     `Measured on ${new Date().toISOString().slice(0, 10)} with Node.js ${runtime.version}${flags}.`,
   ];
   if (isChosen('start') || ROWS.some(({ name }) => isChosen(name))) {
-    const lines = await onCluster(1, (cluster) => compareLoads(peersOn(cluster), isChosen));
+    const lines = await onCluster({ [DATACENTER]: 1 }, (cluster) => compareLoads(peersOn(cluster), isChosen));
     parts.push(table(['Load', 'Measure', 'Kask', 'Go', 'Kask / Go'], lines));
   }
-  if (isChosen('failures')) {
-    const lines = await onCluster(3, (cluster) => compareFailures(peersOn(cluster).slice(0, 2), cluster));
-    parts.push(table(['Failure of a node', 'Measure', 'Kask', 'Go'], lines));
-  }
+  const failures: string[][] = [];
+  for (const [name, datacenters, compare] of [
+    ['failures', { [DATACENTER]: 3 }, compareFailures],
+    ['datacenter', { [DATACENTER]: 3, codfw: 1 }, compareLostDatacenter],
+  ] as const)
+    if (isChosen(name))
+      failures.push(
+        ...(await onCluster(datacenters, (cluster) => compare(peersOn(cluster).slice(0, 2), cluster))),
+      );
+  if (failures.length > 0) parts.push(table(['Failure of local nodes', 'Measure', 'Kask', 'Go'], failures));
   console.log(await format(parts.join('\n\n'), { parser: 'markdown' }));
 }
 
-async function onCluster<T>(nodes: number, use: (cluster: CassandraCluster) => Promise<T>): Promise<T> {
-  const cluster = await startCassandra(nodes);
+async function onCluster<T>(
+  datacenters: Datacenters,
+  use: (cluster: CassandraCluster) => Promise<T>,
+): Promise<T> {
+  const cluster = await startCassandra(datacenters);
   try {
     return await use(cluster);
   } finally {

@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
+import type { Datacenters } from '../test/harness/cassandra/addresses.js';
 import { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import { alterRetryOptions } from '../test/harness/cassandra/retry-options.js';
 import type { KeyPair } from '../test/harness/certificates.js';
@@ -7,7 +8,7 @@ import { KaskProcess } from '../test/harness/kask.js';
 import { nodeRelease } from '../test/harness/node-release.js';
 import { REPOSITORY } from '../test/harness/repository.js';
 
-const DATACENTER = 'eqiad';
+export const DATACENTER = 'eqiad';
 const KEYSPACE = 'kask_bench';
 
 /** Starts a service that is measured. With a key pair, it speaks TLS. */
@@ -31,9 +32,9 @@ export async function imageRuntime(): Promise<Runtime> {
 }
 
 /** With optimized code and a periodic commit log, as in production. The small nodes of the tests would be a bottleneck. */
-export async function startCassandra(nodes = 1): Promise<CassandraCluster> {
+export async function startCassandra(datacenters: Datacenters): Promise<CassandraCluster> {
   const cluster = await CassandraCluster.start({
-    datacenters: { [DATACENTER]: nodes },
+    datacenters,
     jvm: ['-Xms1g', '-Xmx1g', '-XX:TieredStopAtLevel=4'],
     yaml: { commitlog_sync: 'periodic', commitlog_sync_period: '10s' },
   });

@@ -35,6 +35,8 @@ export function lineOf(load: string, measure: Measure, [kask = NaN, ...reference
 /** One request during a failure. */
 export interface Outcome {
   hasFailed: boolean;
+  /** The answer contradicts an acknowledged write. */
+  isWrong?: boolean;
   durationMs: number;
 }
 

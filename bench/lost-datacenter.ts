@@ -1,0 +1,85 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
+import { eventually } from '../test/harness/cassandra/poll.js';
+import type { KaskProcess } from '../test/harness/kask.js';
+import { metric } from '../test/harness/metrics.js';
+import { send } from '../test/harness/send.js';
+import { CLIENT_TIMEOUT_MS, RECOVERY_MS, SESSIONS, underLoad, VALUE_BYTES, WRITE_SHARE } from './failures.js';
+import { DATACENTER, type Peer } from './peers.js';
+import { failureLines, type Outcome } from './report.js';
+
+const WARM_UP_MS = 20_000;
+const OUTAGE_MS = 60_000;
+
+/**
+ * Kills all local nodes, and starts them a minute later. Requests are counted until Kask has returned from the other datacenter.
+ * The first peer is Kask.
+ */
+export async function compareLostDatacenter(peers: Peer[], cluster: CassandraCluster): Promise<string[][]> {
+  const services = await Promise.all(peers.map((start) => start()));
+  const clients = services.map((service, i) => new CheckingClient(service, `service${i}`));
+  for (const client of clients) await client.createSessions();
+  const requests = clients.map((client) => () => client.request());
+  await underLoad(requests, () => sleep(WARM_UP_MS));
+  console.error('measuring the loss of all local nodes …');
+  const local = cluster.nodes.filter(({ name }) => name.startsWith(DATACENTER));
+  const outcomes = await underLoad(requests, async () => {
+    await Promise.all(local.map((node) => cluster.kill(node)));
+    await sleep(OUTAGE_MS);
+    await Promise.all(local.map((node) => cluster.restart(node)));
+    await eventually(async () => {
+      await sleep(1_000);
+      if ((await metric(services[0]!, 'kask_cassandra_remote_fallback_active')) === 1)
+        throw new Error('Kask has not returned');
+    });
+    await sleep(RECOVERY_MS);
+  });
+  const [failed = [], p99 = []] = failureLines('all three are killed for 60 s', outcomes);
+  const wrong = outcomes.map((all) => String(all.filter(({ isWrong }) => isWrong).length));
+  return [failed, ['', 'wrong answers', ...wrong], p99];
+}
+
+/** Has sessions of its own. An answer is wrong if a session is absent, or older than a write that was acknowledged before the read. */
+class CheckingClient {
+  private readonly acknowledged = new Map<number, number>();
+  private readonly inWrites = new Set<number>();
+  private writes = 0;
+
+  constructor(
+    private readonly service: KaskProcess,
+    private readonly prefix: string,
+  ) {}
+
+  async createSessions(): Promise<void> {
+    for (let key = 0; key < SESSIONS; key++) while ((await this.write(key)).hasFailed) await sleep(100);
+  }
+
+  /** Writes to one session do not overlap, because either of them could be the last. */
+  request(): Promise<Outcome> {
+    const key = Math.floor(Math.random() * SESSIONS);
+    return Math.random() < WRITE_SHARE && !this.inWrites.has(key) ? this.write(key) : this.read(key);
+  }
+
+  private async write(key: number): Promise<Outcome> {
+    const number = ++this.writes;
+    this.inWrites.add(key);
+    const { status, durationMs } = await this.send(key, {
+      method: 'POST',
+      body: Buffer.alloc(VALUE_BYTES, `${number} `),
+    });
+    this.inWrites.delete(key);
+    if (status === 201) this.acknowledged.set(key, number);
+    return { hasFailed: status !== 201, durationMs };
+  }
+
+  private async read(key: number): Promise<Outcome> {
+    const oldest = this.acknowledged.get(key)!;
+    const { status, body, durationMs } = await this.send(key);
+    const isWrong = status === 404 || (status === 200 && parseInt(body.toString()) < oldest);
+    return { hasFailed: status !== 200 && status !== 404, isWrong, durationMs };
+  }
+
+  private send(key: number, request: RequestInit = {}) {
+    return send(this.service.url(`${this.prefix}:${key}`), { ...request, timeoutMs: CLIENT_TIMEOUT_MS });
+  }
+}
