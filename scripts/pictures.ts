@@ -89,7 +89,7 @@ function architecture(): Picture {
     title: 'Kask in two datacenters',
     description:
       'In each datacenter, MediaWiki and other clients send HTTP requests to Kask, which stores sessions in Cassandra. ' +
-      'Reads and writes need a quorum of the local datacenter, deletes a quorum of each datacenter.',
+      'Reads and writes need a quorum of one datacenter, normally the local one, and deletes a quorum of each datacenter.',
     height: 416,
     shapes: [
       ...datacenter(16, 'Datacenter 1'),

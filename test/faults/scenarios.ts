@@ -31,7 +31,7 @@ export const ALWAYS_PLAYED = ['one-frozen', 'unavailable-coordinator', 'three-ki
 
 export const SCENARIOS: Scenario[] = [
   {
-    // README: "Requests succeed while one of three Cassandra nodes fails."
+    // README: "Requests succeed while one of three Cassandra nodes fails"
     name: 'one-killed',
     title: 'One node is killed',
     fail: ({ cluster, eqiad }) => cluster.kill(eqiad[0]),
@@ -41,7 +41,7 @@ export const SCENARIOS: Scenario[] = [
     allowed: NO_FAILURES,
   },
   {
-    // README: "Requests succeed while any datacenter has a quorum."
+    // README: "Requests succeed when a datacenter loses its Cassandra"
     name: 'two-killed',
     title: 'Two of three local nodes are killed, and return',
     ...localOutage(({ eqiad }) => eqiad.slice(1)),
@@ -49,7 +49,7 @@ export const SCENARIOS: Scenario[] = [
     allowed: { codfw: PENDING_DELETE },
   },
   {
-    // README: "Requests succeed while one of three Cassandra nodes fails."
+    // README: "Requests succeed while one of three Cassandra nodes fails"
     name: 'one-frozen',
     title: 'One node is frozen',
     fail: ({ cluster, eqiad }) => Promise.resolve(cluster.freeze(eqiad[0])),
@@ -71,7 +71,7 @@ export const SCENARIOS: Scenario[] = [
     allowed: NO_FAILURES,
   },
   {
-    // README: "Requests succeed while any datacenter has a quorum."
+    // README: "Requests succeed when a datacenter loses its Cassandra"
     name: 'three-killed',
     title: 'All local nodes are killed, and return',
     ...localOutage(({ eqiad }) => eqiad),

@@ -477,7 +477,7 @@ describe('a remote datacenter', () => {
     join(node, remote);
   });
 
-  // README: "Requests succeed while any datacenter has a quorum."
+  // README: "Requests succeed when a datacenter loses its Cassandra"
   it.each<[string, () => void]>([
     ['are not connected', () => shutOut(node)],
     ['die during a request', () => node.on(OPCODE.execute, () => shutOut(node))],
