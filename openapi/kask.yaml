@@ -882,7 +882,9 @@ components:
         title:
           type: string
         detail:
-          description: Human-readable explanation
+          description: >-
+            An explanation for people. It can change, with one exception: an absent session always has
+            `The value you requested was not found`. A 404 with any other text means a wrong URL.
           type: string
         instance:
           description: The route of the request, or its path if configured; / if no route matches

@@ -294,6 +294,21 @@ describe('docs/use/http.md', () => {
   });
 });
 
+describe('the detail of an absent session, by which clients distinguish it from a wrong URL', () => {
+  it.each([
+    ['docs/use/http.md', /"detail": "(.*)",\n[^]*an absent session\s+always has the `detail` above/],
+    ['openapi/kask.yaml', /an absent session always has\s+`(.*?)`/],
+    ['clients/typescript/src/responses.ts', /const ABSENT = '(.*)'/],
+    ['clients/php/src/Response.php', /const ABSENT = '(.*)'/],
+    ['clients/mediawiki/src/KaskResponse.php', /const ABSENT = '(.*)'/],
+  ])('is the same in the response and in %s', async (file, pattern) => {
+    kask = await Application.start();
+    const [, detail] = pattern.exec(readFileSync(path.resolve(__dirname, '../..', file), 'utf8')) ?? [];
+    const { body } = await kask.http.get(kask.path('absent')).expect(404);
+    expect(body).toMatchObject({ detail });
+  });
+});
+
 async function perform({ service, stored, ...request }: Case): Promise<RawAnswer> {
   const { origin, management } = kask;
   if (stored !== undefined) await exchange(origin, { method: 'PUT', target: request.target, body: stored });

@@ -12,6 +12,7 @@ export const PROBLEMS = {
   bad_request: { status: 400, title: 'Bad request', detail: 'The request was incorrect or malformed' },
   not_authorized: { status: 401, title: 'Not authorized', detail: 'Unable to authorize request' },
   forbidden: { status: 403, title: 'Forbidden', detail: 'This client does not have the required permission' },
+  // Clients recognize an absent session by this detail, so it must never change.
   not_found: { status: 404, title: 'Not found', detail: 'The value you requested was not found' },
   method_not_allowed: { status: 405, title: 'Method not allowed', detail: 'The method is not supported' },
   request_timeout: { status: 408, title: 'Request timeout', detail: 'The request did not arrive in time' },
