@@ -17,7 +17,9 @@ import { MODULES } from './cassandra/jvm.js';
 import { SUPERUSER } from './cassandra/node-client.js';
 import { CertificateAuthority } from './certificates.js';
 import { freePorts } from './free-ports.js';
+import { createFreshClone, runInClone } from './fresh-clone.js';
 import { Guardian } from './guardian.js';
+import { blocksOf } from './manual-blocks.js';
 import { requireJava } from './prerequisites.js';
 import { REPOSITORY } from './repository.js';
 
@@ -41,6 +43,7 @@ export class ManualStage {
   static async open(): Promise<ManualStage> {
     const directory = mkdtempSync(path.join(tmpdir(), 'kask-manual-'));
     const guardian = new Guardian(directory);
+    buildKask(path.join(directory, 'clone'));
     const [jmx, sessions, management] = (await freePorts(3)) as [number, number, number];
     const jvm = [`-Dcassandra.jmx.local.port=${jmx}`];
     const cluster = await CassandraCluster.start({ datacenters: { eqiad: 1 }, authentication: true, jvm });
@@ -108,6 +111,15 @@ export class ManualStage {
   }
 }
 
+/** Builds a fresh clone with the line of install.md that does so. The other lines of its block need root. */
+function buildKask(clone: string): void {
+  const lines = blocksOf('install.md').flatMap(({ script }) => script.split('\n'));
+  const build = lines.find((line) => line.includes('npm ci'));
+  if (!build) throw new Error('install.md does not build Kask');
+  createFreshClone(clone);
+  runInClone(clone, build.replace('/srv/kask', clone));
+}
+
 /** Whether a process group, given by its negative id, has processes. */
 function hasProcesses(group: number): boolean {
   try {
@@ -135,7 +147,7 @@ async function writePrograms(directory: string, address: string, jmx: number): P
   writeProgram(
     directory,
     'kask',
-    `exec '${path.join(REPOSITORY, 'dist/main.js')}' --config '${config}' "$@"`,
+    `exec '${path.join(directory, 'clone/dist/main.js')}' --config '${config}' "$@"`,
   );
 }
 

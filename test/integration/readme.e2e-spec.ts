@@ -1,9 +1,9 @@
-import { execFileSync } from 'node:child_process';
-import { appendFileSync, cpSync, mkdtempSync, readFileSync, symlinkSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { eventually } from '../harness/cassandra/poll.js';
 import { sharedCassandra, uniqueKeyspace } from '../harness/cassandra/shared-cluster.js';
+import { createFreshClone, runInClone } from '../harness/fresh-clone.js';
 import { Guardian } from '../harness/guardian.js';
 import { KaskProcess } from '../harness/kask.js';
 import { fencesOf, printed } from '../harness/manual-blocks.js';
@@ -21,21 +21,16 @@ function commandsOf(heading: string): string[] {
     .flatMap(({ text }) => text.split('\n'));
 }
 
-// The commands build, so they run in a copy of the repository.
 describe('README.md', () => {
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-readme-'));
   const guardian = new Guardian(directory);
   beforeAll(() => {
-    const files = run('git ls-files --cached --others --exclude-standard', REPOSITORY).trim().split('\n');
-    for (const file of files) cpSync(path.join(REPOSITORY, file), path.join(directory, file));
-    // In place of `npm ci`, which takes a minute. The build in image.e2e-spec.ts runs it.
-    symlinkSync(path.join(REPOSITORY, 'node_modules'), path.join(directory, 'node_modules'));
+    createFreshClone(directory);
+    run('npm ci');
   });
   afterAll(() => guardian.finish());
 
-  function run(script: string, cwd = directory): string {
-    return execFileSync('bash', ['-euo', 'pipefail', '-c', script], { cwd, encoding: 'utf8' });
-  }
+  const run = (script: string): string => runInClone(directory, script);
 
   /** Runs a command that starts the service. */
   function start(command: string, env: Record<string, string> = {}): Promise<KaskProcess> {
