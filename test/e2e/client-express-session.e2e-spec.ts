@@ -13,8 +13,8 @@ import session, { type SessionData, type SessionOptions } from 'express-session'
 import { KaskClient, KaskUnavailable } from '../../clients/typescript/src/kask-client.js';
 import { KaskStore, UNSIGNED } from '../../clients/typescript/src/kask-store.js';
 import { Application } from '../harness/application.js';
+import { buildLoginExample } from '../harness/client-package.js';
 import { CookieJar } from '../harness/cookie-jar.js';
-import { REPOSITORY } from '../harness/repository.js';
 import { SessionProxy } from '../harness/session-proxy.js';
 
 jest.setTimeout(120_000);
@@ -500,9 +500,10 @@ describe('express-session with KaskStore', () => {
 });
 
 describe('the example of a login', () => {
-  const example = path.join(REPOSITORY, 'clients/typescript/examples/login/server.js');
+  const clone = mkdtempSync(path.join(tmpdir(), 'kask-clone-'));
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-login-'));
   let kask: Application;
+  let example: string;
   let application: ChildProcess;
   let origin: string;
 
@@ -510,16 +511,17 @@ describe('the example of a login', () => {
     Application.start({ embedded: { path: directory }, listen_port: port });
 
   beforeAll(async () => {
+    example = buildLoginExample(clone);
     kask = await startKask();
     const env = { ...process.env, KASK_URL: kask.url(''), PORT: '0', SESSION_SECRET: SECRET };
     application = spawn(process.execPath, [example], { env, stdio: ['ignore', 'pipe', 'inherit'] });
     const [line] = (await once(application.stdout as NodeJS.ReadableStream, 'data')) as [Buffer];
     origin = line.toString().trim();
-  });
+  }, 180_000);
   afterAll(async () => {
     application?.kill();
     await kask?.stop();
-    rmSync(directory, { recursive: true });
+    for (const each of [directory, clone]) rmSync(each, { recursive: true });
   });
 
   async function visit(jar: CookieJar, target: string, form?: Record<string, string>): Promise<string> {

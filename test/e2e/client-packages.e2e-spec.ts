@@ -2,8 +2,9 @@ import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { installNodeClient, nodeClientBlock } from '../harness/client-package.js';
+import { createFreshClone, runInClone } from '../harness/fresh-clone.js';
 import { KaskProcess } from '../harness/kask.js';
-import { fencesOf } from '../harness/manual-blocks.js';
 import { REPOSITORY } from '../harness/repository.js';
 
 jest.setTimeout(180_000);
@@ -17,19 +18,14 @@ const DEPENDENCIES = [
   '@types/node',
 ];
 
-describe('the package kask-client, installed as the README says', () => {
+describe('the package kask-client, installed from a fresh clone as the README says', () => {
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-packages-'));
-  const at = (...names: string[]): string => path.join(directory, ...names);
+  const at = (...names: string[]): string => path.join(directory, 'shop', ...names);
   let kask: KaskProcess;
 
   beforeAll(async () => {
-    const dependencies = Object.fromEntries(
-      DEPENDENCIES.map((name) => [name, `file:${path.join(REPOSITORY, 'node_modules', name)}`]),
-    );
-    writeFileSync(at('package.json'), JSON.stringify({ type: 'module', dependencies }));
-    const commands = blockOf('Install').replace('npm ci && ', '').replaceAll('../shop', directory);
-    expect(commands).toMatch(/^npm pack .*\ncd .* && npm install .*\n$/);
-    run('sh', ['-ec', commands], REPOSITORY);
+    const packages = DEPENDENCIES.map((name) => [name, path.join(REPOSITORY, 'node_modules', name)] as const);
+    installNodeClient(directory, Object.fromEntries(packages));
     kask = await KaskProcess.start({ storage: 'embedded' });
   });
   afterAll(async () => {
@@ -37,21 +33,21 @@ describe('the package kask-client, installed as the README says', () => {
     rmSync(directory, { recursive: true });
   });
 
-  /** The code below a heading of the README, with the URL of the running service. */
-  function blockOf(heading: string): string {
-    const fences = fencesOf(readFileSync(path.join(REPOSITORY, 'clients/typescript/README.md'), 'utf8'));
-    const block = `${fences.find((fence) => fence.heading === heading)?.text ?? ''}\n`;
-    return block.replace('http://127.0.0.1:8080', kask?.origin ?? '');
+  const blockOf = (heading: string): string => nodeClientBlock(heading, kask.origin);
+
+  function runNode(...args: string[]): string {
+    return execFileSync(process.execPath, args, { cwd: at(), encoding: 'utf8', stdio: 'pipe' });
   }
 
   function runModule(name: string, code: string): string {
     writeFileSync(at(name), code);
-    return run(process.execPath, [at(name)], directory);
+    return runNode(name);
   }
 
   it('contains code, types, documents and a license, and has no dependencies', () => {
     const installed = at('node_modules/kask-client');
     const files = readdirSync(installed, { recursive: true, encoding: 'utf8' }).sort();
+    expect(files).toEqual(expect.arrayContaining(['dist/kask-client.js', 'dist/kask-store.js']));
     const others = files.filter((file) => !/^dist\/[\w-]+(\.d\.ts|\.js)$/.test(file));
     expect(others).toEqual(['LICENSE', 'README.md', 'dist', 'package.json']);
     const manifest = JSON.parse(readFileSync(path.join(installed, 'package.json'), 'utf8')) as object;
@@ -86,31 +82,58 @@ describe('the package kask-client, installed as the README says', () => {
     expect(runModule('required.cjs', code)).toMatch(/^null null$/m);
   });
 
-  it('has types for strict applications', () => {
+  it('loads in Jest without a transform', () => {
     writeFileSync(
-      at('application.ts'),
+      at('client.test.js'),
+      `it('loads', () => {
+         expect(require('kask-client').KaskClient).toBeDefined();
+         expect(require('kask-client/express-session').KaskStore).toBeDefined();
+       });`,
+    );
+    const jestProgram = path.join(REPOSITORY, 'node_modules/jest/bin/jest.js');
+    const result = runNode(jestProgram, '--json', '--cacheDirectory', path.join(directory, 'cache'));
+    expect(JSON.parse(result)).toMatchObject({ numPassedTests: 1 });
+  });
+
+  it.each([
+    ['application.mts', '--module nodenext'],
+    ['application.cts', '--module node16'],
+    ['application.ts', '--module commonjs --moduleResolution node --ignoreDeprecations 6.0'],
+  ])('has types for a strict %s with %s', (file, modules) => {
+    writeFileSync(
+      at(file),
       `import { KaskClient, KaskError, KaskRefused, KaskUnavailable, type Session } from 'kask-client';
        import { KaskStore } from 'kask-client/express-session';
        import session from 'express-session';
        const client = new KaskClient({ url: new URL('https://kask.example/v1/'), tls: { ca: 'pem', passphrase: 'p' }, retries: 0 });
        session({ secret: 'secret', store: new KaskStore({ client, secret: 'secret', prefix: 'shop:' }) });
-       const read: Session | undefined = await client.get('key');
-       const bytes: Uint8Array | undefined = read?.value;
-       await client.set('key', bytes ?? 'text', { ttl: 60 });
-       const known: boolean = await client.touch('key');
-       const { pending }: { pending: boolean } = await client.delete('key', { final: true });
-       const error: KaskError = new KaskRefused('refused');
-       if (error instanceof KaskUnavailable) console.log(error.outcomeUnknown satisfies boolean, known, pending);
-       // @ts-expect-error -- the session may be absent
-       read.value;`,
+       async function use() {
+         const read: Session | undefined = await client.get('key');
+         const bytes: Uint8Array | undefined = read?.value;
+         await client.set('key', bytes ?? 'text', { ttl: 60 });
+         const known: boolean = await client.touch('key');
+         const { pending }: { pending: boolean } = await client.delete('key', { final: true });
+         const error: KaskError = new KaskRefused('refused');
+         if (error instanceof KaskUnavailable) console.log(error.outcomeUnknown satisfies boolean, known, pending);
+         // @ts-expect-error -- the session may be absent
+         read.value;
+       }`,
     );
     const tsc = path.join(REPOSITORY, 'node_modules/typescript/bin/tsc');
-    const options = '--strict --noEmit --skipLibCheck --module nodenext --target es2022 --types node';
-    run(process.execPath, [tsc, ...options.split(' '), 'application.ts'], directory);
+    const options = `--strict --noEmit --skipLibCheck --target es2022 --types node ${modules}`;
+    runNode(tsc, ...options.split(' '), file);
   });
 });
 
-function run(command: string, args: string[], cwd: string): string {
-  const env = { ...process.env, npm_config_offline: 'true', npm_config_audit: 'false' };
-  return execFileSync(command, args, { cwd, env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] });
-}
+it('publishes the code of kask-client from a fresh clone with the command in CONTRIBUTING.md', () => {
+  const clone = mkdtempSync(path.join(tmpdir(), 'kask-publish-'));
+  try {
+    createFreshClone(clone);
+    const [command] = /(?<=`)[^`\n]*npm publish[^`]*/.exec(
+      readFileSync(path.join(clone, 'CONTRIBUTING.md'), 'utf8'),
+    )!;
+    expect(runInClone(clone, `npm ci && ${command} --dry-run --json`)).toContain('"dist/kask-client.js"');
+  } finally {
+    rmSync(clone, { recursive: true });
+  }
+});

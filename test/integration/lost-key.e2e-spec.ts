@@ -4,6 +4,7 @@ import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { Readable } from 'node:stream';
+import { buildLoginExample } from '../harness/client-package.js';
 import { CookieJar } from '../harness/cookie-jar.js';
 import { Guardian } from '../harness/guardian.js';
 import { KaskProcess } from '../harness/kask.js';
@@ -92,7 +93,7 @@ describe('a user whose session has a missing encryption key', () => {
   }
 
   async function expressUser(): Promise<User> {
-    const { stdout } = startExample(process.execPath, ['typescript/examples/login/server.js']);
+    const { stdout } = startExample(process.execPath, [buildLoginExample(path.join(directory, 'clone'))]);
     const [line] = (await once(stdout as Readable, 'data')) as [Buffer];
     const form = { user: 'ada', password: 'correct horse battery staple' };
     return exampleUser(line.toString().trim(), { path: '/login', form });

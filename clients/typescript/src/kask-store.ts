@@ -1,5 +1,5 @@
 import { callbackify } from 'node:util';
-import session, { type SessionData } from 'express-session';
+import { type Session, type SessionData, Store } from 'express-session';
 import { type KaskClient, KaskRefused, KaskUnavailable } from './kask-client.js';
 import { type Secrets, Signer } from './signer.js';
 
@@ -44,7 +44,7 @@ const RENEW_BELOW = 0.9;
  * Stores sessions of express-session in Kask. Errors are passed to the callback, and express-session then fails the request. If the store
  * emitted `disconnect` instead, express-session would treat the user as logged out.
  */
-export class KaskStore extends session.Store {
+export class KaskStore extends Store {
   // Private fields: applications may log a request together with its store.
   readonly #client: KaskClient;
   readonly #signer: Signer;
@@ -99,9 +99,7 @@ export class KaskStore extends session.Store {
   }
 
   /** Creates the session object that express-session later passes to `set` and `touch`. */
-  override createSession(
-    ...[request, data]: Parameters<session.Store['createSession']>
-  ): session.Session & SessionData {
+  override createSession(...[request, data]: Parameters<Store['createSession']>): Session & SessionData {
     const session = super.createSession(request, data);
     const stored = this.#stored.get(data);
     if (stored) this.#stored.set(session, stored);
