@@ -1,4 +1,5 @@
-import { chmodSync, copyFileSync, mkdirSync, readFileSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { chmodSync, copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../harness/cassandra/poll.js';
@@ -121,6 +122,70 @@ describe('the embedded store and its disk', () => {
       }
       await eventually(async () => expect(await put(kask, 'key', value)).toBe(201), 60_000);
       expect(kask.stderr).toBe('');
+    }, 60_000);
+
+    const longKey = (): string => randomBytes(500).toString('hex');
+
+    async function close(kask: KaskProcess, key: string): Promise<number> {
+      const response = await fetch(kask.url(key), { method: 'DELETE', headers: { 'Kask-Final': 'true' } });
+      await response.arrayBuffer();
+      return response.status;
+    }
+
+    /** Sends requests with new long keys until a whole round fails, and returns the keys that were accepted. */
+    async function untilFull(send: (key: string) => Promise<number>): Promise<string[]> {
+      const keys: string[] = [];
+      for (const atOnce of [8, 1]) {
+        for (let before = -1; keys.length > before;) {
+          before = keys.length;
+          const round = Array.from({ length: atOnce }, longKey);
+          const answers = await Promise.all(round.map(send));
+          keys.push(...round.filter((_key, i) => answers[i] !== 503));
+        }
+      }
+      return keys;
+    }
+
+    function fillWithAnotherFile(kask: KaskProcess): void {
+      const file = `/proc/${kask.pid}/root${store.directory}/other`;
+      expect(() => writeFileSync(file, Buffer.alloc(MEBIBYTES * 1024 * 1024))).toThrow('ENOSPC');
+    }
+
+    it.each<[string, (kask: KaskProcess) => unknown]>([
+      ['final deletes of absent keys', (kask) => untilFull((key) => close(kask, key))],
+      ['writes with long keys', (kask) => untilFull((key) => put(kask, key, 'value'))],
+      ['another program', fillWithAnotherFile],
+    ])(
+      'accepts concurrent logouts after it was filled by %s',
+      async (_cause, fillDisk) => {
+        const kask = await store.start({}, { under: onSmallDisk(store.directory, 6) });
+        const keys = Array.from({ length: 60 }, (_, i) => `user${i}`);
+        for (const key of keys) expect(await put(kask, key, 'value')).toBe(201);
+        await fillDisk(kask);
+        const answers = await Promise.all(keys.map((key, i) => (i % 2 ? close : remove)(kask, key)));
+        expect(answers).toEqual(keys.map(() => 204));
+        for (const key of keys) expect(await get(kask, key)).toBeUndefined();
+        expect(kask.stderr).toBe('');
+      },
+      120_000,
+    );
+
+    it('closes the keys of all sessions that fill it, and then accepts writes again', async () => {
+      const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
+      const keys = await untilFull((key) => put(kask, key, 'value'));
+      while (keys.length > 0) {
+        const answers = await Promise.all(keys.splice(0, 30).map((key) => close(kask, key)));
+        expect(new Set(answers)).toEqual(new Set([204]));
+      }
+      expect(await put(kask, 'key', value)).toBe(201);
+    }, 120_000);
+
+    it('accepts writes again after deletes, although another program has taken all free space', async () => {
+      const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
+      const keys = await fill(kask);
+      fillWithAnotherFile(kask);
+      for (const key of keys) expect(await remove(kask, key)).toBe(204);
+      expect(await put(kask, 'key', value)).toBe(201);
     }, 60_000);
 
     it('leaves files that work on a larger disk', async () => {

@@ -1,70 +1,144 @@
-import { statfsSync } from 'node:fs';
+import { appendFileSync, statfsSync, statSync } from 'node:fs';
+import path from 'node:path';
 import { StorageError } from '../storage-error.js';
 import type { Environment } from './environment.js';
 
-/** Kept free for deletes and expiry; on a small disk an eighth of it. */
-const KEPT_FREE_BYTES = 64 * 1024 * 1024;
+const MEBIBYTE = 1024 * 1024;
+/** The file does not grow into this much of the disk; on a small disk into an eighth of it. */
+const KEPT_FREE_BYTES = 64 * MEBIBYTE;
 const KEPT_FREE_SHARE = 1 / 8;
-/** A write copies each page on its path through the trees, and some of the list of free pages: at most 16 pages. */
-export const BYTES_PER_WRITE = 16 * 4096;
+/** The file ends with this many zeros, so that deletes have room even if another program fills the disk. */
+const TAIL_BYTES = 2 * MEBIBYTE;
+/** No value may use this part of the tail. */
+const DELETES_ONLY_BYTES = TAIL_BYTES / 2;
+/** Closing the key of a session adds a record and an index entry, and deleting a small session may not free a page. */
+const CLOSING_BYTES = 256;
+/** About 500 small values, which take a few milliseconds of the event loop, or four of 8 MiB. */
+const MAX_GROUP_BYTES = 32 * MEBIBYTE;
 
-interface TreePages {
+interface TreeStats {
+  treeDepth: number;
   treeBranchPageCount: number;
   treeLeafPageCount: number;
   overflowPages: number;
 }
 
-interface FileStats extends TreePages {
+interface FileStats extends TreeStats {
+  entryCount: number;
   pageSize: number;
   lastPageNumber: number;
-  root: TreePages;
-  free: TreePages;
+  root: TreeStats;
+  free: TreeStats;
+}
+
+/** The state of the disk and the file before a commit. All numbers are bytes. */
+interface Usage {
+  page: number;
+  /** The most that one write adds to the file, without its value. */
+  perWrite: number;
+  /** How far the pages can grow: the tail of the file and the free space of the disk. */
+  room: number;
+  keptFree: number;
+  usedPages: number;
+  freePages: number;
+  /** The space for closing the keys of all sessions. */
+  closing: number;
 }
 
 /**
- * Reserves disk space for one group of writes. LMDB can crash the process when a write fails for lack of space, so a write that
- * may not fit must not reach it. The file never shrinks, but LMDB reuses its free pages: deletes and expiry make room for new
- * sessions on a full disk.
+ * Reserves disk space for one group of writes. LMDB can crash the process when a write fails for lack of space, so each write has
+ * to fit even if LMDB reuses no page. The file never shrinks, but LMDB usually does reuse its free pages: deletes and expiry make
+ * room for new sessions on a full disk.
  */
 export class DiskSpace {
-  reservedBytes = 0;
-  private freeBytes: number | undefined;
+  private reservedBytes = 0;
+  private measured: Usage | undefined;
 
   constructor(private readonly environment: Environment) {}
 
+  /** Whether further writes have to wait for the next group. A delete must not fail because of the other writes in its group. */
+  get isGroupFull(): boolean {
+    if (this.reservedBytes === 0) return false;
+    return this.reservedBytes >= MAX_GROUP_BYTES || this.usage.room - this.reservedBytes < DELETES_ONLY_BYTES;
+  }
+
+  /** Reserves space for a value and for the deletes that go with it. Throws a StorageError if the disk is full. */
+  reserveForValue(valueBytes: number, deletes = 0): void {
+    const bytes = this.reservedBytes + this.usage.perWrite * (1 + deletes) + valueBytes;
+    if (!this.leavesRoomForDeletes(bytes, valueBytes)) throw diskFull();
+    this.reservedBytes = bytes;
+  }
+
   /** Throws a StorageError if the disk is full. */
-  reserveForValue(valueBytes: number): void {
-    const bytes = BYTES_PER_WRITE + valueBytes;
-    const left = this.bytesLeftAfter(bytes);
-    if (left < KEPT_FREE_BYTES && left < this.keptFree(bytes)) throw diskFull();
-    this.reservedBytes += bytes;
-  }
-
   reserveForDeletes(count: number): void {
-    const bytes = BYTES_PER_WRITE * count;
-    if (this.bytesLeftAfter(bytes) < 0) throw diskFull();
-    this.reservedBytes += bytes;
+    const bytes = this.reservedBytes + this.usage.perWrite * count;
+    if (bytes > this.usage.room) throw diskFull();
+    this.reservedBytes = bytes;
   }
 
-  private bytesLeftAfter(bytes: number): number {
-    this.freeBytes ??= freeBytesOf(this.environment.directory);
-    return this.freeBytes - this.reservedBytes - bytes;
+  /** Reserves space for deleting as many of the keys as fit, at least one, and returns these keys. */
+  reserveForSome<Key>(keys: Key[]): Key[] {
+    const { room, perWrite } = this.usage;
+    const some = keys.slice(0, Math.max(1, (room - this.reservedBytes - DELETES_ONLY_BYTES) / perWrite));
+    this.reserveForDeletes(some.length);
+    return some;
   }
 
-  /** Returns 0 if the free pages of the file suffice. They need twice the size, because a large value needs adjacent pages. */
-  private keptFree(bytes: number): number {
-    if (this.freeBytesInFile() >= 2 * (this.reservedBytes + bytes)) return 0;
-    const { blocks, bsize } = statfsSync(this.environment.directory);
-    return Math.min(KEPT_FREE_BYTES, blocks * bsize * KEPT_FREE_SHARE);
+  /** Restores the tail of the file as far as the disk allows. No commit may run meanwhile, because LMDB writes to the tail. */
+  restoreTail(): void {
+    try {
+      const missing = TAIL_BYTES - this.tailBytes(this.environment.sessions.getStats() as FileStats);
+      if (missing > 0) appendFileSync(this.file, Buffer.alloc(missing));
+    } catch {
+      // The commit has succeeded, and the next group measures the tail that is there.
+    }
   }
 
-  private freeBytesInFile(): number {
-    const { sessions, expiries } = this.environment;
+  private leavesRoomForDeletes(bytes: number, valueBytes: number): boolean {
+    const { page, perWrite, room, keptFree, usedPages, freePages, closing } = this.usage;
+    const left = room - bytes;
+    if (left >= TAIL_BYTES + keptFree + closing) return true;
+    // LMDB cannot reuse the pages that the latest commits have freed, and a large value needs adjacent pages. So free pages count
+    // only with a margin, and the file may grow all the same.
+    const spare = freePages - closing - 4 * perWrite - 2 * bytes;
+    if (left >= TAIL_BYTES) return spare >= 0;
+    // The file must not grow into its tail. The free pages have to suffice even if each used page ends a gap that is too short.
+    const shortGaps = usedPages * Math.ceil(valueBytes / page);
+    return left >= DELETES_ONLY_BYTES && spare >= TAIL_BYTES + (valueBytes > page / 2 ? shortGaps : 0);
+  }
+
+  private get usage(): Usage {
+    return (this.measured ??= this.measure());
+  }
+
+  private measure(): Usage {
+    const { directory, sessions, expiries } = this.environment;
+    const { bavail, blocks, bsize } = statfsSync(directory);
     const file = sessions.getStats() as FileStats;
+    const index = expiries.getStats() as TreeStats;
+    const page = file.pageSize;
     let usedPages = 0;
-    for (const tree of [file, file.root, file.free, expiries.getStats() as TreePages])
-      usedPages += tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages;
-    return (file.lastPageNumber - usedPages) * file.pageSize;
+    for (const tree of [file, file.root, file.free, index])
+      usedPages += page * (tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages);
+    return {
+      page,
+      // A write copies each page on its paths through the trees, may split or merge it, and changes the list of free pages. Long
+      // keys make the trees deep.
+      perWrite: page * Math.max(16, 8 + 2 * (file.treeDepth + index.treeDepth)),
+      room: bavail * bsize + Math.max(0, this.tailBytes(file)),
+      keptFree: Math.min(KEPT_FREE_BYTES, blocks * bsize * KEPT_FREE_SHARE),
+      usedPages,
+      freePages: file.lastPageNumber * page - usedPages,
+      closing: file.entryCount * CLOSING_BYTES,
+    };
+  }
+
+  private tailBytes({ lastPageNumber, pageSize }: FileStats): number {
+    return statSync(this.file).size - (lastPageNumber + 1) * pageSize;
+  }
+
+  private get file(): string {
+    return path.join(this.environment.directory, 'data.mdb');
   }
 }
 

@@ -181,10 +181,27 @@ describe('EmbeddedSessionStore', () => {
       expect(await store.get(rowOf('key'))).toBeUndefined();
     });
 
-    it('deletes as long as any space is left, and reuses the space of deleted sessions', async () => {
-      await store.set(rowOf('large'), Buffer.alloc(4 * MEBIBYTE), DAY);
+    it('deletes expired sessions without any free space', async () => {
+      await Promise.all(Array.from({ length: 300 }, (_, i) => store.set(rowOf(`key${i}`), VALUE, SECOND)));
       disk(0);
-      await expect(store.delete(rowOf('large'))).rejects.toMatchObject(DISK_FULL);
+      jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 2_000);
+      jest.advanceTimersByTime(1_000);
+      await eventually(async () => expect(await metric('kask_embedded_sessions')).toBe(0), 10_000);
+    });
+
+    it('keeps space for closing the key of each session', async () => {
+      await Promise.all(Array.from({ length: 10_000 }, (_, i) => store.set(rowOf(`key${i}`), VALUE, DAY)));
+      disk(65);
+      await expect(store.set(rowOf('key'), VALUE, DAY)).rejects.toMatchObject(DISK_FULL);
+    });
+
+    it('refuses a delete that may not fit', async () => {
+      disk(0); // The file gets its tail with the first commit.
+      await expect(store.delete(rowOf('key'))).rejects.toMatchObject(DISK_FULL);
+    });
+
+    it('reuses the space of deleted sessions', async () => {
+      await store.set(rowOf('large'), Buffer.alloc(4 * MEBIBYTE), DAY);
       disk(10);
       await expect(store.set(rowOf('key'), Buffer.alloc(MEBIBYTE), DAY)).rejects.toMatchObject(DISK_FULL);
       await store.delete(rowOf('large'));

@@ -65,7 +65,7 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
   set(row: Row, value: Buffer, { ttlSeconds, alsoDelete = [] }: SetOptions): Promise<void> {
     return this.write((batch) => {
       if (batch.get(closedKey(row))) return;
-      batch.space.reserveForValue(value.length);
+      batch.space.reserveForValue(value.length, alsoDelete.length);
       batch.set(rowKey(row), value, ttlSeconds);
       for (const each of alsoDelete) batch.delete(rowKey(each));
     });
@@ -93,8 +93,9 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
       // The record of a closed key replaces that of its session. If there is no record to replace, the new one counts as a value,
       // so that it cannot use up the disk space that is kept for logouts.
       const hasRecord = (each: Row) => batch.get(rowKey(each)) ?? batch.get(closedKey(each));
-      if (isFinal && !rows.some(hasRecord)) batch.space.reserveForValue(0);
-      batch.space.reserveForDeletes(isFinal ? 2 * rows.length : rows.length);
+      const writes = isFinal ? 2 * rows.length : rows.length;
+      if (isFinal && !rows.some(hasRecord)) batch.space.reserveForValue(0, writes - 1);
+      else batch.space.reserveForDeletes(writes);
       for (const each of rows) {
         batch.delete(rowKey(each));
         if (isFinal) batch.set(closedKey(each), EMPTY, CLOSED_SECONDS);

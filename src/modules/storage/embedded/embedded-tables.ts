@@ -31,8 +31,7 @@ export class EmbeddedTables {
       const keys = [...this.environment.sessions.getKeys(range)].map(String);
       if (keys.length === 0) return;
       await this.commits.write((batch) => {
-        batch.space.reserveForDeletes(keys.length);
-        for (const key of keys) batch.delete(key);
+        for (const key of batch.space.reserveForSome(keys)) batch.delete(key);
       });
     }
   }

@@ -4,7 +4,7 @@ import { type Database, open, type RootDatabase, type RootDatabaseOptions } from
 import { StorageError } from '../storage-error.js';
 
 /** Format of the rows and their keys, stored in a row of its own. */
-const FORMAT = '3';
+const FORMAT = '4';
 const FORMAT_KEY = Buffer.from('format');
 
 /** The first page of an LMDB file has a magic number and the version of the file layout here. */

@@ -14,7 +14,6 @@ export class ExpirySweeper {
   private running: Promise<void> | undefined;
   private isStopped = false;
   private isFailing = false;
-  private maxSessions = MAX_SESSIONS;
 
   constructor(
     private readonly expiries: Environment['expiries'],
@@ -45,21 +44,13 @@ export class ExpirySweeper {
 
   /** Returns whether nothing was left to do. */
   private async deleteSome(): Promise<boolean> {
-    const keys = this.expiries.getKeys({ end: indexKey(Date.now(), ''), limit: this.maxSessions });
+    const keys = this.expiries.getKeys({ end: indexKey(Date.now(), ''), limit: MAX_SESSIONS });
     const due = [...keys].map((key) => Buffer.from(key));
     if (due.length === 0) return true;
-    try {
-      const deleted = await this.write((batch) => {
-        batch.space.reserveForDeletes(due.length);
-        return due.filter((entry) => batch.expire(entry)).length;
-      });
-      this.expired.inc(deleted);
-      this.maxSessions = Math.min(MAX_SESSIONS, this.maxSessions * 2);
-    } catch (error) {
-      // Nearly every session needs a page to be written: on a full disk, a smaller step may fit.
-      if (this.maxSessions === 1) throw error;
-      this.maxSessions >>= 1;
-    }
+    const deleted = await this.write(
+      (batch) => batch.space.reserveForSome(due).filter((entry) => batch.expire(entry)).length,
+    );
+    this.expired.inc(deleted);
     return false;
   }
 }

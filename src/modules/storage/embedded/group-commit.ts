@@ -1,5 +1,4 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { BYTES_PER_WRITE } from './disk-space.js';
 import type { Environment } from './environment.js';
 import { WriteBatch } from './write-batch.js';
 
@@ -11,9 +10,6 @@ interface Waiting {
   resolve: (result: unknown) => void;
   reject: (error: unknown) => void;
 }
-
-/** About 500 small values, which take a few milliseconds of the event loop, or four of 8 MiB. */
-const MAX_GROUP_BYTES = 512 * BYTES_PER_WRITE;
 
 /** Commits writes in groups, because each commit flushes the disk. Writes that arrive during a commit form the next group. */
 export class GroupCommit {
@@ -57,7 +53,7 @@ export class GroupCommit {
   private async commitGroup(): Promise<() => void> {
     const batch = new WriteBatch(this.environment);
     const settlements: { resolve: () => void; reject: (error: unknown) => void }[] = [];
-    while (this.waiting.length > 0 && batch.space.reservedBytes < MAX_GROUP_BYTES) {
+    while (this.waiting.length > 0 && !batch.space.isGroupFull) {
       const { change, resolve, reject } = this.waiting.shift() as Waiting;
       try {
         const result = change(batch);

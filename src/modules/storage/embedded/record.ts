@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import type { Row } from '../session-store.js';
 
 /**
@@ -70,6 +71,7 @@ export function rowRange(table: string): { start: Buffer; end: Buffer } {
 /** The table that has an empty row, with a TTL, for each row that a final delete has closed. No other table has an empty name. */
 export const CLOSED_TABLE = '';
 
+/** Returns a key with 132 bits of a hash, so that a logout needs the same small space however long the key of its session is. */
 export function closedKey(row: Row): string {
-  return rowKey({ table: CLOSED_TABLE, key: rowKey(row) });
+  return rowKey({ table: CLOSED_TABLE, key: hash('sha256', rowKey(row), 'base64url').slice(0, 22) });
 }

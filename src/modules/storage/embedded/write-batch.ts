@@ -75,6 +75,7 @@ export class WriteBatch {
       if (error instanceof Error && 'commitError' in error) await error.commitError;
       throw error;
     }
+    this.space.restoreTail();
   }
 
   private find(key: string): StoredSession | undefined {
