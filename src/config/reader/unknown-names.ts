@@ -15,7 +15,11 @@ export function reportUnknownName(
   const own = [...settingsOf(section.type).keys()].map((key) =>
     section.path ? `${section.path}.${key}` : key,
   );
-  const likely = paths.find((known) => known === name) ?? likelySetting(path, own) ?? likelySetting(name, paths) ?? likelySetting(path, paths);
+  const likely =
+    paths.find((known) => known === name) ??
+    likelySetting(path, own) ??
+    likelySetting(name, paths) ??
+    likelySetting(path, paths);
   // `{password:hunter2}`, without a space, is a name. Next to a secret, only misspelt settings are shown.
   const isNextToSecret = [...settingsOf(section.type).values()].some(({ secret }) => secret);
   const isShown = /^[\w.-]{1,64}$/.test(name) && (likely !== undefined || !isNextToSecret);
@@ -37,7 +41,7 @@ export function likelySetting(name: string, paths: readonly string[]): string | 
 }
 
 /** Returns the nearest name, unless it is too different to be what was meant. */
-function likelySpelling(wrong: string, known: readonly string[]): string | undefined {
+export function likelySpelling(wrong: string, known: readonly string[]): string | undefined {
   const nearest = closest(wrong, known);
   return distance(wrong, nearest) <= Math.max(1, Math.floor(wrong.length / 3)) ? nearest : undefined;
 }

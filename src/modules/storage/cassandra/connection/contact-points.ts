@@ -56,13 +56,7 @@ export async function findContactPoints(
   const tryAddress = async (address: string): Promise<void> => {
     if (isOver || signal?.aborted || answers.has(address) || skipped.includes(address)) return;
     try {
-      const contact = await greet(address, connection);
-      const mismatch = mismatchOf(contact, { cluster: cluster_name });
-      if (mismatch) {
-        onMismatch?.(address, mismatch);
-        throw new Error(mismatch);
-      }
-      answers.set(address, contact);
+      answers.set(address, requireCluster(await greet(address, connection), cluster_name, onMismatch));
       onAnswer();
     } catch (error) {
       if (error instanceof errors.NoHostAvailableError) Object.assign(failures, error.innerErrors);
@@ -84,6 +78,13 @@ export async function findContactPoints(
   const contacts = addresses.flatMap((address) => answers.get(address) ?? []);
   if (contacts.length > 0) return { contacts, addresses: resolved };
   throw new errors.NoHostAvailableError(failures, addresses.length ? undefined : 'No host could be resolved');
+}
+
+function requireCluster(contact: ContactPoint, cluster?: string, onMismatch?: SearchOptions['onMismatch']) {
+  const mismatch = mismatchOf(contact, { cluster });
+  if (!mismatch) return contact;
+  onMismatch?.(contact.address, mismatch);
+  throw new Error(mismatch);
 }
 
 /** Returns a message if the contact points belong to more than one cluster. */

@@ -1,3 +1,4 @@
+import type { DseClientOptions } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
@@ -36,14 +37,7 @@ export async function withOperatorClient<T>(
   const disagreement = disagreementOf(contacts);
   if (disagreement) throw new Error(disagreement);
   const contact = contacts[0]!;
-  const driver = {
-    ...connection,
-    protocolOptions: {
-      ...connection.protocolOptions,
-      maxSchemaAgreementWaitSeconds: SCHEMA_CHANGE_MS / 1000,
-    },
-    queryOptions: { prepare: false, readTimeout: SCHEMA_CHANGE_MS, isIdempotent: true },
-  };
+  const driver = operatorOptions(connection);
   const client = await ClusterClient.open(
     { ...settings, cluster_name: contact.cluster, remote_fallback: true },
     { contact, addresses: addresses.flat(), driver, onMismatch, waitsForAll: true },
@@ -63,4 +57,13 @@ export async function withOperatorClient<T>(
   } finally {
     await client.close();
   }
+}
+
+function operatorOptions(connection: DseClientOptions): DseClientOptions {
+  const maxSchemaAgreementWaitSeconds = SCHEMA_CHANGE_MS / 1000;
+  return {
+    ...connection,
+    protocolOptions: { ...connection.protocolOptions, maxSchemaAgreementWaitSeconds },
+    queryOptions: { prepare: false, readTimeout: SCHEMA_CHANGE_MS, isIdempotent: true },
+  };
 }
