@@ -3,7 +3,12 @@ import ts from 'typescript';
 import { allSettings, type SectionClass, settingsOf } from '../../src/config/reader/schema.js';
 import { Settings } from '../../src/config/settings.js';
 
-const SOURCES = ['settings', 'sections/authorization-settings', 'sections/cassandra-settings', 'sections/namespace-settings'];
+const SOURCES = [
+  'settings',
+  'sections/authorization-settings',
+  'sections/cassandra-settings',
+  'sections/namespace-settings',
+];
 /** The comment of each property of a class, by `Class.property`. */
 const comments = new Map(SOURCES.flatMap((name) => commentsIn(`src/config/${name}.ts`)));
 /** Settings that are not on the page yet. Sections are there only if the operator names them. */

@@ -13,11 +13,20 @@ export function list({ source }: CommandContext): number {
 }
 
 /** Ends all sessions of the named namespaces. */
-export async function empty({ source }: CommandContext, names: string[], isConfirmed: boolean): Promise<number> {
+export async function empty(
+  { source }: CommandContext,
+  names: string[],
+  isConfirmed: boolean,
+): Promise<number> {
   const { settings } = source.load();
   const terminal = new Terminal();
   try {
-    return await emptyNamespaces(names, { namespaces: namespacesOf(settings), settings, terminal, isConfirmed });
+    return await emptyNamespaces(names, {
+      namespaces: namespacesOf(settings),
+      settings,
+      terminal,
+      isConfirmed,
+    });
   } catch (error) {
     if (error instanceof UsageError) throw error;
     if (!(error instanceof StorageError)) return reportCassandraError(error, settings.cassandra, terminal);

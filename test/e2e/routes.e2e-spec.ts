@@ -105,7 +105,10 @@ describe.each(['/sessions/v1/', '/healthzs/', '/'])('with the base URI %s', (bas
 
   it('a key of more than 1,024 bytes gets 400, however long it is', async () => {
     for (const key of ['%C3%A9'.repeat(513), 'x'.repeat(15_000)])
-      expect(await ask('GET', base + key)).toEqual({ status: 400, text: expect.stringContaining('longer than 1024 bytes') as string });
+      expect(await ask('GET', base + key)).toEqual({
+        status: 400,
+        text: expect.stringContaining('longer than 1024 bytes') as string,
+      });
   });
 
   it('endpoints are no keys, and keep to their port', async () => {

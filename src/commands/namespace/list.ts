@@ -9,7 +9,11 @@ export function listNamespaces(namespaces: readonly NamespaceConfig[], terminal:
     return [name, base_uri, table, default_ttl === 0 ? 'none' : `${default_ttl.toLocaleString('en')} s`];
   });
   const widths = HEADINGS.map((heading, i) => Math.max(heading.length, ...rows.map((row) => row[i]!.length)));
-  const aligned = (row: string[]): string => row.map((cell, i) => cell.padEnd(widths[i]!)).join('  ').trimEnd();
+  const aligned = (row: string[]): string =>
+    row
+      .map((cell, i) => cell.padEnd(widths[i]!))
+      .join('  ')
+      .trimEnd();
   terminal.printHeading(aligned(HEADINGS));
   for (const row of rows) terminal.print(aligned(row));
 }

@@ -38,7 +38,8 @@ describe('SessionRepository', () => {
 
   const open = (places: Places, settings = {}): SessionRepository => processes.open(places, settings);
 
-  const valueIn = async (store: SessionRepository): Promise<Buffer | undefined> => (await store.get(KEY))?.value;
+  const valueIn = async (store: SessionRepository): Promise<Buffer | undefined> =>
+    (await store.get(KEY))?.value;
 
   it('starts to write to the new place at `until`, without a restart', async () => {
     const until = new Date(Date.now() + 3_600_000).toISOString();
