@@ -62,6 +62,13 @@ class CentralProvider extends CookieSessionProvider {
 		} );
 	}
 
+	/** At an automatic login on another domain, CentralAuth adds to the session of an ID that is in no cookie there. */
+	public static function autoLogIn( string $id ): void {
+		$store = self::store();
+		$key = $store->makeGlobalKey( 'session', 'centralauth', $id );
+		$store->set( $key, [ 'remember' => false ] + ( $store->get( $key ) ?: [] ), $store::TTL_DAY );
+	}
+
 	private static function store() {
 		return MediaWikiServices::getInstance()->getObjectCacheFactory()->getInstance( 'sessions' );
 	}
@@ -73,4 +80,7 @@ $wgMainCacheType = CACHE_NONE;
 // A handler that is registered by code runs after those of all extensions.
 $wgExtensionFunctions[] = static function () {
 	MediaWikiServices::getInstance()->getHookContainer()->register( 'UserLogout', 'CentralProvider::onUserLogout' );
+	if ( isset( $_GET['autoLogIn'] ) ) {
+		CentralProvider::autoLogIn( $_GET['autoLogIn'] );
+	}
 };

@@ -81,6 +81,15 @@ describe('a wiki with CentralAuth', () => {
     expect(await nameOf(user)).toBe('Ada');
   });
 
+  it('keeps a user logged in whose central session cannot be read at an automatic login on another domain', async () => {
+    const [user] = await logIn();
+    const [, autoLogIn = ''] = /centralauth_Session=(\w+)/.exec(user.cookieHeader()) ?? [];
+    proxy.failingReads = /^global:session:/;
+    await new WikiUser(wiki).read('Special:BlankPage', { autoLogIn });
+    proxy.failingReads = undefined;
+    expect([autoLogIn.length, await nameOf(user)]).toEqual([32, 'Ada']);
+  });
+
   it('keeps a user logged in whose central session cannot be read', async () => {
     const [user] = await logIn();
     proxy.failingReads = /^global:session:/;

@@ -31,6 +31,8 @@ class KaskBagOStuff extends RESTBagOStuff {
 	 *  with an empty one. A failed delete may still take effect.
 	 */
 	private array $unwritable = [];
+	/** @var array<string,bool> Unread central sessions whose ID may just have been made at a login */
+	private array $mayBeNew = [];
 
 	/**
 	 * @param array $params Those of RESTBagOStuff and KaskHttpClient, and
@@ -91,10 +93,8 @@ class KaskBagOStuff extends RESTBagOStuff {
 				return $this->fail( $failure );
 			}
 			$isInCookie = in_array( self::idOf( $key ), $_COOKIE, true );
-			// At a login, CentralAuth reads an ID that it has just made, and must then be able to store the session.
-			if ( $isInCookie || MW_ENTRY_POINT === 'cli' || str_contains( $key, ':MWSession:' ) ) {
-				$this->unwritable[$key] = true;
-			}
+			$this->unwritable[$key] = true;
+			$this->mayBeNew[$key] = !$isInCookie && MW_ENTRY_POINT !== 'cli' && !str_contains( $key, ':MWSession:' );
 			// The error only keeps MediaWiki from deleting the cookie. After the headers, the cookie cannot change.
 			if ( $this->outagePage && $isInCookie && !headers_sent() ) {
 				return ReaderSession::substitute( $key ) ?? throw new SessionsUnavailable();
@@ -115,7 +115,10 @@ class KaskBagOStuff extends RESTBagOStuff {
 
 	/** @inheritDoc */
 	protected function doSet( $key, $value, $exptime = 0, $flags = 0 ): bool {
-		if ( isset( $this->unwritable[$key] ) ) {
+		// At an automatic login, CentralAuth writes an existing session without its user, whom it expects to have read.
+		$isLogin = ( $this->mayBeNew[$key] ?? false ) && is_array( $value )
+			&& ( isset( $value['user'], $value['token'] ) || isset( $value['pending_name'] ) );
+		if ( isset( $this->unwritable[$key] ) && !$isLogin ) {
 			return false;
 		}
 		$this->kask->ttlSeconds = $this->getExpirationAsTTL( $exptime );
@@ -131,7 +134,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 		if ( self::isMalformedSession( $key ) ) {
 			return true;
 		}
-		unset( $this->unwritable[$key] );
+		unset( $this->unwritable[$key], $this->mayBeNew[$key] );
 		$this->kask->isFinal = self::$idToClose !== null && str_ends_with( $key, ':MWSession:' . self::$idToClose );
 		try {
 			parent::doDelete( $key, $flags );
