@@ -470,6 +470,7 @@ describe('a name in the file that is not a setting', () => {
   it.each([
     ['authorisation: {}', 'authorisation', 'authorization'],
     ['authentification: required', 'authentification', 'authentication'],
+    ['auth: required', 'auth', 'authentication'],
     ['encrytion: {key_file: /keys}', 'encrytion', 'encryption'],
     ['tls: {crl: /crl.pem}', 'tls.crl', 'tls.client_crl'],
     ['clients: {a: {may: [read]}}', 'clients', 'authorization.clients'],
@@ -492,7 +493,6 @@ describe('a name in the file that is not a setting', () => {
   );
 
   it.each([
-    ['auth: required', 'auth'],
     ['acl: {a: {may: [read]}}', 'acl'],
     ['replicas:', 'replicas'],
     ['? [a, b]\n: 1', 'a name in the file that is not shown'],
@@ -687,6 +687,10 @@ describe('a secret', () => {
     // The fault in KASK_LISTEN_PORT makes load() throw where there are only warnings.
     const { message, faults, warnings, stack } = refusal(yaml, { KASK_LISTEN_PORT: 'x', ...env });
     expect(JSON.stringify([message, faults, warnings, stack])).not.toContain(SECRET);
+  });
+
+  it('is not shown as a misspelt name, however short it is', () => {
+    expect(refusal('cassandra: {authentication: {username: a, hunter2}}').message).not.toContain('hunter2');
   });
 
   it('is hidden when the settings are printed', () => {

@@ -12,17 +12,13 @@ export function reportUnknownName(
   const path = section.path ? `${section.path}.${name}` : name;
   if (name === '<<') return findings.fault(path, 'is a merge key', 'settings that are written out');
   const paths = allSettings(Settings).map(([known]) => known);
-  const own = [...settingsOf(section.type).keys()].map((key) =>
-    section.path ? `${section.path}.${key}` : key,
-  );
-  const likely =
-    paths.find((known) => known === name) ??
-    likelySetting(path, own) ??
-    likelySetting(name, paths) ??
-    likelySetting(path, paths);
+  const keys = [...settingsOf(section.type).keys()];
+  const key = likelySetting(name, keys) ?? keys.find((each) => name.length > 2 && each.startsWith(name));
+  const own = key && (section.path ? `${section.path}.${key}` : key);
+  const likely = paths.find((known) => known === name) ?? own ?? likelySetting(name, paths);
   // `{password:hunter2}`, without a space, is a name. Next to a secret, only misspelt settings are shown.
   const isNextToSecret = [...settingsOf(section.type).values()].some(({ secret }) => secret);
-  const isShown = /^[\w.-]{1,64}$/.test(name) && (likely !== undefined || !isNextToSecret);
+  const isShown = /^[\w.-]{1,64}$/.test(name) && (own !== undefined || !isNextToSecret);
   const shown = isShown ? path : `a name in ${section.path || 'the file'} that is not shown`;
   findings.fault(
     shown,
