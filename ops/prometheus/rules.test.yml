@@ -667,6 +667,96 @@ tests:
         expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskSessionsMissing", instance="a", namespace="other"}', value: 1 }
+          - { labels: '{alertname="KaskSessionsMissing", instance="a", namespace="sessions"}', value: 1 }
+
+  - name: a typo in a pattern sends the keys of a small namespace to a large one
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}',
+          values: '0+6000x60',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}',
+          values: '0+2x30 962+902x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="central", operation="get", result="ok"}',
+          values: '0+900x30 27000x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="central", operation="get", result="miss"}',
+          values: '0x60',
+        }
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 35m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskSessionsMissing", namespace="central"}', value: 1 }
+
+  - name: a small namespace has more misses while a large one has fewer
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="anonymous", operation="get", result="ok"}',
+          values: '0+4200x30 130500+4500x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="anonymous", operation="get", result="miss"}',
+          values: '0+1800x30 55500+1500x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="central", operation="get", result="ok"}',
+          values: '0+600x30 18290+290x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="central", operation="get", result="miss"}',
+          values: '0x30 310+310x29',
+        }
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 35m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskSessionsMissing", namespace="central"}', value: 1 }
+
+  - name: most keys of a namespace move to a new one, and those with many misses stay
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}',
+          values: '0+6000x30 181000+1000x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}',
+          values: '0+1500x30 46400+1400x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="users", operation="get", result="ok"}',
+          values: '_x31 5000+5000x29',
+        }
+      - {
+          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="users", operation="get", result="miss"}',
+          values: '_x31 100+100x29',
+        }
+    promql_expr_test:
+      - eval_time: 34m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 40m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 55m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
 
   - name: keys with many misses move to a namespace of their own
     interval: 1m

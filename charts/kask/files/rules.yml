@@ -355,19 +355,41 @@ groups:
             sum without (instance, namespace) (sum_over_time(instance_namespace:kask_misses:rate5m{job="kask"}[6h] offset 15m))
             / sum without (instance, namespace) (sum_over_time(instance_namespace:kask_reads:rate5m{job="kask"}[6h] offset 15m))
           )
-      # Needs more than 30 unusual misses in five minutes. The last condition keeps the alert quiet when keys only change their
-      # namespace, as in a move: the process then has no more misses than before.
+      # The reads that the namespace would have with its usual share of the reads of the process.
+      - record: instance_namespace:kask_usual_reads:rate5m
+        expr: |
+          (
+            0 * instance_namespace:kask_reads:rate5m{job="kask"}
+            + ignoring (namespace) group_left () sum without (namespace) (instance_namespace:kask_reads:rate5m{job="kask"})
+          ) * ignoring (instance) group_left () (
+            sum without (instance) (sum_over_time(instance_namespace:kask_reads:rate5m{job="kask"}[6h] offset 15m))
+            / ignoring (namespace) group_left ()
+            sum without (instance, namespace) (sum_over_time(instance_namespace:kask_reads:rate5m{job="kask"}[6h] offset 15m))
+          )
+      # First part: a namespace has more misses, and more than 30 in five minutes. If its share of the reads has changed too, keys
+      # may only have changed their namespace, as in a move. The whole process then has to have more misses as well.
+      # Second part: a namespace has lost most of its reads, and many of them are now misses in another namespace.
       - alert: KaskSessionsMissing
         expr: |
-          instance_namespace:kask_unusual_misses:rate5m{job="kask"} / instance_namespace:kask_reads:rate5m{job="kask"} > 0.15
-          and instance_namespace:kask_unusual_misses:rate5m{job="kask"} * 300 > 30
-          and instance_namespace:kask_unusual_misses:rate5m{job="kask"} / 2
-          < ignoring (namespace) group_left () instance:kask_unusual_misses:rate5m{job="kask"}
+          (
+            instance_namespace:kask_unusual_misses:rate5m{job="kask"} / instance_namespace:kask_reads:rate5m{job="kask"} > 0.15
+            and instance_namespace:kask_unusual_misses:rate5m{job="kask"} * 300 > 30
+            and (
+              abs(instance_namespace:kask_reads:rate5m{job="kask"} / instance_namespace:kask_usual_reads:rate5m{job="kask"} - 1) < 0.2
+              or instance_namespace:kask_unusual_misses:rate5m{job="kask"} / 2
+              < ignoring (namespace) group_left () instance:kask_unusual_misses:rate5m{job="kask"}
+            )
+          ) or (
+            instance:kask_unusual_misses:rate5m{job="kask"} / ignoring (namespace) group_right ()
+            (instance_namespace:kask_usual_reads:rate5m{job="kask"} - instance_namespace:kask_reads:rate5m{job="kask"}) > 0.4
+            and instance_namespace:kask_reads:rate5m{job="kask"} < instance_namespace:kask_usual_reads:rate5m{job="kask"} / 2
+            and instance_namespace:kask_usual_reads:rate5m{job="kask"} * 300 > 300
+          )
         for: 1m
         labels: { severity: page }
         annotations:
           summary: Sessions are not found, and users are logged out
-          description: 'In namespace {{ $labels.namespace }}, {{ $labels.instance }} finds no session for {{ $value | humanizePercentage }} of the reads, besides the usual share.'
+          description: '{{ $labels.instance }} finds far fewer sessions of namespace {{ $labels.namespace }} than usual.'
           runbook_url: docs/run/runbook.md#kasksessionsmissing
           dashboard: *dashboard
 
