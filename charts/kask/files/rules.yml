@@ -355,6 +355,7 @@ groups:
             sum without (instance, namespace) (sum_over_time(instance_namespace:kask_misses:rate5m{job="kask"}[6h] offset 15m))
             / sum without (instance, namespace) (sum_over_time(instance_namespace:kask_reads:rate5m{job="kask"}[6h] offset 15m))
           )
+          or 0 * sum without (namespace) (instance_namespace:kask_reads:rate5m{job="kask"})
       # The reads that the namespace would have with its usual share of the reads of the process.
       - record: instance_namespace:kask_usual_reads:rate5m
         expr: |
@@ -366,6 +367,7 @@ groups:
             / ignoring (namespace) group_left ()
             sum without (instance, namespace) (sum_over_time(instance_namespace:kask_reads:rate5m{job="kask"}[6h] offset 15m))
           )
+          or 0 * instance_namespace:kask_reads:rate5m{job="kask"}
       # First part: a namespace has more misses, and more than 30 in five minutes. If its share of the reads has changed too, keys
       # may only have changed their namespace, as in a move. The whole process then has to have more misses as well.
       # Second part: a namespace has lost most of its reads, and many of them are now misses in another namespace.
