@@ -131,7 +131,7 @@ describe('controllers', () => {
 
   it('a new route is refused until it names a permission', async () => {
     const authorization = { clients: { 'spiffe://a/b': { may: ['read', 'write', 'delete', 'metrics'] } } };
-    await add(added, { authorization: { ...authorization, trusted_proxies: ['127.0.0.1'] } });
+    await add(added, { authorization });
     const get = (route: string) =>
       kask.http.get(`${kask.path(KEY)}/${route}`).set('x-forwarded-client-cert', 'URI=spiffe://a/b');
     await get('ttl').expect(404);
