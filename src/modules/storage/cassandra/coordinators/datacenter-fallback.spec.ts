@@ -93,12 +93,28 @@ it('uses the local datacenter during a short failure of the remote ones, and sta
   expect(await execute()).toBe('codfw');
 });
 
-it('returns if the remote datacenter fails in any way for five seconds, and stays when it is back', async () => {
+it('returns if the remote datacenter is down for five seconds, and stays when it is back', async () => {
+  await localOutage(10 * MINUTE_MS);
+  down.add('codfw');
+  await pass(5_000);
+  down.clear();
+  expect([await execute(), jest.getTimerCount()]).toEqual(['eqiad', 0]);
+});
+
+it('stays away while the remote datacenter is overloaded for less than a minute', async () => {
   await localOutage(10 * MINUTE_MS);
   slow.add('codfw');
-  await pass(5_000);
+  await pass(MINUTE_MS - 1_000);
   slow.clear();
-  expect([await execute(), jest.getTimerCount()]).toEqual(['eqiad', 0]);
+  await pass(MINUTE_MS);
+  expect(changes).toEqual(['codfw']);
+});
+
+it('returns if the remote datacenter fails in any way for a minute', async () => {
+  await localOutage(10 * MINUTE_MS);
+  slow.add('codfw');
+  await pass(MINUTE_MS);
+  expect(changes).toEqual(['codfw', 'eqiad']);
 });
 
 it('keeps to one remote datacenter, so that a client reads what it has written', async () => {

@@ -6,8 +6,13 @@ const PROBE_INTERVAL_MS = 1_000;
 const MIN_ANSWERED = 60;
 /** The limit of `backlog`. Cassandra keeps hints for three hours, so a longer outage leaves no more hints to wait for. */
 const MAX_BACKLOG = 3 * 3_600;
-/** The remote datacenter is given up after so many failed probes in a row. */
-const MAX_REMOTE_FAILURES = 5;
+/** A remote datacenter that is down is given up after so many failed probes in a row. */
+const MAX_REMOTE_DOWN = 5;
+/**
+ * The same for other failures, such as timeouts. The fallback doubles the load of the remote datacenter, and a sudden overload
+ * lasts up to 20 s (ADR 0021). A return at that time would replace errors with wrong answers.
+ */
+const MAX_REMOTE_FAILURES = 60;
 
 export interface FallbackOptions {
   local(): string;
@@ -82,10 +87,15 @@ export class DatacenterFallback {
     this.answered = isLocalUp ? this.answered + 1 : 0;
     this.remoteFailures = isRemoteUp ? 0 : this.remoteFailures + 1;
     const hasCaughtUp = this.backlog === 0 && this.answered >= MIN_ANSWERED;
-    const isRemoteLost = isLocalUp && this.remoteFailures >= MAX_REMOTE_FAILURES;
+    const maxFailures = isDown(probes[1]) ? MAX_REMOTE_DOWN : MAX_REMOTE_FAILURES;
+    const isRemoteLost = isLocalUp && this.remoteFailures >= maxFailures;
     if (this.remote === undefined || !(hasCaughtUp || isRemoteLost)) return;
     this.remote = undefined;
     this.close();
     this.options.onChange(local, hasCaughtUp ? 'its nodes have had time for their hints' : `${remote} fails`);
   }
+}
+
+function isDown(probe?: PromiseSettledResult<unknown>): boolean {
+  return probe?.status === 'rejected' && probe.reason instanceof DatacenterDownError;
 }
