@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
-import { eventually } from '../test/harness/cassandra/poll.js';
+import { patiently } from '../test/harness/cassandra/poll.js';
 import type { KaskProcess } from '../test/harness/kask.js';
 import { metric } from '../test/harness/metrics.js';
 import { send } from '../test/harness/send.js';
@@ -27,8 +27,7 @@ export async function compareLostDatacenter(peers: Peer[], cluster: CassandraClu
     await Promise.all(local.map((node) => cluster.kill(node)));
     await sleep(OUTAGE_MS);
     await Promise.all(local.map((node) => cluster.restart(node)));
-    await eventually(async () => {
-      await sleep(1_000);
+    await patiently(async () => {
       if ((await metric(services[0]!, 'kask_cassandra_remote_fallback_active')) === 1)
         throw new Error('Kask has not returned');
     });

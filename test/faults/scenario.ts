@@ -20,7 +20,7 @@ export interface Scenario {
 }
 
 export const NO_FAILURE = /^$/;
-/** The session is deleted in this datacenter, but only 204 means that it is in both. */
+/** The session is deleted in one datacenter, but only 204 means that it is in both. */
 export const PENDING_DELETE = /^DELETE 202 delete_pending$/;
 const STORAGE_UNAVAILABLE = /^\w+ (503 unavailable|504 timeout)$|^DELETE 202 delete_pending$/;
 
@@ -50,7 +50,11 @@ export async function play(scenario: Scenario, stage: Stage): Promise<void> {
   });
   if (violations.length > 0) {
     const log = stage.pools.flatMap((pool) => pool.problemsSince(startedAt));
-    process.stdout.write(`${log.slice(-30).join('\n')}\n`);
+    const isRequest = (line: string): boolean => /session request|lines suppressed/.test(line);
+    const lines = [...log.filter((line) => !isRequest(line)).slice(-30), ...log.filter(isRequest).slice(-10)];
+    for (const { at, failure = '' } of stage.samples.filter(({ failure = '' }) => WRONG_ANSWER.test(failure)))
+      lines.push(`${new Date(performance.timeOrigin + at).toISOString()} ${failure}`);
+    process.stdout.write(`${lines.join('\n')}\n`);
   }
   expect(violations).toEqual([]);
   await stage.untilDeletedEverywhere();

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { types } from 'cassandra-driver';
 import { untilRefuses, untilServes } from '../harness/cassandra/availability.js';
 import type { CassandraNode } from '../harness/cassandra/node.js';
-import { eventually } from '../harness/cassandra/poll.js';
+import { patiently } from '../harness/cassandra/poll.js';
 import { metric } from '../harness/metrics.js';
 import { send } from '../harness/send.js';
 import { LastWrites } from './last-writes.js';
@@ -218,6 +218,7 @@ function localOutage(nodesOf: (stage: Stage) => readonly CassandraNode[]): Omit<
       await load.createSessions();
       compared.length = 0;
       load.start(COMPARED_PER_SECOND);
+      await stage.untilRequests(CATCH_UP_REQUESTS);
     },
     fail: async (stage) => {
       await forAll(nodesOf(stage), (node) => stage.cluster.kill(node));
@@ -225,7 +226,7 @@ function localOutage(nodesOf: (stage: Stage) => readonly CassandraNode[]): Omit<
       await expectPendingDelete(stage);
       // The concurrency limit has to rise again after timeouts.
       const [kask] = stage.services.eqiad.processes;
-      await eventually(async () =>
+      await patiently(async () =>
         expect(await metric(kask!, 'kask_storage_operations_limit')).toBeGreaterThan(200),
       );
       changedAt = performance.now();

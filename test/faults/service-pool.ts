@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import { LOW_PRIORITY } from '../harness/cassandra/cluster.js';
-import { eventually } from '../harness/cassandra/poll.js';
+import { patiently } from '../harness/cassandra/poll.js';
 import { KaskProcess } from '../harness/kask.js';
 import { metric } from '../harness/metrics.js';
 import { readiness, untilReady } from '../harness/readiness.js';
@@ -52,7 +52,7 @@ export class ServicePool {
   async untilUsing(datacenter: 'local' | 'remote'): Promise<void> {
     const expected = Number(datacenter === 'remote');
     for (const kask of this.processes)
-      await eventually(async () =>
+      await patiently(async () =>
         expect(await metric(kask, 'kask_cassandra_remote_fallback_active')).toBe(expected),
       );
   }
@@ -63,11 +63,12 @@ export class ServicePool {
     return (candidates[this.requests++ % candidates.length] as KaskProcess).url(session);
   }
 
-  /** Warnings and errors that the processes logged since a time. */
+  /** Warnings, errors and changes of the datacenter that the processes logged since a time. */
   problemsSince(time: number): string[] {
     const lines = this.processes.flatMap((kask) => kask.logs());
     return lines
-      .filter(({ level, time: at }) => /WARNING|ERROR/.test(level) && Date.parse(String(at)) >= time)
+      .filter(({ level, msg }) => /WARNING|ERROR/.test(level) || msg.includes('local datacenter'))
+      .filter(({ time: at }) => Date.parse(String(at)) >= time)
       .map((line) => JSON.stringify(line));
   }
 

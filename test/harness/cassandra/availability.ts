@@ -2,7 +2,7 @@ import { policies, types } from 'cassandra-driver';
 import { explain } from '../../../src/modules/storage/cassandra/cassandra-errors.js';
 import type { CassandraNode } from './node.js';
 import { SERVICE_ROLE, withClient } from './node-client.js';
-import { eventually } from './poll.js';
+import { patiently } from './poll.js';
 
 /** A node considers a silent one alive for up to 30 s on an idle machine. */
 const NOTICED_MS = 120_000;
@@ -12,7 +12,7 @@ const SELECT = 'SELECT value FROM sessions."values" WHERE key = ?';
 
 /** Resolves once the node coordinates reads at this consistency level. */
 export function untilServes(node: CassandraNode, consistency: types.consistencies): Promise<void> {
-  return eventually(() => read(node, consistency), NOTICED_MS);
+  return patiently(() => read(node, consistency), NOTICED_MS);
 }
 
 /**
@@ -20,7 +20,7 @@ export function untilServes(node: CassandraNode, consistency: types.consistencie
  * may already do so because it cannot read the role.
  */
 export function untilRefuses(node: CassandraNode, consistency: types.consistencies): Promise<void> {
-  return eventually(async () => {
+  return patiently(async () => {
     const answer = await read(node, consistency).then(() => 'it answers reads', explain);
     if (!UNAVAILABLE.test(answer)) throw new Error(`${node.name} does not refuse: ${answer}`);
   }, NOTICED_MS);

@@ -4,7 +4,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 const BOOT_TIMEOUT_MS = 300_000;
 
 /** Repeats an attempt until it does not throw. After the timeout it throws the last error. */
-export async function eventually<T>(attempt: () => T | Promise<T>, timeoutMs = BOOT_TIMEOUT_MS): Promise<T> {
+export async function eventually<T>(
+  attempt: () => T | Promise<T>,
+  timeoutMs = BOOT_TIMEOUT_MS,
+  intervalMs = 50,
+): Promise<T> {
   const end = Date.now() + timeoutMs;
   for (;;) {
     try {
@@ -12,8 +16,13 @@ export async function eventually<T>(attempt: () => T | Promise<T>, timeoutMs = B
     } catch (error) {
       if (error instanceof Hopeless || Date.now() > end) throw error;
     }
-    await sleep(50);
+    await sleep(intervalMs);
   }
+}
+
+/** For costly attempts, such as a scrape or a login, which would take the CPU from the nodes that are waited for. */
+export function patiently<T>(attempt: () => T | Promise<T>, timeoutMs = BOOT_TIMEOUT_MS): Promise<T> {
+  return eventually(attempt, timeoutMs, 1_000);
 }
 
 /** An error that further attempts cannot fix, such as the end of a process. */
