@@ -508,7 +508,7 @@ components:
           $ref: '#/components/headers/ContentTypeOptions'
     DeletePending:
       description: >-
-        The session is deleted in this datacenter. Kask repeats the delete until every other datacenter has acknowledged it, so
+        The session is deleted in one datacenter. Kask repeats the delete until every other datacenter has acknowledged it, so
         the client has nothing to do.
       headers:
         Cache-Control:

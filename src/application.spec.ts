@@ -115,7 +115,7 @@ describe('a store that fails', () => {
       type: 'https://www.mediawiki.org/wiki/Kask/errors/delete_pending',
       title: 'Delete pending',
       detail:
-        'The session is deleted in this datacenter. The service repeats the delete until all have acknowledged it',
+        'The session is deleted in one datacenter. The service repeats the delete until all have acknowledged it',
       instance: '/v1/:key',
     });
   });

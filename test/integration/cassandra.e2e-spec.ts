@@ -62,7 +62,7 @@ afterAll(async () => {
   await client.shutdown();
 });
 
-// README: "It replaces the Go service"
+// README: "Kask replaces the Go service"
 describe('a table of the Go service', () => {
   const get = (key: string) => request(kask.origin).get(kask.path(key));
   const post = (key: string, value: string | Buffer) => request(kask.origin).post(kask.path(key)).send(value);

@@ -19,7 +19,7 @@ const DELETE_PENDING = {
   type: `${PROBLEM_TYPES}delete_pending`,
   title: 'Delete pending',
   detail:
-    'The session is deleted in this datacenter. The service repeats the delete until all have acknowledged it',
+    'The session is deleted in one datacenter. The service repeats the delete until all have acknowledged it',
 };
 
 /**
