@@ -11,7 +11,7 @@ import { describeCounts, NO_FAILURE, PENDING_DELETE, type Scenario } from './sce
 import { ServicePool } from './service-pool.js';
 import type { Stage } from './stage.js';
 
-const { localQuorum, quorum } = types.consistencies;
+const { all, localQuorum, quorum } = types.consistencies;
 const NODE_FAILURE_MS = 15_000;
 /** After this time every node knows that the others are gone. */
 const OUTAGE_MS = 40_000;
@@ -175,9 +175,14 @@ export const SCENARIOS: Scenario[] = [
     name: 'namespace-moved',
     title: 'Sessions move to another table and become encrypted while nodes are killed',
     fail: async (stage) => {
+      // One replica in codfw forwards each write to the others. Until eqiad has noticed that it is dead, those writes arrive only
+      // as hints, and a fallback would miss them (ADR 0025).
+      await stage.cluster.kill(stage.codfw[0]);
+      await forAll(stage.eqiad, (node) => untilRefuses(node, all));
+      await stage.untilReplicated();
       const until = Date.now() + MOVE_MS;
       stage.moveSessions(until);
-      await forAll([stage.eqiad[0], stage.codfw[0]], (node) => stage.cluster.kill(node));
+      await stage.cluster.kill(stage.eqiad[0]);
       await inTurn(stage.pools, async (pool) => {
         const previous = [...pool.processes];
         await pool.start();
@@ -190,7 +195,12 @@ export const SCENARIOS: Scenario[] = [
       await stage.cluster.kill(stage.eqiad[1]);
       await sleep(NODE_FAILURE_MS);
     },
-    repair: (stage) => restart(stage, [...stage.eqiad.slice(0, 2), stage.codfw[0]]),
+    // Two nodes in codfw serve both datacenters by now. Several starts at once would take their CPU time.
+    repair: async (stage) => {
+      await inTurn(stage.eqiad.slice(0, 2), (node) => restart(stage, [node]));
+      await stage.services.eqiad.untilUsing('local');
+      await restart(stage, stage.codfw.slice(0, 1));
+    },
     verify: async (stage) => {
       await stage.expectLatestValues();
       const moved = await stage.cluster.execute('SELECT key FROM sessions.moved LIMIT 1');

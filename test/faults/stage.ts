@@ -4,7 +4,7 @@ import { untilServes } from '../harness/cassandra/availability.js';
 import { CassandraCluster } from '../harness/cassandra/cluster.js';
 import type { CassandraNode } from '../harness/cassandra/node.js';
 import { SERVICE_ROLE, withClient } from '../harness/cassandra/node-client.js';
-import { eventually } from '../harness/cassandra/poll.js';
+import { eventually, patiently } from '../harness/cassandra/poll.js';
 import { alterRetryOptions } from '../harness/cassandra/retry-options.js';
 import { KeyFileWriter } from '../harness/key-file-writer.js';
 import { metric } from '../harness/metrics.js';
@@ -121,6 +121,21 @@ export class Stage {
   /** Checks that clients read the latest value of every session in the datacenter where they have written it. */
   async expectLatestValues(): Promise<void> {
     for (const load of this.loads) await load.expectLatestValues();
+  }
+
+  /** Resolves when codfw has the writes that eqiad has acknowledged so far, and prints how many it lacked at first. */
+  async untilReplicated(): Promise<void> {
+    const [{ latest }] = this.loads as [Load];
+    const lacking = new Map(latest);
+    const check = async (): Promise<number> => {
+      for (const [session, value] of lacking) {
+        const { body } = await send(this.services.codfw.url(session));
+        if (!latest.has(session) || parseInt(body.toString()) >= value) lacking.delete(session);
+      }
+      return lacking.size;
+    };
+    process.stdout.write(`codfw lacks ${await check()} of the ${latest.size} last writes in eqiad\n`);
+    await patiently(async () => expect(await check()).toBe(0));
   }
 
   /** A read at ALL gives each replica every write that another one has. Hints do the same, but a client cannot see when they are done. */
