@@ -1,13 +1,21 @@
 import { execFileSync } from 'node:child_process';
-import { cpSync } from 'node:fs';
+import { cpSync, readFileSync } from 'node:fs';
 import path from 'node:path';
+import ignore from 'ignore';
 import { REPOSITORY } from './repository.js';
 
-/** Copies the repository without its ignored files, so that the test of a guide cannot rely on an earlier build. */
+/**
+ * Copies the repository without its ignored files, so that the test of a guide cannot rely on an earlier build. Does not run git,
+ * because the tests also have to pass in an unpacked archive.
+ */
 export function createFreshClone(directory: string): void {
-  const list = ['ls-files', '--cached', '--others', '--exclude-standard'];
-  const files = execFileSync('git', list, { cwd: REPOSITORY, encoding: 'utf8' }).trim().split('\n');
-  for (const file of files) cpSync(path.join(REPOSITORY, file), path.join(directory, file));
+  const ignored = ignore()
+    .add(readFileSync(path.join(REPOSITORY, '.gitignore'), 'utf8'))
+    .add('.git');
+  // With the slash, the patterns for directories match too.
+  const filter = (file: string) =>
+    file === REPOSITORY || !ignored.ignores(`${path.relative(REPOSITORY, file)}/`);
+  cpSync(REPOSITORY, directory, { recursive: true, filter });
 }
 
 /**
