@@ -19,25 +19,25 @@ export class TlsSettings {
   key!: string;
 
   /** Authorities that sign the certificates of clients, including their roots. */
-  @Text({ expected: 'the path of a PEM file' })
+  @Text({ expected: 'the path of a PEM file', refusesEmpty: true })
   client_ca?: string;
 
   /**
    * Certificate revocation lists, one for each authority in `tls.client_ca`, including intermediate ones. When a list has
    * expired, Kask refuses all clients of its authority.
    */
-  @Text({ expected: 'the path of a PEM file' })
+  @Text({ expected: 'the path of a PEM file', refusesEmpty: true })
   client_crl?: string;
 
   /**
    * Whether clients need a certificate from an authority in `tls.client_ca`. With `required`, the TLS handshake fails without
    * a valid one. With `optional`, such a client is accepted, but has no identity. Default: none.
    */
-  @OneOf(['none', 'optional', 'required'])
+  @OneOf(['none', 'optional', 'required'], { refusesEmpty: true })
   client_auth?: 'none' | 'optional' | 'required';
 
   /** Oldest TLS version to accept. Default: 1.2. */
-  @OneOf(['1.2', '1.3'])
+  @OneOf(['1.2', '1.3'], { refusesEmpty: true })
   min_version?: '1.2' | '1.3';
 }
 
@@ -79,7 +79,7 @@ export class EmbeddedSettings {
 
 export class EncryptionSettings {
   /** Keys that encrypt sessions and hash session keys. Without it, both are stored as they are. */
-  @Text({ expected: 'the path of a key file', required: true })
+  @Text({ expected: 'the path of a key file', required: true, refusesEmpty: true })
   key_file!: string;
 }
 
@@ -147,7 +147,7 @@ export class Settings {
   /**
    * Unix socket to listen on instead of `listen_address`, without TLS. Its owner and group can connect (mode 0660).
    */
-  @Text({ expected: 'the path of a Unix socket' })
+  @Text({ expected: 'the path of a Unix socket', refusesEmpty: true })
   listen_socket?: string;
 
   @Section(ManagementSettings)
@@ -186,7 +186,7 @@ export class Settings {
    * Whether clients must identify themselves. Default: required if there is `tls.client_ca` or a section `authorization`, even an
    * empty one, else none.
    */
-  @OneOf(['none', 'required'])
+  @OneOf(['none', 'required'], { refusesEmpty: true })
   authentication?: 'none' | 'required';
 
   @Section(AuthorizationSettings, { canBeEmpty: true })

@@ -13,7 +13,7 @@ function variableOf(path: string): string {
   return `KASK_${path.replaceAll('.', '_').toUpperCase()}`;
 }
 
-/** Returns the settings in the environment, by path. An empty variable counts as not set. */
+/** Returns the settings in the environment, by path. An empty variable counts as not set, unless its setting has `refusesEmpty`. */
 export function readEnvironment(env: NodeJS.ProcessEnv, findings: Findings): Map<string, RawSetting> {
   const variables = new Map(Object.entries(env).filter(([name, value]) => value && name.startsWith('KASK_')));
   const settings = allSettings(Settings).filter(([path, { section }]) => !section && !path.includes('*'));
@@ -27,6 +27,8 @@ export function readEnvironment(env: NodeJS.ProcessEnv, findings: Findings): Map
       findings.warn(variable, `is ignored, because ${reason}`);
     } else if (value) written.set(path, { variable, value: valueOf(setting, value, file) });
     else if (file) written.set(path, { variable: `${variable}_FILE`, value: readSecret(file) });
+    else if (setting.refusesEmpty && env[variable] === '')
+      written.set(path, { variable, value: new Unusable('is empty') });
     variables.delete(variable);
     if (file) variables.delete(`${variable}_FILE`);
   }

@@ -22,6 +22,11 @@ export interface Setting {
   isList?: boolean;
   /** Whether an empty list or section counts as set, because it allows less than a missing one. */
   canBeEmpty?: boolean;
+  /**
+   * Whether an empty value is a fault, instead of counting as not set. An unset variable of a template must not turn a
+   * protection off, or hide sessions.
+   */
+  refusesEmpty?: boolean;
   /** The type of a section, or of each section below this setting if there are `names`. */
   section?: SectionClass;
   /** Valid names of sections that the operator names. */
@@ -35,7 +40,7 @@ interface Format {
   accepts: (text: string) => boolean;
 }
 
-type Options = Pick<Setting, 'required' | 'secret' | 'canBeEmpty'>;
+type Options = Pick<Setting, 'required' | 'secret' | 'canBeEmpty' | 'refusesEmpty'>;
 type TextOptions = Options & Pick<Setting, 'expected'> & Partial<Format>;
 type NumberOptions = Options & { min: number; max: number; unit?: string };
 
@@ -100,9 +105,9 @@ export function Fraction() {
   return declare({ expected: 'a number from 0 to 1', convert: toNumber }, Min(0), Max(1));
 }
 
-export function OneOf(values: readonly string[]) {
+export function OneOf(values: readonly string[], options: Options = {}) {
   const convert = (text: string) => text.toLowerCase();
-  return declare({ expected: `one of ${values.join(', ')}`, convert }, IsIn(values));
+  return declare({ ...options, expected: `one of ${values.join(', ')}`, convert }, IsIn(values));
 }
 
 export function Flag() {

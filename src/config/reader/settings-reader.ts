@@ -28,7 +28,11 @@ export class SettingsReader {
     const section = new type();
     const children = new Map(this.childrenOf(part, `a section with ${keysOf(type)}`));
     for (const [key, setting] of settingsOf(type)) {
-      const child = { path: join(path, key), content: children.get(key), isStrict };
+      const child = {
+        path: join(path, key),
+        content: children.get(key),
+        isStrict: isStrict || setting.refusesEmpty,
+      };
       const value = this.readValue(setting, child, Reflect.get(section, key) === undefined);
       if (value !== undefined) Reflect.set(section, key, value);
       children.delete(key);

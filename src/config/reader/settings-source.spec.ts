@@ -101,7 +101,7 @@ service_name: sessions
     'null',
     'cassandra:\nembedded: ~\ntls: {}\n',
     'tls: {cert: null, key: null}',
-    'tls: {cert: "", key: "", client_ca: "", client_crl: "", client_auth: "", min_version: ""}',
+    'tls: {cert: "", key: ""}',
     'cassandra: {authentication: {username: "", password: ""}, tls: {ca: "", cert: ~, key: "", server_names: []}}',
     'cassandra: {local_dc: ""}\nopenapi_spec: ""',
     'cassandra: {tls: {enable_host_verification: false}}',
@@ -430,6 +430,29 @@ namespaces:
     ['namespaces: {"1st": {keys: [a]}}', 'namespaces has the name "1st"; expected a letter'],
   ])('are refused: %s', (yaml, fault) => {
     expect(faults(yaml)).toEqual([expect.stringContaining(fault)]);
+  });
+});
+
+describe.each([
+  'encryption.key_file',
+  'previous.key_file',
+  'previous.table',
+  'previous.until',
+  'authentication',
+  'listen_socket',
+  'tls.client_ca',
+  'tls.client_crl',
+  'tls.client_auth',
+  'tls.min_version',
+  'cassandra.cluster_name',
+])('an empty %s is refused', (path) => {
+  it.each(['""', ''])('in the file: %j', (empty) => {
+    expect(faults(yamlOf(path, empty))).toContainEqual(expect.stringContaining(`${path} is empty; expected`));
+  });
+
+  it('in the environment', () => {
+    const variable = `KASK_${path.replace('.', '_').toUpperCase()}`;
+    expect(faults('', { [variable]: '' })).toContainEqual(expect.stringContaining(`${variable} is empty`));
   });
 });
 

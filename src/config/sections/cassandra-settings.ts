@@ -71,7 +71,7 @@ export class CassandraSettings {
   table = 'values';
 
   /** The `cluster_name` in `cassandra.yaml` of the nodes. Nodes with another name are refused. Default: any cluster is accepted. */
-  @Text({ expected: 'the name of a cluster' })
+  @Text({ expected: 'the name of a cluster', refusesEmpty: true })
   cluster_name?: string;
 
   /** Datacenter whose nodes coordinate requests. Default: that of `cassandra.hosts`. */

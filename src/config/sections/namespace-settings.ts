@@ -25,15 +25,15 @@ export const RENEWALS_STAY_MS = 60_000;
 
 export class PreviousSettings {
   /** Table in which the sessions were before. Default: the same as now. */
-  @Text(tableName)
+  @Text({ ...tableName, refusesEmpty: true })
   table?: string;
 
   /** Key file with which they were encrypted, or `none`. Default: the same as now. */
-  @Text(keyFile)
+  @Text({ ...keyFile, refusesEmpty: true })
   key_file?: string;
 
   /** When processes stop writing there. By then, every process must have this setting. */
-  @Timestamp({ required: true })
+  @Timestamp({ required: true, refusesEmpty: true })
   until!: string;
 }
 
