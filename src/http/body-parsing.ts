@@ -36,9 +36,9 @@ export function prepareBody(request: FastifyRequest, reply: FastifyReply, connec
   const hasMethodWithBody = METHODS_WITH_BODY.includes(method);
   // Without this, Fastify would parse the body for some content types, and refuse a malformed Content-Type.
   if (hasMethodWithBody) raw.headers['content-type'] = undefined;
-  // Node would keep an unread body until the response is sent, with 200 bytes for each piece.
-  if (!hasMethodWithBody || HEALTH.test(request.routeOptions.url ?? ''))
-    discardBody(raw, connection, MAX_BODY_BYTES);
+  // Node would keep an unread body until the response is sent, with 200 bytes for each piece. The limit of its length
+  // applies only after the response, which the client would lose otherwise.
+  if (!hasMethodWithBody || HEALTH.test(request.routeOptions.url ?? '')) discardBody(raw, connection);
 }
 
 /**

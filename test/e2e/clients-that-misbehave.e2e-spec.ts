@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Application } from '../harness/application.js';
 import { eventually } from '../harness/cassandra/poll.js';
-import { requestCounts, untilInFlight } from '../harness/metrics.js';
-import { chunk, exchange, RawConnection, requestBytes } from '../harness/raw-http.js';
+import { metric, requestCounts, untilInFlight } from '../harness/metrics.js';
+import { chunk, exchange, LAST_CHUNK, RawConnection, requestBytes } from '../harness/raw-http.js';
 
 const MEBIBYTE = 1_048_576;
 
@@ -109,6 +109,42 @@ describe('a request that is answered before its body has ended', () => {
     for (let sent = 0; sent < 64 && !connection.closed; sent++)
       await connection.deliver(Buffer.alloc(MEBIBYTE));
     await eventually(() => expect(connection.closed).toBe(true), 10_000);
+  });
+
+  describe.each([
+    ['POST', '/sessions/v1/key', 401],
+    ['GET', '/sessions/v1/key', 401],
+    ['POST', '/sessions/v1/%zz', 400],
+    ['POST', '/nowhere', 404],
+    ['POST', '/healthz', 200],
+    ['GET', '/healthz/ready', 200],
+  ])('%s %s', (method, target, status) => {
+    it.each<Record<string, string>>([{ 'Content-Length': '300000' }, { 'Transfer-Encoding': 'chunked' }])(
+      'announces the end of the connection if the body may be too long: %p',
+      async (headers) => {
+        const answer = await exchange(kask.origin, { method, target, headers });
+        expect(answer).toMatchObject({ status, headers: { connection: 'close' } });
+      },
+    );
+
+    it('keeps the connection for the next request after 100 kB', async () => {
+      const connection = await RawConnection.open(kask.origin);
+      for (let i = 0; i < 2; i++) {
+        await connection.deliver(requestBytes({ method, target, body: Buffer.alloc(100_000) }));
+        expect(await connection.answer()).toMatchObject({ status, headers: { connection: 'keep-alive' } });
+      }
+      connection.destroy();
+    });
+  });
+
+  it('does not execute a request that follows the announced end of the connection', async () => {
+    const connection = await RawConnection.open(kask.origin);
+    connection.send(put('key', { 'Transfer-Encoding': 'chunked' }));
+    await connection.untilEnded();
+    connection.send(`${LAST_CHUNK}${String(put('key', {}))}`);
+    const dropped = 'kask_http_connections_closed_total{reason="pipelined"}';
+    await eventually(async () => expect(await metric(kask, dropped)).toBe(1));
+    connection.destroy();
   });
 
   it('does not keep a large head in memory', async () => {

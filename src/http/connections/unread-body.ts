@@ -1,5 +1,4 @@
-import type { IncomingMessage } from 'node:http';
-import { finished } from 'node:stream';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyReply } from 'fastify';
 import { closeAfter } from '../headers.js';
 
@@ -7,7 +6,7 @@ import { closeAfter } from '../headers.js';
 const MAX_FRAMING_BYTES = 128 * 1024;
 /** Node.js 20 emits each chunk on its own, which costs much more. */
 const MAX_CHUNKS_PER_READ = 256;
-/** How long the last response of a connection waits for the rest of the body, in milliseconds. */
+/** How long a client may go on sending after the last response of its connection, in milliseconds. */
 const LINGER_MS = 5_000;
 
 /** How much of a body is discarded after an early response, as in the Go service. RequestBodies allows more. */
@@ -46,23 +45,41 @@ export function discardBody(request: IncomingMessage, connection: Connection, ma
   });
 }
 
-/**
- * Discards the rest of a body, and calls back when the response can be sent. That is at once, unless the client has asked to close
- * the connection: closing it while the client writes would reset it, and the client might never see the response.
- */
+/** Discards the rest of a body, and calls back when the response can be sent. */
 export function discardRestOfBody(reply: FastifyReply, connection: Connection, callback: () => void): void {
+  const request = reply.request.raw;
+  if (request.complete || !hasBody(request)) return callback();
+  discardBody(request, connection);
+  // The end of the body may be among the bytes that Node.js has received, but not parsed yet.
+  setImmediate(() => {
+    if (!request.complete) limitRestOfBody(reply, connection);
+    callback();
+  });
+}
+
+/** If the body may exceed its limit, the response announces the end of the connection, so that no client sends a request there. */
+function limitRestOfBody(reply: FastifyReply, connection: Connection): void {
   const { raw: request, maxUnreadBytes = MAX_UNREAD_BYTES } = reply.request;
-  const { headers, httpVersion, complete } = request;
-  if (complete || !hasBody(request)) return callback();
   discardBody(request, connection, maxUnreadBytes);
   // Node.js keeps the head until the body has ended, but the memory budget counts it only until the response.
   if (connection.hasLargeHead) closeAfter(reply.raw);
-  const isLast = httpVersion === '1.0' || /close/i.test(headers.connection ?? '');
-  const isTooLong = Number(headers['content-length']) > maxUnreadBytes;
-  // The service has set the header if the request is faulty. A client with `Expect` may never send the body.
-  if (!isLast || isTooLong || reply.raw.hasHeader('connection') || headers.expect !== undefined)
-    return callback();
-  finished(request, { signal: AbortSignal.timeout(LINGER_MS) }, () => callback());
+  // A faulty request, for example, closes the connection at once.
+  if (reply.raw.hasHeader('connection')) return;
+  if (Number(request.headers['content-length'] ?? Infinity) > maxUnreadBytes) closeAfter(reply.raw);
+  lingerOnClose(reply.raw);
+}
+
+/**
+ * If the response is the last of its connection, closes only the sending side at first (RFC 9112 section 9.6). Node.js would close
+ * both, and has no option for this. That resets a client that still sends, which may then never see the response.
+ */
+function lingerOnClose(response: ServerResponse): void {
+  const { socket } = response.req;
+  socket.destroySoon = () => {
+    const timer = setTimeout(() => socket.destroy(), LINGER_MS);
+    socket.end().once('close', () => clearTimeout(timer));
+  };
+  response.once('close', () => Reflect.deleteProperty(socket, 'destroySoon'));
 }
 
 export function hasBody({ headers }: IncomingMessage): boolean {
