@@ -190,6 +190,8 @@ monitoring:
     selector: ''
     # URL of docs/run/runbook.md, or of your own copy. Alerts link to its headings.
     runbook: ''
+    # Namespaces of Kask in which many reads normally find nothing. KaskSessionsMissing does not page for them.
+    ignoreMissesIn: []
   # ConfigMap with the dashboard, for the sidecar of the Grafana chart.
   dashboard:
     enabled: false

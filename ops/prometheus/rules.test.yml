@@ -667,36 +667,6 @@ tests:
         expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskSessionsMissing", instance="a", namespace="other"}', value: 1 }
-          - { labels: '{alertname="KaskSessionsMissing", instance="a", namespace="sessions"}', value: 1 }
-
-  - name: a typo in a pattern sends the keys of a small namespace to a large one
-    interval: 1m
-    input_series:
-      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}',
-          values: '0+6000x60',
-        }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}',
-          values: '0+2x30 962+902x29',
-        }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="central", operation="get", result="ok"}',
-          values: '0+900x30 27000x29',
-        }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="central", operation="get", result="miss"}',
-          values: '0x60',
-        }
-    promql_expr_test:
-      - eval_time: 30m
-        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
-        exp_samples: []
-      - eval_time: 35m
-        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
-        exp_samples:
-          - { labels: '{alertname="KaskSessionsMissing", namespace="central"}', value: 1 }
 
   - name: a small namespace has more misses while a large one has fewer
     interval: 1m
@@ -727,66 +697,61 @@ tests:
         exp_samples:
           - { labels: '{alertname="KaskSessionsMissing", namespace="central"}', value: 1 }
 
-  - name: most keys of a namespace move to a new one, and those with many misses stay
+  - name: clients switch to an idle datacenter that has another key file
     interval: 1m
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}',
-          values: '0+6000x30 181000+1000x29',
-        }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}',
-          values: '0+1500x30 46400+1400x29',
-        }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="users", operation="get", result="ok"}',
-          values: '_x31 5000+5000x29',
-        }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="users", operation="get", result="miss"}',
-          values: '_x31 100+100x29',
-        }
+      - series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}'
+        values: '0x60'
+      - series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}'
+        values: '0x30 450+450x29'
     promql_expr_test:
-      - eval_time: 34m
-        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+      - eval_time: 30m
+        expr: count_over_time(ALERTS{alertstate="firing"}[30m])
         exp_samples: []
-      - eval_time: 40m
-        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
-        exp_samples: []
-      - eval_time: 55m
-        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+      - eval_time: 33m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskSessionsMissing", severity="page"}', value: 1 }
+
+  - name: all reads miss from the first start
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}'
+        values: '0x60'
+      - series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}'
+        values: '0+450x60'
+    promql_expr_test:
+      - eval_time: 4m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskSessionsMissing", severity="page"}', value: 1 }
+
+  - name: a browser polls a small site every second with an old cookie
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}'
+        values: '0+60x60'
+      - series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}'
+        values: '0+2x30 122+62x29'
+    promql_expr_test:
+      - eval_time: 60m
+        expr: count_over_time(ALERTS{alertstate="firing"}[60m])
         exp_samples: []
 
-  - name: keys with many misses move to a namespace of their own
+  - name: a crawler raises the misses of a large site to a third
     interval: 1m
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}',
-          values: '0+6000x30 185000+5000x29',
-        }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}',
-          values: '0+1500x30 45100+100x29',
-        }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="anonymous", operation="get", result="ok"}',
-          values: '_x31 1000+1000x29',
-        }
-      - {
-          series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="anonymous", operation="get", result="miss"}',
-          values: '_x31 1400+1400x29',
-        }
+      - series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="ok"}'
+        values: '0+6000x60'
+      - series: 'kask_namespace_operations_total{job="kask", datacenter="eqiad", instance="a", namespace="other", operation="get", result="miss"}'
+        values: '0+180x30 8400+3000x29'
     promql_expr_test:
-      - eval_time: 34m
-        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
-        exp_samples: []
-      - eval_time: 40m
-        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
-        exp_samples: []
-      - eval_time: 55m
-        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+      - eval_time: 60m
+        expr: count_over_time(ALERTS{alertstate="firing"}[60m])
         exp_samples: []
 
   - name: a node is down
@@ -979,6 +944,59 @@ tests:
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskClientsRefused", severity="page"}', value: 1 }
+
+  - name: the certificate of the only client of a small site expires
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_http_connections_closed_total{job="kask", datacenter="eqiad", instance="a", reason="client_certificate"}'
+        values: '0x10 3+3x20'
+      - series: 'http_requests_total{job="kask", datacenter="eqiad", instance="a", code="200", method="GET"}'
+        values: '0+6x10 60x20'
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count_over_time(ALERTS{alertstate="firing"}[10m])
+        exp_samples: []
+      - eval_time: 16m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskClientCertificateRefused", severity="page"}', value: 1 }
+
+  - name: a process that has never had a request refuses client certificates
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_http_connections_closed_total{job="kask", datacenter="eqiad", instance="a", reason="client_certificate"}'
+        values: '0+60x20'
+    promql_expr_test:
+      - eval_time: 6m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskClientCertificateRefused", severity="page"}', value: 1 }
+
+  - name: an operator tries a wrong certificate on an idle process
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_http_connections_closed_total{job="kask", datacenter="eqiad", instance="a", reason="client_certificate"}'
+        values: '0x10 8x20'
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count_over_time(ALERTS{alertstate="firing"}[30m])
+        exp_samples: []
+
+  - name: a forgotten job of a large site has an expired certificate
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_http_connections_closed_total{job="kask", datacenter="eqiad", instance="a", reason="client_certificate"}'
+        values: '0+6x30'
+      - series: 'http_requests_total{job="kask", datacenter="eqiad", instance="a", code="200", method="GET"}'
+        values: '0+6000x30'
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count_over_time(ALERTS{alertstate="firing"}[30m])
+        exp_samples: []
 
   - name: handshakes fail
     interval: 1m

@@ -630,6 +630,7 @@ describe('monitoring', () => {
     const runbook = 'https://example.org/runbook';
     const pages = JSON.stringify(rendered({ runbook })).match(/(?<="runbook_url":").*?(?=#kask[a-z]+")/g);
     expect(new Set(pages)).toEqual(new Set([runbook]));
+    expect(JSON.stringify(rendered({ ignoreMissesIn: ['a', 'b'] }))).toContain('namespace!~\\"a|b\\"');
   });
 });
 

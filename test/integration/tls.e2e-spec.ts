@@ -222,7 +222,9 @@ describe('client certificates', () => {
       expired: 'refused',
       forServers: 'refused',
     });
-    expect(await metrics(shows(client))).toContain('kask_http_connections_closed_total{reason="tls"} 4\n');
+    const counted = await metrics(shows(client));
+    expect(counted).toContain('kask_http_connections_closed_total{reason="tls"} 1\n');
+    expect(counted).toContain('kask_http_connections_closed_total{reason="client_certificate"} 3\n');
   });
 
   it.each([['optional'], ['none']])('are not required with client_auth: %s', async (client_auth) => {

@@ -335,63 +335,18 @@ groups:
   - name: kask-misses
     interval: 30s
     rules:
-      - record: instance_namespace:kask_reads:rate5m
-        expr: sum by (job, kubernetes_namespace, datacenter, instance, namespace) (rate(kask_namespace_operations_total{job="kask", operation="get", result=~"ok|miss"}[5m]))
-      - record: instance_namespace:kask_misses:rate5m
-        expr: sum by (job, kubernetes_namespace, datacenter, instance, namespace) (rate(kask_namespace_operations_total{job="kask", operation="get", result="miss"}[5m]))
-      # The misses above the usual share of the namespace in all processes. A namespace without earlier reads has no usual misses.
-      - record: instance_namespace:kask_unusual_misses:rate5m
-        expr: |
-          instance_namespace:kask_misses:rate5m{job="kask"}
-          - instance_namespace:kask_reads:rate5m{job="kask"} * ignoring (instance) group_left () (
-            sum without (instance) (sum_over_time(instance_namespace:kask_misses:rate5m{job="kask"}[6h] offset 15m))
-            / (sum without (instance) (sum_over_time(instance_namespace:kask_reads:rate5m{job="kask"}[6h] offset 15m)) > 0)
-          )
-          or instance_namespace:kask_misses:rate5m{job="kask"}
-      - record: instance:kask_unusual_misses:rate5m
-        expr: |
-          sum without (namespace) (instance_namespace:kask_misses:rate5m{job="kask"})
-          - sum without (namespace) (instance_namespace:kask_reads:rate5m{job="kask"}) * ignoring (instance) group_left () (
-            sum without (instance, namespace) (sum_over_time(instance_namespace:kask_misses:rate5m{job="kask"}[6h] offset 15m))
-            / sum without (instance, namespace) (sum_over_time(instance_namespace:kask_reads:rate5m{job="kask"}[6h] offset 15m))
-          )
-          or 0 * sum without (namespace) (instance_namespace:kask_reads:rate5m{job="kask"})
-      # The reads that the namespace would have with its usual share of the reads of the process.
-      - record: instance_namespace:kask_usual_reads:rate5m
-        expr: |
-          (
-            0 * instance_namespace:kask_reads:rate5m{job="kask"}
-            + ignoring (namespace) group_left () sum without (namespace) (instance_namespace:kask_reads:rate5m{job="kask"})
-          ) * ignoring (instance) group_left () (
-            sum without (instance) (sum_over_time(instance_namespace:kask_reads:rate5m{job="kask"}[6h] offset 15m))
-            / ignoring (namespace) group_left ()
-            sum without (instance, namespace) (sum_over_time(instance_namespace:kask_reads:rate5m{job="kask"}[6h] offset 15m))
-          )
-          or 0 * instance_namespace:kask_reads:rate5m{job="kask"}
-      # First part: a namespace has more misses, and more than 30 in five minutes. If its share of the reads has changed too, keys
-      # may only have changed their namespace, as in a move. The whole process then has to have more misses as well.
-      # Second part: a namespace has lost most of its reads, and many of them are now misses in another namespace.
+      # More than 40 % of the reads miss, and more than one a second. The limit is 1.1, so that one browser that polls every
+      # second with an old cookie stays below it. docs/run/monitoring.md says how to exclude a namespace whose misses are normal.
       - alert: KaskSessionsMissing
         expr: |
-          (
-            instance_namespace:kask_unusual_misses:rate5m{job="kask"} / instance_namespace:kask_reads:rate5m{job="kask"} > 0.15
-            and instance_namespace:kask_unusual_misses:rate5m{job="kask"} * 300 > 30
-            and (
-              abs(instance_namespace:kask_reads:rate5m{job="kask"} / instance_namespace:kask_usual_reads:rate5m{job="kask"} - 1) < 0.2
-              or instance_namespace:kask_unusual_misses:rate5m{job="kask"} / 2
-              < ignoring (namespace) group_left () instance:kask_unusual_misses:rate5m{job="kask"}
-            )
-          ) or (
-            instance:kask_unusual_misses:rate5m{job="kask"} / ignoring (namespace) group_right ()
-            (instance_namespace:kask_usual_reads:rate5m{job="kask"} - instance_namespace:kask_reads:rate5m{job="kask"}) > 0.4
-            and instance_namespace:kask_reads:rate5m{job="kask"} < instance_namespace:kask_usual_reads:rate5m{job="kask"} / 2
-            and instance_namespace:kask_usual_reads:rate5m{job="kask"} * 300 > 300
-          )
+          sum without (operation, result) (rate(kask_namespace_operations_total{job="kask", operation="get", result="miss", namespace!~""}[3m]))
+          / sum without (operation, result) (rate(kask_namespace_operations_total{job="kask", operation="get", result=~"ok|miss"}[3m])) > 0.4
+          and sum without (operation, result) (rate(kask_namespace_operations_total{job="kask", operation="get", result="miss"}[3m])) > 1.1
         for: 1m
         labels: { severity: page }
         annotations:
           summary: Sessions are not found, and users are logged out
-          description: '{{ $labels.instance }} finds far fewer sessions of namespace {{ $labels.namespace }} than usual.'
+          description: '{{ $labels.instance }} finds no session for {{ $value | humanizePercentage }} of the reads in namespace {{ $labels.namespace }}.'
           runbook_url: docs/run/runbook.md#kasksessionsmissing
           dashboard: *dashboard
 
@@ -409,6 +364,19 @@ groups:
           summary: Clients are refused
           description: '{{ $value | humanizePercentage }} of the requests are refused with 401 or 403.'
           runbook_url: docs/run/runbook.md#kaskclientsrefused
+          dashboard: *dashboard
+      # Such a client sends no request, so no other alert sees it. Port scanners and probes show no certificate, and do not count.
+      - alert: KaskClientCertificateRefused
+        expr: |
+          sum by (job, kubernetes_namespace, datacenter) (increase(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[3m])) > 3
+          unless sum by (job, kubernetes_namespace, datacenter) (rate(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[3m]))
+          / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask"}[3m])) < 0.01
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: The certificate of a client is refused, and its users are locked out
+          description: '{{ $value | humanize }} connections in three minutes had a client certificate that is expired, revoked or not trusted.'
+          runbook_url: docs/run/runbook.md#kaskclientcertificaterefused
           dashboard: *dashboard
       - alert: KaskHandshakesFail
         expr: sum by (job, kubernetes_namespace, datacenter) (rate(kask_http_connections_closed_total{job="kask", reason="tls"}[5m])) > 1

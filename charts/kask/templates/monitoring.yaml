@@ -77,6 +77,7 @@ spec:
   {{- $selector := .selector | default (printf "job=%q" $job) }}
   {{- $runbook := printf "runbook_url: %s" (.runbook | default "docs/run/runbook.md") }}
   {{- $rules := $.Files.Get "files/rules.yml" | replace "job=\"kask\"" $selector | replace "runbook_url: docs/run/runbook.md" $runbook }}
+  {{- $rules = replace "namespace!~\"\"" (printf "namespace!~%q" (join "|" .ignoreMissesIn)) $rules }}
   {{- $rules | fromYaml | toYaml | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -8,6 +8,7 @@ export const CLOSE_REASONS = [
   'headers_too_large',
   'not_http',
   'tls',
+  'client_certificate',
   'memory',
   'pipelined',
   'unread_body',

@@ -181,7 +181,7 @@ export class HttpConnections {
     socket.authorized = certificate !== undefined;
     // OpenSSL checks the expiry when a TLS session begins, but neither later nor when the session is resumed.
     const expiresAt = certificate ? Date.parse(certificate.validTo) : Infinity;
-    if (expiresAt <= Date.now()) socket.destroy();
+    if (expiresAt <= Date.now()) connection.close('client_certificate');
     // closeAuthenticated may have been called during the handshake.
     connection.trustedUntil = certificate ? Math.min(connection.trustedUntil, expiresAt) : Infinity;
   }

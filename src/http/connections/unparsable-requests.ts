@@ -31,7 +31,7 @@ export function clientErrorHandler(connections: HttpConnections, logger: Logger)
     const { code = '' } = error;
     const tlsFault = isTlsError(code) ? code : connections.has(socket) ? undefined : certificateFault(socket);
     if (tlsFault !== undefined) {
-      connections.closed.inc({ reason: 'tls' });
+      connections.closed.inc({ reason: isTlsError(code) ? 'tls' : 'client_certificate' });
       handshakeLines.warn({ msg: 'TLS handshake failed', reason: tlsFault });
       return void socket.destroy();
     }
