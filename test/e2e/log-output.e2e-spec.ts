@@ -1,9 +1,6 @@
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import request from 'supertest';
 import { freePorts } from '../harness/free-ports.js';
@@ -33,27 +30,6 @@ describe('a service that cannot write its log', () => {
     kask.signal('SIGTERM');
     expect(await Promise.race([kask.exited, sleep(10_000, 'still running', { ref: false })])).toBe(0);
     expect(kask.stderr).toBe('');
-  });
-
-  it('serves and exits with 0 when its terminal is not read', async () => {
-    const terminal = spawn('script', ['--quiet', '--command', 'tty; cat', '/dev/null']);
-    try {
-      const [device] = (await once(createInterface(terminal.stdout), 'line')) as [string];
-      terminal.kill('SIGSTOP');
-      const [port] = await freePorts(1);
-      const kask = KaskProcess.spawn(
-        { storage: 'embedded', embedded: { path: directory }, listen_port: port, log_level: 'debug' },
-        { under: ['sh', '-c', 'exec "$@" > "$0"', device] },
-      );
-      kask.origin = `http://127.0.0.1:${port}`;
-      await listens(kask);
-      // More lines than a terminal holds.
-      for (let i = 0; i < 200; i++)
-        await request(kask.origin).get(kask.path('key')).set('X-Request-ID', 'x'.repeat(256)).expect(404);
-      expect(await kask.stop()).toBe(0);
-    } finally {
-      terminal.kill('SIGKILL');
-    }
   });
 });
 

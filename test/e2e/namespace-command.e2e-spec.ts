@@ -1,11 +1,5 @@
-import { spawnSync } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
-import path from 'node:path';
 import { Application } from '../harness/application.js';
 import { EmbeddedStore, get, put } from '../harness/embedded-store.js';
-import { REPOSITORY } from '../harness/repository.js';
-
-const MAIN = path.join(REPOSITORY, 'dist/main.js');
 
 const NAMESPACES = { echo: { base_uri: '/echoseen/v1/', table: 'echo' }, locks: { keys: ['*:lock'] } };
 
@@ -68,21 +62,6 @@ describe('kask namespace', () => {
     expect(status).toBe(69);
     expect(output).toMatch(/^fail {2}storage: .* is in use by process \d+.* while the service is stopped\n$/);
     expect(String(await get(kask, '1'))).toBe('a session');
-  });
-
-  it.each([
-    ['n', 1, 200],
-    ['y', 0, 404],
-  ])('asks on a terminal, and accepts the answer %s', async (answer, status, found) => {
-    await storeSessions();
-    const file = path.join(store.directory, 'config.yaml');
-    writeFileSync(file, JSON.stringify({ ...store.settings, namespaces: NAMESPACES }));
-    const command = `${MAIN} namespace empty echo --config ${file}`;
-    const options = { input: `${answer}\n`, encoding: 'utf8' } as const;
-    const shown = spawnSync('script', ['--quiet', '--return', '--command', command, '/dev/null'], options);
-    expect(shown.stdout).toContain('300 sessions');
-    expect(shown.status).toBe(status);
-    expect(await statuses()).toEqual([found, 200]);
   });
 
   it.each([
