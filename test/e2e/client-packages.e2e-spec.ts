@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { minifySync } from '@swc/core';
 import { installNodeClient, nodeClientBlock } from '../harness/client-package.js';
 import { createFreshClone, runInClone } from '../harness/fresh-clone.js';
 import { KaskProcess } from '../harness/kask.js';
@@ -80,6 +81,18 @@ describe('the package kask-client, installed from a fresh clone as the README sa
       const client = new KaskClient({ url: '${kask.origin}/sessions/v1/' });
       new KaskStore({ client, secret: 'secret' }).get('absent', (error, session) => console.log(error, session));`;
     expect(runModule('required.cjs', code)).toMatch(/^null null$/m);
+  });
+
+  it('keeps the names of its errors after minification', () => {
+    const source = readFileSync(at('node_modules/kask-client/dist/errors.js'), 'utf8');
+    writeFileSync(
+      at('minified.cjs'),
+      minifySync(source, { toplevel: true, mangle: { toplevel: true } }).code,
+    );
+    const code = `
+      const classes = Object.values(require('./minified.cjs'));
+      console.log(classes.map((each) => new each('message').name).sort().join(' '));`;
+    expect(runModule('names.cjs', code)).toBe('KaskError KaskProtocolError KaskRefused KaskUnavailable\n');
   });
 
   it('loads in Jest without a transform', () => {

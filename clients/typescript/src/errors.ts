@@ -10,19 +10,21 @@ export interface ErrorFacts {
 
 /** Base class of all errors. An absent session is not an error. */
 export class KaskError extends Error {
+  // Each class spells out its name, because a minifier renames classes.
+  override name = 'KaskError';
   readonly status?: number;
   readonly problem?: string;
   readonly retryAfterMs?: number;
 
   constructor(message: string, facts: ErrorFacts = {}) {
     super(message);
-    this.name = new.target.name;
     Object.assign(this, facts);
   }
 }
 
 /** The service, its storage or the network is down or too slow. The session may exist. */
 export class KaskUnavailable extends KaskError {
+  override name = 'KaskUnavailable';
   /** Whether a write may have been applied. Read the session before you repeat it. */
   readonly outcomeUnknown: boolean;
 
@@ -33,7 +35,11 @@ export class KaskUnavailable extends KaskError {
 }
 
 /** The service rejected the request: forbidden, too large or invalid. Only `over_budget` (429) may succeed after `retryAfterMs`. */
-export class KaskRefused extends KaskError {}
+export class KaskRefused extends KaskError {
+  override name = 'KaskRefused';
+}
 
 /** The response is not from a compatible Kask. Check the URL and the proxies. */
-export class KaskProtocolError extends KaskError {}
+export class KaskProtocolError extends KaskError {
+  override name = 'KaskProtocolError';
+}
