@@ -39,7 +39,7 @@ const QUERY = 'A query string is not allowed here';
 const BAD_ESCAPE = 'The key has a percent sign without two hexadecimal digits';
 const BAD_UTF8 = 'The key is not valid UTF-8';
 const TOO_LONG = 'The key is longer than 1024 bytes';
-const BAD_TTL = 'Kask-TTL must be a whole number of seconds from 1 to 864000';
+const BAD_TTL = 'Kask-TTL must be a whole number of seconds from 1 to 864000 (max_ttl)';
 const BAD_CODING = 'The only supported transfer coding is chunked';
 
 const COMMON_HEADERS = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' };

@@ -28,8 +28,19 @@ declare module 'express-session' {
 const SECRET = 'a secret of the application';
 const DEFAULT_TTL = 500;
 const HOUR_MS = 3_600_000;
+const MONTH_MS = 720 * HOUR_MS;
+const MAX_TTL = 100_000;
 
 afterEach(() => jest.restoreAllMocks());
+
+/** Stops the clock of the store and of Kask, which runs in this process. Returns a function that advances it by milliseconds. */
+function stopClock(): (ms: number) => void {
+  let now = Date.now();
+  jest.spyOn(Date, 'now').mockImplementation(() => now);
+  return (ms) => void (now += ms);
+}
+
+const captureWarnings = () => jest.spyOn(process, 'emitWarning').mockImplementation(() => {});
 
 function promised(store: KaskStore) {
   return {
@@ -55,7 +66,7 @@ describe('KaskStore', () => {
   beforeAll(async () => {
     kask = await Application.start({
       default_ttl: DEFAULT_TTL,
-      max_ttl: 100_000,
+      max_ttl: MAX_TTL,
       namespaces: { limited: { keys: ['limited:*'], write_bytes_per_second: 1 } },
     });
     client = new KaskClient({ url: kask.url('') });
@@ -161,6 +172,68 @@ describe('KaskStore', () => {
     data.cookie.expires = new Date(Date.now() + 60_000);
     await store.touch(sid, data);
     expect(await ttl()).toBeLessThanOrEqual(60);
+  });
+
+  it.each([
+    ['set', 2_100, 250],
+    ['touch', 2_100, 250],
+    ['set', MONTH_MS, 24 * HOUR_MS],
+    ['touch', MONTH_MS, 24 * HOUR_MS],
+  ] as const)(
+    '%s keeps a session exactly until a fixed expiry in %i ms',
+    async (method, lifetimeMs, stepMs) => {
+      captureWarnings();
+      const advance = stopClock();
+      const first = sessionOf('ada', lifetimeMs);
+      await store.set(sid, first);
+      for (let elapsedMs = 0; elapsedMs < lifetimeMs; elapsedMs += stepMs) {
+        const data = (await store.get(sid)) as SessionData;
+        expect(data).toEqual(first);
+        await store[method](sid, data);
+        advance(stepMs);
+      }
+      expect(await store.get(sid)).toBeNull();
+    },
+  );
+
+  it('does not extend a shortened cookie with the next write', async () => {
+    await store.set(sid, sessionOf('ada', HOUR_MS));
+    const data = (await store.get(sid)) as SessionData;
+    data.cookie.expires = new Date(Date.now() + 60_000);
+    await store.touch(sid, data);
+    await store.set(sid, (await store.get(sid)) as SessionData);
+    expect(await store.get(sid)).toEqual(data);
+  });
+
+  it.each([
+    ['a cookie', MONTH_MS],
+    ['a cookie of a century', 1_200 * MONTH_MS],
+    ['the option ttl', undefined],
+  ])('shortens %s to max_ttl, and warns once', async (_title, maxAgeMs) => {
+    const warnings = captureWarnings();
+    stopClock();
+    const long = promised(new KaskStore({ client, secret: SECRET, ttl: 2 * MAX_TTL }));
+    await Promise.all(['ada', 'grace'].map((user) => long.set(sid, sessionOf(user, maxAgeMs))));
+    expect(await ttl()).toBe(MAX_TTL);
+    expect(warnings.mock.calls).toEqual([[expect.stringContaining('max_ttl'), { code: 'KASK_MAX_TTL' }]]);
+  });
+
+  it('remembers max_ttl for a minute, and sends no additional request in that time', async () => {
+    captureWarnings();
+    const advance = stopClock();
+    await store.set(sid, sessionOf('ada', MONTH_MS));
+    const [set, touch] = [jest.spyOn(client, 'set'), jest.spyOn(client, 'touch')];
+    await store.touch(sid, (await store.get(sid)) as SessionData);
+    await store.set(sid, sessionOf('ada', MONTH_MS));
+    advance(60_000);
+    await store.set(sid, sessionOf('ada', MONTH_MS));
+    expect(touch).not.toHaveBeenCalled();
+    expect(set.mock.calls.map(([, , options]) => options?.ttl)).toEqual([MAX_TTL, MONTH_MS / 1000, MAX_TTL]);
+  });
+
+  it.each([-1, 1.5, NaN])('does not replace the invalid TTL %d with max_ttl', async (invalid) => {
+    const wrong = promised(new KaskStore({ client, secret: SECRET, ttl: invalid }));
+    await expect(wrong.set(sid, sessionOf('ada'))).rejects.toMatchObject({ problem: 'bad_request' });
   });
 
   it('uses the options ttl, prefix and serializer', async () => {
@@ -370,6 +443,22 @@ describe('express-session with KaskStore', () => {
     expect(await visit(jar, '/logout', 'POST')).toEqual([204, '']);
     expect(await visit(copy, '/')).toEqual([200, { user: null }]);
   });
+
+  it.each([1_000, 4_000, HOUR_MS, MONTH_MS])(
+    'keeps an active user logged in with maxAge %i',
+    async (maxAge) => {
+      captureWarnings();
+      await listen({ rolling: true, cookie: { maxAge } });
+      const advance = stopClock();
+      const jar = await logIn('ada');
+      for (let page = 0; page < 10; page++) {
+        advance(maxAge / 4);
+        expect(await visit(jar, '/')).toEqual([200, { user: 'ada' }]);
+      }
+      await visit(jar, '/name/grace', 'POST');
+      expect(await visit(jar, '/')).toEqual([200, { user: 'grace' }]);
+    },
+  );
 
   it('changes the session id at login', async () => {
     const jar = await logIn('ada');

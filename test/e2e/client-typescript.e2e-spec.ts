@@ -124,6 +124,12 @@ describe('KaskClient', () => {
     expect((await client.get(key))?.value.toString()).toBe(expected);
   });
 
+  it('names max_ttl if a TTL exceeds it', async () => {
+    const refusal = { message: expect.stringContaining('max_ttl'), maxTtlSeconds: 7_200 };
+    expect(await errorOf(client.set(KEY, 'v', { ttl: 7_201 }))).toMatchObject(refusal);
+    expect(await errorOf(client.touch(KEY, { ttl: 7_201 }))).toMatchObject(refusal);
+  });
+
   it.each<[string, number, () => Promise<unknown>]>([
     ['bad_request', 400, () => client.set(KEY, 'v', { ttl: 7_201 })],
     ['too_large', 413, () => client.set(KEY, Buffer.alloc(MAX_VALUE_BYTES + 1))],

@@ -47,13 +47,16 @@ describe('the PHP client, installed as the README says, after the clone is delet
     expect(await (await fetch(kask.url(`shop:${id}`))).text()).toContain('visits|i:1;');
   });
 
-  it("stores a session of Laravel for Laravel's lifetime", async () => {
+  it.each([
+    { limit: "Laravel's lifetime", lifetimeMinutes: 120, ttlHours: 2 },
+    { limit: 'max_ttl if its lifetime is longer', lifetimeMinutes: 43_200, ttlHours: 240 },
+  ])('stores a session of Laravel for $limit', async ({ lifetimeMinutes, ttlHours }) => {
     const script = `require 'vendor/autoload.php';
       require 'Illuminate/Session/autoload.php';
       require 'Illuminate/Container/autoload.php';
       require 'Illuminate/Config/autoload.php';
       $app = new Illuminate\\Container\\Container();
-      $app['config'] = new Illuminate\\Config\\Repository(['session' => ['driver' => 'kask', 'lifetime' => 120]]);
+      $app['config'] = new Illuminate\\Config\\Repository(['session' => ['driver' => 'kask', 'lifetime' => ${lifetimeMinutes}]]);
       $app['session'] = new Illuminate\\Session\\SessionManager($app);
       $provider = new class($app) extends Illuminate\\Support\\ServiceProvider {
         public function boot(): void { ${blockOf('Laravel')} }
@@ -65,6 +68,6 @@ describe('the PHP client, installed as the README says, after the clone is delet
       echo $session->getId();`;
     const { headers } = await fetch(kask.url(`shop:${run('php', '-r', script)}`));
     // In hours, because the TTL has begun to count down.
-    expect(Math.round(Number(headers.get('kask-ttl')) / 3_600)).toBe(2);
+    expect(Math.round(Number(headers.get('kask-ttl')) / 3_600)).toBe(ttlHours);
   });
 });

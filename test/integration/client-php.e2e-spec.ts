@@ -335,6 +335,49 @@ describe('KaskSessionHandler', () => {
       expect(await afterLateWrite()).toBe(ADA);
     });
 
+    describe('with a lifetime above max_ttl', () => {
+      // The error log becomes the output. Like Laravel, the page turns PHP's warnings into exceptions.
+      const page = (code = ''): string => `ini_set('session.gc_maxlifetime', 30 * 86400);
+        $log = tmpfile();
+        ini_set('error_log', stream_get_meta_data($log)['uri']);
+        set_error_handler(fn ($level, $message) => throw new ErrorException($message));
+        ${STRICT} ${START} ${code} session_write_close();
+        exit(stream_get_contents($log));`;
+
+      it.each([
+        ['stores', `$_SESSION['n'] = 1;`, `${ADA}n|i:1;`],
+        ['renews', '', ADA],
+      ])('%s a session for max_ttl, and logs a warning', async (_title, code, value) => {
+        const log = await runPage(page(code));
+        expect(log).toContain('max_ttl');
+        expect(log).not.toContain(id);
+        expect(await get(`app:${id}`)).toBe(value);
+        const { headers } = await fetch(kask.url(`app:${id}`));
+        expect(Math.round(Number(headers.get('kask-ttl')) / 86_400)).toBe(10);
+      });
+
+      it('does not renew a session before a tenth of max_ttl has passed', async () => {
+        await runPage(page());
+        const before = await requestCounts(kask);
+        expect(await runPage(page())).toBe('');
+        expect((await requestCounts(kask))['PATCH 204']).toBe(before['PATCH 204']);
+      });
+
+      it.each([`set('k', 'v', 864001)`, `touch('k', 864001)`])(
+        'throws from KaskClient::%s',
+        async (method) => {
+          await expect(runPage(`(new Kask\\KaskClient($argv[1]))->${method};`)).rejects.toThrow(
+            /KaskRefused.*max_ttl/,
+          );
+        },
+      );
+    });
+
+    it('does not replace a lifetime of 0 with max_ttl', async () => {
+      const code = `ini_set('session.gc_maxlifetime', 0); $handler->write($id, 'n|i:1;');`;
+      await expect(runPage(code)).rejects.toThrow('KaskRefused');
+    });
+
     describe.each([
       ['in strict mode', STRICT],
       ['without strict mode', NOT_STRICT],

@@ -114,10 +114,14 @@ final class KaskClient
             return $response;
         }
         $message = "$method failed with status $status" . ($problem === null ? '' : " ($problem)");
+        $maxTtlSeconds = $response->maxTtlSeconds();
+        if ($maxTtlSeconds !== null) {
+            $message .= ": the TTL must be from 1 to $maxTtlSeconds seconds (max_ttl)";
+        }
         $facts = [$status, $problem, $response->retryAfterMs()];
         throw match (true) {
             $status >= 500 || $status === 408 => new KaskUnavailable($message, $method !== 'GET', ...$facts),
-            $status >= 400 && $status !== 404 && $problem !== null => new KaskRefused($message, ...$facts),
+            $status >= 400 && $status !== 404 && $problem !== null => new KaskRefused($message, ...$facts, maxTtlSeconds: $maxTtlSeconds),
             default => new KaskProtocolError($message, ...$facts),
         };
     }

@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Kask;
 
+use Closure;
 use SensitiveParameter;
 use SessionHandlerInterface;
 use SessionIdInterface;
@@ -35,12 +36,13 @@ final class KaskSessionHandler implements
     private ?string $absentId = null;
     /** @var ?array{id: string, expiresAtMs: int, isCurrent: bool} isCurrent: whether the first secret signed it */
     private ?array $lastRead = null;
+    private bool $hasWarned = false;
 
     /**
      * @param string $prefix prefix of the keys, different for each application
      * @param string|list<string|Signature> $secret signs the sessions; one without a valid signature counts as absent.
      *     In a list, the first secret signs and all are accepted; Signature::None stands for sessions without a signature
-     * @param ?int $ttlSeconds defaults to `session.gc_maxlifetime`
+     * @param ?int $ttlSeconds defaults to `session.gc_maxlifetime`; shortened to Kask's `max_ttl` with a warning
      */
     public function __construct(
         private readonly KaskClient $kask,
@@ -104,7 +106,8 @@ final class KaskSessionHandler implements
         if (!in_array($data, self::EMPTY, true)) {
             // Even a failed write may create the session.
             $this->absentId = null;
-            $this->kask->set($key, $this->signer->sign($key, $data), $this->lifetimeSeconds());
+            $value = $this->signer->sign($key, $data);
+            $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->set($key, $value, $ttlSeconds));
         } elseif ($this->absentId !== $id) {
             // Kask does not store empty values. The key stays open: a concurrent request may fill the session.
             $this->kask->delete($key);
@@ -115,15 +118,14 @@ final class KaskSessionHandler implements
     /** Renews an unchanged session. Does not restore a deleted one. */
     public function updateTimestamp(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
-        $ttlSeconds = $this->lifetimeSeconds();
         $read = ($this->lastRead['id'] ?? null) === $id ? $this->lastRead : null;
         $leftMs = $read === null ? 0 : $read['expiresAtMs'] - Connection::nowMs();
-        if ($data === '' || $leftMs > self::RENEW_BELOW * 1_000 * $ttlSeconds) {
+        if ($data === '' || self::isFresh($leftMs, $this->lifetimeSeconds())) {
             return true;
         }
         try {
             if ($read === null || $read['isCurrent']) {
-                $this->kask->touch($this->prefix . $id, $ttlSeconds);
+                $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->touch($this->prefix . $id, $ttlSeconds), $leftMs);
                 return true;
             }
             // Writes the session with a new signature. Reads it first, to keep a change since the last read.
@@ -184,6 +186,42 @@ final class KaskSessionHandler implements
         $expiresAtMs = Connection::nowMs() + 1_000 * $stored->ttlSeconds;
         $this->lastRead = ['id' => $id, 'expiresAtMs' => $expiresAtMs, 'isCurrent' => $isCurrent];
         return $value;
+    }
+
+    /**
+     * Sends a request with the session lifetime, and repeats it with Kask's `max_ttl` if the lifetime is too long.
+     *
+     * @param Closure(int): mixed $request gets the TTL in seconds
+     * @param int $leftMs remaining TTL of an unchanged session, which needs no renewal while that is close to `max_ttl`
+     */
+    private function sendWithTtl(#[SensitiveParameter] Closure $request, int $leftMs = 0): void
+    {
+        $ttlSeconds = $this->lifetimeSeconds();
+        try {
+            $request($ttlSeconds);
+        } catch (KaskRefused $refused) {
+            $maxTtlSeconds = $refused->maxTtlSeconds;
+            if ($maxTtlSeconds === null || $ttlSeconds <= $maxTtlSeconds) {
+                throw $refused;
+            }
+            if (self::isFresh($leftMs, $maxTtlSeconds)) {
+                return;
+            }
+            if (!$this->hasWarned) {
+                $this->hasWarned = true;
+                // Laravel would turn a warning from trigger_error() into an exception.
+                error_log(
+                    "The session lifetime of $ttlSeconds s exceeds Kask's max_ttl. Sessions expire after $maxTtlSeconds s "
+                    . 'without a request. Raise max_ttl, or shorten the lifetime.',
+                );
+            }
+            $request($maxTtlSeconds);
+        }
+    }
+
+    private static function isFresh(int $leftMs, int $ttlSeconds): bool
+    {
+        return $leftMs > self::RENEW_BELOW * 1_000 * $ttlSeconds;
     }
 
     private function lifetimeSeconds(): int

@@ -38,17 +38,26 @@ final readonly class Response
 
     public function ttlSeconds(): int
     {
-        $seconds = $this->headers['kask-ttl'] ?? '';
-        if (preg_match('/^\d{1,9}$/D', $seconds)) {
-            return (int) $seconds;
-        }
-        throw new KaskProtocolError('The response has no kask-ttl: Kask is too old, or a proxy removes headers', $this->status);
+        return $this->seconds('kask-ttl')
+            ?? throw new KaskProtocolError('The response has no kask-ttl: Kask is too old, or a proxy removes headers', $this->status);
+    }
+
+    /** Returns null unless Kask refused the TTL of the request. */
+    public function maxTtlSeconds(): ?int
+    {
+        return $this->seconds('kask-max-ttl');
     }
 
     public function retryAfterMs(): ?int
     {
-        $seconds = $this->headers['retry-after'] ?? '';
-        return preg_match('/^\d{1,9}$/D', $seconds) ? 1_000 * (int) $seconds : null;
+        $seconds = $this->seconds('retry-after');
+        return $seconds === null ? null : 1_000 * $seconds;
+    }
+
+    private function seconds(string $header): ?int
+    {
+        $seconds = $this->headers[$header] ?? '';
+        return preg_match('/^\d{1,9}$/D', $seconds) ? (int) $seconds : null;
     }
 
     private function member(string $name): mixed

@@ -6,6 +6,8 @@ export interface ErrorFacts {
   problem?: string;
   /** Time after which the service asks for the next attempt. */
   retryAfterMs?: number;
+  /** `max_ttl` of the service, if it refused the TTL. */
+  maxTtlSeconds?: number;
 }
 
 /** Base class of all errors. An absent session is not an error. */
@@ -15,6 +17,7 @@ export class KaskError extends Error {
   readonly status?: number;
   readonly problem?: string;
   readonly retryAfterMs?: number;
+  readonly maxTtlSeconds?: number;
 
   constructor(message: string, facts: ErrorFacts = {}) {
     super(message);

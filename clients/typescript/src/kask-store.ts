@@ -2,6 +2,7 @@ import { callbackify } from 'node:util';
 import { type Session, type SessionData, Store } from 'express-session';
 import { type KaskClient, KaskRefused, KaskUnavailable } from './kask-client.js';
 import { type Secrets, Signer } from './signer.js';
+import { TtlLimit } from './ttl-limit.js';
 
 export { UNSIGNED } from './signer.js';
 
@@ -29,16 +30,22 @@ export interface Serializer {
 
 type Done = (error?: unknown) => void;
 
-/** The state of a session at its last read or write. It decides whether `touch` needs a request. */
+/** The state of a session at its last read or write. It decides which request `touch` needs. Times are in milliseconds since 1970. */
 interface Stored {
-  /** In milliseconds since 1970. Undefined if the service chose the TTL. */
+  /** End of the TTL. Undefined if the service chose the TTL. */
   expiresAt?: number;
+  /** Expiry of the cookie in the stored value. A renewal of the TTL does not change it. */
+  writtenExpiry?: number;
   /** Whether the first secret signed it. */
   isCurrent: boolean;
 }
 
 /** A session is renewed when less than this share of its TTL is left. */
 const RENEW_BELOW = 0.9;
+/** A TTL can seem to end this long after its cookie: the write and the read both round up to seconds, and the write takes time. */
+const ROUNDING_MS = 3000;
+/** A read reliably recognizes a renewal if the TTL ends at least this long after the written expiry. */
+const MIN_RENEWAL_MS = ROUNDING_MS + 2000;
 
 /**
  * Stores sessions of express-session in Kask. Errors are passed to the callback, and express-session then fails the request. If the store
@@ -53,6 +60,7 @@ export class KaskStore extends Store {
   readonly #ttl?: number;
   readonly #final: boolean;
   readonly #stored = new WeakMap<object, Stored>();
+  readonly #limit = new TtlLimit();
 
   constructor({ client, secret, prefix = 'sess:', ttl, serializer = JSON, final = true }: KaskStoreOptions) {
     super();
@@ -101,21 +109,25 @@ export class KaskStore extends Store {
   /** Creates the session object that express-session later passes to `set` and `touch`. */
   override createSession(...[request, data]: Parameters<Store['createSession']>): Session & SessionData {
     const session = super.createSession(request, data);
-    const stored = this.#stored.get(data);
-    if (stored) this.#stored.set(session, stored);
+    this.#copyState(data, session);
     return session;
   }
 
   async #read(sid: string): Promise<SessionData | null> {
     const key = this.#prefix + sid;
+    const askedAt = Date.now();
     const stored = await this.#client.get(key);
     const verified = stored && this.#signer.verify(key, stored.value);
     if (!verified) return null;
     const session = this.#parse(new TextDecoder().decode(verified.value));
-    // A renewal does not change the stored expiry of the cookie.
-    const expiresAt = Date.now() + stored.ttl * 1000;
-    if (session.cookie?.expires && stored.ttl > 0) session.cookie.expires = new Date(expiresAt);
-    this.#stored.set(session, { expiresAt, isCurrent: verified.isCurrent });
+    const expiresAt = askedAt + stored.ttl * 1000;
+    const writtenExpiry = expiryOf(session);
+    if (writtenExpiry !== undefined) {
+      const expiry = currentExpiry(writtenExpiry, expiresAt);
+      if (expiry <= askedAt) return null;
+      session.cookie.expires = new Date(expiry);
+    }
+    this.#stored.set(session, { expiresAt, writtenExpiry, isCurrent: verified.isCurrent });
     return session;
   }
 
@@ -130,10 +142,13 @@ export class KaskStore extends Store {
 
   async #write(sid: string, session: SessionData): Promise<void> {
     const key = this.#prefix + sid;
-    const ttl = this.#ttlOf(session);
-    if (ttl === 0) return this.#delete(sid);
-    await this.#client.set(key, this.#signer.sign(key, this.#serializer.stringify(session)), { ttl });
-    this.#stored.set(session, { expiresAt: ttl && Date.now() + ttl * 1000, isCurrent: true });
+    const wanted = this.#ttlOf(session);
+    if (wanted === 0) return this.#delete(sid);
+    const value = this.#signer.sign(key, this.#serializer.stringify(session));
+    const writtenExpiry = expiryOf(session);
+    const accepted = await this.#limit.send(wanted, (ttl) => this.#client.set(key, value, { ttl }));
+    const expiresAt = accepted && Date.now() + accepted * 1000;
+    this.#stored.set(session, { expiresAt, writtenExpiry, isCurrent: true });
   }
 
   async #delete(sid: string, final = false): Promise<void> {
@@ -141,39 +156,76 @@ export class KaskStore extends Store {
   }
 
   async #renew(sid: string, session: SessionData): Promise<void> {
-    const ttl = this.#ttlOf(session);
-    if (ttl === 0) return this.#delete(sid);
-    const stored = this.#stored.get(session);
-    if (isFresh(stored?.expiresAt, ttl)) return;
+    const wanted = this.#ttlOf(session);
+    if (wanted === 0) return this.#delete(sid);
+    const stored = this.#stored.get(session) ?? { isCurrent: true };
+    const renewal = renewalOf(stored, expiryOf(session), this.#limit.cap(wanted));
+    if (renewal === 'none') return;
     try {
-      if (stored?.isCurrent === false) await this.#signAgain(sid, session);
-      else await this.#client.touch(this.#prefix + sid, { ttl });
+      if (renewal === 'rewrite') await this.#rewrite(sid, session);
+      else await this.#limit.send(wanted, (ttl) => this.#client.touch(this.#prefix + sid, { ttl }));
     } catch (error) {
       // The session has not expired yet, and the next request tries again.
       if (!isTemporary(error)) throw error;
     }
   }
 
-  /** Writes the session with a new signature. Reads it first, to keep a change since the last read. */
-  async #signAgain(sid: string, { cookie }: SessionData): Promise<void> {
-    const session = await this.#read(sid);
-    if (session) await this.#write(sid, Object.assign(session, { cookie }));
+  /** Writes the session with its new cookie and signature. Reads it first, to keep a change since the last read. */
+  async #rewrite(sid: string, session: SessionData): Promise<void> {
+    const latest = await this.#read(sid);
+    if (!latest) return;
+    await this.#write(sid, Object.assign(latest, { cookie: session.cookie }));
+    this.#copyState(latest, session);
+  }
+
+  #copyState(from: SessionData, to: SessionData): void {
+    const stored = this.#stored.get(from);
+    if (stored) this.#stored.set(to, stored);
   }
 
   /** Seconds until the cookie expires, rounded up. */
-  #ttlOf({ cookie }: SessionData): number | undefined {
-    // In a parsed session the expiry is a string.
-    const milliseconds = new Date(cookie?.expires || NaN).getTime() - Date.now();
-    if (Number.isNaN(milliseconds)) return this.#ttl;
-    return Math.max(0, Math.ceil(milliseconds / 1000));
+  #ttlOf(session: SessionData): number | undefined {
+    const expiry = expiryOf(session);
+    return expiry === undefined ? this.#ttl : Math.max(0, Math.ceil((expiry - Date.now()) / 1000));
   }
+}
+
+/** Returns the expiry of the cookie in milliseconds since 1970, if it has one. */
+function expiryOf({ cookie }: SessionData): number | undefined {
+  // In a parsed session the expiry is a string.
+  const expiry = new Date(cookie?.expires || NaN).getTime();
+  return Number.isNaN(expiry) ? undefined : expiry;
+}
+
+/**
+ * Returns the written expiry of a cookie, or after a renewal the end of the TTL, rounded down. The TTL alone is not enough: `max_ttl` may
+ * have shortened it, and its rounding would move the expiry with every write.
+ */
+function currentExpiry(writtenExpiry: number, expiresAt: number): number {
+  return expiresAt > writtenExpiry + ROUNDING_MS ? expiresAt - 1000 : writtenExpiry;
+}
+
+/** Chooses the request for an unchanged session. Prefers `touch`, which cannot overwrite a concurrent change. */
+function renewalOf(
+  { expiresAt, writtenExpiry, isCurrent }: Stored,
+  cookieExpiry?: number,
+  ttl?: number,
+): 'none' | 'touch' | 'rewrite' {
+  // After `touch`, currentExpiry() would miss an earlier expiry, and one that is only seconds later.
+  if (writtenExpiry !== undefined && cookieExpiry !== undefined && ttl !== undefined) {
+    if (cookieExpiry < writtenExpiry - ROUNDING_MS) return 'rewrite';
+    const isDue = writtenExpiry - Date.now() <= RENEW_BELOW * (cookieExpiry - Date.now());
+    if (isDue && Math.abs(Date.now() + ttl * 1000 - writtenExpiry) < MIN_RENEWAL_MS) return 'rewrite';
+  }
+  if (isFresh(expiresAt, ttl)) return 'none';
+  return isCurrent ? 'touch' : 'rewrite';
 }
 
 /** False if the session needs a renewal, or a shorter TTL. */
 function isFresh(expiresAt?: number, ttl?: number): boolean {
   if (expiresAt === undefined || ttl === undefined) return false;
-  const left = (expiresAt - Date.now()) / 1000;
-  return left > RENEW_BELOW * ttl && left <= ttl;
+  const leftMs = expiresAt - Date.now();
+  return leftMs > RENEW_BELOW * ttl * 1000 && leftMs <= ttl * 1000 + ROUNDING_MS;
 }
 
 function isTemporary(error: unknown): boolean {

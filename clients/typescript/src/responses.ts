@@ -43,7 +43,8 @@ function errorOf(
   { name: problem, detail }: Problem,
 ): KaskError {
   const message = `${method} failed with status ${status}${problem ? ` (${problem}): ${detail}` : ''}`;
-  const facts = { status, problem, retryAfterMs: retryAfterMs(headers) };
+  const maxTtlSeconds = Number(headers['kask-max-ttl']) || undefined;
+  const facts = { status, problem, retryAfterMs: retryAfterMs(headers), maxTtlSeconds };
   if (status === 408) return new KaskUnavailable(message, false, facts);
   if (status >= 500) return new KaskUnavailable(message, method !== 'GET', facts);
   if (status >= 400 && status !== 404) return new KaskRefused(message, facts);

@@ -87,6 +87,6 @@ function ttlOf(headers: IncomingHttpHeaders, { default_ttl, max_ttl }: Namespace
   const min = default_ttl === 0 ? 0 : 1;
   const seconds = /^\d{1,9}$/.test(String(text)) ? Number(text) : NaN;
   if (seconds >= min && seconds <= max_ttl) return seconds;
-  const detail = `Kask-TTL must be a whole number of seconds from ${min} to ${max_ttl}`;
+  const detail = `Kask-TTL must be a whole number of seconds from ${min} to ${max_ttl} (max_ttl)`;
   throw new Problem('bad_request', detail, { [MAX_TTL_HEADER]: String(max_ttl) });
 }
