@@ -23,8 +23,7 @@ export class RequestBodies {
   async read(reply: FastifyReply, namespace: Namespace, { isValue = false } = {}): Promise<Buffer> {
     const { headers, errored, readableEnded } = reply.raw.req;
     const { max_value_bytes } = namespace.config;
-    // Many clients read the 413 only after they have sent the whole value.
-    reply.request.maxUnreadBytes = Math.max(2 * max_value_bytes, MIN_UNREAD_BYTES);
+    this.allowUnreadValue(reply, namespace);
     const length = Number(headers['content-length'] ?? 0);
     if (length > max_value_bytes) throw tooLarge(max_value_bytes);
     if (isValue) namespace.requireBudget(length);
@@ -34,6 +33,11 @@ export class RequestBodies {
     if (errored) throw DISCONNECTED;
     sendContinue(reply.raw);
     return this.receive(reply, length || max_value_bytes);
+  }
+
+  /** Lets the client finish sending if its request is refused: many clients read the response only then. */
+  allowUnreadValue({ request }: FastifyReply, { config }: Namespace): void {
+    request.maxUnreadBytes = Math.max(2 * config.max_value_bytes, MIN_UNREAD_BYTES);
   }
 
   private receive(reply: FastifyReply, maxBytes: number): Promise<Buffer> {

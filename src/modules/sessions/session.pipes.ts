@@ -32,6 +32,7 @@ export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>
     const reply = context.switchToHttp().getResponse<FastifyReply>();
     const { headers } = reply.request;
     const { namespace } = sessionOf(reply.request);
+    this.bodies.allowUnreadValue(reply, namespace);
     const ttlSeconds = ttlOf(headers, namespace.config);
     refusePreconditions(headers);
     const value = await this.bodies.read(reply, namespace, { isValue: true });
