@@ -1,13 +1,37 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { parse } from 'yaml';
 import { CertificateAuthority } from '../harness/certificates.js';
 import { KaskProcess } from '../harness/kask.js';
+import { type Fence, fencesOf } from '../harness/manual-blocks.js';
 import { kaskExtension, MediaWiki } from '../harness/mediawiki.js';
+import { REPOSITORY } from '../harness/repository.js';
 import { openBackend, type SessionBackend } from '../harness/session-backend.js';
 import { WikiUser } from '../harness/wiki-user.js';
 
 jest.setTimeout(120_000);
+
+interface Example {
+  authorization?: { clients?: Record<string, object> };
+  /** In the values of the chart. */
+  config?: Example;
+}
+
+const CENTRAL_AUTH = `require '${path.join(REPOSITORY, 'test/harness/mediawiki-central-auth.php')}';`;
+const blocksOf = (page: string): Fence[] => fencesOf(readFileSync(path.join(REPOSITORY, page), 'utf8'));
+
+/** The different permissions that the guides give to a wiki, as JSON. */
+const DOCUMENTED = new Set(
+  ['docs/run/security.md', 'docs/run/configuration.md', 'charts/kask/README.md']
+    .flatMap(blocksOf)
+    .filter(({ info }) => info === 'yaml')
+    .map(({ text }) => parse(text) as Example)
+    .flatMap((example) => Object.entries((example.config ?? example).authorization?.clients ?? {}))
+    .filter(([identity]) => identity.includes('mediawiki'))
+    .map(([, permissions]) => JSON.stringify(permissions)),
+);
+const EXAMPLES = [...DOCUMENTED].map((json, index) => [json, `example-${index}`] as const);
 
 describe('MediaWiki on Cassandra, with mutual TLS', () => {
   let directory: string;
@@ -16,11 +40,12 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
   let backend: SessionBackend;
   let kask: KaskProcess;
 
-  function serveAs(name: string): Promise<void> {
+  function serveAs(name: string, settings = ''): Promise<void> {
     const { certificate, key } = authority.issueClient(name);
     return wiki.serve(`${kaskExtension({ url: kask.url('') })}
       $wgObjectCaches['sessions'] += [
-        'caBundlePath' => '${authority.certificate}', 'clientCertPath' => '${certificate}', 'clientKeyPath' => '${key}' ];`);
+        'caBundlePath' => '${authority.certificate}', 'clientCertPath' => '${certificate}', 'clientKeyPath' => '${key}' ];
+      ${settings}`);
   }
 
   async function logIn(): Promise<WikiUser> {
@@ -40,7 +65,13 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
       ...backend.settings,
       tls: { cert, key, client_ca: authority.certificate, client_auth: 'required' },
       authorization: {
-        clients: { wiki: { may: ['read', 'write', 'delete'] }, prometheus: { may: ['metrics'] } },
+        clients: {
+          wiki: { may: ['read', 'write', 'delete'] },
+          prometheus: { may: ['metrics'] },
+          ...Object.fromEntries(
+            EXAMPLES.map(([json, name]) => [name, JSON.parse(json.replaceAll('enwiki', wiki.id)) as object]),
+          ),
+        },
       },
     });
   }, 300_000);
@@ -59,6 +90,19 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
     expect((await user.logOut()).text).toContain('You are now logged out');
     expect(await backend.select?.(key)).toBeUndefined();
   });
+
+  it.each(EXAMPLES)(
+    'passes the check, and logs in with CentralAuth, with the documented %s',
+    async (_, name) => {
+      await serveAs(name, CENTRAL_AUTH);
+      const check = blocksOf('docs/use/mediawiki.md').find(
+        ({ heading }) => heading === 'Check the connection',
+      );
+      const printed = await wiki.runCommands(check?.text ?? '');
+      const { userName } = await new WikiUser(wiki).logIn(wiki.admin.name, wiki.admin.password);
+      expect([printed.match(/works|true|false/g), userName]).toEqual([['true', 'works', 'true'], 'Ada']);
+    },
+  );
 
   it('gets no session with the certificate of a client that lacks the permission', async () => {
     const user = await logIn();
