@@ -243,3 +243,16 @@ it.each(['With the extension', 'Without the extension'])(
     expect(Number(headers.get('kask-ttl'))).toBeGreaterThan(DAY - HOUR);
   },
 );
+
+describe.each(['With the extension', 'Without the extension'])('%s the documented settings', (heading) => {
+  it.each([
+    ['the default store', '', '-1'],
+    ['the previous session store', "$wgSessionCacheType = 'redis';", 'redis'],
+    ['a store of their own', "$wgMWOAuthSessionCacheType = 'tokens';", 'tokens'],
+  ])("leave OAuth's tokens in %s", async (_, before, store) => {
+    await wiki.serve(placed(`${before}\n${documented(heading)}`, {}));
+    // OAuth chooses its store with this expression.
+    const choice = 'echo $wgMWOAuthSessionCacheType ?? $wgSessionCacheType;';
+    expect((await wiki.runCommands(`php maintenance/run.php eval <<< '${choice}'`)).trim()).toBe(store);
+  });
+});
