@@ -14,6 +14,10 @@ class CentralProvider extends CookieSessionProvider {
 	private const COOKIE = [ 'prefix' => 'centralauth_' ];
 
 	public function provideSessionInfo( $request ) {
+		// With "Keep me logged in", the central session is first read when the cookies are set.
+		if ( $request->getCookie( 'Token' ) !== null ) {
+			return parent::provideSessionInfo( $request );
+		}
 		$centralId = $request->getCookie( 'Session', 'centralauth_' );
 		$store = self::store();
 		$central = $centralId !== null ? $store->get( $store->makeGlobalKey( 'session', 'centralauth', $centralId ) ) : false;
@@ -25,7 +29,7 @@ class CentralProvider extends CookieSessionProvider {
 		$user = UserInfo::newFromName( $central['user'], true );
 		$id = $request->getCookie( '_session' );
 		return $user->getToken() !== $central['token'] ? null : new SessionInfo( $this->priority, [
-			'provider' => $this, 'userInfo' => $user, 'persisted' => true,
+			'provider' => $this, 'userInfo' => $user, 'persisted' => true, 'remembered' => false,
 		] + ( SessionManager::validateSessionId( $id ) ? [ 'id' => $id ] : [] ) );
 	}
 

@@ -123,3 +123,32 @@ describe('a wiki with CentralAuth', () => {
     expect(failures()).toEqual(logged);
   });
 });
+
+describe('a user of CentralAuth with "Keep me logged in"', () => {
+  async function logInAs(name: string): Promise<WikiUser> {
+    const user = new WikiUser(wiki);
+    expect((await user.logIn(name, wiki.admin.password, { isRemembered: true })).userName).toBe(name);
+    return user;
+  }
+
+  it('reads during an outage on a wiki where the browser has no session', async () => {
+    const cookies = new Map(new URLSearchParams((await logInAs('Ada')).cookieHeader().replaceAll('; ', '&')));
+    cookies.delete('testwiki_session');
+    const elsewhere = new WikiUser(wiki, new CookieJar(cookies));
+    proxy.failingReads = /./;
+    proxy.failingWrites = /./;
+    expect([await nameOf(elsewhere), await nameOf(elsewhere)]).toEqual(['Ada', 'Ada']);
+  });
+
+  it('stays logged in if the central session cannot be read at a change of the password', async () => {
+    await wiki.runCommands(`php maintenance/run.php createAndPromote Grace '${wiki.admin.password}'`);
+    const user = await logInAs('Grace');
+    const copy = user.twin();
+    const form = await user.read('Special:ChangePassword');
+    const password = 'another long password';
+    proxy.failingReads = /^global:session:/;
+    const { status } = await user.submit(form, 'wpAuthToken', { password, retype: password });
+    proxy.failingReads = undefined;
+    expect([status, await nameOf(user), await nameOf(copy)]).toEqual([200, 'Grace', undefined]);
+  });
+});

@@ -196,6 +196,71 @@ describe('a visitor who has opened the login form', () => {
   });
 });
 
+describe('a user with "Keep me logged in"', () => {
+  const USER_INFO = 'api.php?action=query&meta=userinfo&format=json';
+  let remembered: WikiUser;
+
+  const get = (path: string, cookie = remembered.cookieHeader()): Promise<Response> =>
+    fetch(`${wiki.url}/${path}`, { headers: { cookie } });
+
+  beforeAll(async () => {
+    remembered = new WikiUser(wiki);
+    await logIn(remembered, { isRemembered: true });
+  });
+
+  it('reads during an outage, and can save an earlier edit form afterwards', async () => {
+    const editPage = await remembered.read('Remembered', { action: 'edit' });
+    proxy.failingReads = /./;
+    expect(await remembered.read('Main Page')).toMatchObject({ status: 200, userName: 'Ada' });
+    expect((await remembered.save(editPage, 'Saved.')).status).toBe(503);
+    endOutage();
+    await remembered.save(editPage, 'Saved.');
+    expect(await remembered.read('Remembered')).toMatchObject({ status: 200, userName: 'Ada' });
+  });
+
+  it('can save a form from the outage at the second attempt', async () => {
+    proxy.failure = 504;
+    const editPage = await remembered.read('Twice', { action: 'edit' });
+    endOutage();
+    const refusal = await remembered.save(editPage, 'Typed by Ada.');
+    expect(refusal.text).toMatch(/loss of session data.*Typed by Ada/s);
+    await remembered.save(refusal, 'Typed by Ada.');
+    expect((await remembered.read('Twice')).status).toBe(200);
+  });
+
+  // A write could replace the session, and a cookie could undo a logout in another tab.
+  it.each([
+    'index.php?title=Main_Page',
+    'index.php?title=Sandbox&action=edit',
+    USER_INFO,
+    'rest.php/v1/page/Main_Page',
+  ])('gets %s without a write or a cookie', async (path) => {
+    const before = proxy.requests.length;
+    proxy.failingReads = /./;
+    const response = await get(path);
+    await response.text();
+    // The server finishes a request, with its deferred writes, before it takes the next one.
+    await get('COPYING', '');
+    const methods = proxy.requests.slice(before).map(({ method }) => method);
+    expect([response.status, response.headers.getSetCookie(), methods]).toEqual([200, [], ['GET']]);
+  });
+
+  it('gets no edit token from the API during an outage', async () => {
+    proxy.failure = 504;
+    const response = await get('api.php?action=query&meta=userinfo|tokens&format=json');
+    expect(await response.json()).toHaveProperty('error.code', CODE);
+  });
+
+  it.each([
+    ['no token', 'Other=', { error: { code: CODE } }],
+    ['a wrong token', `Token=${'0'.repeat(32)}`, { query: { userinfo: { id: 0 } } }],
+  ])('cannot be impersonated with %s during an outage', async (_, token, answer) => {
+    proxy.failure = 504;
+    const response = await get(USER_INFO, remembered.cookieHeader().replace(/Token=\w+/, token));
+    expect(await response.json()).toMatchObject(answer);
+  });
+});
+
 describe('while only writes fail', () => {
   it.each(['Special:UserLogin', 'Special:CreateAccount'])('%s gives the reason', async (title) => {
     const visitor = new WikiUser(wiki);
@@ -321,14 +386,16 @@ describe('a session whose ID is in no cookie', () => {
 describe('the outage page', () => {
   afterEach(() => serve());
 
-  it('is shown to a temporary account, which keeps its cookies', async () => {
+  it('is not shown to a temporary account, which reads and keeps its cookies', async () => {
     await serve("$wgAutoCreateTempUser['enabled'] = true;");
     const visitor = new WikiUser(wiki);
     await visitor.edit('Temporary', 'Typed by a visitor.');
     const cookies = visitor.cookieHeader();
     expect(cookies).toContain('UserName=~');
     proxy.failure = 504;
-    expect([(await visitor.read('Main Page')).status, visitor.cookieHeader()]).toEqual([503, cookies]);
+    const { status, html } = await visitor.read('Main Page');
+    expect([status, visitor.cookieHeader()]).toEqual([200, cookies]);
+    expect(html).toContain('"wgUserName":"~');
   });
 
   it('is shown to a bot with a cookie, which stays logged in', async () => {

@@ -23,6 +23,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 	private static array $isDeleteConfirmed = [];
 	/** @var array<string,bool> By session ID */
 	private static array $lastWriteFailed = [];
+	private static bool $isUserKnown = false;
 
 	private KaskHttpClient $kask;
 	private bool $outagePage;
@@ -60,6 +61,11 @@ class KaskBagOStuff extends RESTBagOStuff {
 		parent::__construct( [ 'client' => $this->kask, 'reportDupes' => false ] + $params );
 	}
 
+	/** Runs when MediaWiki has found the user of the request, which is before it is fully initialised. */
+	public static function onSessionCheckInfo(): void {
+		self::$isUserKnown = true;
+	}
+
 	/** Returns whether Kask has confirmed all deletes of a session in this request, or null if there was none. */
 	public static function isDeleteConfirmed( string $sessionId ): ?bool {
 		return self::$isDeleteConfirmed[$sessionId] ?? null;
@@ -95,8 +101,9 @@ class KaskBagOStuff extends RESTBagOStuff {
 			$isInCookie = in_array( self::idOf( $key ), $_COOKIE, true );
 			$this->unwritable[$key] = true;
 			$this->mayBeNew[$key] = !$isInCookie && MW_ENTRY_POINT !== 'cli' && !str_contains( $key, ':MWSession:' );
-			// The error only keeps MediaWiki from deleting the cookie. After the headers, the cookie cannot change.
-			if ( $this->outagePage && $isInCookie && !headers_sent() ) {
+			// The error only keeps MediaWiki from deleting the cookies while it looks for the user. A later error would
+			// interrupt an action: after a change of the password, the browser would not get the new token.
+			if ( $this->outagePage && $isInCookie && !self::$isUserKnown && !headers_sent() ) {
 				return ReaderSession::substitute( $key ) ?? throw new SessionsUnavailable();
 			}
 			return $this->fail( $failure );
