@@ -15,7 +15,7 @@ import {
 } from '../../clients/typescript/src/kask-client.js';
 import { ALL_BYTES } from '../contract/http-contract.js';
 import { Application } from '../harness/application.js';
-import { createCertificates } from '../harness/certificates.js';
+import { CertificateAuthority, createCertificates } from '../harness/certificates.js';
 import { freePorts } from '../harness/free-ports.js';
 
 const BASE = '/sessions/v1/';
@@ -179,6 +179,33 @@ describe('KaskClient during an outage', () => {
   });
 });
 
+describe('KaskClient with a refused certificate', () => {
+  const {
+    directory,
+    ca: serverCa,
+    serverCertificate: cert,
+    serverKey: key,
+  } = createCertificates({ addresses: ['127.0.0.1'] });
+  const ca = readFileSync(serverCa);
+  const authority = CertificateAuthority.create(`${directory}/clients`, 'Client CA');
+  let origin: string;
+
+  beforeAll(async () => {
+    const tls = { cert, key, client_ca: authority.certificate, client_auth: 'required' };
+    ({ origin } = await Application.start({ tls }));
+  });
+  afterAll(() => rmSync(directory, { recursive: true }));
+
+  it.each([
+    ['has expired', { days: -1 }, /The client certificate expired at \d{4}-/],
+    ['is invalid for another reason', { usage: 'serverAuth' }, /may have refused the client certificate/],
+  ] as const)('names the client certificate in the error if it %s', async (_title, identity, message) => {
+    const pair = authority.issueClient('client', 'client', identity);
+    const refused = { ca, cert: readFileSync(pair.certificate), key: readFileSync(pair.key) };
+    expect((await errorOf(clientOf(origin, { tls: refused }).get(KEY))).message).toMatch(message);
+  });
+});
+
 describe('KaskClient with TLS', () => {
   const certificates = createCertificates({ addresses: ['127.0.0.1'] });
   const ca = readFileSync(certificates.ca);
@@ -217,6 +244,7 @@ describe('KaskClient with TLS', () => {
     const error = await errorOf(clientOf(kask.origin, options).set(KEY, 'value'));
     expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: false });
     expect(error.message).toMatch(/certificate/);
+    expect(error.message).not.toMatch(/client certificate/);
   });
 
   it('ends a stalled handshake and retries on a new connection', async () => {

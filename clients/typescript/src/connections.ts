@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import http, { type ClientRequest, type IncomingMessage } from 'node:http';
 import https from 'node:https';
@@ -13,18 +14,22 @@ export type ClientTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'pass
 const CONNECT_TIMEOUT_MS = 1_200;
 /** Shorter than the idle timeout of the service, 72 s: it could close a connection just when a request is sent. */
 const IDLE_TIMEOUT_MS = 60_000;
+/** The error codes if the server closes the connection during or after the TLS handshake. */
+const CLOSED = /^(ECONNRESET|EPIPE|ERR_SSL_.*_ALERT_.*)$/;
 
 /** Persistent connections to the service. `fetch` in Node.js does not support client certificates. */
 export class Connections {
   // Private fields: inspect() does not show them. A socket contains the path of its request, and with it the session key.
   readonly #protocol: typeof http | typeof https;
   readonly #options: http.RequestOptions & { agent: http.Agent };
+  readonly #certificate: string | Buffer | undefined;
 
   constructor(url: URL, tls?: ClientTls) {
     const { hostname, port, protocol } = urlToHttpOptions(url);
     this.#protocol = protocol === 'https:' ? https : http;
     const agent = new this.#protocol.Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, ...tls });
     this.#options = { hostname, port, agent };
+    this.#certificate = [tls?.cert].flat()[0];
   }
 
   async send({ method, path, headers, body }: KaskRequest, signal: AbortSignal): Promise<KaskResponse> {
@@ -39,12 +44,22 @@ export class Connections {
       return { status: response.statusCode ?? 0, headers: response.headers, body: Buffer.concat(chunks) };
     } catch (error) {
       const isOutcomeUnknown = method !== 'GET' && isConnected();
-      throw new KaskUnavailable(`${method} failed: ${reason(error, signal)}`, isOutcomeUnknown);
+      const hint = request.reusedSocket || signal.aborted ? '' : this.#certificateHint(error);
+      throw new KaskUnavailable(`${method} failed: ${reason(error, signal)}${hint}`, isOutcomeUnknown);
     }
   }
 
   close(): void {
     this.#options.agent.destroy();
+  }
+
+  /** Returns a sentence to append to the error of a new connection, or ''. The service sends no reason when it refuses a certificate. */
+  #certificateHint(error: unknown): string {
+    if (!this.#certificate || !CLOSED.test((error as NodeJS.ErrnoException).code ?? '')) return '';
+    const expiry = new Date(new X509Certificate(this.#certificate).validTo);
+    return expiry.getTime() <= Date.now()
+      ? `. The client certificate expired at ${expiry.toISOString()}`
+      : '. Kask may have refused the client certificate';
   }
 }
 
