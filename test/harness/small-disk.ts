@@ -10,7 +10,7 @@ export function asProcessOne(): string[] {
 }
 
 /** Without root, `unshare` needs a user namespace. */
-function privately(namespace: '--mount' | '--pid'): string[] {
+export function privately(namespace: '--mount' | '--pid'): string[] {
   const root = process.getuid?.() === 0;
   return ['unshare', ...(root ? [] : ['--user', '--map-root-user']), namespace];
 }

@@ -40,8 +40,11 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
   let backend: SessionBackend;
   let kask: KaskProcess;
 
-  function serveAs(name: string, settings = ''): Promise<void> {
-    const { certificate, key } = authority.issueClient(name);
+  function serveAs(
+    name: string,
+    { days, settings = '' }: { days?: number; settings?: string } = {},
+  ): Promise<void> {
+    const { certificate, key } = authority.issueClient(name, name, { days });
     return wiki.serve(`${kaskExtension({ url: kask.url('') })}
       $wgObjectCaches['sessions'] += [
         'caBundlePath' => '${authority.certificate}', 'clientCertPath' => '${certificate}', 'clientKeyPath' => '${key}' ];
@@ -94,7 +97,7 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
   it.each(EXAMPLES)(
     'passes the check, and logs in with CentralAuth, with the documented %s',
     async (_, name) => {
-      await serveAs(name, CENTRAL_AUTH);
+      await serveAs(name, { settings: CENTRAL_AUTH });
       const check = blocksOf('docs/use/mediawiki.md').find(
         ({ heading }) => heading === 'Check the connection',
       );
@@ -103,6 +106,15 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
       expect([printed.match(/works|true|false/g), userName]).toEqual([['true', 'works', 'true'], 'Ada']);
     },
   );
+
+  it('logs that its certificate has expired, and keeps the login until the renewal', async () => {
+    const user = await logIn();
+    await serveAs('wiki', { days: -1 });
+    await user.read('Main Page');
+    expect(wiki.sessionErrors().join()).toMatch(/The client certificate \S+wiki.pem expired at \d{4}-/);
+    await serveAs('wiki');
+    expect((await user.read('Main Page')).userName).toBe(wiki.admin.name);
+  });
 
   it('gets no session with the certificate of a client that lacks the permission', async () => {
     const user = await logIn();

@@ -3,6 +3,7 @@
 namespace MediaWiki\Extension\Kask;
 
 use CurlHandle;
+use InvalidArgumentException;
 use Psr\Log\LoggerInterface;
 use Wikimedia\Http\TelemetryHeadersInterface;
 
@@ -15,6 +16,13 @@ class KaskHttpClient {
 	private const CONNECT_TIMEOUT_SECONDS = 1.2;
 	/** Kask answers within 2.5 s. */
 	private const TIMEOUT_SECONDS = 3.0;
+	/**
+	 * Only a new connection uses changed certificate files or a changed address in the DNS. The lifetime is also
+	 * shorter than the idle timeout of Kask, 72 s.
+	 */
+	private const PERSISTENT_LIFETIME_SECONDS = 60;
+	/** The errors of curl if the server closes the connection during or after the TLS handshake. */
+	private const CLOSED = [ CURLE_SSL_CONNECT_ERROR, CURLE_SEND_ERROR, CURLE_RECV_ERROR, CURLE_GOT_NOTHING ];
 	private const ACTIONS = [ 'GET' => 'read', 'DELETE' => 'delete' ];
 
 	/** TTL of the next write, because RESTBagOStuff does not pass it on. 0 stands for the default of the service. */
@@ -38,12 +46,15 @@ class KaskHttpClient {
 	 *  - proxy: URL of an HTTP proxy
 	 *  - caBundlePath: trusted authorities; by default those of the system
 	 *  - clientCertPath, clientKeyPath: client certificate and its private key
+	 *  - persistent: keeps the connection for the next page; requires PHP 8.5 and absolute paths
 	 *  - telemetry: set by MediaWiki, so that Kask logs the id of the wiki's request
 	 */
 	public function __construct( array $params ) {
 		$this->telemetry = $params['telemetry'] ?? null;
 		$tls = array_filter( [
 			CURLOPT_CAINFO => $params['caBundlePath'] ?? null,
+			// curl also trusts the system's CA directory, which PHP cannot unset. A file acts as an empty directory.
+			CURLOPT_CAPATH => $params['caBundlePath'] ?? null,
 			CURLOPT_SSLCERT => $params['clientCertPath'] ?? null,
 			CURLOPT_SSLKEY => $params['clientKeyPath'] ?? null,
 		] );
@@ -54,8 +65,33 @@ class KaskHttpClient {
 			CURLOPT_PROXY => $params['proxy'] ?? '',
 			CURLOPT_CONNECTTIMEOUT_MS => (int)( 1000 * ( $params['connTimeout'] ?? self::CONNECT_TIMEOUT_SECONDS ) ),
 			CURLOPT_TIMEOUT_MS => (int)( 1000 * ( $params['reqTimeout'] ?? self::TIMEOUT_SECONDS ) ),
+			// A resumed TLS session keeps the old client certificate after a renewal.
+			CURLOPT_SSL_SESSIONID_CACHE => !isset( $tls[CURLOPT_SSLCERT] ),
 			CURLOPT_NOSIGNAL => true,
 			CURLOPT_RETURNTRANSFER => true,
+		];
+		// A maintenance script has no next page. If it forks, its children would read each other's responses.
+		if ( !empty( $params['persistent'] ) && PHP_SAPI !== 'cli' ) {
+			$this->options += self::persistentOptions( $tls );
+		}
+	}
+
+	/** Returns the options of curl that keep the connection for the next page of this PHP worker. */
+	private static function persistentOptions( array $tlsPaths ): array {
+		if ( !function_exists( 'curl_share_init_persistent' ) || !defined( 'CURLOPT_MAXLIFETIME_CONN' ) ) {
+			throw new InvalidArgumentException(
+				'The option persistent requires PHP 8.5 and curl 7.80, or later releases'
+			);
+		}
+		// curl reuses a connection if the paths are equal. In another wiki, a relative path names another certificate.
+		if ( preg_grep( '~^(/|\w+:)~', $tlsPaths, PREG_GREP_INVERT ) ) {
+			throw new InvalidArgumentException(
+				'The option persistent requires absolute paths in caBundlePath, clientCertPath and clientKeyPath'
+			);
+		}
+		return [
+			CURLOPT_SHARE => curl_share_init_persistent( [ CURL_LOCK_DATA_CONNECT ] ),
+			CURLOPT_MAXLIFETIME_CONN => self::PERSISTENT_LIFETIME_SECONDS,
 		];
 	}
 
@@ -141,26 +177,48 @@ class KaskHttpClient {
 		foreach ( $request['headers'] + $telemetry as $name => $content ) {
 			$headers[] = "$name: " . trim( $content );
 		}
-		$received = [];
 		$this->curl ??= curl_init();
 		// Resets the options and keeps the connection.
 		curl_reset( $this->curl );
 		curl_setopt_array( $this->curl, $options + $this->options + [
 			CURLOPT_URL => $request['url'],
 			CURLOPT_HTTPHEADER => $headers,
-			CURLOPT_HEADERFUNCTION => static function ( $curl, string $line ) use ( &$received ): int {
-				[ $name, $content ] = explode( ':', $line, 2 ) + [ 1 => '' ];
-				$received[strtolower( $name )] = trim( $content );
-				return strlen( $line );
-			},
+			// A header callback could end with a fatal error, such as max_execution_time. curl 7.88 then gives the
+			// next page a persistent connection with an unfinished response.
+			CURLOPT_HEADER => true,
 		] );
 		if ( isset( $request['body'] ) ) {
 			curl_setopt( $this->curl, CURLOPT_POSTFIELDS, $request['body'] );
 		}
 		curl_setopt( $this->curl, CURLOPT_CUSTOMREQUEST, $request['method'] );
-		$body = curl_exec( $this->curl );
-		return $body === false
-			? new KaskResponse( 0, [], '', curl_strerror( curl_errno( $this->curl ) ) )
-			: new KaskResponse( curl_getinfo( $this->curl, CURLINFO_RESPONSE_CODE ), $received, $body, '' );
+		$message = curl_exec( $this->curl );
+		if ( $message === false ) {
+			$error = curl_strerror( curl_errno( $this->curl ) ) . $this->certificateHint( $request['url'] );
+			return new KaskResponse( 0, [], '', $error );
+		}
+		$headerBytes = curl_getinfo( $this->curl, CURLINFO_HEADER_SIZE );
+		$received = [];
+		foreach ( explode( "\n", substr( $message, 0, $headerBytes ) ) as $line ) {
+			[ $name, $content ] = explode( ':', $line, 2 ) + [ 1 => '' ];
+			$received[strtolower( $name )] = trim( $content );
+		}
+		$body = substr( $message, $headerBytes );
+		return new KaskResponse( curl_getinfo( $this->curl, CURLINFO_RESPONSE_CODE ), $received, $body, '' );
+	}
+
+	/** Returns a sentence to append to the error of curl, or ''. Kask sends no reason when it refuses a certificate. */
+	private function certificateHint( string $url ): string {
+		$isNewTls = stripos( $url, 'https:' ) === 0 && curl_getinfo( $this->curl, CURLINFO_NUM_CONNECTS ) > 0;
+		if ( !$isNewTls || !in_array( curl_errno( $this->curl ), self::CLOSED, true ) ) {
+			return '';
+		}
+		$path = $this->options[CURLOPT_SSLCERT] ?? null;
+		if ( $path === null ) {
+			return '. Kask may require a client certificate';
+		}
+		$expiry = openssl_x509_parse( "file://$path" )['validTo_time_t'] ?? PHP_INT_MAX;
+		return $expiry <= time()
+			? ". The client certificate $path expired at " . gmdate( 'Y-m-d\TH:i:s\Z', $expiry )
+			: ". Kask may have refused the client certificate $path";
 	}
 }

@@ -8,26 +8,38 @@ use CurlHandle;
 use SensitiveParameter;
 use ValueError;
 
-/** @internal A persistent connection to Kask. */
+/** @internal A connection to Kask that stays open between calls. */
 final class Connection
 {
     private const CONNECT_TIMEOUT_MS = 1_200;
     /** Shorter than the idle timeout of Kask, 72 s: it could close a connection just when a request is sent. */
     private const IDLE_TIMEOUT_SECONDS = 60;
+    /** Only a new connection uses changed certificate files or a changed address in the DNS. */
+    private const PERSISTENT_LIFETIME_SECONDS = 60;
+    /** The errors of curl if the server closes the connection during or after the TLS handshake. */
+    private const CLOSED = [CURLE_SSL_CONNECT_ERROR, CURLE_SEND_ERROR, CURLE_RECV_ERROR, CURLE_GOT_NOTHING];
 
     private readonly string $url;
-    private readonly array $tls;
+    private array $options;
     private ?CurlHandle $curl = null;
 
-    public function __construct(string $url, ?string $ca, ?string $cert, ?string $key)
+    public function __construct(string $url, ?string $ca, ?string $cert, ?string $key, bool $persistent)
     {
         $this->url = rtrim($url, '/') . '/';
-        $this->tls = array_filter([CURLOPT_CAINFO => $ca, CURLOPT_SSLCERT => $cert, CURLOPT_SSLKEY => $key]);
-        $schemes = $this->tls === [] ? ['https', 'http'] : ['https'];
+        $tls = array_filter([
+            CURLOPT_CAINFO => $ca,
+            // curl also trusts the system's CA directory, which PHP cannot unset. A file acts as an empty directory.
+            CURLOPT_CAPATH => $ca,
+            CURLOPT_SSLCERT => $cert,
+            CURLOPT_SSLKEY => $key,
+        ]);
+        $schemes = $tls === [] ? ['https', 'http'] : ['https'];
         // With http:// curl would ignore the certificates and send sessions unencrypted.
         if (!in_array(strtolower((string) parse_url($url, PHP_URL_SCHEME)), $schemes, true)) {
             throw new ValueError('The URL of Kask must begin with https://, or with http:// if ca, cert and key are not set');
         }
+        // A command-line script has no next page. If it forks, its children would read each other's responses.
+        $this->options = $tls + ($persistent && PHP_SAPI !== 'cli' ? self::persistentOptions($tls) : []);
     }
 
     /**
@@ -41,11 +53,14 @@ final class Connection
         #[SensitiveParameter] ?string $value,
         int $deadlineMs,
     ): Response {
-        $received = [];
+        if ($this->curl === null && $value !== null) {
+            // Kask may have closed the connection of an earlier page. curl 7.88 notices that only after sending, and a write has no retry.
+            unset($this->options[CURLOPT_SHARE]);
+        }
         $this->curl ??= curl_init();
         // Resets the options and keeps the connection.
         curl_reset($this->curl);
-        curl_setopt_array($this->curl, $this->tls + [
+        curl_setopt_array($this->curl, $this->options + [
             CURLOPT_URL => $this->url . rawurlencode($key),
             CURLOPT_PATH_AS_IS => true,
             CURLOPT_PROTOCOLS => CURLPROTO_HTTP | CURLPROTO_HTTPS,
@@ -56,39 +71,108 @@ final class Connection
             CURLOPT_CONNECTTIMEOUT_MS => self::CONNECT_TIMEOUT_MS,
             CURLOPT_TIMEOUT_MS => max(1, $deadlineMs - self::nowMs()),
             CURLOPT_MAXAGE_CONN => self::IDLE_TIMEOUT_SECONDS,
+            // A resumed TLS session keeps the old client certificate after a renewal.
+            CURLOPT_SSL_SESSIONID_CACHE => !isset($this->options[CURLOPT_SSLCERT]),
             CURLOPT_NOSIGNAL => true,
             CURLOPT_RETURNTRANSFER => true,
-            CURLOPT_HEADERFUNCTION => static function (CurlHandle $curl, string $line) use (&$received): int {
-                [$name, $content] = explode(':', $line, 2) + [1 => ''];
-                $received[strtolower($name)] = trim($content);
-                return strlen($line);
-            },
+            CURLOPT_HEADER => true,
         ]);
+        $wasSent = false;
         if ($value !== null) {
-            $sent = 0;
-            curl_setopt_array($this->curl, [
-                CURLOPT_UPLOAD => true,
-                CURLOPT_INFILESIZE => strlen($value),
-                // With CURLOPT_POSTFIELDS, curl repeats the request if a reused connection ends without a response.
-                CURLOPT_READFUNCTION => static function ($curl, $file, int $most) use ($value, &$sent): string {
-                    $part = substr($value, $sent, $most);
-                    $sent += strlen($part);
-                    return $part;
-                },
-            ]);
+            curl_setopt_array($this->curl, $this->bodyOptions($value, $wasSent));
         }
-        $body = curl_exec($this->curl);
-        if ($body === false) {
-            $wasSent = curl_getinfo($this->curl, CURLINFO_PRETRANSFER_TIME_T) > 0;
-            $reason = curl_strerror(curl_errno($this->curl));
+        $message = curl_exec($this->curl);
+        if ($message === false) {
+            $wasSent = $wasSent || curl_getinfo($this->curl, CURLINFO_PRETRANSFER_TIME_T) > 0;
+            $error = curl_errno($this->curl);
+            // The callback in bodyOptions() aborts only after a request without a response.
+            $reason = curl_strerror($error === CURLE_ABORTED_BY_CALLBACK ? CURLE_GOT_NOTHING : $error) . $this->certificateHint();
             throw new KaskUnavailable("Kask does not respond: $reason", $wasSent && $method !== 'GET');
         }
-        return new Response(curl_getinfo($this->curl, CURLINFO_RESPONSE_CODE), $received, $body);
+        $headerBytes = curl_getinfo($this->curl, CURLINFO_HEADER_SIZE);
+        $received = [];
+        foreach (explode("\n", substr($message, 0, $headerBytes)) as $line) {
+            [$name, $content] = explode(':', $line, 2) + [1 => ''];
+            $received[strtolower($name)] = trim($content);
+        }
+        return new Response(curl_getinfo($this->curl, CURLINFO_RESPONSE_CODE), $received, substr($message, $headerBytes));
     }
 
     public static function nowMs(): int
     {
         return intdiv(hrtime(true), 1_000_000);
+    }
+
+    /**
+     * Returns the options of curl that send a value at most once. With CURLOPT_POSTFIELDS alone, curl repeats the request if a reused
+     * connection ends without a response.
+     *
+     * @param bool $wasSent becomes true when curl begins to send on a persistent connection
+     */
+    private function bodyOptions(#[SensitiveParameter] string $value, bool &$wasSent): array
+    {
+        if (isset($this->options[CURLOPT_SHARE])) {
+            return [
+                CURLOPT_POSTFIELDS => $value,
+                // Runs before each attempt. PHP has this option since 8.4.
+                CURLOPT_PREREQFUNCTION => static function () use (&$wasSent): int {
+                    $decision = $wasSent ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
+                    $wasSent = true;
+                    return $decision;
+                },
+            ];
+        }
+        $sent = 0;
+        return [
+            CURLOPT_UPLOAD => true,
+            CURLOPT_INFILESIZE => strlen($value),
+            CURLOPT_READFUNCTION => static function ($curl, $file, int $most) use ($value, &$sent): string {
+                $part = substr($value, $sent, $most);
+                $sent += strlen($part);
+                return $part;
+            },
+        ];
+    }
+
+    /**
+     * Returns the options of curl that keep the connection for the next page of this PHP worker.
+     *
+     * No PHP callback may run in the middle of a request or response on this connection. After a fatal error in the callback, such as
+     * max_execution_time, curl 7.88 gives the next page the connection with the unfinished message.
+     *
+     * @param string[] $tlsPaths
+     */
+    private static function persistentOptions(array $tlsPaths): array
+    {
+        if (!function_exists('curl_share_init_persistent') || !defined('CURLOPT_MAXLIFETIME_CONN')) {
+            throw new ValueError('The option persistent requires PHP 8.5 and curl 7.80, or later releases');
+        }
+        // curl reuses a connection if the paths are equal. In another application, a relative path names another certificate.
+        if (preg_grep('~^(/|\w+:)~', $tlsPaths, PREG_GREP_INVERT)) {
+            throw new ValueError('The option persistent requires absolute paths in ca, cert and key');
+        }
+        return [
+            CURLOPT_SHARE => curl_share_init_persistent([CURL_LOCK_DATA_CONNECT]),
+            CURLOPT_MAXLIFETIME_CONN => self::PERSISTENT_LIFETIME_SECONDS,
+        ];
+    }
+
+    /** Returns a sentence to append to the error of curl, or ''. Kask sends no reason when it refuses a certificate. */
+    private function certificateHint(): string
+    {
+        $isNewTls = stripos($this->url, 'https:') === 0 && curl_getinfo($this->curl, CURLINFO_NUM_CONNECTS) > 0;
+        if (!$isNewTls || !in_array(curl_errno($this->curl), self::CLOSED, true)) {
+            return '';
+        }
+        $path = $this->options[CURLOPT_SSLCERT] ?? null;
+        if ($path === null) {
+            return '. Kask may require a client certificate';
+        }
+        $certificate = extension_loaded('openssl') ? openssl_x509_parse("file://$path") : false;
+        $expiry = $certificate['validTo_time_t'] ?? PHP_INT_MAX;
+        return $expiry <= time()
+            ? ". The client certificate $path expired at " . gmdate('Y-m-d\TH:i:s\Z', $expiry)
+            : ". Kask may have refused the client certificate $path";
     }
 
     private static function line(string $name, string $content): string
