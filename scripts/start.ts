@@ -11,6 +11,8 @@ const service = spawn('dist/main.js', args, {
 // The terminal sends Ctrl-C to the service as well. This process ends after it, with its exit code.
 process.on('SIGINT', () => undefined);
 process.on('SIGTERM', () => service.kill());
+// As in the service, SIGUSR1 must not open the debugger.
+process.on('SIGUSR1', () => undefined);
 service.on('close', (code) => (process.exitCode = code ?? 1));
 if (service.stdout)
   for await (const text of readable(createInterface(service.stdout))) process.stdout.write(text);

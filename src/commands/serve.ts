@@ -1,3 +1,4 @@
+import { isatty } from 'node:tty';
 import type { Settings } from '../config/settings.js';
 import { stackWithoutMessage } from '../logging/error-stack.js';
 import type { LogOutputs } from '../logging/logger.js';
@@ -8,6 +9,10 @@ import { ExitCode } from './terminal.js';
 export async function run({ source, signals }: CommandContext): Promise<number> {
   const { settings, warnings } = source.load();
   const log = await startLog(settings);
+  // Renewal hooks and log rotation send SIGHUP to ask for a reload. In a terminal, the signal means that the terminal has
+  // closed, and the process has to end.
+  if (![0, 1, 2].some(isatty))
+    process.on('SIGHUP', () => log.logger.info('SIGHUP ignored: reloads need no signal'));
   for (const warning of warnings) log.logger.warn(warning);
   try {
     // Imported late: mistakes in the settings are reported before Nest loads.

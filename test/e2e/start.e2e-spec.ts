@@ -62,6 +62,31 @@ describe('the service', () => {
     expect(kask.stderr).toMatch(/src\/commands\/serve\.ts:\d+/);
   });
 
+  it('keeps serving after SIGHUP', async () => {
+    const kask = await KaskProcess.start(embedded());
+    kask.signal('SIGHUP');
+    await kask.waitForLog(({ msg }) => msg.startsWith('SIGHUP ignored'));
+    expect((await fetch(`${kask.origin}/healthz/ready`)).status).toBe(200);
+    expect(await kask.stop()).toBe(0);
+  });
+
+  it.each([
+    ['opens no debugger after SIGUSR1', '--inspect-port=0', false],
+    ['opens the debugger with --inspect', '--inspect=0', true],
+  ])('%s', async (_, NODE_OPTIONS, isOpen) => {
+    const kask = await KaskProcess.start(embedded(), { env: { NODE_OPTIONS } });
+    kask.signal('SIGUSR1');
+    expect((await fetch(`${kask.origin}/healthz/ready`)).status).toBe(200);
+    expect(await kask.stop()).toBe(0);
+    expect(kask.stderr.includes('Debugger listening')).toBe(isOpen);
+  });
+
+  it('exits with 70, after which systemd restarts it, if the machine lacks its address', async () => {
+    const kask = KaskProcess.spawn({ ...embedded(), listen_address: '203.0.113.1' });
+    expect(await kask.exited).toBe(70);
+    expect(kask.stderr).toContain('203.0.113.1');
+  });
+
   it('survives requests to the management port as soon as it is open', async () => {
     const [listen_port] = await freePorts(1);
     const management = { listen_address: '127.0.0.1', listen_port };
