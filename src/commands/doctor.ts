@@ -14,6 +14,7 @@ import {
 import { diskFindings } from './doctor/disk.js';
 import { dnsFindings, nodeFindings } from './doctor/nodes.js';
 import { previousFindings } from './doctor/previous.js';
+import { roleFindings } from './doctor/roles.js';
 import { sessionFindings } from './doctor/sessions.js';
 import { verificationFindings } from './doctor/verification.js';
 import { ExitCode, fail, type Finding, Terminal, warn } from './terminal.js';
@@ -39,6 +40,7 @@ export const CHECKS: readonly Check[] = [
   { name: 'verification', storage: 'cassandra', run: verificationFindings },
   { name: 'cluster', storage: 'cassandra', run: clusterFindings },
   { name: 'schema', storage: 'cassandra', run: schemaSummary },
+  { name: 'roles', storage: 'cassandra', run: roleFindings },
   { name: 'sessions', storage: 'cassandra', run: sessionFindings },
   { name: 'clock', storage: 'cassandra', run: clockFindings },
   { name: 'commit log', storage: 'cassandra', run: commitLogFindings },

@@ -15,7 +15,7 @@ import { MIN_CLOSED_SECONDS } from '../modules/storage/session-store.js';
 import { fail, type Finding, ok, warn } from './terminal.js';
 
 const APPLY = 'run kask schema apply as a role with CREATE';
-const RECOMMENDED_REPLICAS = 3;
+export const RECOMMENDED_REPLICAS = 3;
 /** Cassandra stores the expiry of a value in 31 bits of seconds by default. */
 const LAST_EXPIRY_MS = 2 ** 31 * 1000;
 
@@ -68,7 +68,7 @@ function keyspaceFindings(
   if (!keyspace) return [fail(`keyspace ${name}`, 'missing', APPLY)];
   const { class: strategy = '', ...replicas } = keyspace.replication;
   const datacenters = datacentersOf(nodes);
-  const fix = `${alterKeyspace(schema)} then on each node: nodetool repair -full ${schema.keyspace}`;
+  const fix = `${alterKeyspace(schema)} sessions can then appear absent until each node has run: nodetool repair -full ${schema.keyspace}`;
   const findings: Finding[] = [];
   if (withoutPackage(strategy) !== 'NetworkTopologyStrategy') {
     const found = `${withoutPackage(strategy)}: deletes wait for a quorum of all nodes, not of each datacenter`;

@@ -69,6 +69,7 @@ describe('kask doctor', () => {
       expect(stdout).toContain(`ok    ${what}: `);
     for (const what of ['write at LOCAL_QUORUM', 'read at LOCAL_QUORUM', 'delete at EACH_QUORUM', 'clock'])
       expect(stdout).toMatch(new RegExp(`^(ok|warn) +${what}: `, 'm'));
+    expect(stdout).not.toContain('system_auth');
     const { rows } = await withClient(
       hosts[0] as string,
       { authentication: false },
@@ -229,6 +230,7 @@ describe('kask doctor and a cluster with passwords, and certificates that carry 
     expect(stdout).toMatch(
       /^warn {2}certificate of \S+: DNS:sessionstore1001\.eqiad\.test, until .+ -> renew it$/m,
     );
+    expect(stdout).toMatch(/^warn {2}replication of system_auth in eqiad: 1 of 1 nodes/m);
     expect(stdout).toMatch(/^warn {2}cassandra\.tls\.ca: CN=Kask test CA, until /m);
   });
 

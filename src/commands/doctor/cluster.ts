@@ -14,7 +14,9 @@ import {
 } from '../../modules/storage/cassandra/connection/operator-client.js';
 import {
   factsOf,
+  type LiveKeyspace,
   type LiveSchema,
+  readKeyspace,
   readLiveSchema,
 } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { sessionSchemas } from '../../modules/storage/cassandra/schema/session-schema.js';
@@ -33,6 +35,8 @@ const CLOCK_READINGS = 3;
 export interface Cluster {
   name?: string;
   schema?: LiveSchema;
+  /** The keyspace with the roles and permissions; missing if Kask connects without a password. */
+  systemAuth?: LiveKeyspace;
   ignored?: readonly IgnoredAddress[];
   /** How far our clock is ahead of the nodes in our datacenter; missing if no node answered quickly. */
   offsetMs?: number;
@@ -52,6 +56,7 @@ export async function readCluster(settings: Settings): Promise<Cluster> {
     return {
       name,
       schema: await readLiveSchema(client, tables),
+      systemAuth: cassandra.authentication && (await readKeyspace(client, 'system_auth')),
       ignored,
       offsetMs: medianOffset(offsets),
       commitLogSyncs,

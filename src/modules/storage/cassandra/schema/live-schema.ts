@@ -46,12 +46,9 @@ export async function readLiveSchema(
   const keyspaces = new Map<string, LiveKeyspace>();
   const tables = new Map<string, LiveTable>();
   const read = async (name: TableName): Promise<void> => {
-    const [keyspace] = (await client.execute(KEYSPACE, [name.keyspace])).rows;
+    const keyspace = await readKeyspace(client, name.keyspace);
     if (!keyspace) return;
-    keyspaces.set(name.keyspace, {
-      replication: keyspace.replication as LiveKeyspace['replication'],
-      durableWrites: keyspace.durable_writes as boolean,
-    });
+    keyspaces.set(name.keyspace, keyspace);
     const [options] = (await client.execute(TABLE, [name.keyspace, name.table])).rows;
     if (options) tables.set(qualified(name), { columns: await columnsOf(client, name), options });
   };
@@ -61,6 +58,16 @@ export async function readLiveSchema(
   const hintWindowMs = Number.parseInt(settings?.first()?.get('value') as string);
   const hintWindowSeconds = hintWindowMs > 0 ? hintWindowMs / 1000 : DEFAULT_HINT_WINDOW_SECONDS;
   return { nodes: nodesOf(client), keyspaces, tables, hintWindowSeconds };
+}
+
+/** Resolves with undefined if the keyspace does not exist. Needs no permission on the keyspace. */
+export async function readKeyspace(client: ClusterClient, name: string): Promise<LiveKeyspace | undefined> {
+  const [row] = (await client.execute(KEYSPACE, [name])).rows;
+  if (!row) return undefined;
+  return {
+    replication: row.replication as LiveKeyspace['replication'],
+    durableWrites: row.durable_writes as boolean,
+  };
 }
 
 export function nodesOf(client: ClusterClient): LiveNode[] {

@@ -1,0 +1,35 @@
+import { Settings } from '../../config/settings.js';
+import { roleFindings } from './roles.js';
+
+const simple = (replicas: string) => ({ class: 'SimpleStrategy', replication_factor: replicas });
+const byDatacenter = (replicas: Record<string, string>) => ({
+  class: 'NetworkTopologyStrategy',
+  ...replicas,
+});
+const ONE = { eqiad: 3 };
+const TWO = { eqiad: 3, codfw: 3 };
+
+it.each<[Record<string, string>, Record<string, number>, RegExp]>([
+  [simple('1'), ONE, /^warn .+ eqiad: 1 of 3 nodes: .+#replicate-the-roles/],
+  [simple('1'), { eqiad: 2 }, /^warn .+ add nodes/],
+  [simple('3'), ONE, /^ok .+$/],
+  [simple('3'), TWO, /^warn .+ another datacenter is down/],
+  [byDatacenter({ eqiad: '2' }), ONE, /^warn .+ 2 of 3 nodes/],
+  [byDatacenter({ eqiad: '5' }), ONE, /^warn .+ 5 of 3 nodes/],
+  [byDatacenter({ eqiad: '6' }), { eqiad: 6 }, /^ok .+$/],
+  [byDatacenter({ eqiad: '3' }), TWO, /^warn .+ codfw: 0 of 3 nodes: Kask cannot log in/m],
+  [byDatacenter({ eqiad: '3', codfw: '3' }), TWO, /^ok .+\nok .+$/],
+])('reports system_auth with %j on the nodes %j as %s', async (replication, sizes, expected) => {
+  const nodes = Object.entries(sizes).flatMap(([datacenter, length]) =>
+    Array.from({ length }, () => ({ address: '', datacenter, release: '5.0.6', isUp: true })),
+  );
+  const findings = await roleFindings(
+    new Settings(),
+    Promise.resolve({
+      schema: { nodes, keyspaces: new Map(), tables: new Map(), hintWindowSeconds: 0 },
+      systemAuth: { replication, durableWrites: true },
+    }),
+  );
+  const lines = findings.map(({ verdict, what, found, fix = '' }) => `${verdict} ${what}: ${found} ${fix}`);
+  expect(lines.join('\n')).toMatch(expected);
+});

@@ -1,0 +1,32 @@
+import type { Settings } from '../../config/settings.js';
+import { datacentersOf } from '../../modules/storage/cassandra/connection/local-datacenter.js';
+import { RECOMMENDED_REPLICAS } from '../schema-findings.js';
+import { type Finding, ok, warn } from '../terminal.js';
+import type { Cluster } from './cluster.js';
+
+/** Contains no statement to copy, because a new replica denies every role until it is repaired. */
+const FIX = 'follow docs/run/cassandra.md#replicate-the-roles; ALTER KEYSPACE alone can lock out all roles';
+
+/** Checks that Cassandra can verify the password and the permissions of Kask while a node or a datacenter is down. */
+export async function roleFindings(_settings: Settings, cluster: Promise<Cluster>): Promise<Finding[]> {
+  const { schema, systemAuth } = await cluster;
+  if (!schema || !systemAuth) return [];
+  const { replication } = systemAuth;
+  const datacenters = datacentersOf(schema.nodes);
+  const isSimple = replication.class?.endsWith('SimpleStrategy');
+  if (isSimple && datacenters.length > 1) {
+    const found = 'SimpleStrategy: all requests can fail while another datacenter is down';
+    return [warn('replication of system_auth', found, FIX)];
+  }
+  return datacenters.map((datacenter) => {
+    const what = `replication of system_auth in ${datacenter}`;
+    const size = schema.nodes.filter((node) => node.datacenter === datacenter).length;
+    const count = Number.parseInt(replication[isSimple ? 'replication_factor' : datacenter] ?? '0');
+    const found = `${count} of ${size} nodes`;
+    if (count === 0) return warn(what, `${found}: Kask cannot log in there`, FIX);
+    const spareReplicas = Math.min(count, size) - (Math.floor(count / 2) + 1);
+    if (spareReplicas > 0) return ok(what, found);
+    const fix = size < RECOMMENDED_REPLICAS ? 'add nodes: at least three' : FIX;
+    return warn(what, `${found}: all requests can fail while one node is down`, fix);
+  });
+}
