@@ -56,7 +56,11 @@ export class ManualStage {
       ['/var/lib/kask', path.join(directory, 'lib')],
       ['/var/lib/cassandra', path.join(cluster.directory, node.name)],
       ['cassandra1.example.org', node.address],
-      ['localhost:8080', `localhost:${sessions}`],
+      ['cassandra2.example.org', node.address],
+      ['cassandra3.example.org', node.address],
+      // With more replicas of system_auth, the only node would have no quorum for logins.
+      ["'eqiad': 2}", "'eqiad': 1}"],
+      ['sessions.example:8080', `sessions.example:${sessions}`],
       ['listen_port: 8080', `listen_port: ${sessions}`],
       ['localhost:9090', `localhost:${management}`],
       ['listen_port: 9090', `listen_port: ${management}`],
@@ -181,7 +185,7 @@ function configWithNewTable(host: string): string {
 /** Writes the current certificates, and in `new` their replacements. */
 function writeCertificates(directory: string): void {
   const authority = CertificateAuthority.create(path.join(directory, 'authority'), 'An authority');
-  const identity = { names: ['localhost'], addresses: ['127.0.0.1'] };
+  const identity = { names: ['sessions.example'] };
   copyFileSync(authority.certificate, path.join(directory, 'ca.crt'));
   for (const folder of ['.', 'new']) {
     const { certificate, key } = authority.issueServer(`server-${folder}`, identity);
