@@ -193,6 +193,25 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
       expect(connections).toHaveLength(1);
     });
 
+    it('refuses a response before it exhausts memory_limit', async () => {
+      const page = await startWorker(php85, '-d', 'memory_limit=32M');
+      await connectionsOf(
+        async (url) => expect(await page({ url, persistent })).toContain('Maximum file size exceeded'),
+        (response) => response.setHeader('content-length', 16 * 1024 * 1024),
+      );
+    });
+
+    it.each([
+      [2, '12M'],
+      [1, '-1'],
+    ])('opens %i connections for two pages with memory_limit=%s', async (count, limit) => {
+      const page = await startWorker(php85, '-d', `memory_limit=${limit}`);
+      const connections = await connectionsOf(async (url) => {
+        for (let i = 0; i < 2; i++) expect(await page({ url, persistent })).toBe('ok');
+      });
+      expect(connections).toHaveLength(count);
+    });
+
     // The extension leaves the repetition to curl, as MediaWiki's own class does.
     const writes = client === 'PHP client' ? 1 : 2;
     it(`sends a write ${writes} time(s) if the connection ends without a response`, async () => {

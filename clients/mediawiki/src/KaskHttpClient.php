@@ -21,6 +21,8 @@ class KaskHttpClient {
 	 * shorter than the idle timeout of Kask, 72 s.
 	 */
 	private const PERSISTENT_LIFETIME_SECONDS = 60;
+	/** PHP allocates memory in chunks of 2 MiB, and a growing response can need several. */
+	private const RESERVED_BYTES = 8 * 1024 * 1024;
 	/** The errors of curl if the server closes the connection during or after the TLS handshake. */
 	private const CLOSED = [ CURLE_SSL_CONNECT_ERROR, CURLE_SEND_ERROR, CURLE_RECV_ERROR, CURLE_GOT_NOTHING ];
 	private const ACTIONS = [ 'GET' => 'read', 'DELETE' => 'delete' ];
@@ -177,6 +179,7 @@ class KaskHttpClient {
 		foreach ( $request['headers'] + $telemetry as $name => $content ) {
 			$headers[] = "$name: " . trim( $content );
 		}
+		$this->limitResponseToFreeMemory();
 		$this->curl ??= curl_init();
 		// Resets the options and keeps the connection.
 		curl_reset( $this->curl );
@@ -204,6 +207,27 @@ class KaskHttpClient {
 		}
 		$body = substr( $message, $headerBytes );
 		return new KaskResponse( curl_getinfo( $this->curl, CURLINFO_RESPONSE_CODE ), $received, $body, '' );
+	}
+
+	/**
+	 * Prevents that memory_limit ends the page in the middle of a response on a persistent connection. curl 8.14 would
+	 * give the rest to the next page, and later pages could get each other's sessions. A page with little free memory
+	 * opens its own connection.
+	 */
+	private function limitResponseToFreeMemory(): void {
+		unset( $this->options[CURLOPT_MAXFILESIZE] );
+		$limitBytes = isset( $this->options[CURLOPT_SHARE] ) ? ini_parse_quantity( ini_get( 'memory_limit' ) ) : -1;
+		if ( $limitBytes < 0 ) {
+			return;
+		}
+		$freeBytes = $limitBytes - memory_get_usage( true );
+		if ( $freeBytes >= 2 * self::RESERVED_BYTES ) {
+			// PHP may copy the response when it grows.
+			$this->options[CURLOPT_MAXFILESIZE] = intdiv( $freeBytes - self::RESERVED_BYTES, 2 );
+		} else {
+			unset( $this->options[CURLOPT_SHARE] );
+			$this->curl = null;
+		}
 	}
 
 	/** Returns a sentence to append to the error of curl, or ''. Kask sends no reason when it refuses a certificate. */

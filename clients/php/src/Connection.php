@@ -16,6 +16,8 @@ final class Connection
     private const IDLE_TIMEOUT_SECONDS = 60;
     /** Only a new connection uses changed certificate files or a changed address in the DNS. */
     private const PERSISTENT_LIFETIME_SECONDS = 60;
+    /** PHP allocates memory in chunks of 2 MiB, and a growing response can need several. */
+    private const RESERVED_BYTES = 8 * 1024 * 1024;
     /** The errors of curl if the server closes the connection during or after the TLS handshake. */
     private const CLOSED = [CURLE_SSL_CONNECT_ERROR, CURLE_SEND_ERROR, CURLE_RECV_ERROR, CURLE_GOT_NOTHING];
 
@@ -57,6 +59,7 @@ final class Connection
             // Kask may have closed the connection of an earlier page. curl 7.88 notices that only after sending, and a write has no retry.
             unset($this->options[CURLOPT_SHARE]);
         }
+        $this->limitResponseToFreeMemory();
         $this->curl ??= curl_init();
         // Resets the options and keeps the connection.
         curl_reset($this->curl);
@@ -155,6 +158,27 @@ final class Connection
             CURLOPT_SHARE => curl_share_init_persistent([CURL_LOCK_DATA_CONNECT]),
             CURLOPT_MAXLIFETIME_CONN => self::PERSISTENT_LIFETIME_SECONDS,
         ];
+    }
+
+    /**
+     * Prevents that memory_limit ends the page in the middle of a response on a persistent connection. curl 8.14 would give the rest to
+     * the next page, and later pages could get each other's sessions. A page with little free memory opens its own connection.
+     */
+    private function limitResponseToFreeMemory(): void
+    {
+        unset($this->options[CURLOPT_MAXFILESIZE]);
+        $limitBytes = isset($this->options[CURLOPT_SHARE]) ? ini_parse_quantity(ini_get('memory_limit')) : -1;
+        if ($limitBytes < 0) {
+            return;
+        }
+        $freeBytes = $limitBytes - memory_get_usage(true);
+        if ($freeBytes >= 2 * self::RESERVED_BYTES) {
+            // PHP may copy the response when it grows.
+            $this->options[CURLOPT_MAXFILESIZE] = intdiv($freeBytes - self::RESERVED_BYTES, 2);
+        } else {
+            unset($this->options[CURLOPT_SHARE]);
+            $this->curl = null;
+        }
     }
 
     /** Returns a sentence to append to the error of curl, or ''. Kask sends no reason when it refuses a certificate. */
