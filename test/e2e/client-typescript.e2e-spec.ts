@@ -264,6 +264,10 @@ describe('KaskClient with TLS', () => {
     proxy.close();
   });
 
+  it('refuses an empty ca', () => {
+    expect(() => clientOf(kask.origin, { tls: { ca: '' } })).toThrow('tls.ca is empty');
+  });
+
   it('refuses TLS options for an http: URL', () => {
     expect(() => clientOf('http://127.0.0.1:1', { tls })).toThrow(/https:/);
     expect(() => clientOf('ftp://127.0.0.1:1')).toThrow(TypeError);

@@ -110,6 +110,11 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     expect(await page({ ca: stranger.certificate })).toMatch(/SSL peer certificate .* not OK$/);
   });
 
+  it('refuses an empty path of the CA file', async () => {
+    const page = await startWorker(release.php);
+    expect(await page({ ca: '' })).toMatch(/^The option ca\w* is empty/);
+  });
+
   it('names the client certificate in an error only if Kask may have refused it', async () => {
     const page = await startWorker(release.php);
     const { certificate: cert, key } = stranger.issueClient('app');

@@ -52,6 +52,11 @@ class KaskHttpClient {
 	 *  - telemetry: set by MediaWiki, so that Kask logs the id of the wiki's request
 	 */
 	public function __construct( array $params ) {
+		if ( isset( $params['caBundlePath'] ) && !$params['caBundlePath'] ) {
+			throw new InvalidArgumentException(
+				"The option caBundlePath is empty. To trust the system's authorities, omit it"
+			);
+		}
 		$this->telemetry = $params['telemetry'] ?? null;
 		$tls = array_filter( [
 			CURLOPT_CAINFO => $params['caBundlePath'] ?? null,

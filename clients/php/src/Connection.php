@@ -27,6 +27,9 @@ final class Connection
 
     public function __construct(string $url, ?string $ca, ?string $cert, ?string $key, bool $persistent)
     {
+        if ($ca === '') {
+            throw new ValueError("The option ca is empty. To trust the system's authorities, omit it");
+        }
         $this->url = rtrim($url, '/') . '/';
         $tls = array_filter([
             CURLOPT_CAINFO => $ca,

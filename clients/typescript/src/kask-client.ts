@@ -56,6 +56,8 @@ export class KaskClient {
       throw new TypeError(
         `Unsupported protocol ${base.protocol} in the URL; use https:, or http: without the option tls`,
       );
+    if (tls?.ca === '')
+      throw new TypeError('The option tls.ca is empty. To trust the default authorities, omit it');
     this.#basePath = base.pathname.replace(/\/*$/, '/');
     this.#connections = new Connections(base, tls);
     this.#timeoutMs = timeoutMs;
