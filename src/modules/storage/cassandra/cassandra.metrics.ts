@@ -56,6 +56,11 @@ export const cassandraMetrics: Provider[] = [
     help: '1 while the statements go to a remote datacenter',
     read: (cassandra) => (cassandra.remoteDatacenter === undefined ? 0 : 1),
   }),
+  gaugeOf(CassandraService, {
+    name: 'kask_cassandra_remote_caught_up',
+    help: '1 while a remote datacenter would take over if the local nodes fell silent',
+    read: (cassandra) => Number(cassandra.hasCaughtUpRemote),
+  }),
   gaugeOf(Settings, {
     name: 'kask_cassandra_tls_verified',
     help: '0 if nodes are not verified, or connections not encrypted',

@@ -36,8 +36,10 @@ import { ClusterClock } from './cluster-clock.js';
 import { ClusterClient } from './connection/cluster-client.js';
 import { ClusterConnection } from './connection/cluster-connection.js';
 import { STRAGGLER_MS } from './connection/contact-points.js';
+import { Backlog } from './coordinators/backlog.js';
+import { HedgePolicy } from './coordinators/hedge-policy.js';
 import { FINAL, PendingDeletes } from './pending-deletes.js';
-import { STATEMENT_NAMES } from './statements.js';
+import { REPLICATION_PROBE_KEY, STATEMENT_NAMES } from './statements.js';
 
 const KEY = 'MWSession:ada';
 const OTHER_KEY = 'MWSession:bob';
@@ -95,6 +97,8 @@ function slowLogin(each: MisbehavingNode): void {
   );
 }
 
+const withoutProbes = (each: MisbehavingNode) =>
+  each.executions().filter(({ key }) => key !== REPLICATION_PROBE_KEY);
 const read = () => cassandra.run({ statement: 'get', row });
 const write = (value = VALUE) => cassandra.run({ statement: 'set', row, values: [value, 0], timestamp: 1 });
 
@@ -499,15 +503,16 @@ describe('a remote datacenter', () => {
     await write();
     expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });
     expect([remote.rows.get(KEY), await gauge()]).toEqual([VALUE, 1]);
-    const calls = execute.mock.calls as unknown as [string, unknown, QueryOptions][];
-    expect(calls.filter(([, , { consistency }]) => consistency !== localQuorum)).toEqual([]);
+    const calls = execute.mock.calls as unknown as [string, unknown[], QueryOptions][];
+    const statements = calls.filter(([, values]) => values[0] !== REPLICATION_PROBE_KEY);
+    expect(statements.filter(([, , { consistency }]) => consistency !== localQuorum)).toEqual([]);
     expect(lines).toContainEqual(
       expect.objectContaining({ level: 'warn', msg: 'using a remote datacenter' }),
     );
   });
 
   it.each<[string, () => void]>([
-    ['are silent', () => node.on(OPCODE.execute, () => undefined)],
+    ['are silent for less than a second', () => node.on(OPCODE.execute, () => undefined)],
     ['report a timeout', () => refuse(node, code.readTimeout, '', Buffer.concat([NO_QUORUM, Buffer.of(0)]))],
     ['are overloaded', () => refuse(node, code.overloaded)],
     ['refuse the permission', () => refuse(node, code.unauthorized)],
@@ -519,7 +524,39 @@ describe('a remote datacenter', () => {
     await startWithRemote({ query_timeout_ms: 300 });
     fail();
     await expect(read()).rejects.toThrow();
-    expect([remote.executions(), await gauge()]).toEqual([[], 0]);
+    expect([withoutProbes(remote), await gauge()]).toEqual([[], 0]);
+  });
+
+  describe('that has caught up', () => {
+    let second: MisbehavingNode;
+    const freeze = (each: MisbehavingNode): void => each.on(OPCODE.execute, () => undefined);
+
+    beforeEach(async () => {
+      jest.spyOn(Backlog.prototype, 'hasCaughtUp', 'get').mockReturnValue(true);
+      join(node, (second = await addNode()), remote);
+      await startWithRemote();
+      await eventually(() =>
+        expect([cassandra.connectedHosts().length, cassandra.hasCaughtUpRemote]).toEqual([2, true]),
+      );
+    });
+
+    it('executes a statement to which the local nodes stay silent', async () => {
+      [node, second].forEach(freeze);
+      await write();
+      expect([remote.rows.get(KEY), await gauge()]).toEqual([VALUE, 1]);
+    });
+
+    it('gets no statement of an idle process that waits for one frozen node without a hedge', async () => {
+      jest.spyOn(HedgePolicy.prototype, 'takeToken').mockReturnValue(false);
+      freeze(node);
+      await Promise.allSettled([read(), read()]);
+      expect(withoutProbes(remote)).toEqual([]);
+    });
+
+    it('is probed with a delete at EACH_QUORUM', async () => {
+      const probe = { statement: 'delete', consistency: eachQuorum, key: REPLICATION_PROBE_KEY };
+      await eventually(() => expect(remote.executions()[0]).toMatchObject(probe), 20_000);
+    });
   });
 
   it('gets no statement if one local node answers Unavailable, and another one is overloaded', async () => {
@@ -530,7 +567,7 @@ describe('a remote datacenter', () => {
     loseQuorum(node);
     refuse(second, code.overloaded);
     for (let i = 0; i < 2; i++) await expect(read()).rejects.toMatchObject({ isSlowness: true });
-    expect(remote.executions()).toEqual([]);
+    expect(withoutProbes(remote)).toEqual([]);
   });
 
   it('gets no statement during a reset of the local connections, even if the deadline is shorter', async () => {
@@ -542,7 +579,7 @@ describe('a remote datacenter', () => {
       cassandra.run({ statement: 'get', row }, { deadline }).catch(() => undefined),
       write(),
     ]);
-    expect(remote.executions()).toEqual([]);
+    expect(withoutProbes(remote)).toEqual([]);
   });
 
   it('gets no delete that fails at EACH_QUORUM, because the remote nodes may be the cause', async () => {
@@ -551,7 +588,7 @@ describe('a remote datacenter', () => {
     await expect(cassandra.run({ statement: 'delete', row, timestamp: 1 })).rejects.toThrow(
       'too few replicas',
     );
-    expect([remote.executions(), await gauge()]).toEqual([[], 0]);
+    expect([withoutProbes(remote), await gauge()]).toEqual([[], 0]);
   });
 
   it('gets no connection with remote_fallback: false', async () => {
@@ -608,7 +645,7 @@ describe('a remote datacenter', () => {
     await init({ hosts: [node.address, remote.address] });
     node.behave(OPCODE.startup);
     await eventually(read);
-    expect(remote.executions()).toEqual([]);
+    expect(withoutProbes(remote)).toEqual([]);
   });
 
   it('gets the logouts that only the local datacenter has acknowledged', async () => {
@@ -635,7 +672,7 @@ describe('a remote datacenter', () => {
   it('is not used at the start because it answers before the local nodes', async () => {
     slowLogin(node);
     await start({ hosts: [node.address, remote.address] });
-    expect(remote.executions()).toEqual([]);
+    expect(withoutProbes(remote)).toEqual([]);
   });
 
   it('does not delay the start if it is silent', async () => {
@@ -761,7 +798,7 @@ it.each([
       await eventually(() => expect(node.openConnections).toBe(1));
       for (let i = 0; i < 10; i++) await read();
       await eventually(() => expect(remote.openConnections).toBe(Number(remote_fallback)), 20_000);
-      expect([remote.executions(), connections]).toEqual([[], 2]);
+      expect([withoutProbes(remote), connections]).toEqual([[], 2]);
     } finally {
       balancer.close();
     }

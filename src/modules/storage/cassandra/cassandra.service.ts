@@ -19,6 +19,7 @@ import { StatementTrace } from './statement-trace.js';
 import {
   type BoundStatement,
   probeRow,
+  REPLICATION_PROBE_KEY,
   type SelectedColumns,
   STATEMENT_NAMES,
   type StatementRequest,
@@ -46,10 +47,16 @@ export class CassandraService implements OnApplicationShutdown {
   private readonly logger: Logger;
   /** By datacenter, for the current client. */
   private readonly coordinators = new Map<string, Coordinators>();
-  private readonly fallback = new DatacenterFallback({
+  private readonly fallback: DatacenterFallback = new DatacenterFallback({
     local: () => this.connection.localDatacenter(),
     remotes: () => this.connection.remoteDatacenters(),
     probe: (datacenter) => this.executeIn(datacenter, this.probe(), performance.now() + this.timeoutMs),
+    probeReplication: (datacenter) =>
+      this.executeIn(datacenter, this.replicationProbe(), performance.now() + this.timeoutMs),
+    countNodes: (datacenter) => this.coordinatorsIn(datacenter)?.available().length ?? 0,
+    lastLocalAnswerAt: () =>
+      this.coordinators.get(this.connection.localDatacenter())?.lastAnswerAt ?? -Infinity,
+    pingLocalNodes: () => this.coordinatorsIn(this.connection.localDatacenter())?.ping(),
     onChange: (datacenter, reason) => {
       if (this.remoteDatacenter) this.logger.warn({ msg: 'using a remote datacenter', datacenter, reason });
       else this.logger.info({ msg: 'using the local datacenter again', datacenter, reason });
@@ -74,6 +81,11 @@ export class CassandraService implements OnApplicationShutdown {
   /** The datacenter that executes the statements, unless it is the local one. */
   get remoteDatacenter(): string | undefined {
     return this.fallback.remote;
+  }
+
+  /** Whether another datacenter would take over if the local nodes fell silent. */
+  get hasCaughtUpRemote(): boolean {
+    return this.fallback.caughtUpRemotes().length > 0;
   }
 
   /** Whether there are connections, but no node has answered for seconds. */
@@ -163,9 +175,14 @@ export class CassandraService implements OnApplicationShutdown {
   }
 
   private coordinatorsInUse(): Coordinators | undefined {
-    const { client } = this.connection;
-    if (!client || !this.connection.isConnectedTo(this.fallback.current)) return undefined;
-    return this.coordinatorsOf(client, this.fallback.current);
+    return this.connection.client && this.coordinatorsIn(this.fallback.current);
+  }
+
+  private coordinatorsIn(datacenter: string): Coordinators | undefined {
+    const { connection } = this;
+    return connection.isConnectedTo(datacenter)
+      ? this.coordinatorsOf(connection.client!, datacenter)
+      : undefined;
   }
 
   private coordinatorsOf(client: ClusterClient, datacenter: string): Coordinators {
@@ -193,6 +210,12 @@ export class CassandraService implements OnApplicationShutdown {
   private probe(): BoundStatement {
     const { table, key } = probeRow(this.defaultTable);
     return { statement: this.tables.get(table)!.get, key, values: [key] };
+  }
+
+  private replicationProbe(): BoundStatement {
+    const [statement, key] = [this.tables.get(this.defaultTable)!.delete, REPLICATION_PROBE_KEY];
+    // An old timestamp in every SSTable would keep Cassandra from dropping expired ones.
+    return { statement, key, values: [key], timestamp: Date.now() * 1_000 };
   }
 
   private logHealth(node: string, isDeprioritized: boolean, reason: string): void {

@@ -71,6 +71,9 @@ export function statementsFor(table: string): TableStatements {
   return Object.fromEntries(statements) as TableStatements;
 }
 
+/** No session has this key, because it contains NUL. It is always the same, so that its deletes leave a single tombstone. */
+export const REPLICATION_PROBE_KEY = `${PROBE_KEY}\0`;
+
 /** Returns another row each time: if only some replicas are down, reads of other rows still succeed. */
 export function probeRow(table: string): Row {
   return { table, key: `${PROBE_KEY}:${Math.random()}` };

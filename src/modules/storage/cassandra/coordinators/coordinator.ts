@@ -85,6 +85,12 @@ export class Coordinator {
     throw new MixedUpAnswer();
   }
 
+  /** Resolves if the node executes a read in time. */
+  probe(): Promise<unknown> {
+    const attempt = { request: this.options.probe, deadline: performance.now() + PROBE_TIMEOUT_MS };
+    return withTimeout(this.execute(attempt), PROBE_TIMEOUT_MS, 'the probe was not answered in time');
+  }
+
   close(): void {
     clearInterval(this.silenceTimer);
     this.health.close();
@@ -134,11 +140,6 @@ export class Coordinator {
   private endSilence(): void {
     this.owesAnswer = false;
     this.silentSeconds = 0;
-  }
-
-  private probe(): Promise<unknown> {
-    const attempt = { request: this.options.probe, deadline: performance.now() + PROBE_TIMEOUT_MS };
-    return withTimeout(this.execute(attempt), PROBE_TIMEOUT_MS, 'the probe was not answered in time');
   }
 }
 

@@ -4,6 +4,9 @@ import { Coordinator, type CoordinatorOptions } from './coordinator.js';
 import { HedgePolicy } from './hedge-policy.js';
 import { type ExecutionOptions, RequestExecution, type SharedState } from './request-execution.js';
 
+/** Enough that one of them answers while a single node hangs. */
+const PINGED_NODES = 3;
+
 export interface CoordinatorsOptions extends Omit<CoordinatorOptions, 'isLastNode'>, ExecutionOptions {
   /** Only nodes of this datacenter receive requests. */
   datacenter: string;
@@ -52,6 +55,16 @@ export class Coordinators {
 
   get deprioritizedNodes(): number {
     return [...this.nodes.values()].filter(({ health }) => health.isDeprioritized).length;
+  }
+
+  /** Time of the last result or error that any node has sent, by `performance.now()`. */
+  get lastAnswerAt(): number {
+    return Math.max(...[...this.nodes.values()].map((node) => node.lastAnswerAt));
+  }
+
+  /** Sends a read to several nodes at once. Only `lastAnswerAt` shows the outcome. */
+  ping(): void {
+    for (const node of this.queryPlan().slice(0, PINGED_NODES)) node.probe().catch(() => undefined);
   }
 
   /** Returns the nodes in the order in which they are tried: in round robin, with deprioritized nodes last. */

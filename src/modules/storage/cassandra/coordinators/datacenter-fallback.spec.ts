@@ -4,20 +4,37 @@ import { DatacenterFallback } from './datacenter-fallback.js';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
+const TIMEOUT_MS = 2_450;
 const LATE = new StorageError('timeout', 'late');
 
 let down: Set<string>;
 /** Datacenters whose probes time out. */
 let slow: Set<string>;
+/** By datacenter, how long a statement takes. From TIMEOUT_MS on, it times out. */
+let delaysMs: Record<string, number>;
+let isParted: boolean;
+let remoteNodes: number;
+let lastAnswerAt: number;
+let ping: jest.Mock;
+/** The datacenters that got the statements of `execute`. */
+let asked: string[];
 let changes: string[];
 let fallback: DatacenterFallback;
 
-function executeIn(datacenter: string): Promise<string> {
-  if (!down.has(datacenter)) return Promise.resolve(datacenter);
-  return Promise.reject(new DatacenterDownError(`${datacenter} is down`, new Error()));
+async function executeIn(datacenter: string): Promise<string> {
+  if (down.has(datacenter)) throw new DatacenterDownError(`${datacenter} is down`, new Error());
+  const delayMs = delaysMs[datacenter] ?? 0;
+  if (delayMs > 0) await new Promise((resolve) => setTimeout(resolve, delayMs));
+  if (delayMs >= TIMEOUT_MS) throw LATE;
+  return datacenter;
 }
 
-const execute = (): Promise<string> => fallback.execute(executeIn);
+const probe = (datacenter: string) => (slow.has(datacenter) ? Promise.reject(LATE) : executeIn(datacenter));
+const execute = (): Promise<string> =>
+  fallback.execute((datacenter) => {
+    asked.push(datacenter);
+    return executeIn(datacenter);
+  });
 const pass = (ms: number): Promise<void> => jest.advanceTimersByTimeAsync(ms);
 
 async function localOutage(ms: number): Promise<void> {
@@ -31,15 +48,26 @@ beforeEach(() => {
   jest.useFakeTimers();
   down = new Set();
   slow = new Set();
+  delaysMs = {};
+  isParted = false;
+  remoteNodes = 3;
+  lastAnswerAt = -Infinity;
+  ping = jest.fn();
+  asked = [];
   changes = [];
   fallback = new DatacenterFallback({
     local: () => 'eqiad',
     remotes: () => ['codfw', 'ulsfo'],
-    probe: (datacenter) => (slow.has(datacenter) ? Promise.reject(LATE) : executeIn(datacenter)),
+    probe,
+    probeReplication: (datacenter) =>
+      isParted ? Promise.reject(LATE) : Promise.all([probe(datacenter), probe('eqiad')]),
+    countNodes: () => remoteNodes,
+    lastLocalAnswerAt: () => lastAnswerAt,
+    pingLocalNodes: ping,
     onChange: (datacenter) => changes.push(datacenter),
   });
 });
-afterEach(() => jest.useRealTimers());
+afterEach(() => jest.restoreAllMocks().useRealTimers());
 
 it.each([
   [5_000, MINUTE_MS],
@@ -52,7 +80,7 @@ it.each([
     await pass(awayMs - 1_000);
     expect(await execute()).toBe('codfw');
     await pass(1_000);
-    expect([await execute(), changes, jest.getTimerCount()]).toEqual(['eqiad', ['codfw', 'eqiad'], 0]);
+    expect([await execute(), changes]).toEqual(['eqiad', ['codfw', 'eqiad']]);
   },
 );
 
@@ -98,7 +126,7 @@ it('returns if the remote datacenter is down for five seconds, and stays when it
   down.add('codfw');
   await pass(5_000);
   down.clear();
-  expect([await execute(), jest.getTimerCount()]).toEqual(['eqiad', 0]);
+  expect(await execute()).toBe('eqiad');
 });
 
 it('stays away while the remote datacenter is overloaded for less than a minute', async () => {
@@ -146,4 +174,154 @@ it('rejects with the timeout of a remote datacenter, where a write may have been
     down.has(datacenter) ? executeIn(datacenter) : Promise.reject(LATE),
   );
   await expect(result).rejects.toBe(LATE);
+});
+
+it('leaves no timer behind', async () => {
+  await localOutage(MINUTE_MS);
+  await pass(MINUTE_MS);
+  await execute();
+  fallback.close();
+  expect(jest.getTimerCount()).toBe(0);
+});
+
+it('does not return to a local datacenter that is still down', async () => {
+  await localOutage(MINUTE_MS);
+  down = new Set(['eqiad', 'codfw']);
+  await pass(2 * MINUTE_MS);
+  expect(changes).toEqual(['codfw']);
+});
+
+it('counts the minute anew after a failed probe', async () => {
+  await localOutage(1_000);
+  await pass(50_000);
+  await localOutage(1_000);
+  await pass(MINUTE_MS - 1_000);
+  expect(changes).toEqual(['codfw']);
+});
+
+describe('silent local nodes', () => {
+  /** Resolves with the datacenter that answers a statement while the local nodes pause for two seconds. */
+  async function executeInPause(): Promise<string> {
+    delaysMs.eqiad = 2_000;
+    const result = execute();
+    await pass(2_000);
+    delaysMs.eqiad = 0;
+    return result;
+  }
+
+  it('start no fallback in the first minute of a process', async () => {
+    await pass(MINUTE_MS - 2_000);
+    expect(await executeInPause()).toBe('eqiad');
+  });
+
+  describe('after that minute', () => {
+    beforeEach(() => pass(MINUTE_MS));
+
+    it('start a fallback after a second, which also takes the statements that have waited less', async () => {
+      delaysMs.eqiad = TIMEOUT_MS;
+      const first = execute();
+      await pass(999);
+      const second = execute();
+      expect(asked).toEqual(['eqiad', 'eqiad']);
+      await pass(5);
+      expect([await first, await second, changes]).toEqual(['codfw', 'codfw', ['codfw']]);
+    });
+
+    it('count from their last answer to any statement', async () => {
+      delaysMs.eqiad = TIMEOUT_MS;
+      void execute();
+      await pass(300);
+      lastAnswerAt = performance.now();
+      await pass(999);
+      expect(changes).toEqual([]);
+      await pass(5);
+      expect(changes).toEqual(['codfw']);
+    });
+
+    it('start no fallback if they still answer first', async () => {
+      delaysMs.codfw = 1_500;
+      expect(await executeInPause()).toBe('eqiad');
+      await pass(1_000);
+      expect([asked, changes]).toEqual([['eqiad', 'codfw'], []]);
+    });
+
+    it('can still answer after a remote error', async () => {
+      delaysMs.eqiad = 2_000;
+      const result = fallback.execute((each) => (each === 'eqiad' ? executeIn(each) : Promise.reject(LATE)));
+      await pass(2_000);
+      expect([await result, changes]).toEqual(['eqiad', []]);
+    });
+
+    it('are not silent while they answer other statements, as in an overload', async () => {
+      setInterval(() => (lastAnswerAt = performance.now()), 900);
+      await executeInPause();
+      expect(asked).toEqual(['eqiad']);
+    });
+
+    it('are not silent if one answers a ping, as when a single node hangs', async () => {
+      ping.mockImplementation(() => setTimeout(() => (lastAnswerAt = performance.now()), 5));
+      await executeInPause();
+      expect(asked).toEqual(['eqiad']);
+    });
+
+    it('are not silent if their answer is read just after the timer, as after a pause of the process', async () => {
+      // Node.js reads the sockets between the timers and the immediates.
+      const immediate = setImmediate;
+      jest.spyOn(globalThis, 'setImmediate').mockImplementationOnce((callback) => {
+        lastAnswerAt = performance.now();
+        return immediate(callback);
+      });
+      await executeInPause();
+      expect(asked).toEqual(['eqiad']);
+    });
+
+    it('get one ping for many statements', async () => {
+      delaysMs.eqiad = 2_000;
+      await Promise.all([execute(), execute(), executeInPause()]);
+      expect(ping).toHaveBeenCalledTimes(1);
+    });
+
+    it('start another fallback right after the return from one', async () => {
+      delaysMs.eqiad = TIMEOUT_MS;
+      await Promise.all([execute(), pass(2 * MINUTE_MS)]);
+      delaysMs.eqiad = 0;
+      while (fallback.remote) await pass(1_000);
+      expect(await executeInPause()).toBe('codfw');
+    });
+
+    it('lead past a remote datacenter that is catching up', async () => {
+      down.add('codfw');
+      await pass(1_000);
+      down.clear();
+      expect(await executeInPause()).toBe('ulsfo');
+    });
+
+    describe.each<[string, (isOut: boolean) => unknown]>([
+      ['are down', (isOut) => (down = new Set(isOut ? ['codfw', 'ulsfo'] : []))],
+      ['time out', (isOut) => (slow = new Set(isOut ? ['codfw', 'ulsfo'] : []))],
+      ['are cut off from the local nodes', (isOut) => (isParted = isOut)],
+    ])('if the remote datacenters %s', (_, setOutage) => {
+      it.each([
+        [5_000, MINUTE_MS],
+        [10 * MINUTE_MS, 10 * MINUTE_MS],
+      ])('for %i ms, start no fallback for %i ms', async (outageMs, catchUpMs) => {
+        setOutage(true);
+        await pass(outageMs);
+        setOutage(false);
+        await pass(catchUpMs - 2_000);
+        expect(await executeInPause()).toBe('eqiad');
+        await pass(2_000);
+        expect(await executeInPause()).toBe('codfw');
+      });
+    });
+
+    it('start no fallback for a minute after a remote node is lost', async () => {
+      remoteNodes--;
+      expect(fallback.caughtUpRemotes()).toEqual([]);
+      await pass(MINUTE_MS - 1_000);
+      expect(await executeInPause()).toBe('eqiad');
+      await pass(2_000);
+      expect(await executeInPause()).toBe('codfw');
+    });
+  });
 });

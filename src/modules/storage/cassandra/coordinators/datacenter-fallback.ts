@@ -1,11 +1,9 @@
 import { DatacenterDownError } from '../cassandra-errors.js';
+import { Backlog } from './backlog.js';
+import { SilenceDetector, type SilenceOptions } from './silence-detector.js';
 
 /** There is one probe a second, so the constants below, which count probes, are also times in seconds. */
 const PROBE_INTERVAL_MS = 1_000;
-/** The local datacenter is used again after it has answered at least this many probes in a row, unless the remote one fails. */
-const MIN_ANSWERED = 60;
-/** The limit of `backlog`. Cassandra keeps hints for three hours, so a longer outage leaves no more hints to wait for. */
-const MAX_BACKLOG = 3 * 3_600;
 /** A remote datacenter that is down is given up after so many failed probes in a row. */
 const MAX_REMOTE_DOWN = 5;
 /**
@@ -14,55 +12,66 @@ const MAX_REMOTE_DOWN = 5;
  */
 const MAX_REMOTE_FAILURES = 60;
 
-export interface FallbackOptions {
+export interface FallbackOptions extends SilenceOptions {
   local(): string;
   /** Returns the other datacenters that may get statements. */
   remotes(): readonly string[];
+  /** Returns how many nodes of the datacenter are connected and answer. */
+  countNodes(datacenter: string): number;
   /** Resolves if the datacenter executes a read at LOCAL_QUORUM. */
   probe(datacenter: string): Promise<unknown>;
+  /** Resolves if the datacenter executes a write at EACH_QUORUM, which also needs the network between the datacenters. */
+  probeReplication(datacenter: string): Promise<unknown>;
   onChange(datacenter: string, reason: string): void;
 }
 
+type ExecuteIn<T> = (datacenter: string) => Promise<T>;
+
 /**
- * Chooses the datacenter whose nodes coordinate the statements (ADR 0025). If the local one is down, the first remote one that
- * answers takes its place. Nodes that return lack the writes of the outage until their hints arrive, and would report live
- * sessions as absent. The local datacenter is therefore used again only when it has answered for as long as it was down.
+ * Chooses the datacenter whose nodes coordinate the statements (ADR 0025). If the local one is down or silent, the first remote
+ * one that answers takes its place, until the local one has caught up.
  */
 export class DatacenterFallback {
   /** The datacenter in use, unless it is the local one. */
   remote: string | undefined;
-  /** Grows with each failed probe of the local datacenter, and shrinks with each answered one. */
-  private backlog = 0;
-  private answered = 0;
+  private localBacklog = new Backlog();
+  /** By remote datacenter: its backlog, and how many nodes it had at the last probe. */
+  private readonly remoteStates = new Map<string, { backlog: Backlog; nodes: number }>();
   private remoteFailures = 0;
-  private timer: NodeJS.Timeout | undefined;
+  private readonly silence: SilenceDetector;
+  private readonly timer = setInterval(() => this.probeAll(), PROBE_INTERVAL_MS).unref();
 
-  constructor(private readonly options: FallbackOptions) {}
+  constructor(private readonly options: FallbackOptions) {
+    this.silence = new SilenceDetector(options);
+  }
 
   get current(): string {
     return this.remote ?? this.options.local();
   }
 
-  /** Runs a statement at LOCAL_QUORUM. If all datacenters are down, rejects with the error of the first one. */
-  async execute<T>(executeIn: (datacenter: string) => Promise<T>): Promise<T> {
+  /** Returns the remote datacenters that silence may lead to. Silence may be only a pause, which is not worth a wrong answer. */
+  caughtUpRemotes(): string[] {
+    return this.options.remotes().filter((datacenter) => {
+      const state = this.remoteStates.get(datacenter);
+      return state?.backlog.hasCaughtUp && this.options.countNodes(datacenter) >= state.nodes;
+    });
+  }
+
+  /** Runs an idempotent statement at LOCAL_QUORUM. If all datacenters are down, rejects with the error of the first one. */
+  async execute<T>(executeIn: ExecuteIn<T>): Promise<T> {
     const first = this.current;
+    const watchesSilence = this.remote === undefined && this.remoteStates.size > 0;
     try {
-      return await executeIn(first);
+      return await (watchesSilence ? this.executeLocally(executeIn) : executeIn(first));
     } catch (error) {
       if (!(error instanceof DatacenterDownError)) throw error;
       const local = this.options.local();
-      for (const datacenter of [...this.options.remotes(), local].filter((each) => each !== first)) {
-        try {
-          const result = await executeIn(datacenter);
-          // Only the probes switch back to the local datacenter. Another request may have changed the datacenter meanwhile.
-          if (datacenter !== local && this.current === first)
-            this.leave(datacenter, `${first}: ${error.reason}`);
-          return result;
-        } catch (next) {
-          if (!(next instanceof DatacenterDownError)) throw next;
-        }
-      }
-      throw error;
+      const others = [...this.options.remotes(), local].filter((each) => each !== first);
+      const answer = await firstAnswer(others, executeIn);
+      if (!answer) throw error;
+      // Only the probes switch back to the local datacenter.
+      if (answer.datacenter !== local) this.fallBack({ from: first, to: answer.datacenter }, error.reason);
+      return answer.result;
     }
   }
 
@@ -70,32 +79,92 @@ export class DatacenterFallback {
     clearInterval(this.timer);
   }
 
-  private leave(datacenter: string, reason: string): void {
-    if (this.remote === undefined) {
-      this.backlog = this.answered = this.remoteFailures = 0;
-      this.timer = setInterval(() => void this.probe(), PROBE_INTERVAL_MS).unref();
-    }
-    this.remote = datacenter;
-    this.options.onChange(datacenter, reason);
+  /** If the local nodes are silent, sends the statement to a remote datacenter too. The first answer counts, except a remote error. */
+  private async executeLocally<T>(executeIn: ExecuteIn<T>): Promise<T> {
+    const local = this.options.local();
+    let onSilence!: () => void;
+    const { datacenter, result } = await new Promise<Answer<T>>((resolve, reject) => {
+      onSilence = () => {
+        firstAnswer(this.remote ? [this.remote] : this.caughtUpRemotes(), executeIn).then(
+          (answer) => answer && resolve(answer),
+          () => undefined,
+        );
+      };
+      this.silence.watch(onSilence);
+      executeIn(local).then((result) => resolve({ datacenter: local, result }), reject);
+    }).finally(() => this.silence.unwatch(onSilence));
+    if (datacenter !== local)
+      this.fallBack({ from: local, to: datacenter }, 'no node has answered for a second');
+    return result;
   }
 
-  private async probe(): Promise<void> {
-    const [local, remote] = [this.options.local(), this.current];
-    const probes = await Promise.allSettled([local, remote].map((each) => this.options.probe(each)));
-    const [isLocalUp, isRemoteUp] = probes.map(({ status }) => status === 'fulfilled');
-    this.backlog = Math.min(Math.max(this.backlog + (isLocalUp ? -1 : 1), 0), MAX_BACKLOG);
-    this.answered = isLocalUp ? this.answered + 1 : 0;
-    this.remoteFailures = isRemoteUp ? 0 : this.remoteFailures + 1;
-    const hasCaughtUp = this.backlog === 0 && this.answered >= MIN_ANSWERED;
-    const maxFailures = isDown(probes[1]) ? MAX_REMOTE_DOWN : MAX_REMOTE_FAILURES;
-    const isRemoteLost = isLocalUp && this.remoteFailures >= maxFailures;
-    if (this.remote === undefined || !(hasCaughtUp || isRemoteLost)) return;
+  private fallBack({ from, to }: { from: string; to: string }, reason: string): void {
+    // Another request may have changed the datacenter meanwhile.
+    if (this.current !== from) return;
+    if (this.remote === undefined) this.localBacklog = new Backlog();
+    this.remoteFailures = 0;
+    this.remote = to;
+    this.options.onChange(to, `${from}: ${reason}`);
+    this.silence.notifyAll();
+  }
+
+  private probeAll(): void {
+    for (const datacenter of this.options.remotes()) void this.probeRemote(datacenter);
+    if (this.remote !== undefined) void this.probeForReturn(this.remote);
+  }
+
+  private async probeRemote(datacenter: string): Promise<void> {
+    const { options, remote } = this;
+    const nodes = options.countNodes(datacenter);
+    const { backlog, nodes: before } = this.remoteStates.get(datacenter) ?? { backlog: new Backlog(), nodes };
+    this.remoteStates.set(datacenter, { backlog, nodes });
+    // One node forwards each write to the others of its datacenter. Until its death is noticed, those writes arrive only as hints.
+    if (nodes < before) return backlog.recordProbe(false);
+    // Replication fails while the local datacenter is down, which says nothing about the remote one.
+    const [{ status }] = await Promise.allSettled([
+      remote ? options.probe(datacenter) : options.probeReplication(datacenter),
+    ]);
+    if (this.remote === remote) backlog.recordProbe(status === 'fulfilled');
+  }
+
+  private async probeForReturn(remote: string): Promise<void> {
+    const local = this.options.local();
+    const [localProbe, remoteProbe] = await Promise.allSettled([
+      this.options.probe(local),
+      this.options.probe(remote),
+    ]);
+    if (this.remote !== remote) return;
+    const isLocalUp = localProbe.status === 'fulfilled';
+    this.localBacklog.recordProbe(isLocalUp);
+    this.remoteFailures = remoteProbe.status === 'fulfilled' ? 0 : this.remoteFailures + 1;
+    const { hasCaughtUp } = this.localBacklog;
+    const isRemoteLost = this.remoteFailures >= (isDown(remoteProbe) ? MAX_REMOTE_DOWN : MAX_REMOTE_FAILURES);
+    if (!hasCaughtUp && !(isLocalUp && isRemoteLost)) return;
     this.remote = undefined;
-    this.close();
     this.options.onChange(local, hasCaughtUp ? 'its nodes have had time for their hints' : `${remote} fails`);
   }
 }
 
-function isDown(probe?: PromiseSettledResult<unknown>): boolean {
-  return probe?.status === 'rejected' && probe.reason instanceof DatacenterDownError;
+interface Answer<T> {
+  datacenter: string;
+  result: T;
+}
+
+/** Tries one datacenter after the other while they are down. Resolves with nothing if all are. */
+async function firstAnswer<T>(
+  datacenters: string[],
+  executeIn: ExecuteIn<T>,
+): Promise<Answer<T> | undefined> {
+  for (const datacenter of datacenters) {
+    try {
+      return { datacenter, result: await executeIn(datacenter) };
+    } catch (error) {
+      if (!(error instanceof DatacenterDownError)) throw error;
+    }
+  }
+  return undefined;
+}
+
+function isDown(probe: PromiseSettledResult<unknown>): boolean {
+  return probe.status === 'rejected' && probe.reason instanceof DatacenterDownError;
 }
