@@ -1,7 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { OPCODE } from '../harness/cassandra/frames.js';
 import { MisbehavingNode } from '../harness/cassandra/misbehaving-node.js';
+import { patiently } from '../harness/cassandra/poll.js';
 import { KaskProcess } from '../harness/kask.js';
+import { metric } from '../harness/metrics.js';
 import { readiness, untilReady } from '../harness/readiness.js';
 import { send } from '../harness/send.js';
 
@@ -13,7 +15,7 @@ const CAPACITY = (ADDRESSES.length * 1_000) / MS_PER_STATEMENT;
 const PROCESSES = 8;
 const SETTLE_SECONDS = 30;
 const MEASURED_SECONDS = 30;
-const LOST_STORAGE = /storage does not serve|Cassandra node is down/;
+const LOST_STORAGE = /storage does not serve|Cassandra node is down|using a remote datacenter/;
 
 const processes: KaskProcess[] = [];
 const nodes: MisbehavingNode[] = [];
@@ -22,10 +24,14 @@ const nodes: MisbehavingNode[] = [];
 // processors of the machine would be the bottleneck.
 beforeAll(async () => {
   for (const address of ADDRESSES) nodes.push(await MisbehavingNode.start({ address, port: nodes[0]?.port }));
+  nodes.forEach(slowDown);
+  // The overload must not spread to this datacenter.
+  nodes.push(
+    await MisbehavingNode.start({ address: '127.0.0.4', port: nodes[0]?.port, datacenter: 'codfw' }),
+  );
   for (const node of nodes) {
     node.peers = nodes.filter((peer) => peer !== node);
     node.rows.set('session', Buffer.from('Ada'));
-    slowDown(node);
   }
 });
 afterAll(async () => {
@@ -46,6 +52,8 @@ async function scaleTo(count: number): Promise<void> {
   const cassandra = { hosts: ADDRESSES, port: nodes[0]!.port, local_dc: 'eqiad' };
   while (processes.length < count) processes.push(await KaskProcess.start({ cassandra }));
   for (const kask of processes) await untilReady(kask);
+  for (const kask of processes)
+    await patiently(async () => expect(await metric(kask, 'kask_cassandra_remote_caught_up')).toBe(1));
 }
 
 /** Starts reads at a constant rate, however long the answers take. Resolves with the statuses, by the second of their start. */

@@ -15,6 +15,8 @@ export interface Scenario {
   repair?(stage: Stage): Promise<void>;
   /** Checks what clients cannot see, after the recovery. */
   verify?(stage: Stage): Promise<void>;
+  /** Whether a fallback of the service in eqiad is a violation. */
+  staysLocal?: boolean;
   /** Failures and pending deletes that clients may see, by default those of an unavailable storage. */
   allowed?: Partial<Record<Datacenter, RegExp>>;
 }
@@ -48,6 +50,12 @@ export async function play(scenario: Scenario, stage: Stage): Promise<void> {
     const own = stage.samples.filter((sample) => sample.datacenter === datacenter);
     return violationsIn(own, { scenario, datacenter, failed, repaired });
   });
+  if (scenario.staysLocal)
+    violations.push(
+      ...stage.services.eqiad
+        .problemsSince(startedAt)
+        .filter((line) => line.includes('using a remote datacenter')),
+    );
   if (violations.length > 0) {
     const log = stage.pools.flatMap((pool) => pool.problemsSince(startedAt));
     const isRequest = (line: string): boolean => /session request|lines suppressed/.test(line);

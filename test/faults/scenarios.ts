@@ -2,7 +2,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { types } from 'cassandra-driver';
 import { untilRefuses, untilServes } from '../harness/cassandra/availability.js';
 import type { CassandraNode } from '../harness/cassandra/node.js';
-import { patiently } from '../harness/cassandra/poll.js';
 import { metric } from '../harness/metrics.js';
 import { send } from '../harness/send.js';
 import { LastWrites } from './last-writes.js';
@@ -23,17 +22,28 @@ const CATCH_UP_REQUESTS = 1_000;
 /** Time to replace all processes before sessions are written to another table. */
 const MOVE_MS = 40_000;
 const NO_FAILURES = { eqiad: NO_FAILURE, codfw: NO_FAILURE };
+const PENDING_DELETES = { eqiad: PENDING_DELETE, codfw: PENDING_DELETE };
+/** Longer than the second after which nodes count as silent. */
+const PAUSE_MS = 2_000;
 
 let lastWrites: LastWrites;
 
 /** Scenarios that are part of `npm run test:all`. */
-export const ALWAYS_PLAYED = ['one-frozen', 'unavailable-coordinator', 'three-killed', 'datacenters-parted'];
+export const ALWAYS_PLAYED = [
+  'one-frozen',
+  'two-frozen',
+  'unavailable-coordinator',
+  'three-killed',
+  'datacenters-parted',
+];
 
 export const SCENARIOS: Scenario[] = [
   {
     // README: "Requests succeed while one of three Cassandra nodes fails"
     name: 'one-killed',
     title: 'One node is killed',
+    prepare: untilRemoteHasCaughtUp,
+    staysLocal: true,
     fail: ({ cluster, eqiad }) => cluster.kill(eqiad[0]),
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster, eqiad }) => cluster.restart(eqiad[0]),
@@ -45,18 +55,87 @@ export const SCENARIOS: Scenario[] = [
     name: 'two-killed',
     title: 'Two of three local nodes are killed, and return',
     ...localOutage(({ eqiad }) => eqiad.slice(1)),
-    // Requests time out until the remaining node has noticed that the others are gone.
-    allowed: { codfw: PENDING_DELETE },
+    allowed: PENDING_DELETES,
   },
   {
     // README: "Requests succeed while one of three Cassandra nodes fails"
     name: 'one-frozen',
     title: 'One node is frozen',
+    prepare: untilRemoteHasCaughtUp,
+    staysLocal: true,
     fail: ({ cluster, eqiad }) => Promise.resolve(cluster.freeze(eqiad[0])),
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster, eqiad }) => Promise.resolve(cluster.thaw(eqiad[0])),
     verify: (stage) => stage.expectLatestValues(),
     allowed: NO_FAILURES,
+  },
+  {
+    name: 'service-paused',
+    title: 'The process of the service pauses three times',
+    prepare: untilRemoteHasCaughtUp,
+    staysLocal: true,
+    fail: async (stage) => {
+      const [kask] = stage.services.eqiad.processes;
+      for (let i = 0; i < 3; i++) {
+        kask!.signal('SIGSTOP');
+        await sleep(PAUSE_MS);
+        kask!.signal('SIGCONT');
+        await stage.untilRequests(CATCH_UP_REQUESTS / 2);
+      }
+    },
+  },
+  {
+    // README: "Requests succeed when a datacenter loses its Cassandra"
+    name: 'two-frozen',
+    title: 'Two of three local nodes are frozen',
+    prepare: untilRemoteHasCaughtUp,
+    fail: (stage) => freeze(stage, stage.eqiad.slice(1), 35_000),
+    repair: untilReturned,
+    verify: (stage) => stage.expectLatestValues(),
+    allowed: PENDING_DELETES,
+  },
+  {
+    // README: "Requests succeed when a datacenter loses its Cassandra"
+    name: 'three-frozen',
+    title: 'All local nodes lose power: they are frozen, and later killed and restarted',
+    prepare: untilRemoteHasCaughtUp,
+    fail: ({ cluster, eqiad }) => Promise.resolve(eqiad.forEach((node) => cluster.freeze(node))),
+    lastsMs: OUTAGE_MS,
+    repair: async (stage) => {
+      await forAll(stage.eqiad, (node) => stage.cluster.kill(node));
+      await restart(stage, stage.eqiad);
+      await untilReturned(stage);
+    },
+    verify: (stage) => stage.expectLatestValues(),
+    allowed: PENDING_DELETES,
+  },
+  {
+    name: 'frozen-at-full-load',
+    title: 'All local nodes are frozen at 110 requests a second, the load of a pod in production',
+    prepare: async (stage) => {
+      await untilRemoteHasCaughtUp(stage);
+      await stage.setRates([110, 10]);
+    },
+    fail: (stage) => freeze(stage, stage.eqiad, OUTAGE_MS),
+    repair: async (stage) => {
+      await stage.setRates();
+      await untilReturned(stage);
+    },
+    verify: (stage) => stage.expectLatestValues(),
+    allowed: PENDING_DELETES,
+  },
+  {
+    name: 'remote-catching-up',
+    title: 'The remote nodes return from an outage, and then the local ones pause',
+    prepare: untilRemoteHasCaughtUp,
+    staysLocal: true,
+    fail: async (stage) => {
+      await forAll(stage.codfw, (node) => stage.cluster.kill(node));
+      await restart(stage, stage.codfw);
+      await freeze(stage, stage.eqiad, PAUSE_MS);
+    },
+    repair: untilReturned,
+    verify: (stage) => stage.expectLatestValues(),
   },
   {
     name: 'unavailable-coordinator',
@@ -75,7 +154,7 @@ export const SCENARIOS: Scenario[] = [
     name: 'three-killed',
     title: 'All local nodes are killed, and return',
     ...localOutage(({ eqiad }) => eqiad),
-    allowed: { eqiad: PENDING_DELETE, codfw: PENDING_DELETE },
+    allowed: PENDING_DELETES,
   },
   {
     name: 'datacenters-parted',
@@ -93,7 +172,7 @@ export const SCENARIOS: Scenario[] = [
       await forAll(cluster.nodes, (node) => untilServes(node, quorum));
     },
     verify: () => lastWrites.check(),
-    allowed: { eqiad: PENDING_DELETE, codfw: PENDING_DELETE },
+    allowed: PENDING_DELETES,
   },
   {
     name: 'node-restarted',
@@ -211,14 +290,13 @@ export const SCENARIOS: Scenario[] = [
 ];
 
 /**
- * Kills nodes in eqiad, restarts them, and ends when the service uses them again. No request may fail once the service has
- * changed to codfw. A further process with `remote_fallback: false` serves other sessions, for comparison.
+ * Kills nodes in eqiad, restarts them, and ends when the service uses them again. A further
+ * process with `remote_fallback: false` serves other sessions, for comparison.
  */
 function localOutage(nodesOf: (stage: Stage) => readonly CassandraNode[]): Omit<Scenario, 'name' | 'title'> {
   const compared: Sample[] = [];
   let pool: ServicePool;
   let load: Load;
-  let changedAt: number;
   return {
     prepare: async (stage) => {
       pool = new ServicePool(() => stage.settingsIn('eqiad', { remote_fallback: false }));
@@ -229,32 +307,22 @@ function localOutage(nodesOf: (stage: Stage) => readonly CassandraNode[]): Omit<
       compared.length = 0;
       load.start(COMPARED_PER_SECOND);
       await stage.untilRequests(CATCH_UP_REQUESTS);
+      await untilRemoteHasCaughtUp(stage);
     },
     fail: async (stage) => {
       await forAll(nodesOf(stage), (node) => stage.cluster.kill(node));
       await stage.services.eqiad.untilUsing('remote');
       await expectPendingDelete(stage);
-      // The concurrency limit has to rise again after timeouts.
-      const [kask] = stage.services.eqiad.processes;
-      await patiently(async () =>
-        expect(await metric(kask!, 'kask_storage_operations_limit')).toBeGreaterThan(200),
-      );
-      changedAt = performance.now();
     },
     lastsMs: NODE_FAILURE_MS,
     repair: async (stage) => {
       await restart(stage, nodesOf(stage));
-      await stage.services.eqiad.untilUsing('local');
-      await stage.untilRequests(CATCH_UP_REQUESTS);
+      await untilReturned(stage);
       await load.stop();
       await pool.kill();
       process.stdout.write(`eqiad with remote_fallback: false: ${describeCounts(compared)}\n`);
     },
-    verify: async (stage) => {
-      const failures = stage.samples.flatMap(({ at, failure }) => (at > changedAt && failure) || []);
-      expect(failures.filter((failure) => !PENDING_DELETE.test(failure))).toEqual([]);
-      await stage.expectLatestValues();
-    },
+    verify: (stage) => stage.expectLatestValues(),
   };
 }
 
@@ -262,6 +330,26 @@ function localOutage(nodesOf: (stage: Stage) => readonly CassandraNode[]): Omit<
 async function expectPendingDelete({ services }: Stage): Promise<void> {
   const { status, body } = await send(services.eqiad.url('absent'), { method: 'DELETE' });
   expect([status, body.toString()]).toEqual([202, expect.stringContaining('/errors/delete_pending')]);
+}
+
+function untilRemoteHasCaughtUp({ services }: Stage): Promise<void> {
+  return services.eqiad.untilRemoteHasCaughtUp();
+}
+
+/** Resolves when the service has used its local nodes again for long enough to meet a write that they lack. */
+async function untilReturned(stage: Stage): Promise<void> {
+  await forAll(stage.pools, (pool) => pool.untilUsing('local'));
+  await stage.untilRequests(CATCH_UP_REQUESTS);
+}
+
+async function freeze(
+  { cluster }: Stage,
+  nodes: readonly CassandraNode[],
+  durationMs: number,
+): Promise<void> {
+  for (const node of nodes) cluster.freeze(node);
+  await sleep(durationMs);
+  for (const node of nodes) cluster.thaw(node);
 }
 
 async function killAll({ cluster }: Stage): Promise<void> {

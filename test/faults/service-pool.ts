@@ -57,6 +57,12 @@ export class ServicePool {
       );
   }
 
+  /** Resolves when all processes would fall back if their local nodes fell silent. */
+  async untilRemoteHasCaughtUp(): Promise<void> {
+    for (const kask of this.processes)
+      await patiently(async () => expect(await metric(kask, 'kask_cassandra_remote_caught_up')).toBe(1));
+  }
+
   /** Returns the URL of a session at the next ready process. If none is ready, uses the newest, because older ones may be draining. */
   url(session: string): string {
     const candidates = this.ready.size > 0 ? [...this.ready] : this.processes.slice(-1);

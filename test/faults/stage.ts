@@ -152,6 +152,12 @@ export class Stage {
     return withClient(this.eqiad[1].address, { authentication: true, role: SERVICE_ROLE }, use);
   }
 
+  /** Sets the requests a second in eqiad and codfw. */
+  async setRates(perSecond = [REQUESTS_PER_SECOND, REQUESTS_PER_SECOND]): Promise<void> {
+    await Promise.all(this.loads.map((load) => load.stop()));
+    this.loads.forEach((load, i) => load.start(perSecond[i]!));
+  }
+
   /** Stops the load during an action that has clients of its own. */
   async withoutLoad(action: () => Promise<void>): Promise<void> {
     await Promise.all(this.loads.map((load) => load.stop()));
