@@ -575,13 +575,13 @@ tests:
           exp_samples: [],
         }
 
-  - name: a process uses another datacenter for a minute, and later for long
+  - name: a process uses another datacenter after two pauses in a row, and later for long
     interval: 1m
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
       - {
           series: 'kask_cassandra_remote_fallback_active{job="kask", datacenter="eqiad", instance="a"}',
-          values: '0x9 1 1 0x7 1x40',
+          values: '0x9 1 1 1 0x6 1x40',
         }
     promql_expr_test:
       - {

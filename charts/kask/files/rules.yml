@@ -213,10 +213,10 @@ groups:
           description: 'Only {{ $value | humanizePercentage }} of the processes can read from the storage.'
           runbook_url: docs/run/runbook.md#kaskstoragedown
           dashboard: *dashboard
-      # After a short failure, a process returns to its datacenter before this alert fires.
+      # A pause of the local nodes causes a fallback of little more than a minute, which ends before this alert fires.
       - alert: KaskUsesRemoteDatacenter
         expr: sum by (job, kubernetes_namespace, datacenter) (kask_cassandra_remote_fallback_active{job="kask"}) > 0
-        for: 2m
+        for: 3m
         labels: { severity: page }
         annotations:
           summary: Processes use the Cassandra nodes of another datacenter
