@@ -100,7 +100,7 @@ it('names the recommended value of an option before its reason', () => {
 
 it.each<[string, Record<string, string>, Sizes]>([
   ['warn replication in codfw: no replicas: deletes do not wait', { eqiad: '3' }, TWO],
-  ['fail replication in eqiad: no replicas: no session can be read', { codfw: '3' }, TWO],
+  ['fail replication in eqiad: no replicas: only a fallback', { codfw: '3' }, TWO],
   ['fail replication in esams: the cluster has no such datacenter', { ...replicas(3), esams: '3' }, TWO],
   ['warn replication in codfw: 2 replicas: no quorum while one is down', replicas(2), TWO],
   [
@@ -123,7 +123,7 @@ it.each<[string, Record<string, string>, Sizes]>([
   );
   expect(found).toEqual([starting(fault)]);
   if (!fault.includes('add nodes'))
-    expect(found[0]).toMatch(/ -> ALTER KEYSPACE "kask" WITH replication = .+;/);
+    expect(found[0]).toMatch(/ -> follow \S+#change-the-replication to reach {'eqiad': 3, 'codfw': 3}/);
 });
 
 function replicas(codfw: number): Record<string, string> {

@@ -2,7 +2,6 @@ import { datacentersOf } from '../modules/storage/cassandra/connection/local-dat
 import type { IgnoredAddress } from '../modules/storage/cassandra/connection/operator-client.js';
 import type { LiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
 import {
-  alterKeyspace,
   alterTable,
   LEVELED,
   type OptionValue,
@@ -68,7 +67,8 @@ function keyspaceFindings(
   if (!keyspace) return [fail(`keyspace ${name}`, 'missing', APPLY)];
   const { class: strategy = '', ...replicas } = keyspace.replication;
   const datacenters = datacentersOf(nodes);
-  const fix = `${alterKeyspace(schema)} sessions can then appear absent until each node has run: nodetool repair -full ${schema.keyspace}`;
+  // The advice contains no statement to copy, because a new replica answers reads before it has the sessions.
+  const fix = `follow docs/run/cassandra.md#change-the-replication to reach ${literal(schema.replicas)}; ALTER KEYSPACE alone can log users out`;
   const findings: Finding[] = [];
   if (withoutPackage(strategy) !== 'NetworkTopologyStrategy') {
     const found = `${withoutPackage(strategy)}: deletes wait for a quorum of all nodes, not of each datacenter`;
@@ -94,14 +94,14 @@ function keyspaceFindings(
 
 function faultOf(replicas: number, nodes: number, isLocal: boolean): string | undefined {
   if (nodes === 0) return 'the cluster has no such datacenter: no delete is acknowledged';
-  if (replicas === 0) return isLocal ? 'no replicas: no session can be read or written' : undefined;
+  if (replicas === 0) return isLocal ? 'no replicas: only a fallback to another datacenter can serve sessions' : undefined;
   const quorum = Math.floor(replicas / 2) + 1;
   return quorum > nodes ? `${replicas} replicas but ${nodes} nodes: there is never a quorum` : undefined;
 }
 
 function weaknessOf(replicas: number, nodes: number, recommended: number): string | undefined {
   if (replicas === 0)
-    return 'no replicas: deletes do not wait for this datacenter, and Kask cannot run there';
+    return 'no replicas: deletes do not wait for this datacenter, and its nodes cannot serve sessions';
   if (replicas > nodes) return `${replicas} replicas but ${nodes} nodes`;
   if (replicas === 1) return '1 replica: no session can be read while it is down';
   if (replicas < RECOMMENDED_REPLICAS) return `${replicas} replicas: no quorum while one is down`;

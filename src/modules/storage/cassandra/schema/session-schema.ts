@@ -160,10 +160,6 @@ export function alterTable(schema: SessionSchema, option: TableOption): string {
   return `ALTER TABLE ${qualified(schema)} WITH ${changes.map(assignment).join(' AND ')};`;
 }
 
-export function alterKeyspace({ keyspace, replicas }: SessionSchema): string {
-  return `ALTER KEYSPACE ${quoted(keyspace)} WITH replication = ${replication(replicas)};`;
-}
-
 function assignment({ name, value }: TableOption): string {
   return `${name} = ${literal(value)}`;
 }
