@@ -22,10 +22,11 @@ default_ttl: 86400
 
 cassandra:
   # Names or addresses of some nodes. Kask discovers the other nodes through them.
+  # Include a node of another datacenter, so that Kask can start while the local one is down.
   hosts:
     - cassandra1.example.org
     - cassandra2.example.org
-    - cassandra3.example.org
+    - cassandra3.example.org # in codfw
   port: 9042
   keyspace: sessions
   table: values

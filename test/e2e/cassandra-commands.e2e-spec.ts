@@ -83,6 +83,18 @@ it('doctor recommends cluster_name', async () => {
   );
 });
 
+it.each([
+  ['warns if all hosts are in one of two datacenters', 'codfw', {}, true],
+  ['accepts hosts with a remote node that is down', 'codfw', { hosts: ['127.0.0.3', '127.0.0.4'] }, false],
+  ['accepts local hosts without the fallback', 'codfw', { remote_fallback: false }, false],
+  ['accepts local hosts in the only datacenter', 'eqiad', {}, false],
+])('doctor %s', async (_, datacenter, settings, warns) => {
+  node.peers = [{ address: '127.0.0.4', datacenter }];
+  const { stdout } = await run('doctor', settings);
+  expect(stdout).toContain('ok    cassandra.local_dc');
+  expect(stdout.includes('warn  cassandra.hosts: all are in eqiad')).toBe(warns);
+});
+
 it('schema apply names the release of Cassandra that it needs, and creates nothing on an older one', async () => {
   node.release = '3.11.17';
   const { stdout } = await run('schema apply');

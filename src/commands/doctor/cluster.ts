@@ -8,6 +8,7 @@ import {
   describeOffset,
   medianOffset,
 } from '../../modules/storage/cassandra/cluster-clock.js';
+import { datacentersOf } from '../../modules/storage/cassandra/connection/local-datacenter.js';
 import {
   type IgnoredAddress,
   withOperatorClient,
@@ -38,6 +39,7 @@ export interface Cluster {
   /** The keyspace with the roles and permissions; missing if Kask connects without a password. */
   systemAuth?: LiveKeyspace;
   ignored?: readonly IgnoredAddress[];
+  contactDatacenters?: string[];
   /** How far our clock is ahead of the nodes in our datacenter; missing if no node answered quickly. */
   offsetMs?: number;
   /** `commitlog_sync` of each node in our datacenter; undefined if the role may not read it. */
@@ -49,7 +51,7 @@ export async function readCluster(settings: Settings): Promise<Cluster> {
   const { cassandra } = settings;
   const { local_dc } = cassandra;
   const tables = tablesOf(settings).map(parseTable);
-  const read = withOperatorClient(cassandra, 'reading', async ({ client, name, ignored }) => {
+  const read = withOperatorClient(cassandra, 'reading', async ({ client, name, ignored, contactDatacenters }) => {
     const hosts = client.members().filter((host) => !local_dc || host.datacenter === local_dc);
     const offsets = await Promise.all(hosts.map((host) => offsetTo(client, host)));
     const commitLogSyncs = await Promise.all(hosts.map((host) => commitLogSyncOf(client, host)));
@@ -58,6 +60,7 @@ export async function readCluster(settings: Settings): Promise<Cluster> {
       schema: await readLiveSchema(client, tables),
       systemAuth: cassandra.authentication && (await readKeyspace(client, 'system_auth')),
       ignored,
+      contactDatacenters,
       offsetMs: medianOffset(offsets),
       commitLogSyncs,
     };
@@ -98,7 +101,16 @@ export async function clusterFindings(
           `set cluster_name: ${JSON.stringify(name)}`,
         )
       : ok(what, name);
-  return [finding, ...ignored.map(ignoredFinding)];
+  return [finding, ...hostFindings(cassandra, await cluster), ...ignored.map(ignoredFinding)];
+}
+
+/** A new process knows only `cassandra.hosts`, so these nodes must not all fail with one datacenter. */
+function hostFindings(cassandra: Settings['cassandra'], { schema, contactDatacenters = [] }: Cluster): Finding[] {
+  const [listed] = contactDatacenters;
+  const others = datacentersOf(schema?.nodes ?? []).filter((each) => each !== listed);
+  if (!cassandra.remote_fallback || contactDatacenters.length > 1 || others.length === 0) return [];
+  const found = `all are in ${listed}: a process that starts while ${listed} is down cannot serve`;
+  return [warn('cassandra.hosts', found, `append a node of ${others.join(' or ')}`)];
 }
 
 /** Reports the findings of `kask schema check`, with all table options in one. */

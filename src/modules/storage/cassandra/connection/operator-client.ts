@@ -3,6 +3,7 @@ import type { CassandraSettings } from '../../../../config/sections/cassandra-se
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
 import { addressOf, disagreementOf, findContactPoints } from './contact-points.js';
+import { datacentersOf } from './local-datacenter.js';
 
 const SCHEMA_CHANGE_MS = 30_000;
 /** How long a command waits for the other hosts after the first answer. A slow host may be the only one of the right cluster. */
@@ -20,6 +21,8 @@ export interface OperatorCluster {
   client: ClusterClient;
   name: string;
   ignored: readonly IgnoredAddress[];
+  /** The datacenters of the nodes in `cassandra.hosts`, including nodes that are down. */
+  contactDatacenters: string[];
 }
 
 /** Connects, calls `use`, and disconnects. Rejects if `cassandra.hosts` leaves it open which cluster is meant. */
@@ -53,7 +56,9 @@ export async function withOperatorClient<T>(
       throw new Error(
         `cassandra.hosts may have nodes of several clusters: "${contact.cluster}", and no answer from ${unknown.join(', ')}`,
       );
-    return await use({ client, name: contact.cluster, ignored: [...ignored.values()] });
+    const listed = client.nodes().filter((host) => addresses.flat().includes(addressOf(host)));
+    const contactDatacenters = datacentersOf([...contacts, ...listed]);
+    return await use({ client, name: contact.cluster, ignored: [...ignored.values()], contactDatacenters });
   } finally {
     await client.close();
   }
