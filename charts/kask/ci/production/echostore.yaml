@@ -102,6 +102,15 @@ ingress:
 networkpolicy:
   egress:
     enabled: true
+    # The nodes of both datacenters, and of staging.
+    dst_nets:
+      - { cidr: 192.0.2.11/32, ports: [{ protocol: tcp, port: 9042 }] }
+      - { cidr: 192.0.2.12/32, ports: [{ protocol: tcp, port: 9042 }] }
+      - { cidr: 192.0.2.13/32, ports: [{ protocol: tcp, port: 9042 }] }
+      - { cidr: 198.51.100.11/32, ports: [{ protocol: tcp, port: 9042 }] }
+      - { cidr: 198.51.100.12/32, ports: [{ protocol: tcp, port: 9042 }] }
+      - { cidr: 198.51.100.13/32, ports: [{ protocol: tcp, port: 9042 }] }
+      - { cidr: 203.0.113.11/32, ports: [{ protocol: tcp, port: 9042 }] }
     dst_ports: []
     extraRules: []
 discovery:

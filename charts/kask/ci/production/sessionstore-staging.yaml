@@ -10,7 +10,3 @@ main_app:
     hosts: [sessionstore-dev1001-a.example.org]
     tls:
       ca: /etc/ssl/certs/example-ca-certificates.crt
-networkpolicy:
-  egress:
-    dst_nets:
-      - { cidr: 203.0.113.11/32, ports: [{ protocol: tcp, port: 9042 }] }
