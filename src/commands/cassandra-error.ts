@@ -5,9 +5,8 @@ import { connectionFix } from './connection-fix.js';
 import { ExitCode, fail, type Terminal } from './terminal.js';
 
 /** Reports why a command that uses Cassandra has failed. Returns the exit code. */
-export function reportCassandraError(error: unknown, { tls }: CassandraSettings, terminal: Terminal): number {
-  const reason = explain(error);
-  terminal.report(fail('cassandra', reason, connectionFix(reason, tls !== undefined)));
+export function reportCassandraError(error: unknown, settings: CassandraSettings, terminal: Terminal): number {
+  terminal.report(fail('cassandra', explain(error), connectionFix(error, settings)));
   if (isUnauthorized(error)) return ExitCode.noPermission;
   return error instanceof errors.ResponseError ? ExitCode.faults : ExitCode.unavailable;
 }

@@ -1,6 +1,13 @@
+import type { CassandraSettings } from '../config/sections/cassandra-settings.js';
+import { ConnectionError, messageOf, nodeErrors } from '../modules/storage/cassandra/cassandra-errors.js';
+import { StorageError } from '../modules/storage/storage-error.js';
+
 /** The reason why a node cannot be connected to, and what to do about it. */
 interface ConnectionFix {
-  reason: RegExp;
+  /** Matches an error of Kask. */
+  code?: ConnectionError['code'];
+  /** Matches a message of Cassandra, the driver or Node.js. */
+  reason?: RegExp;
   /** A reason as docs/run/operations.md shows it. */
   example: string;
   /** Limits the fix to services with or without cassandra.tls. */
@@ -10,30 +17,31 @@ interface ConnectionFix {
 
 const CLOSED = /ECONNRESET|EPIPE|Socket was closed|closed the connection/;
 
-/** The order matters: `connectionFix` returns the first entry that matches the reason. */
+/** The order matters: `connectionFix` returns the first entry that matches the error, or else the last entry. */
 export const CONNECTION_FIXES: readonly ConnectionFix[] = [
   {
-    reason: /cassandra\.local_dc is/,
+    code: 'unknown_datacenter',
     example: 'cassandra.local_dc is …, but the datacenters of the cluster are: …',
     fix: 'set cassandra.local_dc to one of these',
   },
   {
-    reason: /nodes of several clusters/,
+    code: 'several_clusters',
     example: 'cassandra.hosts has nodes of several clusters: …',
     fix: 'remove the wrong ones from cassandra.hosts, and set cassandra.cluster_name',
   },
   {
-    reason: /belongs to the cluster/,
+    code: 'wrong_cluster',
     example: 'belongs to the cluster …, not …',
     fix: 'correct cassandra.hosts, DNS or cassandra.cluster_name',
   },
   {
-    reason: /No host could be resolved|ENOTFOUND|EAI_AGAIN/,
+    code: 'unresolved',
+    reason: /ENOTFOUND|EAI_AGAIN/,
     example: 'No host could be resolved',
     fix: 'correct cassandra.hosts, or the DNS of this machine',
   },
   {
-    reason: /the certificate of node .+ is for/,
+    code: 'wrong_certificate_name',
     example: 'the certificate of node … is for …',
     fix: 'if this is your node, add a name from its certificate to cassandra.tls.server_names',
   },
@@ -100,15 +108,22 @@ export const CONNECTION_FIXES: readonly ConnectionFix[] = [
     fix: 'set cassandra.tls if the nodes require TLS',
   },
   {
-    reason: /\bconnect E[A-Z]+|timeout|no answer|did not reply|is up$|No connection|DOWN/,
+    code: 'no_answer',
+    reason: /\bconnect E[A-Z]+|timeout|did not reply|No connection|DOWN/,
     example: 'connect ECONNREFUSED …, or no answer',
     fix: 'start Cassandra there, or check cassandra.hosts, cassandra.port and firewalls',
   },
-  { reason: /(?:)/, example: 'all others', fix: 'see nodetool status, and the logs of the nodes' },
+  { example: 'all others', fix: 'see nodetool status, and the logs of the nodes' },
 ];
 
-/** @param isTls whether cassandra.tls is set */
-export function connectionFix(reason: string, isTls: boolean): string {
-  const fixes = CONNECTION_FIXES.filter((each) => each.isTls === undefined || each.isTls === isTls);
-  return fixes.find((each) => each.reason.test(reason))?.fix as string;
+/** Returns the advice for an error of one node or of several. */
+export function connectionFix(error: unknown, { tls }: Pick<CassandraSettings, 'tls'>): string {
+  const fixes = CONNECTION_FIXES.filter(({ isTls }) => isTls === undefined || isTls === Boolean(tls));
+  return (fixes.find((fix) => nodeErrors(error).some((each) => matches(fix, each))) ?? fixes.at(-1)!).fix;
+}
+
+function matches({ code, reason }: ConnectionFix, error: unknown): boolean {
+  if (error instanceof ConnectionError) return code === error.code;
+  if (!error || (error instanceof StorageError && error.kind === 'timeout')) return code === 'no_answer';
+  return reason?.test(messageOf(error)) ?? false;
 }

@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
+import { CassandraTlsSettings } from '../config/sections/cassandra-settings.js';
 import { Settings } from '../config/settings.js';
+import { ConnectionError } from '../modules/storage/cassandra/cassandra-errors.js';
 import { CONNECTION_FIXES, connectionFix } from './connection-fix.js';
 import { CHECKS } from './doctor.js';
 import { previousFindings } from './doctor/previous.js';
@@ -23,9 +25,11 @@ it('lists every check in docs/run/operations.md, in the order of the output', ()
 it('lists every fault of a connection in docs/run/operations.md, with its fix', () => {
   const reasons = matchesIn('Connections to nodes', /^\| (.+?) \|/gm).slice(2);
   expect(reasons).toHaveLength(CONNECTION_FIXES.length);
-  for (const { example, isTls, fix } of CONNECTION_FIXES) {
+  for (const { code, example, isTls, fix } of CONNECTION_FIXES) {
     expect(document).toMatch(`| ${example} | ${fix} |`);
-    expect(connectionFix(example, isTls ?? true)).toBe(fix);
+    // The code decides, even if the message resembles another fault.
+    const error = code ? new ConnectionError(code, 'certificate has expired') : new Error(example);
+    expect(connectionFix(error, { tls: isTls ? new CassandraTlsSettings() : undefined })).toBe(fix);
   }
 });
 

@@ -21,12 +21,7 @@ export async function empty(
   const { settings } = source.load();
   const terminal = new Terminal();
   try {
-    return await emptyNamespaces(names, {
-      namespaces: namespacesOf(settings),
-      settings,
-      terminal,
-      isConfirmed,
-    });
+    return await emptyNamespaces(names, { settings, terminal, isConfirmed });
   } catch (error) {
     if (error instanceof UsageError) throw error;
     if (!(error instanceof StorageError)) return reportCassandraError(error, settings.cassandra, terminal);

@@ -119,9 +119,9 @@ function tableFindings(live: LiveSchema, schema: SessionSchema): Finding[] {
     const fix = 'name another table in the configuration, and run kask schema apply as a role with CREATE';
     return [fail(what, `has the wrong columns: ${table.columns.join(', ')}`, fix)];
   }
-  const differences = schema.options.flatMap((option) => {
+  const differences = schema.options.flatMap((option): Finding[] => {
     const fault = optionFault(option, table.options[option.name], { ...schema, ...live });
-    return fault ? [warn(option.name, fault, alterTable(schema, option))] : [];
+    return fault ? [{ ...warn(option.name, fault, alterTable(schema, option)), code: 'table_option' }] : [];
   });
   const count = schema.options.length;
   const found = `key text PRIMARY KEY, value blob; ${count - differences.length} of ${count} options as recommended`;

@@ -13,6 +13,7 @@ import {
   sessionSchemas,
 } from '../modules/storage/cassandra/schema/session-schema.js';
 import { qualified, quoted } from '../modules/storage/cassandra/statements.js';
+import { ConnectionError } from '../modules/storage/cassandra/cassandra-errors.js';
 import type { CommandContext } from './command-line.js';
 import { reportCassandraError } from './cassandra-error.js';
 import { ignoredFinding, schemaFindings } from './schema-findings.js';
@@ -106,16 +107,12 @@ class SchemaCommand {
       .nodes()
       .filter((each) => client.isUp(each))
       .sort((a, b) => (a.address < b.address ? -1 : 1));
-    if (!host || !client.isMember(host)) throw new Error(`${host?.address ?? 'every node'}: no answer`);
+    if (!host || !client.isMember(host)) throw new ConnectionError('no_answer', `${host?.address ?? 'every node'}: no answer`);
     terminal.showProgress(`creating the ${what} …`);
     const { info } = await client.execute(statement, [], { host, isIdempotent: false });
     // The types of the driver lack this property.
     const { isSchemaInAgreement } = info as { isSchemaInAgreement?: boolean };
-    const disagreement = fail(
-      what,
-      'created, but some nodes do not have it yet',
-      'see nodetool describecluster',
-    );
-    terminal.report(isSchemaInAgreement ? ok(what, 'created') : disagreement);
+    if (isSchemaInAgreement) return terminal.report(ok(what, 'created'));
+    terminal.report(fail(what, 'created, but some nodes do not have it yet', 'see nodetool describecluster'));
   }
 }

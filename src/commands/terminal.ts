@@ -21,6 +21,8 @@ export interface Finding {
   found: string;
   /** A shell command, a CQL statement or a sentence. */
   fix?: string;
+  /** Identifies the results that a command treats differently from others. */
+  code?: 'table_option';
 }
 
 export const ok = (what: string, found: string): Finding => ({ verdict: 'ok', what, found });

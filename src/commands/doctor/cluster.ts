@@ -10,7 +10,7 @@ import {
 } from '../../modules/storage/cassandra/cluster-clock.js';
 import { datacentersOf } from '../../modules/storage/cassandra/connection/local-datacenter.js';
 import {
-  type IgnoredAddress,
+  type OperatorCluster,
   withOperatorClient,
 } from '../../modules/storage/cassandra/connection/operator-client.js';
 import {
@@ -33,13 +33,10 @@ const NODE_TIMEOUT_MS = 2_000;
 const CLOCK_READINGS = 3;
 
 /** The state of the cluster for several checks, or the error that prevents reading it. */
-export interface Cluster {
-  name?: string;
+export interface Cluster extends Partial<Omit<OperatorCluster, 'client'>> {
   schema?: LiveSchema;
   /** The keyspace with the roles and permissions; missing if Kask connects without a password. */
   systemAuth?: LiveKeyspace;
-  ignored?: readonly IgnoredAddress[];
-  contactDatacenters?: string[];
   /** How far our clock is ahead of the nodes in our datacenter; missing if no node answered quickly. */
   offsetMs?: number;
   /** `commitlog_sync` of each node in our datacenter; undefined if the role may not read it. */
@@ -51,19 +48,13 @@ export async function readCluster(settings: Settings): Promise<Cluster> {
   const { cassandra } = settings;
   const { local_dc } = cassandra;
   const tables = tablesOf(settings).map(parseTable);
-  const read = withOperatorClient(cassandra, 'reading', async ({ client, name, ignored, contactDatacenters }) => {
+  const read = withOperatorClient(cassandra, 'reading', async ({ client, ...cluster }) => {
     const hosts = client.members().filter((host) => !local_dc || host.datacenter === local_dc);
     const offsets = await Promise.all(hosts.map((host) => offsetTo(client, host)));
     const commitLogSyncs = await Promise.all(hosts.map((host) => commitLogSyncOf(client, host)));
-    return {
-      name,
-      schema: await readLiveSchema(client, tables),
-      systemAuth: cassandra.authentication && (await readKeyspace(client, 'system_auth')),
-      ignored,
-      contactDatacenters,
-      offsetMs: medianOffset(offsets),
-      commitLogSyncs,
-    };
+    const schema = await readLiveSchema(client, tables);
+    const systemAuth = cassandra.authentication && (await readKeyspace(client, 'system_auth'));
+    return { ...cluster, schema, systemAuth, offsetMs: medianOffset(offsets), commitLogSyncs };
   });
   const reason = `no answer within ${READ_TIMEOUT_MS / 1000} s`;
   return withTimeout<Cluster>(read, READ_TIMEOUT_MS, reason).catch((error: unknown) => ({ error }));
@@ -88,19 +79,11 @@ export async function clusterFindings(
   cluster: Promise<Cluster>,
 ): Promise<Finding[]> {
   const { error, name = '', ignored = [] } = await cluster;
-  if (error !== undefined) {
-    const reason = explain(error);
-    return [fail('cluster', reason, connectionFix(reason, cassandra.tls !== undefined))];
-  }
+  if (error !== undefined) return [fail('cluster', explain(error), connectionFix(error, cassandra))];
   const what = 'cassandra.cluster_name';
-  const finding =
-    cassandra.cluster_name === undefined
-      ? warn(
-          what,
-          'not set: a node of another cluster would be used',
-          `set cluster_name: ${JSON.stringify(name)}`,
-        )
-      : ok(what, name);
+  const fix = `set cluster_name: ${JSON.stringify(name)}`;
+  const isSet = cassandra.cluster_name !== undefined;
+  const finding = isSet ? ok(what, name) : warn(what, 'not set: a node of another cluster would be used', fix);
   return [finding, ...hostFindings(cassandra, await cluster), ...ignored.map(ignoredFinding)];
 }
 
@@ -119,7 +102,7 @@ export async function schemaSummary(settings: Settings, cluster: Promise<Cluster
   if (!live) return [];
   const schemas = sessionSchemas(settings, factsOf(live.nodes));
   const findings = schemaFindings(live, schemas, settings.cassandra.local_dc);
-  const options = findings.filter(({ fix }) => fix?.startsWith('ALTER TABLE'));
+  const options = findings.filter(({ code }) => code === 'table_option');
   if (options.length === 0) return findings;
   const names = new Set(options.map(({ what }) => what));
   const found = `not as recommended: ${[...names].join(', ')}`;

@@ -14,11 +14,6 @@ export function diskFindings({ embedded }: Settings): Finding[] {
   const freeBytes = bavail * bsize;
   const found = `${(freeBytes / MIB).toFixed(0)} MiB free for the embedded store`;
   if (freeBytes >= ENOUGH_FREE_BYTES) return [ok('disk', found)];
-  return [
-    (freeBytes < MIN_FREE_BYTES ? fail : warn)(
-      'disk',
-      found,
-      'free space, or set embedded.path to a larger disk',
-    ),
-  ];
+  const fix = 'free space, or set embedded.path to a larger disk';
+  return [(freeBytes < MIN_FREE_BYTES ? fail : warn)('disk', found, fix)];
 }

@@ -84,9 +84,7 @@ async function connect(
   } catch (error) {
     // The service needs the nodes of other datacenters only for its fallback.
     const isRemote = node && cassandra.local_dc && node.datacenter !== cassandra.local_dc;
-    const reason = explain(error);
-    const fix = connectionFix(reason, cassandra.tls !== undefined);
-    return [(isUnknown || isRemote ? warn : fail)(what, about + reason, fix)];
+    return [(isUnknown || isRemote ? warn : fail)(what, about + explain(error), connectionFix(error, cassandra))];
   }
   const { tcpMs, tlsMs, names = 'no name', expiresAt } = visit;
   const found = `${about}TCP in ${tcpMs.toFixed(1)} ms${tlsMs === undefined ? '' : `, TLS in ${tlsMs.toFixed(1)} ms`}`;

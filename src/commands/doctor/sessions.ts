@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { tablesOf } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { explain, NOT_ACCEPTED, toStorageError } from '../../modules/storage/cassandra/cassandra-errors.js';
+import { explain, toStorageError } from '../../modules/storage/cassandra/cassandra-errors.js';
 import type { ClusterClient } from '../../modules/storage/cassandra/connection/cluster-client.js';
 import { datacentersOf } from '../../modules/storage/cassandra/connection/local-datacenter.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
@@ -63,8 +63,7 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
       return [...findings, ...(await Promise.all(fallbacks))];
     });
   } catch (error) {
-    const reason = explain(error);
-    return [fail('sessions', reason, connectionFix(reason, cassandra.tls !== undefined))];
+    return [fail('sessions', explain(error), connectionFix(error, cassandra))];
   }
 }
 
@@ -109,14 +108,15 @@ async function tryOperation(
   trial: Trial,
 ): Promise<Finding[]> {
   const { what, slowMs } = operation;
-  const results = await Promise.all(tables.map((table) => measure(operation, table, trial).catch(reasonOf)));
-  const reasons = new Set(results.filter((result) => typeof result === 'string'));
-  const findings = [...reasons].map((reason) => {
-    const failed = tables.filter((_table, i) => results[i] === reason);
-    const fix = fixOf(reason, failed, { operation, settings: trial.settings });
+  const outcomes = await Promise.allSettled(tables.map((table) => measure(operation, table, trial)));
+  const errors = outcomes.map((each): unknown => (each.status === 'rejected' ? each.reason : undefined));
+  const byReason = new Map(errors.filter(Boolean).map((error) => [reasonOf(error), error]));
+  const findings = [...byReason].map(([reason, error]) => {
+    const failed = tables.filter((_table, i) => errors[i] && reasonOf(errors[i]) === reason);
+    const fix = fixOf(error, failed, { operation, settings: trial.settings });
     return fail(what + describeTables(failed, tables), reason, fix);
   });
-  const durations = results.filter((result) => typeof result === 'number');
+  const durations = outcomes.flatMap((each) => (each.status === 'fulfilled' ? each.value : []));
   if (durations.length === 0) return findings;
   const slowest = Math.max(...durations);
   const found = `${slowest.toFixed(1)} ms`;
@@ -129,18 +129,19 @@ async function tryOperation(
  * own message. That is safe here, because the key of the test row belongs to no session.
  */
 function reasonOf(error: unknown): string {
-  const isNotAccepted = error instanceof StorageError && error.reason === NOT_ACCEPTED;
+  const isNotAccepted = error instanceof StorageError && error.code === 'invalid_statement';
   return explain(isNotAccepted ? error.cause : error);
 }
 
 function fixOf(
-  reason: string,
+  error: unknown,
   tables: readonly Table[],
   { operation, settings }: { operation: Operation; settings: Settings },
 ): string {
-  if (reason.includes('does not allow the consistency level'))
+  const code = error instanceof StorageError ? error.code : undefined;
+  if (code === 'forbidden_consistency')
     return 'remove it from write_consistency_levels_disallowed or read_consistency_levels_disallowed in cassandra.yaml';
-  if (!reason.includes('does not permit'))
+  if (code !== 'missing_grant')
     return 'see the findings about nodes, and nodetool status in each datacenter';
   const role = settings.cassandra.authentication?.username ?? '…';
   return tables

@@ -2,9 +2,8 @@ import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { connect as connectTcp } from 'node:net';
 import { connect as connectTls, TLSSocket } from 'node:tls';
-import { errors } from 'cassandra-driver';
 import type { CassandraSettings } from '../../config/sections/cassandra-settings.js';
-import { innerErrors } from '../../modules/storage/cassandra/cassandra-errors.js';
+import { ConnectionError, nodeErrors } from '../../modules/storage/cassandra/cassandra-errors.js';
 import {
   connectionOptions,
   cassandraTlsOptions,
@@ -34,8 +33,8 @@ export async function visitNode(
     await Promise.race([greet(host, connectionOptions(settings)), aborted]);
     return visit;
   } catch (error) {
-    if (signal.aborted) throw new Error(`no answer within ${timeoutMs} ms`, { cause: error });
-    const [inner] = error instanceof errors.NoHostAvailableError ? Object.values(innerErrors(error)) : [];
+    if (signal.aborted) throw new ConnectionError('no_answer', `no answer within ${timeoutMs} ms`);
+    const [inner] = nodeErrors(error);
     throw inner instanceof Error ? inner : error;
   }
 }

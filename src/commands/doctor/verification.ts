@@ -55,13 +55,8 @@ function nameFindings(
   const missing = certificates.filter(({ isNamed }) => !isNamed).flatMap((each) => nameOf(each) ?? []);
   if (missing.length === 0) return [];
   const names = JSON.stringify([...new Set([...configured, ...missing])]);
-  return [
-    warn(
-      'cassandra.tls.server_names',
-      `lacks the names of ${missing.length} of ${certificates.length} nodes`,
-      `set server_names: ${names}`,
-    ),
-  ];
+  const found = `lacks the names of ${missing.length} of ${certificates.length} nodes`;
+  return [warn('cassandra.tls.server_names', found, `set server_names: ${names}`)];
 }
 
 function renewalFindings(certificates: readonly NodeCertificate[]): Finding[] {

@@ -1,5 +1,5 @@
 import { createInterface } from 'node:readline';
-import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
+import { type NamespaceConfig, namespacesOf } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { EmbeddedTables } from '../../modules/storage/embedded/embedded-tables.js';
@@ -10,8 +10,6 @@ import { CassandraTables } from './cassandra-tables.js';
 import { sharedTable, tablesToEmpty } from './tables-to-empty.js';
 
 interface Context {
-  /** All namespaces. */
-  namespaces: readonly NamespaceConfig[];
   settings: Settings;
   terminal: Terminal;
   isConfirmed: boolean;
@@ -27,7 +25,8 @@ interface Tables {
 
 /** Ends all sessions of namespaces, unless that would end sessions of others too. */
 export async function emptyNamespaces(names: readonly string[], context: Context): Promise<number> {
-  const { namespaces, terminal, isConfirmed } = context;
+  const { settings, terminal, isConfirmed } = context;
+  const namespaces = namespacesOf(settings);
   const chosen = names.map((name) => {
     const namespace = namespaces.find((each) => each.name === name);
     if (namespace) return namespace;

@@ -1,16 +1,15 @@
 import { errors, types } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../config/sections/cassandra-settings.js';
-import { StorageError } from '../storage-error.js';
+import { StorageError, type StorageErrorCode } from '../storage-error.js';
 
 const code = types.responseErrorCodes;
 const UNAUTHORIZED: number = code.unauthorized;
 const INVALID: number = code.invalid;
 const OVERLOADED: number = code.overloaded;
 const NO_QUORUM: number = code.unavailableException;
-const CONNECTION_LOST = 'a connection to Cassandra was lost';
 const WRONG_CREDENTIALS = 'Cassandra refuses the user name or password';
 const UNREADABLE_ROLES = 'a Cassandra node cannot read roles and permissions';
-export const NOT_ACCEPTED = 'Cassandra does not accept the statement; run kask doctor';
+const NOT_ACCEPTED = 'Cassandra does not accept the statement; run kask doctor';
 
 /** Errors of the cluster (native protocol v4, section 9). Other codes are faults of this program. */
 const UNAVAILABLE = new Map<number, string>([
@@ -25,6 +24,11 @@ const UNAVAILABLE = new Map<number, string>([
   [code.unauthorized, 'Cassandra does not permit this user to use the table'],
   [code.invalid, NOT_ACCEPTED],
   [code.unprepared, NOT_ACCEPTED], // preparing the statement again has failed, because the table was dropped
+]);
+const ERROR_CODES = new Map<number, StorageErrorCode>([
+  [code.unauthorized, 'missing_grant'],
+  [code.invalid, 'invalid_statement'],
+  [code.unprepared, 'invalid_statement'],
 ]);
 const TIMEOUT = new Map<number, string>([
   [code.readTimeout, 'replicas did not answer a read in time'],
@@ -53,11 +57,21 @@ const ROLES_UNAVAILABLE = /^Unable to perform auth.* Cannot achieve consistency 
 /** A guardrail can forbid a consistency level, and some servers that speak CQL lack one. */
 const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|ONE)\b/;
 
-/** Messages of OpenSSL and of `checkNodeIdentity` for a certificate that does not pass verification. */
+/** Messages of OpenSSL for a certificate that does not pass verification. */
 const UNVERIFIED =
-  /self-signed certificate|unable to (verify|get)|certificate (has expired|is not yet valid|purpose)|too weak|the certificate of node/;
+  /self-signed certificate|unable to (verify|get)|certificate (has expired|is not yet valid|purpose)|too weak/;
 const HOW_TO_CONNECT_UNVERIFIED =
   'to connect without verification, set enable_host_verification: false in cassandra.tls, the default of the Go service';
+
+/** Kask cannot connect to a node, or refuses it. Callers branch on the code; the message is for operators. */
+export class ConnectionError extends Error {
+  constructor(
+    readonly code: 'unknown_datacenter' | 'several_clusters' | 'wrong_cluster' | 'unresolved' | 'wrong_certificate_name' | 'no_answer',
+    message: string,
+  ) {
+    super(message);
+  }
+}
 
 /** A node has sent the answer to another request. The message names neither key. */
 export class MixedUpAnswer extends Error {
@@ -75,7 +89,7 @@ export class DatacenterDownError extends StorageError {
 
 /** Returns whether a request has failed only because its connections broke. */
 export function isConnectionLoss(error: unknown): boolean {
-  return error instanceof StorageError && error.reason === CONNECTION_LOST;
+  return error instanceof StorageError && error.code === 'connection_lost';
 }
 
 /**
@@ -87,22 +101,29 @@ export function toStorageError(error: Error): Error {
   if (error instanceof errors.OperationTimedOutError)
     return new StorageError('timeout', 'Cassandra did not answer in time', { cause: error });
   if (error instanceof errors.ResponseError) return fromResponse(error);
-  return unavailable(error, reasonOf(error));
+  if (error instanceof errors.BusyConnectionError) return unavailable(error, 'every connection to Cassandra is busy');
+  if (error instanceof errors.AuthenticationError)
+    return unavailable(error, cannotReadRoles(error) ? UNREADABLE_ROLES : WRONG_CREDENTIALS);
+  if (error instanceof MixedUpAnswer) return unavailable(error, error.message);
+  if (!isOfConnection(error)) return error;
+  return unavailable(error, 'a connection to Cassandra was lost', 'connection_lost');
 }
 
-function unavailable(error: Error, reason: string | undefined): Error {
+function unavailable(error: Error, reason: string | undefined, code?: StorageErrorCode): Error {
   if (reason === undefined) return error;
   const isSlowness =
     error instanceof errors.BusyConnectionError ||
     (error instanceof errors.ResponseError && error.code === OVERLOADED) ||
     ROLES_TOO_SLOW.test(error.message);
-  return new StorageError('unavailable', reason, { cause: error, isSlowness });
+  return new StorageError('unavailable', reason, { cause: error, code, isSlowness });
 }
 
 /** Returns the messages of all nodes, for probes and logs. They may contain the key if a request for a session has failed. */
 export function explain(error: unknown): string {
   const reason = messagesOf(error);
-  return UNVERIFIED.test(reason) ? `${reason} (${HOW_TO_CONNECT_UNVERIFIED})` : reason;
+  const isUnverified = nodeErrors(error).some((each) =>
+    each instanceof ConnectionError ? each.code === 'wrong_certificate_name' : UNVERIFIED.test(messageOf(each)));
+  return isUnverified ? `${reason} (${HOW_TO_CONNECT_UNVERIFIED})` : reason;
 }
 
 /** Adds a hint to `explain`: a node that requires TLS closes an unencrypted connection without a reason. */
@@ -166,7 +187,7 @@ function fromNodes(error: errors.NoHostAvailableError): StorageError {
   const converted = inner.map(toStorageError).filter((each) => each instanceof StorageError);
   const isAnswer = ({ cause }: StorageError): boolean =>
     cause instanceof errors.ResponseError || cause instanceof errors.BusyConnectionError;
-  const { kind, reason } =
+  const { kind, reason, code } =
     converted.find((each) => each.kind !== 'timeout' && isAnswer(each)) ??
     converted.find((each) => each.kind === 'timeout') ??
     converted[0] ??
@@ -176,6 +197,7 @@ function fromNodes(error: errors.NoHostAvailableError): StorageError {
     return new DatacenterDownError(reason, new Error(explain(error)));
   const mayNameKey = converted.some((each) => each.kind === 'too_large');
   return new StorageError(kind, reason, {
+    code,
     ...(!mayNameKey && { cause: new Error(explain(error)) }),
     isSlowness: converted.some((each) => each.isSlowness),
   });
@@ -194,20 +216,12 @@ function fromResponse(error: errors.ResponseError): Error {
   if (isTooLarge(error)) return new StorageError('too_large', 'Cassandra does not take a value of this size');
   const timeout = TIMEOUT.get(error.code);
   if (timeout !== undefined) return new StorageError('timeout', timeout, { cause: error });
-  let reason = UNAVAILABLE.get(error.code);
-  if (cannotReadRoles(error)) reason = UNREADABLE_ROLES;
-  if (isTtlTooLong(error))
-    reason = 'Cassandra does not accept a TTL of this length (default_ttl, or Kask-TTL)';
   const level = error.code === INVALID && CONSISTENCY_LEVEL.exec(error.message)?.[1];
-  return unavailable(error, level ? `Cassandra does not allow the consistency level ${level}` : reason);
-}
-
-function reasonOf(error: Error): string | undefined {
-  if (error instanceof errors.BusyConnectionError) return 'every connection to Cassandra is busy';
-  if (error instanceof errors.AuthenticationError)
-    return cannotReadRoles(error) ? UNREADABLE_ROLES : WRONG_CREDENTIALS;
-  if (error instanceof MixedUpAnswer) return error.message;
-  return isOfConnection(error) ? CONNECTION_LOST : undefined;
+  if (level) return unavailable(error, `Cassandra does not allow the consistency level ${level}`, 'forbidden_consistency');
+  if (isTtlTooLong(error))
+    return unavailable(error, 'Cassandra does not accept a TTL of this length (default_ttl, or Kask-TTL)');
+  if (cannotReadRoles(error)) return unavailable(error, UNREADABLE_ROLES);
+  return unavailable(error, UNAVAILABLE.get(error.code), ERROR_CODES.get(error.code));
 }
 
 /** The driver has no class for errors of its sockets and pools. */
@@ -220,7 +234,13 @@ export function innerErrors(error: errors.NoHostAvailableError): Record<string, 
   return (error.innerErrors ?? {}) as Record<string, unknown>;
 }
 
-function messageOf(error: unknown): string {
+/** Returns the errors of the single nodes, or the error itself if it contains none. */
+export function nodeErrors(error: unknown): unknown[] {
+  const inner = error instanceof errors.NoHostAvailableError ? Object.values(innerErrors(error)) : [];
+  return inner.length > 0 ? inner : [error];
+}
+
+export function messageOf(error: unknown): string {
   if (!(error instanceof Error)) return typeof error === 'string' ? error : 'no answer';
   // Messages of OpenSSL consist of addresses and source lines around the reason.
   return 'library' in error && 'reason' in error ? `TLS: ${String(error.reason)}` : error.message;

@@ -9,6 +9,7 @@ import type {
 } from '../../../../config/sections/cassandra-settings.js';
 import { currentSecret } from '../../../../config/reader/environment.js';
 import { readText } from '../../../../config/files/files.js';
+import { ConnectionError } from '../cassandra-errors.js';
 import './driver-streams.js';
 
 /** Without a maximum version, the driver would first try the protocol versions of DataStax Enterprise. */
@@ -115,7 +116,8 @@ export function checkNodeIdentity(
   const certificate = { subjectaltname, subject: {} } as PeerCertificate;
   for (const name of [address, ...names])
     if (!checkServerIdentity(coveredName(name, subjectaltname), certificate)) return undefined;
-  return new Error(
+  return new ConnectionError(
+    'wrong_certificate_name',
     `the certificate of node ${address} is for ${subjectaltname ?? 'no name'}: ` +
       'neither its address nor a name in cassandra.hosts or cassandra.tls.server_names',
   );

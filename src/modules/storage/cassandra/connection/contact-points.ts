@@ -2,6 +2,7 @@ import { lookup } from 'node:dns/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, type ClientOptions, errors, type Host, policies, type QueryOptions } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
+import { ConnectionError } from '../cassandra-errors.js';
 
 /** How long the last nodes may take to answer once others have. A node that hangs must not delay the service. */
 export const STRAGGLER_MS = 250;
@@ -77,14 +78,15 @@ export async function findContactPoints(
   const addresses = [...new Set(resolved.flat())];
   const contacts = addresses.flatMap((address) => answers.get(address) ?? []);
   if (contacts.length > 0) return { contacts, addresses: resolved };
-  throw new errors.NoHostAvailableError(failures, addresses.length ? undefined : 'No host could be resolved');
+  if (addresses.length === 0) throw new ConnectionError('unresolved', 'No host could be resolved');
+  throw new errors.NoHostAvailableError(failures);
 }
 
 function requireCluster(contact: ContactPoint, cluster?: string, onMismatch?: SearchOptions['onMismatch']) {
   const mismatch = mismatchOf(contact, { cluster });
   if (!mismatch) return contact;
   onMismatch?.(contact.address, mismatch);
-  throw new Error(mismatch);
+  throw new ConnectionError('wrong_cluster', mismatch);
 }
 
 /** Returns a message if the contact points belong to more than one cluster. */

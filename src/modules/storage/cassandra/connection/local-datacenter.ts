@@ -1,4 +1,5 @@
 import type { Host } from 'cassandra-driver';
+import { ConnectionError } from '../cassandra-errors.js';
 import { addressOf } from './contact-points.js';
 
 type Node = Pick<Host, 'address' | 'datacenter'>;
@@ -13,7 +14,7 @@ export function datacenterOf(contactPoints: readonly string[], nodes: readonly N
 export function requireDatacenter(name: string | undefined, nodes: readonly Node[]): string {
   const datacenters = datacentersOf(nodes);
   if (name !== undefined && datacenters.includes(name)) return name;
-  throw new Error(
+  throw new ConnectionError('unknown_datacenter',
     `cassandra.local_dc is ${name}, but the datacenters of the cluster are: ${datacenters.join(', ')}`,
   );
 }

@@ -1,5 +1,6 @@
 import type { DseClientOptions } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
+import { ConnectionError } from '../cassandra-errors.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
 import { addressOf, disagreementOf, findContactPoints } from './contact-points.js';
@@ -38,7 +39,7 @@ export async function withOperatorClient<T>(
   const stragglerMs = OTHER_HOSTS_MS[isStrict ? 'changing' : 'reading'];
   const { contacts, addresses } = await findContactPoints(settings, { connection, stragglerMs, onMismatch });
   const disagreement = disagreementOf(contacts);
-  if (disagreement) throw new Error(disagreement);
+  if (disagreement) throw new ConnectionError('several_clusters', disagreement);
   const contact = contacts[0]!;
   const driver = operatorOptions(connection);
   const client = await ClusterClient.open(
@@ -53,7 +54,7 @@ export async function withOperatorClient<T>(
       (_, i) => !known.some(({ address }) => addresses[i]!.includes(address)),
     );
     if (isStrict && unknown.length > 0)
-      throw new Error(
+      throw new ConnectionError('several_clusters', 
         `cassandra.hosts may have nodes of several clusters: "${contact.cluster}", and no answer from ${unknown.join(', ')}`,
       );
     const listed = client.nodes().filter((host) => addresses.flat().includes(addressOf(host)));
