@@ -5,7 +5,7 @@ import { Settings } from '../config/settings.js';
 import { ConnectionError } from '../modules/storage/cassandra/cassandra-errors.js';
 import { CONNECTION_FIXES, connectionFix } from './connection-fix.js';
 import { CHECKS } from './doctor.js';
-import { previousFindings } from './doctor/previous.js';
+import { checkPrevious } from './doctor/previous.js';
 
 const document = readFileSync(path.resolve(__dirname, '../../docs/run/operations.md'), 'utf8').replaceAll(
   / +/g,
@@ -37,7 +37,7 @@ describe('says when sessions have moved', () => {
   const DAY_MS = 86_400_000;
   const now = Date.now();
   const daysAgo = (days: number, plusMs = 0) => new Date(now - days * DAY_MS + plusMs).toISOString();
-  const findingsOf = (settings: object) => previousFindings(Object.assign(new Settings(), settings));
+  const resultsOf = (settings: object) => checkPrevious(Object.assign(new Settings(), settings));
 
   it('for each previous, after the last renewal in its table and the longest TTL there', () => {
     const namespaces = {
@@ -45,7 +45,7 @@ describe('says when sessions have moved', () => {
       seen: { table: 'seen', key_file: 'none', default_ttl: 31_536_000 },
     };
     const previous = { key_file: 'none', until: daysAgo(9) };
-    expect(findingsOf({ previous, namespaces })).toEqual([
+    expect(resultsOf({ previous, namespaces })).toEqual([
       {
         verdict: 'warn',
         what: 'namespaces.anonymous.previous',
@@ -58,6 +58,6 @@ describe('says when sessions have moved', () => {
 
   it('never while there are sessions without expiry', () => {
     const previous = { key_file: 'none', until: daysAgo(1000) };
-    expect(findingsOf({ previous, default_ttl: 0 })).toMatchObject([{ verdict: 'ok' }]);
+    expect(resultsOf({ previous, default_ttl: 0 })).toMatchObject([{ verdict: 'ok' }]);
   });
 });

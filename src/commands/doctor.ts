@@ -2,22 +2,22 @@ import type { Settings } from '../config/settings.js';
 import { explain } from '../modules/storage/cassandra/cassandra-errors.js';
 import { withTimeout } from '../modules/storage/storage-timeout.js';
 import { type CommandContext, unknownStore } from './command-line.js';
-import { certificateFindings } from './doctor/certificates.js';
+import { checkCertificates } from './doctor/certificates.js';
 import {
   type Cluster,
-  clockFindings,
-  clusterFindings,
-  commitLogFindings,
+  checkClock,
+  checkCluster,
+  checkCommitLog,
   readCluster,
   schemaSummary,
 } from './doctor/cluster.js';
-import { diskFindings } from './doctor/disk.js';
-import { dnsFindings, nodeFindings } from './doctor/nodes.js';
-import { previousFindings } from './doctor/previous.js';
-import { roleFindings } from './doctor/roles.js';
-import { sessionFindings } from './doctor/sessions.js';
-import { verificationFindings } from './doctor/verification.js';
-import { ExitCode, fail, type Finding, Terminal, warn } from './terminal.js';
+import { checkDisk } from './doctor/disk.js';
+import { checkDns, checkNodes } from './doctor/nodes.js';
+import { checkPrevious } from './doctor/previous.js';
+import { checkRoles } from './doctor/roles.js';
+import { checkSessions } from './doctor/sessions.js';
+import { checkVerification } from './doctor/verification.js';
+import { ExitCode, fail, type CheckResult, Terminal, warn } from './terminal.js';
 
 /** The time limit of each check. The checks run at the same time, so it is also the time limit of the whole command. */
 const TIMEOUT_MS = 25_000;
@@ -27,23 +27,23 @@ interface Check {
   name: string;
   /** The check runs only with this storage. If this is undefined, the check runs with every storage. */
   storage?: Settings['storage'];
-  run: (settings: Settings, cluster: Promise<Cluster>) => Promise<Finding[]> | Finding[];
+  run: (settings: Settings, cluster: Promise<Cluster>) => Promise<CheckResult[]> | CheckResult[];
 }
 
 /** In the order of the output. */
 export const CHECKS: readonly Check[] = [
-  { name: 'certificates', run: certificateFindings },
-  { name: 'previous', run: previousFindings },
-  { name: 'disk', storage: 'embedded', run: diskFindings },
-  { name: 'dns', storage: 'cassandra', run: dnsFindings },
-  { name: 'nodes', storage: 'cassandra', run: nodeFindings },
-  { name: 'verification', storage: 'cassandra', run: verificationFindings },
-  { name: 'cluster', storage: 'cassandra', run: clusterFindings },
+  { name: 'certificates', run: checkCertificates },
+  { name: 'previous', run: checkPrevious },
+  { name: 'disk', storage: 'embedded', run: checkDisk },
+  { name: 'dns', storage: 'cassandra', run: checkDns },
+  { name: 'nodes', storage: 'cassandra', run: checkNodes },
+  { name: 'verification', storage: 'cassandra', run: checkVerification },
+  { name: 'cluster', storage: 'cassandra', run: checkCluster },
   { name: 'schema', storage: 'cassandra', run: schemaSummary },
-  { name: 'roles', storage: 'cassandra', run: roleFindings },
-  { name: 'sessions', storage: 'cassandra', run: sessionFindings },
-  { name: 'clock', storage: 'cassandra', run: clockFindings },
-  { name: 'commit log', storage: 'cassandra', run: commitLogFindings },
+  { name: 'roles', storage: 'cassandra', run: checkRoles },
+  { name: 'sessions', storage: 'cassandra', run: checkSessions },
+  { name: 'clock', storage: 'cassandra', run: checkClock },
+  { name: 'commit log', storage: 'cassandra', run: checkCommitLog },
 ];
 
 /** Checks the certificates and the storage of a service with these settings. Invalid settings throw. */
@@ -53,29 +53,29 @@ export async function run({ source }: CommandContext): Promise<number> {
   for (const warning of warnings)
     terminal.report(warn('configuration', warning, 'see docs/run/configuration.md'));
   const checks = start(settings);
-  for (const [i, { findings }] of checks.entries()) {
+  for (const [i, { results }] of checks.entries()) {
     const names = checks.slice(i).map(({ name }) => name);
     terminal.showProgress(`checking ${names.join(', ')} …`);
-    for (const finding of await findings) terminal.report(finding);
+    for (const result of await results) terminal.report(result);
   }
   const { counts } = terminal;
   terminal.print(`${counts.fail} failed, ${counts.warn} warnings, ${counts.ok} ok`);
   return counts.fail > 0 ? ExitCode.faults : ExitCode.ok;
 }
 
-function start(settings: Settings): { name: string; findings: Promise<Finding[]> }[] {
+function start(settings: Settings): { name: string; results: Promise<CheckResult[]> }[] {
   if (settings.storage !== 'cassandra' && settings.storage !== 'embedded')
     throw unknownStore('doctor', settings.storage);
   const cluster = settings.storage === 'cassandra' ? readCluster(settings) : Promise.resolve({});
   const checks = CHECKS.filter(({ storage }) => storage === undefined || storage === settings.storage);
   return checks.map(({ name, run }) => ({
     name,
-    findings: complete(name, async () => run(settings, cluster)),
+    results: complete(name, async () => run(settings, cluster)),
   }));
 }
 
-/** Turns an error of a check, and a check that does not end, into findings. */
-async function complete(name: string, check: () => Promise<Finding[]>): Promise<Finding[]> {
+/** Turns an error of a check, and a check that does not end, into results. */
+async function complete(name: string, check: () => Promise<CheckResult[]>): Promise<CheckResult[]> {
   const late = `no result within ${TIMEOUT_MS / 1000} s`;
   return withTimeout(check(), TIMEOUT_MS, late).catch((error: unknown) => [
     fail(name, explain(error), 'correct the other faults first'),

@@ -16,7 +16,7 @@ import { qualified, quoted } from '../modules/storage/cassandra/statements.js';
 import { ConnectionError } from '../modules/storage/cassandra/cassandra-errors.js';
 import type { CommandContext } from './command-line.js';
 import { reportCassandraError } from './cassandra-error.js';
-import { ignoredFinding, schemaFindings } from './schema-findings.js';
+import { ignoredAddressWarning, checkSchema } from './schema-checks.js';
 import { ExitCode, fail, ok, Terminal } from './terminal.js';
 
 /** The number of replicas, by datacenter. */
@@ -71,7 +71,7 @@ class SchemaCommand {
     const schemas = sessionSchemas(settings, { ...facts, replicas });
     if (action === 'print') return print(schemas);
     terminal.report(ok('cluster', name));
-    for (const each of ignored) terminal.report(ignoredFinding(each));
+    for (const each of ignored) terminal.report(ignoredAddressWarning(each));
     if (action === 'apply' && !isSupported(facts.release)) {
       const found = `a node runs Cassandra ${facts.release}, but schema apply needs ${OLDEST_RELEASE} or later`;
       const fix =
@@ -81,8 +81,8 @@ class SchemaCommand {
     }
     if (action === 'apply') await this.createMissing(schemas.filter(({ isPrevious }) => !isPrevious));
     const live = await readLiveSchema(client, schemas);
-    for (const finding of schemaFindings(live, schemas, settings.cassandra.local_dc))
-      terminal.report(finding);
+    for (const result of checkSchema(live, schemas, settings.cassandra.local_dc))
+      terminal.report(result);
     return terminal.counts.fail > 0 ? ExitCode.faults : ExitCode.ok;
   }
 

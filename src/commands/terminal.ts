@@ -15,7 +15,7 @@ export const ExitCode = {
 export type Verdict = 'ok' | 'warn' | 'fail';
 
 /** A result of a check, and what to do about it. */
-export interface Finding {
+export interface CheckResult {
   verdict: Verdict;
   what: string;
   found: string;
@@ -25,9 +25,9 @@ export interface Finding {
   code?: 'table_option';
 }
 
-export const ok = (what: string, found: string): Finding => ({ verdict: 'ok', what, found });
-export const warn = (...[what, found, fix]: string[]) => ({ verdict: 'warn', what, found, fix }) as Finding;
-export const fail = (...[what, found, fix]: string[]) => ({ verdict: 'fail', what, found, fix }) as Finding;
+export const ok = (what: string, found: string): CheckResult => ({ verdict: 'ok', what, found });
+export const warn = (...[what, found, fix]: string[]) => ({ verdict: 'warn', what, found, fix }) as CheckResult;
+export const fail = (...[what, found, fix]: string[]) => ({ verdict: 'fail', what, found, fix }) as CheckResult;
 
 const COLOURS = { ok: 'green', warn: 'yellow', fail: 'red' } as const;
 const CLEAR_LINE = '\r\x1b[K';
@@ -36,7 +36,7 @@ const INDENT = ' '.repeat(6);
 /** Prints the output of a command: with colours and progress on a terminal, as plain lines everywhere else. */
 export class Terminal {
   readonly isTerminal: boolean;
-  /** Counts the findings that were printed. */
+  /** Counts the results that were printed. */
   readonly counts: Record<Verdict, number> = { ok: 0, warn: 0, fail: 0 };
 
   constructor(
@@ -47,7 +47,7 @@ export class Terminal {
   }
 
   /** `ok|warn|fail  what: found -> fix`. A terminal shows the fix on a line of its own. */
-  report({ verdict, what, found, fix }: Finding): void {
+  report({ verdict, what, found, fix }: CheckResult): void {
     this.counts[verdict]++;
     const head = `${this.styled(COLOURS[verdict], verdict.padEnd(4))}  ${this.styled('bold', what)}: ${found}`;
     if (fix === undefined) this.print(head);

@@ -125,7 +125,7 @@ export class Load {
     this.latest.delete(session);
     const headers = { 'kask-final': String(this.deleted.size % 2 === 0) };
     const reply = await this.request('DELETE', session, 204, headers);
-    this.deleted.set(session, reasonOf(reply));
+    this.deleted.set(session, describeReply(reply));
     if (reply.status === 202 || reply.status === 204) this.loggedOut.push(session);
   }
 
@@ -140,7 +140,7 @@ export class Load {
       timeoutMs: CLIENT_TIMEOUT_MS,
     });
     const isDeleted = reply.status === 404 && this.deleted.has(session);
-    let failure = reply.status === expected || isDeleted ? undefined : `${method} ${reasonOf(reply)}`;
+    let failure = reply.status === expected || isDeleted ? undefined : `${method} ${describeReply(reply)}`;
     if (reply.status === 200 && expected === 404) failure = 'GET alive after its logout';
     else if (reply.status === 200 && parseInt(reply.body.toString()) < acknowledged)
       failure = 'GET older value';
@@ -158,7 +158,7 @@ export class Load {
 }
 
 /** The status with the last part of the problem type, such as `503 unavailable`. */
-function reasonOf({ status, body, error }: Reply): string {
+function describeReply({ status, body, error }: Reply): string {
   const [, type = ''] = /"type":"[^"]*\/([^"/]+)"/.exec(body.toString('latin1', 0, 200)) ?? [];
   return error ?? `${status} ${type}`;
 }

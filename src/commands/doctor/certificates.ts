@@ -3,24 +3,24 @@ import { readText } from '../../config/files/files.js';
 import type { Settings } from '../../config/settings.js';
 import { certificatesIn, isBundle } from '../../config/tls/tls-files.js';
 import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
-import { fail, type Finding, ok, warn } from '../terminal.js';
+import { fail, type CheckResult, ok, warn } from '../terminal.js';
 
 const DAY_MS = 86_400_000;
 const WARNING_DAYS = 14;
 
 /** Checks dates and order. The check of the configuration covers unreadable files, and keys that do not match. */
-export function certificateFindings({ tls, cassandra, storage }: Settings): Finding[] {
+export function checkCertificates({ tls, cassandra, storage }: Settings): CheckResult[] {
   const toNodes = storage === 'cassandra' ? cassandra.tls : undefined;
   const nodeAuthorities = verifiesNodes(cassandra) ? toNodes?.ca : undefined;
   return [
-    ...chainFindings('tls.cert', tls?.cert),
-    ...authorityFindings('tls.client_ca', tls?.client_ca),
-    ...authorityFindings('cassandra.tls.ca', nodeAuthorities),
-    ...chainFindings('cassandra.tls.cert', toNodes?.cert),
+    ...checkChain('tls.cert', tls?.cert),
+    ...checkAuthorities('tls.client_ca', tls?.client_ca),
+    ...checkAuthorities('cassandra.tls.ca', nodeAuthorities),
+    ...checkChain('cassandra.tls.cert', toNodes?.cert),
   ];
 }
 
-export function expiryFinding(what: string, names: string, expiresAt: number): Finding {
+export function checkExpiry(what: string, names: string, expiresAt: number): CheckResult {
   const days = Math.floor((expiresAt - Date.now()) / DAY_MS);
   const date = new Date(expiresAt).toISOString().slice(0, 10);
   if (days < 0) return fail(what, `${names}, expired on ${date}`, 'renew it');
@@ -28,13 +28,13 @@ export function expiryFinding(what: string, names: string, expiresAt: number): F
   return days < WARNING_DAYS ? warn(what, found, 'renew it') : ok(what, found);
 }
 
-function chainFindings(setting: string, file: string | undefined): Finding[] {
+function checkChain(setting: string, file: string | undefined): CheckResult[] {
   const chain = read(file);
   const [leaf] = chain;
   if (!leaf) return [];
-  const findings = [expiryFinding(setting, leaf.subjectAltName ?? subjectOf(leaf), Date.parse(leaf.validTo))];
+  const results = [checkExpiry(setting, leaf.subjectAltName ?? subjectOf(leaf), Date.parse(leaf.validTo))];
   if (Date.parse(leaf.validFrom) > Date.now())
-    findings.push(
+    results.push(
       fail(setting, `not valid before ${leaf.validFrom}`, 'wait, or correct the clock of this machine'),
     );
   // TLS sends the file as it is, and clients may rely on the order (RFC 8446 section 4.4.2).
@@ -42,15 +42,15 @@ function chainFindings(setting: string, file: string | undefined): Finding[] {
   if (stray) {
     const found = `${subjectOf(stray)} has not signed the certificate before it`;
     const fix = 'write the certificate first in the file, then each one that signed the one before';
-    findings.push(fail(setting, found, fix));
+    results.push(fail(setting, found, fix));
   }
-  return findings;
+  return results;
 }
 
-function authorityFindings(setting: string, file: string | undefined): Finding[] {
+function checkAuthorities(setting: string, file: string | undefined): CheckResult[] {
   const authorities = read(file);
   if (isBundle(authorities)) return [ok(setting, `${authorities.length} authorities`)];
-  return authorities.map((ca) => expiryFinding(setting, subjectOf(ca), Date.parse(ca.validTo)));
+  return authorities.map((ca) => checkExpiry(setting, subjectOf(ca), Date.parse(ca.validTo)));
 }
 
 function hasSigned(issuer: X509Certificate, certificate: X509Certificate): boolean {

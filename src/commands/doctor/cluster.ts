@@ -24,8 +24,8 @@ import { sessionSchemas } from '../../modules/storage/cassandra/schema/session-s
 import { parseTable } from '../../modules/storage/cassandra/statements.js';
 import { withTimeout } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
-import { ignoredFinding, schemaFindings } from '../schema-findings.js';
-import { fail, type Finding, ok, warn } from '../terminal.js';
+import { ignoredAddressWarning, checkSchema } from '../schema-checks.js';
+import { fail, type CheckResult, ok, warn } from '../terminal.js';
 
 const READ_TIMEOUT_MS = 10_000;
 const NODE_TIMEOUT_MS = 2_000;
@@ -74,21 +74,21 @@ async function commitLogSyncOf(client: Client, host: Host): Promise<string | und
   return result?.first()?.value as string | undefined;
 }
 
-export async function clusterFindings(
+export async function checkCluster(
   { cassandra }: Settings,
   cluster: Promise<Cluster>,
-): Promise<Finding[]> {
+): Promise<CheckResult[]> {
   const { error, name = '', ignored = [] } = await cluster;
   if (error !== undefined) return [fail('cluster', explain(error), connectionFix(error, cassandra))];
   const what = 'cassandra.cluster_name';
   const fix = `set cluster_name: ${JSON.stringify(name)}`;
   const isSet = cassandra.cluster_name !== undefined;
-  const finding = isSet ? ok(what, name) : warn(what, 'not set: a node of another cluster would be used', fix);
-  return [finding, ...hostFindings(cassandra, await cluster), ...ignored.map(ignoredFinding)];
+  const result = isSet ? ok(what, name) : warn(what, 'not set: a node of another cluster would be used', fix);
+  return [result, ...checkHosts(cassandra, await cluster), ...ignored.map(ignoredAddressWarning)];
 }
 
 /** A new process knows only `cassandra.hosts`, so these nodes must not all fail with one datacenter. */
-function hostFindings(cassandra: Settings['cassandra'], { schema, contactDatacenters = [] }: Cluster): Finding[] {
+function checkHosts(cassandra: Settings['cassandra'], { schema, contactDatacenters = [] }: Cluster): CheckResult[] {
   const [listed] = contactDatacenters;
   const others = datacentersOf(schema?.nodes ?? []).filter((each) => each !== listed);
   if (!cassandra.remote_fallback || contactDatacenters.length > 1 || others.length === 0) return [];
@@ -96,23 +96,23 @@ function hostFindings(cassandra: Settings['cassandra'], { schema, contactDatacen
   return [warn('cassandra.hosts', found, `append a node of ${others.join(' or ')}`)];
 }
 
-/** Reports the findings of `kask schema check`, with all table options in one. */
-export async function schemaSummary(settings: Settings, cluster: Promise<Cluster>): Promise<Finding[]> {
+/** Reports the results of `kask schema check`, with all table options in one. */
+export async function schemaSummary(settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
   const { schema: live } = await cluster;
   if (!live) return [];
   const schemas = sessionSchemas(settings, factsOf(live.nodes));
-  const findings = schemaFindings(live, schemas, settings.cassandra.local_dc);
-  const options = findings.filter(({ code }) => code === 'table_option');
-  if (options.length === 0) return findings;
+  const results = checkSchema(live, schemas, settings.cassandra.local_dc);
+  const options = results.filter(({ code }) => code === 'table_option');
+  if (options.length === 0) return results;
   const names = new Set(options.map(({ what }) => what));
   const found = `not as recommended: ${[...names].join(', ')}`;
   return [
-    ...findings.filter((finding) => !options.includes(finding)),
+    ...results.filter((result) => !options.includes(result)),
     warn('table options', found, 'run kask schema check for the statements'),
   ];
 }
 
-export async function clockFindings(_settings: Settings, cluster: Promise<Cluster>): Promise<Finding[]> {
+export async function checkClock(_settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
   const { schema, offsetMs } = await cluster;
   if (!schema) return [];
   if (offsetMs === undefined)
@@ -125,7 +125,7 @@ export async function clockFindings(_settings: Settings, cluster: Promise<Cluste
 }
 
 /** With `periodic`, a node acknowledges a delete before it is on disk. */
-export async function commitLogFindings(_settings: Settings, cluster: Promise<Cluster>): Promise<Finding[]> {
+export async function checkCommitLog(_settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
   const { commitLogSyncs: modes = [] } = await cluster;
   if (modes.length === 0) return [];
   if (modes.every((mode) => mode === 'batch' || mode === 'group'))

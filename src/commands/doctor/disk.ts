@@ -2,14 +2,14 @@ import { statfsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { nearestExisting } from '../../config/files/files.js';
 import type { Settings } from '../../config/settings.js';
-import { fail, type Finding, ok, warn } from '../terminal.js';
+import { fail, type CheckResult, ok, warn } from '../terminal.js';
 
 const MIB = 1024 ** 2;
 /** The embedded store refuses new sessions with less free space. */
 const MIN_FREE_BYTES = 64 * MIB;
 const ENOUGH_FREE_BYTES = 1024 * MIB;
 
-export function diskFindings({ embedded }: Settings): Finding[] {
+export function checkDisk({ embedded }: Settings): CheckResult[] {
   const { bavail, bsize } = statfsSync(nearestExisting(resolve(embedded.path)));
   const freeBytes = bavail * bsize;
   const found = `${(freeBytes / MIB).toFixed(0)} MiB free for the embedded store`;

@@ -5,8 +5,8 @@ import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import { addressesOf, addressOf } from '../../modules/storage/cassandra/connection/contact-points.js';
 import type { LiveNode } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { connectionFix } from '../connection-fix.js';
-import { fail, type Finding, ok, warn } from '../terminal.js';
-import { expiryFinding } from './certificates.js';
+import { fail, type CheckResult, ok, warn } from '../terminal.js';
+import { checkExpiry } from './certificates.js';
 import type { Cluster } from './cluster.js';
 import { type NodeVisit, visitNode } from './test-connections.js';
 
@@ -15,7 +15,7 @@ export const MAX_CONNECT_MS = 5_000;
 const MAX_LISTED = 12;
 
 /** Looks up each host with the resolver of this machine, as the service does. */
-export function dnsFindings({ cassandra }: Settings): Promise<Finding[]> {
+export function checkDns({ cassandra }: Settings): Promise<CheckResult[]> {
   return Promise.all(
     cassandra.hosts.map(async (host) => {
       const startedAt = performance.now();
@@ -44,24 +44,24 @@ export async function nodeAddresses(
 }
 
 /** Connects to the nodes in `cassandra.hosts` and to all other nodes of the cluster, in the same way as the service. */
-export async function nodeFindings({ cassandra }: Settings, cluster: Promise<Cluster>): Promise<Finding[]> {
+export async function checkNodes({ cassandra }: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
   const { schema } = await cluster;
   const nodes = new Map(schema?.nodes.map((node) => [addressOf(node), node]));
-  const results = await Promise.all(
+  const checked = await Promise.all(
     (await nodeAddresses(cassandra, await cluster)).map(async (address) => {
       const node = nodes.get(address);
-      const findings = await connect(address, cassandra, { node, isUnknown: schema !== undefined && !node });
-      return { datacenter: node?.datacenter ?? 'unknown datacenters', findings };
+      const results = await connect(address, cassandra, { node, isUnknown: schema !== undefined && !node });
+      return { datacenter: node?.datacenter ?? 'unknown datacenters', results };
     }),
   );
-  const healthy = results.filter(({ findings }) => findings.every(({ verdict }) => verdict === 'ok'));
-  if (healthy.length <= MAX_LISTED) return results.flatMap(({ findings }) => findings);
+  const healthy = checked.filter(({ results }) => results.every(({ verdict }) => verdict === 'ok'));
+  if (healthy.length <= MAX_LISTED) return checked.flatMap(({ results }) => results);
   const counts = [...new Set(healthy.map(({ datacenter }) => datacenter))].map((name) => {
     const { length } = healthy.filter(({ datacenter }) => datacenter === name);
     return ok(`nodes in ${name}`, `${length} accept connections`);
   });
   return [
-    ...results.filter((each) => !healthy.includes(each)).flatMap(({ findings }) => findings),
+    ...checked.filter((each) => !healthy.includes(each)).flatMap(({ results }) => results),
     ...counts,
   ];
 }
@@ -71,7 +71,7 @@ async function connect(
   address: string,
   cassandra: CassandraSettings,
   { node, isUnknown }: { node?: LiveNode; isUnknown: boolean },
-): Promise<Finding[]> {
+): Promise<CheckResult[]> {
   const what = `node ${address}`;
   const about = isUnknown
     ? 'not a node of the cluster, '
@@ -89,12 +89,12 @@ async function connect(
   const { tcpMs, tlsMs, names = 'no name', expiresAt } = visit;
   const found = `${about}TCP in ${tcpMs.toFixed(1)} ms${tlsMs === undefined ? '' : `, TLS in ${tlsMs.toFixed(1)} ms`}`;
   const isDown = node && !node.isUp;
-  const findings = [
+  const results = [
     isDown
       ? warn(what, `${found}, but other nodes report that it is down`, 'see nodetool status')
       : ok(what, found),
   ];
-  if (expiresAt === undefined) return findings;
-  const expiry = expiryFinding(`certificate of ${address}`, names, expiresAt);
-  return expiry.verdict === 'ok' ? findings : [...findings, expiry];
+  if (expiresAt === undefined) return results;
+  const expiry = checkExpiry(`certificate of ${address}`, names, expiresAt);
+  return expiry.verdict === 'ok' ? results : [...results, expiry];
 }

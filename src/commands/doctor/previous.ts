@@ -1,10 +1,10 @@
 import { RENEWALS_STAY_MS } from '../../config/sections/namespace-settings.js';
 import { longestTtl, namespacesOf } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { type Finding, ok, warn } from '../terminal.js';
+import { type CheckResult, ok, warn } from '../terminal.js';
 
 /** Reports when each `previous` can be removed: when all sessions that were written or renewed there have expired. */
-export function previousFindings(settings: Settings): Finding[] {
+export function checkPrevious(settings: Settings): CheckResult[] {
   const { namespaces = {} } = settings;
   const neededUntil = new Map<string, number>();
   for (const { name, previous } of namespacesOf(settings)) {
@@ -14,10 +14,10 @@ export function previousFindings(settings: Settings): Finding[] {
     const lastExpiryMs = Date.parse(previous.until) + RENEWALS_STAY_MS + ttlSeconds * 1000;
     neededUntil.set(path, Math.max(lastExpiryMs, neededUntil.get(path) ?? 0));
   }
-  return [...neededUntil].map(([path, timeMs]) => finding(path, timeMs));
+  return [...neededUntil].map(([path, timeMs]) => result(path, timeMs));
 }
 
-function finding(path: string, neededUntilMs: number): Finding {
+function result(path: string, neededUntilMs: number): CheckResult {
   if (neededUntilMs === Infinity) return ok(path, 'needed while there are sessions without expiry');
   const time = new Date(neededUntilMs).toISOString();
   if (neededUntilMs > Date.now()) return ok(path, `needed until ${time}`);

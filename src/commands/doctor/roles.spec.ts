@@ -1,5 +1,5 @@
 import { Settings } from '../../config/settings.js';
-import { roleFindings } from './roles.js';
+import { checkRoles } from './roles.js';
 
 const simple = (replicas: string) => ({ class: 'SimpleStrategy', replication_factor: replicas });
 const byDatacenter = (replicas: Record<string, string>) => ({
@@ -23,13 +23,13 @@ it.each<[Record<string, string>, Record<string, number>, RegExp]>([
   const nodes = Object.entries(sizes).flatMap(([datacenter, length]) =>
     Array.from({ length }, () => ({ address: '', datacenter, release: '5.0.6', isUp: true })),
   );
-  const findings = await roleFindings(
+  const results = await checkRoles(
     new Settings(),
     Promise.resolve({
       schema: { nodes, keyspaces: new Map(), tables: new Map(), hintWindowSeconds: 0 },
       systemAuth: { replication, durableWrites: true },
     }),
   );
-  const lines = findings.map(({ verdict, what, found, fix = '' }) => `${verdict} ${what}: ${found} ${fix}`);
+  const lines = results.map(({ verdict, what, found, fix = '' }) => `${verdict} ${what}: ${found} ${fix}`);
   expect(lines.join('\n')).toMatch(expected);
 });

@@ -1,14 +1,14 @@
 import type { Settings } from '../../config/settings.js';
 import { datacentersOf } from '../../modules/storage/cassandra/connection/local-datacenter.js';
-import { RECOMMENDED_REPLICAS } from '../schema-findings.js';
-import { type Finding, ok, warn } from '../terminal.js';
+import { RECOMMENDED_REPLICAS } from '../schema-checks.js';
+import { type CheckResult, ok, warn } from '../terminal.js';
 import type { Cluster } from './cluster.js';
 
 /** Contains no statement to copy, because a new replica denies every role until it is repaired. */
 const FIX = 'follow docs/run/cassandra.md#replicate-the-roles; ALTER KEYSPACE alone can lock out all roles';
 
 /** Checks that Cassandra can verify the password and the permissions of Kask while a node or a datacenter is down. */
-export async function roleFindings(_settings: Settings, cluster: Promise<Cluster>): Promise<Finding[]> {
+export async function checkRoles(_settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
   const { schema, systemAuth } = await cluster;
   if (!schema || !systemAuth) return [];
   const { replication } = systemAuth;

@@ -17,8 +17,8 @@ import {
 import { StorageError } from '../../modules/storage/storage-error.js';
 import { storageTimeoutMs } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
-import { fail, type Finding, ok, warn } from '../terminal.js';
-import { describeTables } from '../schema-findings.js';
+import { fail, type CheckResult, ok, warn } from '../terminal.js';
+import { describeTables } from '../schema-checks.js';
 import type { Cluster } from './cluster.js';
 
 /** The key of the test row is one byte longer than a session key can be, so that no client can access that row. */
@@ -42,7 +42,7 @@ interface Table extends TableName {
 }
 
 /** Writes, reads and deletes a row in each table of sessions, in the same way as the service. Also tries the fallback. */
-export async function sessionFindings(settings: Settings, cluster: Promise<Cluster>): Promise<Finding[]> {
+export async function checkSessions(settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
   const { cassandra } = settings;
   const { schema } = await cluster;
   const hasDatacenter = schema?.nodes.some(
@@ -56,11 +56,11 @@ export async function sessionFindings(settings: Settings, cluster: Promise<Clust
     return await withOperatorClient(cassandra, 'reading', async ({ client }) => {
       const trialIn = (datacenter: string) => newTrial(client, { datacenter, table: tables[0]!, settings });
       const local = trialIn(client.datacenter);
-      const findings: Finding[] = [];
-      for (const operation of OPERATIONS) findings.push(...(await tryOperation(operation, tables, local)));
+      const results: CheckResult[] = [];
+      for (const operation of OPERATIONS) results.push(...(await tryOperation(operation, tables, local)));
       const remotes = datacentersOf(client.nodes()).filter((each) => each !== client.datacenter);
       const fallbacks = remotes.map((datacenter) => tryFallback(datacenter, tables, trialIn(datacenter)));
-      return [...findings, ...(await Promise.all(fallbacks))];
+      return [...results, ...(await Promise.all(fallbacks))];
     });
   } catch (error) {
     return [fail('sessions', explain(error), connectionFix(error, cassandra))];
@@ -88,7 +88,7 @@ function newTrial(
 }
 
 /** Reads from each table in a remote datacenter, as the service would while the local one is down. */
-async function tryFallback(datacenter: string, tables: readonly Table[], trial: Trial): Promise<Finding> {
+async function tryFallback(datacenter: string, tables: readonly Table[], trial: Trial): Promise<CheckResult> {
   const what = `fallback to ${datacenter}`;
   if (!trial.settings.cassandra.remote_fallback) return ok(what, 'turned off by cassandra.remote_fallback');
   try {
@@ -97,38 +97,38 @@ async function tryFallback(datacenter: string, tables: readonly Table[], trial: 
   } catch (error) {
     const fix =
       'see the findings about its nodes and its replication, or set cassandra.remote_fallback: false';
-    return warn(what, `would not work: ${reasonOf(error)}`, fix);
+    return warn(what, `would not work: ${explainStatementError(error)}`, fix);
   }
 }
 
-/** Returns a finding for each reason why the operation fails, and one for all tables with which it succeeds. */
+/** Returns a result for each reason why the operation fails, and one for all tables with which it succeeds. */
 async function tryOperation(
   operation: Operation,
   tables: readonly Table[],
   trial: Trial,
-): Promise<Finding[]> {
+): Promise<CheckResult[]> {
   const { what, slowMs } = operation;
   const outcomes = await Promise.allSettled(tables.map((table) => measure(operation, table, trial)));
   const errors = outcomes.map((each): unknown => (each.status === 'rejected' ? each.reason : undefined));
-  const byReason = new Map(errors.filter(Boolean).map((error) => [reasonOf(error), error]));
-  const findings = [...byReason].map(([reason, error]) => {
-    const failed = tables.filter((_table, i) => errors[i] && reasonOf(errors[i]) === reason);
+  const byReason = new Map(errors.filter(Boolean).map((error) => [explainStatementError(error), error]));
+  const results = [...byReason].map(([reason, error]) => {
+    const failed = tables.filter((_table, i) => errors[i] && explainStatementError(errors[i]) === reason);
     const fix = fixOf(error, failed, { operation, settings: trial.settings });
     return fail(what + describeTables(failed, tables), reason, fix);
   });
   const durations = outcomes.flatMap((each) => (each.status === 'fulfilled' ? each.value : []));
-  if (durations.length === 0) return findings;
+  if (durations.length === 0) return results;
   const slowest = Math.max(...durations);
   const found = `${slowest.toFixed(1)} ms`;
   const fix = 'check the load of the nodes, their disks, and the network to them';
-  return [...findings, slowest <= slowMs ? ok(what, found) : warn(what, found, fix)];
+  return [...results, slowest <= slowMs ? ok(what, found) : warn(what, found, fix)];
 }
 
 /**
  * If Cassandra does not accept a statement, the service only advises to run `kask doctor`, so this function returns the node's
  * own message. That is safe here, because the key of the test row belongs to no session.
  */
-function reasonOf(error: unknown): string {
+function explainStatementError(error: unknown): string {
   const isNotAccepted = error instanceof StorageError && error.code === 'invalid_statement';
   return explain(isNotAccepted ? error.cause : error);
 }

@@ -8,7 +8,7 @@ import {
   connectionOptions,
   cassandraTlsOptions,
 } from '../../modules/storage/cassandra/connection/client-options.js';
-import { greet } from '../../modules/storage/cassandra/connection/contact-points.js';
+import { probeContactPoint } from '../../modules/storage/cassandra/connection/contact-points.js';
 
 /** The result of a test connection to a node. */
 export interface NodeVisit {
@@ -30,7 +30,7 @@ export async function visitNode(
   try {
     const visit = await measureHandshakes(settings, host, signal);
     const aborted = once(signal, 'abort').then(() => signal.throwIfAborted());
-    await Promise.race([greet(host, connectionOptions(settings)), aborted]);
+    await Promise.race([probeContactPoint(host, connectionOptions(settings)), aborted]);
     return visit;
   } catch (error) {
     if (signal.aborted) throw new ConnectionError('no_answer', `no answer within ${timeoutMs} ms`);

@@ -1,7 +1,7 @@
 import { isCertificateName } from '../../config/addresses.js';
 import type { Settings } from '../../config/settings.js';
 import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
-import { type Finding, warn } from '../terminal.js';
+import { type CheckResult, warn } from '../terminal.js';
 import type { Cluster } from './cluster.js';
 import { MAX_CONNECT_MS, nodeAddresses } from './nodes.js';
 import { type NodeCertificate, readNodeCertificate } from './test-connections.js';
@@ -11,12 +11,12 @@ const UNKNOWN_AUTHORITY = /ISSUER|SELF_SIGNED|VERIFY_LEAF/;
 
 /**
  * Lists the changes that are needed for the certificates of all nodes to pass verification. If verification is disabled, the last
- * finding says how to enable it. That order is safe, because the other changes have no effect until it is enabled.
+ * result says how to enable it. That order is safe, because the other changes have no effect until it is enabled.
  */
-export async function verificationFindings(
+export async function checkVerification(
   { cassandra }: Settings,
   cluster: Promise<Cluster>,
-): Promise<Finding[]> {
+): Promise<CheckResult[]> {
   if (!cassandra.tls) return [];
   const addresses = await nodeAddresses(cassandra, await cluster);
   const answers = await Promise.all(
@@ -26,9 +26,9 @@ export async function verificationFindings(
   );
   const certificates = answers.filter((answer) => answer !== undefined);
   const changes = [
-    ...authorityFindings(certificates),
-    ...nameFindings(certificates, cassandra.tls.server_names),
-    ...renewalFindings(certificates),
+    ...checkAuthorities(certificates),
+    ...checkNames(certificates, cassandra.tls.server_names),
+    ...checkValidity(certificates),
   ];
   if (verifiesNodes(cassandra)) return changes;
   const { length } = certificates;
@@ -39,7 +39,7 @@ export async function verificationFindings(
   return [...changes, warn('cassandra.tls.enable_host_verification', found, fix)];
 }
 
-function authorityFindings(certificates: readonly NodeCertificate[]): Finding[] {
+function checkAuthorities(certificates: readonly NodeCertificate[]): CheckResult[] {
   const foreign = certificates.filter(({ fault = '' }) => UNKNOWN_AUTHORITY.test(fault));
   if (foreign.length === 0) return [];
   const authorities = [...new Set(foreign.map(({ authority }) => authority))].join(' and ');
@@ -48,10 +48,10 @@ function authorityFindings(certificates: readonly NodeCertificate[]): Finding[] 
   return [warn('cassandra.tls.ca', found, fix)];
 }
 
-function nameFindings(
+function checkNames(
   certificates: readonly NodeCertificate[],
   configured: readonly string[] = [],
-): Finding[] {
+): CheckResult[] {
   const missing = certificates.filter(({ isNamed }) => !isNamed).flatMap((each) => nameOf(each) ?? []);
   if (missing.length === 0) return [];
   const names = JSON.stringify([...new Set([...configured, ...missing])]);
@@ -59,7 +59,7 @@ function nameFindings(
   return [warn('cassandra.tls.server_names', found, `set server_names: ${names}`)];
 }
 
-function renewalFindings(certificates: readonly NodeCertificate[]): Finding[] {
+function checkValidity(certificates: readonly NodeCertificate[]): CheckResult[] {
   const reasons = certificates.flatMap((certificate) => {
     const { fault, isNamed } = certificate;
     if (fault !== undefined && !UNKNOWN_AUTHORITY.test(fault)) return fault;

@@ -5,7 +5,7 @@ import type { OperatorCluster } from '../../modules/storage/cassandra/connection
 import { nodesOf } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { estimateSize } from '../../modules/storage/cassandra/schema/table-size.js';
 import { parseTable, qualified } from '../../modules/storage/cassandra/statements.js';
-import { fail, type Finding } from '../terminal.js';
+import { fail, type CheckResult } from '../terminal.js';
 
 /** Longer than `truncate_request_timeout` of Cassandra, which is a minute by default. */
 const TRUNCATE_MS = 600_000;
@@ -30,7 +30,7 @@ export class CassandraTables {
   }
 
   /** Cassandra refuses this while a node is down, because that node would keep its sessions. */
-  async empty(table: string): Promise<Finding | void> {
+  async empty(table: string): Promise<CheckResult | void> {
     const options = { readTimeout: TRUNCATE_MS, isIdempotent: false };
     try {
       await this.cluster.client.execute(`TRUNCATE ${qualified(parseTable(table))}`, [], options);

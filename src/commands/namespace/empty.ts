@@ -4,8 +4,8 @@ import type { Settings } from '../../config/settings.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { EmbeddedTables } from '../../modules/storage/embedded/embedded-tables.js';
 import { unknownStore, UsageError } from '../command-line.js';
-import { ignoredFinding } from '../schema-findings.js';
-import { ExitCode, type Finding, ok, type Terminal } from '../terminal.js';
+import { ignoredAddressWarning } from '../schema-checks.js';
+import { ExitCode, type CheckResult, ok, type Terminal } from '../terminal.js';
 import { CassandraTables } from './cassandra-tables.js';
 import { sharedTable, tablesToEmpty } from './tables-to-empty.js';
 
@@ -19,8 +19,8 @@ interface Context {
 interface Tables {
   /** Says how many sessions a table has, and where it is. */
   describe(table: string): Promise<string> | string;
-  /** Deletes all sessions of a table. Returns a finding with the reason if the table could not be emptied. */
-  empty(table: string): Promise<Finding | void>;
+  /** Deletes all sessions of a table. Returns a result with the reason if the table could not be emptied. */
+  empty(table: string): Promise<CheckResult | void>;
 }
 
 /** Ends all sessions of namespaces, unless that would end sessions of others too. */
@@ -66,7 +66,7 @@ async function withTables(
   const { storage, cassandra } = settings;
   if (storage === 'cassandra')
     return withOperatorClient(cassandra, 'changing', (cluster) => {
-      for (const each of cluster.ignored) terminal.report(ignoredFinding(each));
+      for (const each of cluster.ignored) terminal.report(ignoredAddressWarning(each));
       return use(new CassandraTables(cluster, cassandra));
     });
   if (storage !== 'embedded') throw unknownStore('namespace empty', storage);

@@ -42,6 +42,6 @@ it.each([
     'to end these as well, add echo to the command',
   ],
 ])('refuses to empty %s, and names both settings', (_, namespace, others, reason, fix) => {
-  const finding = sharedTable(namespace, others)!;
-  expect([`${finding.what}: ${finding.found}`, finding.fix]).toEqual([reason, fix]);
+  const result = sharedTable(namespace, others)!;
+  expect([`${result.what}: ${result.found}`, result.fix]).toEqual([reason, fix]);
 });

@@ -1,6 +1,6 @@
 import { settingOf } from '../../config/namespaces/namespace-checks.js';
 import { type NamespaceConfig, OTHER_NAMESPACE } from '../../config/namespaces/namespaces.js';
-import { fail, type Finding } from '../terminal.js';
+import { fail, type CheckResult } from '../terminal.js';
 
 type Location = Pick<NamespaceConfig, 'name' | 'table'> & { previous?: Pick<NamespaceConfig, 'table'> };
 
@@ -11,7 +11,7 @@ export function tablesToEmpty(namespaces: readonly Location[]): string[] {
 }
 
 /** Returns the first table of a namespace that has sessions of others too, and what to do instead of emptying it. */
-export function sharedTable(namespace: Location, others: readonly Location[]): Finding | undefined {
+export function sharedTable(namespace: Location, others: readonly Location[]): CheckResult | undefined {
   for (const { setting, table } of placesOf(namespace)) {
     const sharing = others.flatMap(({ name, ...other }) => {
       const place = placesOf({ name, ...other }).find((each) => each.table === table);

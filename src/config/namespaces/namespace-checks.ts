@@ -1,4 +1,4 @@
-import { type Findings, quote } from '../reader/findings.js';
+import { type ValidationReport, quote } from '../reader/validation-report.js';
 import { haveCommonRows } from '../files/key-files.js';
 import { KeyPattern } from './key-pattern.js';
 import type { NamespaceSettings } from '../sections/namespace-settings.js';
@@ -24,58 +24,58 @@ type PlaceSetting = keyof typeof SETTINGS_OF_OTHER;
  * Checks that each session has one namespace and one place, and that no namespace affects the sessions of another. Does nothing if a
  * setting is invalid on its own, because comparisons with it would be misleading.
  */
-export function checkNamespaces(settings: Settings, findings: Findings): void {
+export function checkNamespaces(settings: Settings, report: ValidationReport): void {
   const { namespaces = {} } = settings;
-  checkOther(namespaces[OTHER_NAMESPACE], findings);
-  if ([...findings.wrong].some((path) => COMPARED.test(path))) return;
+  checkOther(namespaces[OTHER_NAMESPACE], report);
+  if ([...report.wrong].some((path) => COMPARED.test(path))) return;
   const all = namespacesOf(settings);
   const count = all.length - 1;
   if (count > MAX_NAMESPACES)
-    findings.fault('namespaces', `has ${count} names`, `at most ${MAX_NAMESPACES} besides other`);
-  if (settings.docs_page) checkDocsPage(all, findings);
-  checkClients(settings, all, findings);
-  for (const path of new Set(all.map(({ base_uri }) => base_uri))) checkPath(path, all, findings);
-  checkKeyspaces(settings, findings);
+    report.fault('namespaces', `has ${count} names`, `at most ${MAX_NAMESPACES} besides other`);
+  if (settings.docs_page) checkDocsPage(all, report);
+  checkClients(settings, all, report);
+  for (const path of new Set(all.map(({ base_uri }) => base_uri))) checkPath(path, all, report);
+  checkKeyspaces(settings, report);
   for (const [i, namespace] of all.entries()) {
     const { name, default_ttl, max_ttl } = namespace;
     if (max_ttl < default_ttl)
-      findings.fault(
+      report.fault(
         `namespaces.${name}.max_ttl`,
         `is ${max_ttl}`,
         `at least its default_ttl, ${default_ttl}`,
       );
-    checkTable(namespace, all.slice(i + 1), findings);
-    checkPatterns(namespace, all.slice(0, i), findings);
+    checkTable(namespace, all.slice(i + 1), report);
+    checkPatterns(namespace, all.slice(0, i), report);
     // The top-level `previous` is checked once, for `other`.
     const hasOwnPrevious = name === OTHER_NAMESPACE || namespaces[name]?.previous;
-    if (hasOwnPrevious) checkPrevious(namespace, all, findings);
+    if (hasOwnPrevious) checkPrevious(namespace, all, report);
   }
 }
 
-function checkOther(own: NamespaceSettings | undefined, findings: Findings): void {
+function checkOther(own: NamespaceSettings | undefined, report: ValidationReport): void {
   for (const [name, instead] of Object.entries(SETTINGS_OF_OTHER))
     if (own?.[name as PlaceSetting])
-      findings.fault(`namespaces.other.${name}`, 'is set', `${instead} in its place`);
+      report.fault(`namespaces.other.${name}`, 'is set', `${instead} in its place`);
   if (own?.keys)
-    findings.fault(
+    report.fault(
       'namespaces.other.keys',
       'is set',
       'no such setting, because other has the sessions that are in no other namespace',
     );
 }
 
-function checkDocsPage(all: NamespaceConfig[], findings: Findings): void {
+function checkDocsPage(all: NamespaceConfig[], report: ValidationReport): void {
   const namespace = all.find(({ base_uri }) => /^\/(docs\/|$)/.test(base_uri));
   if (!namespace) return;
   const found = `is true with ${settingOf(namespace, 'base_uri')} ${namespace.base_uri}`;
-  findings.fault('docs_page', found, 'a base_uri other than / and /docs');
+  report.fault('docs_page', found, 'a base_uri other than / and /docs');
 }
 
-function checkClients({ authorization }: Settings, all: NamespaceConfig[], findings: Findings): void {
+function checkClients({ authorization }: Settings, all: NamespaceConfig[], report: ValidationReport): void {
   const names = all.map(({ name }) => name);
   for (const [identity, { namespaces = [] }] of Object.entries(authorization?.clients ?? {}))
     for (const unknown of namespaces.filter((name) => !names.includes(name)))
-      findings.fault(
+      report.fault(
         `authorization.clients.${identity}.namespaces`,
         `has ${quote(unknown)}`,
         `a list of ${names.join(', ')}`,
@@ -83,7 +83,7 @@ function checkClients({ authorization }: Settings, all: NamespaceConfig[], findi
 }
 
 /** Every key below a path needs exactly one namespace. */
-function checkPath(base_uri: string, all: NamespaceConfig[], findings: Findings): void {
+function checkPath(base_uri: string, all: NamespaceConfig[], report: ValidationReport): void {
   const below = all.filter((each) => each.base_uri === base_uri);
   const [rest, secondRest] = below.filter(({ keys }) => !keys);
   // Faults name the last namespace with this path. That namespace either sets `base_uri` itself or is `other`, so the setting
@@ -91,19 +91,19 @@ function checkPath(base_uri: string, all: NamespaceConfig[], findings: Findings)
   const owner = below.at(-1)!;
   const longer = all.findLast((each) => each.base_uri !== base_uri && each.base_uri.startsWith(base_uri));
   if (longer)
-    findings.fault(
+    report.fault(
       settingOf(longer, 'base_uri'),
       `is ${longer.base_uri}, which begins with ${settingOf(owner, 'base_uri')}, ${base_uri}`,
       'separate paths',
     );
   if (!rest)
-    findings.fault(
+    report.fault(
       `namespaces.${owner.name}.keys`,
       `is set, and no namespace has the other keys below ${base_uri}`,
       'a namespace with the same base_uri and without keys',
     );
   if (rest && secondRest)
-    findings.fault(
+    report.fault(
       `namespaces.${rest.name}.keys`,
       `is missing, and ${secondRest.name} has all other keys below ${base_uri}`,
       'a list of patterns, or a base_uri of its own',
@@ -114,7 +114,7 @@ function checkPath(base_uri: string, all: NamespaceConfig[], findings: Findings)
 function checkPatterns(
   { name, base_uri, keys = [] }: NamespaceConfig,
   earlier: NamespaceConfig[],
-  findings: Findings,
+  report: ValidationReport,
 ): void {
   for (const pattern of keys)
     for (const other of earlier.filter((each) => each.base_uri === base_uri)) {
@@ -122,7 +122,7 @@ function checkPatterns(
       const rival = other.keys?.find((each) => new KeyPattern(each).isAmbiguousWith(own));
       if (!rival) continue;
       const found = `has ${quote(pattern)} and namespaces.${other.name}.keys has ${quote(rival)}, which can match the same key`;
-      return findings.fault(
+      return report.fault(
         `namespaces.${name}.keys`,
         found,
         'a longer text in the pattern that gets such a key',
@@ -131,14 +131,14 @@ function checkPatterns(
 }
 
 /** @param later the namespaces after this one, so that each conflict is reported once */
-function checkTable(namespace: NamespaceConfig, later: NamespaceConfig[], findings: Findings): void {
+function checkTable(namespace: NamespaceConfig, later: NamespaceConfig[], report: ValidationReport): void {
   const { table } = namespace;
   for (const other of later) {
     const reason = other.table === table ? reasonToSeparate(namespace, other) : undefined;
     if (!reason) continue;
     const path = settingOf(namespace, 'table');
-    if (findings.wrong.has(path)) return;
-    return findings.fault(
+    if (report.wrong.has(path)) return;
+    return report.fault(
       path,
       `is ${table}, like ${settingOf(other, 'table')}`,
       `separate tables, because ${reason}`,
@@ -157,25 +157,25 @@ function reasonToSeparate(one: NamespaceConfig, two: NamespaceConfig): string | 
  * Refuses a namespace's table without a keyspace while the service moves to another keyspace. The name would then mean a table in
  * the new keyspace, which does not have the sessions of the namespace.
  */
-function checkKeyspaces({ cassandra, previous, namespaces = {} }: Settings, findings: Findings): void {
+function checkKeyspaces({ cassandra, previous, namespaces = {} }: Settings, report: ValidationReport): void {
   const [before, hasKeyspace] = previous?.table?.split('.') ?? [];
   if (!hasKeyspace || before === cassandra.keyspace) return;
   for (const [name, own] of Object.entries(namespaces))
     if (own.table && !own.table.includes('.') && !own.previous?.table)
-      findings.fault(
+      report.fault(
         `namespaces.${name}.table`,
         `is ${own.table} without a keyspace, while previous.table is in another one`,
         `${before}.${own.table}, if its sessions stay there`,
       );
 }
 
-function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], findings: Findings): void {
+function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], report: ValidationReport): void {
   const { table, key_file, previous } = namespace;
   if (!previous) return;
   const path = settingOf(namespace, 'previous');
   if (previous.table === table) {
     if (haveCommonRows(previous.key_file, key_file))
-      findings.fault(
+      report.fault(
         path,
         'is where the sessions are now',
         'another table, or a key_file with another row secret',
@@ -185,14 +185,14 @@ function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], findi
   for (const owner of all.filter((each) => each.table === previous.table)) {
     const found = `names ${previous.table}, like ${settingOf(owner, 'table')}`;
     const expected = reasonAgainstPaths(namespace, owner) ?? reasonAgainstMove(namespace, owner);
-    if (expected) return findings.fault(path, found, expected);
+    if (expected) return report.fault(path, found, expected);
   }
   // From the end, so that the top-level `previous` is named, not a namespace that inherits it.
   for (const other of all.filter((each) => each.previous?.table === previous.table).reverse()) {
     const otherPath = settingOf(other, 'previous');
-    if (findings.wrong.has(otherPath)) return;
+    if (report.wrong.has(otherPath)) return;
     const expected = reasonAgainstPaths(namespace, other);
-    if (expected) return findings.fault(path, `names ${previous.table}, like ${otherPath}`, expected);
+    if (expected) return report.fault(path, `names ${previous.table}, like ${otherPath}`, expected);
   }
 }
 

@@ -2,7 +2,7 @@ import { accessSync, constants, statfsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { isLoopback, normalizeIdentity, parseHostAndPort } from '../addresses.js';
 import { errorCode, nearestExisting, processLimit, readText, Unreadable } from '../files/files.js';
-import { type Findings, quote } from './findings.js';
+import { type ValidationReport, quote } from './validation-report.js';
 import { type KeyFile, readEncryptionKeys, readLogSecret } from '../files/key-files.js';
 import { checkNamespaces } from '../namespaces/namespace-checks.js';
 import { NOT_ENCRYPTED } from '../sections/namespace-settings.js';
@@ -18,77 +18,77 @@ const NO_IDENTITY =
   'authentication: required, but no client can identify itself, because tls.client_auth is none and the service does not listen on loopback or a Unix socket: every request will be refused with 401';
 
 /** Checks what depends on several settings or on files. A setting that is invalid on its own is undefined here. */
-export function checkSettings(settings: Settings, findings: Findings): void {
-  separatePorts(settings, findings);
-  checkTtls(settings, findings);
-  checkTimeouts(settings, findings);
-  checkAccess(settings, findings);
-  checkNamespaces(settings, findings);
-  checkKeyFiles(settings, findings);
-  checkEmbeddedDirectory(settings, findings);
-  checkAddressSpace(settings, findings);
-  checkOpenApi(settings, findings);
-  checkTlsFiles(settings, findings);
+export function checkSettings(settings: Settings, report: ValidationReport): void {
+  separatePorts(settings, report);
+  checkTtls(settings, report);
+  checkTimeouts(settings, report);
+  checkAccess(settings, report);
+  checkNamespaces(settings, report);
+  checkKeyFiles(settings, report);
+  checkEmbeddedDirectory(settings, report);
+  checkAddressSpace(settings, report);
+  checkOpenApi(settings, report);
+  checkTlsFiles(settings, report);
 }
 
 /** Moves a port in `cassandra.hosts` to `cassandra.port`: Kask uses the same port for every node. */
-function separatePorts({ cassandra }: Settings, findings: Findings): void {
+function separatePorts({ cassandra }: Settings, report: ValidationReport): void {
   const nodes = (cassandra.hosts ?? []).flatMap((host) => parseHostAndPort(host) ?? []);
   const ports = [...new Set(nodes.map(({ port }) => port ?? cassandra.port))];
   if (ports.length > 1)
-    findings.fault('cassandra.hosts', `has the ports ${ports.join(', ')}`, 'the same port for all nodes');
+    report.fault('cassandra.hosts', `has the ports ${ports.join(', ')}`, 'the same port for all nodes');
   cassandra.hosts = nodes.map(({ host }) => host);
   cassandra.port = ports[0] ?? cassandra.port;
 }
 
 /** Raises `max_ttl` unless it is set: files of the Go service have a `default_ttl` only. */
-function checkTtls(settings: Settings, findings: Findings): void {
+function checkTtls(settings: Settings, report: ValidationReport): void {
   const { default_ttl, max_ttl } = settings;
-  if (!findings.written.has('max_ttl')) settings.max_ttl = Math.max(default_ttl, max_ttl);
+  if (!report.written.has('max_ttl')) settings.max_ttl = Math.max(default_ttl, max_ttl);
   else if (max_ttl < default_ttl)
-    findings.fault('max_ttl', `is ${max_ttl}`, `at least default_ttl, ${default_ttl}`);
+    report.fault('max_ttl', `is ${max_ttl}`, `at least default_ttl, ${default_ttl}`);
 }
 
-function checkTimeouts(settings: Settings, findings: Findings): void {
+function checkTimeouts(settings: Settings, report: ValidationReport): void {
   const { storage, cassandra, request_timeout_ms, shutdown_timeout_ms: shutdown } = settings;
   const isQuery = storage === 'cassandra' && cassandra.query_timeout_ms < request_timeout_ms;
   const path = isQuery ? 'cassandra.query_timeout_ms' : 'request_timeout_ms';
   const timeout = isQuery ? cassandra.query_timeout_ms : request_timeout_ms;
   const reason = 'a shutdown may end requests that wait for the storage';
   if (timeout >= shutdown * DRAIN_SHARE)
-    findings.warn(
+    report.warn(
       path,
       `is ${timeout}, not less than ${DRAIN_SHARE * 100} % of shutdown_timeout_ms, ${shutdown}: ${reason}`,
     );
 }
 
-function checkAccess(settings: Settings, findings: Findings): void {
+function checkAccess(settings: Settings, report: ValidationReport): void {
   const { authorization, listen_socket, listen_address, tls } = settings;
   const clientAuth = tls?.client_auth ?? 'none';
   // Kask identifies TLS handshakes by the address of the client, which a Unix socket does not have.
-  if (listen_socket && tls) findings.fault('listen_socket', 'is set together with tls', 'only one of them');
+  if (listen_socket && tls) report.fault('listen_socket', 'is set together with tls', 'only one of them');
   if (!isAuthenticationRequired(settings)) {
     if (authorization?.clients)
-      findings.fault('authentication', 'is none', 'required, because authorization.clients is set');
-    if (clientAuth !== 'required') findings.warnings.push(OPEN_TO_ALL);
+      report.fault('authentication', 'is none', 'required, because authorization.clients is set');
+    if (clientAuth !== 'required') report.warnings.push(OPEN_TO_ALL);
     return;
   }
   if (!authorization?.clients)
-    findings.warn('authorization.clients', 'has no client: every request for a session will be refused');
-  checkClientNames(Object.keys(authorization?.clients ?? {}), findings);
+    report.warn('authorization.clients', 'has no client: every request for a session will be refused');
+  checkClientNames(Object.keys(authorization?.clients ?? {}), report);
   const isLocal = isLoopback(listen_address) || ['0.0.0.0', '::'].includes(listen_address);
-  if (!listen_socket && !isLocal && clientAuth === 'none') findings.warnings.push(NO_IDENTITY);
+  if (!listen_socket && !isLocal && clientAuth === 'none') report.warnings.push(NO_IDENTITY);
 }
 
 /** Refuses two spellings of one DNS name, because their order in the file would decide which permissions apply. */
-function checkClientNames(names: string[], findings: Findings): void {
+function checkClientNames(names: string[], report: ValidationReport): void {
   const identities = names.map(normalizeIdentity);
   for (const [i, identity] of identities.entries())
     if (identities.indexOf(identity) < i)
-      findings.fault('authorization.clients', `has ${quote(identity)} in two spellings`, 'each client once');
+      report.fault('authorization.clients', `has ${quote(identity)} in two spellings`, 'each client once');
 }
 
-function checkKeyFiles(settings: Settings, findings: Findings): void {
+function checkKeyFiles(settings: Settings, report: ValidationReport): void {
   const { encryption, previous, namespaces = {}, log_key_file } = settings;
   const sections: [path: string, section?: { key_file?: string }][] = [
     ['encryption', encryption],
@@ -100,35 +100,35 @@ function checkKeyFiles(settings: Settings, findings: Findings): void {
   }
   for (const [path, section] of sections)
     if (section?.key_file !== NOT_ENCRYPTED)
-      checkKeyFile(`${path}.key_file`, { file: section?.key_file, read: readEncryptionKeys }, findings);
-  checkKeyFile('log_key_file', { file: log_key_file, read: readLogSecret }, findings);
+      checkKeyFile(`${path}.key_file`, { file: section?.key_file, read: readEncryptionKeys }, report);
+  checkKeyFile('log_key_file', { file: log_key_file, read: readLogSecret }, report);
 }
 
 function checkKeyFile(
   path: string,
   { file, read }: { file?: string; read: (file: string) => KeyFile<unknown> },
-  findings: Findings,
+  report: ValidationReport,
 ): void {
   if (!file) return;
   const { faults } = read(file);
   for (const fault of faults)
-    findings.faults.push(`${findings.nameOf(path)} is ${quote(file)}, which cannot be used: ${fault}`);
+    report.faults.push(`${report.nameOf(path)} is ${quote(file)}, which cannot be used: ${fault}`);
   if (faults.length === 0 && statSync(file).mode & WORLD_READABLE)
-    findings.warn(path, `is ${quote(file)}, which every user of this machine can read`);
+    report.warn(path, `is ${quote(file)}, which every user of this machine can read`);
 }
 
 /** Does not create the directory: the store does that when it opens. */
-function checkEmbeddedDirectory({ storage, embedded: { path } }: Settings, findings: Findings): void {
+function checkEmbeddedDirectory({ storage, embedded: { path } }: Settings, report: ValidationReport): void {
   const reason = storage === 'embedded' && path ? whyUnwritable(resolve(path)) : undefined;
   const expected = 'the path of a directory on a local disk that this process can write to or create';
-  if (reason) findings.fault('embedded.path', `is ${quote(path)}, which ${reason}`, expected);
+  if (reason) report.fault('embedded.path', `is ${quote(path)}, which ${reason}`, expected);
 }
 
 /** LMDB crashes the process if it cannot map its file. The map has 64 GiB, and Node.js reserves tens of GiB itself. */
-function checkAddressSpace({ storage }: Settings, findings: Findings): void {
+function checkAddressSpace({ storage }: Settings, report: ValidationReport): void {
   if (storage !== 'embedded' || (processLimit('address space') ?? Infinity) >= 128 * 1024 ** 3) return;
   const found = 'is embedded, but the address space of the process is limited';
-  findings.fault('storage', found, 'ulimit -v (LimitAS in systemd) of at least 128 GiB, or unlimited');
+  report.fault('storage', found, 'ulimit -v (LimitAS in systemd) of at least 128 GiB, or unlimited');
 }
 
 function whyUnwritable(directory: string): string | undefined {
@@ -145,8 +145,8 @@ function whyUnwritable(directory: string): string | undefined {
   }
 }
 
-function checkOpenApi({ openapi_spec: file = '' }: Settings, findings: Findings): void {
+function checkOpenApi({ openapi_spec: file = '' }: Settings, report: ValidationReport): void {
   const text = file && readText(file);
   if (text instanceof Unreadable)
-    findings.warn('openapi_spec', `is ${quote(file)}, which ${text.reason}: the built-in document is served`);
+    report.warn('openapi_spec', `is ${quote(file)}, which ${text.reason}: the built-in document is served`);
 }

@@ -1,5 +1,5 @@
 import { readText, Unreadable } from '../files/files.js';
-import { type Findings, Unusable, type RawSetting } from './findings.js';
+import { type ValidationReport, Unusable, type RawSetting } from './validation-report.js';
 import { allSettings, type Setting } from './schema.js';
 import { Settings } from '../settings.js';
 import { likelySetting } from './unknown-names.js';
@@ -14,7 +14,7 @@ function variableOf(path: string): string {
 }
 
 /** Returns the settings in the environment, by path. An empty variable counts as not set, unless its setting has `refusesEmpty`. */
-export function readEnvironment(env: NodeJS.ProcessEnv, findings: Findings): Map<string, RawSetting> {
+export function readEnvironment(env: NodeJS.ProcessEnv, report: ValidationReport): Map<string, RawSetting> {
   const variables = new Map(Object.entries(env).filter(([name, value]) => value && name.startsWith('KASK_')));
   const settings = allSettings(Settings).filter(([path, { section }]) => !section && !path.includes('*'));
   const written = new Map<string, RawSetting>();
@@ -24,7 +24,7 @@ export function readEnvironment(env: NodeJS.ProcessEnv, findings: Findings): Map
     const file = setting.secret ? variables.get(`${variable}_FILE`) : undefined;
     if (value && SERVICE_LINK.test(value)) {
       const reason = 'Kubernetes set it for a Service; enableServiceLinks: false prevents that';
-      findings.warn(variable, `is ignored, because ${reason}`);
+      report.warn(variable, `is ignored, because ${reason}`);
     } else if (value) written.set(path, { variable, value: valueOf(setting, value, file) });
     else if (file) written.set(path, { variable: `${variable}_FILE`, value: readSecret(file) });
     else if (setting.refusesEmpty && env[variable] === '')
@@ -35,7 +35,7 @@ export function readEnvironment(env: NodeJS.ProcessEnv, findings: Findings): Map
   const paths = settings.map(([path]) => path);
   for (const [variable, value = ''] of variables)
     if (!OTHER_VARIABLES.test(variable) && !SERVICE_LINK.test(value))
-      reportUnknown(variable, paths, findings);
+      reportUnknown(variable, paths, report);
   return written;
 }
 
@@ -64,8 +64,8 @@ function readSecret(file: string): RawSetting['value'] {
 }
 
 /** Only a warning, because Kubernetes adds variables of its own. */
-function reportUnknown(variable: string, paths: readonly string[], findings: Findings): void {
+function reportUnknown(variable: string, paths: readonly string[], report: ValidationReport): void {
   const likely = likelySetting(variable.replace('KASK_', ''), paths);
   const suggestion = likely ? `; did you mean ${variableOf(likely)}?` : '';
-  findings.warn(variable, `is not a setting and is ignored${suggestion}`);
+  report.warn(variable, `is not a setting and is ignored${suggestion}`);
 }

@@ -1,6 +1,6 @@
 import { IsBoolean, IsInt, IsOptional, Min } from 'class-validator';
 import { readEnvironment } from './environment.js';
-import { Findings } from './findings.js';
+import { ValidationReport } from './validation-report.js';
 import { SettingsReader } from './settings-reader.js';
 import { Settings } from '../settings.js';
 
@@ -9,11 +9,11 @@ describe('a setting with only the decorators of class-validator', () => {
   for (const rule of [IsOptional(), IsBoolean()]) rule(Settings.prototype, 'has_notes');
 
   function read(file: Record<string, string>, env: NodeJS.ProcessEnv = {}) {
-    const findings = new Findings();
-    const settings = new SettingsReader(readEnvironment(env, findings), findings).read(
+    const report = new ValidationReport();
+    const settings = new SettingsReader(readEnvironment(env, report), report).read(
       new Map(Object.entries(file)),
     );
-    return { settings, faults: findings.faults, warnings: findings.warnings };
+    return { settings, faults: report.faults, warnings: report.warnings };
   }
 
   it('is read from the file and from the environment', () => {

@@ -1,5 +1,5 @@
 import { validateSync } from 'class-validator';
-import { type Findings, quote, Unusable, type RawSetting } from './findings.js';
+import { type ValidationReport, quote, Unusable, type RawSetting } from './validation-report.js';
 import { keysOf, NUMBER, type SectionClass, type Setting, settingsOf } from './schema.js';
 import { Settings } from '../settings.js';
 import { reportUnknownName } from './unknown-names.js';
@@ -16,7 +16,7 @@ interface Part {
 export class SettingsReader {
   constructor(
     private readonly variables: Map<string, RawSetting>,
-    private readonly findings: Findings,
+    private readonly report: ValidationReport,
   ) {}
 
   read(content: unknown): Settings {
@@ -38,8 +38,8 @@ export class SettingsReader {
       children.delete(key);
     }
     for (const name of children.keys())
-      if (isStrict) this.findings.fault(path, `has the name ${quote(name)}`, keysOf(type));
-      else reportUnknownName(name, { path, type }, this.findings);
+      if (isStrict) this.report.fault(path, `has the name ${quote(name)}`, keysOf(type));
+      else reportUnknownName(name, { path, type }, this.report);
     // A flag alone, such as `cassandra.tls.enable_host_verification`, does not enable its section.
     if (isOptional && Object.values(section).every((value) => typeof value === 'boolean')) return undefined;
     this.validate(section, path);
@@ -53,7 +53,7 @@ export class SettingsReader {
     if (isSet && isEmpty(part.content)) return [];
     const written = this.variables.get(part.path) ?? writtenIn(part, isOptional);
     if (!written) return undefined;
-    this.findings.written.set(part.path, written);
+    this.report.written.set(part.path, written);
     const value: unknown = written.value;
     return typeof value === 'string' && setting.convert ? setting.convert(value) : value;
   }
@@ -63,7 +63,7 @@ export class SettingsReader {
     const sections = this.childrenOf(part, expected).flatMap(([name, content]) => {
       const child = { path: join(part.path, name), content, isStrict: true };
       if (names!.accepts(name)) return [[name, this.readSection(section!, child)]];
-      this.findings.fault(part.path, `has the name ${quote(name)}`, names!.expected);
+      this.report.fault(part.path, `has the name ${quote(name)}`, names!.expected);
       return [];
     });
     return sections.length > 0 ? (Object.fromEntries(sections) as object) : undefined;
@@ -73,7 +73,7 @@ export class SettingsReader {
     if (content instanceof Map)
       return [...content].map(([name, child]) => [typeof name === 'string' ? name : '', child]);
     const found = Array.isArray(content) ? 'is a list' : 'is a single value';
-    if (content !== undefined && content !== null) this.findings.fault(path || 'the file', found, expected);
+    if (content !== undefined && content !== null) this.report.fault(path || 'the file', found, expected);
     return [];
   }
 
@@ -83,7 +83,7 @@ export class SettingsReader {
     for (const { property } of validateSync(section, { forbidUnknownValues: false })) {
       const path = join(parent, property);
       const { expected, secret } = settings.get(property)!;
-      this.findings.fault(path, describe(this.findings.written.get(path), secret), expected);
+      this.report.fault(path, describe(this.report.written.get(path), secret), expected);
       Reflect.deleteProperty(section, property);
     }
   }

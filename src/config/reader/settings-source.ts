@@ -3,7 +3,7 @@ import { checkSettings } from './checks.js';
 import { readEnvironment } from './environment.js';
 import { FileWatch } from '../files/file-watch.js';
 import { readText, Unreadable } from '../files/files.js';
-import { Findings } from './findings.js';
+import { ValidationReport } from './validation-report.js';
 import { type SectionClass, settingsOf } from './schema.js';
 import type { Settings } from '../settings.js';
 import { SettingsReader } from './settings-reader.js';
@@ -34,22 +34,22 @@ export class SettingsSource {
 
   /** Throws InvalidSettings with every fault in the file and the environment. */
   load(): { settings: Settings; warnings: string[] } {
-    const findings = new Findings();
-    const settings = this.read(findings);
-    checkSettings(settings, findings);
-    const { faults, warnings } = findings;
+    const report = new ValidationReport();
+    const settings = this.read(report);
+    checkSettings(settings, report);
+    const { faults, warnings } = report;
     if (faults.length > 0) throw new InvalidSettings(this.file, faults, warnings);
     return { settings: freeze(settings), warnings };
   }
 
   /** Returns the settings that are valid on their own, for a command that has to work although others are not. */
   loadPartly(): Partial<Settings> {
-    return this.read(new Findings());
+    return this.read(new ValidationReport());
   }
 
-  private read(findings: Findings): Settings {
+  private read(report: ValidationReport): Settings {
     const content = parse(this.file);
-    return new SettingsReader(readEnvironment(this.env, findings), findings).read(content);
+    return new SettingsReader(readEnvironment(this.env, report), report).read(content);
   }
 }
 

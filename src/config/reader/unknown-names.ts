@@ -1,5 +1,5 @@
 import { closest, distance } from 'fastest-levenshtein';
-import type { Findings } from './findings.js';
+import type { ValidationReport } from './validation-report.js';
 import { allSettings, keysOf, type SectionClass, settingsOf } from './schema.js';
 import { Settings } from '../settings.js';
 
@@ -7,10 +7,10 @@ import { Settings } from '../settings.js';
 export function reportUnknownName(
   name: string,
   section: { path: string; type: SectionClass },
-  findings: Findings,
+  report: ValidationReport,
 ): void {
   const path = section.path ? `${section.path}.${name}` : name;
-  if (name === '<<') return findings.fault(path, 'is a merge key', 'settings that are written out');
+  if (name === '<<') return report.fault(path, 'is a merge key', 'settings that are written out');
   const paths = allSettings(Settings).map(([known]) => known);
   const keys = [...settingsOf(section.type).keys()];
   const key = likelySetting(name, keys) ?? keys.find((each) => name.length > 2 && each.startsWith(name));
@@ -20,7 +20,7 @@ export function reportUnknownName(
   const isNextToSecret = [...settingsOf(section.type).values()].some(({ secret }) => secret);
   const isShown = /^[\w.-]{1,64}$/.test(name) && (own !== undefined || !isNextToSecret);
   const shown = isShown ? path : `a name in ${section.path || 'the file'} that is not shown`;
-  findings.fault(
+  report.fault(
     shown,
     'is not a setting',
     likely ? `${likely} in its place` : `one of ${keysOf(section.type)}`,

@@ -2,7 +2,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import type { CassandraTlsSettings } from '../sections/cassandra-settings.js';
 import { readText, Unreadable } from '../files/files.js';
-import { type Findings, quote } from '../reader/findings.js';
+import { type ValidationReport, quote } from '../reader/validation-report.js';
 import { encodedSubject, parseRevocationList, type RevocationList } from './revocation-list.js';
 import type { Settings, TlsSettings } from '../settings.js';
 import {
@@ -26,19 +26,19 @@ const PARSERS = {
 };
 
 /** Reads every TLS file at start, so that a wrong one does not fail the first connection. */
-export function checkTlsFiles({ tls, cassandra, storage, log }: Settings, findings: Findings): void {
-  if (tls) readTlsFiles(tls, findings);
-  readCertificates('log.syslog.ca', log?.syslog?.ca, findings);
-  if (cassandra.tls && storage === 'cassandra') checkCassandraTls(cassandra.tls, findings);
+export function checkTlsFiles({ tls, cassandra, storage, log }: Settings, report: ValidationReport): void {
+  if (tls) readTlsFiles(tls, report);
+  readCertificates('log.syslog.ca', log?.syslog?.ca, report);
+  if (cassandra.tls && storage === 'cassandra') checkCassandraTls(cassandra.tls, report);
 }
 
-export function checkCassandraTls(tls: CassandraTlsSettings, findings: Findings): void {
-  checkNodeAuthorities(tls, findings);
+export function checkCassandraTls(tls: CassandraTlsSettings, report: ValidationReport): void {
+  checkNodeAuthorities(tls, report);
   const { cert, key } = tls;
-  if (cert && !key) findings.fault('cassandra.tls.key', 'is missing', 'the key of cassandra.tls.cert');
+  if (cert && !key) report.fault('cassandra.tls.key', 'is missing', 'the key of cassandra.tls.cert');
   if (key && !cert)
-    findings.fault('cassandra.tls.cert', 'is missing', 'the certificate of cassandra.tls.key');
-  readIdentity('cassandra.tls', { cert, key }, findings);
+    report.fault('cassandra.tls.cert', 'is missing', 'the certificate of cassandra.tls.key');
+  readIdentity('cassandra.tls', { cert, key }, report);
 }
 
 /**
@@ -47,37 +47,37 @@ export function checkCassandraTls(tls: CassandraTlsSettings, findings: Findings)
  */
 function checkNodeAuthorities(
   { ca, enable_host_verification: isVerified = true }: CassandraTlsSettings,
-  findings: Findings,
+  report: ValidationReport,
 ): void {
-  if (!isVerified) findings.warnings.push(UNVERIFIED_NODES);
+  if (!isVerified) report.warnings.push(UNVERIFIED_NODES);
   if (!ca) return;
   const pem = parsePem(ca, 'certificates');
   if (typeof pem === 'string') {
-    if (isVerified) warnAboutDates('cassandra.tls.ca', pem, findings);
+    if (isVerified) warnAboutDates('cassandra.tls.ca', pem, report);
     return;
   }
   const found = `is ${quote(ca)}, which ${pem.reason}`;
-  if (isVerified) findings.fault('cassandra.tls.ca', found, NODE_AUTHORITIES);
-  else findings.warn('cassandra.tls.ca', `${found}: ignored, because nodes are not verified`);
+  if (isVerified) report.fault('cassandra.tls.ca', found, NODE_AUTHORITIES);
+  else report.warn('cassandra.tls.ca', `${found}: ignored, because nodes are not verified`);
 }
 
 /** Returns undefined if a file is invalid. */
-export function readTlsFiles(tls: TlsSettings, findings: Findings): TlsFiles | undefined {
-  const faultsBefore = findings.faults.length;
+export function readTlsFiles(tls: TlsSettings, report: ValidationReport): TlsFiles | undefined {
+  const faultsBefore = report.faults.length;
   const { client_ca, client_crl, client_auth = 'none' } = tls;
-  const identity = readIdentity('tls', tls, findings);
+  const identity = readIdentity('tls', tls, report);
   if (client_ca && client_auth === 'none')
-    findings.warn('tls.client_ca', 'identifies no client, because tls.client_auth is none');
+    report.warn('tls.client_ca', 'identifies no client, because tls.client_auth is none');
   if (!client_ca && (client_crl || client_auth !== 'none'))
-    findings.fault('tls.client_ca', 'is missing', 'a PEM file for tls.client_auth and tls.client_crl');
-  const clientCa = readCertificates('tls.client_ca', client_ca, findings);
-  const clientCrl = readPem('tls.client_crl', client_crl, { content: 'revocation lists', findings });
-  if (clientCa && clientCrl) checkRevocationLists(clientCa, clientCrl, findings);
-  if (!identity || findings.faults.length > faultsBefore) return undefined;
+    report.fault('tls.client_ca', 'is missing', 'a PEM file for tls.client_auth and tls.client_crl');
+  const clientCa = readCertificates('tls.client_ca', client_ca, report);
+  const clientCrl = readPem('tls.client_crl', client_crl, { content: 'revocation lists', report });
+  if (clientCa && clientCrl) checkRevocationLists(clientCa, clientCrl, report);
+  if (!identity || report.faults.length > faultsBefore) return undefined;
   const files = { ...identity, clientCa, clientCrl };
   const refusal = secureContextError(serverContextOptions(files, tls));
   if (!refusal) return files;
-  findings.fault('tls', `is refused by OpenSSL (${refusal})`, 'an OpenSSL that allows ECDHE and AES-GCM');
+  report.fault('tls', `is refused by OpenSSL (${refusal})`, 'an OpenSSL that allows ECDHE and AES-GCM');
   return undefined;
 }
 
@@ -126,15 +126,15 @@ export function isBundle(certificates: readonly X509Certificate[]): boolean {
 function readIdentity(
   section: string,
   files: Partial<Pick<TlsFiles, 'cert' | 'key'>>,
-  findings: Findings,
+  report: ValidationReport,
 ): Pick<TlsFiles, 'cert' | 'key'> | undefined {
-  const cert = readCertificates(`${section}.cert`, files.cert, findings);
-  const key = readPem(`${section}.key`, files.key, { content: 'an unencrypted private key', findings });
+  const cert = readCertificates(`${section}.cert`, files.cert, report);
+  const key = readPem(`${section}.key`, files.key, { content: 'an unencrypted private key', report });
   if (!cert || !key) return undefined;
   const reason = whyUnusable(cert, key);
   if (!reason) return { cert, key };
-  const names = `${findings.nameOf(`${section}.cert`)} and ${findings.nameOf(`${section}.key`)}`;
-  findings.fault(names, reason, 'a certificate and its private key');
+  const names = `${report.nameOf(`${section}.cert`)} and ${report.nameOf(`${section}.key`)}`;
+  report.fault(names, reason, 'a certificate and its private key');
   return undefined;
 }
 
@@ -146,15 +146,15 @@ function whyUnusable(cert: string, key: string): string | undefined {
 }
 
 /** OpenSSL refuses every client whose authority has no revocation list, once it has a list of any authority. */
-function checkRevocationLists(authorities: string, pem: string, findings: Findings): void {
+function checkRevocationLists(authorities: string, pem: string, report: ValidationReport): void {
   const lists = revocationListsIn(pem);
   for (const { raw, subject } of certificatesIn(authorities)) {
     const list = lists.find(({ issuer }) => issuer.equals(encodedSubject(raw)));
     const found = `list of ${subject.replaceAll('\n', ', ')}`;
     if (!list)
-      findings.fault('tls.client_crl', `has no ${found}`, 'a list of each authority in tls.client_ca');
+      report.fault('tls.client_crl', `has no ${found}`, 'a list of each authority in tls.client_ca');
     else if (list.nextUpdate < Date.now())
-      findings.warn('tls.client_crl', `has an expired ${found}: its clients are refused`);
+      report.warn('tls.client_crl', `has an expired ${found}: its clients are refused`);
   }
 }
 
@@ -176,32 +176,32 @@ function revocationListsIn(pem: string): RevocationList[] {
   return lists;
 }
 
-function readCertificates(path: string, file: string | undefined, findings: Findings): string | undefined {
-  const pem = readPem(path, file, { content: 'certificates', findings });
-  if (pem) warnAboutDates(path, pem, findings);
+function readCertificates(path: string, file: string | undefined, report: ValidationReport): string | undefined {
+  const pem = readPem(path, file, { content: 'certificates', report });
+  if (pem) warnAboutDates(path, pem, report);
   return pem;
 }
 
-function warnAboutDates(path: string, pem: string, findings: Findings): void {
+function warnAboutDates(path: string, pem: string, report: ValidationReport): void {
   const certificates = certificatesIn(pem);
   if (isBundle(certificates)) return;
   for (const { subject, validFrom, validTo } of certificates) {
     const certificate = `has a certificate of ${subject.replaceAll('\n', ', ')}`;
-    if (Date.parse(validTo) < Date.now()) findings.warn(path, `${certificate} that expired on ${validTo}`);
+    if (Date.parse(validTo) < Date.now()) report.warn(path, `${certificate} that expired on ${validTo}`);
     if (Date.parse(validFrom) > Date.now())
-      findings.warn(path, `${certificate} that is not valid before ${validFrom}`);
+      report.warn(path, `${certificate} that is not valid before ${validFrom}`);
   }
 }
 
 function readPem(
   path: string,
   file: string | undefined,
-  { content, findings }: { content: keyof typeof PARSERS; findings: Findings },
+  { content, report }: { content: keyof typeof PARSERS; report: ValidationReport },
 ): string | undefined {
   if (!file) return undefined;
   const pem = parsePem(file, content);
   if (typeof pem === 'string') return pem;
-  findings.fault(path, `is ${quote(file)}, which ${pem.reason}`, `the path of a PEM file with ${content}`);
+  report.fault(path, `is ${quote(file)}, which ${pem.reason}`, `the path of a PEM file with ${content}`);
   return undefined;
 }
 

@@ -6,7 +6,7 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Counter, Gauge } from 'prom-client';
 import { FileWatch } from '../../config/files/file-watch.js';
 import { Settings, type TlsSettings } from '../../config/settings.js';
-import { Findings } from '../../config/reader/findings.js';
+import { ValidationReport } from '../../config/reader/validation-report.js';
 import { serverContextOptions, type TlsFiles } from '../../config/tls/tls-context.js';
 import { expiriesOf, readTlsFiles } from '../../config/tls/tls-files.js';
 import { HttpConnections } from '../connections/connections.js';
@@ -85,8 +85,8 @@ export class ServerTls implements OnModuleInit, OnApplicationShutdown {
   }
 
   private read() {
-    const findings = new Findings();
-    const files = readTlsFiles(this.settings, findings);
-    return { files, faults: findings.faults, warnings: findings.warnings };
+    const report = new ValidationReport();
+    const files = readTlsFiles(this.settings, report);
+    return { files, faults: report.faults, warnings: report.warnings };
   }
 }

@@ -69,11 +69,11 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
       await this.store.probe();
       this.update({ up: true });
     } catch (error) {
-      const isSlow = error instanceof StorageError && error.isSlowness;
+      const isSlow = error instanceof StorageError && error.isTimeoutOrOverload;
       if (!isSlow) this.startEndsAt = 0;
       // A slow cluster is slow for all processes. If they became unready together, nothing would serve the site.
       if (this.state.up && isSlow) this.up.set(0);
-      else this.update({ up: false, reason: reasonOf(error) });
+      else this.update({ up: false, reason: describeProbeError(error) });
     }
     if (this.state.up) this.startEndsAt = 0;
     this.isRunning = false;
@@ -106,7 +106,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
 }
 
 /** Includes the cause, which cannot contain a session key here: a probe reads no session. */
-function reasonOf(error: unknown): string {
+function describeProbeError(error: unknown): string {
   if (!(error instanceof StorageError)) return 'internal error';
   return error.cause instanceof Error ? `${error.reason}: ${error.cause.message}` : error.reason;
 }

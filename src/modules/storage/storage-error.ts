@@ -8,17 +8,17 @@ export type StorageErrorCode = 'connection_lost' | 'invalid_statement' | 'missin
  */
 export class StorageError extends Error {
   /** The storage may be reachable and intact, and only too slow or too busy. */
-  readonly isSlowness: boolean;
+  readonly isTimeoutOrOverload: boolean;
   declare readonly code?: StorageErrorCode;
 
   constructor(
     readonly kind: StorageErrorKind,
     readonly reason: string,
-    options: ErrorOptions & { isSlowness?: boolean; code?: StorageErrorCode } = {},
+    options: ErrorOptions & { isTimeoutOrOverload?: boolean; code?: StorageErrorCode } = {},
   ) {
     super(reason, options);
     if (options.code) this.code = options.code;
-    this.isSlowness = options.isSlowness ?? kind === 'timeout';
+    this.isTimeoutOrOverload = options.isTimeoutOrOverload ?? kind === 'timeout';
   }
 }
 

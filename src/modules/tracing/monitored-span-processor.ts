@@ -66,12 +66,12 @@ export class MonitoredSpanProcessor implements SpanProcessor {
     if (hasFailed) this.dropped.inc(spanCount);
     if (hasFailed === this.isFailing) return;
     this.isFailing = hasFailed;
-    if (hasFailed) this.logger.warn({ msg: 'traces cannot be exported', reason: reasonOf(error) });
+    if (hasFailed) this.logger.warn({ msg: 'traces cannot be exported', reason: describeExportError(error) });
     else this.logger.info({ msg: 'traces are exported again' });
   }
 }
 
 /** The `code` of an export error is either the HTTP status of the collector's response, or the code of a system error. */
-function reasonOf(error: (Error & { code?: number | string }) | undefined): string | undefined {
+function describeExportError(error: (Error & { code?: number | string }) | undefined): string | undefined {
   return typeof error?.code === 'number' ? `status ${error.code}` : (error?.code ?? error?.message);
 }

@@ -133,8 +133,8 @@ it.each<[string, boolean, Error]>([
   ['unavailableException', false, response(code.unavailableException)],
   ['a refused connection', false, fromNodes({ a: refused })],
   ['no node', false, fromNodes({})],
-])('%s counts as slowness: %s', (_, isSlowness, error) => {
-  expect(toStorageError(error)).toMatchObject({ isSlowness });
+])('%s counts as a timeout or an overload: %s', (_, isTimeoutOrOverload, error) => {
+  expect(toStorageError(error)).toMatchObject({ isTimeoutOrOverload });
 });
 
 it('every error code has a reason, except those of faults in this program', () => {

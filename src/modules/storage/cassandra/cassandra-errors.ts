@@ -111,11 +111,11 @@ export function toStorageError(error: Error): Error {
 
 function unavailable(error: Error, reason: string | undefined, code?: StorageErrorCode): Error {
   if (reason === undefined) return error;
-  const isSlowness =
+  const isTimeoutOrOverload =
     error instanceof errors.BusyConnectionError ||
     (error instanceof errors.ResponseError && error.code === OVERLOADED) ||
     ROLES_TOO_SLOW.test(error.message);
-  return new StorageError('unavailable', reason, { cause: error, code, isSlowness });
+  return new StorageError('unavailable', reason, { cause: error, code, isTimeoutOrOverload });
 }
 
 /** Returns the messages of all nodes, for probes and logs. They may contain the key if a request for a session has failed. */
@@ -199,7 +199,7 @@ function fromNodes(error: errors.NoHostAvailableError): StorageError {
   return new StorageError(kind, reason, {
     code,
     ...(!mayNameKey && { cause: new Error(explain(error)) }),
-    isSlowness: converted.some((each) => each.isSlowness),
+    isTimeoutOrOverload: converted.some((each) => each.isTimeoutOrOverload),
   });
 }
 

@@ -40,7 +40,7 @@ export class CassandraProbe {
       // failed heartbeat.
       if (this.cassandra.isSilent) throw new StorageError('timeout', 'Cassandra did not answer in time');
       // If a table is missing or wrong, this throws an error that says so.
-      if (error instanceof StorageError && !error.isSlowness) await this.cassandra.requireTables();
+      if (error instanceof StorageError && !error.isTimeoutOrOverload) await this.cassandra.requireTables();
       throw error;
     }
   }

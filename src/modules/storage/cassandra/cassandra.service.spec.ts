@@ -566,7 +566,7 @@ describe('a remote datacenter', () => {
     await eventually(() => expect(cassandra.connectedHosts()).toHaveLength(2));
     loseQuorum(node);
     refuse(second, code.overloaded);
-    for (let i = 0; i < 2; i++) await expect(read()).rejects.toMatchObject({ isSlowness: true });
+    for (let i = 0; i < 2; i++) await expect(read()).rejects.toMatchObject({ isTimeoutOrOverload: true });
     expect(withoutProbes(remote)).toEqual([]);
   });
 
@@ -761,9 +761,9 @@ it('lets the probe report slowness while a silent node keeps its connection, and
   node.on(OPCODE.execute, () => undefined);
   await expect(read()).rejects.toMatchObject({ kind: 'timeout' });
   await eventually(() => expect(cassandra.connectedHosts()).toEqual([]), 30_000);
-  await expect(probe()).rejects.toMatchObject({ isSlowness: true });
+  await expect(probe()).rejects.toMatchObject({ isTimeoutOrOverload: true });
   shutOut(node);
-  await eventually(() => expect(probe()).rejects.toMatchObject({ isSlowness: false }), 30_000);
+  await eventually(() => expect(probe()).rejects.toMatchObject({ isTimeoutOrOverload: false }), 30_000);
 });
 
 it('resolves host names with the resolver of the system', async () => {

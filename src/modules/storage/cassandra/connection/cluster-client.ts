@@ -104,7 +104,7 @@ export class ClusterClient extends Client {
   }
 
   /** Whether a node of this cluster has an address that the client does not know. */
-  lacks({ cluster, announcedAddress }: ContactPoint): boolean {
+  isUndiscoveredNode({ cluster, announcedAddress }: ContactPoint): boolean {
     return (
       cluster === this.clusterOptions.contact.cluster &&
       !this.nodes().map(addressOf).includes(announcedAddress)

@@ -56,7 +56,7 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
   /** Aborted while a local node is connected, and when the service stops. */
   private outage = new AbortController();
   private searchError: StorageError | undefined = notConnected('no attempt has ended yet', {
-    isSlowness: true,
+    isTimeoutOrOverload: true,
   });
   /** Faults that have been logged since a local node was lost. Each attempt to connect would repeat them. */
   private readonly logged = new Set<string>();
@@ -178,7 +178,7 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
     );
     // A client with remote connections is replaced only for a local node of its cluster that it does not know.
     const usable = client?.members().length
-      ? local.filter((contact) => client.lacks(contact))
+      ? local.filter((contact) => client.isUndiscoveredNode(contact))
       : [...new Set([...local, ...contacts])];
     if (usable.length === 0) throw new Error(`no node in ${client?.datacenter} is up`);
     // After a failure the next contact point has its turn, because the first one may belong to a cluster without our tables.
@@ -250,6 +250,6 @@ function serviceOptions(connection: DseClientOptions): DseClientOptions {
   };
 }
 
-function notConnected(reason: string, { isSlowness = false } = {}): StorageError {
-  return new StorageError('unavailable', NOT_CONNECTED, { cause: new Error(reason), isSlowness });
+function notConnected(reason: string, { isTimeoutOrOverload = false } = {}): StorageError {
+  return new StorageError('unavailable', NOT_CONNECTED, { cause: new Error(reason), isTimeoutOrOverload });
 }

@@ -47,7 +47,7 @@ export async function findContactPoints(
   { connection, stragglerMs = STRAGGLER_MS, skipped = [], signal, onMismatch }: SearchOptions,
 ): Promise<{ contacts: ContactPoint[]; addresses: string[][] }> {
   const resolved = hosts.map((): string[] => []);
-  const greetings = new Map<string, Promise<void>>();
+  const probes = new Map<string, Promise<void>>();
   const answers = new Map<string, ContactPoint>();
   const failures: Record<string, unknown> = {};
   let isOver = false;
@@ -57,7 +57,7 @@ export async function findContactPoints(
   const tryAddress = async (address: string): Promise<void> => {
     if (isOver || signal?.aborted || answers.has(address) || skipped.includes(address)) return;
     try {
-      answers.set(address, requireCluster(await greet(address, connection), cluster_name, onMismatch));
+      answers.set(address, requireCluster(await probeContactPoint(address, connection), cluster_name, onMismatch));
       onAnswer();
     } catch (error) {
       if (error instanceof errors.NoHostAvailableError) Object.assign(failures, error.innerErrors);
@@ -66,7 +66,7 @@ export async function findContactPoints(
   };
   const tryHost = async (host: string, i: number): Promise<void> => {
     const addresses = (resolved[i] = await addressesOf(host).catch(() => resolved[i]!));
-    await Promise.all(addresses.map((address) => shared(greetings, address, tryAddress)));
+    await Promise.all(addresses.map((address) => shared(probes, address, tryAddress)));
   };
   const tryAll = () => Promise.all(hosts.map(tryHost));
 
@@ -116,7 +116,7 @@ export async function identify(client: Client, options: QueryOptions = {}): Prom
 }
 
 /** Logs in to one node, and disconnects again. */
-export async function greet(address: string, connection: ClientOptions): Promise<ContactPoint> {
+export async function probeContactPoint(address: string, connection: ClientOptions): Promise<ContactPoint> {
   const contactPoints = [address];
   // The driver skips a peer without an address, and does not connect to it.
   const translate = (_peer: string, _port: number, callback: () => void): void => callback();

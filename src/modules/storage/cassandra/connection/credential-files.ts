@@ -4,7 +4,7 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { currentSecret, secretFile } from '../../../../config/reader/environment.js';
 import { FileWatch } from '../../../../config/files/file-watch.js';
-import { Findings } from '../../../../config/reader/findings.js';
+import { ValidationReport } from '../../../../config/reader/validation-report.js';
 import { Settings } from '../../../../config/settings.js';
 import { cassandraExpiriesOf, checkCassandraTls } from '../../../../config/tls/tls-files.js';
 
@@ -34,11 +34,11 @@ export class CredentialFiles implements OnApplicationShutdown {
 
   private check(): void {
     const { tls } = this.settings.cassandra;
-    const findings = new Findings();
-    if (tls) checkCassandraTls(tls, findings);
+    const report = new ValidationReport();
+    if (tls) checkCassandraTls(tls, report);
     if (secretFile(PASSWORD) && !currentSecret(PASSWORD))
-      findings.fault(PASSWORD, 'is in a file that is empty or cannot be read', 'a password');
-    const { faults } = findings;
+      report.fault(PASSWORD, 'is in a file that is empty or cannot be read', 'a password');
+    const { faults } = report;
     this.isRefused.set({ file: 'cassandra' }, faults.length > 0 ? 1 : 0);
     if (faults.length > 0) this.logger.error({ msg: 'changed files for Cassandra are invalid', faults });
     else this.reportExpiries();

@@ -3,7 +3,7 @@ import { Settings } from '../config/settings.js';
 import type { LiveKeyspace, LiveSchema, LiveTable } from '../modules/storage/cassandra/schema/live-schema.js';
 import { sessionSchemas } from '../modules/storage/cassandra/schema/session-schema.js';
 import { qualified } from '../modules/storage/cassandra/statements.js';
-import { schemaFindings } from './schema-findings.js';
+import { checkSchema } from './schema-checks.js';
 
 const DAY = 86_400;
 const TWO = { eqiad: 3, codfw: 3 };
@@ -62,9 +62,9 @@ function withTable(options: Record<string, unknown>, columns?: string[]): LiveSc
 const withKeyspace = (changes: Partial<LiveKeyspace>, sizes: Sizes = TWO): LiveSchema =>
   live({ nodes: nodesOf(sizes), keyspaces: new Map([['kask', { ...KEYSPACE, ...changes }]]) });
 
-/** Returns `verdict what: found -> fix` for each finding that is not ok. */
+/** Returns `verdict what: found -> fix` for each result that is not ok. */
 function faults(schema: LiveSchema, settings: Partial<Settings> = {}, localDatacenter = 'eqiad'): string[] {
-  return schemaFindings(schema, schemasOf(settings), localDatacenter || undefined)
+  return checkSchema(schema, schemasOf(settings), localDatacenter || undefined)
     .filter(({ verdict }) => verdict !== 'ok')
     .map(({ verdict, what, found, fix }) => `${verdict} ${what}: ${found} -> ${fix}`);
 }
@@ -172,8 +172,8 @@ it('reports each keyspace and each table once', () => {
     anonymous: { table: 'anonymous' },
     seen: { table: 'echo.seen', default_ttl: 0 },
   });
-  const findings = schemaFindings(live({}, settings), schemasOf(settings), 'eqiad');
-  expect(findings.map(({ what }) => what)).toEqual([
+  const results = checkSchema(live({}, settings), schemasOf(settings), 'eqiad');
+  expect(results.map(({ what }) => what)).toEqual([
     'cassandra.local_dc',
     'replication of "kask" in codfw',
     'replication of "kask" in eqiad',
@@ -184,7 +184,7 @@ it('reports each keyspace and each table once', () => {
     'table "echo"."seen"',
     'default_ttl',
   ]);
-  expect(findings.at(-1)?.found).toMatch(/^0 for "echo"\."seen": sessions never expire/);
+  expect(results.at(-1)?.found).toMatch(/^0 for "echo"\."seen": sessions never expire/);
 });
 
 it('does not advise to create a missing previous table', () => {

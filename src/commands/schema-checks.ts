@@ -11,7 +11,7 @@ import {
 import { isSessionTable } from '../modules/storage/cassandra/session-table.js';
 import { literal, qualified, quoted, type TableName } from '../modules/storage/cassandra/statements.js';
 import { MIN_CLOSED_SECONDS } from '../modules/storage/session-store.js';
-import { fail, type Finding, ok, warn } from './terminal.js';
+import { fail, type CheckResult, ok, warn } from './terminal.js';
 
 const APPLY = 'run kask schema apply as a role with CREATE';
 export const RECOMMENDED_REPLICAS = 3;
@@ -19,28 +19,28 @@ export const RECOMMENDED_REPLICAS = 3;
 const LAST_EXPIRY_MS = 2 ** 31 * 1000;
 
 /**
- * Compares the schema of a cluster with the recommended one. A finding is a failure if sessions cannot be stored or a logout may
+ * Compares the schema of a cluster with the recommended one. A result is a failure if sessions cannot be stored or a logout may
  * not take effect. Other differences are warnings, such as the options of the table that the Go service uses.
  */
-export function schemaFindings(
+export function checkSchema(
   live: LiveSchema,
   schemas: readonly SessionSchema[],
   localDatacenter: string | undefined,
-): Finding[] {
+): CheckResult[] {
   const expected = schemas.filter(({ isPrevious, keyspace }) => !isPrevious || live.keyspaces.has(keyspace));
   const keyspaces = new Map(expected.map((schema) => [schema.keyspace, schema]));
   return [
-    datacenterFinding(live, localDatacenter),
+    checkDatacenter(live, localDatacenter),
     ...[...keyspaces.values()].flatMap((schema) => {
       const of = keyspaces.size > 1 ? ` of ${quoted(schema.keyspace)}` : '';
-      return keyspaceFindings(live, schema, { of, localDatacenter });
+      return checkKeyspace(live, schema, { of, localDatacenter });
     }),
-    ...schemas.flatMap((schema) => tableFindings(live, schema)),
-    ...ttlFindings(schemas.filter(({ isPrevious }) => !isPrevious)),
+    ...schemas.flatMap((schema) => checkTable(live, schema)),
+    ...checkTtl(schemas.filter(({ isPrevious }) => !isPrevious)),
   ];
 }
 
-export function ignoredFinding({ address, mismatch }: IgnoredAddress): Finding {
+export function ignoredAddressWarning({ address, mismatch }: IgnoredAddress): CheckResult {
   if (mismatch !== undefined)
     return warn(`node ${address}`, `refused: ${mismatch}`, 'correct cassandra.hosts, or see nodetool status');
   const fix =
@@ -48,7 +48,7 @@ export function ignoredFinding({ address, mismatch }: IgnoredAddress): Finding {
   return warn('system.peers', `the row for ${address} has no datacenter, and is ignored`, fix);
 }
 
-function datacenterFinding({ nodes }: LiveSchema, name: string | undefined): Finding {
+function checkDatacenter({ nodes }: LiveSchema, name: string | undefined): CheckResult {
   const datacenters = datacentersOf(nodes);
   if (name !== undefined && datacenters.includes(name)) return ok('cassandra.local_dc', name);
   const found = `${name ?? 'not set'}; the cluster has ${datacenters.join(', ')}`;
@@ -56,12 +56,12 @@ function datacenterFinding({ nodes }: LiveSchema, name: string | undefined): Fin
   return (name === undefined ? warn : fail)('cassandra.local_dc', found, fix);
 }
 
-/** @param of a text such as ` of "kask"` that adds the keyspace to a finding; empty if there is only one keyspace */
-function keyspaceFindings(
+/** @param of a text such as ` of "kask"` that adds the keyspace to a result; empty if there is only one keyspace */
+function checkKeyspace(
   { nodes, keyspaces }: LiveSchema,
   schema: SessionSchema,
   { of, localDatacenter }: { of: string; localDatacenter: string | undefined },
-): Finding[] {
+): CheckResult[] {
   const name = quoted(schema.keyspace);
   const keyspace = keyspaces.get(schema.keyspace);
   if (!keyspace) return [fail(`keyspace ${name}`, 'missing', APPLY)];
@@ -69,10 +69,10 @@ function keyspaceFindings(
   const datacenters = datacentersOf(nodes);
   // The advice contains no statement to copy, because a new replica answers reads before it has the sessions.
   const fix = `follow docs/run/cassandra.md#change-the-replication to reach ${literal(schema.replicas)}; ALTER KEYSPACE alone can log users out`;
-  const findings: Finding[] = [];
+  const results: CheckResult[] = [];
   if (withoutPackage(strategy) !== 'NetworkTopologyStrategy') {
     const found = `${withoutPackage(strategy)}: deletes wait for a quorum of all nodes, not of each datacenter`;
-    findings.push((datacenters.length === 1 ? warn : fail)(`replication${of}`, found, fix));
+    results.push((datacenters.length === 1 ? warn : fail)(`replication${of}`, found, fix));
   } else
     for (const datacenter of new Set([...datacenters, ...Object.keys(replicas)])) {
       const size = nodes.filter((node) => node.datacenter === datacenter).length;
@@ -80,16 +80,16 @@ function keyspaceFindings(
       const what = `replication${of} in ${datacenter}`;
       const fault = faultOf(count, size, datacenter === localDatacenter);
       const weakness = weaknessOf(count, size, schema.replicas[datacenter] ?? 0);
-      if (fault) findings.push(fail(what, fault, fix));
+      if (fault) results.push(fail(what, fault, fix));
       else if (weakness)
-        findings.push(warn(what, weakness, size < RECOMMENDED_REPLICAS ? 'add nodes: at least three' : fix));
-      else findings.push(ok(what, `${count} of ${size} nodes`));
+        results.push(warn(what, weakness, size < RECOMMENDED_REPLICAS ? 'add nodes: at least three' : fix));
+      else results.push(ok(what, `${count} of ${size} nodes`));
     }
   if (!keyspace.durableWrites) {
     const found = 'durable_writes is false: nodes that lose power lose sessions';
-    findings.push(warn(`keyspace ${name}`, found, `ALTER KEYSPACE ${name} WITH durable_writes = true;`));
+    results.push(warn(`keyspace ${name}`, found, `ALTER KEYSPACE ${name} WITH durable_writes = true;`));
   }
-  return findings;
+  return results;
 }
 
 function faultOf(replicas: number, nodes: number, isLocal: boolean): string | undefined {
@@ -109,7 +109,7 @@ function weaknessOf(replicas: number, nodes: number, recommended: number): strin
   return replicas === recommended ? undefined : `${replicas} replicas instead of ${recommended}`;
 }
 
-function tableFindings(live: LiveSchema, schema: SessionSchema): Finding[] {
+function checkTable(live: LiveSchema, schema: SessionSchema): CheckResult[] {
   const what = `table ${qualified(schema)}`;
   const table = live.tables.get(qualified(schema));
   if (!table && schema.isPrevious)
@@ -119,7 +119,7 @@ function tableFindings(live: LiveSchema, schema: SessionSchema): Finding[] {
     const fix = 'name another table in the configuration, and run kask schema apply as a role with CREATE';
     return [fail(what, `has the wrong columns: ${table.columns.join(', ')}`, fix)];
   }
-  const differences = schema.options.flatMap((option): Finding[] => {
+  const differences = schema.options.flatMap((option): CheckResult[] => {
     const fault = optionFault(option, table.options[option.name], { ...schema, ...live });
     return fault ? [{ ...warn(option.name, fault, alterTable(schema, option)), code: 'table_option' }] : [];
   });
@@ -148,12 +148,12 @@ function optionFault(
   return undefined;
 }
 
-function ttlFindings(schemas: readonly SessionSchema[]): Finding[] {
-  const findings: Finding[] = [];
+function checkTtl(schemas: readonly SessionSchema[]): CheckResult[] {
+  const results: CheckResult[] = [];
   const unlimited = schemas.filter(({ ttlSeconds }) => ttlSeconds === 0);
   if (unlimited.length > 0) {
     const found = `0${describeTables(unlimited, schemas)}: sessions never expire, so the table only grows, and a deleted session can reappear`;
-    findings.push(warn('default_ttl', found, 'set it, or repair each node within gc_grace_seconds'));
+    results.push(warn('default_ttl', found, 'set it, or repair each node within gc_grace_seconds'));
   }
   const late = schemas.filter(({ ttlSeconds }) => Date.now() + ttlSeconds * 1000 >= LAST_EXPIRY_MS);
   if (late.length > 0) {
@@ -161,9 +161,9 @@ function ttlFindings(schemas: readonly SessionSchema[]): Finding[] {
     const found = `${longest}${describeTables(late, schemas)}: sessions can expire after 19 January 2038, which Cassandra may refuse`;
     const fix =
       'set a lower max_ttl, or storage_compatibility_mode: NONE on all nodes (Cassandra 5.0 or later)';
-    findings.push(warn('max_ttl', found, fix));
+    results.push(warn('max_ttl', found, fix));
   }
-  return findings;
+  return results;
 }
 
 /** Returns ` for` and the names of some tables, or nothing if these are all tables. */

@@ -11,7 +11,7 @@ export class Unusable {
 }
 
 /** Collects what is wrong with the settings, so that one message reports everything. */
-export class Findings {
+export class ValidationReport {
   readonly faults: string[] = [];
   readonly warnings: string[] = [];
   /** The paths of settings that are wrong. */
