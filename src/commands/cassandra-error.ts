@@ -5,7 +5,11 @@ import { connectionFix } from './connection-fix.js';
 import { ExitCode, fail, type Terminal } from './terminal.js';
 
 /** Reports why a command that uses Cassandra has failed. Returns the exit code. */
-export function reportCassandraError(error: unknown, settings: CassandraSettings, terminal: Terminal): number {
+export function reportCassandraError(
+  error: unknown,
+  settings: CassandraSettings,
+  terminal: Terminal,
+): number {
   terminal.report(fail('cassandra', explain(error), connectionFix(error, settings)));
   if (isUnauthorized(error)) return ExitCode.noPermission;
   return error instanceof errors.ResponseError ? ExitCode.faults : ExitCode.unavailable;

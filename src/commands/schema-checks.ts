@@ -94,7 +94,8 @@ function checkKeyspace(
 
 function faultOf(replicas: number, nodes: number, isLocal: boolean): string | undefined {
   if (nodes === 0) return 'the cluster has no such datacenter: no delete is acknowledged';
-  if (replicas === 0) return isLocal ? 'no replicas: only a fallback to another datacenter can serve sessions' : undefined;
+  if (replicas === 0)
+    return isLocal ? 'no replicas: only a fallback to another datacenter can serve sessions' : undefined;
   const quorum = Math.floor(replicas / 2) + 1;
   return quorum > nodes ? `${replicas} replicas but ${nodes} nodes: there is never a quorum` : undefined;
 }

@@ -81,8 +81,7 @@ class SchemaCommand {
     }
     if (action === 'apply') await this.createMissing(schemas.filter(({ isPrevious }) => !isPrevious));
     const live = await readLiveSchema(client, schemas);
-    for (const result of checkSchema(live, schemas, settings.cassandra.local_dc))
-      terminal.report(result);
+    for (const result of checkSchema(live, schemas, settings.cassandra.local_dc)) terminal.report(result);
     return terminal.counts.fail > 0 ? ExitCode.faults : ExitCode.ok;
   }
 
@@ -107,7 +106,8 @@ class SchemaCommand {
       .nodes()
       .filter((each) => client.isUp(each))
       .sort((a, b) => (a.address < b.address ? -1 : 1));
-    if (!host || !client.isMember(host)) throw new ConnectionError('no_answer', `${host?.address ?? 'every node'}: no answer`);
+    if (!host || !client.isMember(host))
+      throw new ConnectionError('no_answer', `${host?.address ?? 'every node'}: no answer`);
     terminal.showProgress(`creating the ${what} …`);
     const { info } = await client.execute(statement, [], { host, isIdempotent: false });
     // The types of the driver lack this property.

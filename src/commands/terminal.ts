@@ -26,8 +26,10 @@ export interface CheckResult {
 }
 
 export const ok = (what: string, found: string): CheckResult => ({ verdict: 'ok', what, found });
-export const warn = (...[what, found, fix]: string[]) => ({ verdict: 'warn', what, found, fix }) as CheckResult;
-export const fail = (...[what, found, fix]: string[]) => ({ verdict: 'fail', what, found, fix }) as CheckResult;
+export const warn = (...[what, found, fix]: string[]) =>
+  ({ verdict: 'warn', what, found, fix }) as CheckResult;
+export const fail = (...[what, found, fix]: string[]) =>
+  ({ verdict: 'fail', what, found, fix }) as CheckResult;
 
 const COLOURS = { ok: 'green', warn: 'yellow', fail: 'red' } as const;
 const CLEAR_LINE = '\r\x1b[K';

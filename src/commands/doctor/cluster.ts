@@ -88,7 +88,10 @@ export async function checkCluster(
 }
 
 /** A new process knows only `cassandra.hosts`, so these nodes must not all fail with one datacenter. */
-function checkHosts(cassandra: Settings['cassandra'], { schema, contactDatacenters = [] }: Cluster): CheckResult[] {
+function checkHosts(
+  cassandra: Settings['cassandra'],
+  { schema, contactDatacenters = [] }: Cluster,
+): CheckResult[] {
   const [listed] = contactDatacenters;
   const others = datacentersOf(schema?.nodes ?? []).filter((each) => each !== listed);
   if (!cassandra.remote_fallback || contactDatacenters.length > 1 || others.length === 0) return [];

@@ -60,10 +60,7 @@ export async function checkNodes({ cassandra }: Settings, cluster: Promise<Clust
     const { length } = healthy.filter(({ datacenter }) => datacenter === name);
     return ok(`nodes in ${name}`, `${length} accept connections`);
   });
-  return [
-    ...checked.filter((each) => !healthy.includes(each)).flatMap(({ results }) => results),
-    ...counts,
-  ];
+  return [...checked.filter((each) => !healthy.includes(each)).flatMap(({ results }) => results), ...counts];
 }
 
 /** @param isUnknown whether the cluster has no node with this address */
@@ -84,7 +81,9 @@ async function connect(
   } catch (error) {
     // The service needs the nodes of other datacenters only for its fallback.
     const isRemote = node && cassandra.local_dc && node.datacenter !== cassandra.local_dc;
-    return [(isUnknown || isRemote ? warn : fail)(what, about + explain(error), connectionFix(error, cassandra))];
+    return [
+      (isUnknown || isRemote ? warn : fail)(what, about + explain(error), connectionFix(error, cassandra)),
+    ];
   }
   const { tcpMs, tlsMs, names = 'no name', expiresAt } = visit;
   const found = `${about}TCP in ${tcpMs.toFixed(1)} ms${tlsMs === undefined ? '' : `, TLS in ${tlsMs.toFixed(1)} ms`}`;

@@ -141,8 +141,7 @@ function fixOf(
   const code = error instanceof StorageError ? error.code : undefined;
   if (code === 'forbidden_consistency')
     return 'remove it from write_consistency_levels_disallowed or read_consistency_levels_disallowed in cassandra.yaml';
-  if (code !== 'missing_grant')
-    return 'see the findings about nodes, and nodetool status in each datacenter';
+  if (code !== 'missing_grant') return 'see the findings about nodes, and nodetool status in each datacenter';
   const role = settings.cassandra.authentication?.username ?? '…';
   return tables
     .map((table) => `GRANT ${operation.permission} ON TABLE ${qualified(table)} TO ${role};`)

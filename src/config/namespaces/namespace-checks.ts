@@ -39,11 +39,7 @@ export function checkNamespaces(settings: Settings, report: ValidationReport): v
   for (const [i, namespace] of all.entries()) {
     const { name, default_ttl, max_ttl } = namespace;
     if (max_ttl < default_ttl)
-      report.fault(
-        `namespaces.${name}.max_ttl`,
-        `is ${max_ttl}`,
-        `at least its default_ttl, ${default_ttl}`,
-      );
+      report.fault(`namespaces.${name}.max_ttl`, `is ${max_ttl}`, `at least its default_ttl, ${default_ttl}`);
     checkTable(namespace, all.slice(i + 1), report);
     checkPatterns(namespace, all.slice(0, i), report);
     // The top-level `previous` is checked once, for `other`.

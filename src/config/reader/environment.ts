@@ -34,8 +34,7 @@ export function readEnvironment(env: NodeJS.ProcessEnv, report: ValidationReport
   }
   const paths = settings.map(([path]) => path);
   for (const [variable, value = ''] of variables)
-    if (!OTHER_VARIABLES.test(variable) && !SERVICE_LINK.test(value))
-      reportUnknown(variable, paths, report);
+    if (!OTHER_VARIABLES.test(variable) && !SERVICE_LINK.test(value)) reportUnknown(variable, paths, report);
   return written;
 }
 

@@ -36,8 +36,7 @@ export function checkCassandraTls(tls: CassandraTlsSettings, report: ValidationR
   checkNodeAuthorities(tls, report);
   const { cert, key } = tls;
   if (cert && !key) report.fault('cassandra.tls.key', 'is missing', 'the key of cassandra.tls.cert');
-  if (key && !cert)
-    report.fault('cassandra.tls.cert', 'is missing', 'the certificate of cassandra.tls.key');
+  if (key && !cert) report.fault('cassandra.tls.cert', 'is missing', 'the certificate of cassandra.tls.key');
   readIdentity('cassandra.tls', { cert, key }, report);
 }
 
@@ -151,8 +150,7 @@ function checkRevocationLists(authorities: string, pem: string, report: Validati
   for (const { raw, subject } of certificatesIn(authorities)) {
     const list = lists.find(({ issuer }) => issuer.equals(encodedSubject(raw)));
     const found = `list of ${subject.replaceAll('\n', ', ')}`;
-    if (!list)
-      report.fault('tls.client_crl', `has no ${found}`, 'a list of each authority in tls.client_ca');
+    if (!list) report.fault('tls.client_crl', `has no ${found}`, 'a list of each authority in tls.client_ca');
     else if (list.nextUpdate < Date.now())
       report.warn('tls.client_crl', `has an expired ${found}: its clients are refused`);
   }
@@ -176,7 +174,11 @@ function revocationListsIn(pem: string): RevocationList[] {
   return lists;
 }
 
-function readCertificates(path: string, file: string | undefined, report: ValidationReport): string | undefined {
+function readCertificates(
+  path: string,
+  file: string | undefined,
+  report: ValidationReport,
+): string | undefined {
   const pem = readPem(path, file, { content: 'certificates', report });
   if (pem) warnAboutDates(path, pem, report);
   return pem;

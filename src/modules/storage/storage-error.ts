@@ -1,6 +1,7 @@
 export type StorageErrorKind = 'unavailable' | 'timeout' | 'too_large';
 /** Identifies the failures that a caller treats differently from others of their kind. */
-export type StorageErrorCode = 'connection_lost' | 'invalid_statement' | 'missing_grant' | 'forbidden_consistency';
+export type StorageErrorCode =
+  'connection_lost' | 'invalid_statement' | 'missing_grant' | 'forbidden_consistency';
 
 /**
  * The storage has failed; the fault is not in this process. The reason is shown to clients and contains no session key. The cause may

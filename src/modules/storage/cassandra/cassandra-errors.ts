@@ -66,7 +66,13 @@ const HOW_TO_CONNECT_UNVERIFIED =
 /** Kask cannot connect to a node, or refuses it. Callers branch on the code; the message is for operators. */
 export class ConnectionError extends Error {
   constructor(
-    readonly code: 'unknown_datacenter' | 'several_clusters' | 'wrong_cluster' | 'unresolved' | 'wrong_certificate_name' | 'no_answer',
+    readonly code:
+      | 'unknown_datacenter'
+      | 'several_clusters'
+      | 'wrong_cluster'
+      | 'unresolved'
+      | 'wrong_certificate_name'
+      | 'no_answer',
     message: string,
   ) {
     super(message);
@@ -101,7 +107,8 @@ export function toStorageError(error: Error): Error {
   if (error instanceof errors.OperationTimedOutError)
     return new StorageError('timeout', 'Cassandra did not answer in time', { cause: error });
   if (error instanceof errors.ResponseError) return fromResponse(error);
-  if (error instanceof errors.BusyConnectionError) return unavailable(error, 'every connection to Cassandra is busy');
+  if (error instanceof errors.BusyConnectionError)
+    return unavailable(error, 'every connection to Cassandra is busy');
   if (error instanceof errors.AuthenticationError)
     return unavailable(error, cannotReadRoles(error) ? UNREADABLE_ROLES : WRONG_CREDENTIALS);
   if (error instanceof MixedUpAnswer) return unavailable(error, error.message);
@@ -122,7 +129,10 @@ function unavailable(error: Error, reason: string | undefined, code?: StorageErr
 export function explain(error: unknown): string {
   const reason = messagesOf(error);
   const isUnverified = nodeErrors(error).some((each) =>
-    each instanceof ConnectionError ? each.code === 'wrong_certificate_name' : UNVERIFIED.test(messageOf(each)));
+    each instanceof ConnectionError
+      ? each.code === 'wrong_certificate_name'
+      : UNVERIFIED.test(messageOf(each)),
+  );
   return isUnverified ? `${reason} (${HOW_TO_CONNECT_UNVERIFIED})` : reason;
 }
 
@@ -217,7 +227,12 @@ function fromResponse(error: errors.ResponseError): Error {
   const timeout = TIMEOUT.get(error.code);
   if (timeout !== undefined) return new StorageError('timeout', timeout, { cause: error });
   const level = error.code === INVALID && CONSISTENCY_LEVEL.exec(error.message)?.[1];
-  if (level) return unavailable(error, `Cassandra does not allow the consistency level ${level}`, 'forbidden_consistency');
+  if (level)
+    return unavailable(
+      error,
+      `Cassandra does not allow the consistency level ${level}`,
+      'forbidden_consistency',
+    );
   if (isTtlTooLong(error))
     return unavailable(error, 'Cassandra does not accept a TTL of this length (default_ttl, or Kask-TTL)');
   if (cannotReadRoles(error)) return unavailable(error, UNREADABLE_ROLES);

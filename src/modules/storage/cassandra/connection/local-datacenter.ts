@@ -14,7 +14,8 @@ export function datacenterOf(contactPoints: readonly string[], nodes: readonly N
 export function requireDatacenter(name: string | undefined, nodes: readonly Node[]): string {
   const datacenters = datacentersOf(nodes);
   if (name !== undefined && datacenters.includes(name)) return name;
-  throw new ConnectionError('unknown_datacenter',
+  throw new ConnectionError(
+    'unknown_datacenter',
     `cassandra.local_dc is ${name}, but the datacenters of the cluster are: ${datacenters.join(', ')}`,
   );
 }

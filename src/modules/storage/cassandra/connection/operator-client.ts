@@ -54,7 +54,8 @@ export async function withOperatorClient<T>(
       (_, i) => !known.some(({ address }) => addresses[i]!.includes(address)),
     );
     if (isStrict && unknown.length > 0)
-      throw new ConnectionError('several_clusters', 
+      throw new ConnectionError(
+        'several_clusters',
         `cassandra.hosts may have nodes of several clusters: "${contact.cluster}", and no answer from ${unknown.join(', ')}`,
       );
     const listed = client.nodes().filter((host) => addresses.flat().includes(addressOf(host)));
