@@ -4,8 +4,6 @@ import { CassandraSettings } from './sections/cassandra-settings.js';
 import { basePath, NamespaceSettings, PreviousSettings } from './sections/namespace-settings.js';
 import { Flag, Fraction, NamedSections, OneOf, Section, Text, WholeNumber } from './reader/schema.js';
 
-// `npm run docs` copies the description of each setting to docs/run/configuration.md.
-
 const FACILITIES = ['user', 'daemon', ...[0, 1, 2, 3, 4, 5, 6, 7].map((n) => `local${n}`)];
 const milliseconds = { max: 600000, unit: 'milliseconds' };
 
@@ -120,6 +118,11 @@ export class TracingSettings {
   sample_ratio?: number;
 }
 
+/**
+ * The validated, frozen settings, which any provider can inject. A property is named as in the file, and its initial value is the
+ * default. An environment variable, such as `KASK_TLS_CERT` for `tls.cert`, takes precedence over the file.
+ * `npm run docs` copies the description of each setting to docs/run/configuration.md.
+ */
 export class Settings {
   /** Value of `appname` in every log line. */
   @Text({ expected: 'a string' })

@@ -515,6 +515,10 @@ describe('a name in the file that is not a setting', () => {
     expect(faults(yaml)).toEqual([`${path} is not a setting; expected ${meant} in its place`]),
   );
 
+  it.each(['encryption.key_file: x', 'cassandra: {tls.ca: x}'])('has to be nested: %s', (yaml) =>
+    expect(faults(yaml)).toEqual([expect.stringContaining('is not a setting; expected nested names')]),
+  );
+
   it.each([
     ['acl: {a: {may: [read]}}', 'acl'],
     ['replicas:', 'replicas'],

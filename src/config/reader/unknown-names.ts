@@ -3,6 +3,8 @@ import type { ValidationReport } from './validation-report.js';
 import { allSettings, keysOf, type SectionClass, settingsOf } from './schema.js';
 import { Settings } from '../settings.js';
 
+const NESTED = 'nested names: write `a.b: x` as `a: {b: x}`';
+
 /** Reports a name in a section of the file that is not a setting. Ignoring it could open the service, or log all users out. */
 export function reportUnknownName(
   name: string,
@@ -20,11 +22,9 @@ export function reportUnknownName(
   const isNextToSecret = [...settingsOf(section.type).values()].some(({ secret }) => secret);
   const isShown = /^[\w.-]{1,64}$/.test(name) && (own !== undefined || !isNextToSecret);
   const shown = isShown ? path : `a name in ${section.path || 'the file'} that is not shown`;
-  report.fault(
-    shown,
-    'is not a setting',
-    likely ? `${likely} in its place` : `one of ${keysOf(section.type)}`,
-  );
+  const expected = likely ? `${likely} in its place` : `one of ${keysOf(section.type)}`;
+  const isDotted = name.includes('.') && keys.includes(name.split('.')[0]!);
+  report.fault(shown, 'is not a setting', isDotted ? NESTED : expected);
 }
 
 /** Finds the first setting that a name abbreviates, such as `default_ttl` for `ttl`, or else the nearest spelling. */
