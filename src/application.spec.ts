@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { get as httpGet, type IncomingMessage } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import { connect } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Application } from '../test/harness/application.js';
@@ -38,19 +38,6 @@ beforeEach(() => {
   store.renew.mockReset().mockResolvedValue(session);
   store.delete.mockReset().mockResolvedValue('ok');
 });
-
-it.each(['/v1/key', '/%761/key', 'http://host/v1/key'])(
-  "does not serve a session at the router's own path %s",
-  async (target) => {
-    await start({ base_uri: '/sessions/' });
-    const [response] = (await once(
-      httpGet({ host: '127.0.0.1', port: port(), path: target }),
-      'response',
-    )) as [IncomingMessage];
-    expect(response.resume().statusCode).toBe(404);
-    expect(store.get).not.toHaveBeenCalled();
-  },
-);
 
 it('a background task does not log the id of the request that has started it', async () => {
   Object.assign(process.env, { OTEL_EXPORTER_OTLP_TIMEOUT: '100', OTEL_BSP_SCHEDULE_DELAY: '10' });

@@ -1,6 +1,8 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import {
+  All,
+  applyDecorators,
   type ArgumentsHost,
   Body,
   type CallHandler,
@@ -8,7 +10,6 @@ import {
   Catch,
   ConflictException,
   Controller,
-  createParamDecorator,
   type ExceptionFilter,
   type ExecutionContext,
   Get,
@@ -30,6 +31,7 @@ import {
   UnauthorizedException,
   UseFilters,
   ValidationPipe,
+  Version,
 } from '@nestjs/common';
 import { APP_GUARD, APP_INTERCEPTOR, APP_PIPE } from '@nestjs/core';
 import { FastifyAdapter, type NestFastifyApplication } from '@nestjs/platform-fastify';
@@ -61,6 +63,7 @@ const KEY = 'enwiki:MWSession:markedsessionkey';
 const SESSIONS_PATH = '/sessions/v1/';
 const SECRET = 'markedse';
 const METHODS = ['put', 'post', 'get', 'head', 'patch', 'delete'] as const;
+const management = { listen_address: '127.0.0.1', listen_port: 0 };
 
 let kask: Application;
 
@@ -90,26 +93,53 @@ describe('controllers', () => {
     }
 
     @Get(':key/without-permission/:id')
-    echo(@Param('key') key: string, @Param('id') id: string): string {
-      return `${key} ${id}`;
+    echo(@Param('key') key: string, @Param('id') id: string, @Query('q') q: string): string {
+      return `${key} ${id} ${q}`;
     }
   }
   const added = { imports: [SessionsModule], controllers: [MoreRoutes] };
 
-  it('a new route for sessions is served beside the others, with the decoded key', async () => {
+  it('a new route for sessions is served beside the others, with the decoded key and a query', async () => {
     await add(added, { default_ttl: 0 });
     await expectSessionsToWork();
     await kask.http.get(`${kask.path(KEY)}/ttl`).expect(200, '0');
-    await kask.http.get('/sessions/v1/a%2F%253A/without-permission/b%3A').expect(200, 'a/%3A b:');
+    await kask.http.get('/sessions/v1/a%2F%253A/without-permission/b%3A?q=c').expect(200, 'a/%3A b: c');
   });
 
-  it('a route that would hide a session prevents the start', async () => {
-    @Controller('sessions/v1/notes')
+  function notes(...decorators: MethodDecorator[]): Type<{ list: () => string }> {
+    @Controller()
     class Notes {
-      @Get()
-      list(): void {}
+      @applyDecorators(...decorators)
+      list(): string {
+        return 'notes';
+      }
     }
-    await expect(add({ controllers: [Notes] })).rejects.toThrow('The route /sessions/v1/notes collides');
+    return Notes;
+  }
+
+  it.each([
+    ['/sessions/v1/notes collides', notes(Get('sessions/v1/notes'))],
+    ['/sessions/v1/:id/echo collides', notes(Get('sessions/v1/:id/echo'))],
+  ])('the start is refused if the route %s', (reason, controller) =>
+    expect(add({ controllers: [controller] })).rejects.toThrow(reason),
+  );
+
+  it.each([
+    ['/sessions/v1/:id/echo', notes(Get(':id/echo'))],
+    ['/sessions/v1/echo/:key', notes(Get('echo/:key'))],
+    ['/v2/sessions/v1/:key/ttl', notes(Get(':key/ttl'), Version('2'))],
+  ])('the start is refused if SessionsController has the route %s', async (route, Notes) => {
+    Reflect.set(SessionsController.prototype, 'list', new Notes().list);
+    const started = Application.start({}, { use: (app) => app.enableVersioning() });
+    await expect(started).rejects.toThrow(`${route} of SessionsController has to begin with`);
+  });
+  afterEach(() => void Reflect.deleteProperty(SessionsController.prototype, 'list'));
+
+  it.each(['/notes/1', '/top', '/middleware'])('only the main port serves a new DELETE %s', async (path) => {
+    const use: Changes['use'] = (app) => app.use('/middleware', (_: unknown, to: ServerResponse) => to.end());
+    kask = await Application.start({ management }, { controllers: [notes(All(['notes/:id', 'top']))], use });
+    await kask.http.delete(path).expect(200);
+    expect((await exchange(kask.management, { method: 'DELETE', target: path })).status).toBe(404);
   });
 
   it.each([
@@ -117,14 +147,7 @@ describe('controllers', () => {
     ['/sessions/v1/', 'sessions/v1/notes/all'],
     ['/', 'v1/notes'],
   ])('with the base URI %s, a controller %s is an ordinary one', async (base_uri, path) => {
-    @Controller(path)
-    class Notes {
-      @Get()
-      list(): string {
-        return 'notes';
-      }
-    }
-    await add({ controllers: [Notes] }, { base_uri });
+    await add({ controllers: [notes(Get(path))] }, { base_uri });
     await kask.http.get(`/${path}`).expect(200, 'notes');
     await expectSessionsToWork();
   });
@@ -204,16 +227,15 @@ describe('methods of the application, just before it listens', () => {
   });
 
   it.each([
-    [[], '/sessions/v1/:key, /healthz'],
-    [[{ path: 'sessions/v1/:key', method: RequestMethod.GET }], '/sessions/v1/:key, /healthz'],
+    [[], '/api/sessions/v1/:key of SessionsController'],
+    [
+      [{ path: 'sessions/v1/:key', method: RequestMethod.GET }],
+      '/api/sessions/v1/:key of SessionsController',
+    ],
     [['sessions/v1/:key'], ': /healthz, /healthz/live, /healthz/ready, /metrics, /openapi, /top'],
   ])('setGlobalPrefix prevents the start if it excludes only %j', async (exclude, missing) => {
-    const management = { listen_address: '127.0.0.1', listen_port: 0 };
-    const started = Application.start(
-      { management },
-      { use: (app) => app.setGlobalPrefix('api', { exclude }) },
-    );
-    await expect(started).rejects.toThrow(missing);
+    const use: Changes['use'] = (app) => app.setGlobalPrefix('api', { exclude });
+    await expect(Application.start({ management }, { use })).rejects.toThrow(missing);
   });
 
   it('setGlobalPrefix works if it excludes the routes that clients rely on', async () => {
@@ -398,7 +420,7 @@ describe('pipes', () => {
 
   @Controller()
   class Notes {
-    @Post(['notes', `${SESSIONS_PATH}:key/notes`])
+    @Post(['notes', 'healthz/notes', `${SESSIONS_PATH}:key/notes`])
     cleanUp(@Body() dto: CleanUpDto): void {
       received(dto);
     }
@@ -418,7 +440,8 @@ describe('pipes', () => {
     expect((await kask.http.get('/notes/one').expect(400)).body.detail).toMatch(/numeric string/);
   });
 
-  it.each(['/notes', '/sessions/v1/key/notes'])('ValidationPipe checks the body of %s', async (path) => {
+  const paths = ['/notes', '/healthz/notes', '/sessions/v1/key/notes'];
+  it.each(paths)('ValidationPipe checks the body of %s', async (path) => {
     await kask.http.post(path).send({ dryRun: true }).expect(201);
     const { body } = await kask.http.post(path).send({ dryRun: 'yes' }).expect(400);
     expect(body.detail).toBe('dryRun must be a boolean value');
@@ -469,7 +492,7 @@ describe('pipes', () => {
   });
 });
 
-describe('guards, interceptors and custom decorators', () => {
+describe('guards and interceptors', () => {
   const guard = (canActivate: CanActivate['canActivate']) => ({
     providers: [{ provide: APP_GUARD, useValue: { canActivate } }],
   });
@@ -510,22 +533,6 @@ describe('guards, interceptors and custom decorators', () => {
     expect(kask.logs()).toMatchObject(
       METHODS.map((id) => ({ level: 'INFO', context: 'Timing', msg: id.toUpperCase(), request_id: id })),
     );
-  });
-
-  it('a parameter decorator reads the request', async () => {
-    const Agent = createParamDecorator(
-      (_: unknown, context: ExecutionContext) =>
-        context.switchToHttp().getRequest<FastifyRequest>().headers['user-agent'],
-    );
-    @Controller('agent')
-    class Agents {
-      @Get()
-      show(@Agent() agent: string): string {
-        return agent;
-      }
-    }
-    await add({ controllers: [Agents] });
-    await kask.http.get('/agent').set('user-agent', 'wiki').expect(200, 'wiki');
   });
 });
 

@@ -7,18 +7,19 @@ import { isOnManagementPort } from './connections/connections.js';
 declare module 'fastify' {
   interface FastifyRequest {
     /** Set by HttpHooks if the request is for a session, even an invalid one. */
-    sessionTarget?: SessionTarget;
+    sessionBaseUri?: string;
+  }
+  interface FastifyContextConfig {
+    /** Set by SessionsModule on each route of SessionsController. */
+    isForSession?: boolean;
   }
 }
 
+export const HEALTH_PATHS = ['/healthz', '/healthz/live', '/healthz/ready'];
 /** The other paths that clients rely on. They take precedence over session keys if `base_uri` is `/`. */
-export const ENDPOINTS = ['/healthz', '/healthz/live', '/healthz/ready', '/metrics', '/openapi'];
-
-export interface SessionTarget {
-  readonly baseUri: string;
-  /** The encoded key, and the query string if there is one. */
-  readonly rest: string;
-}
+export const ENDPOINTS = [...HEALTH_PATHS, '/metrics', '/openapi'];
+/** The only paths of the management port, which has no TLS and so demands no certificate. */
+export const MANAGEMENT_PATHS = [...ENDPOINTS, '/top'];
 
 /** The base URIs of all namespaces. SessionsController is mounted at each of them. */
 @Injectable()
@@ -43,15 +44,13 @@ export class BaseUris {
 
   /**
    * Returns nothing on the management port, and if the router has found a route that is not for sessions. A request without a
-   * route has a target too if it is below a base URI: it is then counted, and gets the error of an invalid key.
+   * route is for a session too if it is below a base URI: it is then counted, and gets the error of an invalid key.
    */
-  targetOf({ raw, url, routeOptions }: FastifyRequest): SessionTarget | undefined {
+  ofSessionRequest({ raw, url, routeOptions }: FastifyRequest): string | undefined {
     const route = routeOptions.url;
     if (isOnManagementPort(raw) || (route !== undefined && !this.isSessionRoute(route))) return undefined;
-    const target = originFormOf(url);
     // The router also matches `/se%73sions/`. Kask refuses that form, because it would evade the path rules of a proxy.
-    const baseUri = this.of(withoutQuery(target));
-    return baseUri === undefined ? undefined : { baseUri, rest: target.slice(baseUri.length) };
+    return this.of(pathOf(url));
   }
 
   /**
@@ -66,17 +65,9 @@ export class BaseUris {
   }
 }
 
-/** Returns the path of a request target, still percent-encoded. */
+/** Returns the path of a request target, still percent-encoded. Proxies may send `http://host/path` (RFC 9112 section 3.2.2). */
 export function pathOf(target: string): string {
-  return withoutQuery(originFormOf(target));
-}
-
-export function withoutQuery(target: string): string {
-  const query = target.indexOf('?');
-  return query === -1 ? target : target.slice(0, query);
-}
-
-/** Proxies may send the absolute form, `http://host/path` (RFC 9112 section 3.2.2). */
-function originFormOf(target: string): string {
-  return target.startsWith('/') ? target : target.replace(/^https?:\/\/[^/?]*\/?/i, '/');
+  const path = target.startsWith('/') ? target : target.replace(/^https?:\/\/[^/?]*\/?/i, '/');
+  const query = path.indexOf('?');
+  return query === -1 ? path : path.slice(0, query);
 }

@@ -1,4 +1,5 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { HEALTH_PATHS } from './base-uris.js';
 import type { HttpConnection } from './connections/connection.js';
 import { Problem } from './problems/problem.js';
 import { sendContinue } from './request-rules.js';
@@ -8,7 +9,6 @@ import { discardBody, hasBody } from './connections/unread-body.js';
 export const MAX_BODY_BYTES = 64 * 1024;
 export const METHODS_WITH_BODY = ['POST', 'PUT', 'PATCH', 'DELETE'];
 
-const HEALTH = /^\/healthz(\/|$)/;
 const NOT_JSON = new Problem('unsupported_media_type', 'The body has to be application/json');
 
 /**
@@ -38,16 +38,17 @@ export function prepareBody(request: FastifyRequest, reply: FastifyReply, connec
   if (hasMethodWithBody) raw.headers['content-type'] = undefined;
   // Node would keep an unread body until the response is sent, with 200 bytes for each piece. The limit of its length
   // applies only after the response, which the client would lose otherwise.
-  if (!hasMethodWithBody || HEALTH.test(request.routeOptions.url ?? '')) discardBody(raw, connection);
+  if (!hasMethodWithBody || HEALTH_PATHS.includes(request.routeOptions.url ?? ''))
+    discardBody(raw, connection);
 }
 
 /**
  * Whether Fastify parses the body. It parses neither the value of a session nor the body of a health check, which succeeds with
  * any body, as with the Go service.
  */
-function isParsed({ method, routeOptions, sessionTarget }: FastifyRequest): boolean {
+function isParsed({ method, routeOptions, sessionBaseUri }: FastifyRequest): boolean {
   if (!METHODS_WITH_BODY.includes(method)) return false;
   const { url } = routeOptions;
-  const isValue = sessionTarget !== undefined && url === `${sessionTarget.baseUri}:key`;
-  return url !== undefined && !isValue && !HEALTH.test(url);
+  const isValue = sessionBaseUri !== undefined && url === `${sessionBaseUri}:key`;
+  return url !== undefined && !isValue && !HEALTH_PATHS.includes(url);
 }

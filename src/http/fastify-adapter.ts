@@ -1,6 +1,6 @@
 import { type IncomingMessage, maxHeaderSize, METHODS } from 'node:http';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
-import type { FastifyReply, FastifyRequest, FastifyServerOptions } from 'fastify';
+import type { FastifyReply, FastifyRequest, FastifyServerOptions, RouteOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
 import { BaseUris } from './base-uris.js';
 import { MAX_BODY_BYTES, METHODS_WITH_BODY } from './body-parsing.js';
@@ -44,16 +44,20 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
   for (const method of METHODS)
     fastify.addHttpMethod(method, { hasBody: METHODS_WITH_BODY.includes(method), overrideExisting: true });
   const baseUris = new BaseUris(settings);
-  fastify.addHook('onRoute', ({ url, constraints }) => {
-    if (constraints?.port !== 'management') refuseCollision(url, baseUris);
+  fastify.addHook('onRoute', (route) => {
+    const fault = faultOfRoute(route, baseUris);
+    if (fault) throw new Error(`The route ${route.url} ${fault}`);
   });
   return adapter;
 }
 
-/** The router prefers a route such as `/sessions/v1/notes` to `:key`, so that route would hide the session `notes`. */
-function refuseCollision(route: string, baseUris: BaseUris): void {
-  const baseUri = baseUris.of(route);
-  if (baseUri === undefined || baseUris.isSessionRoute(route)) return;
-  if (/^[^/*][^/]*$/.test(route.slice(baseUri.length)))
-    throw new Error(`The route ${route} collides with the keys of sessions below ${baseUri}`);
+/** Returns why a route would skip the checks of sessions, or hide a session. */
+function faultOfRoute({ url, config, constraints }: RouteOptions, baseUris: BaseUris): string | undefined {
+  if (constraints?.port === 'management' || baseUris.isSessionRoute(url)) return undefined;
+  if (config?.isForSession)
+    return 'of SessionsController has to begin with a base URI and :key, without a prefix or version';
+  const baseUri = baseUris.of(url);
+  // The router prefers `notes` to `:key`, which hides the session `notes`. `:id/echo` gets keys that no hook has checked.
+  const collides = baseUri !== undefined && /^(:|[^/*][^/]*$)/.test(url.slice(baseUri.length));
+  return collides ? `collides with the keys of sessions, ${baseUri}:key` : undefined;
 }

@@ -6,7 +6,7 @@ import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../config/settings.js';
 import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
 import { requestIdOf } from '../logging/request-id.js';
-import { BaseUris, ENDPOINTS, pathOf, type SessionTarget } from './base-uris.js';
+import { BaseUris, ENDPOINTS, HEALTH_PATHS, MANAGEMENT_PATHS, pathOf } from './base-uris.js';
 import { configureParsers, prepareBody } from './body-parsing.js';
 import { HttpConnections, isOnManagementPort } from './connections/connections.js';
 import { discardRestOfBody } from './connections/unread-body.js';
@@ -19,18 +19,14 @@ const NOT_FOUND = new Problem('not_found', NOTHING_AT_PATH);
 const MALFORMED_URL = new Problem('bad_request');
 /** The router also matches other targets, such as `*healthz`. Nest would then answer 404, and skip our checks. */
 const HAS_PATH = /^(\/|https?:\/\/[^/?]+\/)/i;
-const NO_MEMORY = new Problem('unavailable', 'Too many large headers are in transit', { 'retry-after': '1' });
-/** These paths are served only on the management port, if there is one. */
-const MANAGEMENT = /^\/metrics$/;
-/** Never on the management port: the docs page sends requests for sessions to the port that it was loaded from. */
-const DOCS = /^\/docs(\/|$)/;
+const NO_MEMORY = new Problem('unavailable', 'Too many large headers are in transit');
 
 /** The steps that SessionsModule adds for requests below a base URI. */
 export interface SessionSteps {
   /** Runs first, before any middleware. */
   begin(request: FastifyRequest, reply: FastifyReply): void;
   /** Runs before the body is read and before the guards. Throws a Problem unless the request has a route and a valid key. */
-  accept(request: FastifyRequest, target: SessionTarget): void;
+  accept(request: FastifyRequest, baseUri: string): void;
 }
 
 /** Hooks of Fastify for all requests. Unlike guards and interceptors, hooks also run for requests without a route. */
@@ -61,10 +57,12 @@ export class HttpHooks implements OnModuleInit {
     const fastify = adapter.getInstance();
     configureParsers(fastify);
     const refuse = (request: FastifyRequest, reply: FastifyReply): void =>
-      this.begin(request, reply, () => this.refuseMalformedUrl(request, reply));
+      this.begin(request, reply, () => this.refuse(request, reply));
     fastify.decorate('refuseMalformedUrl', refuse);
     adapter.setOnRequestHook((request, reply, done) =>
-      HAS_PATH.test(request.url) ? this.begin(request, reply, done) : refuse(request, reply),
+      HAS_PATH.test(request.url) && !isUnlisted(request)
+        ? this.begin(request, reply, done)
+        : refuse(request, reply),
     );
     // The checks are a hook of their own, so that middleware also sees the requests that they refuse.
     fastify.addHook('preParsing', (request, reply, _body, done) => {
@@ -101,8 +99,8 @@ export class HttpHooks implements OnModuleInit {
 
   private begin(request: FastifyRequest, reply: FastifyReply, next: () => void): void {
     reply.headers(HEADERS);
-    request.sessionTarget = this.baseUris.targetOf(request);
-    if (request.sessionTarget) this.sessionSteps?.begin(request, reply);
+    request.sessionBaseUri = this.baseUris.ofSessionRequest(request);
+    if (request.sessionBaseUri) this.sessionSteps?.begin(request, reply);
     const request_id = requestIdOf(request.headers);
     if (request_id === undefined) next();
     else this.logger.runInContext(next, { bindings: { request_id } });
@@ -114,14 +112,14 @@ export class HttpHooks implements OnModuleInit {
       closeAfter(reply.raw);
       throw NO_MEMORY;
     }
-    if (!request.sessionTarget) return this.requireRoute(request, reply);
+    if (!request.sessionBaseUri) return this.requireRoute(request, reply);
     // The router's 404 would look like an absent session.
     if (!this.sessionSteps) throw new Error('The application has no routes for sessions');
-    this.sessionSteps.accept(request, request.sessionTarget);
+    this.sessionSteps.accept(request, request.sessionBaseUri);
   }
 
-  /** Fastify runs no hooks for a request whose URL it cannot decode, so this method takes the steps of the hooks itself. */
-  private refuseMalformedUrl(request: FastifyRequest, reply: FastifyReply): void {
+  /** Checks and refuses a request without middleware or further hooks. Fastify runs none if it cannot decode the URL. */
+  private refuse(request: FastifyRequest, reply: FastifyReply): void {
     let error: unknown = MALFORMED_URL;
     try {
       this.check(request, reply);
@@ -137,9 +135,9 @@ export class HttpHooks implements OnModuleInit {
     const hasRoute = route !== undefined && !this.baseUris.isSessionRoute(route);
     const path = hasRoute ? route : decoded(pathOf(request.url));
     if (this.isServedOnPort(request, path)) {
-      if (hasRoute) return;
+      if (hasRoute && !isUnlisted(request)) return;
       // The routes of sessions do not count here. With the base URI `/`, they also match the path of an endpoint.
-      if (ENDPOINTS.includes(path)) refuseMethod(request, { route: path });
+      if (ENDPOINTS.includes(path)) refuseMethod(request, path);
       else if (path.startsWith('/') && !this.baseUris.of(path)) refuseMethod(request);
     }
     this.logNotFound(request, reply);
@@ -147,7 +145,8 @@ export class HttpHooks implements OnModuleInit {
   }
 
   private isServedOnPort({ raw }: FastifyRequest, path: string): boolean {
-    return !this.settings.management || !(isOnManagementPort(raw) ? DOCS : MANAGEMENT).test(path);
+    if (isOnManagementPort(raw)) return MANAGEMENT_PATHS.includes(path);
+    return !this.settings.management || path !== '/metrics';
   }
 
   /** The line omits the path: if a client has a wrong base URI, the path contains a session key. */
@@ -161,6 +160,13 @@ export class HttpHooks implements OnModuleInit {
       reason: NOTHING_AT_PATH,
     });
   }
+}
+
+/** Whether a request on the management port is neither a health check nor a read of a listed path. */
+function isUnlisted(request: FastifyRequest): boolean {
+  if (!isOnManagementPort(request.raw)) return false;
+  const paths = ['GET', 'HEAD'].includes(request.method) ? MANAGEMENT_PATHS : HEALTH_PATHS;
+  return !paths.includes(request.routeOptions.url ?? '');
 }
 
 /** Decodes a path as the router does. Throws the 400 if its percent-encoding is not valid UTF-8. */

@@ -54,14 +54,12 @@ export function createServer(tls?: TlsOptions): Server {
 
 type Address = Partial<Pick<Settings, 'listen_address' | 'listen_port' | 'listen_socket'>>;
 
-/** Returns the host for a `listen_address`. For `localhost`, Node could choose IPv6, which clients may not expect. */
-const listenHost = (address: string): string => (address === 'localhost' ? '127.0.0.1' : address);
-
 /** Resolves with the origin that the server listens on. */
 export async function listenOn(server: Server, address: Address): Promise<string> {
-  const { listen_address, listen_port: port, listen_socket: path } = address;
+  const { listen_address: host, listen_port: port, listen_socket: path } = address;
   if (path === undefined) {
-    server.listen({ port, host: listen_address && listenHost(listen_address), backlog: BACKLOG });
+    // For `localhost`, Node could choose IPv6, which clients may not expect.
+    server.listen({ port, host: host === 'localhost' ? '127.0.0.1' : host, backlog: BACKLOG });
   } else {
     await removeStaleSocket(path);
     // Node creates the socket at once. A later chmod would leave it open to others for a moment.

@@ -43,7 +43,7 @@ export class ProblemFilter implements ExceptionFilter {
     const { request } = reply;
     const { problem, reason } = (reply.failure = this.failureOf(error, request));
     // A request for a session has its own log line.
-    if (problem.getStatus() >= 500 && !request.sessionTarget && this.lines.mayLog())
+    if (problem.getStatus() >= 500 && !request.sessionBaseUri && this.lines.mayLog())
       this.logger.error({ msg: 'request failed', route: request.routeOptions.url, reason });
     // The client must not take the first part of a response for all of it.
     if (reply.raw.headersSent) return void reply.raw.destroy();

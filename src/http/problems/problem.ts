@@ -43,9 +43,7 @@ export const PROBLEM_CONTENT_TYPE = 'application/problem+json';
 
 export const NOTHING_AT_PATH = 'There is nothing at this path';
 
-const RETRY_SOON = { 'retry-after': '1' };
-
-/** An error response (RFC 9457). Clients see its detail and headers, so they must not contain a session key. */
+/** An error response (RFC 9457). Clients see its detail and headers, so they must not contain a session key. A 503 has `Retry-After`. */
 export class Problem extends HttpException {
   /** Undefined for a status that PROBLEMS does not list. */
   readonly problem: ProblemName | undefined;
@@ -61,6 +59,7 @@ export class Problem extends HttpException {
     super(detail ?? (problem ? PROBLEMS[problem].detail : (STATUS_CODES[status] ?? 'Error')), status);
     this.problem = problem;
     this.detail = this.message;
+    if (status === 503) this.headers = { 'retry-after': '1', ...headers };
   }
 
   /** The JSON document; `instance` is a URI reference. */
@@ -77,21 +76,12 @@ export class Problem extends HttpException {
  */
 export function toProblem(error: unknown, mayShow: (message: string) => boolean): Problem {
   if (error instanceof Problem) return error;
-  if (error instanceof StorageError) return problemOfStorage(error);
+  if (error instanceof StorageError)
+    return new Problem(error.kind, `${PROBLEMS[error.kind].detail}: ${error.reason}`);
   if (!(error instanceof HttpException)) return new Problem('server_error');
   const status = error.getStatus();
   // ValidationPipe has a list of messages.
   const body = Object(error.getResponse()) as { message?: string | string[]; error?: string };
   const detail = [body.message ?? body.error ?? error.message].flat().join('; ');
-  return new Problem(
-    status,
-    mayShow(detail) ? detail : STATUS_CODES[status],
-    status === 503 ? RETRY_SOON : {},
-  );
-}
-
-/** Each kind of StorageError is also the name of a problem. */
-function problemOfStorage({ kind, reason }: StorageError): Problem {
-  const { status, detail } = PROBLEMS[kind];
-  return new Problem(kind, `${detail}: ${reason}`, status === 503 ? RETRY_SOON : {});
+  return new Problem(status, mayShow(detail) ? detail : STATUS_CODES[status]);
 }

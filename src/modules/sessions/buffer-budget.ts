@@ -13,9 +13,7 @@ const SMALL = { freeBytes: 8 * 1024, maxBytes: 16 * 1024 * 1024, graceMs: 0 };
 /** The budget for larger values has room for four values of the maximum size, and is never smaller than this `maxBytes`. */
 const LARGE = { freeBytes: 0, maxBytes: 8 * 1024 * 1024, graceMs: 5_000 };
 
-export const TOO_MANY_VALUES = new Problem('unavailable', 'Too many large values are in transit', {
-  'retry-after': '1',
-});
+export const TOO_MANY_VALUES = new Problem('unavailable', 'Too many large values are in transit');
 
 /** Limits the memory for values in transit: request bodies that are not stored yet, and responses that are not read yet. */
 @Injectable()

@@ -47,12 +47,12 @@ export class RequestRecorder {
   }
 
   private end(reply: FastifyReply, durationMs: number): void {
-    const { method, trace, session, sessionTarget, raw } = reply.request;
+    const { method, trace, session, sessionBaseUri, raw } = reply.request;
     const status = isDisconnected(reply) ? CLIENT_DISCONNECTED : reply.statusCode;
     this.metrics.end({ code: status, method }, durationMs / 1000);
     trace?.end({
       method,
-      route: `${sessionTarget?.baseUri}:key`,
+      route: reply.request.routeOptions.url ?? `${sessionBaseUri}:key`,
       status,
       version: raw.httpVersion,
       scheme: 'encrypted' in raw.socket ? 'https' : 'http',

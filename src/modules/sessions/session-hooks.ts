@@ -3,7 +3,7 @@ import { Injectable, type OnModuleInit } from '@nestjs/common';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { isLocalHost } from '../../config/addresses.js';
 import { Settings } from '../../config/settings.js';
-import type { SessionTarget } from '../../http/base-uris.js';
+import { pathOf } from '../../http/base-uris.js';
 import { HttpHooks, type SessionSteps } from '../../http/http-hooks.js';
 import { Problem } from '../../http/problems/problem.js';
 import { refuseMethod } from '../../http/request-rules.js';
@@ -34,15 +34,15 @@ export class SessionHooks implements SessionSteps, OnModuleInit {
     this.recorder.begin(request, reply);
   }
 
-  accept(request: FastifyRequest, { baseUri, rest }: SessionTarget): void {
+  accept(request: FastifyRequest, baseUri: string): void {
     if (this.isFromOtherSite(request.headers)) throw OTHER_SITE;
     if (request.is404) {
       refuseMethod(request);
-      refuseMethod(request, { route: `${baseUri}:key` });
-      refuseQuery(rest);
-      throw problemOfUnroutedKey(rest);
+      refuseMethod(request, `${baseUri}:key`);
+      refuseQuery(request.url);
+      throw problemOfUnroutedKey(pathOf(request.url).slice(baseUri.length));
     }
-    refuseQuery(rest);
+    if (request.routeOptions.url === `${baseUri}:key`) refuseQuery(request.url);
     const { key } = request.params as { key: string };
     validateKey(key);
     request.session = { key, namespace: this.namespaces.of(baseUri, key), trace: request.trace };

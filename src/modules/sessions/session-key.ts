@@ -1,5 +1,4 @@
 import { Problem } from '../../http/problems/problem.js';
-import { withoutQuery } from '../../http/base-uris.js';
 
 /** Below the limits of the stores: 65,535 bytes in Cassandra, 1,978 in LMDB. */
 const MAX_KEY_BYTES = 1024;
@@ -19,18 +18,13 @@ export function validateKey(key: string): void {
   if (Buffer.byteLength(key) > MAX_KEY_BYTES) throw TOO_LONG;
 }
 
-/**
- * The router takes `a?b` for the key `a`. An empty query string is accepted, as by the Go service that Kask replaces.
- *
- * @param rest the request target after the base URI
- */
-export function refuseQuery(rest: string): void {
-  if (rest.length > withoutQuery(rest).length + 1) throw QUERY;
+/** The router takes `a?b` for the key `a`. An empty query string is accepted, as by the Go service that Kask replaces. */
+export function refuseQuery(target: string): void {
+  if (/\?./s.test(target)) throw QUERY;
 }
 
-/** Explains why the router has found no route for the request target after the base URI. */
-export function problemOfUnroutedKey(rest: string): Error {
-  const segment = withoutQuery(rest);
+/** Explains why the router has found no route for the path after the base URI. */
+export function problemOfUnroutedKey(segment: string): Error {
   if (segment.includes('/')) return SEVERAL_SEGMENTS;
   try {
     decodeURIComponent(segment);

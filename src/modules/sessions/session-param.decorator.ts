@@ -15,6 +15,6 @@ export const SessionParam = createParamDecorator((_: unknown, context: Execution
 );
 
 export function sessionOf({ session }: FastifyRequest): SessionAddress {
-  if (!session) throw new Error('The route has no parameter :key');
+  if (!session) throw new Error('The route does not begin with a base URI and :key');
   return session;
 }

@@ -1,4 +1,6 @@
 import { Controller, Module } from '@nestjs/common';
+import { MetadataScanner, Reflector } from '@nestjs/core';
+import { RouteConfig } from '@nestjs/platform-fastify';
 import { BaseUris } from '../../http/base-uris.js';
 import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessModule } from '../access/access.module.js';
@@ -20,7 +22,12 @@ import { SessionsService } from './sessions.service.js';
 })
 export class SessionsModule {
   /** The paths come from the settings, so the decorator is applied here. Nest reads it later, in `app.init()`. */
-  constructor(baseUris: BaseUris) {
+  constructor(baseUris: BaseUris, reflector: Reflector) {
     Controller([...baseUris.all])(SessionsController);
+    // The adapter refuses the start if a route with this mark would skip SessionHooks.
+    for (const name of new MetadataScanner().getAllMethodNames(SessionsController.prototype)) {
+      const handler = Reflect.get(SessionsController.prototype, name) as () => unknown;
+      RouteConfig({ ...reflector.get<object>(RouteConfig({}).KEY, handler), isForSession: true })(handler);
+    }
   }
 }
