@@ -15,6 +15,7 @@ import {
   Get,
   Global,
   HttpException,
+  Inject,
   Injectable,
   Logger,
   type MiddlewareConsumer,
@@ -53,7 +54,8 @@ import { MetricsModule } from './modules/metrics/metrics.module.js';
 import { SessionParam } from './modules/sessions/session-param.decorator.js';
 import { SessionsController } from './modules/sessions/sessions.controller.js';
 import { SessionsModule } from './modules/sessions/sessions.module.js';
-import { type SessionAddress, SessionsService } from './modules/sessions/sessions.service.js';
+import { SessionsService } from './modules/sessions/sessions.service.js';
+import type { SessionAddress } from './modules/storage/session-repository.js';
 import { SessionStore } from './modules/storage/session-store.js';
 import { StorageModule } from './modules/storage/storage.module.js';
 
@@ -188,17 +190,14 @@ describe('providers and modules', () => {
   };
 
   it('SessionsService can depend on a request-scoped provider', async () => {
-    const seen = new Set<PerRequest>();
-    @Injectable()
+    const services: ScopedService[] = [];
     class ScopedService extends SessionsService {
-      constructor(perRequest: PerRequest) {
-        super();
-        seen.add(perRequest);
-      }
+      @Inject(PerRequest) readonly perRequest!: PerRequest;
+      readonly ordinal: number = services.push(this);
     }
     kask = await Application.start({}, dependingOnRequest(SessionsService, ScopedService));
     await expectSessionsToWork();
-    expect(seen.size).toBe(2);
+    expect(new Set(services.map(({ perRequest }) => perRequest)).size).toBe(2);
     expect(await register.metrics()).toContain('http_requests_total{code="200",method="GET"} 1');
   });
 

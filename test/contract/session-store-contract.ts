@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { SessionRepository } from '../../src/modules/storage/session-repository.js';
 import type { Row, SessionStore } from '../../src/modules/storage/session-store.js';
+import type { Sessions } from '../harness/stored-sessions.js';
 
 export interface Opened<Store> {
   store: Store;
@@ -12,7 +12,7 @@ export interface Opened<Store> {
 
 /** `tables` are two tables that the store has. */
 export type OpenStore = Opened<SessionStore> & { tables: readonly [string, string] };
-export type OpenSessions = Opened<SessionRepository>;
+export type OpenSessions = Opened<Sessions>;
 
 const SECONDS_PER_DAY = 86_400;
 const DAY = { ttlSeconds: SECONDS_PER_DAY };
@@ -33,7 +33,7 @@ function withStore<T extends Opened<unknown>>(open: () => Promise<T>, use: (open
 /** The rules of every SessionStore, as a namespace sees them. */
 export function sessionStoreContract(name: string, open: () => Promise<OpenSessions>): void {
   describe(`${name}: the contract of session stores`, () => {
-    let store: SessionRepository;
+    let store: Sessions;
     let expiryToleranceMs: number;
     let count = 0;
     const newKey = (): string => `enwiki:MWSession:${Date.now()}-${count++}`;

@@ -1,8 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { register } from 'prom-client';
-import type { SessionRepository } from '../../src/modules/storage/session-repository.js';
 import type { Row } from '../../src/modules/storage/session-store.js';
-import { SessionProcesses } from '../harness/stored-sessions.js';
+import { SessionProcesses, type Sessions } from '../harness/stored-sessions.js';
 import type { OpenStore } from './session-store-contract.js';
 
 const [OLD, NEW] = [Buffer.from('old'), Buffer.from('new')] as const;
@@ -42,13 +41,13 @@ export function undecryptableRowsContract(name: string, open: () => Promise<Open
       return processes.open(WITH_KEY);
     };
 
-    async function copy(): Promise<SessionRepository> {
+    async function copy(): Promise<Sessions> {
       const row = await store();
       await opened.store.set({ ...row, table: opened.tables[1] }, row.value, DAY);
       return processes.open({ ...WITH_KEY, isInOtherTable: true });
     }
 
-    async function loseKey(): Promise<SessionRepository> {
+    async function loseKey(): Promise<Sessions> {
       await store();
       return processes.open(KEY_LOST);
     }

@@ -1,11 +1,12 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { namespacesOf } from '../../src/config/namespaces/namespaces.js';
 import { Settings } from '../../src/config/settings.js';
 import { ConcurrencyLimit } from '../../src/modules/storage/concurrency-limit.js';
 import { EncryptionKeyFiles } from '../../src/modules/storage/encryption/encryption-keys.js';
 import { SessionRepository } from '../../src/modules/storage/session-repository.js';
-import type { Row, SessionStore } from '../../src/modules/storage/session-store.js';
+import type { Row, SessionStore, WriteOptions } from '../../src/modules/storage/session-store.js';
 import { storageMetrics } from '../../src/modules/storage/storage.metrics.js';
 import { KeyFileWriter } from './key-file-writer.js';
 import { storageTestingModule } from './storage-module.js';
@@ -24,6 +25,8 @@ interface TestPlace {
 export interface Places extends TestPlace {
   previous?: TestPlace & { until?: string };
 }
+
+export type Sessions = ReturnType<SessionProcesses['open']>;
 
 /** Opens the sessions of one namespace as several processes do, each with its own settings. */
 export class SessionProcesses {
@@ -47,12 +50,19 @@ export class SessionProcesses {
     return new SessionProcesses(store, tables, module.get(EncryptionKeyFiles));
   }
 
-  open({ previous, ...place }: Places = {}, settings: Partial<Settings> = {}): SessionRepository {
+  open({ previous, ...place }: Places = {}, changes: Partial<Settings> = {}) {
     const until = previous?.until ?? '2000-01-01';
-    return new SessionRepository(
-      { ...this.locate(place), previous: previous && { ...this.locate(previous), until } },
-      { store: this.store, keyFiles: this.keyFiles, settings: Object.assign(new Settings(), settings) },
-    );
+    const own = { ...this.locate(place), previous: previous && { ...this.locate(previous), until } };
+    const settings = Object.assign(new Settings(), changes, { namespaces: { own, ...changes.namespaces } });
+    const repository = new SessionRepository(this.store, this.keyFiles, settings);
+    const namespace = namespacesOf(settings)[0]!;
+    return {
+      get: (key: string) => repository.get({ key, namespace }),
+      set: (key: string, value: Buffer, { ttlSeconds }: WriteOptions) =>
+        repository.set({ key, namespace }, value, ttlSeconds),
+      renew: (key: string, { ttlSeconds }: WriteOptions) => repository.renew({ key, namespace }, ttlSeconds),
+      delete: (key: string, options?: { isFinal: boolean }) => repository.delete({ key, namespace }, options),
+    };
   }
 
   close(): void {

@@ -14,7 +14,7 @@ const reader = (limits: Partial<ClientSettings>, more?: object): ClientPermissio
 /** @param name the namespace of the key in the running process */
 const session = (key: string, name = 'other'): RequestedSession => ({
   key,
-  namespace: { config: { name, base_uri: '/v1/' } },
+  namespace: { name, base_uri: '/v1/' },
 });
 
 describe('Permissions', () => {

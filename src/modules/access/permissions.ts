@@ -48,7 +48,7 @@ export class Permissions {
 
 export interface RequestedSession {
   readonly key: string;
-  readonly namespace: { readonly config: Pick<NamespaceConfig, 'name' | 'base_uri'> };
+  readonly namespace: Pick<NamespaceConfig, 'name' | 'base_uri'>;
 }
 
 export class ClientPermissions {
@@ -79,10 +79,10 @@ export class ClientPermissions {
    * A reloaded file may put the key in another namespace than the running process does. The client needs access to both
    * namespaces.
    */
-  private isInOwnNamespace({ key, namespace: { config } }: RequestedSession): boolean {
+  private isInOwnNamespace({ key, namespace }: RequestedSession): boolean {
     const { namespaces } = this.settings;
     if (!namespaces) return true;
-    const inFile = this.findNamespace(config.base_uri, key);
-    return inFile !== undefined && namespaces.includes(inFile.name) && namespaces.includes(config.name);
+    const inFile = this.findNamespace(namespace.base_uri, key);
+    return inFile !== undefined && namespaces.includes(inFile.name) && namespaces.includes(namespace.name);
   }
 }

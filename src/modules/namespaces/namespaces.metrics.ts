@@ -16,8 +16,6 @@ const RESULTS = {
   delete: ['ok', 'pending', 'error'],
 };
 
-export type Operation = keyof typeof RESULTS;
-
 /** The metrics that all namespaces share. */
 @Injectable()
 export class NamespaceMetrics {

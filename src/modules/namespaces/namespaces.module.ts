@@ -1,16 +1,17 @@
 import { Module } from '@nestjs/common';
 import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
+import { SettingsModule } from '../../config/settings.module.js';
+import { LoggingModule } from '../../logging/logging.module.js';
 import { SessionHash } from '../../logging/session-hash.js';
-import { StorageModule } from '../storage/storage.module.js';
 import { Namespaces } from './namespaces.js';
-import { namespacesMetrics } from './namespaces.metrics.js';
+import { NamespaceMetrics, namespacesMetrics } from './namespaces.metrics.js';
 import { RecentWrites } from './recent-writes.js';
 import { TopController } from './top.controller.js';
 
 @Module({
-  imports: [StorageModule],
+  imports: [SettingsModule, LoggingModule],
   providers: [SessionHash, RecentWrites, Namespaces, reloadRefusedMetric, ...namespacesMetrics],
-  exports: [SessionHash, RecentWrites, Namespaces],
+  exports: [SessionHash, RecentWrites, Namespaces, NamespaceMetrics],
 })
 export class NamespacesModule {}
 

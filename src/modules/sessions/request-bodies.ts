@@ -1,10 +1,11 @@
 import { Injectable } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
+import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
 import { HttpConnections } from '../../http/connections/connections.js';
 import { Problem } from '../../http/problems/problem.js';
 import { sendContinue } from '../../http/request-rules.js';
 import { hasBody } from '../../http/connections/unread-body.js';
-import type { Namespace } from '../namespaces/namespaces.js';
+import { Namespaces } from '../namespaces/namespaces.js';
 import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.js';
 
 const EMPTY = Buffer.alloc(0);
@@ -17,16 +18,17 @@ export class RequestBodies {
   constructor(
     private readonly budget: BufferBudget,
     private readonly connections: HttpConnections,
+    private readonly namespaces: Namespaces,
   ) {}
 
   /** Resolves with the complete body. Rejects with a Problem if it is too large, or if it is a value and exceeds the write budget. */
-  async read(reply: FastifyReply, namespace: Namespace, { isValue = false } = {}): Promise<Buffer> {
+  async read(reply: FastifyReply, namespace: NamespaceConfig, { isValue = false } = {}): Promise<Buffer> {
     const { headers, errored, readableEnded } = reply.raw.req;
-    const { max_value_bytes } = namespace.config;
+    const { max_value_bytes } = namespace;
     this.allowUnreadValue(reply, namespace);
     const length = Number(headers['content-length'] ?? 0);
     if (length > max_value_bytes) throw tooLarge(max_value_bytes);
-    if (isValue) namespace.requireBudget(length);
+    if (isValue) this.namespaces.requireBudget(namespace, length);
     if (!hasBody(reply.raw.req)) return EMPTY;
     if (readableEnded) throw new Error('The body has been read: see src/http/body-parsing.ts');
     // Node.js drops the body if the client disconnects while a guard or an interceptor waits.
@@ -36,8 +38,8 @@ export class RequestBodies {
   }
 
   /** Lets the client finish sending if its request is refused: many clients read the response only then. */
-  allowUnreadValue({ request }: FastifyReply, { config }: Namespace): void {
-    request.maxUnreadBytes = Math.max(2 * config.max_value_bytes, MIN_UNREAD_BYTES);
+  allowUnreadValue({ request }: FastifyReply, { max_value_bytes }: NamespaceConfig): void {
+    request.maxUnreadBytes = Math.max(2 * max_value_bytes, MIN_UNREAD_BYTES);
   }
 
   private receive(reply: FastifyReply, maxBytes: number): Promise<Buffer> {

@@ -24,6 +24,10 @@ const PATCH_WITH_BODY = new Problem('unsupported_media_type', 'PATCH renews the 
  */
 export const Parsed = createParamDecorator((_: unknown, context: ExecutionContext) => context);
 
+/**
+ * Parses the value and `Kask-TTL` of a POST or PUT. Rejects with a Problem for an invalid TTL, a precondition or an empty body
+ * (400), and for a value that exceeds `max_value_bytes` (413), the write budget (429) or the buffer budget (503).
+ */
 @Injectable()
 export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>> {
   constructor(private readonly bodies: RequestBodies) {}
@@ -33,7 +37,7 @@ export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>
     const { headers } = reply.request;
     const { namespace } = sessionOf(reply.request);
     this.bodies.allowUnreadValue(reply, namespace);
-    const ttlSeconds = ttlOf(headers, namespace.config);
+    const ttlSeconds = ttlOf(headers, namespace);
     refusePreconditions(headers);
     const value = await this.bodies.read(reply, namespace, { isValue: true });
     if (value.length === 0) throw EMPTY_BODY;
@@ -41,6 +45,7 @@ export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>
   }
 }
 
+/** Parses `Kask-TTL` of a PATCH. Rejects with a Problem for an invalid TTL or a precondition (400), and for a body (413, 415). */
 @Injectable()
 export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Renewal>> {
   constructor(private readonly bodies: RequestBodies) {}
@@ -52,10 +57,11 @@ export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Rene
     const body = await this.bodies.read(reply, namespace);
     if (body.length > 0) throw PATCH_WITH_BODY;
     refusePreconditions(headers);
-    return { ttlSeconds: ttlOf(headers, namespace.config) };
+    return { ttlSeconds: ttlOf(headers, namespace) };
   }
 }
 
+/** Parses `Kask-Final` of a DELETE. Rejects with a Problem for an invalid header or a precondition (400), or too large a body (413). */
 @Injectable()
 export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Deletion>> {
   constructor(private readonly bodies: RequestBodies) {}

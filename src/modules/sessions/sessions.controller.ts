@@ -3,16 +3,11 @@ import type { FastifyReply } from 'fastify';
 import { PROBLEM_TYPES } from '../../http/problems/problem.js';
 import { BaseUris } from '../../http/base-uris.js';
 import { Requires } from '../access/access.decorators.js';
+import type { SessionAddress } from '../storage/session-repository.js';
 import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.js';
 import { SessionParam } from './session-param.decorator.js';
 import { DeletionPipe, Parsed, RenewalPipe, TTL_HEADER, WritePipe } from './session.pipes.js';
-import {
-  type Deletion,
-  type Renewal,
-  type SessionAddress,
-  SessionsService,
-  type Write,
-} from './sessions.service.js';
+import { type Deletion, type Renewal, SessionsService, type Write } from './sessions.service.js';
 
 /** Has the members of a problem document, but not the media type or the status of an error (ADR 0006). */
 const DELETE_PENDING = {

@@ -6,6 +6,7 @@ import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessModule } from '../access/access.module.js';
 import { MetricsModule } from '../metrics/metrics.module.js';
 import { NamespacesModule } from '../namespaces/namespaces.module.js';
+import { StorageModule } from '../storage/storage.module.js';
 import { TracingModule } from '../tracing/tracing.module.js';
 import { BufferBudget } from './buffer-budget.js';
 import { RequestBodies } from './request-bodies.js';
@@ -15,7 +16,7 @@ import { SessionsController } from './sessions.controller.js';
 import { SessionsService } from './sessions.service.js';
 
 @Module({
-  imports: [HttpServerModule, AccessModule, NamespacesModule, MetricsModule, TracingModule],
+  imports: [HttpServerModule, AccessModule, NamespacesModule, StorageModule, MetricsModule, TracingModule],
   controllers: [SessionsController],
   providers: [SessionsService, SessionHooks, RequestRecorder, RequestBodies, BufferBudget],
   exports: [SessionsService],

@@ -1,18 +1,13 @@
 import { Injectable } from '@nestjs/common';
 import { Problem } from '../../http/problems/problem.js';
-import type { Namespace } from '../namespaces/namespaces.js';
+import { Namespaces } from '../namespaces/namespaces.js';
+import { NamespaceMetrics } from '../namespaces/namespaces.metrics.js';
+import { RecentWrites } from '../namespaces/recent-writes.js';
+import { storedBytes } from '../namespaces/write-budget.js';
+import { type SessionAddress, SessionRepository } from '../storage/session-repository.js';
 import type { DeleteOutcome, Session } from '../storage/session-store.js';
-import type { RequestTrace } from '../tracing/request-trace.js';
 
 const NOT_FOUND = new Problem('not_found');
-
-/** The session of a request. */
-export interface SessionAddress {
-  /** The decoded session key. It is a credential, so no log, metric, trace or error may contain it. */
-  readonly key: string;
-  readonly namespace: Namespace;
-  readonly trace?: RequestTrace;
-}
 
 export interface Deletion {
   /** Whether the delete closes the key, so that writes to it have no effect for some hours (ADR 0023). */
@@ -34,26 +29,43 @@ export interface Write extends Renewal {
  */
 @Injectable()
 export class SessionsService {
-  async read({ namespace, key, trace }: SessionAddress): Promise<Session> {
-    return found(await namespace.get(key, { trace }));
+  constructor(
+    private readonly repository: SessionRepository,
+    private readonly namespaces: Namespaces,
+    private readonly metrics: NamespaceMetrics,
+    private readonly recentWrites: RecentWrites,
+  ) {}
+
+  async read(address: SessionAddress): Promise<Session> {
+    const { namespace } = address;
+    const session = await this.namespaces.run(namespace, 'get', () => this.repository.get(address));
+    if (!session) throw NOT_FOUND;
+    this.metrics.valueBytes.observe({ namespace: namespace.name, direction: 'read' }, session.value.length);
+    return session;
   }
 
-  write({ namespace, key, trace }: SessionAddress, { value, ttlSeconds }: Write): Promise<void> {
-    return namespace.set(key, value, { ttlSeconds, trace });
+  async write(address: SessionAddress, { value, ttlSeconds }: Write): Promise<void> {
+    const { namespace, key } = address;
+    const bytes = storedBytes(key, value);
+    await this.namespaces.runWrite(namespace, bytes, () => this.repository.set(address, value, ttlSeconds));
+    this.metrics.valueBytes.observe({ namespace: namespace.name, direction: 'written' }, value.length);
+    this.recentWrites.record(key, value.length, namespace.name);
   }
 
-  /** Gives a session a new TTL (ADR 0013). */
-  async renew({ namespace, key, trace }: SessionAddress, { ttlSeconds }: Renewal): Promise<Session> {
-    return found(await namespace.renew(key, { ttlSeconds, trace }));
+  /** Gives a session a new TTL (ADR 0013). The storage writes the session again, so a renewal uses the write budget. */
+  async renew(address: SessionAddress, { ttlSeconds }: Renewal): Promise<Session> {
+    const { namespace, key } = address;
+    this.namespaces.requireBudget(namespace, 0, 'renew');
+    const session = await this.namespaces.run(namespace, 'renew', () =>
+      this.repository.renew(address, ttlSeconds),
+    );
+    if (!session) throw NOT_FOUND;
+    this.namespaces.chargeBudget(namespace, storedBytes(key, session.value));
+    return session;
   }
 
   /** Resolves for an absent session too. A delete is pending until every datacenter has acknowledged it. */
-  delete({ namespace, key, trace }: SessionAddress, { isFinal }: Deletion): Promise<DeleteOutcome> {
-    return namespace.delete(key, { isFinal, trace });
+  delete(address: SessionAddress, deletion: Deletion): Promise<DeleteOutcome> {
+    return this.namespaces.run(address.namespace, 'delete', () => this.repository.delete(address, deletion));
   }
-}
-
-function found(session: Session | undefined): Session {
-  if (!session) throw NOT_FOUND;
-  return session;
 }

@@ -1,4 +1,6 @@
 import { Inject, Injectable, Optional } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { Counter, Histogram } from 'prom-client';
 import { ConcurrencyLimit } from './concurrency-limit.js';
 import {
   type DeleteOptions,
@@ -10,9 +12,10 @@ import {
   SessionStore,
   type SetOptions,
 } from './session-store.js';
-import { OverloadError, StorageError } from './storage-error.js';
+import { StorageError } from './storage-error.js';
+import { type Operation, OPERATIONS, type Outcome, resultOf } from './storage.metrics.js';
 
-/** Injection token of the store that the setting `storage` selects. */
+/** Injection token of the store that the setting `storage` selects: CassandraSessionStore or EmbeddedSessionStore. */
 export const BACKING_STORE = Symbol('BACKING_STORE');
 
 const refuse = (): Promise<never> =>
@@ -22,49 +25,63 @@ const refuse = (): Promise<never> =>
 /** For a testing module without `StorageModule.forRoot`. */
 const NO_STORE: SessionStore = { get: refuse, set: refuse, renew: refuse, delete: refuse, probe: refuse };
 
-/** Rejects operations above the concurrency limit with an OverloadError. */
+/** Counts and times the operations of the storage. Rejects operations above the concurrency limit with a StorageError. */
 @Injectable()
 export class LimitedSessionStore extends SessionStore {
   constructor(
     @Optional() @Inject(BACKING_STORE) private readonly store: SessionStore = NO_STORE,
     private readonly limit: ConcurrencyLimit,
+    @InjectMetric('kask_storage_operations_total') private readonly results: Counter,
+    @InjectMetric('kask_storage_operation_duration_seconds') private readonly durations: Histogram,
   ) {
     super();
+    for (const operation of OPERATIONS) durations.zero({ operation });
   }
 
   get(row: Row, options?: ReadOptions): Promise<Session | undefined> {
-    return runWithin(this.limit, () => this.store.get(row, options));
+    return this.run('get', () => this.store.get(row, options));
   }
 
   set(row: Row, value: Buffer, options: SetOptions): Promise<void> {
-    return runWithin(this.limit, () => this.store.set(row, value, options));
+    return this.run('set', () => this.store.set(row, value, options));
   }
 
   renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
-    return runWithin(this.limit, () => this.store.renew(row, options));
+    return this.run('renew', () => this.store.renew(row, options));
   }
 
-  /** Deletes have no limit: they are few and small, and clients do not repeat a logout. */
   delete(row: Row, options?: DeleteOptions): Promise<DeleteOutcome> {
-    return this.store.delete(row, options);
+    return this.run('delete', () => this.store.delete(row, options));
   }
 
+  /** Probes are not measured, because no client waits for them. */
   probe(): Promise<void> {
     return this.store.probe();
   }
-}
 
-async function runWithin<T>(limit: ConcurrencyLimit, operation: () => Promise<T>): Promise<T> {
-  if (limit.isReached) throw new OverloadError();
-  const start = performance.now();
-  let isUnavailable = false;
-  limit.begin();
-  try {
-    return await operation();
-  } catch (error) {
-    isUnavailable = error instanceof StorageError && error.kind === 'unavailable';
-    throw error;
-  } finally {
-    limit.end(performance.now() - start, isUnavailable);
+  private async run<T extends Outcome>(operation: Operation, execute: () => Promise<T>): Promise<T> {
+    // Deletes have no limit: they are few and small, and clients do not repeat a logout.
+    const limit = operation === 'delete' ? undefined : this.limit;
+    if (limit?.isReached) {
+      // Rejections are not timed, because they would make an overloaded storage look fast.
+      this.results.inc({ operation, result: 'rejected' });
+      throw new StorageError('unavailable', 'too many storage operations are in progress');
+    }
+    const start = performance.now();
+    let result = 'error';
+    limit?.begin();
+    try {
+      const outcome = await execute();
+      result = resultOf(operation, outcome);
+      return outcome;
+    } catch (error) {
+      if (error instanceof StorageError) result = error.kind;
+      throw error;
+    } finally {
+      const durationMs = performance.now() - start;
+      limit?.end(durationMs, result === 'unavailable');
+      this.results.inc({ operation, result });
+      this.durations.observe({ operation }, durationMs / 1000);
+    }
   }
 }

@@ -3,9 +3,8 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openEmbeddedStore } from '../../../test/harness/storage-module.js';
-import { type Places, SessionProcesses } from '../../../test/harness/stored-sessions.js';
+import { type Places, SessionProcesses, type Sessions } from '../../../test/harness/stored-sessions.js';
 import type { EmbeddedSessionStore } from './embedded/embedded-session-store.js';
-import type { SessionRepository } from './session-repository.js';
 
 const DAY = { ttlSeconds: 86_400 };
 const MINUTE = { ttlSeconds: 60 };
@@ -36,10 +35,9 @@ describe('SessionRepository', () => {
     rmSync(directory, { recursive: true });
   });
 
-  const open = (places: Places, settings = {}): SessionRepository => processes.open(places, settings);
+  const open = (places: Places, settings = {}): Sessions => processes.open(places, settings);
 
-  const valueIn = async (store: SessionRepository): Promise<Buffer | undefined> =>
-    (await store.get(KEY))?.value;
+  const valueIn = async (store: Sessions): Promise<Buffer | undefined> => (await store.get(KEY))?.value;
 
   it('starts to write to the new place at `until`, without a restart', async () => {
     const until = new Date(Date.now() + 3_600_000).toISOString();
@@ -53,18 +51,18 @@ describe('SessionRepository', () => {
 
   describe('with a value in an older row', () => {
     it.each([
-      ['a write with a shorter TTL', DAY, {}, (store: SessionRepository) => store.set(KEY, TWO, MINUTE)],
+      ['a write with a shorter TTL', DAY, {}, (store: Sessions) => store.set(KEY, TWO, MINUTE)],
       [
         'a write with a TTL, after one without',
         { ttlSeconds: 0 },
         { default_ttl: 0 },
-        (store: SessionRepository) => store.set(KEY, TWO, MINUTE),
+        (store: Sessions) => store.set(KEY, TWO, MINUTE),
       ],
       [
         'a renewal with a shorter TTL',
         DAY,
         {},
-        async (store: SessionRepository) => {
+        async (store: Sessions) => {
           await store.set(KEY, TWO, DAY);
           await store.renew(KEY, MINUTE);
         },

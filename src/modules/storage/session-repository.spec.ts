@@ -1,10 +1,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { register } from 'prom-client';
 import { SimulatedCassandra } from '../../../test/harness/cassandra/simulated-cassandra.js';
-import { type Places, SessionProcesses, TABLES } from '../../../test/harness/stored-sessions.js';
+import {
+  type Places,
+  SessionProcesses,
+  type Sessions,
+  TABLES,
+} from '../../../test/harness/stored-sessions.js';
 import { type Row, rowId } from './session-store.js';
 import { StorageError } from './storage-error.js';
-import type { SessionRepository } from './session-repository.js';
 
 const DAY = { ttlSeconds: 86_400 };
 const KEY = 'enwiki:MWSession:alice';
@@ -29,13 +33,13 @@ describe('SessionRepository', () => {
   });
   afterEach(() => processes.close());
 
-  const open = (places: Places): SessionRepository => processes.open(places);
+  const open = (places: Places): Sessions => processes.open(places);
   /** A process that still writes to the previous place. */
-  const openEarly = ({ previous, ...place }: Places): SessionRepository =>
+  const openEarly = ({ previous, ...place }: Places): Sessions =>
     open({ ...place, previous: { ...previous, until: LATER } });
-  const set = async (sessions: SessionRepository, value: string, key = KEY): Promise<void> =>
+  const set = async (sessions: Sessions, value: string, key = KEY): Promise<void> =>
     void (await sessions.set(key, Buffer.from(value), DAY));
-  const get = async (sessions: SessionRepository, key = KEY): Promise<string | undefined> =>
+  const get = async (sessions: Sessions, key = KEY): Promise<string | undefined> =>
     (await sessions.get(key))?.value.toString();
   const storedRows = (): string[] => [...cassandra.rows].flatMap(([id, { value }]) => (value ? [id] : []));
 
@@ -222,11 +226,11 @@ describe('SessionRepository', () => {
   });
 
   /** Reads and writes a few sessions in all processes at once. Returns the reads that found a value replaced before they began. */
-  async function staleReads(all: SessionRepository[]): Promise<unknown[]> {
+  async function staleReads(all: Sessions[]): Promise<unknown[]> {
     const writes: { key: string; value?: string; start: number; end: number }[] = [];
     const stale: unknown[] = [];
 
-    const read = async (sessions: SessionRepository, key: string): Promise<void> => {
+    const read = async (sessions: Sessions, key: string): Promise<void> => {
       const start = performance.now();
       const found = await get(sessions, key);
       const own = writes.filter((write) => write.key === key);
@@ -236,7 +240,7 @@ describe('SessionRepository', () => {
         own.some((write) => write.start > end && write.end < start);
       if (sources.every(({ end }) => isReplaced(end))) stale.push({ key, found });
     };
-    const write = async (sessions: SessionRepository, key: string): Promise<void> => {
+    const write = async (sessions: Sessions, key: string): Promise<void> => {
       const value = Math.random() < 0.7 ? String(writes.length) : undefined;
       const entry = { key, value, start: performance.now(), end: Infinity };
       writes.push(entry);

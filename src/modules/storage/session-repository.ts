@@ -1,25 +1,27 @@
+import { Injectable } from '@nestjs/common';
 import { RENEWALS_STAY_MS } from '../../config/sections/namespace-settings.js';
-import { longestTtl, type NamespaceConfig } from '../../config/namespaces/namespaces.js';
-import type { Settings } from '../../config/settings.js';
+import { longestTtl, type NamespaceConfig, namespacesOf } from '../../config/namespaces/namespaces.js';
+import { Settings } from '../../config/settings.js';
+import type { RequestTrace } from '../tracing/request-trace.js';
 import { DecryptionError } from './encryption/encrypted-row.js';
-import type { EncryptionKeyFiles } from './encryption/encryption-keys.js';
-import type {
-  DeleteOptions,
-  DeleteOutcome,
-  ReadOptions,
-  Session,
-  SessionStore,
-  WriteOptions,
-} from './session-store.js';
+import { EncryptionKeyFiles } from './encryption/encryption-keys.js';
+import { type DeleteOutcome, type Session, SessionStore } from './session-store.js';
 import { storageTimeoutMs, withTimeout } from './storage-timeout.js';
 import { type Place, rowsOf, type SessionRow } from './session-rows.js';
 
-type Location = Pick<NamespaceConfig, 'table' | 'key_file' | 'previous'>;
+/** The session of a request. */
+export interface SessionAddress {
+  /** The decoded session key. It is a credential, so no log, metric, trace or error may contain it. */
+  readonly key: string;
+  readonly namespace: NamespaceConfig;
+  readonly trace?: RequestTrace;
+}
 
-interface Dependencies {
-  readonly store: SessionStore;
-  readonly keyFiles: EncryptionKeyFiles;
-  readonly settings: Settings;
+interface Location {
+  /** The present place, and the previous one while sessions move. */
+  readonly places: readonly Place[];
+  /** The longest TTL in any namespace with the same tables, because the sessions may come from another one. */
+  readonly maxTtlSeconds: number;
 }
 
 /**
@@ -29,103 +31,97 @@ interface Dependencies {
 const EXPIRY_MARGIN_SECONDS = 5;
 
 /**
- * Reads and writes the sessions of a namespace.
+ * Reads and writes sessions, with the table and encryption of their namespace. A TTL of 0 means no expiry.
  *
  * While they move to another table or key file, a session may be in several rows. All processes look them up in the same order,
  * the newest place first, and use the first row that exists (ADR 0009). So a write must not leave a newer row, and a delete must
  * include every row.
  */
+@Injectable()
 export class SessionRepository {
-  private readonly store: SessionStore;
-  private readonly keyFiles: EncryptionKeyFiles;
-  /** The present place, and the previous one while sessions move. */
-  private readonly places: readonly Place[];
+  /** By the name of the namespace. */
+  private readonly locations = new Map<string, Location>();
   private readonly timeoutMs: number;
-  /** The longest TTL in any namespace with the same tables, because the sessions may come from another one. */
-  private readonly maxTtlSeconds: number;
 
-  constructor({ table, key_file, previous }: Location, { store, keyFiles, settings }: Dependencies) {
-    this.store = store;
-    this.keyFiles = keyFiles;
+  constructor(
+    private readonly store: SessionStore,
+    private readonly keyFiles: EncryptionKeyFiles,
+    settings: Settings,
+  ) {
     this.timeoutMs = storageTimeoutMs(settings);
-    const writtenFrom = previous ? Date.parse(previous.until) : 0;
-    const places = [{ table, keyFile: keyFiles.open(key_file), writtenFrom }];
-    if (previous)
-      places.push({ table: previous.table, keyFile: keyFiles.open(previous.key_file), writtenFrom: 0 });
-    this.places = places;
-    const tables = places.map((place) => place.table);
-    this.maxTtlSeconds = longestTtl(settings, tables) || Infinity;
-  }
-
-  get(key: string, options?: ReadOptions): Promise<Session | undefined> {
-    const rows = rowsOf(key, this.places);
-    return this.withTimeLimit(rows, this.find(rows, options));
-  }
-
-  set(key: string, value: Buffer, options: WriteOptions): Promise<void> {
-    const rows = rowsOf(key, this.places);
-    return this.withTimeLimit(rows, this.setIn(rows, value, options));
-  }
-
-  renew(key: string, options: WriteOptions): Promise<Session | undefined> {
-    const rows = rowsOf(key, this.places);
-    return this.withTimeLimit(rows, this.renewIn(rows, options));
-  }
-
-  delete(key: string, options?: Omit<DeleteOptions, 'alsoDelete'>): Promise<DeleteOutcome> {
-    const [newest, ...older] = rowsOf(key, this.places);
-    // No time limit here: it would turn a pending delete into a timeout.
-    return this.store.delete(newest!, { ...options, alsoDelete: older.reverse() });
-  }
-
-  /** For a single row, the time limit of the store suffices. */
-  private withTimeLimit<T>(rows: readonly SessionRow[], pending: Promise<T>): Promise<T> {
-    if (rows.length === 1) return pending;
-    return withTimeout(
-      pending,
-      this.timeoutMs,
-      'the storage was too slow for all rows that may contain the session',
-    );
-  }
-
-  private async find(rows: readonly SessionRow[], options?: ReadOptions): Promise<Session | undefined> {
-    for (const row of rows) {
-      const stored = await this.store.get(row, options);
-      // The search ends here even if the value cannot be decrypted and counts as absent, because an older row has an outdated
-      // value.
-      if (stored) return this.decrypt(row, stored);
+    for (const { name, table, key_file, previous } of namespacesOf(settings)) {
+      const writtenFrom = previous ? Date.parse(previous.until) : 0;
+      const places = [{ table, keyFile: keyFiles.open(key_file), writtenFrom }];
+      if (previous)
+        places.push({ table: previous.table, keyFile: keyFiles.open(previous.key_file), writtenFrom: 0 });
+      const tables = places.map((place) => place.table);
+      this.locations.set(name, { places, maxTtlSeconds: longestTtl(settings, tables) || Infinity });
     }
-    return undefined;
   }
 
-  private async setIn(rows: readonly SessionRow[], value: Buffer, options: WriteOptions): Promise<void> {
-    const written = writtenIndex(rows);
-    const row = rows[written]!;
-    const alsoDelete = rows.slice(0, written).reverse();
-    await this.store.set(row, row.encrypt(value), { ...options, alsoDelete });
-    await this.limitTtl(rows.slice(written + 1), options);
+  get(address: SessionAddress): Promise<Session | undefined> {
+    return this.withRows(address, async (rows) => {
+      for (const row of rows) {
+        const stored = await this.store.get(row, { trace: address.trace });
+        // The search ends here even if the value cannot be decrypted and counts as absent, because an older row has an outdated
+        // value.
+        if (stored) return this.decrypt(row, stored);
+      }
+      return undefined;
+    });
+  }
+
+  set(address: SessionAddress, value: Buffer, ttlSeconds: number): Promise<void> {
+    return this.withRows(address, async (rows) => {
+      const written = writtenIndex(rows);
+      const row = rows[written]!;
+      const alsoDelete = rows.slice(0, written).reverse();
+      await this.store.set(row, row.encrypt(value), { ttlSeconds, alsoDelete, trace: address.trace });
+      await this.limitTtl(address, rows.slice(written + 1), ttlSeconds);
+    });
   }
 
   /**
    * Encrypts the session again and moves it to the row for writes, unless it is in a newer one. Otherwise, a session that is renewed
    * but never written would stay in the previous place forever.
    */
-  private async renewIn(rows: readonly SessionRow[], options: WriteOptions): Promise<Session | undefined> {
-    const written = writtenIndex(rows, Date.now() - RENEWALS_STAY_MS);
-    for (const [i, row] of rows.entries()) {
-      const target = Math.min(i, written);
-      const rewrite = (stored: Buffer) => reencrypt(stored, row, rows[target]!);
-      const renewed = await this.store.renew(row, { ...options, rewrite });
-      if (!renewed) continue;
-      await this.limitTtl(rows.slice(target + 1), options);
-      return this.decrypt(row, renewed);
-    }
-    return undefined;
+  renew(address: SessionAddress, ttlSeconds: number): Promise<Session | undefined> {
+    return this.withRows(address, async (rows) => {
+      const written = writtenIndex(rows, Date.now() - RENEWALS_STAY_MS);
+      for (const [i, row] of rows.entries()) {
+        const target = Math.min(i, written);
+        const rewrite = (stored: Buffer) => reencrypt(stored, row, rows[target]!);
+        const renewed = await this.store.renew(row, { ttlSeconds, rewrite, trace: address.trace });
+        if (!renewed) continue;
+        await this.limitTtl(address, rows.slice(target + 1), ttlSeconds);
+        return this.decrypt(row, renewed);
+      }
+      return undefined;
+    });
+  }
+
+  delete({ key, namespace, trace }: SessionAddress, { isFinal = false } = {}): Promise<DeleteOutcome> {
+    const [newest, ...older] = rowsOf(key, this.locationOf(namespace).places);
+    // No time limit here: it would turn a pending delete into a timeout.
+    return this.store.delete(newest!, { isFinal, alsoDelete: older.reverse(), trace });
+  }
+
+  private locationOf({ name }: NamespaceConfig): Location {
+    return this.locations.get(name)!;
+  }
+
+  /** Runs an operation on the rows of a session, with one time limit for all. For a single row, that of the store suffices. */
+  private withRows<T>(address: SessionAddress, operation: (rows: SessionRow[]) => Promise<T>): Promise<T> {
+    const rows = rowsOf(address.key, this.locationOf(address.namespace).places);
+    if (rows.length === 1) return operation(rows);
+    const reason = 'the storage was too slow for all rows that may contain the session';
+    return withTimeout(operation(rows), this.timeoutMs, reason);
   }
 
   /** Older rows must not outlive the newer one: the session would reappear with an old value. */
-  private async limitTtl(rows: readonly SessionRow[], { ttlSeconds, trace }: WriteOptions): Promise<void> {
-    if (ttlSeconds === 0 || ttlSeconds >= this.maxTtlSeconds) return;
+  private async limitTtl(address: SessionAddress, rows: SessionRow[], ttlSeconds: number): Promise<void> {
+    const { namespace, trace } = address;
+    if (ttlSeconds === 0 || ttlSeconds >= this.locationOf(namespace).maxTtlSeconds) return;
     const longest = Math.max(1, ttlSeconds - EXPIRY_MARGIN_SECONDS);
     for (const row of rows) {
       const stored = await this.store.get(row, { trace });

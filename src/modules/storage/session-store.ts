@@ -55,7 +55,8 @@ export interface RenewOptions extends WriteOptions {
 export type DeleteOutcome = 'ok' | 'pending';
 
 /**
- * Stores sessions in rows. `test/contract` tests every implementation against these rules:
+ * Stores sessions in rows. StorageModule provides LimitedSessionStore for this class.
+ * `test/contract` tests every implementation against these rules:
  * - A key is 1 to 1,024 bytes of UTF-8. A value is any sequence of bytes.
  * - A write resolves when it is durable. Every read that starts later sees it, unless the row is closed.
  * - Reads return `undefined` for a session that is absent or expired. Every failure rejects with a StorageError, so an outage

@@ -22,10 +22,3 @@ export class StorageError extends Error {
     this.isTimeoutOrOverload = options.isTimeoutOrOverload ?? kind === 'timeout';
   }
 }
-
-/** The concurrency limit has rejected an operation before it reached the storage. */
-export class OverloadError extends StorageError {
-  constructor() {
-    super('unavailable', 'too many storage operations are in progress');
-  }
-}

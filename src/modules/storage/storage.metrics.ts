@@ -1,6 +1,17 @@
 import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
 import { ConcurrencyLimit } from './concurrency-limit.js';
+import type { DeleteOutcome, Session } from './session-store.js';
+
+export const OPERATIONS = ['get', 'set', 'renew', 'delete'] as const;
+export type Operation = (typeof OPERATIONS)[number];
+export type Outcome = Session | DeleteOutcome | void;
+
+/** Returns the label `result` for an operation that has not failed. */
+export function resultOf(operation: Operation, outcome: Outcome): DeleteOutcome | 'miss' {
+  if (outcome === 'pending') return outcome;
+  return outcome || operation === 'set' ? 'ok' : 'miss';
+}
 
 export const storageMetrics = [
   reloadRefusedMetric,

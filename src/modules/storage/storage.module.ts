@@ -5,24 +5,24 @@ import { LoggingModule } from '../../logging/logging.module.js';
 import { ConcurrencyLimit } from './concurrency-limit.js';
 import { EncryptionKeyFiles } from './encryption/encryption-keys.js';
 import { BACKING_STORE, LimitedSessionStore } from './limited-session-store.js';
-import { MeasuredSessionStore } from './measured-session-store.js';
+import { SessionRepository } from './session-repository.js';
 import { SessionStore } from './session-store.js';
 import { storageMetrics } from './storage.metrics.js';
 
 @Module({})
 class BackingStoreModule {}
 
-/** Provides the SessionStore. All modules that import this class share one. */
+/** Provides the SessionRepository and its SessionStore. All modules that import this class share them. */
 @Module({
   imports: [SettingsModule, LoggingModule],
   providers: [
-    { provide: SessionStore, useClass: MeasuredSessionStore },
-    LimitedSessionStore,
+    SessionRepository,
+    { provide: SessionStore, useClass: LimitedSessionStore },
     ConcurrencyLimit,
     EncryptionKeyFiles,
     ...storageMetrics,
   ],
-  exports: [SessionStore, EncryptionKeyFiles],
+  exports: [SessionRepository, SessionStore],
 })
 export class StorageModule {
   /** Opens the store that the setting `storage` selects, and makes its providers global. Only AppModule calls this. */
