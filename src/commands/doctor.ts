@@ -31,7 +31,7 @@ interface Check {
 }
 
 /** In the order of the output. */
-export const CHECKS: readonly Check[] = [
+const CHECKS: readonly Check[] = [
   { name: 'certificates', run: checkCertificates },
   { name: 'previous', run: checkPrevious },
   { name: 'disk', storage: 'embedded', run: checkDisk },
