@@ -8,9 +8,9 @@ const FOLDERS = [
   'modules/metrics/',
   'modules/tracing/',
   // The contract of a store, which all stores share.
-  'modules/storage/(?!storage[.]module|storage-error|session-repository|session-rows)[^/]+[.]ts',
+  'modules/storage/(?!storage[.]module|storage-error|session[.]repository|session-rows)[^/]+[.]ts',
   'modules/storage/(cassandra|embedded|encryption)/',
-  'modules/storage/session-(repository|rows)[.]ts',
+  'modules/storage/session([.]repository|-rows)[.]ts',
   'modules/storage/storage[.]module[.]ts',
   'modules/namespaces/',
   'modules/sessions/',

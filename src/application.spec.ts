@@ -4,8 +4,8 @@ import { connect } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Application } from '../test/harness/application.js';
 import { HttpConnection } from './http/connections/connection.js';
-import { HttpConnections } from './http/connections/connections.js';
-import { SessionStore } from './modules/storage/session-store.js';
+import { HttpConnections } from './http/connections/connections.service.js';
+import { SessionStore } from './modules/storage/session.store.js';
 import { StorageError } from './modules/storage/storage-error.js';
 
 const MARK = 'MARKEDSESSIONKEY';

@@ -5,10 +5,10 @@ import { PARAMS_PROVIDER_TOKEN, PinoLogger } from 'nestjs-pino';
 import { AppModule, type AppOptions } from './app.module.js';
 import { Settings } from './config/settings.js';
 import { createFastifyAdapter } from './http/fastify-adapter.js';
-import { HttpHooks } from './http/http-hooks.js';
-import { HttpServers } from './http/servers.js';
+import { HttpHooks } from './http/http-hooks.service.js';
+import { HttpServers } from './http/servers.service.js';
 import { FrameworkLogger } from './logging/logger.js';
-import { GracefulShutdown } from './modules/health/graceful-shutdown.js';
+import { GracefulShutdown } from './modules/health/graceful-shutdown.service.js';
 
 /** Creates the application, and resolves when it listens. */
 export async function start(options: AppOptions): Promise<INestApplication> {

@@ -47,7 +47,7 @@ import { eventually } from '../test/harness/cassandra/poll.js';
 import { exchange, RawConnection } from '../test/harness/raw-http.js';
 import { AppModule } from './app.module.js';
 import { stop } from './application.js';
-import { RequestRecorder } from './modules/sessions/request-recorder.js';
+import { RequestRecorder } from './modules/sessions/request-recorder.service.js';
 import { Requires } from './modules/access/access.decorators.js';
 import { HealthModule } from './modules/health/health.module.js';
 import { MetricsModule } from './modules/metrics/metrics.module.js';
@@ -55,8 +55,8 @@ import { SessionParam } from './modules/sessions/session-param.decorator.js';
 import { SessionsController } from './modules/sessions/sessions.controller.js';
 import { SessionsModule } from './modules/sessions/sessions.module.js';
 import { SessionsService } from './modules/sessions/sessions.service.js';
-import type { SessionAddress } from './modules/storage/session-repository.js';
-import { SessionStore } from './modules/storage/session-store.js';
+import type { SessionAddress } from './modules/storage/session.repository.js';
+import { SessionStore } from './modules/storage/session.store.js';
 import { StorageModule } from './modules/storage/storage.module.js';
 
 // What a maintainer adds after reading the overview of Nest's documentation, by its chapters.

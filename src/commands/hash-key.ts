@@ -1,6 +1,6 @@
 import { buffer } from 'node:stream/consumers';
 import { readLogSecret } from '../config/files/key-files.js';
-import { LogKey } from '../logging/session-hash.js';
+import { LogKey } from '../logging/session-hash.service.js';
 import { type CommandContext, UsageError } from './command-line.js';
 import { ExitCode } from './terminal.js';
 

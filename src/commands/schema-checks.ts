@@ -10,7 +10,7 @@ import {
 } from '../modules/storage/cassandra/schema/session-schema.js';
 import { isSessionTable } from '../modules/storage/cassandra/session-table.js';
 import { literal, qualified, quoted, type TableName } from '../modules/storage/cassandra/statements.js';
-import { MIN_CLOSED_SECONDS } from '../modules/storage/session-store.js';
+import { MIN_CLOSED_SECONDS } from '../modules/storage/session.store.js';
 import { fail, type CheckResult, ok, warn } from './terminal.js';
 
 const APPLY = 'run kask schema apply as a role with CREATE';

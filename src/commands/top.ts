@@ -1,5 +1,5 @@
 import type { ManagementSettings } from '../config/settings.js';
-import type { Top } from '../modules/namespaces/recent-writes.js';
+import type { Top } from '../modules/namespaces/recent-writes.service.js';
 import { type CommandContext, UsageError } from './command-line.js';
 import { ExitCode, fail, Terminal } from './terminal.js';
 

@@ -1,5 +1,5 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { HEALTH_PATHS } from './base-uris.js';
+import { HEALTH_PATHS } from './base-uris.service.js';
 import type { HttpConnection } from './connections/connection.js';
 import { Problem } from './problems/problem.js';
 import { sendContinue } from './request-rules.js';

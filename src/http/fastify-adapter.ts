@@ -2,11 +2,11 @@ import { type IncomingMessage, maxHeaderSize, METHODS } from 'node:http';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyReply, FastifyRequest, FastifyServerOptions, RouteOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
-import { BaseUris } from './base-uris.js';
+import { BaseUris } from './base-uris.service.js';
 import { MAX_BODY_BYTES, METHODS_WITH_BODY } from './body-parsing.js';
-import { portOf } from './connections/connections.js';
+import { portOf } from './connections/connections.service.js';
 import { createServer } from './server.js';
-import { serverTlsOptions } from './tls/server-tls.js';
+import { serverTlsOptions } from './tls/server-tls.service.js';
 
 declare module 'fastify' {
   interface FastifyInstance {

@@ -2,12 +2,12 @@ import { Module } from '@nestjs/common';
 import { APP_FILTER } from '@nestjs/core';
 import { SettingsModule } from '../config/settings.module.js';
 import { LoggingModule } from '../logging/logging.module.js';
-import { HttpConnections } from './connections/connections.js';
-import { HttpHooks } from './http-hooks.js';
+import { HttpConnections } from './connections/connections.service.js';
+import { HttpHooks } from './http-hooks.service.js';
 import { httpMetrics } from './http.metrics.js';
 import { ProblemFilter } from './problems/problem.filter.js';
-import { BaseUris } from './base-uris.js';
-import { HttpServers } from './servers.js';
+import { BaseUris } from './base-uris.service.js';
+import { HttpServers } from './servers.service.js';
 
 /** The servers and their connections, the rules of HTTP, and error responses. */
 @Module({

@@ -1,6 +1,6 @@
 import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
-import { HttpConnections } from './connections/connections.js';
-import { HttpServers } from './servers.js';
+import { HttpConnections } from './connections/connections.service.js';
+import { HttpServers } from './servers.service.js';
 
 export const httpMetrics = [
   makeGaugeProvider({

@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { portOf } from './connections/connections.js';
+import { portOf } from './connections/connections.service.js';
 import { closeAfter } from './headers.js';
 import { Problem } from './problems/problem.js';
 

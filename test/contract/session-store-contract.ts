@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Row, SessionStore } from '../../src/modules/storage/session-store.js';
+import type { Row, SessionStore } from '../../src/modules/storage/session.store.js';
 import type { Sessions } from '../harness/stored-sessions.js';
 
 export interface Opened<Store> {

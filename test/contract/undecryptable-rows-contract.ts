@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { register } from 'prom-client';
-import type { Row } from '../../src/modules/storage/session-store.js';
+import type { Row } from '../../src/modules/storage/session.store.js';
 import { SessionProcesses, type Sessions } from '../harness/stored-sessions.js';
 import type { OpenStore } from './session-store-contract.js';
 

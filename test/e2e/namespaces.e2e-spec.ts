@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { LogKey } from '../../src/logging/session-hash.js';
+import { LogKey } from '../../src/logging/session-hash.service.js';
 import { Application } from '../harness/application.js';
 import { KaskProcess } from '../harness/kask.js';
 import { scrape } from '../harness/metrics.js';

@@ -10,7 +10,7 @@ import { AppModule } from '../../src/app.module.js';
 import { configure, listen } from '../../src/application.js';
 import { SettingsSource } from '../../src/config/reader/settings-source.js';
 import { createFastifyAdapter } from '../../src/http/fastify-adapter.js';
-import { HttpServers } from '../../src/http/servers.js';
+import { HttpServers } from '../../src/http/servers.service.js';
 import { createLogger } from '../../src/logging/logger.js';
 import { Service, writeConfig } from './service.js';
 

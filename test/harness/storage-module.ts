@@ -5,7 +5,7 @@ import { register } from 'prom-client';
 import { SettingsModule } from '../../src/config/settings.module.js';
 import { Settings } from '../../src/config/settings.js';
 import { LoggingModule } from '../../src/logging/logging.module.js';
-import { EmbeddedSessionStore } from '../../src/modules/storage/embedded/embedded-session-store.js';
+import { EmbeddedSessionStore } from '../../src/modules/storage/embedded/embedded-session.store.js';
 import { embeddedMetrics } from '../../src/modules/storage/embedded/embedded.metrics.js';
 
 /** Begins a testing module with settings, a silent logger and no metrics of earlier modules. */

@@ -1,7 +1,7 @@
 import { CassandraSettings } from '../../src/config/sections/cassandra-settings.js';
 import { NamespaceSettings } from '../../src/config/sections/namespace-settings.js';
 import { Settings } from '../../src/config/settings.js';
-import { CassandraSessionStore } from '../../src/modules/storage/cassandra/cassandra-session-store.js';
+import { CassandraSessionStore } from '../../src/modules/storage/cassandra/cassandra-session.store.js';
 import { cassandraModule } from '../harness/cassandra/cassandra-module.js';
 import { sharedCassandra, uniqueKeyspace } from '../harness/cassandra/shared-cluster.js';
 import { MOVING, sessionsIn } from '../contract/encrypted-and-moving-sessions.js';

@@ -7,7 +7,7 @@ import request from 'supertest';
 import { parse, stringify } from 'yaml';
 import { start } from '../../src/application.js';
 import { SettingsSource } from '../../src/config/reader/settings-source.js';
-import { HttpServers } from '../../src/http/servers.js';
+import { HttpServers } from '../../src/http/servers.service.js';
 import { createLogger } from '../../src/logging/logger.js';
 import { PROTOCOL } from '../harness/cassandra/node-client.js';
 import { eventually } from '../harness/cassandra/poll.js';

@@ -7,7 +7,7 @@ import {
   clockState,
   describeOffset,
   medianOffset,
-} from '../../modules/storage/cassandra/cluster-clock.js';
+} from '../../modules/storage/cassandra/cluster-clock.service.js';
 import { datacentersOf } from '../../modules/storage/cassandra/connection/local-datacenter.js';
 import {
   type OperatorCluster,

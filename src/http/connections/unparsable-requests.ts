@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import type { Logger } from 'pino';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import type { CloseReason } from './close-reasons.js';
-import type { HttpConnections } from './connections.js';
+import type { HttpConnections } from './connections.service.js';
 import { HEADERS } from '../headers.js';
 import { Problem, PROBLEM_CONTENT_TYPE } from '../problems/problem.js';
 

@@ -6,7 +6,7 @@ import { stackWithoutMessage } from '../../logging/error-stack.js';
 import { StorageError } from '../../modules/storage/storage-error.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { Problem, PROBLEM_CONTENT_TYPE, toProblem } from './problem.js';
-import { BaseUris } from '../base-uris.js';
+import { BaseUris } from '../base-uris.service.js';
 
 declare module 'fastify' {
   interface FastifyReply {

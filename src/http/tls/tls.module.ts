@@ -2,7 +2,7 @@ import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric, tlsExpiryMetric } from '../../config/files/reload.metrics.js';
 import { HttpServerModule } from '../http-server.module.js';
-import { ServerTls } from './server-tls.js';
+import { ServerTls } from './server-tls.service.js';
 
 const tlsMetrics = [
   makeCounterProvider({

@@ -6,7 +6,7 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Counter } from 'prom-client';
 import type { Permission } from '../../config/sections/authorization-settings.js';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
-import { isOnManagementPort } from '../../http/connections/connections.js';
+import { isOnManagementPort } from '../../http/connections/connections.service.js';
 import { Problem } from '../../http/problems/problem.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { Public, Requires } from './access.decorators.js';

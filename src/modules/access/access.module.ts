@@ -4,7 +4,7 @@ import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
 import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessGuard } from './access.guard.js';
-import { AuthorizationReload } from './authorization-reload.js';
+import { AuthorizationReload } from './authorization-reload.service.js';
 
 @Module({
   imports: [HttpServerModule],

@@ -3,9 +3,9 @@ import { TerminusModule } from '@nestjs/terminus';
 import { makeGaugeProvider } from '@willsoto/nestjs-prometheus';
 import { HttpServerModule } from '../../http/http-server.module.js';
 import { StorageModule } from '../storage/storage.module.js';
-import { GracefulShutdown } from './graceful-shutdown.js';
+import { GracefulShutdown } from './graceful-shutdown.service.js';
 import { HealthController } from './health.controller.js';
-import { Readiness } from './readiness.js';
+import { Readiness } from './readiness.service.js';
 import { StorageHealthIndicator } from './storage.health.js';
 
 @Module({

@@ -2,7 +2,7 @@ import { HealthIndicatorService } from '@nestjs/terminus';
 import type { PinoLogger } from 'nestjs-pino';
 import { Gauge } from 'prom-client';
 import { StorageError } from '../storage/storage-error.js';
-import type { SessionStore } from '../storage/session-store.js';
+import type { SessionStore } from '../storage/session.store.js';
 import { StorageHealthIndicator } from './storage.health.js';
 
 const succeed = (): Promise<void> => Promise.resolve();

@@ -4,7 +4,7 @@ import { type HealthIndicatorResult, HealthIndicatorService } from '@nestjs/term
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
-import { SessionStore } from '../storage/session-store.js';
+import { SessionStore } from '../storage/session.store.js';
 import { StorageError } from '../storage/storage-error.js';
 
 const INTERVAL_MS = 1_000;

@@ -2,7 +2,7 @@ import { Module } from '@nestjs/common';
 import { PrometheusModule } from '@willsoto/nestjs-prometheus';
 import { MetricsController } from './metrics.controller.js';
 import { processMetrics } from './process.metrics.js';
-import { requestMetrics, RequestMetrics } from './request-metrics.js';
+import { requestMetrics, RequestMetrics } from './request.metrics.js';
 
 /**
  * Each sample wakes the process; at the default of 10 ms, sampling is most of what an idle process does. The metrics of the

@@ -3,7 +3,7 @@ import { createParamDecorator, type ExecutionContext, Injectable, type PipeTrans
 import type { FastifyReply } from 'fastify';
 import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
 import { Problem } from '../../http/problems/problem.js';
-import { RequestBodies } from './request-bodies.js';
+import { RequestBodies } from './request-bodies.service.js';
 import { sessionOf } from './session-param.decorator.js';
 import type { Deletion, Renewal, Write } from './sessions.service.js';
 

@@ -1,17 +1,17 @@
 import { Controller, Module } from '@nestjs/common';
 import { MetadataScanner, Reflector } from '@nestjs/core';
 import { RouteConfig } from '@nestjs/platform-fastify';
-import { BaseUris } from '../../http/base-uris.js';
+import { BaseUris } from '../../http/base-uris.service.js';
 import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessModule } from '../access/access.module.js';
 import { MetricsModule } from '../metrics/metrics.module.js';
 import { NamespacesModule } from '../namespaces/namespaces.module.js';
 import { StorageModule } from '../storage/storage.module.js';
 import { TracingModule } from '../tracing/tracing.module.js';
-import { BufferBudget } from './buffer-budget.js';
-import { RequestBodies } from './request-bodies.js';
-import { RequestRecorder } from './request-recorder.js';
-import { SessionHooks } from './session-hooks.js';
+import { BufferBudget } from './buffer-budget.service.js';
+import { RequestBodies } from './request-bodies.service.js';
+import { RequestRecorder } from './request-recorder.service.js';
+import { SessionHooks } from './session-hooks.service.js';
 import { SessionsController } from './sessions.controller.js';
 import { SessionsService } from './sessions.service.js';
 

@@ -1,11 +1,11 @@
 import { Injectable } from '@nestjs/common';
 import { Problem } from '../../http/problems/problem.js';
-import { Namespaces } from '../namespaces/namespaces.js';
+import { Namespaces } from '../namespaces/namespaces.service.js';
 import { NamespaceMetrics } from '../namespaces/namespaces.metrics.js';
-import { RecentWrites } from '../namespaces/recent-writes.js';
+import { RecentWrites } from '../namespaces/recent-writes.service.js';
 import { storedBytes } from '../namespaces/write-budget.js';
-import { type SessionAddress, SessionRepository } from '../storage/session-repository.js';
-import type { DeleteOutcome, Session } from '../storage/session-store.js';
+import { type SessionAddress, SessionRepository } from '../storage/session.repository.js';
+import type { DeleteOutcome, Session } from '../storage/session.store.js';
 
 const NOT_FOUND = new Problem('not_found');
 

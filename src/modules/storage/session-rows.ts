@@ -1,6 +1,6 @@
 import { EncryptedRow, ROW_PREFIX } from './encryption/encrypted-row.js';
-import { type EncryptionKeyFile, UNENCRYPTED } from './encryption/encryption-keys.js';
-import type { Row } from './session-store.js';
+import { type EncryptionKeyFile, UNENCRYPTED } from './encryption/encryption-keys.service.js';
+import type { Row } from './session.store.js';
 
 /** The present or the previous place of the sessions of a namespace. */
 export interface Place {

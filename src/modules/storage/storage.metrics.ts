@@ -1,7 +1,7 @@
 import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
-import { ConcurrencyLimit } from './concurrency-limit.js';
-import type { DeleteOutcome, Session } from './session-store.js';
+import { ConcurrencyLimit } from './concurrency-limit.service.js';
+import type { DeleteOutcome, Session } from './session.store.js';
 
 export const OPERATIONS = ['get', 'set', 'renew', 'delete'] as const;
 export type Operation = (typeof OPERATIONS)[number];

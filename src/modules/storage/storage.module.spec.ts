@@ -1,8 +1,8 @@
 import { register } from 'prom-client';
 import { storageTestingModule } from '../../../test/harness/storage-module.js';
 import { rowOf } from '../../../test/harness/stored-sessions.js';
-import { EmbeddedSessionStore } from './embedded/embedded-session-store.js';
-import { type Row, SessionStore } from './session-store.js';
+import { EmbeddedSessionStore } from './embedded/embedded-session.store.js';
+import { type Row, SessionStore } from './session.store.js';
 import { StorageError } from './storage-error.js';
 import { StorageModule } from './storage.module.js';
 

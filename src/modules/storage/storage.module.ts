@@ -2,11 +2,11 @@ import { type DynamicModule, Module, type Provider, type Type } from '@nestjs/co
 import { SettingsModule } from '../../config/settings.module.js';
 import type { Settings } from '../../config/settings.js';
 import { LoggingModule } from '../../logging/logging.module.js';
-import { ConcurrencyLimit } from './concurrency-limit.js';
-import { EncryptionKeyFiles } from './encryption/encryption-keys.js';
-import { BACKING_STORE, LimitedSessionStore } from './limited-session-store.js';
-import { SessionRepository } from './session-repository.js';
-import { SessionStore } from './session-store.js';
+import { ConcurrencyLimit } from './concurrency-limit.service.js';
+import { EncryptionKeyFiles } from './encryption/encryption-keys.service.js';
+import { BACKING_STORE, LimitedSessionStore } from './limited-session.store.js';
+import { SessionRepository } from './session.repository.js';
+import { SessionStore } from './session.store.js';
 import { storageMetrics } from './storage.metrics.js';
 
 @Module({})
@@ -37,7 +37,7 @@ export class StorageModule {
 const STORES: Record<Settings['storage'], () => Promise<[Type<SessionStore>, ...Provider[]]>> = {
   cassandra: async () => (await import('./cassandra/cassandra.providers.js')).cassandraProviders,
   embedded: async () => [
-    (await import('./embedded/embedded-session-store.js')).EmbeddedSessionStore,
+    (await import('./embedded/embedded-session.store.js')).EmbeddedSessionStore,
     ...(await import('./embedded/embedded.metrics.js')).embeddedMetrics,
   ],
 };

@@ -1,5 +1,5 @@
 import { Module } from '@nestjs/common';
-import { Tracer } from './tracer.js';
+import { Tracer } from './tracer.service.js';
 import { tracingMetrics } from './tracing.metrics.js';
 
 @Module({ providers: [Tracer, ...tracingMetrics], exports: [Tracer] })

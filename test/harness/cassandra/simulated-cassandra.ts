@@ -2,12 +2,12 @@ import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../src/config/settings.js';
 import type { CassandraService } from '../../../src/modules/storage/cassandra/cassandra.service.js';
-import type { CassandraProbe } from '../../../src/modules/storage/cassandra/cassandra-probe.js';
-import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session-store.js';
-import { PendingDeletes } from '../../../src/modules/storage/cassandra/pending-deletes.js';
+import type { CassandraProbe } from '../../../src/modules/storage/cassandra/cassandra-probe.service.js';
+import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session.store.js';
+import { PendingDeletes } from '../../../src/modules/storage/cassandra/pending-deletes.service.js';
 import type { SelectedColumns, StatementRequest } from '../../../src/modules/storage/cassandra/statements.js';
-import { rowId } from '../../../src/modules/storage/session-store.js';
-import { Timestamps } from '../../../src/modules/storage/cassandra/timestamps.js';
+import { rowId } from '../../../src/modules/storage/session.store.js';
+import { Timestamps } from '../../../src/modules/storage/cassandra/timestamps.service.js';
 import { TABLES } from '../stored-sessions.js';
 
 const TTL_SECONDS = 86_400;

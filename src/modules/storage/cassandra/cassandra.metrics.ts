@@ -2,9 +2,9 @@ import type { Provider, Type } from '@nestjs/common';
 import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
-import { ClusterClock } from './cluster-clock.js';
+import { ClusterClock } from './cluster-clock.service.js';
 import { verifiesNodes } from './connection/client-options.js';
-import { PendingDeletes } from './pending-deletes.js';
+import { PendingDeletes } from './pending-deletes.service.js';
 
 /** docs/run/metrics.md describes them. */
 export const cassandraMetrics: Provider[] = [

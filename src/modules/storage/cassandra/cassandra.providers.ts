@@ -1,15 +1,15 @@
 import type { Provider, Type } from '@nestjs/common';
 import { reloadRefusedMetric, tlsExpiryMetric } from '../../../config/files/reload.metrics.js';
-import type { SessionStore } from '../session-store.js';
+import type { SessionStore } from '../session.store.js';
 import { cassandraMetrics } from './cassandra.metrics.js';
 import { CassandraService } from './cassandra.service.js';
-import { CassandraProbe } from './cassandra-probe.js';
-import { CassandraSessionStore } from './cassandra-session-store.js';
-import { ClusterClock } from './cluster-clock.js';
-import { ClusterConnection } from './connection/cluster-connection.js';
-import { CredentialFiles } from './connection/credential-files.js';
-import { PendingDeletes } from './pending-deletes.js';
-import { Timestamps } from './timestamps.js';
+import { CassandraProbe } from './cassandra-probe.service.js';
+import { CassandraSessionStore } from './cassandra-session.store.js';
+import { ClusterClock } from './cluster-clock.service.js';
+import { ClusterConnection } from './connection/cluster-connection.service.js';
+import { CredentialFiles } from './connection/credential-files.service.js';
+import { PendingDeletes } from './pending-deletes.service.js';
+import { Timestamps } from './timestamps.service.js';
 
 /** The store, followed by its dependencies. */
 export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [

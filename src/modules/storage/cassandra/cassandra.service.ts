@@ -11,7 +11,7 @@ import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs } from '../storage-timeout.js';
 import { isConnectionLoss, toStorageError } from './cassandra-errors.js';
 import type { ClusterClient } from './connection/cluster-client.js';
-import { ClusterConnection } from './connection/cluster-connection.js';
+import { ClusterConnection } from './connection/cluster-connection.service.js';
 import { Coordinators } from './coordinators/coordinators.js';
 import { DatacenterFallback } from './coordinators/datacenter-fallback.js';
 import { requireSessionTables } from './session-table.js';

@@ -1,5 +1,5 @@
 import { types } from 'cassandra-driver';
-import { PROBE_KEY, type Row, type Session } from '../session-store.js';
+import { PROBE_KEY, type Row, type Session } from '../session.store.js';
 
 export const STATEMENT_NAMES = [
   'get',

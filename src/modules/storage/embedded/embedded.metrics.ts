@@ -1,5 +1,5 @@
 import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
-import { EmbeddedSessionStore } from './embedded-session-store.js';
+import { EmbeddedSessionStore } from './embedded-session.store.js';
 
 export const embeddedMetrics = [
   makeGaugeProvider({

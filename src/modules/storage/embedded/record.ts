@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import type { Row } from '../session-store.js';
+import type { Row } from '../session.store.js';
 
 /**
  * A row of `sessions`: the number of its format, a byte of zero, `expiresAt`, two bytes of zero, `indexedAt`, the value.

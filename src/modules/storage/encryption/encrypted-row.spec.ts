@@ -1,5 +1,5 @@
 import { createSecretKey, hkdfSync, randomBytes } from 'node:crypto';
-import { deriveValueKey, hkdfExpand } from './encryption-keys.js';
+import { deriveValueKey, hkdfExpand } from './encryption-keys.service.js';
 import { EncryptedRow } from './encrypted-row.js';
 
 const VALUE = Buffer.from('JSON.5e1f.{"user":"Ada"}');

@@ -1,0 +1,179 @@
+import { Injectable, type OnModuleInit } from '@nestjs/common';
+import { HttpAdapterHost } from '@nestjs/core';
+import type { FastifyAdapter } from '@nestjs/platform-fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import { PinoLogger } from 'nestjs-pino';
+import { Settings } from '../config/settings.js';
+import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
+import { requestIdOf } from '../logging/request-id.js';
+import { BaseUris, ENDPOINTS, HEALTH_PATHS, MANAGEMENT_PATHS, pathOf } from './base-uris.service.js';
+import { configureParsers, prepareBody } from './body-parsing.js';
+import { HttpConnections, isOnManagementPort } from './connections/connections.service.js';
+import { discardRestOfBody } from './connections/unread-body.js';
+import { closeAfter, HEADERS } from './headers.js';
+import { ProblemFilter } from './problems/problem.filter.js';
+import { NOTHING_AT_PATH, Problem } from './problems/problem.js';
+import { METHODS, refuseMethod, validateRequest } from './request-rules.js';
+
+const NOT_FOUND = new Problem('not_found', NOTHING_AT_PATH);
+const MALFORMED_URL = new Problem('bad_request');
+/** The router also matches other targets, such as `*healthz`. Nest would then answer 404, and skip our checks. */
+const HAS_PATH = /^(\/|https?:\/\/[^/?]+\/)/i;
+const NO_MEMORY = new Problem('unavailable', 'Too many large headers are in transit');
+
+/** The steps that SessionsModule adds for requests below a base URI. */
+export interface SessionSteps {
+  /** Runs first, before any middleware. */
+  begin(request: FastifyRequest, reply: FastifyReply): void;
+  /** Runs before the body is read and before the guards. Throws a Problem unless the request has a route and a valid key. */
+  accept(request: FastifyRequest, baseUri: string): void;
+}
+
+/** Hooks of Fastify for all requests. Unlike guards and interceptors, hooks also run for requests without a route. */
+@Injectable()
+export class HttpHooks implements OnModuleInit {
+  private sessionSteps: SessionSteps | undefined;
+  private readonly notFoundLines: RateLimitedLogger;
+
+  constructor(
+    private readonly adapterHost: HttpAdapterHost<FastifyAdapter>,
+    private readonly baseUris: BaseUris,
+    private readonly connections: HttpConnections,
+    private readonly problems: ProblemFilter,
+    private readonly settings: Settings,
+    private readonly logger: PinoLogger,
+  ) {
+    this.notFoundLines = new RateLimitedLogger(logger.logger);
+  }
+
+  useForSessions(steps: SessionSteps): void {
+    this.sessionSteps = steps;
+  }
+
+  onModuleInit(): void {
+    const adapter = this.adapterHost.httpAdapter;
+    // A testing module has no adapter.
+    if (!adapter) return;
+    const fastify = adapter.getInstance();
+    configureParsers(fastify);
+    const refuse = (request: FastifyRequest, reply: FastifyReply): void =>
+      this.begin(request, reply, () => this.refuse(request, reply));
+    fastify.decorate('refuseMalformedUrl', refuse);
+    adapter.setOnRequestHook((request, reply, done) =>
+      HAS_PATH.test(request.url) && !isUnlisted(request)
+        ? this.begin(request, reply, done)
+        : refuse(request, reply),
+    );
+    // The checks are a hook of their own, so that middleware also sees the requests that they refuse.
+    fastify.addHook('preParsing', (request, reply, _body, done) => {
+      this.check(request, reply);
+      prepareBody(request, reply, this.connections.of(request.raw));
+      done();
+    });
+    fastify.addHook('onSend', (request, reply, payload, done) => {
+      const connection = this.connections.of(request.raw);
+      // Values are in Buffers, and have a budget of their own.
+      if (typeof payload === 'string') connection.reserveText(payload.length);
+      discardRestOfBody(reply, connection, done);
+    });
+  }
+
+  /** Throws if a change to the application has moved a route that clients rely on, or has disabled the steps for sessions. */
+  requireContract(): void {
+    const fastify = this.adapterHost.httpAdapter.getInstance();
+    const routes = [
+      ...this.baseUris.all.flatMap((baseUri) => METHODS.map((method) => ({ method, url: `${baseUri}:key` }))),
+      ...ENDPOINTS.map((url) => ({ method: 'GET', url })),
+      ...(this.settings.management
+        ? [{ method: 'GET', url: '/top', constraints: { port: 'management' } }]
+        : []),
+    ];
+    const missing = [...new Set(routes.filter((route) => !fastify.hasRoute(route)).map(({ url }) => url))];
+    if (missing.length > 0)
+      throw new Error(
+        `These routes are missing; exclude them from any prefix or version: ${missing.join(', ')}`,
+      );
+    if (!this.sessionSteps)
+      throw new Error('SessionHooks has not started; it must not depend on a request-scoped provider');
+  }
+
+  private begin(request: FastifyRequest, reply: FastifyReply, next: () => void): void {
+    reply.headers(HEADERS);
+    request.sessionBaseUri = this.baseUris.ofSessionRequest(request);
+    if (request.sessionBaseUri) this.sessionSteps?.begin(request, reply);
+    const request_id = requestIdOf(request.headers);
+    if (request_id === undefined) next();
+    else this.logger.runInContext(next, { bindings: { request_id } });
+  }
+
+  private check(request: FastifyRequest, reply: FastifyReply): void {
+    validateRequest(request, reply);
+    if (!this.connections.of(request.raw).reserveHead(request.raw)) {
+      closeAfter(reply.raw);
+      throw NO_MEMORY;
+    }
+    if (!request.sessionBaseUri) return this.requireRoute(request, reply);
+    // The router's 404 would look like an absent session.
+    if (!this.sessionSteps) throw new Error('The application has no routes for sessions');
+    this.sessionSteps.accept(request, request.sessionBaseUri);
+  }
+
+  /** Checks and refuses a request without middleware or further hooks. Fastify runs none if it cannot decode the URL. */
+  private refuse(request: FastifyRequest, reply: FastifyReply): void {
+    let error: unknown = MALFORMED_URL;
+    try {
+      this.check(request, reply);
+    } catch (thrown) {
+      if (thrown instanceof Problem) error = thrown;
+    }
+    discardRestOfBody(reply, this.connections.of(request.raw), () => this.problems.send(error, reply));
+  }
+
+  /** Throws the 400, 404 or 405 of a request that is not for a session. */
+  private requireRoute(request: FastifyRequest, reply: FastifyReply): void {
+    const route = request.routeOptions.url;
+    const hasRoute = route !== undefined && !this.baseUris.isSessionRoute(route);
+    const path = hasRoute ? route : decoded(pathOf(request.url));
+    if (this.isServedOnPort(request, path)) {
+      if (hasRoute && !isUnlisted(request)) return;
+      // The routes of sessions do not count here. With the base URI `/`, they also match the path of an endpoint.
+      if (ENDPOINTS.includes(path)) refuseMethod(request, path);
+      else if (path.startsWith('/') && !this.baseUris.of(path)) refuseMethod(request);
+    }
+    this.logNotFound(request, reply);
+    throw NOT_FOUND;
+  }
+
+  private isServedOnPort({ raw }: FastifyRequest, path: string): boolean {
+    if (isOnManagementPort(raw)) return MANAGEMENT_PATHS.includes(path);
+    return !this.settings.management || path !== '/metrics';
+  }
+
+  /** The line omits the path: if a client has a wrong base URI, the path contains a session key. */
+  private logNotFound({ method }: FastifyRequest, reply: FastifyReply): void {
+    if (!this.notFoundLines.mayLog()) return;
+    this.logger.warn({
+      msg: 'request outside base_uri',
+      method,
+      status: NOT_FOUND.getStatus(),
+      duration_ms: Math.round(reply.elapsedTime * 10) / 10,
+      reason: NOTHING_AT_PATH,
+    });
+  }
+}
+
+/** Whether a request on the management port is neither a health check nor a read of a listed path. */
+function isUnlisted(request: FastifyRequest): boolean {
+  if (!isOnManagementPort(request.raw)) return false;
+  const paths = ['GET', 'HEAD'].includes(request.method) ? MANAGEMENT_PATHS : HEALTH_PATHS;
+  return !paths.includes(request.routeOptions.url ?? '');
+}
+
+/** Decodes a path as the router does. Throws the 400 if its percent-encoding is not valid UTF-8. */
+function decoded(path: string): string {
+  try {
+    return decodeURI(path);
+  } catch {
+    throw MALFORMED_URL;
+  }
+}

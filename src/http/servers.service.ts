@@ -1,0 +1,92 @@
+import { once } from 'node:events';
+import type { Server } from 'node:http';
+import { Server as TcpServer } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import { HttpAdapterHost } from '@nestjs/core';
+import type { FastifyAdapter } from '@nestjs/platform-fastify';
+import { PinoLogger } from 'nestjs-pino';
+import { Settings } from '../config/settings.js';
+import { ConnectionLimits, connectionLimits } from './connections/connection-limits.js';
+import { HttpConnections, type PortOptions } from './connections/connections.service.js';
+import { CHECK_CONNECTIONS_EVERY_MS, createServer, listenOn } from './server.js';
+import { clientErrorHandler } from './connections/unparsable-requests.js';
+
+/** The management port has few clients: Prometheus and health checks. */
+const MAX_MANAGEMENT_CONNECTIONS = 128;
+
+/** How often idle connections are closed while the server drains. */
+const CLOSE_IDLE_EVERY_MS = 50;
+
+/** Fastify's server and, if `management` is set, a second one without TLS for metrics and health. */
+@Injectable()
+export class HttpServers implements OnModuleInit, OnApplicationShutdown {
+  readonly limits: ConnectionLimits;
+  private readonly management: Server | undefined;
+  /** Undefined in a test without an HTTP adapter, or with a plain one: Fastify then has a server of its own. */
+  private main: Server | undefined;
+  private checks: NodeJS.Timeout | undefined;
+
+  constructor(
+    private readonly settings: Settings,
+    private readonly adapterHost: HttpAdapterHost<FastifyAdapter>,
+    private readonly connections: HttpConnections,
+    private readonly logger: PinoLogger,
+  ) {
+    this.limits = connectionLimits(settings.limits, logger.logger);
+    this.management = settings.management && createServer();
+  }
+
+  onModuleInit(): void {
+    const server = this.adapterHost.httpAdapter?.getHttpServer();
+    if (server?.listenerCount('request') !== 0) return;
+    this.main = server;
+    this.checks = setInterval(() => this.connections.closeOverdue(), CHECK_CONNECTIONS_EVERY_MS).unref();
+    this.attach(server, { limits: this.limits, isManagement: false });
+    if (!this.management) return;
+    const limits = new ConnectionLimits(MAX_MANAGEMENT_CONNECTIONS);
+    this.attach(this.management, { limits, isManagement: true });
+  }
+
+  /** Resolves with the origins that the servers listen on. */
+  async listen(): Promise<{ origin: string; management?: string }> {
+    // Health checks arrive as soon as a port is open, and a request before Fastify is ready ends the process.
+    await this.adapterHost.httpAdapter.getInstance().ready();
+    const { settings, main } = this;
+    if (!main) throw new Error('The application needs the adapter of createFastifyAdapter');
+    const management =
+      settings.management && (await listenOn(this.management as Server, settings.management));
+    return { origin: await listenOn(main, settings), management };
+  }
+
+  /**
+   * Stops accepting connections for sessions, and waits until the last one is closed, or at most `timeoutMs`. Resolves with the
+   * number of requests that were cut off.
+   */
+  async drain(timeoutMs: number): Promise<number> {
+    if (!this.main?.listening) return 0;
+    const closeIdle = setInterval(() => this.connections.closeIdle(), CLOSE_IDLE_EVERY_MS);
+    // Calls `close` of net.Server. That of http.Server would also cut off responses that clients are still reading, and stop
+    // checking the time limits of requests.
+    TcpServer.prototype.close.call(this.main);
+    await Promise.race([once(this.main, 'close'), sleep(timeoutMs, undefined, { ref: false })]);
+    clearInterval(closeIdle);
+    const { requestsInFlight } = this.connections;
+    this.main.closeAllConnections();
+    return requestsInFlight;
+  }
+
+  onApplicationShutdown(): void {
+    clearInterval(this.checks);
+    this.management?.close().closeAllConnections();
+  }
+
+  private attach(server: Server, port: PortOptions): void {
+    const fastify = this.adapterHost.httpAdapter.getInstance();
+    this.connections.track(server, port);
+    server.on('clientError', clientErrorHandler(this.connections, this.logger.logger));
+    server.on('request', (request, response) => {
+      if (this.connections.of(request).begin(response)) fastify.routing(request, response);
+    });
+  }
+}

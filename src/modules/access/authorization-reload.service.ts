@@ -1,0 +1,73 @@
+import { isDeepStrictEqual } from 'node:util';
+import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { PinoLogger } from 'nestjs-pino';
+import type { Gauge } from 'prom-client';
+import { isAuthenticationRequired, Settings } from '../../config/settings.js';
+import { SettingsSource } from '../../config/reader/settings-source.js';
+import { HttpConnections } from '../../http/connections/connections.service.js';
+import { AccessGuard } from './access.guard.js';
+
+/** Invalid settings are read again after this time: the cause may be another file, such as a certificate. */
+const RETRY_MS = 5_000;
+
+const NEEDS_RESTART = 'a change of authentication requires a restart';
+const WOULD_OPEN =
+  'after a restart, these settings would open the service to every client; to keep it closed, set authentication: required';
+
+/** Reloads `authorization` when the settings file changes, so that a permission can be revoked without a restart. */
+@Injectable()
+export class AuthorizationReload implements OnApplicationBootstrap, OnApplicationShutdown {
+  private retry: NodeJS.Timeout | undefined;
+  private loggedReason: string | undefined;
+
+  constructor(
+    private readonly source: SettingsSource,
+    private readonly guard: AccessGuard,
+    private readonly connections: HttpConnections,
+    private settings: Settings,
+    private readonly logger: PinoLogger,
+    @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
+  ) {
+    isRefused.set({ file: 'settings' }, 0);
+  }
+
+  onApplicationBootstrap(): void {
+    // The file is watched even without authentication: an operator who adds clients has to learn that the service is still open.
+    this.source.watch.follow(() => this.reload());
+  }
+
+  onApplicationShutdown(): void {
+    this.source.watch.close();
+    clearTimeout(this.retry);
+  }
+
+  private reload(): void {
+    clearTimeout(this.retry);
+    try {
+      this.apply(this.source.load());
+      this.loggedReason = undefined;
+    } catch (error) {
+      const reason = error instanceof Error ? error.message : typeof error;
+      if (reason !== this.loggedReason)
+        this.logger.error({ reason }, 'invalid settings: authorization is unchanged');
+      this.loggedReason = reason;
+      this.retry = setTimeout(() => this.reload(), RETRY_MS).unref();
+    }
+    this.isRefused.set({ file: 'settings' }, this.loggedReason === undefined ? 0 : 1);
+  }
+
+  private apply({ settings, warnings }: ReturnType<SettingsSource['load']>): void {
+    const previous = this.settings;
+    const isRequired = isAuthenticationRequired(settings);
+    if (isRequired !== isAuthenticationRequired(previous))
+      throw new Error(isRequired ? NEEDS_RESTART : WOULD_OPEN);
+    this.settings = settings;
+    // The guard reloads even if `authorization` is unchanged, because the namespaces that it names may have other keys now.
+    this.guard.reload(settings);
+    if (isDeepStrictEqual(settings.authorization, previous.authorization)) return;
+    this.connections.closeAuthenticated();
+    for (const warning of warnings) this.logger.warn(warning);
+    this.logger.info('authorization reloaded');
+  }
+}

@@ -1,0 +1,46 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type BeforeApplicationShutdown, Injectable } from '@nestjs/common';
+import { PinoLogger } from 'nestjs-pino';
+import { DRAIN_SHARE, Settings } from '../../config/settings.js';
+import { HttpServers } from '../../http/servers.service.js';
+import { Readiness } from './readiness.service.js';
+
+/**
+ * Reports that the service is not ready, serves until load balancers have noticed, and finishes the running requests. Providers
+ * that requests need, such as the store, close after that, in `onApplicationShutdown`.
+ */
+@Injectable()
+export class GracefulShutdown implements BeforeApplicationShutdown {
+  /** Requests that were still running at the end of the time limit. */
+  requestsCutOff = 0;
+  private readonly delay = new AbortController();
+
+  constructor(
+    private readonly readiness: Readiness,
+    private readonly servers: HttpServers,
+    private readonly settings: Settings,
+    private readonly logger: PinoLogger,
+  ) {}
+
+  /** There is no delay without a signal, as when a test closes the application. */
+  async beforeApplicationShutdown(signal?: string): Promise<void> {
+    const { shutdown_delay_ms: delay_ms, shutdown_timeout_ms: timeoutMs } = this.settings;
+    this.readiness.shutDown();
+    if (signal) {
+      this.logger.info({ signal, delay_ms }, 'shutting down: not ready, still serving');
+      await sleep(delay_ms, undefined, { signal: this.delay.signal }).catch(() =>
+        this.logger.info(
+          { signal: this.delay.signal.reason as string },
+          'second signal: draining without further delay',
+        ),
+      );
+    }
+    const requests = (this.requestsCutOff = await this.servers.drain(timeoutMs * DRAIN_SHARE));
+    if (requests > 0) this.logger.error({ requests }, 'shutdown timed out: requests in flight were cut off');
+  }
+
+  /** Ends the delay because of a second signal. */
+  skipDelay(signal: string): void {
+    this.delay.abort(signal);
+  }
+}

@@ -1,0 +1,88 @@
+import { stat } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Injectable, type OnApplicationBootstrap } from '@nestjs/common';
+import { type HealthIndicatorResult, HealthIndicatorService } from '@nestjs/terminus';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { PinoLogger } from 'nestjs-pino';
+import type { Gauge } from 'prom-client';
+import { Settings } from '../../config/settings.js';
+import { HttpConnections } from '../../http/connections/connections.service.js';
+
+/** `depool_file` is checked, not watched for changes: after a missed change the service would stay depooled. */
+const CHECK_EVERY_MS = 500;
+
+/**
+ * Reports whether load balancers should send requests to this process: not while it shuts down, or while `depool_file` exists.
+ * Requests that still arrive are served.
+ */
+@Injectable()
+export class Readiness implements OnApplicationBootstrap {
+  private isShuttingDown = false;
+  private isDepooled = false;
+  /** Why `depool_file` could not be checked, so that it is logged once. */
+  private failure: string | undefined;
+
+  constructor(
+    private readonly indicators: HealthIndicatorService,
+    private readonly connections: HttpConnections,
+    private readonly settings: Settings,
+    private readonly logger: PinoLogger,
+    @InjectMetric('kask_pooled') private readonly pooled: Gauge,
+  ) {
+    pooled.set(1);
+  }
+
+  async onApplicationBootstrap(): Promise<void> {
+    const { depool_file: file } = this.settings;
+    if (file === undefined) return;
+    await this.checkFile(file);
+    void this.watchFile(file);
+  }
+
+  shutDown(): void {
+    this.isShuttingDown = true;
+    this.connections.disableKeepAlive();
+  }
+
+  /** The health indicator of this process for Terminus. */
+  isHealthy(key: string): HealthIndicatorResult {
+    const service = this.indicators.check(key);
+    if (this.isShuttingDown) return service.down({ reason: 'shutting down' });
+    return this.isDepooled ? service.down({ reason: 'depooled' }) : service.up();
+  }
+
+  private async watchFile(file: string): Promise<void> {
+    while (!this.isShuttingDown) {
+      await sleep(CHECK_EVERY_MS, undefined, { ref: false });
+      await this.checkFile(file);
+    }
+  }
+
+  private async checkFile(file: string): Promise<void> {
+    const error = await stat(file).then(
+      () => undefined,
+      ({ code = 'unknown error' }: NodeJS.ErrnoException) => code,
+    );
+    if (error === undefined || error === 'ENOENT') {
+      this.failure = undefined;
+      this.setDepooled(error === undefined, file);
+    } else if (error !== this.failure) {
+      // The state does not change: a wrong file mode must not depool every instance.
+      this.failure = error;
+      this.logger.error({ file, reason: error }, 'depool_file cannot be checked');
+    }
+  }
+
+  private setDepooled(isDepooled: boolean, file: string): void {
+    if (isDepooled === this.isDepooled || this.isShuttingDown) return;
+    this.isDepooled = isDepooled;
+    this.pooled.set(isDepooled ? 0 : 1);
+    if (isDepooled) {
+      this.connections.disableKeepAlive();
+      this.logger.warn({ file }, 'depooled: not ready, still serving');
+    } else {
+      this.connections.enableKeepAlive();
+      this.logger.info({ file }, 'pooled again');
+    }
+  }
+}

@@ -1,0 +1,37 @@
+import type { ServerResponse } from 'node:http';
+import { Injectable } from '@nestjs/common';
+import type { FastifyReply } from 'fastify';
+import { namespacesOf } from '../../config/namespaces/namespaces.js';
+import { Settings } from '../../config/settings.js';
+import { HttpConnections } from '../../http/connections/connections.service.js';
+import { MemoryBudget } from '../../http/connections/memory-budget.js';
+import { Problem } from '../../http/problems/problem.js';
+
+/** Values up to this size have a budget of their own, so that they never wait for large ones. */
+const SMALL_BYTES = 64 * 1024;
+const SMALL = { freeBytes: 8 * 1024, maxBytes: 16 * 1024 * 1024, graceMs: 0 };
+/** The budget for larger values has room for four values of the maximum size, and is never smaller than this `maxBytes`. */
+const LARGE = { freeBytes: 0, maxBytes: 8 * 1024 * 1024, graceMs: 5_000 };
+
+export const TOO_MANY_VALUES = new Problem('unavailable', 'Too many large values are in transit');
+
+/** Limits the memory for values in transit: request bodies that are not stored yet, and responses that are not read yet. */
+@Injectable()
+export class BufferBudget {
+  private readonly small: MemoryBudget;
+  private readonly large: MemoryBudget;
+
+  constructor(settings: Settings, connections: HttpConnections) {
+    const evict = ({ req }: ServerResponse): void => connections.of(req).evict();
+    const maxValueBytes = Math.max(...namespacesOf(settings).map((each) => each.max_value_bytes));
+    this.small = new MemoryBudget({ ...SMALL, evict });
+    this.large = new MemoryBudget({ ...LARGE, maxBytes: Math.max(LARGE.maxBytes, 4 * maxValueBytes), evict });
+  }
+
+  /** Reserves memory for the size that a value has reached, until the end of the response. Returns false if there is not enough. */
+  reserve({ raw }: FastifyReply, bytes: number): boolean {
+    if (bytes <= SMALL_BYTES) return this.small.reserve(raw, bytes);
+    this.small.release(raw);
+    return this.large.reserve(raw, bytes);
+  }
+}

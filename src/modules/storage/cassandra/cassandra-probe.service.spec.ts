@@ -1,0 +1,65 @@
+import { cassandraModule } from '../../../../test/harness/cassandra/cassandra-module.js';
+import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
+import { NamespaceSettings } from '../../../config/sections/namespace-settings.js';
+import { Settings } from '../../../config/settings.js';
+import { StorageError } from '../storage-error.js';
+import { CassandraService } from './cassandra.service.js';
+import { CassandraProbe } from './cassandra-probe.service.js';
+import { ClusterClock } from './cluster-clock.service.js';
+
+let cassandra: SimulatedCassandra;
+let offsetMs: number | undefined;
+let probe: CassandraProbe;
+
+beforeEach(async () => {
+  cassandra = Object.assign(new SimulatedCassandra(), { requireTables: () => Promise.resolve() });
+  offsetMs = undefined;
+  const moved = Object.assign(new NamespaceSettings(), { table: 'new', previous: { table: 'old' } });
+  const module = await cassandraModule(Object.assign(new Settings(), { namespaces: { moved } }))
+    .overrideProvider(CassandraService)
+    .useValue(cassandra)
+    .overrideProvider(ClusterClock)
+    // The nodes need half a second to answer.
+    .useValue({ readOffset: (maxMs = 0) => Promise.resolve(maxMs > 500 ? offsetMs : undefined) })
+    .compile();
+  probe = module.get(CassandraProbe);
+});
+
+function refuse(table: string, refused: string): void {
+  cassandra.beforeEach = ({ row, statement }) => {
+    if (row.table === table && statement === refused) throw new StorageError('unavailable', 'refused');
+  };
+}
+
+it.each(['kask.values', 'kask.new', 'kask.old'])('fails until it can read and write %s', async (table) => {
+  for (const statement of ['get', 'deleteLocally']) {
+    refuse(table, statement);
+    await expect(probe.run()).rejects.toThrow('refused');
+  }
+  refuse(table, 'delete'); // as while another datacenter is down
+  await probe.run();
+});
+
+it('fails until the clock is less than a minute off', async () => {
+  offsetMs = 3_600_000;
+  await expect(probe.run()).rejects.toThrow('the clock is 3600000 ms ahead of the Cassandra nodes');
+  offsetMs = -61_000;
+  await expect(probe.run()).rejects.toThrow('behind');
+  offsetMs = 59_000;
+  await probe.run();
+});
+
+it('ignores other tables and the clock after its first success', async () => {
+  await probe.run();
+  refuse('kask.new', 'get');
+  offsetMs = 3_600_000;
+  await probe.run();
+});
+
+it('reads another row each time, because only some replicas may be down', async () => {
+  await probe.run();
+  const keys = new Set<string>();
+  cassandra.beforeEach = ({ row }) => void keys.add(row.key);
+  for (let i = 0; i < 3; i++) await probe.run();
+  expect(keys.size).toBe(3);
+});

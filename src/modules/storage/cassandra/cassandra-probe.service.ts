@@ -1,0 +1,67 @@
+import { Injectable } from '@nestjs/common';
+import { tablesOf } from '../../../config/namespaces/namespaces.js';
+import { Settings } from '../../../config/settings.js';
+import { StorageError } from '../storage-error.js';
+import { CassandraService } from './cassandra.service.js';
+import { ClusterClock, describeOffset } from './cluster-clock.service.js';
+import { probeRow } from './statements.js';
+
+/**
+ * A process does not become ready if its clock differs from those of the nodes by more than this. A smaller offset only causes an
+ * alert, because the clocks of the nodes may be the wrong ones.
+ */
+const MAX_CLOCK_OFFSET_MS = 60_000;
+/** Older than every session, so that a delete with this timestamp removes nothing. */
+const OLDEST_TIMESTAMP = 1;
+
+/**
+ * Checks that this process can use the cluster. Until its first success, it checks every table, permission and the clock, so
+ * that a rollout stops at the first process with a fault. After that, it reads one row: a fault of one namespace must not
+ * make all running processes unready.
+ */
+@Injectable()
+export class CassandraProbe {
+  private hasSucceeded = false;
+
+  constructor(
+    private readonly cassandra: CassandraService,
+    private readonly clock: ClusterClock,
+    private readonly settings: Settings,
+  ) {}
+
+  /** Rejects with a StorageError whose cause contains no session key. */
+  async run(): Promise<void> {
+    try {
+      if (this.hasSucceeded) await this.read(this.cassandra.defaultTable);
+      else await this.checkEverything();
+      this.hasSucceeded = true;
+    } catch (error) {
+      // Silent nodes may just be slow, so this counts as a timeout. If they are gone, the driver closes the connections after a
+      // failed heartbeat.
+      if (this.cassandra.isSilent) throw new StorageError('timeout', 'Cassandra did not answer in time');
+      // If a table is missing or wrong, this throws an error that says so.
+      if (error instanceof StorageError && !error.isTimeoutOrOverload) await this.cassandra.requireTables();
+      throw error;
+    }
+  }
+
+  private async checkEverything(): Promise<void> {
+    const tables = tablesOf(this.settings);
+    await Promise.all(tables.map((table) => this.read(table)));
+    await Promise.all(tables.map((table) => this.write(table)));
+    // Even a slow answer is exact enough for this limit.
+    const offsetMs = (await this.clock.readOffset(MAX_CLOCK_OFFSET_MS)) ?? 0;
+    if (Math.abs(offsetMs) > MAX_CLOCK_OFFSET_MS)
+      throw new StorageError('unavailable', `the clock is ${describeOffset(offsetMs)}`);
+  }
+
+  private async read(table: string): Promise<void> {
+    await this.cassandra.run({ statement: 'get', row: probeRow(table) });
+  }
+
+  /** Tests the permission MODIFY with a delete that removes nothing, and that does not wait for other datacenters. */
+  private async write(table: string): Promise<void> {
+    const row = probeRow(table);
+    await this.cassandra.run({ statement: 'deleteLocally', row, timestamp: OLDEST_TIMESTAMP });
+  }
+}

@@ -1,0 +1,139 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Injectable } from '@nestjs/common';
+import {
+  type DeleteOptions,
+  type DeleteOutcome,
+  type ReadOptions,
+  type RenewOptions,
+  type Row,
+  type Session,
+  SessionStore,
+  type SetOptions,
+} from '../session.store.js';
+import { CassandraProbe } from './cassandra-probe.service.js';
+import { CassandraService, type Limits } from './cassandra.service.js';
+import { FINAL, PendingDeletes } from './pending-deletes.service.js';
+import { Timestamps } from './timestamps.service.js';
+
+/**
+ * Share of the time limit of a delete for reading the write times of its rows. With the default limit, this leaves the read
+ * enough time to fall back to another datacenter.
+ */
+const READ_SHARE = 0.5;
+/** Share of the remaining time for waiting until the clock has passed the write times that a delete has read. */
+const WAIT_SHARE = 0.5;
+/**
+ * The timestamp of a delete is at least this much later than the last write, so that the delete wins over concurrent renewals.
+ * Each renewal adds one microsecond to the write time.
+ */
+const DELETE_MARGIN_MICROS = 1_000;
+/** The deletes of several rows start one after the other, or after this time if one is slow. */
+const DELETE_INTERVAL_MS = 100;
+
+/**
+ * Stores each session in a row of a table `key text PRIMARY KEY, value blob`. `statements.ts` has the CQL and the consistency
+ * levels: reads and writes wait for a quorum of the local datacenter, deletes for one of every datacenter.
+ *
+ * Cassandra keeps the write with the latest timestamp, in whatever order writes arrive. This class sets the timestamps
+ * (ADR 0023): the present time for `set` and `delete`, that of the stored value for `renew`, and hours ahead for a final delete.
+ */
+@Injectable()
+export class CassandraSessionStore extends SessionStore {
+  constructor(
+    private readonly cassandra: CassandraService,
+    private readonly pendingDeletes: PendingDeletes,
+    private readonly timestamps: Timestamps,
+    private readonly cassandraProbe: CassandraProbe,
+  ) {
+    super();
+  }
+
+  get(row: Row, options?: ReadOptions): Promise<Session | undefined> {
+    return this.cassandra.run({ statement: 'get', row }, options) as Promise<Session | undefined>;
+  }
+
+  async set(row: Row, value: Buffer, options: SetOptions): Promise<void> {
+    const { ttlSeconds, alsoDelete = [], trace } = options;
+    const timestamp = this.timestamps.next();
+    await this.cassandra.run({ statement: 'set', row, values: [value, ttlSeconds], timestamp }, { trace });
+    for (const other of alsoDelete) {
+      // Most of these rows are absent, and a read costs less than a delete in every datacenter. A pending delete is enough: the
+      // other datacenters may not have the new value yet either.
+      if (await this.get(other, { trace }))
+        await this.pendingDeletes.delete(other, { timestamp, deadline: this.newDeadline(), trace });
+    }
+  }
+
+  /**
+   * Writes the value again, with a timestamp one microsecond after its own. Every later write or delete has a later timestamp and
+   * wins, even if it reaches a replica before the renewal (ADR 0013).
+   */
+  async renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
+    const { ttlSeconds, rewrite, trace } = options;
+    const limits = { deadline: this.newDeadline(), trace };
+    const found = await this.cassandra.run({ statement: 'getWritten', row }, limits);
+    if (!found?.value) return undefined;
+    const { value, writtenAt = 0 } = found;
+    const timestamp = writtenAt + 1;
+    this.timestamps.next(timestamp); // The next write has to win, even if the clock was set back.
+    const target = rewrite?.(value) ?? { row, value };
+    const values = [target.value, ttlSeconds] as const;
+    await this.cassandra.run({ statement: 'set', row: target.row, values, timestamp }, limits);
+    // A concurrent write to the old row is newer, but readers would prefer the new row.
+    if (target.row !== row && (await this.readWriteTime(row, limits)) > timestamp)
+      await this.pendingDeletes.delete(target.row, { ...limits, timestamp });
+    return { value, ttlSeconds };
+  }
+
+  async delete(row: Row, options: DeleteOptions = {}): Promise<DeleteOutcome> {
+    const { isFinal, alsoDelete = [], trace } = options;
+    const limits = { deadline: this.newDeadline(), trace };
+    const rows = [...alsoDelete, row];
+    let timestamp: number;
+    try {
+      timestamp = isFinal ? FINAL : await this.timestampAfterWrites(rows, limits);
+    } catch (error) {
+      // The write times could not be read, so the delete uses the present time, which works if the clocks are right. The client
+      // still gets the error, because a write from a process whose clock is ahead would survive this delete.
+      await this.deleteRows(rows, this.timestamps.next(), limits);
+      throw error;
+    }
+    return this.deleteRows(rows, timestamp, limits);
+  }
+
+  probe(): Promise<void> {
+    return this.cassandraProbe.run();
+  }
+
+  private async deleteRows(rows: readonly Row[], timestamp: number, limits: Limits): Promise<DeleteOutcome> {
+    const deletes: Promise<DeleteOutcome>[] = [];
+    for (const row of rows) {
+      if (deletes.length > 0) await Promise.race([Promise.allSettled(deletes), sleep(DELETE_INTERVAL_MS)]);
+      deletes.push(this.pendingDeletes.delete(row, { ...limits, timestamp }));
+    }
+    return (await Promise.all(deletes)).includes('pending') ? 'pending' : 'ok';
+  }
+
+  /**
+   * Returns a timestamp after the last writes, which may come from a process whose clock is ahead. Waits, if the deadline allows,
+   * until the clock of this process has reached that timestamp: a delete with a timestamp in the future would also delete the
+   * next session.
+   */
+  private async timestampAfterWrites(rows: readonly Row[], { deadline, trace }: Limits): Promise<number> {
+    const readLimits = { deadline: performance.now() + this.cassandra.timeoutMs * READ_SHARE, trace };
+    const writeTimes = await Promise.all(rows.map((row) => this.readWriteTime(row, readLimits)));
+    const earliest = Math.max(...writeTimes) + DELETE_MARGIN_MICROS;
+    const aheadMs = Math.ceil((earliest - this.timestamps.now()) / 1000);
+    if (aheadMs > 0 && aheadMs < (deadline - performance.now()) * WAIT_SHARE) await sleep(aheadMs);
+    return this.timestamps.next(earliest);
+  }
+
+  /** In microseconds since the epoch; 0 for an absent session. */
+  private async readWriteTime(row: Row, limits: Limits): Promise<number> {
+    return (await this.cassandra.run({ statement: 'getWriteTime', row }, limits))?.writtenAt ?? 0;
+  }
+
+  private newDeadline(): number {
+    return performance.now() + this.cassandra.timeoutMs;
+  }
+}

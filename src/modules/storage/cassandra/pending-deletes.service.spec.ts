@@ -1,0 +1,340 @@
+import { register } from 'prom-client';
+import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
+import { rowOf } from '../../../../test/harness/stored-sessions.js';
+import { Settings } from '../../../config/settings.js';
+import { StorageError } from '../storage-error.js';
+import { CassandraService, type RunOptions } from './cassandra.service.js';
+import { FINAL, PendingDeletes } from './pending-deletes.service.js';
+import type { StatementName, StatementRequest } from './statements.js';
+
+const KEY = 'enwiki:MWSession:secret';
+const TIMEOUT_MS = 2_500;
+
+interface Attempt {
+  statement: StatementName;
+  key: string;
+  timestamp: number | undefined;
+  timeoutMs: number;
+  atMs: number;
+}
+type Answer = (attempt: Attempt) => Promise<undefined>;
+
+const succeed: Answer = () => Promise.resolve(undefined);
+const refuse: Answer = () => Promise.reject(new StorageError('unavailable', 'too few replicas'));
+const late: Answer = () => Promise.reject(new StorageError('timeout', 'Cassandra did not answer in time'));
+const hang: Answer = async (attempt) => {
+  await new Promise((resolve) => setTimeout(resolve, attempt.timeoutMs));
+  return late(attempt);
+};
+
+describe('PendingDeletes', () => {
+  let answers: Partial<Record<StatementName, Answer>>;
+  let attempts: Attempt[];
+  let logs: LoggedLine[];
+  let deletes: PendingDeletes;
+
+  beforeEach(async () => {
+    answers = { delete: refuse };
+    attempts = [];
+    logs = [];
+    const run = (
+      request: StatementRequest,
+      { deadline = performance.now() + TIMEOUT_MS }: RunOptions = {},
+    ) => {
+      const { statement, row, timestamp } = request;
+      const atMs = performance.now();
+      const attempt = { statement, key: row.key, timestamp, timeoutMs: deadline - atMs, atMs };
+      attempts.push(attempt);
+      return (answers[statement] ?? succeed)(attempt);
+    };
+    const module = await cassandraModule(Object.assign(new Settings(), { shutdown_timeout_ms: 400 }), logs)
+      .overrideProvider(CassandraService)
+      .useValue({ run, timeoutMs: TIMEOUT_MS })
+      .compile();
+    deletes = module.get(PendingDeletes);
+    jest.useFakeTimers();
+  });
+  afterEach(() => {
+    jest.useRealTimers();
+    expect(JSON.stringify(logs)).not.toContain('MWSession');
+  });
+
+  /** Resolves with the outcome or the error. */
+  async function remove(key = KEY, timestamp = performance.now()): Promise<unknown> {
+    const now = performance.now();
+    const result = deletes
+      .delete(rowOf(key), { timestamp, deadline: now + TIMEOUT_MS })
+      .catch((error: unknown) => error);
+    await jest.advanceTimersByTimeAsync(0);
+    return result;
+  }
+
+  const statements = (): string[] => attempts.map(({ statement }) => statement);
+  const keysOf = (name: StatementName): Set<string> =>
+    new Set(attempts.filter(({ statement }) => statement === name).map(({ key }) => key));
+
+  async function metric(name: string): Promise<number | Record<string, number>> {
+    const { values } = (await register.getSingleMetric(name)!.get()) as {
+      values: { labels: { event?: string }; value: number }[];
+    };
+    if (!values[0]?.labels.event) return values[0]!.value;
+    return Object.fromEntries(values.map(({ labels, value }) => [labels.event, value])) as Record<
+      string,
+      number
+    >;
+  }
+
+  describe('delete', () => {
+    it('resolves when every datacenter acknowledges it, with four fifths of the time for that', async () => {
+      answers = {};
+      expect(await remove()).toBe('ok');
+      expect(attempts).toMatchObject([{ statement: 'delete', timeoutMs: 2_000 }]);
+      expect([await metric('kask_pending_deletes'), logs]).toEqual([0, []]);
+    });
+
+    const unavailable = { kind: 'unavailable' };
+    it.each<[string, typeof answers, string[], object | string]>([
+      ['is pending without another datacenter', {}, ['deleteLocally'], 'pending'],
+      [
+        'fails without a local quorum, and reaches a replica',
+        { deleteLocally: refuse },
+        ['deleteLocally', 'deleteAtOne'],
+        unavailable,
+      ],
+      [
+        'fails without a replica',
+        { deleteLocally: refuse, deleteAtOne: refuse },
+        ['deleteLocally', 'deleteAtOne'],
+        unavailable,
+      ],
+      ['fails without an answer', { deleteLocally: late }, ['deleteLocally'], { kind: 'timeout' }],
+    ])('%s; it is repeated with the same timestamp', async (_, further, local, result) => {
+      answers = { delete: refuse, ...further };
+      expect({ result: await remove() }).toMatchObject({ result });
+      await jest.advanceTimersByTimeAsync(1_000);
+      const repeated = result === 'pending' ? [] : local;
+      expect(statements().slice(0, 1 + local.length)).toEqual(['delete', ...local]);
+      expect(
+        statements()
+          .slice(1 + local.length)
+          .sort(),
+      ).toEqual(['delete', ...repeated].sort());
+      expect(new Set(attempts.map(({ timestamp }) => timestamp)).size).toBe(1);
+    });
+
+    it('leaves a fifth of the time for the local datacenter if another one is silent', async () => {
+      answers = { delete: hang };
+      const result = remove();
+      await jest.advanceTimersByTimeAsync(2_000);
+      expect(await result).toBe('pending');
+      expect(attempts[1]).toMatchObject({ statement: 'deleteLocally', timeoutMs: 500 });
+    });
+
+    it.each([new TypeError('a bug'), new StorageError('too_large', 'too large')])(
+      'is not repeated after %s',
+      async (error) => {
+        answers = { delete: () => Promise.reject(error) };
+        expect(await remove()).toBe(error);
+        expect(await metric('kask_pending_deletes')).toBe(0);
+      },
+    );
+  });
+
+  describe('a pending delete', () => {
+    const repeats = (fromMs: number): number[] =>
+      attempts
+        .filter(({ statement, key, atMs }) => statement === 'delete' && key === KEY && atMs > fromMs)
+        .map(({ atMs }) => Math.round(atMs - fromMs));
+
+    it('is repeated each second', async () => {
+      await remove();
+      const start = performance.now();
+      await jest.advanceTimersByTimeAsync(3_500);
+      expect(repeats(start)).toEqual([1_000, 2_000, 3_000]);
+    });
+
+    it.each([
+      ['refuses', refuse],
+      ['is silent', hang],
+    ])('takes effect locally as soon as it can, while the other datacenter %s', async (_, answer) => {
+      answers = { delete: refuse, deleteLocally: late };
+      for (let i = 0; i < 200; i++) await remove(`key${i}`);
+      await jest.advanceTimersByTimeAsync(60_000);
+      answers = { delete: answer };
+      attempts = [];
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(keysOf('deleteLocally').size).toBe(200);
+      attempts = [];
+      await jest.advanceTimersByTimeAsync(60_000);
+      expect([keysOf('deleteLocally').size, await metric('kask_pending_deletes')]).toEqual([0, 200]);
+    });
+
+    it('is repeated in a group of 8 first, and then of 64', async () => {
+      for (let i = 0; i < 200; i++) await remove(`key${i}`);
+      attempts = [];
+      let running = 0;
+      const concurrent: number[] = [];
+      answers = {
+        delete: async () => {
+          concurrent.push(++running);
+          await new Promise((resolve) => setTimeout(resolve, 10));
+          running--;
+          return undefined;
+        },
+      };
+      await jest.advanceTimersByTimeAsync(1_100);
+      expect(attempts.map(({ key }) => key)).toEqual(Array.from({ length: 200 }, (_, i) => `key${i}`));
+      expect([concurrent[7], concurrent[8], Math.max(...concurrent)]).toEqual([8, 1, 64]);
+      expect(await metric('kask_pending_deletes_total')).toEqual({ added: 200, done: 200, dropped: 0 });
+    });
+
+    it.each(['delete', 'deleteLocally'] as const)(
+      'does not block others if its replicas stay down: %s',
+      async (name) => {
+        answers = { delete: refuse, deleteLocally: late };
+        for (let i = 0; i < 90; i++) await remove(i < 70 ? `down${i}` : `up${i}`);
+        answers[name] = (attempt) => (attempt.key.startsWith('down') ? late : succeed)(attempt);
+        attempts = [];
+        await jest.advanceTimersByTimeAsync(10_000);
+        expect([...keysOf(name)].filter((key) => key.startsWith('up'))).toHaveLength(20);
+      },
+    );
+
+    it('is repeated locally while others wait for a slow datacenter', async () => {
+      for (let i = 0; i < 640; i++) await remove(`key${i}`);
+      answers = {
+        delete: (attempt) =>
+          (attempt.key.endsWith('0') ? hang : attempt.key === KEY ? refuse : succeed)(attempt),
+        deleteLocally: late,
+      };
+      await jest.advanceTimersByTimeAsync(1_000);
+      await remove();
+      attempts = [];
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(keysOf('deleteLocally')).toEqual(new Set([KEY]));
+    });
+
+    it('is replaced by a later delete of the same key, and keeps its age', async () => {
+      await remove();
+      await jest.advanceTimersByTimeAsync(900);
+      await remove();
+      const { timestamp } = attempts.at(-1)!;
+      await jest.advanceTimersByTimeAsync(100);
+      expect(attempts.at(-1)).toMatchObject({ statement: 'delete', timestamp });
+      expect(await metric('kask_pending_deletes_oldest_seconds')).toBeCloseTo(1);
+      answers = {};
+      await remove();
+      expect(await metric('kask_pending_deletes_total')).toEqual({ added: 1, done: 1, dropped: 0 });
+      expect(jest.getTimerCount()).toBe(0);
+    });
+
+    it('is stamped anew at each repeat if it is final', async () => {
+      await remove(KEY, FINAL);
+      await jest.advanceTimersByTimeAsync(60_000);
+      expect((attempts.at(-1)!.timestamp! - attempts[0]!.timestamp!) / 1e6).toBeCloseTo(60);
+    });
+
+    it.each([
+      ['fails', refuse],
+      ['succeeds', succeed],
+    ])('stays final if a later plain delete %s', async (_, answer) => {
+      await remove(KEY, FINAL);
+      answers = { delete: answer };
+      await remove();
+      attempts = [];
+      answers = {};
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(attempts[0]?.timestamp).toBeGreaterThan((Date.now() + 3 * 3_600_000) * 1_000);
+      expect(await metric('kask_pending_deletes')).toBe(0);
+    });
+
+    it('stays if a later delete fails while it is repeated', async () => {
+      await remove();
+      let acknowledge!: () => void;
+      answers = { delete: () => new Promise((resolve) => (acknowledge = () => resolve(undefined))) };
+      await jest.advanceTimersByTimeAsync(1_000);
+      answers = { delete: refuse };
+      await remove();
+      acknowledge();
+      await jest.advanceTimersByTimeAsync(0);
+      expect(await metric('kask_pending_deletes')).toBe(1);
+    });
+
+    it('is logged at first, once a minute, and when none is left', async () => {
+      for (const key of ['first', 'second']) await remove(key);
+      await jest.advanceTimersByTimeAsync(130_000);
+      answers = {};
+      await jest.advanceTimersByTimeAsync(10_000);
+      const reason = 'too few replicas';
+      expect(logs).toMatchObject([
+        { level: 'warn', msg: 'a delete is pending until every datacenter acknowledges it', reason },
+        { msg: 'deletes are pending until every datacenter acknowledges them', pending: 2, reason },
+        { level: 'warn', pending: 2, oldest_seconds: expect.any(Number) as number },
+        { level: 'info', msg: 'no delete is pending any more' },
+      ]);
+    });
+
+    it('is dropped if 100,000 newer ones are pending', async () => {
+      const options = { timestamp: 1, deadline: performance.now() + TIMEOUT_MS };
+      for (let i = 0; i < 100_003; i++) await deletes.delete(rowOf(`key${i}`), options);
+      expect(await metric('kask_pending_deletes')).toBe(100_000);
+      expect(await metric('kask_pending_deletes_total')).toEqual({
+        added: 100_003,
+        done: 0,
+        dropped: 3,
+      });
+      expect(logs.filter(({ level }) => level === 'error')).toMatchObject([{ most: 100_000 }]);
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(attempts.at(-8)?.key).toBe('key3');
+    });
+
+    it('is dropped sooner if the keys are long, so that the heap does not run out', async () => {
+      const options = { timestamp: 1, deadline: performance.now() + TIMEOUT_MS };
+      for (let i = 0; i < 8_003; i++) await deletes.delete(rowOf(String(i).padEnd(1_000)), options);
+      expect(await metric('kask_pending_deletes')).toBe(8_000);
+    });
+  });
+
+  describe('at shutdown', () => {
+    it('does nothing without a pending delete', async () => {
+      await deletes.onApplicationShutdown();
+      expect([logs, attempts]).toEqual([[], []]);
+    });
+
+    it('repeats all pending deletes', async () => {
+      for (let i = 0; i < 100; i++) await remove(`key${i}`);
+      answers = {};
+      await deletes.onApplicationShutdown();
+      expect(await metric('kask_pending_deletes_total')).toEqual({ added: 100, done: 100, dropped: 0 });
+      expect(logs.at(-2)).toMatchObject({ msg: 'trying pending deletes a last time', pending: 100 });
+    });
+
+    it('deletes locally what has failed there, although the other datacenter is silent', async () => {
+      answers = { delete: refuse, deleteLocally: late };
+      for (let i = 0; i < 100; i++) await remove(`key${i}`);
+      answers = { delete: hang };
+      attempts = [];
+      const ended = deletes.onApplicationShutdown();
+      await jest.advanceTimersByTimeAsync(100);
+      await ended;
+      expect(keysOf('deleteLocally').size).toBe(100);
+      expect(logs.at(-1)).toMatchObject({ level: 'error', pending: 100, not_deleted_locally: 0 });
+    });
+
+    it.each([
+      ['refused', refuse],
+      ['not answered', () => new Promise<undefined>(() => undefined)],
+    ])('logs how many were %s', async (_, answer) => {
+      for (const key of ['first', 'second']) await remove(key);
+      answers = { delete: answer };
+      const ended = deletes.onApplicationShutdown();
+      await jest.advanceTimersByTimeAsync(100);
+      await ended;
+      const msg = 'ending with deletes that not every datacenter has acknowledged';
+      expect(logs.at(-1)).toMatchObject({ level: 'error', msg, pending: 2 });
+      const { length } = attempts;
+      await jest.advanceTimersByTimeAsync(60_000);
+      expect(attempts).toHaveLength(length);
+    });
+  });
+});

@@ -1,0 +1,230 @@
+import fs, { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { register } from 'prom-client';
+import { eventually } from '../../../../test/harness/cassandra/poll.js';
+import { openEmbeddedStore } from '../../../../test/harness/storage-module.js';
+import { rowOf } from '../../../../test/harness/stored-sessions.js';
+import { controlTimers } from '../../../../test/harness/timers.js';
+import { StorageError } from '../storage-error.js';
+import type { EmbeddedSessionStore } from './embedded-session.store.js';
+import { type Environment, openEnvironment } from './environment.js';
+
+const DAY = { ttlSeconds: 86_400 };
+const SECOND = { ttlSeconds: 1 };
+const FOREVER = { ttlSeconds: 0 };
+const VALUE = Buffer.from('value');
+const MEBIBYTE = 1024 * 1024;
+
+describe('EmbeddedSessionStore', () => {
+  let directory: string;
+  let store: EmbeddedSessionStore;
+  controlTimers();
+  beforeEach(async () => {
+    directory = mkdtempSync(path.join(tmpdir(), 'kask-store-'));
+    store = await openEmbeddedStore(directory);
+  });
+  afterEach(async () => {
+    jest.restoreAllMocks();
+    await store.onApplicationShutdown();
+    rmSync(directory, { recursive: true });
+  });
+
+  /** Closes the store, opens its file, and opens the store again. */
+  async function inFile<T>(act: (environment: Environment) => T): Promise<T> {
+    await store.onApplicationShutdown();
+    const environment = openEnvironment(directory);
+    const result = await environment.root.transaction(() => act(environment));
+    await environment.root.close();
+    store = await openEmbeddedStore(directory);
+    return result;
+  }
+
+  const rows = (): Promise<{ sessions: string[]; expiries: number }> =>
+    inFile(({ sessions, expiries }) => ({
+      sessions: [...sessions.getKeys()].map((key) => String(key).replace(/^.*\0/, '')).sort(),
+      expiries: expiries.getKeysCount(),
+    }));
+
+  async function metric(name: string): Promise<number> {
+    return Number(new RegExp(`^${name} (.*)$`, 'm').exec(await register.metrics())?.[1]);
+  }
+
+  it('writes all pending sessions before it closes', async () => {
+    const writes = Array.from({ length: 1_000 }, (_, i) => store.set(rowOf(`key${i}`), VALUE, DAY));
+    await store.onApplicationShutdown();
+    await Promise.all(writes);
+    store = await openEmbeddedStore(directory);
+    expect(await metric('kask_embedded_sessions')).toBe(1_000);
+    expect((await store.get(rowOf('key999')))?.value).toEqual(VALUE);
+  });
+
+  it('finds sessions after another table has become the default one', async () => {
+    const row = { table: 'kask.values', key: 'key' };
+    await store.set(row, VALUE, DAY);
+    await store.onApplicationShutdown();
+    store = await openEmbeddedStore(directory, { cassandra: { keyspace: 'kask', table: 'main' } });
+    expect((await store.get(row))?.value).toEqual(VALUE);
+  });
+
+  it('rejects with StorageErrors once it is closed', async () => {
+    await store.onApplicationShutdown();
+    await expect(store.get(rowOf('key'))).rejects.toThrow(StorageError);
+    await expect(store.set(rowOf('key'), VALUE, DAY)).rejects.toThrow(StorageError);
+    await expect(store.probe()).rejects.toThrow(StorageError);
+    store = await openEmbeddedStore(directory);
+  });
+
+  it('frees a closed key after five hours, and does not count it as a session', async () => {
+    const { now } = Date;
+    const writeAfter = async (minutes: number): Promise<Buffer | undefined> => {
+      jest.spyOn(Date, 'now').mockImplementation(() => now() + minutes * 60_000);
+      await store.set(rowOf('key'), VALUE, DAY);
+      return (await store.get(rowOf('key')))?.value;
+    };
+    await store.delete(rowOf('key'), { isFinal: true });
+    expect(await writeAfter(295)).toBeUndefined();
+    expect(await metric('kask_embedded_sessions')).toBe(0);
+    expect(await writeAfter(301)).toEqual(VALUE);
+    await eventually(async () => expect(await metric('kask_embedded_expired_total')).toBe(1), 10_000);
+    expect(await rows()).toEqual({ sessions: ['key'], expiries: 1 });
+  });
+
+  describe('the expiry index', () => {
+    /** Advances the clock, and begins a sweep. Closing the store waits for it. */
+    function sweepAfter(ms: number): void {
+      jest.spyOn(Date, 'now').mockReturnValue(Date.now() + ms);
+      jest.advanceTimersByTime(1_000);
+    }
+
+    it('has one entry for each session that expires', async () => {
+      for (const options of [DAY, { ttlSeconds: 100_000 }, DAY])
+        await store.set(rowOf('rewritten'), VALUE, options);
+      await store.set(rowOf('deleted'), VALUE, DAY);
+      await store.delete(rowOf('deleted'));
+      await store.set(rowOf('permanent'), VALUE, FOREVER);
+      expect(await rows()).toEqual({ sessions: ['permanent', 'rewritten'], expiries: 1 });
+    });
+
+    it('moves the entry of a renewed session when the sweep reaches it', async () => {
+      for (const key of ['renewed', 'rewritten', 'deleted', 'permanent']) {
+        await store.set(rowOf(key), VALUE, SECOND);
+        await store.set(rowOf(key), VALUE, key === 'permanent' ? FOREVER : { ttlSeconds: 4 });
+      }
+      expect((await rows()).expiries).toBe(4);
+      sweepAfter(2_100);
+      expect((await rows()).expiries).toBe(3);
+      await store.set(rowOf('rewritten'), VALUE, DAY);
+      await store.delete(rowOf('deleted'));
+      expect((await rows()).expiries).toBe(2);
+      sweepAfter(3_100);
+      expect(await rows()).toEqual({ sessions: ['permanent', 'rewritten'], expiries: 1 });
+    });
+
+    it('deletes expired sessions and counts them', async () => {
+      for (const key of ['a', 'b', 'c']) await store.set(rowOf(key), VALUE, SECOND);
+      await store.set(rowOf('other'), VALUE, DAY);
+      expect(await metric('kask_embedded_sessions')).toBe(4);
+      sweepAfter(2_100);
+      await eventually(async () => expect(await metric('kask_embedded_expired_total')).toBe(3), 10_000);
+      expect(await metric('kask_embedded_sessions')).toBe(1);
+      expect(await rows()).toEqual({ sessions: ['other'], expiries: 1 });
+    });
+
+    it('does not delete a session because of a stale entry', async () => {
+      await store.set(rowOf('key'), VALUE, SECOND);
+      const [stale] = await inFile(({ expiries }) => [...expiries.getKeys()].map((key) => Buffer.from(key)));
+      await store.delete(rowOf('key'));
+      await store.set(rowOf('key'), VALUE, DAY);
+      await inFile(({ expiries }) => void expiries.put(stale!, Buffer.alloc(0)));
+      sweepAfter(2_100);
+      expect(await rows()).toEqual({ sessions: ['key'], expiries: 1 });
+    });
+  });
+
+  describe('on a full disk', () => {
+    const DISK_FULL = { kind: 'unavailable', reason: 'the disk of the embedded store is full' };
+
+    function disk(freeMebibytes: number, mebibytes = 100_000): void {
+      const stats = { bsize: MEBIBYTE, bavail: freeMebibytes, blocks: mebibytes } as fs.StatsFs;
+      jest.spyOn(fs, 'statfsSync').mockReturnValue(stats);
+    }
+
+    it('stores what fits beside the reserve for deletes, which is smaller on a small disk', async () => {
+      const large = Buffer.alloc(8 * MEBIBYTE);
+      disk(70);
+      const writes = [
+        store.set(rowOf('small'), VALUE, DAY),
+        store.set(rowOf('large'), large, DAY),
+        store.delete(rowOf('other')),
+      ];
+      const results = await Promise.allSettled(writes);
+      expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
+      await expect(writes[1]).rejects.toMatchObject(DISK_FULL);
+      disk(74);
+      const both = await Promise.allSettled([
+        store.set(rowOf('a'), large, DAY),
+        store.set(rowOf('b'), large, DAY),
+      ]);
+      expect(both.map(({ status }) => status)).toEqual(['fulfilled', 'rejected']);
+      disk(20, 80);
+      await expect(store.set(rowOf('b'), large, DAY)).resolves.toBeUndefined();
+    });
+
+    it('closes the key of a session, but keeps the reserve from keys without one', async () => {
+      await store.set(rowOf('key'), VALUE, DAY);
+      disk(10);
+      await expect(store.delete(rowOf('absent'), { isFinal: true })).rejects.toMatchObject(DISK_FULL);
+      for (let i = 0; i < 2; i++) expect(await store.delete(rowOf('key'), { isFinal: true })).toBe('ok');
+      disk(1_000);
+      await store.set(rowOf('key'), VALUE, DAY);
+      expect(await store.get(rowOf('key'))).toBeUndefined();
+    });
+
+    it('deletes expired sessions without any free space', async () => {
+      await Promise.all(Array.from({ length: 300 }, (_, i) => store.set(rowOf(`key${i}`), VALUE, SECOND)));
+      disk(0);
+      jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 2_000);
+      jest.advanceTimersByTime(1_000);
+      await eventually(async () => expect(await metric('kask_embedded_sessions')).toBe(0), 10_000);
+    });
+
+    it('keeps space for closing the key of each session', async () => {
+      await Promise.all(Array.from({ length: 10_000 }, (_, i) => store.set(rowOf(`key${i}`), VALUE, DAY)));
+      disk(65);
+      await expect(store.set(rowOf('key'), VALUE, DAY)).rejects.toMatchObject(DISK_FULL);
+    });
+
+    it('refuses a delete that may not fit', async () => {
+      disk(0); // The file gets its tail with the first commit.
+      await expect(store.delete(rowOf('key'))).rejects.toMatchObject(DISK_FULL);
+    });
+
+    it('reuses the space of deleted sessions', async () => {
+      await store.set(rowOf('large'), Buffer.alloc(4 * MEBIBYTE), DAY);
+      disk(10);
+      await expect(store.set(rowOf('key'), Buffer.alloc(MEBIBYTE), DAY)).rejects.toMatchObject(DISK_FULL);
+      await store.delete(rowOf('large'));
+      await expect(store.set(rowOf('key'), Buffer.alloc(3 * MEBIBYTE), DAY)).rejects.toMatchObject(DISK_FULL);
+      await expect(store.set(rowOf('key'), Buffer.alloc(MEBIBYTE), DAY)).resolves.toBeUndefined();
+    });
+  });
+
+  it.each([
+    ['Input/output error', 0, 'the disk is full'],
+    ['Input/output error', 1_000_000, 'Input/output error'],
+    ['MDB_PANIC: Update of meta page failed', 1_000_000, 'MDB_PANIC: Update of meta page failed'],
+  ])('reports %s with %i free blocks as "%s"', async (message, bavail, reason) => {
+    const exit = jest.spyOn(process, 'exit').mockReturnValue(undefined as never);
+    const { root } = Reflect.get(store, 'environment') as Environment;
+    jest.spyOn(root, 'batch').mockImplementation(() => {
+      jest.spyOn(fs, 'statfsSync').mockReturnValue({ bavail, bsize: 4096 } as fs.StatsFs);
+      return Promise.reject(new Error(message));
+    });
+    await expect(store.set(rowOf('key'), VALUE, DAY)).rejects.toMatchObject({
+      kind: 'unavailable',
+      reason: `the embedded store cannot write: ${reason}`,
+    });
+    expect(exit.mock.calls).toEqual(message.startsWith('MDB_PANIC') ? [[74]] : []);
+  });
+});

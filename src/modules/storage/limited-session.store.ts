@@ -1,0 +1,87 @@
+import { Inject, Injectable, Optional } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { Counter, Histogram } from 'prom-client';
+import { ConcurrencyLimit } from './concurrency-limit.service.js';
+import {
+  type DeleteOptions,
+  type DeleteOutcome,
+  type ReadOptions,
+  type RenewOptions,
+  type Row,
+  type Session,
+  SessionStore,
+  type SetOptions,
+} from './session.store.js';
+import { StorageError } from './storage-error.js';
+import { type Operation, OPERATIONS, type Outcome, resultOf } from './storage.metrics.js';
+
+/** Injection token of the store that the setting `storage` selects: CassandraSessionStore or EmbeddedSessionStore. */
+export const BACKING_STORE = Symbol('BACKING_STORE');
+
+const refuse = (): Promise<never> =>
+  Promise.reject(
+    new StorageError('unavailable', 'no store: override SessionStore, or use AppModule.register'),
+  );
+/** For a testing module without `StorageModule.forRoot`. */
+const NO_STORE: SessionStore = { get: refuse, set: refuse, renew: refuse, delete: refuse, probe: refuse };
+
+/** Counts and times the operations of the storage. Rejects operations above the concurrency limit with a StorageError. */
+@Injectable()
+export class LimitedSessionStore extends SessionStore {
+  constructor(
+    @Optional() @Inject(BACKING_STORE) private readonly store: SessionStore = NO_STORE,
+    private readonly limit: ConcurrencyLimit,
+    @InjectMetric('kask_storage_operations_total') private readonly results: Counter,
+    @InjectMetric('kask_storage_operation_duration_seconds') private readonly durations: Histogram,
+  ) {
+    super();
+    for (const operation of OPERATIONS) durations.zero({ operation });
+  }
+
+  get(row: Row, options?: ReadOptions): Promise<Session | undefined> {
+    return this.run('get', () => this.store.get(row, options));
+  }
+
+  set(row: Row, value: Buffer, options: SetOptions): Promise<void> {
+    return this.run('set', () => this.store.set(row, value, options));
+  }
+
+  renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
+    return this.run('renew', () => this.store.renew(row, options));
+  }
+
+  delete(row: Row, options?: DeleteOptions): Promise<DeleteOutcome> {
+    return this.run('delete', () => this.store.delete(row, options));
+  }
+
+  /** Probes are not measured, because no client waits for them. */
+  probe(): Promise<void> {
+    return this.store.probe();
+  }
+
+  private async run<T extends Outcome>(operation: Operation, execute: () => Promise<T>): Promise<T> {
+    // Deletes have no limit: they are few and small, and clients do not repeat a logout.
+    const limit = operation === 'delete' ? undefined : this.limit;
+    if (limit?.isReached) {
+      // Rejections are not timed, because they would make an overloaded storage look fast.
+      this.results.inc({ operation, result: 'rejected' });
+      throw new StorageError('unavailable', 'too many storage operations are in progress');
+    }
+    const start = performance.now();
+    let result = 'error';
+    limit?.begin();
+    try {
+      const outcome = await execute();
+      result = resultOf(operation, outcome);
+      return outcome;
+    } catch (error) {
+      if (error instanceof StorageError) result = error.kind;
+      throw error;
+    } finally {
+      const durationMs = performance.now() - start;
+      limit?.end(durationMs, result === 'unavailable');
+      this.results.inc({ operation, result });
+      this.durations.observe({ operation }, durationMs / 1000);
+    }
+  }
+}

@@ -1,0 +1,107 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { openEmbeddedStore } from '../../../test/harness/storage-module.js';
+import { type Places, SessionProcesses, type Sessions } from '../../../test/harness/stored-sessions.js';
+import type { EmbeddedSessionStore } from './embedded/embedded-session.store.js';
+
+const DAY = { ttlSeconds: 86_400 };
+const MINUTE = { ttlSeconds: 60 };
+const KEY = 'enwiki:MWSession:alice';
+const ONE_ROW = { keys: 'value a, row a' };
+const ANNOUNCED = { keys: 'value a, row b', previous: { ...ONE_ROW, until: '9999-12-31' } };
+const ROTATED = { keys: 'value a, row b', previous: ONE_ROW };
+const [ONE, TWO] = [Buffer.from('one'), Buffer.from('two')] as const;
+
+describe('SessionRepository', () => {
+  let directory: string;
+  let inner: EmbeddedSessionStore;
+  let processes: SessionProcesses;
+  let passedMs: number;
+
+  beforeEach(async () => {
+    directory = mkdtempSync(path.join(tmpdir(), 'kask-moves-'));
+    inner = await openEmbeddedStore(directory);
+    processes = await SessionProcesses.on(inner);
+    passedMs = 0;
+    const { now } = Date;
+    jest.spyOn(Date, 'now').mockImplementation(() => now() + passedMs);
+  });
+  afterEach(async () => {
+    jest.restoreAllMocks();
+    processes.close();
+    await inner.onApplicationShutdown();
+    rmSync(directory, { recursive: true });
+  });
+
+  const open = (places: Places, settings = {}): Sessions => processes.open(places, settings);
+
+  const valueIn = async (store: Sessions): Promise<Buffer | undefined> => (await store.get(KEY))?.value;
+
+  it('starts to write to the new place at `until`, without a restart', async () => {
+    const until = new Date(Date.now() + 3_600_000).toISOString();
+    const moving = open({ ...ROTATED, previous: { ...ONE_ROW, until } });
+    await moving.set(KEY, ONE, DAY);
+    passedMs = 3_600_000;
+    await moving.set(KEY, TWO, DAY);
+    expect(await valueIn(open(ONE_ROW))).toEqual(ONE);
+    expect(await valueIn(open({ keys: ROTATED.keys }))).toEqual(TWO);
+  });
+
+  describe('with a value in an older row', () => {
+    it.each([
+      ['a write with a shorter TTL', DAY, {}, (store: Sessions) => store.set(KEY, TWO, MINUTE)],
+      [
+        'a write with a TTL, after one without',
+        { ttlSeconds: 0 },
+        { default_ttl: 0 },
+        (store: Sessions) => store.set(KEY, TWO, MINUTE),
+      ],
+      [
+        'a renewal with a shorter TTL',
+        DAY,
+        {},
+        async (store: Sessions) => {
+          await store.set(KEY, TWO, DAY);
+          await store.renew(KEY, MINUTE);
+        },
+      ],
+    ])('does not show it again after %s', async (_, ttl, settings, write) => {
+      await open(ONE_ROW, settings).set(KEY, ONE, ttl);
+      const store = open(ROTATED, settings);
+      await write(store);
+      passedMs = 58_000;
+      expect(await valueIn(store)).toEqual(TWO);
+      passedMs = 61_000;
+      expect(await valueIn(store)).toBeUndefined();
+    });
+
+    it('does not show it again if its TTL is changed a second late', async () => {
+      await open(ONE_ROW).set(KEY, ONE, DAY);
+      const renew = inner.renew.bind(inner);
+      jest.spyOn(inner, 'renew').mockImplementation((...args) => {
+        passedMs = 1_000;
+        return renew(...args);
+      });
+      const store = open(ROTATED);
+      await store.set(KEY, TWO, MINUTE);
+      passedMs = 60_500;
+      expect(await valueIn(store)).toBeUndefined();
+    });
+
+    it('renews it there, or moves it', async () => {
+      await open(ONE_ROW).set(KEY, ONE, MINUTE);
+      const session = { value: ONE, ...DAY };
+      for (const keys of [ANNOUNCED, ROTATED]) expect(await open(keys).renew(KEY, DAY)).toEqual(session);
+      passedMs = 61_000;
+      expect(await valueIn(open(ROTATED))).toEqual(ONE);
+      expect(await open(ROTATED).renew('absent', DAY)).toBeUndefined();
+    });
+  });
+
+  it('reports a pending delete even if the inner store needs all its time', async () => {
+    jest.spyOn(inner, 'delete').mockImplementation(() => sleep(2_460, 'pending'));
+    expect(await open(ROTATED).delete(KEY)).toBe('pending');
+  });
+});

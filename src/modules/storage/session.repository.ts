@@ -1,0 +1,168 @@
+import { Injectable } from '@nestjs/common';
+import { RENEWALS_STAY_MS } from '../../config/sections/namespace-settings.js';
+import { longestTtl, type NamespaceConfig, namespacesOf } from '../../config/namespaces/namespaces.js';
+import { Settings } from '../../config/settings.js';
+import type { RequestTrace } from '../tracing/request-trace.js';
+import { DecryptionError } from './encryption/encrypted-row.js';
+import { EncryptionKeyFiles } from './encryption/encryption-keys.service.js';
+import { type DeleteOutcome, type Session, SessionStore } from './session.store.js';
+import { storageTimeoutMs, withTimeout } from './storage-timeout.js';
+import { type Place, rowsOf, type SessionRow } from './session-rows.js';
+
+/** The session of a request. */
+export interface SessionAddress {
+  /** The decoded session key. It is a credential, so no log, metric, trace or error may contain it. */
+  readonly key: string;
+  readonly namespace: NamespaceConfig;
+  readonly trace?: RequestTrace;
+}
+
+interface Location {
+  /** The present place, and the previous one while sessions move. */
+  readonly places: readonly Place[];
+  /** The longest TTL in any namespace with the same tables, because the sessions may come from another one. */
+  readonly maxTtlSeconds: number;
+}
+
+/**
+ * How much earlier a session's row in the previous place expires than its row in the present place. The margin is needed because
+ * the TTL of the older row is set after the newer row is written, up to the time limit of a request later.
+ */
+const EXPIRY_MARGIN_SECONDS = 5;
+
+/**
+ * Reads and writes sessions, with the table and encryption of their namespace. A TTL of 0 means no expiry.
+ *
+ * While they move to another table or key file, a session may be in several rows. All processes look them up in the same order,
+ * the newest place first, and use the first row that exists (ADR 0009). So a write must not leave a newer row, and a delete must
+ * include every row.
+ */
+@Injectable()
+export class SessionRepository {
+  /** By the name of the namespace. */
+  private readonly locations = new Map<string, Location>();
+  private readonly timeoutMs: number;
+
+  constructor(
+    private readonly store: SessionStore,
+    private readonly keyFiles: EncryptionKeyFiles,
+    settings: Settings,
+  ) {
+    this.timeoutMs = storageTimeoutMs(settings);
+    for (const { name, table, key_file, previous } of namespacesOf(settings)) {
+      const writtenFrom = previous ? Date.parse(previous.until) : 0;
+      const places = [{ table, keyFile: keyFiles.open(key_file), writtenFrom }];
+      if (previous)
+        places.push({ table: previous.table, keyFile: keyFiles.open(previous.key_file), writtenFrom: 0 });
+      const tables = places.map((place) => place.table);
+      this.locations.set(name, { places, maxTtlSeconds: longestTtl(settings, tables) || Infinity });
+    }
+  }
+
+  get(address: SessionAddress): Promise<Session | undefined> {
+    return this.withRows(address, async (rows) => {
+      for (const row of rows) {
+        const stored = await this.store.get(row, { trace: address.trace });
+        // The search ends here even if the value cannot be decrypted and counts as absent, because an older row has an outdated
+        // value.
+        if (stored) return this.decrypt(row, stored);
+      }
+      return undefined;
+    });
+  }
+
+  set(address: SessionAddress, value: Buffer, ttlSeconds: number): Promise<void> {
+    return this.withRows(address, async (rows) => {
+      const written = writtenIndex(rows);
+      const row = rows[written]!;
+      const alsoDelete = rows.slice(0, written).reverse();
+      await this.store.set(row, row.encrypt(value), { ttlSeconds, alsoDelete, trace: address.trace });
+      await this.limitTtl(address, rows.slice(written + 1), ttlSeconds);
+    });
+  }
+
+  /**
+   * Encrypts the session again and moves it to the row for writes, unless it is in a newer one. Otherwise, a session that is renewed
+   * but never written would stay in the previous place forever.
+   */
+  renew(address: SessionAddress, ttlSeconds: number): Promise<Session | undefined> {
+    return this.withRows(address, async (rows) => {
+      const written = writtenIndex(rows, Date.now() - RENEWALS_STAY_MS);
+      for (const [i, row] of rows.entries()) {
+        const target = Math.min(i, written);
+        const rewrite = (stored: Buffer) => reencrypt(stored, row, rows[target]!);
+        const renewed = await this.store.renew(row, { ttlSeconds, rewrite, trace: address.trace });
+        if (!renewed) continue;
+        await this.limitTtl(address, rows.slice(target + 1), ttlSeconds);
+        return this.decrypt(row, renewed);
+      }
+      return undefined;
+    });
+  }
+
+  delete({ key, namespace, trace }: SessionAddress, { isFinal = false } = {}): Promise<DeleteOutcome> {
+    const [newest, ...older] = rowsOf(key, this.locationOf(namespace).places);
+    // No time limit here: it would turn a pending delete into a timeout.
+    return this.store.delete(newest!, { isFinal, alsoDelete: older.reverse(), trace });
+  }
+
+  private locationOf({ name }: NamespaceConfig): Location {
+    return this.locations.get(name)!;
+  }
+
+  /** Runs an operation on the rows of a session, with one time limit for all. For a single row, that of the store suffices. */
+  private withRows<T>(address: SessionAddress, operation: (rows: SessionRow[]) => Promise<T>): Promise<T> {
+    const rows = rowsOf(address.key, this.locationOf(address.namespace).places);
+    if (rows.length === 1) return operation(rows);
+    const reason = 'the storage was too slow for all rows that may contain the session';
+    return withTimeout(operation(rows), this.timeoutMs, reason);
+  }
+
+  /** Older rows must not outlive the newer one: the session would reappear with an old value. */
+  private async limitTtl(address: SessionAddress, rows: SessionRow[], ttlSeconds: number): Promise<void> {
+    const { namespace, trace } = address;
+    if (ttlSeconds === 0 || ttlSeconds >= this.locationOf(namespace).maxTtlSeconds) return;
+    const longest = Math.max(1, ttlSeconds - EXPIRY_MARGIN_SECONDS);
+    for (const row of rows) {
+      const stored = await this.store.get(row, { trace });
+      const isLonger = stored && (stored.ttlSeconds === 0 || stored.ttlSeconds > longest);
+      // A renewal, because it does not overwrite a concurrent write.
+      if (isLonger) await this.store.renew(row, { ttlSeconds: longest, trace });
+    }
+  }
+
+  /** Returns undefined for a value that no process can decrypt. */
+  private decrypt(row: SessionRow, stored: Session): Session | undefined {
+    const { reads, failures } = this.keyFiles;
+    try {
+      const { value, keyName } = row.decrypt(stored.value);
+      reads.inc({ row: row.name, key: keyName });
+      return { value, ttlSeconds: stored.ttlSeconds };
+    } catch (error) {
+      if (!(error instanceof DecryptionError)) throw error;
+      failures.inc({ reason: error.reason });
+      if (error.reason === 'unknown_key') throw error;
+      return undefined;
+    }
+  }
+}
+
+/** Returns the index of the row to which sessions are written at the given time. */
+function writtenIndex(rows: readonly SessionRow[], time = Date.now()): number {
+  const newest = rows.findIndex(({ writtenFrom }) => writtenFrom <= time);
+  return newest === -1 ? rows.length - 1 : newest;
+}
+
+/** Returns undefined for a value that cannot be decrypted: the renewal then leaves it as it is. */
+function reencrypt(
+  stored: Buffer,
+  from: SessionRow,
+  to: SessionRow,
+): { row: SessionRow; value: Buffer } | undefined {
+  try {
+    return { row: to, value: to.encrypt(from.decrypt(stored).value) };
+  } catch (error) {
+    if (error instanceof DecryptionError) return undefined;
+    throw error;
+  }
+}
