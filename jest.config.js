@@ -40,15 +40,15 @@ const shared = {
   moduleNameMapper: { '^(\\.{1,2}/.*)\\.js$': '$1' },
 };
 
-const endToEnd = { ...shared, setupFilesAfterEnv: ['<rootDir>/test/harness/leave-nothing-running.ts'] };
-// `npm run faults` plays all scenarios, the full test suite only some of those in two datacenters.
+const endToEnd = { ...shared, setupFilesAfterEnv: ['<rootDir>/test/harness/jest/leave-nothing-running.ts'] };
+// `npm run faults` runs all scenarios, the full test suite only some of those in two datacenters.
 const faultSuites = process.env.KASK_TEST_FAULTS === 'all' ? '*' : 'two-datacenters';
 
 export default {
   testTimeout: 60_000,
   // Suites mostly wait for the processes that they start: three at a time keep two cores busy.
   maxWorkers: Math.ceil(availableParallelism() * 1.5),
-  reporters: ['default', '<rootDir>/test/harness/summary-reporter.js'],
+  reporters: ['default', '<rootDir>/test/harness/jest/summary-reporter.js'],
   // Only code that runs in the process of a test counts, not the processes of the service that tests start.
   collectCoverageFrom: ['src/**/*.ts', '!src/**/*.spec.ts'],
   projects: [
@@ -64,8 +64,8 @@ export default {
     // Tests that need other programs, such as Cassandra and MediaWiki. All suites share one Cassandra node.
     {
       ...endToEnd,
-      globalSetup: '<rootDir>/test/harness/global-setup.ts',
-      globalTeardown: '<rootDir>/test/harness/global-teardown.ts',
+      globalSetup: '<rootDir>/test/harness/jest/global-setup.ts',
+      globalTeardown: '<rootDir>/test/harness/jest/global-teardown.ts',
       displayName: 'integration',
       testMatch: ['<rootDir>/test/integration/**/*.e2e-spec.ts'],
     },

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import type { CassandraNode } from '../test/harness/cassandra/node.js';
-import { eventually } from '../test/harness/cassandra/poll.js';
-import type { KaskProcess } from '../test/harness/kask.js';
-import { send } from '../test/harness/send.js';
+import { eventually } from '../test/harness/poll.js';
+import type { KaskProcess } from '../test/harness/service/kask.js';
+import { send } from '../test/harness/http/send.js';
 import type { Peer } from './peers.js';
 import { failureLines, type Outcome } from './report.js';
 
@@ -24,17 +24,17 @@ const TICK_MS = 5;
 interface Failure {
   title: string;
   /** The requests that start before this resolves are counted. */
-  play: (cluster: CassandraCluster, node: CassandraNode) => Promise<void>;
+  inject: (cluster: CassandraCluster, node: CassandraNode) => Promise<void>;
   /** Time after that in which requests are sent, but not counted. */
   pauseMs?: number;
 }
 
 const FAILURES: Failure[] = [
-  { title: 'none', play: () => sleep(FAILURE_MS / 3) },
+  { title: 'none', inject: () => sleep(FAILURE_MS / 3) },
   {
     title: 'one is frozen for 12 s',
     pauseMs: RECOVERY_MS,
-    async play(cluster, node) {
+    async inject(cluster, node) {
       cluster.freeze(node);
       await sleep(FAILURE_MS);
       cluster.thaw(node);
@@ -42,7 +42,7 @@ const FAILURES: Failure[] = [
   },
   {
     title: 'one is killed and restarted',
-    async play(cluster, node) {
+    async inject(cluster, node) {
       await cluster.kill(node);
       await cluster.restart(node);
       await sleep(RECOVERY_MS);
@@ -62,11 +62,11 @@ export async function compareFailures(peers: Peer[], cluster: CassandraCluster):
   );
   await underLoad(clients, () => sleep(WARM_UP_MS));
   const lines: string[][] = [];
-  for (const { title, play, pauseMs } of FAILURES) {
+  for (const { title, inject, pauseMs } of FAILURES) {
     console.error(`measuring the failure: ${title} …`);
     const outcomes = services.map((): Outcome[] => []);
     for (const node of cluster.nodes) {
-      const round = await underLoad(clients, () => play(cluster, node));
+      const round = await underLoad(clients, () => inject(cluster, node));
       round.forEach((ofService, i) => outcomes[i]!.push(...ofService));
       if (pauseMs) await underLoad(clients, () => sleep(pauseMs));
     }

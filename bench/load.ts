@@ -4,7 +4,7 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import type { KaskProcess } from '../test/harness/kask.js';
+import type { KaskProcess } from '../test/harness/service/kask.js';
 import { REPOSITORY } from '../test/harness/repository.js';
 
 const DIRECTORY = path.join(REPOSITORY, '.cache/bench');

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
-import { patiently } from '../test/harness/cassandra/poll.js';
-import type { KaskProcess } from '../test/harness/kask.js';
-import { metric } from '../test/harness/metrics.js';
-import { send } from '../test/harness/send.js';
+import { patiently } from '../test/harness/poll.js';
+import type { KaskProcess } from '../test/harness/service/kask.js';
+import { metric } from '../test/harness/monitoring/metrics.js';
+import { send } from '../test/harness/http/send.js';
 import { CLIENT_TIMEOUT_MS, RECOVERY_MS, SESSIONS, underLoad, VALUE_BYTES, WRITE_SHARE } from './failures.js';
 import { DATACENTER, type Peer } from './peers.js';
 import { failureLines, type Outcome } from './report.js';

@@ -3,9 +3,9 @@ import path from 'node:path';
 import type { Datacenters } from '../test/harness/cassandra/addresses.js';
 import { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import { alterRetryOptions } from '../test/harness/cassandra/retry-options.js';
-import type { KeyPair } from '../test/harness/certificates.js';
-import { KaskProcess } from '../test/harness/kask.js';
-import { nodeRelease } from '../test/harness/node-release.js';
+import type { KeyPair } from '../test/harness/http/certificates.js';
+import { KaskProcess } from '../test/harness/service/kask.js';
+import { nodeRelease } from '../test/harness/system/node-release.js';
 import { REPOSITORY } from '../test/harness/repository.js';
 
 export const DATACENTER = 'eqiad';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { connect } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { Application } from '../test/harness/application.js';
+import { Application } from '../test/harness/service/application.js';
 import { HttpConnection } from './http/connections/connection.js';
 import { HttpConnections } from './http/connections/connections.service.js';
 import { SessionStore } from './modules/storage/session.store.js';

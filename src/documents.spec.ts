@@ -2,8 +2,8 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { KeyFileWriter } from '../test/harness/key-file-writer.js';
-import { fencesOf } from '../test/harness/manual-blocks.js';
+import { KeyFileWriter } from '../test/harness/storage/key-file-writer.js';
+import { fencesOf } from '../test/harness/guides/manual-blocks.js';
 import { SettingsSource } from './config/reader/settings-source.js';
 
 const root = path.resolve(__dirname, '..');

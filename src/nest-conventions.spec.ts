@@ -42,9 +42,9 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PARAMS_PROVIDER_TOKEN, type Params } from 'nestjs-pino';
 import { register } from 'prom-client';
 import { of, tap } from 'rxjs';
-import { Application, type Changes } from '../test/harness/application.js';
-import { eventually } from '../test/harness/cassandra/poll.js';
-import { exchange, RawConnection } from '../test/harness/raw-http.js';
+import { Application, type Changes } from '../test/harness/service/application.js';
+import { eventually } from '../test/harness/poll.js';
+import { exchange, RawConnection } from '../test/harness/http/raw-http.js';
 import { AppModule } from './app.module.js';
 import { stop } from './application.js';
 import { RequestRecorder } from './modules/sessions/request-recorder.service.js';
@@ -577,6 +577,15 @@ it('an exported name has one meaning, and is not that of a module of Nest', () =
     .filter((name) => name !== 'run');
   const taken = ['ConfigModule', 'HttpModule'];
   expect(names.filter((name, i) => names.indexOf(name) !== i || taken.includes(name))).toEqual([]);
+});
+
+it('the file of each provider has a suffix for its role', () => {
+  const files = readdirSync(__dirname, { recursive: true, encoding: 'utf8' }).filter((file) =>
+    /^[^.]+\.ts$/.test(file),
+  );
+  expect(
+    files.filter((file) => readFileSync(`${__dirname}/${file}`, 'utf8').includes('\n@Injectable')),
+  ).toEqual([]);
 });
 
 describe('testing', () => {

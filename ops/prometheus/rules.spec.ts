@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
-import { metricsIn, undocumentedMetrics } from '../../test/harness/documented-metrics.js';
+import { metricsIn, undocumentedMetrics } from '../../test/harness/monitoring/documented-metrics.js';
 import { REPOSITORY } from '../../test/harness/repository.js';
 
 interface Objective {

@@ -1,4 +1,4 @@
-# Run by `promtool test rules ops/prometheus/rules.test.yml`, and by test/integration/observability.e2e-spec.ts. Each test lists
+# Run by `promtool test rules ops/prometheus/rules.test.yml`, and by test/integration/monitoring/observability.e2e-spec.ts. Each test lists
 # all firing alerts, so it also fails for unexpected ones.
 rule_files: [../../charts/kask/files/rules.yml]
 evaluation_interval: 1m

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
-import { eventually } from '../../test/harness/cassandra/poll.js';
+import { eventually } from '../../test/harness/poll.js';
 import { SyslogOutput } from './syslog-output.js';
 
 const DEBUG = 20;

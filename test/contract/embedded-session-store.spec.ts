@@ -1,8 +1,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { openEmbeddedStore } from '../harness/storage-module.js';
-import { TABLES } from '../harness/stored-sessions.js';
+import { openEmbeddedStore } from '../harness/storage/storage-module.js';
+import { TABLES } from '../harness/storage/stored-sessions.js';
 import { MOVING, sessionsIn } from './encrypted-and-moving-sessions.js';
 import { type OpenStore, rowsContract, sessionStoreContract } from './session-store-contract.js';
 import { undecryptableRowsContract } from './undecryptable-rows-contract.js';

@@ -1,4 +1,4 @@
-import { type Places, SessionProcesses } from '../harness/stored-sessions.js';
+import { type Places, SessionProcesses } from '../harness/storage/stored-sessions.js';
 import type { OpenSessions, OpenStore } from './session-store-contract.js';
 
 /** The sessions of a namespace with these places in a store. */

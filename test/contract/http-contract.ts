@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { KaskProcess } from '../harness/kask.js';
-import { metric, requestCounts, untilInFlight } from '../harness/metrics.js';
+import type { KaskProcess } from '../harness/service/kask.js';
+import { metric, requestCounts, untilInFlight } from '../harness/monitoring/metrics.js';
 import {
   chunk,
   exchange,
@@ -9,7 +9,7 @@ import {
   RawConnection,
   type RawRequest,
   requestBytes,
-} from '../harness/raw-http.js';
+} from '../harness/http/raw-http.js';
 
 type Headers = Record<string, string>;
 

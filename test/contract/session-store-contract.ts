@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Row, SessionStore } from '../../src/modules/storage/session.store.js';
-import type { Sessions } from '../harness/stored-sessions.js';
+import type { Sessions } from '../harness/storage/stored-sessions.js';
 
 export interface Opened<Store> {
   store: Store;

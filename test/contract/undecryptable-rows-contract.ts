@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { register } from 'prom-client';
 import type { Row } from '../../src/modules/storage/session.store.js';
-import { SessionProcesses, type Sessions } from '../harness/stored-sessions.js';
+import { SessionProcesses, type Sessions } from '../harness/storage/stored-sessions.js';
 import type { OpenStore } from './session-store-contract.js';
 
 const [OLD, NEW] = [Buffer.from('old'), Buffer.from('new')] as const;

@@ -5,12 +5,12 @@ import { networkInterfaces } from 'node:os';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { parse, stringify } from 'yaml';
-import { Application } from '../harness/application.js';
-import { CertificateAuthority, createCertificates, type KeyPair } from '../harness/certificates.js';
-import { KaskProcess } from '../harness/kask.js';
-import { MissingPrerequisite } from '../harness/prerequisites.js';
-import { RawConnection, requestBytes } from '../harness/raw-http.js';
-import { controlTimers, noticeChangedFiles } from '../harness/timers.js';
+import { Application } from '../harness/service/application.js';
+import { CertificateAuthority, createCertificates, type KeyPair } from '../harness/http/certificates.js';
+import { KaskProcess } from '../harness/service/kask.js';
+import { MissingPrerequisite } from '../harness/system/prerequisites.js';
+import { RawConnection, requestBytes } from '../harness/http/raw-http.js';
+import { controlTimers, noticeChangedFiles } from '../harness/jest/timers.js';
 
 /** An address of this machine beside loopback. Connections to it come from a remote address. */
 const ELSEWHERE = Object.values(networkInterfaces())

@@ -12,10 +12,10 @@ import express, { type NextFunction, type Request, type Response } from 'express
 import session, { type SessionData, type SessionOptions } from 'express-session';
 import { KaskClient, KaskUnavailable } from '../../clients/typescript/src/kask-client.js';
 import { KaskStore, UNSIGNED } from '../../clients/typescript/src/kask-store.js';
-import { Application } from '../harness/application.js';
-import { buildLoginExample } from '../harness/client-package.js';
-import { CookieJar } from '../harness/cookie-jar.js';
-import { SessionProxy } from '../harness/session-proxy.js';
+import { Application } from '../harness/service/application.js';
+import { buildLoginExample } from '../harness/clients/client-package.js';
+import { CookieJar } from '../harness/http/cookie-jar.js';
+import { SessionProxy } from '../harness/http/session-proxy.js';
 
 jest.setTimeout(120_000);
 

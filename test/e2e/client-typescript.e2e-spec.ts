@@ -14,9 +14,9 @@ import {
   KaskUnavailable,
 } from '../../clients/typescript/src/kask-client.js';
 import { ALL_BYTES } from '../contract/http-contract.js';
-import { Application } from '../harness/application.js';
-import { CertificateAuthority, createCertificates } from '../harness/certificates.js';
-import { freePorts } from '../harness/free-ports.js';
+import { Application } from '../harness/service/application.js';
+import { CertificateAuthority, createCertificates } from '../harness/http/certificates.js';
+import { freePorts } from '../harness/system/free-ports.js';
 
 const BASE = '/sessions/v1/';
 /** No message or inspected object may contain the secret part of this key. */

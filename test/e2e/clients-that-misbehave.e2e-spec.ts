@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Application } from '../harness/application.js';
-import { eventually } from '../harness/cassandra/poll.js';
-import { metric, requestCounts, untilInFlight } from '../harness/metrics.js';
-import { chunk, exchange, LAST_CHUNK, RawConnection, requestBytes } from '../harness/raw-http.js';
+import { Application } from '../harness/service/application.js';
+import { eventually } from '../harness/poll.js';
+import { metric, requestCounts, untilInFlight } from '../harness/monitoring/metrics.js';
+import { chunk, exchange, LAST_CHUNK, RawConnection, requestBytes } from '../harness/http/raw-http.js';
 
 const MEBIBYTE = 1_048_576;
 

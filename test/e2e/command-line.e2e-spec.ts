@@ -5,7 +5,7 @@ import net from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { parse } from 'yaml';
-import { KaskProcess } from '../harness/kask.js';
+import { KaskProcess } from '../harness/service/kask.js';
 
 const MAIN = path.resolve(__dirname, '../../dist/main.js');
 

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { Application } from '../harness/application.js';
-import { EmbeddedStore, get, outcome, put } from '../harness/embedded-store.js';
+import { Application } from '../harness/service/application.js';
+import { EmbeddedStore, get, outcome, put } from '../harness/storage/embedded-store.js';
 import { REPOSITORY } from '../harness/repository.js';
 
 const CANNOT_START = 70;

@@ -1,11 +1,11 @@
 import { readFileSync, rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import fc from 'fast-check';
-import { eventually } from '../harness/cassandra/poll.js';
-import { createCertificates } from '../harness/certificates.js';
-import { KaskProcess } from '../harness/kask.js';
-import { metric, scrape } from '../harness/metrics.js';
-import { exchange, RawConnection, requestBytes } from '../harness/raw-http.js';
+import { eventually } from '../harness/poll.js';
+import { createCertificates } from '../harness/http/certificates.js';
+import { KaskProcess } from '../harness/service/kask.js';
+import { metric, scrape } from '../harness/monitoring/metrics.js';
+import { exchange, RawConnection, requestBytes } from '../harness/http/raw-http.js';
 
 jest.setTimeout(120_000);
 

@@ -1,8 +1,8 @@
 import { readFileSync, rmSync } from 'node:fs';
-import { Application } from '../harness/application.js';
-import { createCertificates } from '../harness/certificates.js';
-import { KaskProcess } from '../harness/kask.js';
-import { exchange, RawConnection, requestBytes } from '../harness/raw-http.js';
+import { Application } from '../harness/service/application.js';
+import { createCertificates } from '../harness/http/certificates.js';
+import { KaskProcess } from '../harness/service/kask.js';
+import { exchange, RawConnection, requestBytes } from '../harness/http/raw-http.js';
 import {
   ALL_BYTES,
   BASE,

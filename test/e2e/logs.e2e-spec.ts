@@ -2,14 +2,14 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { Application } from '../harness/application.js';
-import { eventually } from '../harness/cassandra/poll.js';
-import { KaskProcess, type LogLine } from '../harness/kask.js';
-import { metric } from '../harness/metrics.js';
-import { exchange, RawConnection } from '../harness/raw-http.js';
+import { Application } from '../harness/service/application.js';
+import { eventually } from '../harness/poll.js';
+import { KaskProcess, type LogLine } from '../harness/service/kask.js';
+import { metric } from '../harness/monitoring/metrics.js';
+import { exchange, RawConnection } from '../harness/http/raw-http.js';
 import { REPOSITORY } from '../harness/repository.js';
-import { KeyFileWriter } from '../harness/key-file-writer.js';
-import { controlTimers, noticeChangedFiles } from '../harness/timers.js';
+import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
+import { controlTimers, noticeChangedFiles } from '../harness/jest/timers.js';
 
 /** Part of every key and value in these tests. No encoding changes it. */
 const MARK = 'MARKEDSESSIONKEY';

@@ -2,12 +2,12 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { METHODS } from 'node:http';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { Application } from '../harness/application.js';
-import { createCertificates } from '../harness/certificates.js';
-import { METRICS_DOCUMENT, type Metric, section } from '../harness/documented-metrics.js';
-import { tally } from '../harness/metrics.js';
-import { exchange, LAST_CHUNK, type RawRequest } from '../harness/raw-http.js';
-import { KeyFileWriter } from '../harness/key-file-writer.js';
+import { Application } from '../harness/service/application.js';
+import { createCertificates } from '../harness/http/certificates.js';
+import { METRICS_DOCUMENT, type Metric, section } from '../harness/monitoring/documented-metrics.js';
+import { tally } from '../harness/monitoring/metrics.js';
+import { exchange, LAST_CHUNK, type RawRequest } from '../harness/http/raw-http.js';
+import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
 
 const BASE = '/sessions/v1/';
 /** Existing dashboards expect these. */

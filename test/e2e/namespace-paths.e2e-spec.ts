@@ -1,5 +1,5 @@
-import { Application } from '../harness/application.js';
-import { OtlpReceiver } from '../harness/otlp-receiver.js';
+import { Application } from '../harness/service/application.js';
+import { OtlpReceiver } from '../harness/monitoring/otlp-receiver.js';
 
 const SESSIONS = '/sessions/v1/';
 const ANONYMOUS = '/anonymous/v1/';

@@ -2,11 +2,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { LogKey } from '../../src/logging/session-hash.service.js';
-import { Application } from '../harness/application.js';
-import { KaskProcess } from '../harness/kask.js';
-import { scrape } from '../harness/metrics.js';
-import { exchange, RawConnection, requestBytes } from '../harness/raw-http.js';
-import { KeyFileWriter } from '../harness/key-file-writer.js';
+import { Application } from '../harness/service/application.js';
+import { KaskProcess } from '../harness/service/kask.js';
+import { scrape } from '../harness/monitoring/metrics.js';
+import { exchange, RawConnection, requestBytes } from '../harness/http/raw-http.js';
+import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
 
 const NAMESPACES = {
   sessions: { keys: ['*:MWSession:*'] },

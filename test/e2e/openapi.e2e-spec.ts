@@ -4,8 +4,8 @@ import path from 'node:path';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
 import { PROBLEM_CONTENT_TYPE, PROBLEMS } from '../../src/http/problems/problem.js';
-import { Application } from '../harness/application.js';
-import { exchange, type RawAnswer, type RawRequest } from '../harness/raw-http.js';
+import { Application } from '../harness/service/application.js';
+import { exchange, type RawAnswer, type RawRequest } from '../harness/http/raw-http.js';
 
 const SOURCE = readFileSync(path.resolve(__dirname, '../../openapi/kask.yaml'), 'utf8');
 const BASE = '/sessions/v1/';

@@ -1,8 +1,8 @@
 import { Server } from 'node:http';
 import { trace } from '@opentelemetry/api';
 import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
-import { Application } from '../harness/application.js';
-import { OtlpReceiver } from '../harness/otlp-receiver.js';
+import { Application } from '../harness/service/application.js';
+import { OtlpReceiver } from '../harness/monitoring/otlp-receiver.js';
 
 const MARK = 'MARKEDSESSIONKEY';
 

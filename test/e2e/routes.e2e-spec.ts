@@ -1,7 +1,7 @@
 import fc from 'fast-check';
-import { Application } from '../harness/application.js';
-import { scrape } from '../harness/metrics.js';
-import { exchange } from '../harness/raw-http.js';
+import { Application } from '../harness/service/application.js';
+import { scrape } from '../harness/monitoring/metrics.js';
+import { exchange } from '../harness/http/raw-http.js';
 
 const SECRET = 'markedsessionkey';
 const management = { listen_address: '127.0.0.1', listen_port: 0 };

@@ -1,5 +1,5 @@
-import { Application } from '../harness/application.js';
-import { chunk, LAST_CHUNK, RawConnection, requestBytes } from '../harness/raw-http.js';
+import { Application } from '../harness/service/application.js';
+import { chunk, LAST_CHUNK, RawConnection, requestBytes } from '../harness/http/raw-http.js';
 
 const TARGET = '/sessions/v1/smuggled';
 const HOST = 'Host: kask.test\r\n';

@@ -4,8 +4,8 @@ import path from 'node:path';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readable } from '../../scripts/readable-log.js';
-import { freePorts } from '../harness/free-ports.js';
-import { KaskProcess } from '../harness/kask.js';
+import { freePorts } from '../harness/system/free-ports.js';
+import { KaskProcess } from '../harness/service/kask.js';
 import { REPOSITORY } from '../harness/repository.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');

@@ -1,8 +1,8 @@
 import { types } from 'cassandra-driver';
-import { eventually } from '../harness/cassandra/poll.js';
-import { type Reply, send } from '../harness/send.js';
+import { eventually } from '../harness/poll.js';
+import { type Reply, send } from '../harness/http/send.js';
 import { type Datacenter, DATACENTERS } from './load.js';
-import type { Stage } from './stage.js';
+import type { Testbed } from './testbed.js';
 
 const SESSIONS_PER_CASE = 20;
 /** Other TTLs are whole hours, so that the remaining TTL shows which write has set it. */
@@ -65,12 +65,12 @@ export class LastWrites {
     }),
   );
 
-  constructor(private readonly stage: Stage) {}
+  constructor(private readonly testbed: Testbed) {}
 
   /** Resolves when every replica has the sessions. */
   async create(): Promise<void> {
     for (const session of this.sessions) await this.writeIn(session, ['eqiad']);
-    await this.stage.repairReplicas(this.sessions);
+    await this.testbed.repairReplicas(this.sessions);
   }
 
   async write(state: keyof Case): Promise<void> {
@@ -79,7 +79,7 @@ export class LastWrites {
 
   /** Call this when all nodes see each other again. */
   async check(): Promise<void> {
-    await this.stage.repairReplicas(this.sessions);
+    await this.testbed.repairReplicas(this.sessions);
     const expected = this.sessions.map(({ key, value, ttlSeconds }) =>
       ttlSeconds === SHORT_TTL ? { key } : { key, value, ttlHours: ttlSeconds / HOUR },
     );
@@ -102,7 +102,7 @@ export class LastWrites {
   private async writeAsGoService(session: Session): Promise<void> {
     const values = [session.key, Buffer.from(nextValue(session)), session.ttlSeconds];
     const options = { prepare: true, consistency: types.consistencies.localQuorum };
-    await this.stage.withClient((client) => client.execute(INSERT, values, options));
+    await this.testbed.withClient((client) => client.execute(INSERT, values, options));
   }
 
   private async read(session: Session, datacenter: Datacenter): Promise<object> {
@@ -120,7 +120,7 @@ export class LastWrites {
     init?: RequestInit,
   ): Promise<Reply> {
     return eventually(async () => {
-      const reply = await send(this.stage.services[datacenter].url(key), init);
+      const reply = await send(this.testbed.services[datacenter].url(key), init);
       expect(statuses).toContain(reply.status);
       return reply;
     }, 60_000);

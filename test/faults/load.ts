@@ -1,5 +1,5 @@
-import { eventually } from '../harness/cassandra/poll.js';
-import { type Reply, send } from '../harness/send.js';
+import { eventually } from '../harness/poll.js';
+import { type Reply, send } from '../harness/http/send.js';
 import type { ServicePool } from './service-pool.js';
 
 export const DATACENTERS = ['eqiad', 'codfw'] as const;

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { eventually } from '../harness/cassandra/poll.js';
-import type { KaskProcess } from '../harness/kask.js';
-import { send } from '../harness/send.js';
+import { eventually } from '../harness/poll.js';
+import type { KaskProcess } from '../harness/service/kask.js';
+import { send } from '../harness/http/send.js';
 import { type Datacenter, DATACENTERS } from './load.js';
 
 const USERS = 3;

@@ -2,15 +2,15 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { types } from 'cassandra-driver';
 import { untilRefuses } from '../harness/cassandra/availability.js';
-import { eventually } from '../harness/cassandra/poll.js';
-import { KaskProcess } from '../harness/kask.js';
-import { metric, tally } from '../harness/metrics.js';
+import { eventually } from '../harness/poll.js';
+import { KaskProcess } from '../harness/service/kask.js';
+import { metric, tally } from '../harness/monitoring/metrics.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { type Datacenter, DATACENTERS } from './load.js';
 import { LogoutRace, type RacedSession, VARIANTS } from './logout-race.js';
-import type { Stage } from './stage.js';
+import type { Testbed } from './testbed.js';
 
-const SHIFTED_CLOCK = path.join(REPOSITORY, 'test/harness/shifted-clock.cjs');
+const SHIFTED_CLOCK = path.join(REPOSITORY, 'test/harness/service/shifted-clock.cjs');
 const ALMOST_AN_HOUR_MS = 59 * 60_000;
 const CLOCK_SHIFTS_MS = { eqiad: [ALMOST_AN_HOUR_MS, -300], codfw: [2_000, -ALMOST_AN_HOUR_MS] };
 /** Acknowledged final logouts in each state of the cluster. */
@@ -21,16 +21,16 @@ const LOGOUTS_PER_PHASE = 15;
  * parted. Sessions that are deleted with `Kask-Final: true` stay deleted. Some of the others have to come back: that shows that
  * the scenario can find the fault.
  */
-export async function playLogouts(stage: Stage): Promise<void> {
-  await stage.untilHealthy();
+export async function runLogouts(testbed: Testbed): Promise<void> {
+  await testbed.untilHealthy();
   const shifted: Record<Datacenter, KaskProcess[]> = { eqiad: [], codfw: [] };
   try {
     for (const datacenter of DATACENTERS)
       for (const shiftMs of CLOCK_SHIFTS_MS[datacenter])
-        shifted[datacenter].push(await startWithClock(stage, datacenter, shiftMs));
-    await raceAndCheck(stage, {
-      eqiad: [...stage.services.eqiad.processes, ...shifted.eqiad],
-      codfw: [...stage.services.codfw.processes, ...shifted.codfw],
+        shifted[datacenter].push(await startWithClock(testbed, datacenter, shiftMs));
+    await raceAndCheck(testbed, {
+      eqiad: [...testbed.services.eqiad.processes, ...shifted.eqiad],
+      codfw: [...testbed.services.codfw.processes, ...shifted.codfw],
     });
   } finally {
     await Promise.all([...shifted.eqiad, ...shifted.codfw].map((kask) => kask.kill()));
@@ -38,24 +38,28 @@ export async function playLogouts(stage: Stage): Promise<void> {
 }
 
 /** A process that starts with a very wrong clock does not become ready, but it executes requests. */
-async function startWithClock(stage: Stage, datacenter: Datacenter, shiftMs: number): Promise<KaskProcess> {
-  const file = path.join(stage.cluster.directory, `clock${shiftMs}`);
+async function startWithClock(
+  testbed: Testbed,
+  datacenter: Datacenter,
+  shiftMs: number,
+): Promise<KaskProcess> {
+  const file = path.join(testbed.cluster.directory, `clock${shiftMs}`);
   writeFileSync(file, String(shiftMs));
   const env = { NODE_OPTIONS: `--require=${SHIFTED_CLOCK}`, KASK_TEST_CLOCK_SHIFT_FILE: file };
-  const kask = await KaskProcess.start(stage.settingsIn(datacenter), { env });
+  const kask = await KaskProcess.start(testbed.settingsIn(datacenter), { env });
   await eventually(async () =>
     expect(await metric(kask, 'kask_clock_offset_seconds')).toBeCloseTo(shiftMs / 1_000, 0),
   );
   return kask;
 }
 
-async function raceAndCheck(stage: Stage, processes: Record<Datacenter, KaskProcess[]>): Promise<void> {
+async function raceAndCheck(testbed: Testbed, processes: Record<Datacenter, KaskProcess[]>): Promise<void> {
   const race = new LogoutRace(processes);
-  await raceThroughFailures(stage, race).finally(() => race.stop());
+  await raceThroughFailures(testbed, race).finally(() => race.stop());
   for (const kask of Object.values(processes).flat())
     await eventually(async () => expect(await metric(kask, 'kask_pending_deletes')).toBe(0));
   await race.checkLogouts();
-  await stage.repairReplicas(race.sessions);
+  await testbed.repairReplicas(race.sessions);
   await race.checkLogouts();
   await race.checkKeptSessions();
 
@@ -69,8 +73,8 @@ async function raceAndCheck(stage: Stage, processes: Record<Datacenter, KaskProc
   expect(plain.filter(({ cameBack }) => cameBack)).not.toEqual([]);
 }
 
-async function raceThroughFailures(stage: Stage, race: LogoutRace): Promise<void> {
-  const { cluster, eqiad, codfw } = stage;
+async function raceThroughFailures(testbed: Testbed, race: LogoutRace): Promise<void> {
+  const { cluster, eqiad, codfw } = testbed;
   const killed = [eqiad[0], codfw[0]];
   race.start();
   await untilLogouts(race, ['204']);
@@ -89,7 +93,7 @@ async function raceThroughFailures(stage: Stage, race: LogoutRace): Promise<void
     await cluster.heal();
     await Promise.all(killed.map((node) => cluster.restart(node)));
   }
-  await stage.untilHealthy();
+  await testbed.untilHealthy();
   await untilLogouts(race, ['204']);
   // Without these writes, the partition would have tested nothing.
   expect(older.filter((session) => session.isFinal && session.writesAfterLogout > 1)).not.toEqual([]);

@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { OPCODE } from '../harness/cassandra/frames.js';
 import { MisbehavingNode } from '../harness/cassandra/misbehaving-node.js';
-import { patiently } from '../harness/cassandra/poll.js';
-import { KaskProcess } from '../harness/kask.js';
-import { metric } from '../harness/metrics.js';
-import { readiness, untilReady } from '../harness/readiness.js';
-import { send } from '../harness/send.js';
+import { patiently } from '../harness/poll.js';
+import { KaskProcess } from '../harness/service/kask.js';
+import { metric } from '../harness/monitoring/metrics.js';
+import { readiness, untilReady } from '../harness/service/readiness.js';
+import { send } from '../harness/http/send.js';
 
 jest.setTimeout(300_000);
 

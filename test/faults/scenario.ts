@@ -1,20 +1,20 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Datacenter, DATACENTERS, type Sample, WRONG_ANSWER } from './load.js';
-import type { Stage } from './stage.js';
+import type { Testbed } from './testbed.js';
 
 /** A failure of Cassandra nodes or of the service while clients send requests. */
 export interface Scenario {
-  /** Plays only this scenario: `npm run faults -- -t NAME`. */
+  /** Runs only this scenario: `npm run faults -- -t NAME`. */
   name: string;
   title: string;
-  prepare?(stage: Stage): Promise<void>;
+  prepare?(testbed: Testbed): Promise<void>;
   /** Causes the failure and resolves when it is complete. */
-  fail(stage: Stage): Promise<void>;
+  fail(testbed: Testbed): Promise<void>;
   lastsMs?: number;
   /** Resolves when the cause is gone. */
-  repair?(stage: Stage): Promise<void>;
+  repair?(testbed: Testbed): Promise<void>;
   /** Checks what clients cannot see, after the recovery. */
-  verify?(stage: Stage): Promise<void>;
+  verify?(testbed: Testbed): Promise<void>;
   /** Whether a fallback of the service in eqiad is a violation. */
   staysLocal?: boolean;
   /** Failures and pending deletes that clients may see, by default those of an unavailable storage. */
@@ -30,43 +30,45 @@ const STORAGE_UNAVAILABLE = /^\w+ (503 unavailable|504 timeout)$|^DELETE 202 del
 const HEALTHY_MS = 5_000;
 const QUIET_MS = 5_000;
 
-/** Plays a scenario and checks what the clients were answered. Latencies depend on the machine, so they are only printed. */
-export async function play(scenario: Scenario, stage: Stage): Promise<void> {
-  await stage.untilHealthy();
-  await scenario.prepare?.(stage);
-  stage.samples.length = 0;
+/** Runs a scenario and checks what the clients were answered. Latencies depend on the machine, so they are only printed. */
+export async function runScenario(scenario: Scenario, testbed: Testbed): Promise<void> {
+  await testbed.untilHealthy();
+  await scenario.prepare?.(testbed);
+  testbed.samples.length = 0;
   const startedAt = Date.now();
   await sleep(HEALTHY_MS);
   const failed = performance.now();
   try {
-    await scenario.fail(stage);
+    await scenario.fail(testbed);
     await sleep(scenario.lastsMs ?? 0);
   } finally {
-    await scenario.repair?.(stage);
+    await scenario.repair?.(testbed);
   }
   const repaired = performance.now();
-  await untilQuiet(stage.samples);
+  await untilQuiet(testbed.samples);
   const violations = DATACENTERS.flatMap((datacenter) => {
-    const own = stage.samples.filter((sample) => sample.datacenter === datacenter);
+    const own = testbed.samples.filter((sample) => sample.datacenter === datacenter);
     return violationsIn(own, { scenario, datacenter, failed, repaired });
   });
   if (scenario.staysLocal)
     violations.push(
-      ...stage.services.eqiad
+      ...testbed.services.eqiad
         .problemsSince(startedAt)
         .filter((line) => line.includes('using a remote datacenter')),
     );
   if (violations.length > 0) {
-    const log = stage.pools.flatMap((pool) => pool.problemsSince(startedAt));
+    const log = testbed.pools.flatMap((pool) => pool.problemsSince(startedAt));
     const isRequest = (line: string): boolean => /session request|lines suppressed/.test(line);
     const lines = [...log.filter((line) => !isRequest(line)).slice(-30), ...log.filter(isRequest).slice(-10)];
-    for (const { at, failure = '' } of stage.samples.filter(({ failure = '' }) => WRONG_ANSWER.test(failure)))
+    for (const { at, failure = '' } of testbed.samples.filter(({ failure = '' }) =>
+      WRONG_ANSWER.test(failure),
+    ))
       lines.push(`${new Date(performance.timeOrigin + at).toISOString()} ${failure}`);
     process.stdout.write(`${lines.join('\n')}\n`);
   }
   expect(violations).toEqual([]);
-  await stage.untilDeletedEverywhere();
-  await scenario.verify?.(stage);
+  await testbed.untilDeletedEverywhere();
+  await scenario.verify?.(testbed);
 }
 
 /** Resolves after some seconds without a failure. The test times out if the service does not recover. */

@@ -2,13 +2,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { types } from 'cassandra-driver';
 import { untilRefuses, untilServes } from '../harness/cassandra/availability.js';
 import type { CassandraNode } from '../harness/cassandra/node.js';
-import { metric } from '../harness/metrics.js';
-import { send } from '../harness/send.js';
+import { metric } from '../harness/monitoring/metrics.js';
+import { send } from '../harness/http/send.js';
 import { LastWrites } from './last-writes.js';
 import { Load, type Sample } from './load.js';
 import { describeCounts, NO_FAILURE, PENDING_DELETE, type Scenario } from './scenario.js';
 import { ServicePool } from './service-pool.js';
-import type { Stage } from './stage.js';
+import type { Testbed } from './testbed.js';
 
 const { all, localQuorum, quorum } = types.consistencies;
 const NODE_FAILURE_MS = 15_000;
@@ -29,7 +29,7 @@ const PAUSE_MS = 2_000;
 let lastWrites: LastWrites;
 
 /** Scenarios that are part of `npm run test:all`. */
-export const ALWAYS_PLAYED = [
+export const DEFAULT_SCENARIOS = [
   'one-frozen',
   'two-frozen',
   'unavailable-coordinator',
@@ -47,7 +47,7 @@ export const SCENARIOS: Scenario[] = [
     fail: ({ cluster, eqiad }) => cluster.kill(eqiad[0]),
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster, eqiad }) => cluster.restart(eqiad[0]),
-    verify: (stage) => stage.expectLatestValues(),
+    verify: (testbed) => testbed.expectLatestValues(),
     allowed: NO_FAILURES,
   },
   {
@@ -66,7 +66,7 @@ export const SCENARIOS: Scenario[] = [
     fail: ({ cluster, eqiad }) => Promise.resolve(cluster.freeze(eqiad[0])),
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster, eqiad }) => Promise.resolve(cluster.thaw(eqiad[0])),
-    verify: (stage) => stage.expectLatestValues(),
+    verify: (testbed) => testbed.expectLatestValues(),
     allowed: NO_FAILURES,
   },
   {
@@ -74,13 +74,13 @@ export const SCENARIOS: Scenario[] = [
     title: 'The process of the service pauses three times',
     prepare: untilRemoteHasCaughtUp,
     staysLocal: true,
-    fail: async (stage) => {
-      const [kask] = stage.services.eqiad.processes;
+    fail: async (testbed) => {
+      const [kask] = testbed.services.eqiad.processes;
       for (let i = 0; i < 3; i++) {
         kask!.signal('SIGSTOP');
         await sleep(PAUSE_MS);
         kask!.signal('SIGCONT');
-        await stage.untilRequests(CATCH_UP_REQUESTS / 2);
+        await testbed.untilRequests(CATCH_UP_REQUESTS / 2);
       }
     },
   },
@@ -89,9 +89,9 @@ export const SCENARIOS: Scenario[] = [
     name: 'two-frozen',
     title: 'Two of three local nodes are frozen',
     prepare: untilRemoteHasCaughtUp,
-    fail: (stage) => freeze(stage, stage.eqiad.slice(1), 35_000),
+    fail: (testbed) => freeze(testbed, testbed.eqiad.slice(1), 35_000),
     repair: untilReturned,
-    verify: (stage) => stage.expectLatestValues(),
+    verify: (testbed) => testbed.expectLatestValues(),
     allowed: PENDING_DELETES,
   },
   {
@@ -101,27 +101,27 @@ export const SCENARIOS: Scenario[] = [
     prepare: untilRemoteHasCaughtUp,
     fail: ({ cluster, eqiad }) => Promise.resolve(eqiad.forEach((node) => cluster.freeze(node))),
     lastsMs: OUTAGE_MS,
-    repair: async (stage) => {
-      await forAll(stage.eqiad, (node) => stage.cluster.kill(node));
-      await restart(stage, stage.eqiad);
-      await untilReturned(stage);
+    repair: async (testbed) => {
+      await forAll(testbed.eqiad, (node) => testbed.cluster.kill(node));
+      await restart(testbed, testbed.eqiad);
+      await untilReturned(testbed);
     },
-    verify: (stage) => stage.expectLatestValues(),
+    verify: (testbed) => testbed.expectLatestValues(),
     allowed: PENDING_DELETES,
   },
   {
     name: 'frozen-at-full-load',
     title: 'All local nodes are frozen at 110 requests a second, the load of a pod in production',
-    prepare: async (stage) => {
-      await untilRemoteHasCaughtUp(stage);
-      await stage.setRates([110, 10]);
+    prepare: async (testbed) => {
+      await untilRemoteHasCaughtUp(testbed);
+      await testbed.setRates([110, 10]);
     },
-    fail: (stage) => freeze(stage, stage.eqiad, OUTAGE_MS),
-    repair: async (stage) => {
-      await stage.setRates();
-      await untilReturned(stage);
+    fail: (testbed) => freeze(testbed, testbed.eqiad, OUTAGE_MS),
+    repair: async (testbed) => {
+      await testbed.setRates();
+      await untilReturned(testbed);
     },
-    verify: (stage) => stage.expectLatestValues(),
+    verify: (testbed) => testbed.expectLatestValues(),
     allowed: PENDING_DELETES,
   },
   {
@@ -129,13 +129,13 @@ export const SCENARIOS: Scenario[] = [
     title: 'The remote nodes return from an outage, and then the local ones pause',
     prepare: untilRemoteHasCaughtUp,
     staysLocal: true,
-    fail: async (stage) => {
-      await forAll(stage.codfw, (node) => stage.cluster.kill(node));
-      await restart(stage, stage.codfw);
-      await freeze(stage, stage.eqiad, PAUSE_MS);
+    fail: async (testbed) => {
+      await forAll(testbed.codfw, (node) => testbed.cluster.kill(node));
+      await restart(testbed, testbed.codfw);
+      await freeze(testbed, testbed.eqiad, PAUSE_MS);
     },
     repair: untilReturned,
-    verify: (stage) => stage.expectLatestValues(),
+    verify: (testbed) => testbed.expectLatestValues(),
   },
   {
     name: 'unavailable-coordinator',
@@ -146,7 +146,7 @@ export const SCENARIOS: Scenario[] = [
     },
     lastsMs: NODE_FAILURE_MS,
     repair: ({ cluster }) => cluster.heal(),
-    verify: (stage) => stage.expectLatestValues(),
+    verify: (testbed) => testbed.expectLatestValues(),
     allowed: NO_FAILURES,
   },
   {
@@ -159,10 +159,10 @@ export const SCENARIOS: Scenario[] = [
   {
     name: 'datacenters-parted',
     title: 'The network between the datacenters fails, and the last write wins',
-    prepare: (stage) => (lastWrites = new LastWrites(stage)).create(),
-    fail: async (stage) => {
-      await stage.cluster.partition(stage.eqiad, stage.codfw);
-      await expectPendingDelete(stage);
+    prepare: (testbed) => (lastWrites = new LastWrites(testbed)).create(),
+    fail: async (testbed) => {
+      await testbed.cluster.partition(testbed.eqiad, testbed.codfw);
+      await expectPendingDelete(testbed);
       await lastWrites.write('parted');
     },
     lastsMs: OUTAGE_MS,
@@ -177,31 +177,31 @@ export const SCENARIOS: Scenario[] = [
   {
     name: 'node-restarted',
     title: 'One node is restarted',
-    fail: (stage) => restartInOrder(stage, stage.eqiad.slice(0, 1)),
+    fail: (testbed) => restartInOrder(testbed, testbed.eqiad.slice(0, 1)),
     allowed: NO_FAILURES,
   },
   {
     name: 'nodes-restarted',
     title: 'All nodes are restarted, one after the other',
-    fail: (stage) => restartInOrder(stage, stage.cluster.nodes),
+    fail: (testbed) => restartInOrder(testbed, testbed.cluster.nodes),
     allowed: NO_FAILURES,
   },
   {
     name: 'service-restarted',
     title: 'The processes of the service are replaced, one after the other',
-    prepare: (stage) =>
-      inTurn(stage.pools, async (pool) => {
+    prepare: (testbed) =>
+      inTurn(testbed.pools, async (pool) => {
         while (pool.processes.length < PROCESSES) await pool.start();
         await pool.untilReady();
-        await stage.untilRequests(CATCH_UP_REQUESTS);
+        await testbed.untilRequests(CATCH_UP_REQUESTS);
       }),
-    fail: (stage) =>
-      inTurn(stage.pools, async (pool) => {
+    fail: (testbed) =>
+      inTurn(testbed.pools, async (pool) => {
         for (const kask of [...pool.processes]) {
           await pool.stop(kask);
           await pool.startPolitely();
           await pool.untilReady();
-          await stage.untilRequests(CATCH_UP_REQUESTS);
+          await testbed.untilRequests(CATCH_UP_REQUESTS);
         }
       }),
     verify: ({ pools }) =>
@@ -215,32 +215,32 @@ export const SCENARIOS: Scenario[] = [
     title: 'All nodes are killed',
     fail: killAll,
     lastsMs: NODE_FAILURE_MS,
-    repair: (stage) => restart(stage, stage.cluster.nodes),
+    repair: (testbed) => restart(testbed, testbed.cluster.nodes),
   },
   {
     name: 'service-first',
     title: 'The service starts before Cassandra',
     // A process that ends while all nodes are down loses its pending deletes (ADR 0006).
-    fail: (stage) =>
-      stage.allowLostDeletes(async () => {
-        await killAll(stage);
-        await forAll(stage.pools, async (pool) => {
+    fail: (testbed) =>
+      testbed.allowLostDeletes(async () => {
+        await killAll(testbed);
+        await forAll(testbed.pools, async (pool) => {
           const [previous] = pool.processes;
           await pool.start();
           if (previous) await pool.stop(previous);
         });
       }),
     lastsMs: NODE_FAILURE_MS,
-    repair: (stage) => restart(stage, stage.cluster.nodes),
+    repair: (testbed) => restart(testbed, testbed.cluster.nodes),
   },
   {
     name: 'other-addresses',
     title: 'Nodes return with other addresses, one after the other',
-    fail: async (stage) => {
-      for (const node of stage.eqiad) {
-        await stage.cluster.terminate(node);
-        await stage.cluster.restartElsewhere(node);
-        await stage.untilHealthy();
+    fail: async (testbed) => {
+      for (const node of testbed.eqiad) {
+        await testbed.cluster.terminate(node);
+        await testbed.cluster.restartElsewhere(node);
+        await testbed.untilHealthy();
       }
     },
     lastsMs: NODE_FAILURE_MS,
@@ -253,16 +253,16 @@ export const SCENARIOS: Scenario[] = [
   {
     name: 'namespace-moved',
     title: 'Sessions move to another table and become encrypted while nodes are killed',
-    fail: async (stage) => {
+    fail: async (testbed) => {
       // One replica in codfw forwards each write to the others. Until eqiad has noticed that it is dead, those writes arrive only
       // as hints, and a fallback would miss them (ADR 0025).
-      await stage.cluster.kill(stage.codfw[0]);
-      await forAll(stage.eqiad, (node) => untilRefuses(node, all));
-      await stage.untilReplicated();
+      await testbed.cluster.kill(testbed.codfw[0]);
+      await forAll(testbed.eqiad, (node) => untilRefuses(node, all));
+      await testbed.untilReplicated();
       const until = Date.now() + MOVE_MS;
-      stage.moveSessions(until);
-      await stage.cluster.kill(stage.eqiad[0]);
-      await inTurn(stage.pools, async (pool) => {
+      testbed.moveSessions(until);
+      await testbed.cluster.kill(testbed.eqiad[0]);
+      await inTurn(testbed.pools, async (pool) => {
         const previous = [...pool.processes];
         await pool.start();
         await pool.untilReady();
@@ -271,18 +271,18 @@ export const SCENARIOS: Scenario[] = [
       // Every process must know the new place before the first one writes there.
       expect(Date.now()).toBeLessThan(until);
       await sleep(until - Date.now() - NODE_FAILURE_MS / 5);
-      await stage.cluster.kill(stage.eqiad[1]);
+      await testbed.cluster.kill(testbed.eqiad[1]);
       await sleep(NODE_FAILURE_MS);
     },
     // Two nodes in codfw serve both datacenters by now. Several starts at once would take their CPU time.
-    repair: async (stage) => {
-      await inTurn(stage.eqiad.slice(0, 2), (node) => restart(stage, [node]));
-      await stage.services.eqiad.untilUsing('local');
-      await restart(stage, stage.codfw.slice(0, 1));
+    repair: async (testbed) => {
+      await inTurn(testbed.eqiad.slice(0, 2), (node) => restart(testbed, [node]));
+      await testbed.services.eqiad.untilUsing('local');
+      await restart(testbed, testbed.codfw.slice(0, 1));
     },
-    verify: async (stage) => {
-      await stage.expectLatestValues();
-      const moved = await stage.cluster.execute('SELECT key FROM sessions.moved LIMIT 1');
+    verify: async (testbed) => {
+      await testbed.expectLatestValues();
+      const moved = await testbed.cluster.execute('SELECT key FROM sessions.moved LIMIT 1');
       expect(moved.rowLength).toBe(1);
     },
     allowed: { codfw: PENDING_DELETE },
@@ -293,57 +293,59 @@ export const SCENARIOS: Scenario[] = [
  * Kills nodes in eqiad, restarts them, and ends when the service uses them again. A further
  * process with `remote_fallback: false` serves other sessions, for comparison.
  */
-function localOutage(nodesOf: (stage: Stage) => readonly CassandraNode[]): Omit<Scenario, 'name' | 'title'> {
+function localOutage(
+  nodesOf: (testbed: Testbed) => readonly CassandraNode[],
+): Omit<Scenario, 'name' | 'title'> {
   const compared: Sample[] = [];
   let pool: ServicePool;
   let load: Load;
   return {
-    prepare: async (stage) => {
-      pool = new ServicePool(() => stage.settingsIn('eqiad', { remote_fallback: false }));
+    prepare: async (testbed) => {
+      pool = new ServicePool(() => testbed.settingsIn('eqiad', { remote_fallback: false }));
       await pool.startPolitely();
       await pool.untilReady();
       load = new Load('eqiad', pool, compared);
       await load.createSessions();
       compared.length = 0;
       load.start(COMPARED_PER_SECOND);
-      await stage.untilRequests(CATCH_UP_REQUESTS);
-      await untilRemoteHasCaughtUp(stage);
+      await testbed.untilRequests(CATCH_UP_REQUESTS);
+      await untilRemoteHasCaughtUp(testbed);
     },
-    fail: async (stage) => {
-      await forAll(nodesOf(stage), (node) => stage.cluster.kill(node));
-      await stage.services.eqiad.untilUsing('remote');
-      await expectPendingDelete(stage);
+    fail: async (testbed) => {
+      await forAll(nodesOf(testbed), (node) => testbed.cluster.kill(node));
+      await testbed.services.eqiad.untilUsing('remote');
+      await expectPendingDelete(testbed);
     },
     lastsMs: NODE_FAILURE_MS,
-    repair: async (stage) => {
-      await restart(stage, nodesOf(stage));
-      await untilReturned(stage);
+    repair: async (testbed) => {
+      await restart(testbed, nodesOf(testbed));
+      await untilReturned(testbed);
       await load.stop();
       await pool.kill();
       process.stdout.write(`eqiad with remote_fallback: false: ${describeCounts(compared)}\n`);
     },
-    verify: (stage) => stage.expectLatestValues(),
+    verify: (testbed) => testbed.expectLatestValues(),
   };
 }
 
 /** Checks that a delete is not acknowledged while one datacenter cannot take part in it. */
-async function expectPendingDelete({ services }: Stage): Promise<void> {
+async function expectPendingDelete({ services }: Testbed): Promise<void> {
   const { status, body } = await send(services.eqiad.url('absent'), { method: 'DELETE' });
   expect([status, body.toString()]).toEqual([202, expect.stringContaining('/errors/delete_pending')]);
 }
 
-function untilRemoteHasCaughtUp({ services }: Stage): Promise<void> {
+function untilRemoteHasCaughtUp({ services }: Testbed): Promise<void> {
   return services.eqiad.untilRemoteHasCaughtUp();
 }
 
 /** Resolves when the service has used its local nodes again for long enough to meet a write that they lack. */
-async function untilReturned(stage: Stage): Promise<void> {
-  await forAll(stage.pools, (pool) => pool.untilUsing('local'));
-  await stage.untilRequests(CATCH_UP_REQUESTS);
+async function untilReturned(testbed: Testbed): Promise<void> {
+  await forAll(testbed.pools, (pool) => pool.untilUsing('local'));
+  await testbed.untilRequests(CATCH_UP_REQUESTS);
 }
 
 async function freeze(
-  { cluster }: Stage,
+  { cluster }: Testbed,
   nodes: readonly CassandraNode[],
   durationMs: number,
 ): Promise<void> {
@@ -352,21 +354,21 @@ async function freeze(
   for (const node of nodes) cluster.thaw(node);
 }
 
-async function killAll({ cluster }: Stage): Promise<void> {
+async function killAll({ cluster }: Testbed): Promise<void> {
   await forAll(cluster.nodes, (node) => cluster.kill(node));
 }
 
 /** Resolves when the nodes have a quorum again. */
-async function restart({ cluster }: Stage, nodes: readonly CassandraNode[]): Promise<void> {
+async function restart({ cluster }: Testbed, nodes: readonly CassandraNode[]): Promise<void> {
   await forAll(nodes, (node) => cluster.restart(node));
   await forAll(nodes, (node) => untilServes(node, localQuorum));
 }
 
-async function restartInOrder(stage: Stage, nodes: readonly CassandraNode[]): Promise<void> {
+async function restartInOrder(testbed: Testbed, nodes: readonly CassandraNode[]): Promise<void> {
   for (const node of nodes) {
-    await stage.cluster.terminate(node);
-    await stage.cluster.restart(node);
-    await stage.untilHealthy();
+    await testbed.cluster.terminate(node);
+    await testbed.cluster.restart(node);
+    await testbed.untilHealthy();
   }
 }
 

@@ -1,10 +1,10 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import { LOW_PRIORITY } from '../harness/cassandra/cluster.js';
-import { patiently } from '../harness/cassandra/poll.js';
-import { KaskProcess } from '../harness/kask.js';
-import { metric } from '../harness/metrics.js';
-import { readiness, untilReady } from '../harness/readiness.js';
+import { patiently } from '../harness/poll.js';
+import { KaskProcess } from '../harness/service/kask.js';
+import { metric } from '../harness/monitoring/metrics.js';
+import { readiness, untilReady } from '../harness/service/readiness.js';
 
 const PROBE_INTERVAL_MS = 200;
 /** Longer than a probe needs to see that a process is shutting down. */

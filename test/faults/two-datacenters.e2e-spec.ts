@@ -1,32 +1,32 @@
-import { playLogouts } from './logouts.js';
-import { play } from './scenario.js';
-import { ALWAYS_PLAYED, SCENARIOS } from './scenarios.js';
-import { Stage } from './stage.js';
-import { playWikiUsers } from './wiki-users.js';
+import { runLogouts } from './logouts.js';
+import { runScenario } from './scenario.js';
+import { DEFAULT_SCENARIOS, SCENARIOS } from './scenarios.js';
+import { Testbed } from './testbed.js';
+import { runWikiUsers } from './wiki-users.js';
 
 jest.setTimeout(600_000);
 
-const PLAYS_ALL = process.env.KASK_TEST_FAULTS === 'all';
+const RUNS_ALL = process.env.KASK_TEST_FAULTS === 'all';
 
-/** `npm run faults` plays all scenarios, the full test suite only some. */
+/** `npm run faults` runs all scenarios, the full test suite only some. */
 describe('two datacenters under load', () => {
-  let stage: Stage;
+  let testbed: Testbed;
 
   beforeAll(async () => {
-    stage = await Stage.open();
+    testbed = await Testbed.open();
   });
-  afterAll(() => stage?.close());
+  afterAll(() => testbed?.close());
 
-  const played = SCENARIOS.filter(({ name }) => PLAYS_ALL || ALWAYS_PLAYED.includes(name));
-  it.each(played)('$title ($name)', (scenario) => play(scenario, stage));
+  const selected = SCENARIOS.filter(({ name }) => RUNS_ALL || DEFAULT_SCENARIOS.includes(name));
+  it.each(selected)('$title ($name)', (scenario) => runScenario(scenario, testbed));
 
   // README: "A logout is final."
   it('A closed session stays deleted while pages write it (logouts)', async () => {
-    await stage.withoutLoad(() => playLogouts(stage));
+    await testbed.withoutLoad(() => runLogouts(testbed));
   });
 
-  if (PLAYS_ALL)
+  if (RUNS_ALL)
     it('Users of a wiki stay logged in while all local nodes are killed and return (wiki)', async () => {
-      await stage.withoutLoad(() => playWikiUsers(stage));
+      await testbed.withoutLoad(() => runWikiUsers(testbed));
     });
 });

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { coreClient, MediaWiki } from '../harness/mediawiki.js';
-import { WikiUser } from '../harness/wiki-user.js';
-import type { Stage } from './stage.js';
+import { coreClient, MediaWiki } from '../harness/mediawiki/mediawiki.js';
+import { WikiUser } from '../harness/mediawiki/wiki-user.js';
+import type { Testbed } from './testbed.js';
 
 const SECOND_USER = { name: 'Bob', password: 'another long password' };
 /** Leaves the cores to the nodes most of the time. */
@@ -11,9 +11,9 @@ const PAGE_INTERVAL_MS = 1_000;
  * One user logs in before the local nodes are killed, and one after. The nodes return with other addresses, as in Kubernetes. The
  * wiki has the client of MediaWiki's core, which logs a user out after a single failed read.
  */
-export async function playWikiUsers(stage: Stage): Promise<void> {
-  const { cluster, eqiad, services } = stage;
-  await stage.untilHealthy();
+export async function runWikiUsers(testbed: Testbed): Promise<void> {
+  const { cluster, eqiad, services } = testbed;
+  await testbed.untilHealthy();
   const wiki = await MediaWiki.install();
   try {
     await wiki.serve(coreClient({ url: services.eqiad.url('') }));
@@ -45,7 +45,7 @@ export async function playWikiUsers(stage: Stage): Promise<void> {
     });
     await readPagesDuring(Promise.all(eqiad.map((node) => cluster.restartElsewhere(node))));
     await readPagesDuring(services.eqiad.untilUsing('local'));
-    await readPagesDuring(stage.untilDeletedEverywhere());
+    await readPagesDuring(testbed.untilDeletedEverywhere());
     expect(wiki.errors()).toEqual([]);
     process.stdout.write(`wiki: both users were logged in on all ${pages} pages\n`);
   } finally {

@@ -10,7 +10,7 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { controlTimers, noticeChangedFiles } from '../../../test/harness/timers.js';
+import { controlTimers, noticeChangedFiles } from '../../../test/harness/jest/timers.js';
 import { FileWatch } from './file-watch.js';
 
 describe('FileWatch', () => {

@@ -3,7 +3,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import tls from 'node:tls';
-import { CertificateAuthority } from '../../../test/harness/certificates.js';
+import { CertificateAuthority } from '../../../test/harness/http/certificates.js';
 import { InvalidSettings, SettingsSource } from '../reader/settings-source.js';
 import { serverContextOptions } from './tls-context.js';
 

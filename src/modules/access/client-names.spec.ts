@@ -1,5 +1,5 @@
 import { readFileSync, rmSync } from 'node:fs';
-import { createCertificates } from '../../../test/harness/certificates.js';
+import { createCertificates } from '../../../test/harness/http/certificates.js';
 import { identitiesOf, namesInCertificate, namesInHeader } from './client-names.js';
 
 describe('namesInCertificate', () => {

@@ -1,5 +1,5 @@
 import { register } from 'prom-client';
-import { storageTestingModule } from '../../../test/harness/storage-module.js';
+import { storageTestingModule } from '../../../test/harness/storage/storage-module.js';
 import { NamespaceSettings } from '../../config/sections/namespace-settings.js';
 import { Settings } from '../../config/settings.js';
 import { SessionsService } from '../sessions/sessions.service.js';

@@ -2,8 +2,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { openEmbeddedStore } from '../../../test/harness/storage-module.js';
-import { type Places, SessionProcesses, type Sessions } from '../../../test/harness/stored-sessions.js';
+import { openEmbeddedStore } from '../../../test/harness/storage/storage-module.js';
+import {
+  type Places,
+  SessionProcesses,
+  type Sessions,
+} from '../../../test/harness/storage/stored-sessions.js';
 import type { EmbeddedSessionStore } from './embedded/embedded-session.store.js';
 
 const DAY = { ttlSeconds: 86_400 };

@@ -6,7 +6,7 @@ import {
   SessionProcesses,
   type Sessions,
   TABLES,
-} from '../../../test/harness/stored-sessions.js';
+} from '../../../test/harness/storage/stored-sessions.js';
 import { type Row, rowId } from './session.store.js';
 import { StorageError } from './storage-error.js';
 

@@ -1,6 +1,6 @@
 import { register } from 'prom-client';
-import { storageTestingModule } from '../../../test/harness/storage-module.js';
-import { rowOf } from '../../../test/harness/stored-sessions.js';
+import { storageTestingModule } from '../../../test/harness/storage/storage-module.js';
+import { rowOf } from '../../../test/harness/storage/stored-sessions.js';
 import { EmbeddedSessionStore } from './embedded/embedded-session.store.js';
 import { type Row, SessionStore } from './session.store.js';
 import { StorageError } from './storage-error.js';

@@ -2,7 +2,7 @@ import { policies, types } from 'cassandra-driver';
 import { explain } from '../../../src/modules/storage/cassandra/cassandra-errors.js';
 import type { CassandraNode } from './node.js';
 import { SERVICE_ROLE, withClient } from './node-client.js';
-import { patiently } from './poll.js';
+import { patiently } from '../poll.js';
 
 /** A node considers a silent one alive for up to 30 s on an idle machine. */
 const NOTICED_MS = 120_000;

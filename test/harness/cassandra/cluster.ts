@@ -2,9 +2,9 @@ import { existsSync, mkdtempSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { Client, types } from 'cassandra-driver';
-import type { Certificates } from '../certificates.js';
-import { Guardian } from '../guardian.js';
-import { commandExists, requireJava } from '../prerequisites.js';
+import type { Certificates } from '../http/certificates.js';
+import { ProcessReaper } from '../system/process-reaper.js';
+import { commandExists, requireJava } from '../system/prerequisites.js';
 import { anotherAddress, type Datacenters, planNodes } from './addresses.js';
 import { cassandraClassPath } from './jars.js';
 import { javaArguments } from './jvm.js';
@@ -12,7 +12,7 @@ import { CassandraNode } from './node.js';
 import { type Access, SERVICE_ROLE, withClient } from './node-client.js';
 import { writeNodeFiles } from './node-files.js';
 import { groupOf, Partitions } from './partitions.js';
-import { eventually } from './poll.js';
+import { eventually } from '../poll.js';
 
 export interface ClusterOptions {
   /** One node starts in 4 s and uses 0.3 GB of memory; 3 + 3 nodes start in 25 s and use 2 GB. */
@@ -51,7 +51,7 @@ export class CassandraCluster {
     readonly directory: string,
     readonly nodes: readonly CassandraNode[],
     private readonly access: Access,
-    private readonly guardian: Guardian,
+    private readonly reaper: ProcessReaper,
     private readonly partitions: Partitions | undefined,
   ) {}
 
@@ -78,7 +78,7 @@ export class CassandraCluster {
     };
     const directory = mkdtempSync(path.join(directoryForNodes(), 'kask-cassandra-'));
     const partitions = options.partitions ? new Partitions(path.basename(directory)) : undefined;
-    const guardian = new Guardian(directory, partitions?.removal);
+    const reaper = new ProcessReaper(directory, partitions?.removal);
     const settings = { seeds: addresses, yaml: options.yaml ?? {}, ...access };
     const nodes = plans.map((plan) => {
       const files = writeNodeFiles(path.join(directory, plan.name), plan, settings);
@@ -86,7 +86,7 @@ export class CassandraCluster {
       const command = [...priority, java, ...javaArguments(files, classPath, plans.length, options.jvm)];
       return new CassandraNode(plan, files, command, options.partitions ? groupOf(plan.address) : undefined);
     });
-    return new CassandraCluster(directory, nodes, access, guardian, partitions);
+    return new CassandraCluster(directory, nodes, access, reaper, partitions);
   }
 
   get contactPoints(): string[] {
@@ -144,7 +144,7 @@ export class CassandraCluster {
 
   /** Kills all nodes and removes their data. */
   async stop(): Promise<void> {
-    await this.guardian.finish();
+    await this.reaper.finish();
     await Promise.all(this.nodes.map((node) => node.exited()));
   }
 
@@ -190,7 +190,7 @@ export class CassandraCluster {
   }
 
   private spawn(node: CassandraNode): void {
-    const watch = () => this.guardian.watch(this.nodes.flatMap(({ pid }) => pid ?? []));
+    const watch = () => this.reaper.watch(this.nodes.flatMap(({ pid }) => pid ?? []));
     node.spawn(watch);
     watch();
   }

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { installOnce } from '../install-once.js';
+import { installOnce } from '../system/install-once.js';
 import { REPOSITORY } from '../repository.js';
 
 /** The release of Cassandra that the tests start. */

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { Client, type ClientOptions, policies } from 'cassandra-driver';
-import type { Certificates } from '../certificates.js';
+import type { Certificates } from '../http/certificates.js';
 import { CQL_PORT } from './addresses.js';
 
 const { AllowListPolicy, RoundRobinPolicy } = policies.loadBalancing;

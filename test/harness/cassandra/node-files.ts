@@ -1,7 +1,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { parse, stringify } from 'yaml';
-import type { Certificates } from '../certificates.js';
+import type { Certificates } from '../http/certificates.js';
 import { CQL_PORT, type NodePlan, STORAGE_PORT } from './addresses.js';
 
 export interface NodeSettings {

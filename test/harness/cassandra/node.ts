@@ -2,10 +2,10 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 import { connect } from 'node:net';
-import { commandExists } from '../prerequisites.js';
+import { commandExists } from '../system/prerequisites.js';
 import { CQL_PORT, type NodePlan } from './addresses.js';
 import { changeAddress, type NodeFiles } from './node-files.js';
-import { Hopeless } from './poll.js';
+import { Hopeless } from '../poll.js';
 
 /** A Cassandra node. It can be ended and restarted with the same data. */
 export class CassandraNode {
@@ -45,7 +45,7 @@ export class CassandraNode {
     if (this.isRunning) throw new Error(`${this.name} is already running`);
     const [program, ...rest] = [...privileges(this.group), ...this.command] as [string, ...string[]];
     const output = openSync(this.files.output, 'a');
-    // A process group of its own: Ctrl-C ends the tests, and the guardian then ends the node.
+    // A process group of its own: Ctrl-C ends the tests, and the reaper then ends the node.
     this.child = spawn(program, rest, {
       cwd: this.files.directory,
       detached: true,

@@ -10,7 +10,7 @@ import type { CassandraNode } from './node.js';
 export class Partitions {
   constructor(private readonly chain: string) {}
 
-  /** A shell command that removes all rules, for the guardian. */
+  /** A shell command that removes all rules, for the reaper. */
   get removal(): string {
     const { chain } = this;
     return [`-D OUTPUT -j ${chain}`, `-F ${chain}`, `-X ${chain}`]

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { MissingPrerequisite } from '../prerequisites.js';
+import { MissingPrerequisite } from '../system/prerequisites.js';
 import { CQL_PORT } from './addresses.js';
 import { CassandraCluster, createSessionTables } from './cluster.js';
 import { withClient } from './node-client.js';

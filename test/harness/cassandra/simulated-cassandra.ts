@@ -8,7 +8,7 @@ import { PendingDeletes } from '../../../src/modules/storage/cassandra/pending-d
 import type { SelectedColumns, StatementRequest } from '../../../src/modules/storage/cassandra/statements.js';
 import { rowId } from '../../../src/modules/storage/session.store.js';
 import { Timestamps } from '../../../src/modules/storage/cassandra/timestamps.service.js';
-import { TABLES } from '../stored-sessions.js';
+import { TABLES } from '../storage/stored-sessions.js';
 
 const TTL_SECONDS = 86_400;
 

@@ -1,5 +1,5 @@
 import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
-import { rowOf } from '../../../../test/harness/stored-sessions.js';
+import { rowOf } from '../../../../test/harness/storage/stored-sessions.js';
 import { rowId } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 

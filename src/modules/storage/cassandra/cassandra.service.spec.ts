@@ -15,7 +15,7 @@ import {
   MisbehavingNode,
   type NodeOptions,
 } from '../../../../test/harness/cassandra/misbehaving-node.js';
-import { eventually } from '../../../../test/harness/cassandra/poll.js';
+import { eventually } from '../../../../test/harness/poll.js';
 import {
   int,
   rows,
@@ -25,7 +25,7 @@ import {
   TYPE,
   VOID,
 } from '../../../../test/harness/cassandra/results.js';
-import { CertificateAuthority } from '../../../../test/harness/certificates.js';
+import { CertificateAuthority } from '../../../../test/harness/http/certificates.js';
 import { register } from 'prom-client';
 import { CassandraSettings } from '../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../config/settings.js';

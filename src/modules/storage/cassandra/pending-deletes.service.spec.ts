@@ -1,6 +1,6 @@
 import { register } from 'prom-client';
 import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
-import { rowOf } from '../../../../test/harness/stored-sessions.js';
+import { rowOf } from '../../../../test/harness/storage/stored-sessions.js';
 import { Settings } from '../../../config/settings.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService, type RunOptions } from './cassandra.service.js';

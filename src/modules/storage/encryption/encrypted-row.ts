@@ -1,6 +1,12 @@
 import { createCipheriv, createDecipheriv, createHmac, randomFillSync } from 'node:crypto';
 import type { Row } from '../session.store.js';
-import { type EncryptionKeys, HEADER_BYTES, hkdfExpand, MAGIC, type ValueKey } from './encryption-keys.service.js';
+import {
+  type EncryptionKeys,
+  HEADER_BYTES,
+  hkdfExpand,
+  MAGIC,
+  type ValueKey,
+} from './encryption-keys.service.js';
 
 /**
  * Begins the keys of encrypted rows. A session whose own key begins with it has no unencrypted row: otherwise, a client could read and

@@ -6,7 +6,7 @@ import {
   frame,
   MisbehavingNode,
 } from '../../../../../test/harness/cassandra/misbehaving-node.js';
-import { eventually } from '../../../../../test/harness/cassandra/poll.js';
+import { eventually } from '../../../../../test/harness/poll.js';
 import { sessionRows, string } from '../../../../../test/harness/cassandra/results.js';
 import { Settings } from '../../../../config/settings.js';
 import { StorageError } from '../../storage-error.js';

@@ -1,0 +1,47 @@
+<?php
+
+// A page that sends requests with the PHP client or with the HTTP client of the MediaWiki extension. Input, as the body or the argument:
+// {client, options: named arguments of KaskClient, steps: ["read" | "write" | [file to copy, target]]}. Output: "ok" or an error message.
+
+declare(strict_types=1);
+
+use Kask\KaskClient;
+use MediaWiki\Extension\Kask\KaskHttpClient;
+use Psr\Log\NullLogger;
+
+function phpClient(array $options): array
+{
+    require __DIR__ . '/../../../clients/php/autoload.php';
+    $client = new KaskClient(...$options);
+    return ['read' => fn () => $client->get('key'), 'write' => fn () => $client->set('key', 'value', 60)];
+}
+
+function extensionClient(array $options): array
+{
+    require getenv('MW_INSTALL_PATH') . '/vendor/autoload.php';
+    foreach (['KaskHttpClient', 'KaskRequestFailed', 'KaskResponse'] as $class) {
+        require __DIR__ . "/../../../clients/mediawiki/src/$class.php";
+    }
+    $client = new KaskHttpClient($options + [
+        'caBundlePath' => $options['ca'] ?? null,
+        'clientCertPath' => $options['cert'] ?? null,
+        'clientKeyPath' => $options['key'] ?? null,
+    ]);
+    $client->setLogger(new NullLogger());
+    $request = ['url' => "{$options['url']}key", 'headers' => []];
+    return [
+        'read' => fn () => $client->run($request + ['method' => 'GET']),
+        'write' => fn () => $client->run($request + ['method' => 'POST', 'body' => 'value']),
+    ];
+}
+
+$input = json_decode($argv[1] ?? file_get_contents('php://input'), true, 512, JSON_THROW_ON_ERROR);
+try {
+    $calls = $input['client'] === 'PHP client' ? phpClient($input['options']) : extensionClient($input['options']);
+    foreach ($input['steps'] as $step) {
+        is_array($step) ? copy(...$step) : $calls[$step]();
+    }
+    echo 'ok';
+} catch (Throwable $thrown) {
+    echo $thrown->getMessage();
+}

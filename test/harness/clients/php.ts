@@ -1,0 +1,33 @@
+import { execFile } from 'node:child_process';
+import path from 'node:path';
+import { installFromCondaForge } from '../system/install-once.js';
+import { REPOSITORY } from '../repository.js';
+
+interface PhpOptions {
+  program?: string;
+  /** Variables in addition to those of this process. */
+  env?: Record<string, string>;
+  input?: string;
+}
+
+/** Returns the path of PHP 8.5, which Debian does not have. The first call downloads it. */
+export async function fetchPhp85(): Promise<string> {
+  const directory = path.join(REPOSITORY, '.cache/php-8.5.9');
+  // The package of PHP needs libcurl, but does not declare it.
+  await installFromCondaForge(directory, ['php=8.5.9', 'libcurl']);
+  return path.join(directory, 'env/bin/php');
+}
+
+/** Runs a PHP script and returns its output. */
+export function runPhp(args: string[], options: PhpOptions = {}): Promise<string> {
+  const { program = 'php', input = '' } = options;
+  return new Promise((resolve, reject) => {
+    const environment = { env: { ...process.env, ...options.env }, maxBuffer: 64 * 1024 * 1024 };
+    const php = execFile(program, args, environment, (error, stdout, stderr) => {
+      if (error) reject(new Error(`php ${args[0]} failed: ${stdout}${stderr}`));
+      else resolve(stdout);
+    });
+    // A script that reads no input may exit earlier (EPIPE).
+    php.stdin?.on('error', () => {}).end(input);
+  });
+}

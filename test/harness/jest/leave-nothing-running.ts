@@ -1,0 +1,3 @@
+import { KaskProcess } from '../service/kask.js';
+
+afterAll(() => KaskProcess.killAll());

@@ -1,0 +1,24 @@
+import path from 'node:path';
+import { fetchHelm, HELM } from './helm.js';
+import { installFromCondaForge } from '../system/install-once.js';
+import { REPOSITORY } from '../repository.js';
+
+const RELEASE = '1.34.3';
+const DIRECTORY = path.join(REPOSITORY, `.cache/kubernetes-${RELEASE}`);
+const PACKAGES = [
+  `kubernetes-server=${RELEASE}`,
+  `kubernetes-client=${RELEASE}`,
+  'etcd=3.4.16',
+  'kubernetes-helm=3.19.0',
+];
+
+export const HELM_VERSIONS = [3, 4] as const;
+export type HelmVersion = (typeof HELM_VERSIONS)[number];
+
+export const programPath = (name: string) => path.join(DIRECTORY, 'env/bin', name);
+export const helmPath = (version: HelmVersion) => (version === 3 ? programPath('helm') : HELM);
+
+/** Downloads Kubernetes and both versions of Helm the first time. */
+export async function fetchKubernetes(): Promise<void> {
+  await Promise.all([installFromCondaForge(DIRECTORY, PACKAGES), fetchHelm()]);
+}

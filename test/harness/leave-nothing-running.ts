@@ -1,3 +1,0 @@
-import { KaskProcess } from './kask.js';
-
-afterAll(() => KaskProcess.killAll());

@@ -1,0 +1,37 @@
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { freePorts } from '../system/free-ports.js';
+import { ProcessReaper } from '../system/process-reaper.js';
+
+/** A Redis server that stores nothing on disk. */
+export class RedisServer {
+  private constructor(
+    readonly port: number,
+    private readonly reaper: ProcessReaper,
+  ) {}
+
+  static async start(): Promise<RedisServer> {
+    const directory = mkdtempSync(path.join(tmpdir(), 'kask-redis-'));
+    const [port] = (await freePorts(1)) as [number];
+    const settings = ['--bind', '127.0.0.1', '--port', String(port), '--save', '', '--dir', directory];
+    const server = spawn('redis-server', settings, { stdio: ['ignore', 'pipe', 'ignore'] });
+    const reaper = new ProcessReaper(directory);
+    reaper.watch([server.pid as number]);
+    for await (const text of server.stdout.setEncoding('utf8'))
+      if (String(text).includes('Ready to accept connections')) return new RedisServer(port, reaper);
+    await once(server, 'close');
+    throw new Error('Redis did not start');
+  }
+
+  keys(): string[] {
+    const command = ['-h', '127.0.0.1', '-p', String(this.port), 'keys', '*'];
+    return execFileSync('redis-cli', command, { encoding: 'utf8' }).split('\n').filter(Boolean);
+  }
+
+  async stop(): Promise<void> {
+    await this.reaper.finish();
+  }
+}

@@ -1,0 +1,84 @@
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { REPOSITORY } from '../repository.js';
+
+export const METRICS_DOCUMENT = readFileSync(path.join(REPOSITORY, 'docs/run/metrics.md'), 'utf8');
+
+export interface Metric {
+  name: string;
+  type: string;
+  labels: string[];
+}
+
+export interface DocumentedMetric extends Metric {
+  /** Possible values of each label. Undefined if the document says that they are free. */
+  values: Map<string, string[] | undefined>;
+}
+
+/** All metrics in docs/run/metrics.md. */
+function documentedMetrics(): DocumentedMetric[] {
+  return [...METRICS_DOCUMENT.matchAll(/^## (.*)$/gm)].flatMap(([, title = '']) => section(title));
+}
+
+/** The metrics in one section of the document. */
+export function section(title: string): DocumentedMetric[] {
+  const [, text = ''] = METRICS_DOCUMENT.split(`## ${title}\n`);
+  const rows =
+    text
+      .split('\n## ')[0]
+      ?.split('\n')
+      .filter((line) => line.startsWith('| `')) ?? [];
+  const documented: DocumentedMetric[] = [];
+  for (const row of rows) documented.push(parseRow(row, [...documented]));
+  return documented;
+}
+
+function parseRow(row: string, above: DocumentedMetric[]): DocumentedMetric {
+  const [, name = '', type = '', labels = ''] = row.split('|').map((cell) => cell.trim());
+  const parts = labels === '' ? [] : labels.split(';');
+  const values = new Map(parts.map((part) => parseLabel(part, above)));
+  return { name: name.replaceAll('`', ''), type, labels: [...values.keys()].sort(), values };
+}
+
+/** Parses "`operation`: `get` `set`", "`code`: as above" and "`version`: free". */
+function parseLabel(part: string, above: DocumentedMetric[]): [string, string[] | undefined] {
+  const [head = '', text = ''] = part.split(':');
+  const label = head.replaceAll('`', '').trim();
+  if (text.trim() === 'free') return [label, undefined];
+  if (text.trim() === 'as above') return [label, above.at(-1)?.values.get(label)];
+  return [label, [...text.matchAll(/`(\w+)`/g)].map(([, value = '']) => value)];
+}
+
+/** The names of the metrics and recording rules in a PromQL expression. */
+export function metricsIn(expression: string): string[] {
+  return expression.match(/\b(?:(?:datacenter|instance)\w*:)?(?:kask|http|nodejs|process)_[\w:]+/g) ?? [];
+}
+
+/** The metrics in an expression that neither docs/run/metrics.md nor a recording rule has, and their undocumented labels. */
+export function undocumentedMetrics(expression: string, recorded: readonly string[]): string[] {
+  const known = documentedMetrics();
+  return metricsIn(expression).flatMap((name) => {
+    if (/^(?:process|nodejs)_/.test(name) || recorded.includes(name)) return [];
+    const base = name.replace(/_(?:bucket|sum|count)$/, '');
+    const metric = known.find((each) => [name, base].includes(each.name));
+    return metric ? undocumentedLabels(expression, name, metric) : [name];
+  });
+}
+
+/** Label matchers of a metric, such as `code=~"499|5.."`, of which an alternative matches no documented value. */
+function undocumentedLabels(expression: string, name: string, { values }: DocumentedMetric): string[] {
+  const selectors = expression.matchAll(new RegExp(`\\b${name}\\{([^}]*)\\}`, 'g'));
+  const matchers = [...selectors].flatMap(([, text = '']) => [...text.matchAll(/(\w+)[!=]~?"([^"]*)"/g)]);
+  return matchers.flatMap(([matcher, label = '', pattern = '']) => {
+    // Prometheus adds these labels.
+    if (
+      ['job', 'kubernetes_namespace', 'datacenter', 'instance', 'le'].includes(label) ||
+      pattern.startsWith('$')
+    )
+      return [];
+    const possible = values.get(label);
+    const isDocumented = (part: string): boolean =>
+      possible?.some((value) => new RegExp(`^(?:${part})$`).test(value)) ?? values.has(label);
+    return pattern.split('|').every(isDocumented) ? [] : [`${name}{${matcher}}`];
+  });
+}

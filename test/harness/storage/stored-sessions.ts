@@ -1,0 +1,80 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { namespacesOf } from '../../../src/config/namespaces/namespaces.js';
+import { Settings } from '../../../src/config/settings.js';
+import { ConcurrencyLimit } from '../../../src/modules/storage/concurrency-limit.service.js';
+import { EncryptionKeyFiles } from '../../../src/modules/storage/encryption/encryption-keys.service.js';
+import { SessionRepository } from '../../../src/modules/storage/session.repository.js';
+import type { Row, SessionStore, WriteOptions } from '../../../src/modules/storage/session.store.js';
+import { storageMetrics } from '../../../src/modules/storage/storage.metrics.js';
+import { KeyFileWriter } from './key-file-writer.js';
+import { storageTestingModule } from './storage-module.js';
+
+export const TABLES = ['kask.values', 'kask.other'] as const;
+
+/** A row of the default table. */
+export const rowOf = (key: string): Row => ({ table: TABLES[0], key });
+
+interface TestPlace {
+  isInOtherTable?: boolean;
+  /** Lines of the key file without secrets, such as `value a, row a`. Without them, sessions are not encrypted. */
+  keys?: string;
+}
+
+export interface Places extends TestPlace {
+  previous?: TestPlace & { until?: string };
+}
+
+export type Sessions = ReturnType<SessionProcesses['open']>;
+
+/** Opens the sessions of one namespace as several processes do, each with its own settings. */
+export class SessionProcesses {
+  private readonly directory = mkdtempSync(path.join(tmpdir(), 'kask-keys-'));
+  private readonly writer = new KeyFileWriter();
+  private fileCount = 0;
+
+  private constructor(
+    private readonly store: SessionStore,
+    private readonly tables: readonly [string, string],
+    private readonly keyFiles: EncryptionKeyFiles,
+  ) {}
+
+  /** The processes share the store and their metrics. */
+  static async on(
+    store: SessionStore,
+    tables: readonly [string, string] = TABLES,
+  ): Promise<SessionProcesses> {
+    const providers = [EncryptionKeyFiles, ConcurrencyLimit, ...storageMetrics];
+    const module = await storageTestingModule({ providers }).compile();
+    return new SessionProcesses(store, tables, module.get(EncryptionKeyFiles));
+  }
+
+  open({ previous, ...place }: Places = {}, changes: Partial<Settings> = {}) {
+    const until = previous?.until ?? '2000-01-01';
+    const own = { ...this.locate(place), previous: previous && { ...this.locate(previous), until } };
+    const settings = Object.assign(new Settings(), changes, { namespaces: { own, ...changes.namespaces } });
+    const repository = new SessionRepository(this.store, this.keyFiles, settings);
+    const namespace = namespacesOf(settings)[0]!;
+    return {
+      get: (key: string) => repository.get({ key, namespace }),
+      set: (key: string, value: Buffer, { ttlSeconds }: WriteOptions) =>
+        repository.set({ key, namespace }, value, ttlSeconds),
+      renew: (key: string, { ttlSeconds }: WriteOptions) => repository.renew({ key, namespace }, ttlSeconds),
+      delete: (key: string, options?: { isFinal: boolean }) => repository.delete({ key, namespace }, options),
+    };
+  }
+
+  close(): void {
+    this.keyFiles.onApplicationShutdown();
+    rmSync(this.directory, { recursive: true });
+  }
+
+  private locate({ isInOtherTable, keys }: TestPlace): { table: string; key_file: string } {
+    const table = this.tables[isInOtherTable ? 1 : 0];
+    if (!keys) return { table, key_file: 'none' };
+    const key_file = path.join(this.directory, `keys-${this.fileCount++}`);
+    this.writer.write(key_file, keys.split(', '));
+    return { table, key_file };
+  }
+}

@@ -1,0 +1,209 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { Client } from 'cassandra-driver';
+import { register } from 'prom-client';
+import request from 'supertest';
+import { parse, stringify } from 'yaml';
+import { start } from '../../../src/application.js';
+import { SettingsSource } from '../../../src/config/reader/settings-source.js';
+import { HttpServers } from '../../../src/http/servers.service.js';
+import { createLogger } from '../../../src/logging/logger.js';
+import { PROTOCOL } from '../../harness/cassandra/node-client.js';
+import { eventually } from '../../harness/poll.js';
+import {
+  sharedCassandra,
+  type TestKeyspace,
+  uniqueKeyspace,
+} from '../../harness/cassandra/shared-cluster.js';
+import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
+import { fencesOf } from '../../harness/guides/manual-blocks.js';
+import { REPOSITORY } from '../../harness/repository.js';
+import { type Pair, type Service, Users } from '../../harness/storage/users-of-two-services.js';
+
+jest.setTimeout(300_000);
+
+const PAGE = readFileSync(path.join(REPOSITORY, 'docs/run/move-sessions.md'), 'utf8');
+const FENCES = fencesOf(PAGE);
+
+/** Values of `until`. A process depends only on whether that time has come, so no test waits for it. */
+const [PAST, SOON, YEARS_AHEAD] = ['2000-01-01', '9000-01-01', '9999-01-01'];
+const DAY_SECONDS = 86_400;
+
+/** The beginnings of the paths of sessions. */
+const LOCAL = '/v1/enwiki:MWSession:';
+const CENTRAL = '/v1/global:session:centralauth:';
+const TOKEN = '/v1/global:centralauth-token:';
+const ANONYMOUS = '/anonymous/v1/enwiki:MWSession:';
+
+const OWN_TABLE = `namespaces: { centralauth: { keys: ['global:session:centralauth:*'], table: centralauth.values } }`;
+const WITH_TOKENS = OWN_TABLE.replace(']', `, 'global:centralauth-token:*']`);
+const ENCRYPTED = 'encryption: { key_file: /etc/kask/keys }';
+const ANONYMOUS_TABLE = 'namespaces: { anonymous: { base_uri: /anonymous/v1/, table: sessions.anonymous } }';
+
+/** What the page does not show of a recipe. Settings are in YAML. */
+interface Recipe {
+  before: string;
+  after: string;
+  /** The settings of the move in the other direction. Of two recipes that undo each other, only one has them. */
+  back?: string;
+  moves: string[];
+  stays: string[];
+}
+
+const settingsOf = (heading: string): string => FENCES.find((fence) => fence.heading === heading)?.text ?? '';
+
+const RECIPES: Record<string, Recipe> = {
+  'A table of its own': {
+    before: '{}',
+    after: OWN_TABLE,
+    back: settingsOf('Back to the default table'),
+    moves: [CENTRAL],
+    stays: [LOCAL],
+  },
+  'Back to the default table': {
+    before: OWN_TABLE,
+    after: '{}',
+    moves: [CENTRAL],
+    stays: [LOCAL],
+  },
+  'More keys for a table': {
+    before: OWN_TABLE,
+    after: WITH_TOKENS,
+    back: settingsOf('Fewer keys for a table'),
+    moves: [TOKEN],
+    stays: [CENTRAL, LOCAL],
+  },
+  'Fewer keys for a table': {
+    before: WITH_TOKENS,
+    after: OWN_TABLE,
+    moves: [TOKEN],
+    stays: [CENTRAL, LOCAL],
+  },
+  'Another default keyspace or table': {
+    before: ANONYMOUS_TABLE.replace('sessions.', ''),
+    after: `cassandra: { keyspace: sessions2 }\n${ANONYMOUS_TABLE}`,
+    back: `previous: { table: sessions2.values, until: ${SOON} }\n${ANONYMOUS_TABLE}`,
+    moves: [LOCAL],
+    stays: [ANONYMOUS],
+  },
+  'Encryption on': {
+    before: '{}',
+    after: ENCRYPTED,
+    back: settingsOf('Encryption off'),
+    moves: [LOCAL],
+    stays: [],
+  },
+  'Encryption off': {
+    before: ENCRYPTED,
+    after: '{}',
+    moves: [LOCAL],
+    stays: [],
+  },
+  'A new row secret': {
+    before: ENCRYPTED,
+    after: 'encryption: { key_file: /etc/kask/keys2 }',
+    back: `${ENCRYPTED}\nprevious: { key_file: /etc/kask/keys2, until: ${SOON} }`,
+    moves: [LOCAL],
+    stays: [],
+  },
+};
+
+const { hosts, port, datacenter } = sharedCassandra();
+const client = new Client({
+  contactPoints: hosts,
+  protocolOptions: { port, ...PROTOCOL },
+  localDataCenter: datacenter,
+});
+const directory = mkdtempSync(path.join(tmpdir(), 'kask-moves-'));
+const stops: (() => Promise<void>)[] = [];
+/** The keyspace `sessions` of the page. */
+let first: TestKeyspace;
+/** Stands for both `sessions2` and `centralauth`, which no recipe uses together. */
+let second: TestKeyspace;
+
+beforeAll(async () => {
+  for (const name of ['keys', 'keys2'])
+    new KeyFileWriter().write(path.join(directory, name), ['value a', `row ${name}`]);
+  first = await uniqueKeyspace(['values', 'anonymous']);
+  second = await uniqueKeyspace();
+  await client.connect();
+});
+afterEach(() => Promise.all(stops.splice(0).map((stop) => stop())));
+afterAll(async () => {
+  await client.shutdown();
+  await first.drop();
+  await second.drop();
+  rmSync(directory, { recursive: true });
+});
+
+/** Starts the whole application in this process, which takes a fraction of the CPU time of a new one. */
+async function startService(yaml: string, until = SOON): Promise<Service> {
+  const own = parse(
+    yaml
+      .replaceAll(/until: [\w:-]+/g, `until: ${until}`)
+      .replaceAll(/\bsessions(?=\.)/g, first.name)
+      .replaceAll(/\b(sessions2|centralauth(?=\.))/g, second.name)
+      .replaceAll('/etc/kask', directory),
+  ) as { cassandra?: object };
+  const cassandra = { hosts, port, local_dc: datacenter, keyspace: first.name, ...own.cassandra };
+  const file = path.join(directory, `config-${stops.length}.yaml`);
+  writeFileSync(file, stringify({ ...own, cassandra, listen_address: '127.0.0.1', listen_port: 0 }));
+  const source = new SettingsSource(file, {});
+  const { settings } = source.load();
+  register.clear();
+  const logger = createLogger(settings, { write: () => undefined });
+  const app = await start({ settings, source, log: { logger } });
+  stops.push(async () => {
+    await app.get(HttpServers).drain(0);
+    await app.close();
+  });
+  const service = request(app.getHttpServer());
+  await eventually(() => service.get('/healthz/ready').expect(200), 60_000);
+  return service;
+}
+
+/** Expires every row with a shorter TTL than this. An expired value is a tombstone with its timestamp. */
+async function expireRows(ttlSeconds: number): Promise<void> {
+  for (const table of [`${first.name}."values"`, `${first.name}.anonymous`, `${second.name}."values"`]) {
+    const select = `SELECT key, TTL(value) AS ttl, WRITETIME(value) AS time FROM ${table}`;
+    const expire = `DELETE FROM ${table} USING TIMESTAMP ? WHERE key = ?`;
+    const { rows } = await client.execute(select);
+    for (const { key, time } of rows.filter(({ ttl }) => ttl < ttlSeconds))
+      await client.execute(expire, [time, key], { prepare: true });
+  }
+}
+
+it.each(FENCES)('keeps logins and logouts at each step of "$heading"', async ({ heading }) => {
+  const { before, after, back, moves, stays } = RECIPES[heading]!;
+  const users = new Users([...moves, ...stays]);
+  const old = await startService(before);
+  const announced = await startService(settingsOf(heading));
+  const postponed = await startService(settingsOf(heading), YEARS_AHEAD);
+  const switched = await startService(settingsOf(heading), PAST);
+  const finished = await startService(after);
+  // Step 6: the users get a longer TTL than ever before, and all other rows expire.
+  const finish = async (pair: Pair, days: number): Promise<void> => {
+    await users.stayLoggedIn(pair[0], days * DAY_SECONDS);
+    await expireRows((days - 1) * DAY_SECONDS);
+    await users.use('step 7', pair);
+  };
+
+  await users.use('before the move', [old, old]);
+  await users.use('step 4', [old, announced]);
+  await users.use('going back before until', [announced, old]);
+  await users.use('step 4 with a later until', [announced, postponed]);
+  await users.use('step 5', [announced, switched]);
+  await users.use('going back after until', [switched, postponed]);
+  await users.use('continuing with a new until', [postponed, announced]);
+  await users.use('step 5 again', [announced, switched]);
+  await finish([switched, finished], 5);
+  expect(await users.kindsFoundBy(old)).toEqual(stays);
+  if (back === undefined) return;
+
+  const [announcedBack, switchedBack] = [await startService(back), await startService(back, PAST)];
+  await users.use('going back for good, step 4', [finished, announcedBack]);
+  await users.use('going back for good, step 5', [announcedBack, switchedBack]);
+  await finish([switchedBack, old], 10);
+  expect(await users.kindsFoundBy(finished)).toEqual(stays);
+});

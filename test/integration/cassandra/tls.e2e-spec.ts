@@ -1,0 +1,288 @@
+import { rmSync } from 'node:fs';
+import request, { type Response } from 'supertest';
+import { CassandraCluster } from '../../harness/cassandra/cluster.js';
+import { CASSANDRA_VERSION } from '../../harness/cassandra/jars.js';
+import { eventually } from '../../harness/poll.js';
+import { sharedCassandra } from '../../harness/cassandra/shared-cluster.js';
+import { type Certificates, createCertificates } from '../../harness/http/certificates.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { untilNotReady, untilReady } from '../../harness/service/readiness.js';
+
+jest.setTimeout(300_000);
+
+/** Nodes announce addresses, their certificates carry this name and nothing else. */
+const NODE_NAME = 'sessionstore1001.eqiad.test';
+const PASSWORD = 'correct horse battery staple';
+const WRONG_PASSWORD = 'incorrect-donkey';
+const MAX_VALUE_BYTES = 100_000;
+const AS_BEFORE =
+  'to connect without verification, set enable_host_verification: false in cassandra.tls, the default of the Go service';
+const hasValueGuardrail = !CASSANDRA_VERSION.startsWith('4.');
+
+let cluster: CassandraCluster;
+let certificates: Certificates;
+const services: KaskProcess[] = [];
+
+afterEach(async () => {
+  await Promise.all(services.splice(0).map((service) => service.stop()));
+});
+
+async function start(cassandra: Record<string, unknown>, more: object = {}): Promise<KaskProcess> {
+  const settings = { hosts: cluster.contactPoints, keyspace: 'sessions', local_dc: 'eqiad', ...cassandra };
+  const service = await KaskProcess.start({ cassandra: settings, ...more });
+  services.push(service);
+  return service;
+}
+
+const read = (service: KaskProcess): Promise<Response> => request(service.url('key')).get('');
+/** The value of `kask_cassandra_tls_verified`. */
+async function verified(service: KaskProcess): Promise<string | undefined> {
+  const { text } = await request(service.origin).get('/metrics');
+  return /^kask_cassandra_tls_verified (\d)$/m.exec(text)?.[1];
+}
+const write = (service: KaskProcess, value: string | Buffer = 'Ada'): Promise<Response> =>
+  request(service.url('key')).post('').send(value);
+
+/** The reason for which it never became ready. */
+async function refusal(service: KaskProcess): Promise<string> {
+  const reason = await untilNotReady(service, /^not connected to Cassandra/);
+  expect((await read(service)).status).toBe(503);
+  return reason;
+}
+
+async function shutDown(): Promise<void> {
+  await cluster?.stop();
+  if (certificates) rmSync(certificates.directory, { recursive: true, force: true });
+}
+
+describe('a cluster with passwords, and certificates that carry names', () => {
+  const login = (username: string, password = PASSWORD) => ({ authentication: { username, password } });
+  const tls = (other: Record<string, unknown> = {}) => ({
+    tls: { ca: certificates.ca, server_names: [NODE_NAME], ...other },
+  });
+
+  beforeAll(async () => {
+    certificates = createCertificates({ names: [NODE_NAME] });
+    cluster = await CassandraCluster.start({
+      datacenters: { eqiad: 1 },
+      authentication: true,
+      tls: () => certificates,
+      yaml: {
+        ...(hasValueGuardrail && {
+          column_value_size_fail_threshold: `${MAX_VALUE_BYTES}B`,
+          maximum_timestamp_fail_threshold: '1h',
+        }),
+        user_timestamps_enabled: false,
+        client_encryption_options: {
+          enabled: true,
+          optional: false,
+          require_client_auth: false,
+          ssl_context_factory: { class_name: 'org.apache.cassandra.security.PEMBasedSslContextFactory' },
+          keystore: certificates.keystore,
+        },
+      },
+    });
+    await cluster.createSessionTables('sessions');
+    for (const [role, permissions] of [
+      ['kask', ['SELECT', 'MODIFY']],
+      ['reader', ['SELECT']],
+      ['nobody', []],
+    ] as const) {
+      await cluster.execute(`CREATE ROLE ${role} WITH PASSWORD = '${PASSWORD}' AND LOGIN = true`);
+      for (const permission of permissions)
+        await cluster.execute(`GRANT ${permission} ON TABLE sessions."values" TO ${role}`);
+    }
+  });
+  afterAll(shutDown);
+
+  it('serves a role that may only SELECT and MODIFY', async () => {
+    const service = await start({ ...tls(), ...login('kask') });
+    await untilReady(service);
+    expect((await write(service)).status).toBe(201);
+    expect((await read(service)).body).toEqual(Buffer.from('Ada'));
+    expect((await request(service.url('key')).delete('')).status).toBe(204);
+  });
+
+  // Guardrails apply only to roles that are not superusers, so this needs a cluster with passwords.
+  it('closes a key although guardrails forbid timestamps in the future', async () => {
+    const service = await start({ ...tls(), ...login('kask') });
+    await untilReady(service);
+    await request(service.url('closed')).delete('').set('Kask-Final', 'true').expect(204);
+    await request(service.url('closed')).put('').send('late').expect(201);
+    await request(service.url('closed')).get('').expect(404);
+  });
+
+  (hasValueGuardrail ? it : it.skip)(
+    'refuses a value beyond its guardrail with 413 (Cassandra 5.0)',
+    async () => {
+      const service = await start({ ...tls(), ...login('kask') });
+      const answer = await write(service, Buffer.alloc(MAX_VALUE_BYTES + 1));
+      expect(answer.status).toBe(413);
+    },
+  );
+
+  it('reports a wrong password in readiness and log, without the password', async () => {
+    const service = await start({ ...tls(), ...login('kask', WRONG_PASSWORD) });
+    const reason = await refusal(service);
+    expect(reason).toMatch(
+      /^not connected to Cassandra: .+: Provided username kask and\/or password are incorrect$/,
+    );
+    const line = await service.waitForLog((each) => each.reason === reason, 20_000);
+    expect(line).toMatchObject({ level: 'ERROR', msg: 'storage does not serve' });
+    expect(service.stdout + service.stderr + reason).not.toContain(WRONG_PASSWORD);
+  });
+
+  it('refuses a service without a password', async () => {
+    expect(await refusal(await start(tls()))).toMatch(/authenti/i);
+  });
+
+  it('refuses writes of a role that may only read, which is not ready', async () => {
+    await cluster.execute('INSERT INTO sessions."values" (key, value) VALUES (?, ?)', [
+      'key',
+      Buffer.from('Ada'),
+    ]);
+    const service = await start({ ...tls(), ...login('reader') });
+    await untilNotReady(service, /User reader has no MODIFY permission on <table sessions.values>/);
+    expect((await read(service)).status).toBe(200);
+
+    const answer = await write(service);
+    expect(answer.status).toBe(503);
+    const detail =
+      'The storage cannot serve this request now: Cassandra does not permit this user to use the table';
+    expect(JSON.parse(answer.text)).toMatchObject({ detail });
+    expect(await service.waitForLog((line) => line.method === 'POST')).toMatchObject({
+      level: 'ERROR',
+      status: 503,
+      reason: detail,
+    });
+    expect((await request(service.url('key')).delete('')).status).toBe(503);
+    expect((await read(service)).status).toBe(200);
+  });
+
+  it('refuses a role without permissions, until it has them for all tables', async () => {
+    await cluster.execute('CREATE TABLE sessions.anonymous (key text PRIMARY KEY, value blob)');
+    const service = await start(
+      { ...tls(), ...login('nobody') },
+      { namespaces: { anonymous: { keys: ['anonymous:*'], table: 'anonymous' } } },
+    );
+    const grant = async (table: string): Promise<void> => {
+      for (const permission of ['MODIFY', 'SELECT'])
+        await cluster.execute(`GRANT ${permission} ON TABLE sessions."${table}" TO nobody`);
+    };
+    await untilNotReady(service, /permi/);
+    await grant('values');
+    await eventually(async () => expect((await write(service)).status).toBe(201), 30_000);
+    expect(await untilNotReady(service, /anonymous/)).toBe(
+      'Cassandra does not permit this user to use the table: ' +
+        'User nobody has no SELECT permission on <table sessions.anonymous> or any of its parents',
+    );
+    await grant('anonymous');
+    await untilReady(service);
+  });
+
+  it.each(['*.eqiad.test', 'SESSIONSTORE1001.eqiad.test'])(
+    'is trusted by cassandra.tls.server_names %s',
+    async (name) => {
+      await untilReady(await start({ ...tls({ server_names: [name] }), ...login('kask') }));
+    },
+  );
+
+  it('is trusted by a name in cassandra.hosts', async () => {
+    const hosts = [...cluster.contactPoints, NODE_NAME];
+    await untilReady(await start({ hosts, tls: { ca: certificates.ca }, ...login('kask') }));
+  });
+
+  it.each([[undefined], [['sessionstore1002.eqiad.test']], [['*.codfw.test']]])(
+    'is not trusted by server_names %j',
+    async (names) => {
+      const service = await start({ ...tls({ server_names: names }), ...login('kask') });
+      const [address = ''] = cluster.contactPoints;
+      expect(await refusal(service)).toBe(
+        `not connected to Cassandra: ${address}:9042: the certificate of node ${address} is for DNS:${NODE_NAME}: ` +
+          `neither its address nor a name in cassandra.hosts or cassandra.tls.server_names (${AS_BEFORE})`,
+      );
+    },
+  );
+
+  it('is refused if another CA signed its certificate, and the log names the setting that accepts it', async () => {
+    const service = await start({ ...tls({ ca: certificates.strangerCa }), ...login('kask') });
+    const reason = await refusal(service);
+    expect(reason).toBe(
+      `not connected to Cassandra: ${cluster.contactPoints[0]}:9042: self-signed certificate in certificate chain (${AS_BEFORE})`,
+    );
+    const line = await service.waitForLog((each) => each.reason === reason, 20_000);
+    expect(line).toMatchObject({ level: 'ERROR', msg: 'storage does not serve' });
+    expect(await verified(service)).toBe('1');
+  });
+
+  it.each([
+    ['of another CA', () => certificates.strangerCa],
+    ['that is missing', () => '/etc/ssl/certs/wmf-ca-certificates.crt'],
+  ])('is accepted with a ca %s if enable_host_verification is false', async (_, ca) => {
+    const service = await start({ tls: { ca: ca(), enable_host_verification: false }, ...login('kask') });
+    await untilReady(service);
+    expect((await write(service)).status).toBe(201);
+    expect(await verified(service)).toBe('0');
+  });
+
+  it('refuses a service without TLS', async () => {
+    const service = await start({ ...login('kask'), query_timeout_ms: 1000 });
+    expect(await refusal(service)).toMatch(
+      /^not connected to Cassandra: .+ \(set cassandra\.tls if the nodes require TLS\)$/,
+    );
+  });
+});
+
+describe('a cluster that requires client certificates', () => {
+  const tls = (other: Record<string, unknown>) => ({ tls: { ca: certificates.ca, ...other } });
+
+  beforeAll(async () => {
+    cluster = await CassandraCluster.start({
+      datacenters: { eqiad: 1 },
+      tls: (addresses) => (certificates = createCertificates({ addresses })),
+    });
+    await cluster.createSessionTables('sessions');
+  });
+  afterAll(shutDown);
+
+  it.each([true, false])(
+    'accepts a service with a certificate, with enable_host_verification: %s',
+    async (enable_host_verification) => {
+      const { clientCertificate: cert, clientKey: key, ca, strangerCa } = certificates;
+      const authorities = enable_host_verification ? ca : strangerCa;
+      const service = await start(tls({ ca: authorities, cert, key, enable_host_verification }));
+      await untilReady(service);
+      expect((await write(service)).status).toBe(201);
+      expect((await read(service)).status).toBe(200);
+    },
+  );
+
+  it('refuses a service without a certificate', async () => {
+    expect(await refusal(await start(tls({})))).toMatch(/TLS: tlsv13 alert certificate required$/);
+  });
+
+  it('refuses a service with a certificate of another CA', async () => {
+    const service = await start(
+      tls({ cert: certificates.strangerCertificate, key: certificates.strangerKey }),
+    );
+    expect(await refusal(service)).toMatch(/TLS: .+ alert .+$/);
+  });
+});
+
+describe('a cluster without TLS', () => {
+  it('refuses a service with TLS', async () => {
+    const { hosts, port, datacenter } = sharedCassandra();
+    const ca = createCertificates();
+    try {
+      const service = await KaskProcess.start({
+        cassandra: { hosts, port, local_dc: datacenter, query_timeout_ms: 1000, tls: { ca: ca.ca } },
+      });
+      services.push(service);
+      expect(await refusal(service)).toBe(
+        `not connected to Cassandra: ${hosts[0]}:${port}: TLS: wrong version number`,
+      );
+    } finally {
+      rmSync(ca.directory, { recursive: true, force: true });
+    }
+  });
+});

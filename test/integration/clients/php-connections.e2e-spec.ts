@@ -1,0 +1,257 @@
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { copyFileSync, mkdtempSync, readFileSync } from 'node:fs';
+import type { ServerResponse } from 'node:http';
+import { createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import type { TLSSocket } from 'node:tls';
+import { CertificateAuthority, type ClientIdentity } from '../../harness/http/certificates.js';
+import { ProcessReaper } from '../../harness/system/process-reaper.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { type MediaWikiRelease, mediaWikiRelease } from '../../harness/mediawiki/release.js';
+import { originOf } from '../../harness/mediawiki/mediawiki.js';
+import { fetchPhp85, runPhp } from '../../harness/clients/php.js';
+import { REPOSITORY } from '../../harness/repository.js';
+import { privately } from '../../harness/system/small-disk.js';
+
+jest.setTimeout(120_000);
+
+const PAGE = path.join(REPOSITORY, 'test/harness/clients/php-connection-page.php');
+const SECONDS_PER_DAY = 86_400;
+
+type Step = 'read' | 'write' | [fileToCopy: string, target: string];
+
+const directory = mkdtempSync(path.join(tmpdir(), 'kask-php-connections-'));
+const reaper = new ProcessReaper(directory);
+const authority = CertificateAuthority.create(path.join(directory, 'ca'), 'Kask CA');
+const stranger = CertificateAuthority.create(path.join(directory, 'stranger'), 'Unrelated CA');
+const ca = authority.certificate;
+const server = authority.issueServer('server', { addresses: ['127.0.0.1'] });
+const workers: ChildProcess[] = [];
+let release: MediaWikiRelease;
+let php85: string;
+let kask: KaskProcess;
+
+function issue(name: string, identity?: ClientIdentity): { cert: string; key: string } {
+  const { certificate, key } = authority.issueClient(name, name, identity);
+  return { cert: certificate, key };
+}
+
+function startKask(port = 0): Promise<KaskProcess> {
+  return KaskProcess.start({
+    storage: 'embedded',
+    listen_port: port,
+    tls: { cert: server.certificate, key: server.key, client_ca: ca, client_auth: 'required' },
+    authorization: { clients: { app: { may: ['read', 'write'] }, reader: { may: ['read'] } } },
+  });
+}
+
+/** Runs `use` with a server that accepts reads and writes. Returns the common name of the client of each connection. */
+async function connectionsOf(
+  use: (url: string) => Promise<void>,
+  beforeResponse?: (response: ServerResponse) => unknown,
+): Promise<unknown[]> {
+  const names: unknown[] = [];
+  const tls = { cert: readFileSync(server.certificate), key: readFileSync(server.key), ca: readFileSync(ca) };
+  const recorder = createServer({ ...tls, requestCert: true, keepAliveTimeout: 0 }, (request, response) => {
+    request.resume().once('end', () => {
+      beforeResponse?.(response);
+      const headers = { 'Content-Type': 'application/octet-stream', 'Kask-TTL': '60' };
+      response.writeHead(request.method === 'GET' ? 200 : 201, headers).end();
+    });
+  });
+  recorder.on('secureConnection', (socket: TLSSocket) => names.push(socket.getPeerCertificate().subject.CN));
+  await once(recorder.listen(0, '127.0.0.1'), 'listening');
+  try {
+    await use(`https://127.0.0.1:${(recorder.address() as AddressInfo).port}/`);
+  } finally {
+    recorder.close().closeAllConnections();
+  }
+  return names;
+}
+
+beforeAll(async () => {
+  [release, php85, kask] = await Promise.all([mediaWikiRelease(), fetchPhp85(), startKask()]);
+}, 300_000);
+afterAll(async () => {
+  await kask?.stop();
+  await reaper.finish();
+});
+
+describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (client) => {
+  let app: ReturnType<typeof issue>;
+  beforeEach(() => (app = issue('app')));
+
+  const inputOf = (options: object, steps: Step[] = ['read', 'write']): string =>
+    JSON.stringify({ client, options: { url: kask.url(''), ca, ...app, ...options }, steps });
+
+  /** Starts one PHP worker. Returns a function that requests a page, and resolves with "ok" or an error message. */
+  async function startWorker(program: string, ...args: string[]) {
+    const worker = spawn(program, [...args, '-S', '127.0.0.1:0', PAGE], {
+      env: { ...process.env, MW_INSTALL_PATH: release.directory },
+      stdio: ['ignore', 'ignore', 'pipe'],
+    });
+    workers.push(worker);
+    reaper.watch(workers.map(({ pid }) => pid as number));
+    const origin = await originOf(worker);
+    return async (options: object, steps?: Step[]): Promise<string> =>
+      (await fetch(origin, { method: 'POST', body: inputOf(options, steps) })).text();
+  }
+
+  it("trusts the system's authorities only without a CA file", async () => {
+    const system = mkdtempSync(path.join(directory, 'system-'));
+    const hash = await runPhp(['-r', 'echo openssl_x509_parse("file://$argv[1]")["hash"];', ca]);
+    for (const name of [`${hash}.0`, 'ca-certificates.crt']) copyFileSync(ca, path.join(system, name));
+    const mount = ['sh', '-c', 'mount --bind "$0" /etc/ssl/certs && exec "$@"', system];
+    const page = await startWorker('env', ...privately('--mount'), ...mount, release.php);
+    expect(await page({ ca: null })).toBe('ok');
+    expect(await page({ ca: stranger.certificate })).toMatch(/SSL peer certificate .* not OK$/);
+  });
+
+  it('refuses an empty path of the CA file', async () => {
+    const page = await startWorker(release.php);
+    expect(await page({ ca: '' })).toMatch(/^The option ca\w* is empty/);
+  });
+
+  it('names the client certificate in an error only if Kask may have refused it', async () => {
+    const page = await startWorker(release.php);
+    const { certificate: cert, key } = stranger.issueClient('app');
+    expect(await page({ cert, key })).toContain(`Kask may have refused the client certificate ${cert}`);
+    expect(await page({ cert: null, key: null })).toContain('Kask may require a client certificate');
+    expect(await page(issue('app', { days: -1 }))).toContain(
+      `The client certificate ${app.cert} expired at 2`,
+    );
+    expect(await page({ url: 'https://127.0.0.1:1/' })).toMatch(/connect to server$/);
+  });
+
+  it('uses a replaced certificate for the next connection of a running script', async () => {
+    const page = await startWorker(release.php);
+    const { cert, key } = issue('renewed');
+    const steps: Step[] = ['write', [cert, app.cert], [key, app.key], 'write'];
+    const run = async (url: string): Promise<void> => expect(await page({ url }, steps)).toBe('ok');
+    expect(await connectionsOf(run, (response) => response.setHeader('connection', 'close'))).toEqual([
+      'app',
+      'renewed',
+    ]);
+  });
+
+  describe('the option persistent', () => {
+    const persistent = true;
+
+    it.each([
+      [1, { persistent }],
+      [3, {}],
+    ])('opens %i connections for three pages with %j', async (count, options) => {
+      const page = await startWorker(php85);
+      const connections = await connectionsOf(async (url) => {
+        for (let i = 0; i < 3; i++) expect(await page({ url, ...options })).toBe('ok');
+      });
+      expect(connections).toHaveLength(count);
+    });
+
+    it('does not pass the connection to a client with other certificates', async () => {
+      const page = await startWorker(php85);
+      expect(await page({ persistent })).toBe('ok');
+      expect(await page({ persistent, ...issue('reader') })).toMatch(/forbidden|permission/);
+      expect(await page({ persistent, cert: null, key: null })).toContain('require a client certificate');
+      expect(await page({ persistent, ca: stranger.certificate })).toContain('SSL peer certificate');
+      expect(await page({ persistent })).toBe('ok');
+    });
+
+    it('fails neither the first read nor the first write after a graceful restart', async () => {
+      const [reader, writer] = [await startWorker(php85), await startWorker(php85)];
+      const pages = () => Promise.all([reader({ persistent }, ['read']), writer({ persistent }, ['write'])]);
+      expect(await pages()).toEqual(['ok', 'ok']);
+      expect(await kask.stop()).toBe(0);
+      kask = await startKask(Number(new URL(kask.origin).port));
+      expect(await pages()).toEqual(['ok', 'ok']);
+    });
+
+    it('fails no page when the certificate of the connection expires after its renewal', async () => {
+      const page = await startWorker(php85);
+      const old = issue('reader', { days: 5 / SECONDS_PER_DAY });
+      const options = { persistent, ...old };
+      expect(await page(options, ['read', [app.cert, old.cert], [app.key, old.key]])).toBe('ok');
+      // Only the new certificate may write.
+      let result: string;
+      while ((result = await page(options)) !== 'ok') expect(result).toMatch(/forbidden|permission/);
+    });
+
+    it('finishes a request before max_execution_time ends the page', async () => {
+      const page = await startWorker(
+        php85,
+        '-d',
+        'max_execution_time=100',
+        '-d',
+        'hard_timeout=0',
+        '-d',
+        'display_errors=1',
+      );
+      // The timer of max_execution_time sends this signal.
+      const endFirstPage = jest.fn().mockImplementationOnce(() => workers.at(-1)?.kill('SIGPROF'));
+      const connections = await connectionsOf(async (url) => {
+        expect(await page({ url, persistent })).toContain('Maximum execution time');
+        expect(await page({ url, persistent })).toBe('ok');
+      }, endFirstPage);
+      expect(connections).toHaveLength(1);
+    });
+
+    it('refuses a response before it exhausts memory_limit', async () => {
+      const page = await startWorker(php85, '-d', 'memory_limit=32M');
+      await connectionsOf(
+        async (url) => expect(await page({ url, persistent })).toContain('Maximum file size exceeded'),
+        (response) => response.setHeader('content-length', 16 * 1024 * 1024),
+      );
+    });
+
+    it.each([
+      [2, '12M'],
+      [1, '-1'],
+    ])('opens %i connections for two pages with memory_limit=%s', async (count, limit) => {
+      const page = await startWorker(php85, '-d', `memory_limit=${limit}`);
+      const connections = await connectionsOf(async (url) => {
+        for (let i = 0; i < 2; i++) expect(await page({ url, persistent })).toBe('ok');
+      });
+      expect(connections).toHaveLength(count);
+    });
+
+    // The extension leaves the repetition to curl, as MediaWiki's own class does.
+    const writes = client === 'PHP client' ? 1 : 2;
+    it(`sends a write ${writes} time(s) if the connection ends without a response`, async () => {
+      const page = await startWorker(php85);
+      const receive = jest.fn<unknown, [ServerResponse]>();
+      await connectionsOf(async (url) => {
+        // The server answers the read.
+        receive.mockReturnValueOnce(undefined).mockImplementationOnce((response) => response.destroy());
+        expect(await page({ url, persistent })).toMatch(writes === 1 ? 'Kask does not respond' : /^ok$/);
+      }, receive);
+      expect(receive).toHaveBeenCalledTimes(1 + writes);
+    });
+
+    it('sends a write that begins a page on the old connection only if it can be repeated', async () => {
+      const page = await startWorker(php85);
+      const connections = await connectionsOf(async (url) => {
+        for (const step of ['read', 'write'] as const)
+          expect(await page({ url, persistent }, [step])).toBe('ok');
+      });
+      expect(connections).toHaveLength(writes === 1 ? 2 : 1);
+    });
+
+    it('refuses a relative path', async () => {
+      const page = await startWorker(php85);
+      expect(await page({ persistent, cert: 'app.pem' })).toContain('requires absolute paths');
+    });
+
+    it('is refused by PHP 8.4', async () => {
+      const page = await startWorker(release.php);
+      expect(await page({ persistent })).toContain('The option persistent requires PHP 8.5');
+    });
+
+    it('is ignored on the command line', async () => {
+      const options = { program: release.php, env: { MW_INSTALL_PATH: release.directory } };
+      expect(await runPhp([PAGE, inputOf({ persistent })], options)).toBe('ok');
+    });
+  });
+});

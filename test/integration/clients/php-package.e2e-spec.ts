@@ -1,0 +1,73 @@
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { createFreshClone } from '../../harness/guides/fresh-clone.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { fencesOf } from '../../harness/guides/manual-blocks.js';
+import { REPOSITORY } from '../../harness/repository.js';
+
+jest.setTimeout(120_000);
+
+const FENCES = fencesOf(readFileSync(path.join(REPOSITORY, 'clients/php/README.md'), 'utf8'));
+
+describe('the PHP client, installed as the README says, after the clone is deleted', () => {
+  const directory = mkdtempSync(path.join(tmpdir(), 'kask-composer-'));
+  const shop = path.join(directory, 'shop');
+  let kask: KaskProcess;
+
+  beforeAll(async () => {
+    kask = await KaskProcess.start({ storage: 'embedded', default_ttl: 86_400 });
+    const clone = path.join(directory, 'kask');
+    createFreshClone(clone);
+    mkdirSync(shop);
+    writeFileSync(path.join(shop, 'composer.json'), '{ "repositories": { "packagist.org": false } }');
+    run('sh', '-ec', blockOf('Install'));
+    rmSync(clone, { recursive: true });
+  });
+  afterAll(async () => {
+    await kask?.stop();
+    rmSync(directory, { recursive: true });
+  });
+
+  /** The code below a heading of the README, with the URL of the running service. */
+  function blockOf(heading: string): string {
+    const block = FENCES.find((fence) => fence.heading === heading)!;
+    return block.text.replace('http://127.0.0.1:8080', kask.origin);
+  }
+
+  function run(command: string, ...args: string[]): string {
+    const composer = { COMPOSER_HOME: path.join(directory, 'composer'), COMPOSER_ALLOW_SUPERUSER: '1' };
+    const env = { ...process.env, ...composer };
+    return execFileSync(command, args, { cwd: shop, env, encoding: 'utf8', stdio: 'pipe' });
+  }
+
+  it('stores a session in the first example', async () => {
+    const id = run('php', '-r', `${blockOf('Use')} echo session_id();`);
+    expect(await (await fetch(kask.url(`shop:${id}`))).text()).toContain('visits|i:1;');
+  });
+
+  it.each([
+    { limit: "Laravel's lifetime", lifetimeMinutes: 120, ttlHours: 2 },
+    { limit: 'max_ttl if its lifetime is longer', lifetimeMinutes: 43_200, ttlHours: 240 },
+  ])('stores a session of Laravel for $limit', async ({ lifetimeMinutes, ttlHours }) => {
+    const script = `require 'vendor/autoload.php';
+      require 'Illuminate/Session/autoload.php';
+      require 'Illuminate/Container/autoload.php';
+      require 'Illuminate/Config/autoload.php';
+      $app = new Illuminate\\Container\\Container();
+      $app['config'] = new Illuminate\\Config\\Repository(['session' => ['driver' => 'kask', 'lifetime' => ${lifetimeMinutes}]]);
+      $app['session'] = new Illuminate\\Session\\SessionManager($app);
+      $provider = new class($app) extends Illuminate\\Support\\ServiceProvider {
+        public function boot(): void { ${blockOf('Laravel')} }
+      };
+      $provider->boot();
+      $session = $app['session']->driver();
+      $session->start();
+      $session->save();
+      echo $session->getId();`;
+    const { headers } = await fetch(kask.url(`shop:${run('php', '-r', script)}`));
+    // In hours, because the TTL has begun to count down.
+    expect(Math.round(Number(headers.get('kask-ttl')) / 3_600)).toBe(ttlHours);
+  });
+});

@@ -1,0 +1,642 @@
+import { type ChildProcess, spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdtempSync } from 'node:fs';
+import { createServer, type Server } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { createCertificates } from '../../harness/http/certificates.js';
+import { CookieJar } from '../../harness/http/cookie-jar.js';
+import { ProcessReaper } from '../../harness/system/process-reaper.js';
+import { textOf } from '../../harness/http/html-form.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { originOf } from '../../harness/mediawiki/mediawiki.js';
+import { runPhp } from '../../harness/clients/php.js';
+import { REPOSITORY } from '../../harness/repository.js';
+import { requestCounts } from '../../harness/monitoring/metrics.js';
+
+jest.setTimeout(120_000);
+
+const CLIENT = path.join(REPOSITORY, 'clients/php');
+const CALLS = path.join(REPOSITORY, 'test/harness/clients/php-session-calls.php');
+const ID = 'g1mvh4akca3ajnqr21fb70suul3peqlj';
+const SECRET = 'a secret of the application';
+/** Becomes `Signature::None`. */
+const UNSIGNED = { unsigned: true };
+const SIGNATURE = /^hmac-sha256\.[\w+/]{43}=\./;
+
+type Call = [method: string, ...values: string[]];
+
+/** Options of a KaskSessionHandler and its KaskClient. */
+interface Handler {
+  url: string;
+  prefix?: string;
+  secret?: unknown;
+  timeoutMs?: number;
+  ca?: string;
+  cert?: string;
+  key?: string;
+}
+
+/** Calls methods of several handlers in one PHP process and returns the results. */
+async function callEach(...calls: [Handler, ...Call][]): Promise<unknown[]> {
+  const handlers = [...new Set(calls.map(([handler]) => handler))];
+  const input = {
+    clients: handlers.map(({ prefix: _prefix, secret: _secret, ...client }) => client),
+    handlers: handlers.map(({ prefix = 'app:', secret = SECRET }, i) => [i, prefix, secret]),
+    calls: calls.map(([handler, method, ...values]) => [handlers.indexOf(handler), method, values]),
+  };
+  return JSON.parse(await runPhp([CALLS], { input: JSON.stringify(input) })) as unknown[];
+}
+
+const call = (handler: Handler, ...calls: Call[]): Promise<unknown[]> =>
+  callEach(...calls.map((each): [Handler, ...Call] => [handler, ...each]));
+
+describe('the example application', () => {
+  const reaper = new ProcessReaper(mkdtempSync(path.join(tmpdir(), 'kask-php-')));
+  let data: string;
+  let kask: KaskProcess;
+  let application: ChildProcess;
+  let url: string;
+
+  const start = (port = 0): Promise<KaskProcess> =>
+    KaskProcess.start({ storage: 'embedded', embedded: { path: data }, listen_port: port });
+
+  async function open(cookies: CookieJar, form?: Record<string, string>) {
+    const response = await fetch(url, {
+      method: form ? 'POST' : 'GET',
+      body: form ? new URLSearchParams(form) : null,
+      headers: { cookie: cookies.header() },
+    });
+    cookies.keep(response);
+    const text = textOf(await response.text());
+    return { status: response.status, text, setsCookie: response.headers.has('set-cookie') };
+  }
+
+  async function logIn(name: string): Promise<CookieJar> {
+    const cookies = new CookieJar();
+    await open(cookies, { name });
+    return cookies;
+  }
+
+  const keyOf = (cookies: CookieJar): string => `example:${cookies.get('PHPSESSID')}`;
+
+  beforeAll(async () => {
+    data = mkdtempSync(path.join(tmpdir(), 'kask-embedded-'));
+    kask = await start();
+    const args = ['-d', 'display_errors=0', '-S', '127.0.0.1:0', `${CLIENT}/example/index.php`];
+    application = spawn('php', args, {
+      env: { ...process.env, KASK_URL: kask.url(''), SESSION_SECRET: SECRET },
+      stdio: ['ignore', 'ignore', 'pipe'],
+    });
+    reaper.watch([application.pid as number]);
+    url = await originOf(application);
+  });
+  afterAll(async () => {
+    application?.kill('SIGKILL');
+    await kask?.stop();
+    await new ProcessReaper(data).finish();
+    await reaper.finish();
+  });
+
+  it('keeps a user logged in until the logout', async () => {
+    const cookies = await logIn('Žofie <b>');
+    expect((await open(cookies)).text).toContain('You are Žofie <b>.');
+    const stored = await (await fetch(kask.url(keyOf(cookies)))).text();
+    expect(stored.replace(SIGNATURE, '')).toBe('name|s:10:"Žofie <b>";');
+    const copy = cookies.copy();
+    expect((await open(cookies, { logout: '' })).text).toContain('Log in');
+    expect((await open(copy)).text).toContain('Log in');
+    expect((await fetch(kask.url(keyOf(copy)))).status).toBe(404);
+  });
+
+  it('does not run without a secret', async () => {
+    const env = { SESSION_SECRET: '' };
+    await expect(runPhp([`${CLIENT}/example/index.php`], { env })).rejects.toThrow('ValueError: The secret');
+  });
+
+  it('sets and renews the TTL from gc_maxlifetime', async () => {
+    const cookies = await logIn('Ada');
+    const key = kask.url(keyOf(cookies));
+    const ttl = async (): Promise<number> => Number((await fetch(key)).headers.get('kask-ttl'));
+    expect(await ttl()).toBeGreaterThan(3_000);
+    const body = await (await fetch(key)).text();
+    await fetch(key, { method: 'PUT', body, headers: { 'Kask-TTL': '900' } });
+    await open(cookies);
+    expect(await ttl()).toBeGreaterThan(3_000);
+  });
+
+  it('replaces an id from the browser, and the id at each login', async () => {
+    const cookies = new CookieJar(new Map([['PHPSESSID', ID]]));
+    await open(cookies, { name: 'Ada' });
+    const first = cookies.get('PHPSESSID');
+    expect(first).toMatch(/^[0-9a-f]{64}$/);
+    await open(cookies, { name: 'Grace' });
+    expect(cookies.get('PHPSESSID')).not.toBe(first);
+    for (const id of [ID, first]) expect((await fetch(kask.url(`example:${id}`))).status).toBe(404);
+  });
+
+  it('sends no request for a visitor without a session', async () => {
+    const before = await requestCounts(kask);
+    expect((await open(new CookieJar())).text).toContain('Log in');
+    expect(await requestCounts(kask)).toEqual(before);
+  });
+
+  it('sends one request for a page that only reads the session', async () => {
+    const cookies = await logIn('Ada');
+    const before = await requestCounts(kask);
+    await open(cookies);
+    expect(await requestCounts(kask)).toEqual({ ...before, 'GET 200': (before['GET 200'] ?? 0) + 1 });
+  });
+
+  it('answers 503 in an outage, and users stay logged in', async () => {
+    const cookies = await logIn('Ada');
+    const { port } = new URL(kask.origin);
+    await kask.kill();
+    expect(await open(cookies)).toEqual({
+      status: 503,
+      text: 'Sessions are temporarily unavailable. You are still logged in. Please try again.',
+      setsCookie: false,
+    });
+    expect((await open(cookies, { logout: '' })).status).toBe(503);
+    kask = await start(Number(port));
+    expect((await open(cookies)).text).toContain('You are Ada.');
+  });
+});
+
+describe('KaskSessionHandler', () => {
+  let kask: KaskProcess;
+  let plain: Handler;
+  let other: Handler;
+
+  const get = async (key: string): Promise<string | undefined> => {
+    const response = await fetch(kask.url(key));
+    return response.status === 200 ? (await response.text()).replace(SIGNATURE, '') : undefined;
+  };
+
+  beforeAll(async () => {
+    kask = await KaskProcess.start({ storage: 'embedded' });
+    plain = { url: kask.url('') };
+    other = { ...plain };
+  });
+  afterAll(() => kask?.stop());
+
+  it('stores values byte for byte, and deletes an empty session', async () => {
+    const value = 'n|s:4:"a\u0000|😀";';
+    // PHP's serializers write an empty session in two ways.
+    for (const empty of ['', 'a:0:{}']) {
+      const results = await call(plain, ['write', ID, value], ['close'], ['read', ID], ['write', ID, empty]);
+      expect(results).toEqual([true, true, value, true]);
+      expect(await get(`app:${ID}`)).toBeUndefined();
+    }
+  });
+
+  it.each([
+    ['a NUL', 'a\0'],
+    ['2,000 characters', 'a'.repeat(2_000)],
+  ])('finds no session for an id with %s without strict mode, and cannot store one', async (_, id) => {
+    const calls: Call[] = [
+      ['read', id],
+      ['updateTimestamp', id, 'a|i:1;'],
+      ['destroy', id],
+      ['write', id, 'a|i:1;'],
+    ];
+    expect(await call(plain, ...calls)).toMatchObject(['', true, true, { problem: 'bad_request' }]);
+  });
+
+  it('reads a session again in a worker that never calls open or close', async () => {
+    const worker = { ...plain };
+    const results = await callEach(
+      [plain, 'write', ID, 'a|i:1;'],
+      [worker, 'read', ID],
+      [plain, 'write', ID, 'a|i:2;'],
+      [worker, 'read', ID],
+      [plain, 'destroy', ID],
+      [worker, 'read', ID],
+      [worker, 'validateId', ID],
+    );
+    expect(results).toEqual([true, 'a|i:1;', true, 'a|i:2;', true, '', false]);
+  });
+
+  it('treats a value without a valid signature for its key as absent', async () => {
+    for (const secret of ['another', [UNSIGNED, SECRET]]) {
+      const results = await callEach(
+        [{ ...plain, secret }, 'write', ID, 'user|s:3:"Ada";'],
+        [plain, 'validateId', ID],
+        [plain, 'read', ID],
+        [plain, 'write', ID, 'a|i:1;'],
+      );
+      expect(results).toEqual([true, false, '', true]);
+    }
+    const signedForAnotherKey = await (await fetch(kask.url(`app:${ID}`))).text();
+    await fetch(kask.url(`cart:${ID}`), { method: 'PUT', body: signedForAnotherKey });
+    expect(await call({ ...plain, prefix: 'cart:' }, ['read', ID], ['write', ID, 'n|i:1;'])).toEqual([
+      '',
+      true,
+    ]);
+    expect(await get(`cart:${ID}`)).toBe('n|i:1;');
+  });
+
+  it.each(['old', UNSIGNED])('reads all sessions while the secret changes from %j', async (old) => {
+    const before = { ...plain, secret: [old, SECRET] };
+    const after = { ...plain, secret: [SECRET, old] };
+    const results = await callEach(
+      [after, 'write', ID, 'a|i:1;'],
+      [before, 'read', ID],
+      [before, 'write', ID, 'a|i:2;'],
+      [plain, 'read', ID],
+      [after, 'read', ID],
+    );
+    expect(results).toEqual([true, 'a|i:1;', true, '', 'a|i:2;']);
+    // A renewal signs the session with the new secret.
+    const body = Buffer.from(await (await fetch(kask.url(`app:${ID}`))).arrayBuffer());
+    await fetch(kask.url(`app:${ID}`), { method: 'PUT', body, headers: { 'Kask-TTL': '60' } });
+    await call(after, ['read', ID], ['updateTimestamp', ID, 'a|i:2;']);
+    expect(await call(plain, ['read', ID], ['destroy', ID])).toEqual(['a|i:2;', true]);
+  });
+
+  it('does not restore a deleted session by a renewal', async () => {
+    expect(await call(plain, ['updateTimestamp', ID, 'a|i:1;'])).toEqual([true]);
+    expect(await get(`app:${ID}`)).toBeUndefined();
+  });
+
+  it('stores a new session under the id of an expired one in a worker that never calls open, as Laravel does', async () => {
+    const results = await callEach(
+      [plain, 'write', ID, 'a|i:1;'],
+      [plain, 'read', ID],
+      // The worker cannot distinguish this from an expiry.
+      [other, 'destroy', ID],
+      [plain, 'read', ID],
+      [plain, 'write', ID, 'a|i:2;'],
+      [other, 'read', ID],
+    );
+    expect(results).toEqual([true, 'a|i:1;', true, '', true, 'a|i:2;']);
+  });
+
+  describe('under the session functions of PHP', () => {
+    const ADA = 'user|s:3:"Ada";';
+    const START = 'session_id($id); session_start();';
+    const STRICT = '$handler->register();';
+    const NOT_STRICT = 'session_set_save_handler($handler);';
+    const WRAPPER = `session_set_save_handler($handler->open(...), $handler->close(...), $handler->read(...),
+      $handler->write(...), $handler->destroy(...), $handler->gc(...));`;
+    const SETTING = `ini_set('session.use_strict_mode', '1');`;
+    let id: string;
+
+    beforeEach(async () => {
+      id = randomUUID();
+      await call(other, ['write', id, ADA]);
+    });
+
+    /** Runs a page with a `$handler` and the `$id` of Ada's session. Returns the id with which the page ends. */
+    function runPage(code: string): Promise<string> {
+      const script = `require '${CLIENT}/autoload.php';
+        $handler = new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', '${SECRET}');
+        $id = $argv[2];
+        ${code}
+        echo session_id();`;
+      return runPhp(['-r', script, kask.url(''), id]);
+    }
+
+    /** Returns the session after the write of a slow page, which has read it earlier. */
+    async function afterLateWrite(): Promise<string | undefined> {
+      expect(await get(`app:${id}`)).toBeUndefined();
+      expect(await call(other, ['write', id, ADA])).toEqual([true]);
+      return get(`app:${id}`);
+    }
+
+    it.each([
+      'session_destroy();',
+      'session_regenerate_id(true);',
+      '$_SESSION = []; session_destroy();',
+      'session_create_id(); session_destroy();',
+      'session_write_close(); session_start(); session_destroy();',
+    ])('closes the key at %s', async (logout) => {
+      await runPage(`${STRICT} ${START} ${logout}`);
+      expect(await afterLateWrite()).toBeUndefined();
+    });
+
+    it.each([
+      ['$_SESSION is emptied', `${STRICT} ${START} $_SESSION = [];`],
+      ['strict mode is off', `${NOT_STRICT} ${START} session_destroy();`],
+      ['a wrapper has no validateId', `${SETTING} ${WRAPPER} ${START} session_destroy();`],
+      ['a framework calls the handler', `${SETTING} $handler->read($id); $handler->destroy($id);`],
+      [
+        'a framework calls it during a session of PHP',
+        `${STRICT} session_start(); $handler->read($id); $handler->destroy($id);`,
+      ],
+      [
+        'a framework calls it after a session of PHP',
+        `${STRICT} ${START} session_write_close(); $handler->destroy($id);`,
+      ],
+    ])('leaves the key open if %s', async (_title, code) => {
+      await runPage(code);
+      expect(await afterLateWrite()).toBe(ADA);
+    });
+
+    describe('with a lifetime above max_ttl', () => {
+      // The error log becomes the output. Like Laravel, the page turns PHP's warnings into exceptions.
+      const page = (code = ''): string => `ini_set('session.gc_maxlifetime', 30 * 86400);
+        $log = tmpfile();
+        ini_set('error_log', stream_get_meta_data($log)['uri']);
+        set_error_handler(fn ($level, $message) => throw new ErrorException($message));
+        ${STRICT} ${START} ${code} session_write_close();
+        exit(stream_get_contents($log));`;
+
+      it.each([
+        ['stores', `$_SESSION['n'] = 1;`, `${ADA}n|i:1;`],
+        ['renews', '', ADA],
+      ])('%s a session for max_ttl, and logs a warning', async (_title, code, value) => {
+        const log = await runPage(page(code));
+        expect(log).toContain('max_ttl');
+        expect(log).not.toContain(id);
+        expect(await get(`app:${id}`)).toBe(value);
+        const { headers } = await fetch(kask.url(`app:${id}`));
+        expect(Math.round(Number(headers.get('kask-ttl')) / 86_400)).toBe(10);
+      });
+
+      it('does not renew a session before a tenth of max_ttl has passed', async () => {
+        await runPage(page());
+        const before = await requestCounts(kask);
+        expect(await runPage(page())).toBe('');
+        expect((await requestCounts(kask))['PATCH 204']).toBe(before['PATCH 204']);
+      });
+
+      it.each([`set('k', 'v', 864001)`, `touch('k', 864001)`])(
+        'throws from KaskClient::%s',
+        async (method) => {
+          await expect(runPage(`(new Kask\\KaskClient($argv[1]))->${method};`)).rejects.toThrow(
+            /KaskRefused.*max_ttl/,
+          );
+        },
+      );
+    });
+
+    it('does not replace a lifetime of 0 with max_ttl', async () => {
+      const code = `ini_set('session.gc_maxlifetime', 0); $handler->write($id, 'n|i:1;');`;
+      await expect(runPage(code)).rejects.toThrow('KaskRefused');
+    });
+
+    describe.each([
+      ['in strict mode', STRICT],
+      ['without strict mode', NOT_STRICT],
+    ])('%s', (_mode, mode) => {
+      it.each([
+        ['a change', ''],
+        ['session_regenerate_id', 'session_regenerate_id(true);'],
+        ['session_destroy and a start with the old id', `session_destroy(); ${START}`],
+      ])('stores the session after %s', async (_title, code) => {
+        const lastId = await runPage(`${mode} ${START} ${code} $_SESSION = ['n' => 1];`);
+        expect(await get(`app:${lastId}`)).toBe('n|i:1;');
+      });
+    });
+  });
+
+  it.each(
+    ['', false, [], [null], [UNSIGNED], ['', SECRET], [SECRET, null], [null, SECRET], [SECRET, false]].map(
+      (secret) => ({ secret }),
+    ),
+  )('refuses the secret $secret', async ({ secret }) => {
+    await expect(call({ ...plain, secret }, ['read', ID])).rejects.toThrow('ValueError: The secret');
+  });
+
+  it.each([
+    ['ftp://127.0.0.1/', {}],
+    ['127.0.0.1:8080/', {}],
+    ['HTTP://127.0.0.1:8080/', { cert: 'client.pem' }],
+  ])('refuses the URL %s with the options %j', async (url, options) => {
+    await expect(call({ url, ...options }, ['read', ID])).rejects.toThrow('ValueError: The URL of Kask');
+  });
+
+  it.each(['route', 'path'])('reports a wrong URL as an error, problem_instance: %s', async (instance) => {
+    const service = await KaskProcess.start({ storage: 'embedded', problem_instance: instance });
+    const wrong = { threw: 'Kask\\KaskProtocolError', status: 404, problem: 'not_found' };
+    for (const url of [`${service.url('')}shop/`, `${service.origin}/`])
+      expect(await call({ url }, ['read', ID], ['destroy', ID])).toMatchObject([wrong, wrong]);
+    expect(await call({ url: service.url('') }, ['read', ID])).toEqual(['']);
+    await service.stop();
+  });
+
+  it('authenticates with a client certificate', async () => {
+    const certificates = createCertificates({ addresses: ['127.0.0.1'] });
+    const {
+      ca,
+      serverCertificate,
+      serverKey,
+      clientCertificate: cert,
+      clientKey: key,
+      strangerCa,
+    } = certificates;
+    const service = await KaskProcess.start({
+      storage: 'embedded',
+      tls: { cert: serverCertificate, key: serverKey, client_ca: ca, client_auth: 'required' },
+      authentication: 'required',
+      authorization: { clients: { client: { may: ['read', 'write', 'delete'], keys: ['app:*'] } } },
+    });
+    const known = { url: service.url(''), ca, cert, key };
+    const results = await callEach(
+      [known, 'write', ID, 'a|i:1;'],
+      [{ ...known, prefix: 'other:' }, 'read', ID],
+      [{ url: known.url, ca }, 'read', ID],
+      [{ ...known, ca: strangerCa }, 'read', ID],
+    );
+    const forbidden = { threw: 'Kask\\KaskRefused', status: 403, problem: 'forbidden' };
+    const unavailable = { threw: 'Kask\\KaskUnavailable', status: null };
+    expect(results).toMatchObject([true, forbidden, unavailable, unavailable]);
+    await service.stop();
+    await new ProcessReaper(certificates.directory).finish();
+  });
+});
+
+describe('KaskSessionHandler with a failing server', () => {
+  interface Reply {
+    status: number;
+    problem?: string;
+    detail?: string;
+    body?: string;
+    headers?: Record<string, string>;
+  }
+  let server: Server;
+  let handler: Handler;
+  let replies: (Reply | 'silence' | 'reset')[] = [];
+  let requests: string[] = [];
+
+  const unavailable: Reply = { status: 503, problem: 'unavailable' };
+  const timeout: Reply = { status: 504, problem: 'timeout' };
+  const absent: Reply = {
+    status: 404,
+    problem: 'not_found',
+    detail: 'The value you requested was not found',
+  };
+  const wrongPath: Reply = { ...absent, detail: 'There is nothing at this path' };
+  const headers = { 'Content-Type': 'application/octet-stream', 'Kask-TTL': '9' };
+  const found: Reply = { status: 200, body: 'a|i:1;', headers };
+  const done: Reply = { status: 204 };
+  const retryAfter = (seconds: number, reply: Reply): Reply => ({
+    ...reply,
+    headers: { 'Retry-After': String(seconds) },
+  });
+
+  beforeAll(async () => {
+    server = createServer((request, response) => {
+      requests.push(String(request.method));
+      request.resume();
+      const reply = replies.shift() ?? 'silence';
+      if (reply === 'reset') request.once('end', () => request.socket.destroy());
+      if (typeof reply === 'string') return;
+      const { status, problem, detail, body } = reply;
+      const type = `https://www.mediawiki.org/wiki/Kask/errors/${problem}`;
+      response.writeHead(status, reply.headers).end(problem ? JSON.stringify({ type, detail }) : body);
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    // The replies are not signed.
+    const secret = [UNSIGNED, SECRET];
+    handler = { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/`, secret };
+  });
+  afterAll(() => server?.close().closeAllConnections());
+  beforeEach(() => (requests = []));
+
+  const read: Call = ['read', ID];
+  const write: Call = ['write', ID, 'a|i:1;'];
+  const renew: Call = ['updateTimestamp', ID, 'a|i:1;'];
+  const destroy: Call = ['destroy', ID];
+  const thrown = (name: string, more: object = {}): unknown =>
+    expect.objectContaining({ threw: `Kask\\${name}`, ...more });
+  const unknownOutcome = thrown('KaskUnavailable', { outcomeUnknown: true });
+  const protocolError = thrown('KaskProtocolError');
+
+  it.each<[name: string, call: Call, replies: typeof replies, result: unknown, requests: string]>([
+    ['retries a read after 503', read, [unavailable, found], 'a|i:1;', 'GET GET'],
+    ['retries a read once', read, [timeout, timeout], thrown('KaskUnavailable'), 'GET GET'],
+    ['does not retry a write after 503', write, [unavailable], unknownOutcome, 'PUT'],
+    ['does not retry a write after 504', write, [timeout], unknownOutcome, 'PUT'],
+    ['does not retry a write after a closed connection', write, ['reset'], unknownOutcome, 'PUT'],
+    ['retries a renewal', renew, [unavailable, done], true, 'PATCH PATCH'],
+    ['returns false for a failed renewal', renew, [timeout, timeout], false, 'PATCH PATCH'],
+    ['retries a delete', destroy, [timeout, done], true, 'DELETE DELETE'],
+    ['accepts a pending delete', destroy, [{ status: 202, problem: 'delete_pending' }], true, 'DELETE'],
+    ['throws for 202 from a proxy', destroy, [{ status: 202 }], protocolError, 'DELETE'],
+    ['returns an empty session for an absent one', read, [absent], '', 'GET'],
+    ['throws for 404 from a proxy', read, [{ status: 404 }], protocolError, 'GET'],
+    ['throws for a read at a wrong path', read, [wrongPath], protocolError, 'GET'],
+    ['throws for a write at a wrong path', write, [absent], protocolError, 'PUT'],
+    ['throws for a delete at a wrong path', destroy, [wrongPath], protocolError, 'DELETE'],
+    ['throws for an HTML page', read, [{ status: 200, body: '<html>' }], protocolError, 'GET'],
+    ['throws for a redirect', read, [{ status: 302 }], protocolError, 'GET'],
+    [
+      'throws for a response without a TTL',
+      read,
+      [{ ...found, headers: { ...headers, 'Kask-TTL': '' } }],
+      protocolError,
+      'GET',
+    ],
+    ['throws for 403', read, [{ status: 403, problem: 'forbidden' }], thrown('KaskRefused'), 'GET'],
+    [
+      'does not wait longer than its timeout',
+      read,
+      [retryAfter(30, unavailable)],
+      thrown('KaskUnavailable', { retryAfterMs: 30_000 }),
+      'GET',
+    ],
+    [
+      'reports when a write budget allows the next write',
+      write,
+      [retryAfter(7, { status: 429, problem: 'over_budget' })],
+      thrown('KaskRefused', { retryAfterMs: 7_000 }),
+      'PUT',
+    ],
+    ['keeps the session id in an outage', ['validateId', ID], [timeout, timeout], true, 'GET GET'],
+    ['rejects a malformed id without a request', ['validateId', '../../x'], [], false, ''],
+  ])('%s', async (_title, method, given, result, expected) => {
+    replies = given;
+    expect(await call(handler, ['open', '', ''], method)).toEqual([true, result]);
+    expect(requests.join(' ')).toBe(expected);
+  });
+
+  it.each(['session_destroy()', 'session_regenerate_id(true)', '$_SESSION = []; session_write_close()'])(
+    'throws from %s if Kask does not confirm the delete',
+    async (logout) => {
+      const script = `require '${CLIENT}/autoload.php';
+        (new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', [Kask\\Signature::None, 's']))->register();
+        session_id('${ID}');
+        session_start(['use_cookies' => false, 'cache_limiter' => '']);
+        try {
+          ${logout};
+        } catch (Kask\\KaskUnavailable $failure) {
+          echo $failure->status;
+        }`;
+      for (const failure of [unavailable, timeout]) {
+        [replies, requests] = [[found, failure, failure], []];
+        expect(await runPhp(['-r', script, handler.url])).toBe(String(failure.status));
+        expect(requests).toEqual(['GET', 'DELETE', 'DELETE']);
+      }
+    },
+  );
+
+  it('waits for Retry-After', async () => {
+    replies = [retryAfter(1, unavailable), found];
+    const start = Date.now();
+    expect(await call({ ...handler, timeoutMs: 60_000 }, read)).toEqual(['a|i:1;']);
+    expect(Date.now() - start).toBeGreaterThanOrEqual(1_000);
+  });
+
+  it('ends a call after its timeout', async () => {
+    replies = [found, 'silence'];
+    expect(await call({ ...handler, timeoutMs: 500 }, read, write)).toEqual(['a|i:1;', unknownOutcome]);
+  });
+
+  it('reads a session again after a failed delete, which may have been applied', async () => {
+    replies = [found, timeout, timeout, absent];
+    expect(await call(handler, read, destroy, read)).toEqual(['a|i:1;', unknownOutcome, '']);
+  });
+
+  it('renews a session that a worker read long ago', async () => {
+    replies = [{ ...found, headers: { ...headers, 'Kask-TTL': '1' } }, done];
+    const script = `require '${CLIENT}/autoload.php';
+      $handler = new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', [Kask\\Signature::None, 's'], ttlSeconds: 1);
+      $handler->read('${ID}');
+      usleep(200_000);
+      $handler->updateTimestamp('${ID}', 'a|i:1;');`;
+    await runPhp(['-r', script, handler.url]);
+    expect(requests).toEqual(['GET', 'PATCH']);
+  });
+
+  it('knows that a write without a connection was not applied', async () => {
+    const [failure] = await call({ url: 'http://127.0.0.1:1/' }, write);
+    expect(failure).toEqual(thrown('KaskUnavailable', { outcomeUnknown: false }));
+  });
+
+  it('closes an idle connection before the service does, after 72 s', async () => {
+    replies = [found];
+    const script = `namespace Kask;
+      require '${CLIENT}/autoload.php';
+      function curl_setopt_array(\\CurlHandle $curl, array $options): bool {
+        echo $options[CURLOPT_MAXAGE_CONN] ?? 'the default, 118';
+        return \\curl_setopt_array($curl, $options);
+      }
+      (new KaskClient($argv[1]))->get('app:${ID}');`;
+    expect(Number(await runPhp(['-r', script, handler.url]))).toBeLessThan(72);
+  });
+
+  it('shows neither the session id nor the value in error messages and dumps', async () => {
+    replies = [{ ...found, body: 'a|s:6:"secret";' }, found];
+    const dump = `require '${CLIENT}/autoload.php';
+      $kask = new Kask\\KaskClient($argv[1]);
+      $handler = new Kask\\KaskSessionHandler($kask, 'app:', [Kask\\Signature::None, 'secret']);
+      $handler->read('${ID}');
+      var_dump($handler, $kask->get('${ID}'));
+      $offline = new Kask\\KaskSessionHandler(new Kask\\KaskClient('http://127.0.0.1:1/'), 'app:', 'secret');
+      $offline->write('${ID}', 'a|s:6:"secret";');`;
+    const options = [
+      'zend.exception_ignore_args=0',
+      'zend.exception_string_param_max_len=1000',
+      'display_errors=1',
+    ];
+    const args = [...options.flatMap((option) => ['-d', option]), '-r', dump, handler.url];
+    const shown = await runPhp(args).catch(String);
+    expect(shown).toContain('["prefix"]');
+    expect(shown).toContain('KaskUnavailable');
+    expect(shown.replace(dump, '')).not.toMatch(new RegExp(`${ID}|secret|a\\|i:1;`));
+  });
+});

@@ -1,0 +1,302 @@
+import { randomBytes } from 'node:crypto';
+import { chmodSync, copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { eventually } from '../../harness/poll.js';
+import { EmbeddedStore, get, outcome, put, remove } from '../../harness/storage/embedded-store.js';
+import type { KaskProcess } from '../../harness/service/kask.js';
+import { metric } from '../../harness/monitoring/metrics.js';
+import { RawConnection, requestBytes } from '../../harness/http/raw-http.js';
+import { asProcessOne, onSmallDisk } from '../../harness/system/small-disk.js';
+import { readSystemCalls, tracing } from '../../harness/system/system-calls.js';
+
+const CANNOT_START = 70;
+const MISCONFIGURED = 78;
+/** Minimum duration of an fdatasync. Concurrent writes then share the next commit. */
+const SLOW_DISK_US = 20_000;
+
+describe('the embedded store and its disk', () => {
+  const store = EmbeddedStore.forEachTest();
+
+  describe('durability', () => {
+    it('acknowledges a write after its commit is on disk', async () => {
+      const steps = await stepsOf(0, async (kask) => {
+        for (let i = 0; i < 5; i++) expect(await put(kask, `key${i}`, 'value')).toBe(201);
+        expect(await remove(kask, 'key0')).toBe(204);
+      });
+      expect(steps).toEqual(Array.from({ length: 6 }, () => ['pages', 'root', 'response']).flat());
+    }, 60_000);
+
+    it('commits concurrent writes together', async () => {
+      const writes = 200;
+      const steps = await stepsOf(SLOW_DISK_US, async (kask) => {
+        expect(new Set(await putAtOnce(kask, writes))).toEqual(new Set([201]));
+      });
+      expect(steps.slice(0, 3)).toEqual(['pages', 'root', 'response']);
+      expect(steps.filter((step) => step === 'response')).toHaveLength(writes);
+      expect(steps.filter((step) => step === 'root').length).toBeLessThan(writes / 4);
+    }, 60_000);
+
+    /** Sends all writes while the service is stopped, so that it receives them at once. */
+    async function putAtOnce(kask: KaskProcess, writes: number): Promise<number[]> {
+      const connections = await Promise.all(
+        Array.from({ length: writes }, () => RawConnection.open(kask.origin)),
+      );
+      process.kill(childOf(kask), 'SIGSTOP');
+      for (const [i, connection] of connections.entries())
+        connection.send(requestBytes({ method: 'PUT', target: kask.path(`key${i}`), body: 'value' }));
+      process.kill(childOf(kask), 'SIGCONT');
+      const answers = await Promise.all(connections.map((connection) => connection.answer()));
+      for (const connection of connections) connection.destroy();
+      return answers.map(({ status }) => status);
+    }
+
+    /** Returns the order of disk writes and responses, starting with the first commit. */
+    async function stepsOf(diskUs: number, write: (kask: KaskProcess) => Promise<void>): Promise<string[]> {
+      const file = path.join(store.directory, 'system-calls');
+      const calls = ['openat', 'fdatasync', 'pwrite64', 'write', 'writev'];
+      const kask = await store.start({}, { under: tracing(calls, file, { fdatasync: diskUs }) });
+      await write(kask);
+      process.kill(childOf(kask), 'SIGTERM');
+      await kask.exited;
+
+      const traced = readSystemCalls(file);
+      // LMDB writes the new root last, with O_DSYNC.
+      const root = descriptorOf(traced, /data\.mdb", O_WRONLY\|O_DSYNC/);
+      const steps = traced.flatMap(({ event, text }) => {
+        if (event === 'end' && /^fdatasync\(\d+<.*data\.mdb>\)\s+= 0/.test(text)) return ['pages'];
+        if (event === 'end' && text.startsWith(`pwrite64(${root}<`)) return ['root'];
+        if (event === 'start' && /^writev?\(.*"HTTP\/1\.1 20[14]/.test(text)) return ['response'];
+        return [];
+      });
+      return steps.slice(steps.indexOf('response') - 2);
+    }
+  });
+
+  describe('a full disk', () => {
+    const MEBIBYTES = 16;
+    const value = Buffer.alloc(20_000, 'x');
+
+    /** Stores values until all writes fail, and returns their keys. */
+    async function fill(kask: KaskProcess): Promise<string[]> {
+      const keys: string[] = [];
+      for (const atOnce of [8, 1]) {
+        for (let taken = atOnce; taken > 0;) {
+          const batch = Array.from({ length: atOnce }, (_, i) => `key${keys.length}-${i}`);
+          const answers = await Promise.all(batch.map((key) => put(kask, key, value)));
+          const stored = batch.filter((_key, i) => answers[i] === 201);
+          expect(answers.filter((status) => status === 503)).toHaveLength(atOnce - stored.length);
+          keys.push(...stored);
+          taken = stored.length;
+        }
+      }
+      return keys;
+    }
+
+    it('causes 503 for writes, keeps the stored sessions, and accepts writes again after deletes', async () => {
+      const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
+      const keys = await fill(kask);
+      expect(keys.length * value.length).toBeGreaterThan((MEBIBYTES / 2) * 1024 * 1024);
+
+      const refusal = await fetch(kask.url('one more'), { method: 'PUT', body: value });
+      expect(refusal.status).toBe(503);
+      expect(refusal.headers.get('retry-after')).toBe('1');
+      const { type, detail } = (await refusal.json()) as Record<string, string>;
+      expect(type).toBe('https://www.mediawiki.org/wiki/Kask/errors/unavailable');
+      expect(detail).toContain('the disk of the embedded store is full');
+      expect(kask.logs().find(({ level }) => level === 'ERROR')?.reason).toBe(detail);
+      expect((await fetch(`${kask.origin}/healthz/ready`)).status).toBe(200);
+
+      for (const key of keys) expect((await get(kask, key))?.equals(value)).toBe(true);
+      for (const key of keys.slice(0, 100)) expect(await remove(kask, key)).toBe(204);
+      for (const key of keys.slice(0, 50)) expect(await put(kask, key, value)).toBe(201);
+      expect(kask.stderr).toBe('');
+    }, 60_000);
+
+    it('accepts writes again after sessions have expired', async () => {
+      const kask = await store.start({ default_ttl: 10 }, { under: onSmallDisk(store.directory, MEBIBYTES) });
+      // Not fill(): on a slow machine, sessions expire before all writes fail.
+      for (let i = 0, isFull = false; !isFull; i++) {
+        const keys = Array.from({ length: 16 }, (_, n) => `key${i}-${n}`);
+        isFull = (await Promise.all(keys.map((key) => put(kask, key, value)))).includes(503);
+      }
+      await eventually(async () => expect(await put(kask, 'key', value)).toBe(201), 60_000);
+      expect(kask.stderr).toBe('');
+    }, 60_000);
+
+    const longKey = (): string => randomBytes(500).toString('hex');
+
+    async function close(kask: KaskProcess, key: string): Promise<number> {
+      const response = await fetch(kask.url(key), { method: 'DELETE', headers: { 'Kask-Final': 'true' } });
+      await response.arrayBuffer();
+      return response.status;
+    }
+
+    /** Sends requests with new long keys until a whole round fails, and returns the keys that were accepted. */
+    async function untilFull(send: (key: string) => Promise<number>): Promise<string[]> {
+      const keys: string[] = [];
+      for (const atOnce of [8, 1]) {
+        for (let before = -1; keys.length > before;) {
+          before = keys.length;
+          const round = Array.from({ length: atOnce }, longKey);
+          const answers = await Promise.all(round.map(send));
+          keys.push(...round.filter((_key, i) => answers[i] !== 503));
+        }
+      }
+      return keys;
+    }
+
+    function fillWithAnotherFile(kask: KaskProcess): void {
+      const file = `/proc/${kask.pid}/root${store.directory}/other`;
+      expect(() => writeFileSync(file, Buffer.alloc(MEBIBYTES * 1024 * 1024))).toThrow('ENOSPC');
+    }
+
+    it.each<[string, (kask: KaskProcess) => unknown]>([
+      ['final deletes of absent keys', (kask) => untilFull((key) => close(kask, key))],
+      ['writes with long keys', (kask) => untilFull((key) => put(kask, key, 'value'))],
+      ['another program', fillWithAnotherFile],
+    ])(
+      'accepts concurrent logouts after it was filled by %s',
+      async (_cause, fillDisk) => {
+        const kask = await store.start({}, { under: onSmallDisk(store.directory, 6) });
+        const keys = Array.from({ length: 60 }, (_, i) => `user${i}`);
+        for (const key of keys) expect(await put(kask, key, 'value')).toBe(201);
+        await fillDisk(kask);
+        const answers = await Promise.all(keys.map((key, i) => (i % 2 ? close : remove)(kask, key)));
+        expect(answers).toEqual(keys.map(() => 204));
+        for (const key of keys) expect(await get(kask, key)).toBeUndefined();
+        expect(kask.stderr).toBe('');
+      },
+      120_000,
+    );
+
+    it('closes the keys of all sessions that fill it, and then accepts writes again', async () => {
+      const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
+      const keys = await untilFull((key) => put(kask, key, 'value'));
+      while (keys.length > 0) {
+        const answers = await Promise.all(keys.splice(0, 30).map((key) => close(kask, key)));
+        expect(new Set(answers)).toEqual(new Set([204]));
+      }
+      expect(await put(kask, 'key', value)).toBe(201);
+    }, 120_000);
+
+    it('accepts writes again after deletes, although another program has taken all free space', async () => {
+      const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
+      const keys = await fill(kask);
+      fillWithAnotherFile(kask);
+      for (const key of keys) expect(await remove(kask, key)).toBe(204);
+      expect(await put(kask, 'key', value)).toBe(201);
+    }, 60_000);
+
+    it('leaves files that work on a larger disk', async () => {
+      const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
+      const keys = await fill(kask);
+      const larger = path.join(store.directory, 'larger');
+      mkdirSync(larger);
+      copyFileSync(`/proc/${kask.pid}/root${store.directory}/data.mdb`, path.join(larger, 'data.mdb'));
+      await kask.kill();
+      const moved = await store.start({ embedded: { path: larger } });
+      for (const key of keys) expect((await get(moved, key))?.equals(value)).toBe(true);
+      expect(await put(moved, 'one more', value)).toBe(201);
+    }, 60_000);
+  });
+
+  it('rejects a second process even if both have process id 1', async () => {
+    const first = await store.start({}, { under: asProcessOne() });
+    const second = store.spawn({}, { under: asProcessOne() });
+    expect(await outcome(second)).toBe(CANNOT_START);
+    expect(second.stderr).toContain(`${store.directory} is in use by process 1`);
+    expect(await put(first, 'key', 'value')).toBe(201);
+  });
+
+  it('rejects a directory without write permission', async () => {
+    chmodSync(store.directory, 0o555);
+    // Without this capability, permissions also apply to root.
+    const under = process.getuid?.() === 0 ? ['setpriv', '--bounding-set', '-dac_override'] : [];
+    const kask = store.spawn({ embedded: { path: path.join(store.directory, 'data') } }, { under });
+    expect(await outcome(kask)).toBe(MISCONFIGURED);
+    expect(kask.stderr).toContain('which cannot be written to (EACCES)');
+  });
+
+  it.each([[[]], [['--check-config']]])(
+    'rejects a read-only file system, with the arguments %j',
+    async (args) => {
+      const readOnly = 'mount -t tmpfs -o ro tmpfs "$0" && exec "$@"';
+      const under = onSmallDisk(store.directory, 1).map((word) =>
+        word.startsWith('mount ') ? readOnly : word,
+      );
+      const kask = store.spawn({}, { under, args });
+      expect(await outcome(kask)).toBe(MISCONFIGURED);
+      expect(kask.stderr).toContain('which cannot be written to (EROFS)');
+    },
+  );
+
+  describe('expiry', () => {
+    it('is exact to the second, also while the service is stopped', async () => {
+      let kask = await store.start({ default_ttl: 2 });
+      const sent = Date.now();
+      expect(await put(kask, 'key', 'short-lived')).toBe(201);
+      const stored = Date.now();
+      await sleep(sent + 1_900 - Date.now());
+      const early = await get(kask, 'key');
+      if (Date.now() < sent + 2_000) expect(early).toBeDefined(); // The machine may have paused.
+      await sleep(stored + 2_001 - Date.now());
+      expect(await get(kask, 'key')).toBeUndefined();
+
+      expect(await put(kask, 'down', 'value')).toBe(201);
+      await kask.kill();
+      await sleep(2_001);
+      kask = await store.start();
+      expect(await get(kask, 'down')).toBeUndefined();
+      await eventually(async () => expect(await metric(kask, 'kask_embedded_sessions')).toBe(0), 60_000);
+    });
+
+    it('removes expired sessions while requests are served, and keeps all others', async () => {
+      const brief = await store.start({ default_ttl: 2 });
+      const keys = Array.from({ length: 3_000 }, (_, i) => `key${i}`);
+      await putAll(brief, keys);
+      await brief.stop();
+
+      const lasting = await store.start({ default_ttl: 0 });
+      for (const key of ['key0', 'new']) expect(await put(lasting, key, 'for good')).toBe(201);
+      while ((await metric(lasting, 'kask_embedded_sessions')) !== 2) {
+        expect(String(await get(lasting, 'key0'))).toBe('for good');
+        expect(await put(lasting, 'new', 'for good')).toBe(201);
+      }
+      expect(await metric(lasting, 'kask_embedded_expired_total')).toBeGreaterThan(0);
+      for (const key of ['key0', 'new']) expect(String(await get(lasting, key))).toBe('for good');
+      for (const key of keys.slice(1, 20)) expect(await get(lasting, key)).toBeUndefined();
+    });
+
+    it('does not delay a shutdown', async () => {
+      const kask = await store.start({ default_ttl: 1 });
+      await putAll(
+        kask,
+        Array.from({ length: 5_000 }, (_, i) => `key${i}`),
+      );
+      await eventually(
+        async () => expect(await metric(kask, 'kask_embedded_expired_total')).toBeGreaterThan(0),
+        60_000,
+      );
+      expect(await kask.stop()).toBe(0);
+      expect(kask.stderr).toBe('');
+    });
+  });
+});
+
+async function putAll(kask: KaskProcess, keys: string[]): Promise<void> {
+  for (let i = 0; i < keys.length; i += 100)
+    await Promise.all(keys.slice(i, i + 100).map((key) => put(kask, key, 'value')));
+}
+
+/** Returns the process id of the service below strace. */
+function childOf(kask: KaskProcess): number {
+  return Number(readFileSync(`/proc/${kask.pid}/task/${kask.pid}/children`, 'utf8').trim());
+}
+
+function descriptorOf(traced: { text: string }[], opening: RegExp): string {
+  const opened = traced.find(
+    ({ text }) => text.startsWith('openat(') && opening.test(text) && / = \d+</.test(text),
+  );
+  return / = (\d+)</.exec(opened?.text ?? '')?.[1] ?? 'none';
+}

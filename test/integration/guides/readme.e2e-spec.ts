@@ -1,0 +1,101 @@
+import { appendFileSync, mkdtempSync, readFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { eventually } from '../../harness/poll.js';
+import { sharedCassandra, uniqueKeyspace } from '../../harness/cassandra/shared-cluster.js';
+import { createFreshClone, runInClone } from '../../harness/guides/fresh-clone.js';
+import { ProcessReaper } from '../../harness/system/process-reaper.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { fencesOf, printed } from '../../harness/guides/manual-blocks.js';
+import { untilReady } from '../../harness/service/readiness.js';
+import { REPOSITORY } from '../../harness/repository.js';
+
+jest.setTimeout(600_000);
+
+const blocks = fencesOf(readFileSync(path.join(REPOSITORY, 'README.md'), 'utf8'));
+
+/** Returns the lines of the commands below a heading. */
+function commandsOf(heading: string): string[] {
+  return blocks
+    .filter((block) => block.heading === heading && block.info === 'sh')
+    .flatMap(({ text }) => text.split('\n'));
+}
+
+describe('README.md', () => {
+  const directory = mkdtempSync(path.join(tmpdir(), 'kask-readme-'));
+  const reaper = new ProcessReaper(directory);
+  beforeAll(() => {
+    createFreshClone(directory);
+    run('npm ci');
+  });
+  afterAll(() => reaper.finish());
+
+  const run = (script: string): string => runInClone(directory, script);
+
+  /** Runs a command that starts the service. */
+  function start(command: string, env: Record<string, string> = {}): Promise<KaskProcess> {
+    return KaskProcess.start(
+      {},
+      {
+        program: () => command.split(' '),
+        cwd: directory,
+        env: { KASK_LISTEN_PORT: '0', npm_config_loglevel: 'silent', ...env },
+      },
+    );
+  }
+
+  it('starts the service and stores a session in the quick start', async () => {
+    const [first = '', ...requests] = commandsOf('Quick start');
+    const kask = await start(first.replace('npm ci && ', ''));
+    const output = blocks.find(({ info }) => info === 'text')?.text ?? '';
+    const script = requests.join('\n').replace('http://127.0.0.1:8080', kask.origin);
+    expect(run(script).trimEnd()).toMatch(printed(output));
+    expect((await fetch(`${kask.origin}/docs`)).status).toBe(200);
+    expect(await kask.stop()).toBe(0);
+  });
+
+  it('leads to the page on HTTP, whose requests get the documented statuses', async () => {
+    const page = fencesOf(readFileSync(path.join(REPOSITORY, 'docs/use/http.md'), 'utf8'));
+    const script = page.find(({ info }) => info === 'sh')!.text;
+    const kask = await KaskProcess.start({ storage: 'embedded' });
+    const output = run(script.replace('http://127.0.0.1:8080', kask.origin).replaceAll('curl', 'curl -s'));
+    expect(output.match(/(?<=HTTP\/1.1 )\d+/g)).toEqual(script.match(/(?<=# )\d+/g));
+    await kask.stop();
+  });
+
+  it('creates the table in Cassandra and serves from it', async () => {
+    const { hosts, port, datacenter } = sharedCassandra();
+    const keyspace = await uniqueKeyspace();
+    // The first command creates it again.
+    await keyspace.drop();
+    const env = {
+      KASK_CASSANDRA_HOSTS: hosts.join(','),
+      KASK_CASSANDRA_PORT: String(port),
+      KASK_CASSANDRA_KEYSPACE: keyspace.name,
+      KASK_CASSANDRA_LOCAL_DC: datacenter,
+      KASK_SHUTDOWN_DELAY_MS: '0',
+    };
+    const [schema = '', serve = ''] = commandsOf('Cassandra');
+    const variables = Object.entries(env).map((pair) => pair.join('='));
+    expect(run(`env ${variables.join(' ')} ${schema}`)).toMatch(/table: created/);
+    const kask = await start(serve, env);
+    await untilReady(kask);
+    expect((await fetch(kask.url('key'), { method: 'POST', body: 'value' })).status).toBe(201);
+    await kask.stop();
+    await keyspace.drop();
+  });
+
+  it('serves the changed code after an edit under npm run start:dev', async () => {
+    // In a process group of its own, so that one signal ends the compiler and the service too.
+    const program = () => ['setsid', 'npm', 'run', 'start:dev'];
+    const watcher = KaskProcess.spawn({}, { program, cwd: directory, env: { KASK_LISTEN_PORT: '0' } });
+    try {
+      await eventually(() => expect(watcher.stdout).toContain('"listening"'));
+      appendFileSync(path.join(directory, 'src/app.module.ts'), "process.stdout.write('edited\\n');\n");
+      await eventually(() => expect(watcher.stdout).toMatch(/edited\n.*"listening"/s));
+    } finally {
+      process.kill(-watcher.pid, 'SIGKILL');
+      await watcher.exited;
+    }
+  });
+});

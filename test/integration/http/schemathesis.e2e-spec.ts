@@ -1,0 +1,75 @@
+import { execFile } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { promisify } from 'node:util';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { pythonProgram } from '../../harness/system/python-program.js';
+import { REPOSITORY } from '../../harness/repository.js';
+
+const execute = promisify(execFile);
+
+const INSTALL_MS = 300_000;
+jest.setTimeout(INSTALL_MS);
+
+const HOOKS = path.join(REPOSITORY, 'test/harness/http/schemathesis');
+const EXAMPLES = 100;
+
+const SETTINGS = {
+  storage: 'embedded',
+};
+
+let schemathesis: string;
+let directory: string;
+beforeAll(async () => {
+  schemathesis = await pythonProgram('schemathesis==4.32.5', 'schemathesis');
+  directory = mkdtempSync(path.join(tmpdir(), 'kask-schemathesis-'));
+});
+afterAll(() => rmSync(directory, { recursive: true, force: true }));
+
+/** Stops at the first failure. Omits the check for 405: health endpoints accept any method. */
+async function runSchemathesis(kask: KaskProcess): Promise<{ status: number; summary: string }> {
+  const args = ['--config-file', path.join(HOOKS, 'schemathesis.toml'), 'run', `${kask.origin}/openapi`];
+  const checks = ['--checks', 'all', '--exclude-checks', 'unsupported_method', '--max-failures', '1'];
+  // `/top` is on the management port, where sessions are not.
+  const how = [...checks, '--exclude-path', '/top', '--seed', '1', '--max-examples', String(EXAMPLES)];
+  const env = {
+    ...process.env,
+    PYTHONPATH: HOOKS,
+    SCHEMATHESIS_HOOKS: 'hooks',
+    PYTHONDONTWRITEBYTECODE: '1',
+  };
+  try {
+    const { stdout } = await execute(schemathesis, [...args, ...how, '--generation-database', 'none'], {
+      cwd: directory,
+      env,
+    });
+    return { status: 0, summary: stdout };
+  } catch (error) {
+    const { code, stdout, stderr } = error as { code: number; stdout: string; stderr: string };
+    return { status: code, summary: stdout + stderr };
+  }
+}
+
+describe('schemathesis', () => {
+  it('finds no difference between the service and its OpenAPI document', async () => {
+    const kask = await KaskProcess.start(SETTINGS);
+    const { status, summary } = await runSchemathesis(kask);
+    console.log(summary);
+    expect(summary).toMatch(/(\d+) generated, \1 passed/);
+    expect(summary).not.toContain('WARNINGS');
+    expect(status).toBe(0);
+    await kask.stop();
+  });
+
+  it('finds an undocumented status', async () => {
+    const document = readFileSync(path.join(REPOSITORY, 'openapi/kask.yaml'), 'utf8');
+    const file = path.join(directory, 'openapi.yaml');
+    writeFileSync(file, document.replaceAll(/ +'404':\n +\$ref: .*\n/g, ''));
+    const kask = await KaskProcess.start({ ...SETTINGS, openapi_spec: file });
+    const { status, summary } = await runSchemathesis(kask);
+    expect(summary).toContain('Undocumented status code');
+    expect(status).toBe(1);
+    await kask.stop();
+  });
+});

@@ -1,0 +1,1068 @@
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import type { IncomingMessage } from 'node:http';
+import { get } from 'node:https';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { text } from 'node:stream/consumers';
+import { parse } from 'yaml';
+import {
+  CertificateAuthority,
+  type Certificates,
+  createCertificates,
+} from '../../harness/http/certificates.js';
+import {
+  ChartRelease,
+  type Container,
+  type PodSpec,
+  type Secrets,
+} from '../../harness/kubernetes/chart-release.js';
+import { ENVOY_VERSION, EnvoyProcess } from '../../harness/kubernetes/envoy.js';
+import { freePorts } from '../../harness/system/free-ports.js';
+import {
+  CHART,
+  fetchHelm,
+  lint,
+  notes,
+  productionValues,
+  Refused,
+  type RenderOptions,
+} from '../../harness/kubernetes/helm.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { KubernetesSchemas } from '../../harness/kubernetes/schemas.js';
+import { REPOSITORY } from '../../harness/repository.js';
+
+const MAIN = path.join(REPOSITORY, 'dist/main.js');
+const OPEN = expect.stringContaining('authentication: none: every client') as string;
+
+/** `production` are the values of a deployment of the Go service. */
+const valuesFiles = (name: string) =>
+  name === 'production'
+    ? productionValues('sessionstore', 'eqiad')
+    : [path.join(CHART, `ci/${name}-values.yaml`)];
+const VALUES = readdirSync(path.join(CHART, 'ci')).map((file) => file.replace('-values.yaml', ''));
+
+let certificates: Certificates;
+let schemas: KubernetesSchemas;
+let directory: string;
+const pem = (file: keyof Certificates) => readFileSync(certificates[file], 'utf8');
+
+// Downloads Helm, Envoy and the schemas the first time.
+beforeAll(async () => {
+  await fetchHelm();
+  schemas = await KubernetesSchemas.fetch();
+  await EnvoyProcess.fetch();
+  certificates = createCertificates({ names: ['sessionstore.example.org'] });
+}, 300_000);
+afterAll(() => rmSync(certificates.directory, { recursive: true }));
+beforeEach(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-chart-'))));
+afterEach(() => rmSync(directory, { recursive: true }));
+
+const rendered = new Map<string, ChartRelease>();
+
+/** Renders the chart once for the same values. */
+function chart(values: object = {}, options?: RenderOptions): ChartRelease {
+  const key = JSON.stringify([values, options]);
+  const release = rendered.get(key) ?? new ChartRelease(values, options);
+  rendered.set(key, release);
+  return release;
+}
+
+/** Renders the chart with a file of ci/ and the certificates that the file does not contain. */
+function example(name: string, options: RenderOptions = {}): ChartRelease {
+  const kask = { cert: pem('serverCertificate'), key: pem('serverKey') };
+  const certs = { cassandra: { ca: pem('ca') }, kask };
+  const values = name === 'everything' ? { main_app: { certs } } : {};
+  return chart(values, { files: valuesFiles(name), ...options });
+}
+
+/** Content of the Secrets that the files refer to. */
+function existingSecrets(): Secrets {
+  const server = { 'tls.crt': pem('serverCertificate'), 'tls.key': pem('serverKey'), 'ca.crt': pem('ca') };
+  const client = { 'tls.crt': pem('clientCertificate'), 'tls.key': pem('clientKey'), 'ca.crt': pem('ca') };
+  const role = { username: 'kask', password: 'hunter2\n' };
+  return {
+    'ca-alone': { 'ca.crt': pem('ca') },
+    'kask-tls': server,
+    'kask-cassandra-tls': client,
+    'kask-cassandra': role,
+  };
+}
+
+/** Runs `--check-config` with the configuration of the pod. */
+function checkConfig(release: ChartRelease): { warnings: string[]; settings: Record<string, unknown> } {
+  const { config, env } = release.mount(directory, existingSecrets());
+  const { status, stdout, stderr } = spawnSync(MAIN, ['--config', config, '--check-config'], {
+    encoding: 'utf8',
+    env: { ...process.env, ...env },
+  });
+  if (status !== 0) throw new Error(stderr);
+  const warnings = stdout.match(/(?<=^# warning: ).*/gm) ?? [];
+  return { warnings: [...warnings], settings: parse(stdout) as Record<string, unknown> };
+}
+
+// The API server of chart-on-kubernetes.e2e-spec.ts accepts fields that this release does not have.
+it('the chart renders valid manifests for the oldest supported Kubernetes', () => {
+  const manifests = VALUES.flatMap((name) => example(name, { kubernetes: '1.27' }).manifests);
+  expect(schemas.faults(manifests, '1.27')).toEqual([]);
+});
+
+describe.each(VALUES)('with the values of ci/%s the chart', (name) => {
+  it('passes the lint', () => {
+    expect(lint(valuesFiles(name))).toContain('0 chart(s) failed');
+  });
+
+  it('renders a configuration that the service accepts', () => {
+    const production = [
+      OPEN,
+      expect.stringMatching(/^cassandra\.tls\.enable_host_verification: false: /),
+      expect.stringMatching(/^openapi_spec is "openapi.yaml", which cannot be read/),
+    ];
+    const warnings: Record<string, unknown[]> = { production, 'mutual-tls': [] };
+    expect(checkConfig(example(name)).warnings.sort()).toEqual((warnings[name] ?? [OPEN]).sort());
+  });
+
+  it('has read-only containers without a token or service links', () => {
+    const { pod } = example(name);
+    expect(pod).toMatchObject({ automountServiceAccountToken: false, enableServiceLinks: false });
+    for (const { securityContext } of [...(pod.initContainers ?? []), ...pod.containers])
+      expect(securityContext).toMatchObject({ readOnlyRootFilesystem: true });
+  });
+
+  it('has secrets only in Secrets', () => {
+    const open = example(name).manifests.filter(({ kind }) => kind !== 'Secret');
+    expect(JSON.stringify(open)).not.toMatch(/PRIVATE KEY|hunter2|GZDHyWCWKUb|0123456789abcdef/);
+  });
+});
+
+describe('the probes', () => {
+  const probes = (values: object) => {
+    const { startupProbe, livenessProbe, readinessProbe } = chart(values).container;
+    return [startupProbe, livenessProbe, readinessProbe];
+  };
+  const handler = (path: string, more: object) =>
+    expect.objectContaining({ httpGet: { path, ...more } }) as object;
+
+  it('use the session port, with HTTPS if the service has a certificate', () => {
+    const port = { port: 'sessions' };
+    expect(probes({})).toEqual([
+      {
+        ...{ httpGet: { path: '/healthz/live', ...port } },
+        periodSeconds: 2,
+        timeoutSeconds: 2,
+        failureThreshold: 45,
+      },
+      {
+        ...{ httpGet: { path: '/healthz/live', ...port } },
+        periodSeconds: 10,
+        timeoutSeconds: 5,
+        failureThreshold: 6,
+      },
+      {
+        ...{ httpGet: { path: '/healthz/ready', ...port } },
+        periodSeconds: 2,
+        timeoutSeconds: 2,
+        failureThreshold: 2,
+      },
+    ]);
+    const secrets = { tls: { existingSecret: 'kask-tls' } };
+    const https = handler('/healthz/live', { ...port, scheme: 'HTTPS' });
+    expect(probes({ secrets })[1]).toEqual(https);
+  });
+
+  it('use the management port if there is one, which clients without a certificate need', () => {
+    const live = handler('/healthz/live', { port: 'management' });
+    const ready = handler('/healthz/ready', { port: 'management' });
+    const values = {
+      secrets: { tls: { existingSecret: 'kask-tls' } },
+      config: { tls: { client_auth: 'required' } },
+    };
+    expect(probes({ ...values, management: { enabled: true } })).toEqual([live, live, ready]);
+    expect(() => chart(values)).toThrow(/client_auth: required needs management/);
+  });
+
+  it.each<[string, object, string, string]>([
+    ['a connection', { tcpSocket: { port: 8081 } }, '/healthz/live', '/healthz/ready'],
+    ['/healthz', { httpGet: { path: '/healthz', port: 8080 } }, '/healthz/ready', '/healthz'],
+    [
+      '/healthz of the sidecar',
+      { httpGet: { path: '/healthz', port: 8081, scheme: 'HTTPS' } },
+      '/healthz/ready',
+      '/healthz',
+    ],
+  ])('ask the service if an old value checks %s', (_, given, startupPath, readinessPath) => {
+    const [startup, , readiness] = probes({
+      app: { port: 8080 },
+      mesh: { enabled: true, public_port: 8081 },
+      main_app: { readiness_probe: { ...given, periodSeconds: 7 } },
+    });
+    expect(startup).toEqual(handler(startupPath, { port: 'sessions' }));
+    expect(readiness).toMatchObject({ httpGet: { path: readinessPath, port: 'sessions' }, periodSeconds: 7 });
+    expect(readiness).not.toHaveProperty('tcpSocket');
+  });
+
+  it('can be replaced', () => {
+    const own = { exec: { command: ['node', '--version'] }, periodSeconds: 60 };
+    expect(probes({ main_app: { liveness_probe: own } })[1]).toEqual(own);
+  });
+});
+
+describe('the termination', () => {
+  const grace = (config: object) => chart({ config }).pod.terminationGracePeriodSeconds;
+
+  it('has 5 s more than the shutdown of the service', () => {
+    expect(grace({})).toBe(5 + 20 + 5);
+    expect(grace({ shutdown_delay_ms: 10_000, shutdown_timeout_ms: 30_500 })).toBe(46);
+    expect(grace({ shutdown_delay_ms: 0, shutdown_timeout_ms: 0 })).toBe(5);
+  });
+
+  it('ends the sidecar after the service', () => {
+    const mesh = { enabled: true };
+    const native = chart({ mesh }, { kubernetes: '1.29' }).pod;
+    expect(native.containers).toHaveLength(1);
+    expect(native.initContainers?.[0]).toMatchObject({
+      name: 'kask-production-tls-proxy',
+      restartPolicy: 'Always',
+    });
+    const before = chart({ mesh }, { kubernetes: '1.28' }).pod;
+    expect(before.initContainers).toBeUndefined();
+    expect(before.containers[1]?.lifecycle?.preStop.exec.command.at(-1)).toMatch(/^sleep 25$/m);
+    expect(before.terminationGracePeriodSeconds).toBe(30);
+  });
+});
+
+describe('secrets', () => {
+  it('in the values become Secrets, files and settings', () => {
+    const release = example('everything');
+    const mounts = release.container.volumeMounts.map(({ name, mountPath }) => [name, mountPath]);
+    expect(mounts).toEqual([
+      ['config-volume', '/etc/kask'],
+      ['run', '/var/run/kask'],
+      ['cassandra', '/etc/kask-cassandra'],
+      ['tls', '/etc/kask-certs'],
+      ['cassandra-tls', '/etc/cassandra-certs'],
+      ['encryption', '/etc/kask-encryption'],
+      ['log', '/etc/kask-log'],
+    ]);
+    expect(release.config).toMatchObject({
+      tls: { cert: '/etc/kask-certs/cert.pem', key: '/etc/kask-certs/key.pem' },
+      cassandra: { authentication: { username: 'kask' }, tls: { ca: '/etc/cassandra-certs/ca.crt' } },
+      encryption: { key_file: '/etc/kask-encryption/keys' },
+      log_key_file: '/etc/kask-log/secret',
+    });
+    expect(release.one('Secret', 'kask-production-cassandra').stringData).toEqual({ password: 'hunter2' });
+    expect(release.container.env).toContainEqual({
+      name: 'KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE',
+      value: '/etc/kask-cassandra/password',
+    });
+  });
+
+  it('contain the key files of namespaces', () => {
+    const release = example('namespaces');
+    const namespaces = { echostore: { key_file: '/etc/kask-encryption/echostore' } };
+    expect(release.config).toMatchObject({ namespaces });
+    expect(release.config).not.toHaveProperty('encryption');
+    const encryption = { existingSecret: 'kask-keys', key: '', files: { echostore: 'echo-keys' } };
+    const { pod } = chart({ secrets: { encryption } });
+    expect(pod.volumes.find(({ name }) => name === 'encryption')?.secret).toMatchObject({
+      secretName: 'kask-keys',
+      items: [{ key: 'echo-keys', path: 'echostore' }],
+    });
+  });
+
+  it('that exist are not created again', () => {
+    const release = example('tls');
+    expect(release.all('Secret')).toEqual([]);
+    const { settings } = checkConfig(release);
+    expect(settings).toMatchObject({
+      cassandra: { authentication: { username: 'kask', password: '(hidden)' } },
+    });
+  });
+
+  it('are rejected in the configuration', () => {
+    const config = { cassandra: { authentication: { password: 'hunter2' } } };
+    expect(() => chart({ config })).toThrow(/it belongs in secrets\.cassandra/);
+    expect(() => chart({ main_app: { certs: { kask: { cert: 'PEM' } } } })).toThrow(
+      /needs both cert and key/,
+    );
+  });
+
+  it('are readable only for the group of the pod', () => {
+    const { pod } = example('everything');
+    const modes = pod.volumes.flatMap(({ secret }) => (secret ? [secret.defaultMode] : []));
+    expect(new Set(modes)).toEqual(new Set([0o440]));
+    expect(pod.securityContext).toMatchObject({ fsGroup: 65532 });
+  });
+});
+
+describe('pods restart', () => {
+  const checksum = (values: object) => chart(values).annotations['checksum/config'];
+  const before = { main_app: { certs: { kask: { cert: 'a', key: 'b' }, cassandra: { ca: 'c' } } } };
+  const clients = (keys: string[]) => ({
+    authorization: { clients: { 'a.example': { may: ['read'], keys } } },
+  });
+
+  it.each<[string, object, object]>([
+    ['the configuration', {}, { config: { max_value_bytes: 1 } }],
+    ['the CA of the nodes', {}, { main_app: { certs: { cassandra: { ca: 'other' } } } }],
+    [
+      'the CA beside a certificate',
+      before,
+      { main_app: { certs: { ...before.main_app.certs, cassandra: { ca: 'd' } } } },
+    ],
+    ['the first client that is listed', {}, { config: clients(['a:*']) }],
+  ])('after a change of %s', (_, one, other) => {
+    expect(checksum(one)).not.toBe(checksum(other));
+  });
+
+  it.each<[string, object, object]>([
+    [
+      'a certificate',
+      before,
+      { main_app: { certs: { ...before.main_app.certs, kask: { cert: 'x', key: 'y' } } } },
+    ],
+    ['keys', { secrets: { encryption: { keys: 'a' } } }, { secrets: { encryption: { keys: 'b' } } }],
+    ['the last client', { config: clients(['a:*']) }, { config: { authorization: { clients: {} } } }],
+    ['what a client may', { config: clients(['a:*']) }, { config: clients(['b:*']) }],
+  ])('but not after a change of %s, which the service reloads', (_, one, other) => {
+    expect(checksum(one)).toBe(checksum(other));
+  });
+});
+
+describe('without clients', () => {
+  const mesh = { enabled: true, client_auth: 'required', existingSecret: 'kask-tls' };
+  const management = { enabled: true };
+  const secrets = { tls: { existingSecret: 'kask-tls', clientCaKey: 'ca.crt' } };
+
+  it.each<[string, object]>([
+    ['the sidecar requires certificates', { mesh }],
+    [
+      'the service requires certificates',
+      { management, secrets, config: { tls: { client_auth: 'required' } } },
+    ],
+    ['the clients are empty', { config: { authorization: { clients: {} } } }],
+    ['the clients are null', { config: { authorization: { clients: null } } }],
+    ['authorization is null', { config: { authorization: null } }],
+  ])('the service stays closed if %s', (_, values) => {
+    expect(checkConfig(chart(values)).settings.authentication).toBe('required');
+  });
+
+  it('the notes have a warning', () => {
+    expect(notes({ mesh, management }).match(/^WARNING: \S+ \S+/gm)).toEqual(['WARNING: no client']);
+    expect(notes({ mesh })).toContain('WARNING: /metrics needs a client identity');
+  });
+
+  it('a sidecar that requires certificates cannot be bypassed', () => {
+    const open = { mesh, config: { authentication: 'none' } };
+    expect(chart({ ...open, management }).config).toMatchObject({
+      ...open.config,
+      listen_address: '127.0.0.1',
+    });
+    for (const values of [open, { ...open, management, main_app: { listen_address: '0.0.0.0' } }])
+      expect(() => chart(values)).toThrow(/clients could bypass the sidecar/);
+  });
+});
+
+it('only Secrets contain secrets', () => {
+  const open = (secret: string) => {
+    const certs = { cert: 'PEM', key: secret };
+    const secrets = { cassandra: { password: secret }, encryption: { keys: secret }, log: { secret } };
+    const main_app = { certs: { kask: certs, cassandra: certs } };
+    const schema = { enabled: true, username: 'a', password: secret };
+    return chart({ main_app, secrets, schema }).manifests.filter(({ kind }) => kind !== 'Secret');
+  };
+  expect(open('hunter2')).toEqual(open('hunter3'));
+});
+
+describe('the memory limit', () => {
+  /** The chart replaces the variable, so it has to repeat the other flags of the image. */
+  const [, FLAGS] =
+    /^ENV NODE_OPTIONS="(.*) --max-old-space-size=\d+"/m.exec(
+      readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8'),
+    ) ?? [];
+  const heap = (main_app: object, more: object = {}) =>
+    chart({ main_app, ...more }).container.env.find(({ name }) => name === 'NODE_OPTIONS')?.value;
+
+  it.each([
+    ['150Mi', 100],
+    ['157286400', 100],
+    ['100Mi', 50],
+    ['64Mi', 48],
+    ['256Mi', 112],
+    ['0.4Gi', 256],
+    ['150M', 93],
+    ['1Gi', 256],
+    [1.5e9, 256],
+  ])('%s gives the heap %d MiB', (memory, mebibytes) => {
+    expect(heap({ limits: { memory } })).toBe(`${FLAGS} --max-old-space-size=${mebibytes}`);
+  });
+
+  it('can be absent', () => {
+    expect(heap({ limits: { memory: null } })).toBeUndefined();
+  });
+
+  it('limits the connections and the size of values if it is below 400 MiB', () => {
+    const settings = (memory: string, config = {}) => {
+      const { limits, max_value_bytes } = chart({ main_app: { limits: { memory } }, config }).config;
+      return { limits, max_value_bytes };
+    };
+    expect(settings('399Mi')).toEqual({ limits: { connections: 1000 }, max_value_bytes: 1_048_576 });
+    expect(settings('400Mi')).toEqual({});
+    const own = { limits: { connections: 7 }, max_value_bytes: 8_388_608 };
+    expect(settings('399Mi', own)).toEqual(own);
+  });
+
+  const certs = { kask: { cert: 'PEM', key: 'PEM' } };
+
+  it.each([
+    ['certs', { certs }, {}],
+    ['config', {}, { tls: { cert: '/cert.pem', key: '/key.pem' } }],
+  ])('allows half as many connections if `%s` turns TLS on', (_, main_app, config) => {
+    const limits = (memory: string) =>
+      chart({ main_app: { ...main_app, limits: { memory } }, config }).config.limits;
+    expect(limits('399Mi')).toEqual({ connections: 500 });
+    expect(limits('400Mi')).toBeUndefined();
+  });
+
+  // With a heap of 64 MiB, the service crashes when 4,000 TLS connections send requests at once.
+  it.each([
+    ['400Mi', {}, 320],
+    ['400Mi', { limits: { connections: null } }, 320],
+    ['400Mi', { max_value_bytes: 40 * 1024 * 1024 }, 320],
+    ['256Mi', { limits: { connections: 4000 } }, 206],
+    ['2Gi', { limits: { connections: 20_000 } }, 1344],
+  ])('%s with %j leaves enough heap for a request on each TLS connection', (memory, config, mebibytes) => {
+    expect(heap({ certs, limits: { memory } }, { config })).toBe(
+      `${FLAGS} --max-old-space-size=${mebibytes}`,
+    );
+  });
+
+  it('has to be valid', () => {
+    expect(() => chart({ main_app: { limits: { memory: '150MB' } } })).toThrow(Refused);
+  });
+});
+
+describe('the chart', () => {
+  it('adds volumes from the values', () => {
+    const volume = { name: 'log', hostPath: { path: '/run/log' } };
+    const mount = { name: 'log', mountPath: '/run/log' };
+    const { pod, container } = chart({ main_app: { volumes: [volume], volume_mounts: [mount] } });
+    expect(pod.volumes).toContainEqual(volume);
+    expect(container.volumeMounts).toContainEqual(mount);
+  });
+
+  it.each(['listen_port', 'listen_socket', 'management', 'depool_file'])(
+    'rejects config.%s, which it sets itself',
+    (setting) => expect(() => chart({ config: { [setting]: 8082 } })).toThrow(/the chart sets it itself/),
+  );
+
+  it('rejects a release name that is too long', () => {
+    expect(() => chart({}, { release: 'x'.repeat(38) })).not.toThrow();
+    expect(() => chart({}, { release: 'x'.repeat(39) })).toThrow(/too long for a Kubernetes name/);
+  });
+});
+
+describe('the network policy', () => {
+  const policy = (values: object) =>
+    chart(values).one('NetworkPolicy').spec as {
+      policyTypes: string[];
+      ingress: object[];
+      egress?: object[];
+    };
+  const monitoring = { namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': 'monitoring' } } };
+  const tcp = (port: number) => ({ port, protocol: 'TCP' });
+  const dns = { ports: [{ port: 53, protocol: 'UDP' }, tcp(53)] };
+
+  it('allows clients, scrapers, and connections to DNS and Cassandra', () => {
+    expect(policy({})).toEqual({
+      podSelector: { matchLabels: { app: 'kask', release: 'production' } },
+      policyTypes: ['Ingress', 'Egress'],
+      ingress: [{ ports: [tcp(8081)] }, { ports: [tcp(8081)] }],
+      egress: [dns, { ports: [tcp(9042)] }],
+    });
+  });
+
+  it('allows Prometheus outside the cluster at the session port behind the sidecar, as the old chart does', () => {
+    const values = { app: { port: 8080 }, mesh: { enabled: true, public_port: 8081 } };
+    expect(policy(values).ingress).toEqual([{ ports: [tcp(8081)] }, { ports: [tcp(8080), tcp(9361)] }]);
+    const management = { enabled: true };
+    const mesh = { ...values.mesh, telemetry: { enabled: false } };
+    expect(policy({ ...values, mesh, management }).ingress).toEqual([
+      { ports: [tcp(8081)] },
+      { ports: [tcp(9090)] },
+    ]);
+  });
+
+  it('allows only the listed clients, the listed scrapers and the Helm test', () => {
+    const clients = [{ ipBlock: { cidr: '10.0.0.0/8' } }];
+    const test = { podSelector: { matchLabels: { app: 'kask-test', release: 'production' } } };
+    const mesh = { enabled: true, public_port: 4101 };
+    const ports = [tcp(8081), tcp(9361)];
+    const toSidecar = { ports: [tcp(4101)], from: [...clients, test] };
+    expect(policy({ mesh, networkpolicy: { ingress: { clients } } }).ingress).toEqual([
+      toSidecar,
+      { ports, from: clients },
+    ]);
+    expect(policy({ mesh, networkpolicy: { ingress: { clients, scrapers: [monitoring] } } }).ingress).toEqual(
+      [toSidecar, { ports, from: [monitoring] }],
+    );
+    expect(chart().one('Pod').metadata.labels).toEqual(test.podSelector.matchLabels);
+  });
+
+  it('supports the egress values of the old chart', () => {
+    const extra = { to: [{ ipBlock: { cidr: '192.0.2.0/24' } }] };
+    const egress = {
+      enabled: true,
+      dst_nets: [
+        { cidr: '10.64.0.32/32', ports: [{ protocol: 'tcp', port: 9042 }] },
+        { cidr: '10.64.0.33/32' },
+      ],
+      dst_ports: [{ protocol: 'udp', port: 514 }],
+      extraRules: [extra],
+    };
+    expect(policy({ networkpolicy: { egress } }).egress).toEqual([
+      dns,
+      { ports: [{ port: 514, protocol: 'UDP' }] },
+      { to: [{ ipBlock: { cidr: '10.64.0.32/32' } }], ports: [tcp(9042)] },
+      { to: [{ ipBlock: { cidr: '10.64.0.33/32' } }] },
+      extra,
+    ]);
+    const off = policy({ networkpolicy: { egress: { enabled: false } } });
+    expect([off.policyTypes, off.egress]).toEqual([['Ingress'], undefined]);
+  });
+
+  it('adds extra rules for egress', () => {
+    const extra = { to: [{ ipBlock: { cidr: '192.0.2.5/32' } }], ports: [tcp(6514)] };
+    const { egress } = policy({ networkpolicy: { egress: { extraRules: [extra] } } });
+    expect(egress).toEqual([dns, { ports: [tcp(9042)] }, extra]);
+  });
+
+  it('allows no connections to Cassandra with the embedded store', () => {
+    const { egress } = example('embedded').one('NetworkPolicy').spec as { egress: object[] };
+    expect(egress).toEqual([dns]);
+  });
+
+  it('can be disabled', () => {
+    expect(chart({ networkpolicy: { enabled: false } }).all('NetworkPolicy')).toEqual([]);
+  });
+});
+
+describe('monitoring', () => {
+  it.each<[string, object, port: string, scheme: string]>([
+    ['the session port', {}, '8081', 'http'],
+    ['the session port with TLS', { secrets: { tls: { existingSecret: 'kask-tls' } } }, '8081', 'https'],
+    ['the session port behind the sidecar', { app: { port: 8080 }, mesh: { enabled: true } }, '8080', 'http'],
+    ['the management port', { management: { enabled: true } }, '9090', 'http'],
+  ])('has annotations for %s', (_, values, port, scheme) => {
+    expect(chart(values).annotations).toMatchObject({
+      'prometheus.io/scrape': 'true',
+      'prometheus.io/port': port,
+      'prometheus.io/scheme': scheme,
+    });
+  });
+
+  it('has no annotations if they are disabled', () => {
+    const { annotations } = chart({ monitoring: { annotations: false } });
+    expect(annotations).not.toHaveProperty(['prometheus.io/scrape']);
+  });
+
+  it('has a ServiceMonitor with its own Service', () => {
+    expect(chart().all('ServiceMonitor')).toEqual([]);
+    const release = example('everything');
+    const { metadata, spec } = release.one('ServiceMonitor');
+    expect(metadata.labels).toMatchObject({ release: 'prometheus' });
+    expect(spec).toEqual({
+      selector: { matchLabels: { app: 'kask', release: 'production', component: 'metrics' } },
+      namespaceSelector: { matchNames: ['sessions'] },
+      endpoints: [
+        {
+          port: 'metrics',
+          path: '/metrics',
+          interval: '15s',
+          honorLabels: true,
+          relabelings: [
+            { targetLabel: 'job', replacement: 'kask-sessions-production' },
+            { targetLabel: 'kubernetes_namespace', replacement: 'sessions' },
+          ],
+        },
+      ],
+    });
+    const service = release.one('Service', 'kask-production-metrics');
+    expect(service.metadata.labels).toMatchObject({
+      app: 'kask',
+      release: 'production',
+      component: 'metrics',
+    });
+    expect(service.spec).toMatchObject({
+      clusterIP: 'None',
+      selector: { app: 'kask', release: 'production' },
+      ports: [{ name: 'metrics', protocol: 'TCP', port: 9090, targetPort: 'management' }],
+    });
+    expect(release.one('Service', 'kask-production').metadata.labels).not.toHaveProperty('component');
+  });
+
+  it('does not compare the certificate of a pod with its address', () => {
+    const monitoring = { serviceMonitor: { enabled: true } };
+    const secrets = { tls: { existingSecret: 'kask-tls' } };
+    const tlsConfig = { insecureSkipVerify: true };
+    const endpoints = [expect.objectContaining({ scheme: 'https', tlsConfig }) as unknown];
+    expect(chart({ monitoring, secrets }).one('ServiceMonitor').spec).toMatchObject({ endpoints });
+  });
+
+  it('labels metrics with the datacenter', () => {
+    const serviceMonitor = (more: object) => ({ monitoring: { serviceMonitor: { enabled: true, ...more } } });
+    const main_app = { cassandra: { local_dc: 'codfw' } };
+    for (const values of [serviceMonitor({ datacenter: 'codfw' }), { ...serviceMonitor({}), main_app }])
+      expect(chart(values).one('ServiceMonitor').spec).toMatchObject({
+        endpoints: [
+          {
+            relabelings: expect.arrayContaining([
+              { targetLabel: 'datacenter', replacement: 'codfw' },
+            ]) as unknown,
+          },
+        ],
+      });
+  });
+
+  it('has a PrometheusRule with all alerts for the selected targets', () => {
+    expect(chart().all('PrometheusRule')).toEqual([]);
+    const text = readFileSync(path.join(CHART, 'files/rules.yml'), 'utf8');
+    const rules = (selector: string) => parse(text.replaceAll('job="kask"', selector)) as unknown;
+    const rendered = (more: object) =>
+      chart({ monitoring: { prometheusRule: { enabled: true, ...more } } }).one('PrometheusRule').spec;
+    expect(rendered({})).toEqual(rules('job="kask-sessions-production"'));
+    const selector = 'job="k8s-pods", kubernetes_namespace="sessionstore"';
+    expect(rendered({ selector })).toEqual(rules(selector));
+    // The recorded series do not have this label.
+    expect(() => rendered({ selector: 'app="kask"' })).toThrow(Refused);
+    const runbook = 'https://example.org/runbook';
+    const pages = JSON.stringify(rendered({ runbook })).match(/(?<="runbook_url":").*?(?=#kask[a-z]+")/g);
+    expect(new Set(pages)).toEqual(new Set([runbook]));
+    expect(JSON.stringify(rendered({ ignoreMissesIn: ['a', 'b'] }))).toContain('namespace!~\\"a|b\\"');
+  });
+});
+
+describe('the dashboard', () => {
+  it('is in a ConfigMap for Grafana', () => {
+    expect(chart().all('ConfigMap')).toHaveLength(1);
+    const { metadata, data } = example('everything').one('ConfigMap', 'kask-production-dashboard');
+    expect(metadata.labels).toMatchObject({ grafana_dashboard: '1' });
+    const dashboard = readFileSync(path.join(REPOSITORY, 'charts/kask/files/dashboard.json'), 'utf8');
+    expect(JSON.parse(data?.['kask.json'] ?? '')).toEqual(JSON.parse(dashboard));
+  });
+});
+
+describe('availability', () => {
+  it('replaces one pod at a time', () => {
+    const enabled = { enabled: true };
+    expect(chart({ podDisruptionBudget: enabled }).one('PodDisruptionBudget').spec).toEqual({
+      maxUnavailable: 1,
+      selector: { matchLabels: { app: 'kask', release: 'production' } },
+    });
+    expect(chart().deployment.strategy).toEqual({
+      type: 'RollingUpdate',
+      rollingUpdate: { maxSurge: '25%', maxUnavailable: 0 },
+    });
+    expect(chart().all('PodDisruptionBudget')).toEqual([]);
+    const budget = chart({ podDisruptionBudget: { ...enabled, minAvailable: '50%' } }).one(
+      'PodDisruptionBudget',
+    ).spec;
+    expect(budget).toMatchObject({ minAvailable: '50%' });
+    expect(budget).not.toHaveProperty('maxUnavailable');
+  });
+
+  it('takes spread constraints from the values', () => {
+    const topologySpreadConstraints = [
+      { maxSkew: 1, topologyKey: 'rack', whenUnsatisfiable: 'DoNotSchedule' },
+    ];
+    expect(chart({ topologySpreadConstraints }).pod).toMatchObject({ topologySpreadConstraints });
+  });
+
+  it('leaves the number of pods to an autoscaler', () => {
+    expect(chart().all('HorizontalPodAutoscaler')).toEqual([]);
+    const release = example('everything');
+    expect(release.deployment).not.toHaveProperty('replicas');
+    expect(release.one('HorizontalPodAutoscaler').spec).toMatchObject({
+      scaleTargetRef: { kind: 'Deployment', name: 'kask-production' },
+      minReplicas: 2,
+      maxReplicas: 8,
+    });
+  });
+
+  it('runs one process at a time with the embedded store', () => {
+    const { deployment, pod, container } = example('embedded');
+    expect(deployment.strategy).toEqual({ type: 'Recreate' });
+    expect(container.volumeMounts).toContainEqual({ name: 'data', mountPath: '/srv/kask/data' });
+    expect(pod.volumes).toContainEqual({ name: 'data', persistentVolumeClaim: { claimName: 'kask-data' } });
+  });
+
+  it('keeps a pod depooled when its container restarts', () => {
+    const { config, container, pod } = chart();
+    expect(config.depool_file).toBe('/var/run/kask/depooled');
+    expect(container.volumeMounts).toContainEqual({ name: 'run', mountPath: '/var/run/kask' });
+    expect(pod.volumes).toContainEqual({ name: 'run', emptyDir: { sizeLimit: '1Mi' } });
+  });
+});
+
+describe('the job for the schema', () => {
+  const job = (release: ChartRelease) => {
+    const { metadata, spec } = release.one('Job');
+    return { metadata, pod: (spec as { template: { spec: PodSpec } }).template.spec };
+  };
+
+  it('runs as a hook before the installation', () => {
+    expect(chart().all('Job')).toEqual([]);
+    const release = example('everything');
+    const { metadata, pod } = job(release);
+    const secret = release.one('Secret', 'kask-production-schema');
+    for (const each of [metadata, secret.metadata])
+      expect(each.annotations).toMatchObject({ 'helm.sh/hook': 'pre-install,pre-upgrade' });
+    expect(Number(secret.metadata.annotations?.['helm.sh/hook-weight'])).toBeLessThan(0);
+    expect(pod.volumes.map((volume) => volume.secret?.secretName)).toEqual([
+      secret.metadata.name,
+      secret.metadata.name,
+    ]);
+    const given = ['--datacenter', 'codfw=3', '--datacenter', 'eqiad=3'];
+    expect(pod.containers[0]).toMatchObject({
+      command: ['./kask'],
+      args: ['schema', 'apply', ...given, '--config', '/etc/kask/config.yaml'],
+      env: [{ name: 'KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE', value: '/etc/kask/password' }],
+    });
+    expect(secret.stringData).toMatchObject({ password: 'hunter2-too', 'ca.crt': pem('ca') });
+    expect(parse(secret.stringData?.['config.yaml'] ?? '')).toEqual({
+      cassandra: expect.objectContaining({ authentication: { username: 'kask_schema' } }) as object,
+      base_uri: 'sessions/v1',
+      default_ttl: 86400,
+    });
+  });
+
+  it('has the tables of all namespaces, without key files', () => {
+    const release = chart({ schema: { enabled: true } }, { files: valuesFiles('namespaces') });
+    const text = release.one('Secret', 'kask-production-schema').stringData?.['config.yaml'] ?? '';
+    const echostore = { base_uri: 'echoseen/v1', table: 'echostore.values', default_ttl: 31_536_000 };
+    expect(parse(text)).toMatchObject({ cassandra: { keyspace: 'sessions' }, namespaces: { echostore } });
+    const config = path.join(directory, 'schema.yaml');
+    writeFileSync(config, text);
+    expect(spawnSync(MAIN, ['--config', config, '--check-config']).status).toBe(0);
+  });
+
+  it('uses the role of the service and existing Secrets by default', () => {
+    const { pod } = job(chart({ schema: { enabled: true } }, { files: valuesFiles('tls') }));
+    expect(pod.volumes.map(({ secret }) => secret?.secretName)).toEqual([
+      'kask-production-schema',
+      'kask-cassandra',
+      'kask-cassandra-tls',
+    ]);
+    expect(pod.containers[0]?.env).toEqual([
+      { name: 'KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE', value: '/etc/kask-cassandra/password' },
+      {
+        name: 'KASK_CASSANDRA_AUTHENTICATION_USERNAME',
+        valueFrom: { secretKeyRef: { name: 'kask-cassandra', key: 'username' } },
+      },
+    ]);
+  });
+});
+
+const PASSED = { code: 0, stdout: 'POST: 201\nGET: 200\nDELETE: 204\nGET: 404\n', stderr: '' };
+
+/** Runs the program of the Helm test. */
+async function runTest(url: string, env: Record<string, string>) {
+  const { command, args } = testContainer(chart());
+  const child = spawn(command[0] as string, [...command.slice(1), ...args], {
+    env: { PATH: process.env.PATH, KASK_URL: url, ...env },
+  });
+  const ended = once(child, 'close') as Promise<[code: number]>;
+  const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr)]);
+  return { code: (await ended)[0], stdout, stderr };
+}
+
+function testContainer(release: ChartRelease): Container {
+  return (release.one('Pod').spec as PodSpec).containers[0] as Container;
+}
+
+/** Writes a Secret to a directory and returns its path. */
+function writeSecret(secret: string): string {
+  const place = path.join(directory, secret);
+  mkdirSync(place);
+  for (const [name, content] of Object.entries(existingSecrets()[secret] ?? {}))
+    writeFileSync(path.join(place, name), content);
+  return place;
+}
+
+describe('helm test', () => {
+  const url = (release: ChartRelease) =>
+    testContainer(release).env.find(({ name }) => name === 'KASK_URL')?.value;
+
+  it('uses the URL of the Service', () => {
+    expect(url(chart())).toBe('http://kask-production:8081/kask/v1/');
+    expect(url(chart({ main_app: { base_uri: '/' } }))).toBe('http://kask-production:8081/');
+    expect(url(example('tls'))).toBe('https://kask-production:8081/sessions/v1/');
+    expect(url(example('production'))).toBe('https://kask-production-tls-service:8081/sessions/v1/');
+  });
+
+  it.each(['plain', 'TLS', 'mutual TLS'])('stores, reads and deletes a session: %s', async (kind) => {
+    const tls = { cert: certificates.serverCertificate, key: certificates.serverKey };
+    const client = { client_ca: certificates.ca, client_auth: 'required' };
+    const settings =
+      { TLS: { tls }, 'mutual TLS': { tls: { ...tls, ...client }, authentication: 'none' } }[kind] ?? {};
+    const embedded = { storage: 'embedded', embedded: { path: path.join(directory, 'data') } };
+    const kask = await KaskProcess.start({ ...embedded, ...settings });
+    const env = {
+      SERVER_NAME: 'sessionstore.example.org',
+      CERTIFICATES: writeSecret('kask-cassandra-tls'),
+    };
+    expect(await runTest(`${kask.origin}/sessions/v1/`, kind === 'plain' ? {} : env)).toEqual(PASSED);
+    expect(await kask.stop()).toBe(0);
+  });
+
+  it('fails without a storage', async () => {
+    const kask = await KaskProcess.start({ cassandra: { hosts: ['cassandra.invalid'] } });
+    const { code, stdout, stderr } = await runTest(`${kask.origin}/sessions/v1/`, {});
+    expect({ code, stdout }).toEqual({ code: 1, stdout: 'POST: 503\n' });
+    expect(stderr).toMatch(/^failed: POST: expected 201: \{/);
+    await kask.stop();
+  });
+});
+
+describe('the sidecar', () => {
+  const envoy = (values: object) => {
+    const release = chart({ app: { port: 8080 }, mesh: { enabled: true, public_port: 8081, ...values } });
+    const { data } = release.one('ConfigMap', 'kask-production-envoy-config-volume');
+    return { release, config: data?.['envoy.yaml'] ?? '' };
+  };
+  const startEnvoy = (release: ChartRelease, clientCa = certificates.ca) => {
+    const { data = {} } = release.one('ConfigMap', 'kask-production-envoy-config-volume');
+    const ssl = writeSecret('kask-tls');
+    writeFileSync(path.join(ssl, 'ca.crt'), readFileSync(clientCa));
+    for (const [name, content] of Object.entries(data))
+      writeFileSync(
+        path.join(directory, name),
+        content.replaceAll('/etc/envoy/ssl', ssl).replaceAll('/etc/envoy', directory),
+      );
+    return EnvoyProcess.start(path.join(directory, 'envoy.yaml'));
+  };
+
+  it('terminates TLS', () => {
+    const { release, config } = envoy({});
+    expect(config).toContain('address: 127.0.0.1, port_value: 8080');
+    const { spec, metadata } = release.one('Service');
+    expect(metadata.name).toBe('kask-production-tls-service');
+    expect(spec).toMatchObject({ ports: [{ port: 8081, targetPort: 8081 }] });
+  });
+
+  it.each([
+    ['127.0.0.1', 'if only the sidecar connects to it', {}],
+    ['0.0.0.0', 'if probes and scrapers use its port', { management: { enabled: false } }],
+    ['0.0.0.0', 'if the sidecar has no public port', { mesh: { enabled: true, public_port: null } }],
+    ['0.0.0.0', 'if a value says so', { main_app: { listen_address: '0.0.0.0' } }],
+  ])('lets the service listen on %s %s', (address, _, values) => {
+    const { config } = chart({ management: { enabled: true }, mesh: { enabled: true }, ...values });
+    expect(config.listen_address).toBe(address);
+  });
+
+  it('cannot be combined with TLS in the service', () => {
+    expect(() => chart({ mesh: { enabled: true }, secrets: { tls: { existingSecret: 'a' } } })).toThrow(
+      /the sidecar connects to the service without TLS/,
+    );
+  });
+
+  it.each<[string, settings: object, values: object, client: string, expected: object]>([
+    ['forwards requests', {}, {}, 'ca-alone', PASSED],
+    [
+      'forwards the client identity',
+      { authorization: { clients: { client: { may: ['read', 'write', 'delete'] } } } },
+      { client_auth: 'required' },
+      'kask-cassandra-tls',
+      PASSED,
+    ],
+    [
+      'rejects a client without a certificate',
+      {},
+      { client_auth: 'required' },
+      'ca-alone',
+      { code: 1, stdout: '' },
+    ],
+  ])('%s, and logs no session key', async (_, settings, values, client, expected) => {
+    const embedded = { storage: 'embedded', embedded: { path: path.join(directory, 'data') } };
+    const kask = await KaskProcess.start({ ...embedded, ...settings });
+    const [publicPort, telemetry, admin] = await freePorts(3);
+    const { release } = envoy({
+      public_port: publicPort,
+      upstream_local_port: Number(new URL(kask.origin).port),
+      telemetry: { port: telemetry },
+      admin: { port: admin },
+      local_access_log_min_code: 200,
+      idle_upstream_timeout: '5s',
+      upstream_retry_policy: { num_retries: 1, retry_on: '5xx' },
+      ...values,
+    });
+    const envoyProcess = await startEnvoy(release);
+    try {
+      expect((await fetch(`http://127.0.0.1:${telemetry}/healthz`)).status).toBe(200);
+      expect(await (await fetch(`http://127.0.0.1:${telemetry}/stats/prometheus`)).text()).toContain(
+        'envoy_',
+      );
+      const env = { SERVER_NAME: 'sessionstore.example.org', CERTIFICATES: writeSecret(client) };
+      expect(await runTest(`https://127.0.0.1:${publicPort}/sessions/v1/`, env)).toMatchObject(expected);
+      if (expected === PASSED) expect(envoyProcess.output).toMatch(/POST HTTP\/1.1 201/);
+      expect(envoyProcess.output).not.toContain('MWSession');
+    } finally {
+      await envoyProcess.stop();
+    }
+    await kask.stop();
+  });
+
+  it('lets no name in a certificate pass for another', async () => {
+    const [web, host] = ['spiffe://prod.example/ns/mw/sa/web', 'web.example'];
+    const clients = { [web]: { may: ['read'] }, [host]: { may: ['read'] } };
+    const kask = await KaskProcess.start({ storage: 'embedded', authorization: { clients } });
+    const [port, telemetry, admin] = await freePorts(3);
+    const { release } = envoy({
+      client_auth: 'required',
+      public_port: port,
+      upstream_local_port: Number(new URL(kask.origin).port),
+      telemetry: { port: telemetry },
+      admin: { port: admin },
+    });
+    const authority = CertificateAuthority.create(path.join(directory, 'clients'), 'Clients');
+    const envoyProcess = await startEnvoy(release, authority.certificate);
+    const status = async (names: string[], uris: string[] = []): Promise<number | undefined> => {
+      const { certificate, key } = authority.issueClient('client', 'client', { names, uris });
+      const tls = { cert: readFileSync(certificate), key: readFileSync(key), ca: pem('ca') };
+      const options = { ...tls, servername: 'sessionstore.example.org', agent: false };
+      const request = get(`https://127.0.0.1:${port}${kask.path('a')}`, options);
+      const [response] = (await once(request, 'response')) as [IncomingMessage];
+      return response.resume().statusCode;
+    };
+    try {
+      expect([await status([], [web]), await status([host])]).toEqual([404, 404]);
+      for (const name of [web, `a,URI=${web}`, `a;URI=${web}`, `a;DNS=${host}`, `"${host}"`, `${host} `])
+        expect([name, await status([name])]).toEqual([name, 401]);
+      for (const uri of [host, `spiffe://a/b,URI=${web}`, `;URI=${web}`, `;DNS=${host}`])
+        expect([uri, await status([], [uri])]).toEqual([uri, 401]);
+    } finally {
+      await Promise.all([envoyProcess.stop(), kask.stop()]);
+    }
+  });
+
+  it('closes the connections of clients when the pod stops', async () => {
+    const [publicPort, telemetry, admin] = await freePorts(3);
+    const { release } = envoy({
+      public_port: publicPort,
+      telemetry: { port: telemetry },
+      admin: { port: admin },
+    });
+    const envoyProcess = await startEnvoy(release);
+    try {
+      const connection = async () =>
+        (await fetch(`http://127.0.0.1:${telemetry}/healthz`)).headers.get('connection');
+      expect(await connection()).toBeNull();
+      const [shell = '', ...args] = release.sidecar.lifecycle?.preStop.exec.command ?? [];
+      execFileSync(shell, args);
+      expect(await connection()).toBe('close');
+    } finally {
+      await envoyProcess.stop();
+    }
+  });
+
+  it('has the metric labels of the old chart', () => {
+    const { config } = envoy({});
+    expect(config).toContain('cluster_name: LOCAL_sessions');
+    expect(config).toContain('stat_prefix: ingress_https_production');
+  });
+
+  it('has the tested version', () => {
+    const [{ image = '' } = {}] = chart({ mesh: { enabled: true } }).pod.initContainers ?? [];
+    expect(image).toBe(`envoy:v${ENVOY_VERSION}`);
+  });
+
+  it('gets its certificate from values, an existing Secret or cert-manager', () => {
+    const given = envoy({ certs: { cert: pem('serverCertificate'), key: pem('serverKey') } }).release;
+    expect(given.one('Secret').stringData?.['tls.crt']).toBe(pem('serverCertificate'));
+    const existing = envoy({ existingSecret: 'envoy-tls' }).release;
+    expect(existing.pod.volumes).toContainEqual(
+      expect.objectContaining({ secret: { secretName: 'envoy-tls', defaultMode: 0o440 } }),
+    );
+    expect([...existing.all('Secret'), ...existing.all('Certificate')]).toEqual([]);
+    const certmanager = { domains: ['discovery.example.org'], extraFQDNs: ['a.example.org'] };
+    expect(
+      envoy({ certs: { cert: 'snakeoil', key: 'snakeoil' }, certmanager }).release.one('Certificate').spec,
+    ).toEqual({
+      secretName: 'kask-production-tls-proxy-certs',
+      dnsNames: [
+        'sessions.discovery.example.org',
+        'kask-production-tls-service.sessions.svc.cluster.local',
+        'a.example.org',
+      ],
+      revisionHistoryLimit: 2,
+      issuerRef: { name: 'discovery', kind: 'ClusterIssuer', group: 'cfssl-issuer.wikimedia.org' },
+    });
+  });
+});
+
+describe('invalid values', () => {
+  it.each([
+    [{ main_app: { limit: { memory: '1Gi' } } }, "'limit' not allowed"],
+    [{ app: { port: '8080' } }, 'want integer'],
+    [{ networkpolicy: { egress: { dst_nets: [{ cird: '10.0.0.0/8' }] } } }, 'cird'],
+    [{ secrets: { cassandra: { pasword: 'a' } } }, 'pasword'],
+    [{ main_app: { readiness_probe: { periodSecond: 1 } } }, 'periodSecond'],
+    [{ config: { storage: 'embedded', embedded: { path: '/data' } } }, 'resources.replicas: 1'],
+  ])('%j are rejected', (values, message) => {
+    expect(() => chart(values)).toThrow(message);
+  });
+});
+
+describe('the notes after an installation', () => {
+  const OPEN_PORTS = /(?<=^Ports open to every address: ).*(?=\. To restrict)/m;
+
+  it('have the URL and the warnings', () => {
+    const text = notes({ main_app: { cassandra: { authentication: { username: 'kask' } } } });
+    expect(text).toContain('http://kask-production.sessions:8081/kask/v1/');
+    expect(text.match(/^WARNING: \S+ \S+/gm)).toEqual(['WARNING: the Cassandra', 'WARNING: every client']);
+    expect(text).not.toContain('without effect');
+  });
+
+  it.each([
+    [{}, '8081 (sessions)'],
+    [{ management: { enabled: true } }, '8081 (sessions), 9090 (metrics)'],
+    [
+      { mesh: { enabled: true } },
+      '4101 (sessions), 8081 (metrics, and sessions without TLS), 9361 (metrics of the sidecar)',
+    ],
+    [{ networkpolicy: { ingress: { clients: [{ podSelector: {} }] } } }, undefined],
+  ])('with %j name the open ports: %s', (values, ports) => {
+    expect(OPEN_PORTS.exec(notes(values))?.[0]).toBe(ports);
+  });
+
+  it.each([
+    [{}, true],
+    [{ networkpolicy: { ingress: { clients: [{ podSelector: {} }] } } }, false],
+    [{ networkpolicy: { enabled: false, ingress: { clients: [{ podSelector: {} }] } } }, true],
+    [{ main_app: {}, mesh: { enabled: true } }, false],
+    [{ main_app: {} }, false],
+  ])('warn that strangers can end a pod with TLS, with %j: %s', (values, isWarned) => {
+    const main_app = { certs: { kask: { cert: 'PEM', key: 'PEM' } } };
+    expect(notes({ main_app, ...values }).includes('can end a pod')).toBe(isWarned);
+  });
+
+  it('warn about a memory limit that is too low', () => {
+    expect(notes({ main_app: { limits: { memory: '100Mi' } } })).toContain('the memory limit is 100Mi');
+    expect(notes({ main_app: { limits: { memory: '150M' } } })).not.toContain('the memory limit');
+  });
+
+  it('name the values without effect in one line', () => {
+    const mesh = { enabled: true, ratelimit: { host: 'a' }, tracing: {}, idle_upstream_timeout: '5s' };
+    const others = { resource: { replicas: 3 }, ingress: { enabled: true }, tcp_proxy: {} };
+    expect(notes({ mesh, ...others })).toMatch(
+      /^Values without effect: ingress, resource, mesh\.ratelimit$/m,
+    );
+  });
+});
+
+it('the chart has the version of the service', () => {
+  const read = (file: string) => parse(readFileSync(path.join(REPOSITORY, file), 'utf8')) as object;
+  const { version } = read('package.json') as { version: string };
+  expect(read('charts/kask/Chart.yaml')).toMatchObject({ appVersion: version });
+});

@@ -1,0 +1,250 @@
+import { execFile } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { parse, stringify } from 'yaml';
+import { eventually } from '../../harness/poll.js';
+import { createCertificates } from '../../harness/http/certificates.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { Prometheus, type Sample } from '../../harness/monitoring/prometheus.js';
+import { metricsIn } from '../../harness/monitoring/documented-metrics.js';
+import { exchange } from '../../harness/http/raw-http.js';
+import { REPOSITORY } from '../../harness/repository.js';
+import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
+import { openBackend, type SessionBackend } from '../../harness/storage/session-backend.js';
+
+jest.setTimeout(300_000);
+
+const RULES = path.join(REPOSITORY, 'charts/kask/files/rules.yml');
+const BASE = '/sessions/v1/';
+const PATIENCE_MS = 120_000;
+const TRAFFIC_MS = 5_000;
+/** Values of the dashboard variables. */
+const CHOSEN = { job: 'kask', namespace: '', datacenter: '.*', instance: '.*' };
+/** Panels that may have no data in a test. */
+const MAY_BE_SILENT = ['Compared with last week', 'Errors by operation', 'Rejected for overload', 'Memory'];
+/** Graphs of the last hour or week, which outlast the processes. */
+const LOOK_BACK = ['Deprioritizations', 'Reloads', 'Forecast for 30 days', 'Restarts'];
+/** Warnings about metrics of prom-client. */
+const LINT = [
+  'nodejs_active_handles_total',
+  'nodejs_active_requests_total',
+  'nodejs_active_resources_total',
+].map((name) => `${name} non-counter metrics should not have "_total" suffix`);
+
+interface Rules {
+  groups: { interval: string; rules: { alert?: string; record?: string; expr: string }[] }[];
+}
+
+interface Panel {
+  type: string;
+  title: string;
+  targets?: { expr: string; instant?: boolean }[];
+}
+
+interface Asked {
+  by: string;
+  expression: string;
+}
+
+const rules = parse(readFileSync(RULES, 'utf8')) as Rules;
+const { panels } = JSON.parse(
+  readFileSync(path.join(REPOSITORY, 'charts/kask/files/dashboard.json'), 'utf8'),
+) as { panels: Panel[] };
+const asked: Asked[] = [
+  ...rules.groups.flatMap((group) =>
+    group.rules.map(({ alert, record, expr }) => ({ by: alert ?? `${record}`, expression: expr })),
+  ),
+  ...panels.flatMap(({ title, targets = [] }) =>
+    targets.map(({ expr }) => ({ by: `panel "${title}"`, expression: chosen(expr) })),
+  ),
+];
+
+describe('promtool', () => {
+  it.each(['rules.test.yml', 'rules.days.test.yml'])('passes the tests in %s', async (file) => {
+    await promisify(execFile)('promtool', ['test', 'rules', path.join(REPOSITORY, 'ops/prometheus', file)]);
+  });
+
+  it('accepts the rules', async () => {
+    await promisify(execFile)('promtool', ['check', 'rules', '--lint-fatal', RULES]);
+  });
+});
+
+describe('a Prometheus that scrapes the service', () => {
+  const directory = mkdtempSync(path.join(tmpdir(), 'kask-observability-'));
+  const certificates = createCertificates({ addresses: ['127.0.0.1'] });
+  const ca = readFileSync(certificates.ca);
+  let backend: SessionBackend;
+  let kask: KaskProcess;
+  let embedded: KaskProcess;
+  let prometheus: Prometheus;
+
+  beforeAll(async () => {
+    const key_file = path.join(directory, 'keys');
+    new KeyFileWriter().write(key_file, ['value a', 'row a']);
+    backend = await openBackend('cassandra');
+    kask = await KaskProcess.start({
+      ...backend.settings,
+      tls: { cert: certificates.serverCertificate, key: certificates.serverKey },
+      encryption: { key_file },
+      management: { listen_address: '127.0.0.1', listen_port: 0 },
+      namespaces: { seen: { keys: ['seen:*'], write_bytes_per_second: 10 } },
+    });
+    embedded = await KaskProcess.start({
+      storage: 'embedded',
+      embedded: { path: path.join(directory, 'store') },
+    });
+    await eventually(async () => {
+      if (!(await fetch(`${kask.management}/healthz/ready`)).ok) throw new Error('not ready');
+    }, PATIENCE_MS);
+    prometheus = await Prometheus.start(
+      // Additional labels, as in Kubernetes, must not break joins.
+      [
+        {
+          job: 'kask',
+          address: new URL(kask.management).host,
+          labels: { datacenter: 'eqiad', pod: 'kask-1' },
+        },
+        { job: 'embedded', address: new URL(embedded.origin).host, labels: { job: 'kask' } },
+      ],
+      everySecond(rules),
+    );
+    await eventually(async () => {
+      if ((await prometheus.query('up == 1')).length < 2) throw new Error('not scraped');
+    }, PATIENCE_MS);
+    await ask(kask, TRAFFIC_MS, ca);
+    await eventually(async () => {
+      const late = (await prometheus.rules()).filter(({ health }) => health === 'unknown');
+      const missing = await unknownMetrics();
+      if (late.length + missing.length > 0) throw new Error('not everything was evaluated');
+    }, 30_000).catch(() => undefined); // The tests report what is missing.
+  });
+  afterAll(async () => {
+    await prometheus?.stop();
+    await kask?.stop();
+    await embedded?.stop();
+    await backend?.close();
+    rmSync(certificates.directory, { recursive: true });
+    rmSync(directory, { recursive: true });
+  });
+
+  const unknownMetrics = async (): Promise<string[]> => {
+    const known = new Set(await prometheus.metricNames());
+    return asked.flatMap(({ by, expression }) =>
+      metricsIn(expression)
+        .filter((metric) => !known.has(metric))
+        .map((metric) => `${metric}, of ${by}`),
+    );
+  };
+
+  it('has every metric of the alerts and panels', async () => {
+    expect(await unknownMetrics()).toEqual([]);
+  });
+
+  it('evaluates every rule', async () => {
+    const evaluated = await prometheus.rules();
+    expect(evaluated.filter(({ health }) => health !== 'ok')).toEqual([]);
+    expect(evaluated).toHaveLength(rules.groups.flatMap((group) => group.rules).length);
+  });
+
+  it('returns data for every panel', async () => {
+    const answers: [Asked, Sample[]][] = [];
+    for (const each of asked) answers.push([each, await prometheus.query(each.expression)]);
+    expect(answers.length).toBeGreaterThan(100);
+    const silent = answers.filter(([{ by }, samples]) => by.startsWith('panel') && !samples.some(isNumber));
+    const titles = silent.map(([{ by }]) => by);
+    expect(titles.filter((by) => !MAY_BE_SILENT.some((title) => by.includes(title)))).toEqual([]);
+  });
+
+  it('accepts the names of our metrics', async () => {
+    const exposition = await (await fetch(`${kask.management}/metrics`)).text();
+    const linted = promisify(execFile)('promtool', ['check', 'metrics']);
+    linted.child.stdin?.end(exposition);
+    const { stderr } = await linted.catch((error: { stderr: string }) => error);
+    expect(stderr.trim().split('\n')).toEqual(LINT);
+  });
+
+  describe('after every process is killed', () => {
+    beforeAll(async () => {
+      await eventually(async () => {
+        const shown = await stats(prometheus);
+        expect(shown['Serving processes']).toEqual([2]);
+        expect(Object.keys(shown).filter((title) => shown[title]?.length !== 1)).toEqual([]);
+      }, PATIENCE_MS);
+      await Promise.all([kask.kill(), embedded.kill()]);
+      // One failed scrape is not enough: on a busy machine, it may have timed out before the kill.
+      await eventually(
+        async () => expect(await prometheus.query('max_over_time(up[3s]) == 0')).toHaveLength(2),
+        PATIENCE_MS,
+      );
+    });
+
+    it('the stat panels show no serving process, and no other value', async () => {
+      const shown = Object.entries(await stats(prometheus)).filter(([, values]) => values.length > 0);
+      expect(Object.fromEntries(shown)).toEqual({ 'Serving processes': [0] });
+    });
+
+    it('the other panels end, except those that look back', async () => {
+      await eventually(async () => {
+        const continuing = new Set<string>();
+        for (const { title, targets = [] } of panels.filter(({ type }) => type !== 'stat'))
+          for (const { expr } of targets)
+            if ((await prometheus.query(chosen(expr, '4s'))).some(isNumber)) continuing.add(title);
+        expect([...continuing].filter((title) => !LOOK_BACK.includes(title))).toEqual([]);
+      }, 30_000);
+    });
+  });
+});
+
+/** The numbers in each stat panel. Grafana asks for the whole time range unless a query is instant, and shows the last value. */
+async function stats(prometheus: Prometheus): Promise<Record<string, number[]>> {
+  const shown: Record<string, number[]> = {};
+  for (const { title, targets = [] } of panels.filter(({ type }) => type === 'stat'))
+    for (const { expr, instant } of targets) {
+      const series = instant
+        ? (await prometheus.query(chosen(expr))).map(({ value: [, value] }) => [value])
+        : await prometheus.history(chosen(expr), 10);
+      shown[title] = series.flatMap((values) => values.map(Number).findLast(Number.isFinite) ?? []);
+    }
+  return shown;
+}
+
+/** Sends requests with all kinds of results. */
+async function ask(kask: KaskProcess, forMs: number, ca: Buffer): Promise<void> {
+  const end = performance.now() + forMs;
+  for (let i = 0; performance.now() < end; i++) {
+    for (const [method, key, body] of [
+      ['PUT', 'a', 'value'],
+      ['PUT', 'b', `value ${i >> 1}`],
+      ['GET', 'a'],
+      ['HEAD', 'a'],
+      ['GET', 'absent'],
+      ['POST', 'seen:a', 'x'.repeat(200)],
+      ['GET', 'seen:a'],
+      ['GET', 'a/b'],
+      ['PATCH', 'a'],
+      ['DELETE', 'a'],
+    ] as const)
+      await exchange(kask.origin, { method, target: BASE + key, body }, ca);
+    await sleep(100);
+  }
+}
+
+/** A ratio without requests is NaN. */
+function isNumber({ value: [, value] }: Sample): boolean {
+  return value !== 'NaN';
+}
+
+function chosen(expression: string, rateInterval = '1m'): string {
+  return Object.entries({ ...CHOSEN, __rate_interval: rateInterval }).reduce(
+    (text, [name, value]) => text.replaceAll(`$${name}`, value),
+    expression,
+  );
+}
+
+/** Evaluates all rules every second. */
+function everySecond({ groups }: Rules): string {
+  return stringify({ groups: groups.map((group) => ({ ...group, interval: '1s' })) });
+}
