@@ -30,6 +30,7 @@ import { register } from 'prom-client';
 import { CassandraSettings } from '../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
+import { toStorageError } from './cassandra-errors.js';
 import { CassandraProbe } from './cassandra-probe.service.js';
 import { CassandraSessionStore } from './cassandra-session.store.js';
 import { ClusterClock } from './cluster-clock.service.js';
@@ -37,6 +38,8 @@ import { ClusterClient } from './connection/cluster-client.js';
 import { ClusterConnection } from './connection/cluster-connection.service.js';
 import { STRAGGLER_MS } from './connection/contact-points.js';
 import { Backlog } from './coordinators/backlog.js';
+import { Coordinator } from './coordinators/coordinator.js';
+import { Coordinators } from './coordinators/coordinators.js';
 import { HedgePolicy } from './coordinators/hedge-policy.js';
 import { FINAL, PendingDeletes } from './pending-deletes.service.js';
 import { REPLICATION_PROBE_KEY, STATEMENT_NAMES } from './statements.js';
@@ -99,6 +102,7 @@ function slowLogin(each: MisbehavingNode): void {
 
 const withoutProbes = (each: MisbehavingNode) =>
   each.executions().filter(({ key }) => key !== REPLICATION_PROBE_KEY);
+const logged = (text: string) => lines.filter(({ msg }) => msg.includes(text));
 const read = () => cassandra.run({ statement: 'get', row });
 const write = (value = VALUE) => cassandra.run({ statement: 'set', row, values: [value, 0], timestamp: 1 });
 
@@ -294,6 +298,29 @@ describe('after the loss of all connections', () => {
     expect(node.rows.get(KEY)).toEqual(VALUE);
   });
 
+  it('repeats a request only once', async () => {
+    await start();
+    node.on(OPCODE.execute, (_, from) => from.cut());
+    await expect(write()).rejects.toThrow('a connection to Cassandra was lost');
+    expect(node.executions().filter(({ statement }) => statement === 'set')).toHaveLength(2);
+  });
+
+  it.each([
+    ['has failed for another reason', new Error('refused'), false],
+    [
+      'has already been retried on the nodes that are still connected',
+      toStorageError(new Error('No connection available')),
+      true,
+    ],
+  ])('does not repeat a request that %s', async (_, error, isConnected) => {
+    await start();
+    jest.spyOn(Coordinators.prototype, 'execute').mockImplementationOnce(() => {
+      jest.spyOn(app.get(ClusterConnection), 'isConnectedTo').mockReturnValueOnce(isConnected);
+      return Promise.reject(error);
+    });
+    await expect(read()).rejects.toBe(error);
+  });
+
   it('keeps the client of the driver', async () => {
     await start();
     const [host] = cassandra.connectedHosts();
@@ -345,6 +372,41 @@ describe('after the loss of all connections', () => {
     shutOut(node);
     await untilFailure('no node in eqiad is up');
   });
+});
+
+it.each([
+  [undefined, 1],
+  ['eqiad', 0],
+])(
+  'logs the connection once, also if one of two nodes reconnects; local_dc: %s',
+  async (local_dc, warnings) => {
+    join(node, await addNode());
+    await start({ local_dc });
+    await eventually(() => expect(cassandra.connectedHosts()).toHaveLength(2));
+    reset(node);
+    await once(app.get(ClusterConnection).client!, 'memberUp');
+    expect(logged('connected to Cassandra')).toHaveLength(1);
+    expect(logged('local_dc is not set')).toHaveLength(warnings);
+  },
+);
+
+it('closes a client that connects after the shutdown', async () => {
+  let resume: (() => void) | undefined;
+  node.on(OPCODE.prepare, (message, from) => {
+    node.behave(OPCODE.prepare);
+    resume = () => node.answer(message, from);
+  });
+  await init();
+  await eventually(() => expect(resume).toBeDefined());
+  await app.get(ClusterConnection).onApplicationShutdown();
+  resume!();
+  await eventually(() => expect(node.openConnections).toBe(0), 10_000);
+});
+
+it('is not silent, and has no connected nodes, before the first connection', async () => {
+  shutOut(node);
+  await init();
+  expect([cassandra.isSilent, cassandra.connectedHosts()]).toEqual([false, []]);
 });
 
 it('leaves no connection open to a node that refuses the first queries', async () => {
@@ -553,6 +615,12 @@ describe('a remote datacenter', () => {
       expect(withoutProbes(remote)).toEqual([]);
     });
 
+    it('no longer counts as such when it loses a node', async () => {
+      jest.spyOn(Coordinator.prototype, 'isAvailable', 'get').mockReturnValue(false);
+      const metric = await register.getSingleMetric('kask_cassandra_remote_caught_up')?.get();
+      expect(metric?.values[0]?.value).toBe(0);
+    });
+
     it('is probed with a delete at EACH_QUORUM', async () => {
       const probe = { statement: 'delete', consistency: eachQuorum, key: REPLICATION_PROBE_KEY };
       await eventually(() => expect(remote.executions()[0]).toMatchObject(probe), 20_000);
@@ -591,6 +659,14 @@ describe('a remote datacenter', () => {
     expect([withoutProbes(remote), await gauge()]).toEqual([[], 0]);
   });
 
+  it.each([
+    [true, ['codfw']],
+    [false, []],
+  ])('with remote_fallback: %s, the candidates are %j', async (remote_fallback, expected) => {
+    await start({ remote_fallback });
+    expect(app.get(ClusterConnection).remoteDatacenters()).toEqual(expected);
+  });
+
   it('gets no connection with remote_fallback: false', async () => {
     await start({ remote_fallback: false });
     loseQuorum(node);
@@ -608,6 +684,7 @@ describe('a remote datacenter', () => {
     shutOut(remote);
     expect(await read()).toBeUndefined();
     await eventually(async () => expect(await gauge()).toBe(0), 30_000);
+    expect(logged('using the local datacenter again')).toHaveLength(1);
   });
 
   it('stays in use while a local node is found at a new address of hosts', async () => {

@@ -19,6 +19,7 @@ let ping: jest.Mock;
 /** The datacenters that got the statements of `execute`. */
 let asked: string[];
 let changes: string[];
+let lastReason: string;
 let fallback: DatacenterFallback;
 
 async function executeIn(datacenter: string): Promise<string> {
@@ -55,6 +56,7 @@ beforeEach(() => {
   ping = jest.fn();
   asked = [];
   changes = [];
+  lastReason = '';
   fallback = new DatacenterFallback({
     local: () => 'eqiad',
     remotes: () => ['codfw', 'ulsfo'],
@@ -64,7 +66,10 @@ beforeEach(() => {
     countNodes: () => remoteNodes,
     lastLocalAnswerAt: () => lastAnswerAt,
     pingLocalNodes: ping,
-    onChange: (datacenter) => changes.push(datacenter),
+    onChange: (datacenter, reason) => {
+      changes.push(datacenter);
+      lastReason = reason;
+    },
   });
 });
 afterEach(() => jest.restoreAllMocks().useRealTimers());
@@ -199,6 +204,48 @@ it('counts the minute anew after a failed probe', async () => {
   expect(changes).toEqual(['codfw']);
 });
 
+it('asks each datacenter once', async () => {
+  await localOutage(0);
+  down = new Set(['eqiad', 'codfw', 'ulsfo']);
+  asked = [];
+  await expect(execute()).rejects.toThrow('codfw is down');
+  expect(asked).toEqual(['codfw', 'ulsfo', 'eqiad']);
+});
+
+it('asks no other datacenter after a timeout', async () => {
+  slow.add('eqiad');
+  await expect(fallback.execute(probe)).rejects.toBe(LATE);
+});
+
+it('remembers the local outage when it changes to another remote datacenter', async () => {
+  await localOutage(2 * MINUTE_MS);
+  down.add('codfw');
+  await execute();
+  await pass(2 * MINUTE_MS - 1_000);
+  expect(changes).toEqual(['codfw', 'ulsfo']);
+});
+
+it('counts anew in a second fallback, and reports why each one ends', async () => {
+  await localOutage(2 * MINUTE_MS);
+  down.add('codfw');
+  await pass(5_000);
+  expect(lastReason).toBe('codfw fails');
+  down.clear();
+  await localOutage(0);
+  down.add('codfw');
+  await pass(4_000);
+  down.clear();
+  await pass(MINUTE_MS - 4_000);
+  expect(lastReason).toBe('its nodes have had time for their hints');
+});
+
+it('returns once if several probes are in flight', async () => {
+  await localOutage(0);
+  delaysMs.eqiad = 2_200;
+  await pass(2 * MINUTE_MS);
+  expect(changes).toEqual(['codfw', 'eqiad']);
+});
+
 describe('silent local nodes', () => {
   /** Resolves with the datacenter that answers a statement while the local nodes pause for two seconds. */
   async function executeInPause(): Promise<string> {
@@ -212,6 +259,19 @@ describe('silent local nodes', () => {
   it('start no fallback in the first minute of a process', async () => {
     await pass(MINUTE_MS - 2_000);
     expect(await executeInPause()).toBe('eqiad');
+  });
+
+  it('lose their waiting statements to a fallback that starts for another reason', async () => {
+    await pass(1_000);
+    delaysMs.eqiad = 2_000;
+    const waiting = execute();
+    await localOutage(2_000);
+    expect(await waiting).toBe('codfw');
+  });
+
+  it('get no ping while no remote datacenter is known', async () => {
+    await executeInPause();
+    expect(ping).not.toHaveBeenCalled();
   });
 
   describe('after that minute', () => {
@@ -273,6 +333,37 @@ describe('silent local nodes', () => {
       });
       await executeInPause();
       expect(asked).toEqual(['eqiad']);
+    });
+
+    it('do not send a statement elsewhere whose own answer is read just after the timer', async () => {
+      const immediate = jest.spyOn(globalThis, 'setImmediate').mockImplementation();
+      await executeInPause();
+      immediate.mock.calls[0]![0]();
+      expect(asked).toEqual(['eqiad']);
+    });
+
+    it('start a fallback if they answer only the first ping', async () => {
+      ping.mockImplementationOnce(() => (lastAnswerAt = performance.now()));
+      expect(await executeInPause()).toBe('codfw');
+    });
+
+    it('do not count against the remote datacenters', async () => {
+      delaysMs.eqiad = TIMEOUT_MS;
+      await Promise.all([execute(), pass(5_000)]);
+      expect(fallback.caughtUpRemotes()).toEqual(['codfw', 'ulsfo']);
+    });
+
+    it('can still answer if the remote datacenters have just gone down', async () => {
+      await pass(100);
+      setTimeout(() => (down = new Set(['codfw', 'ulsfo'])), 950);
+      expect(await executeInPause()).toBe('eqiad');
+    });
+
+    it('send each statement to the remote datacenter once', async () => {
+      delaysMs.codfw = 30;
+      delaysMs.eqiad = 2_000;
+      await Promise.all([execute(), executeInPause()]);
+      expect(asked).toEqual(['eqiad', 'eqiad', 'codfw', 'codfw']);
     });
 
     it('get one ping for many statements', async () => {

@@ -1,0 +1,130 @@
+import { EventEmitter } from 'node:events';
+import type { PinoLogger } from 'nestjs-pino';
+import { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
+import { Settings } from '../../../../config/settings.js';
+import { DatacenterDownError } from '../cassandra-errors.js';
+import { ClusterClient } from './cluster-client.js';
+import { ClusterConnection } from './cluster-connection.service.js';
+import { type ContactPoint, findContactPoints, RETRY_MS } from './contact-points.js';
+
+// These tests need an exact order of events. cassandra.service.spec.ts tests the class with the real driver.
+jest.mock('../session-table.js', () => ({ requireSessionTables: () => Promise.resolve() }));
+jest.mock('./contact-points.js', () => ({
+  ...jest.requireActual<object>('./contact-points.js'),
+  findContactPoints: jest.fn(),
+}));
+
+const LOCAL = { address: '127.0.0.1', datacenter: 'eqiad', cluster: 'sessions' } as ContactPoint;
+const REMOTE = { ...LOCAL, address: '127.0.0.2', datacenter: 'codfw' };
+
+class FakeClient extends EventEmitter {
+  readonly datacenter = 'eqiad';
+  readonly up = new Set([LOCAL, REMOTE]);
+  nodes = () => [LOCAL, REMOTE];
+  members = (datacenter?: string) =>
+    [...this.up].filter((node) => !datacenter || node.datacenter === datacenter);
+  execute = () => Promise.resolve();
+  close = () => Promise.resolve();
+
+  lose(node: ContactPoint): void {
+    this.up.delete(node);
+    this.emit('memberDown', node);
+  }
+
+  regain(node: ContactPoint): void {
+    this.up.add(node);
+    this.emit('memberUp', node);
+  }
+}
+
+const find = jest.mocked(findContactPoints);
+const pass = (ms: number) => jest.advanceTimersByTimeAsync(ms);
+let client: FakeClient;
+let open: jest.SpyInstance;
+let logger: Record<'debug' | 'info' | 'warn' | 'error', jest.Mock>;
+let connection: ClusterConnection;
+
+beforeEach(() => {
+  jest.useFakeTimers();
+  client = new FakeClient();
+  find.mockReset().mockResolvedValue({ contacts: [REMOTE], addresses: [] });
+  open = jest.spyOn(ClusterClient, 'open').mockResolvedValue(client as unknown as ClusterClient);
+  logger = { debug: jest.fn(), info: jest.fn(), warn: jest.fn(), error: jest.fn() };
+  const cassandra = Object.assign(new CassandraSettings(), { local_dc: 'eqiad' });
+  connection = new ClusterConnection(Object.assign(new Settings(), { cassandra }), {
+    logger,
+  } as unknown as PinoLogger);
+});
+afterEach(() => jest.restoreAllMocks().useRealTimers());
+
+it('prefers a local contact point', async () => {
+  find.mockResolvedValue({ contacts: [REMOTE, LOCAL], addresses: [] });
+  await connection.onModuleInit();
+  expect(open.mock.calls).toMatchObject([[{}, { contact: LOCAL }]]);
+});
+
+it('does not use a client without members', async () => {
+  client.up.clear();
+  await connection.onModuleInit();
+  expect(() => connection.localDatacenter()).toThrow('not connected to Cassandra');
+});
+
+describe('once connected', () => {
+  beforeEach(async () => {
+    await connection.onModuleInit();
+    find.mockClear();
+  });
+
+  it('does not search while a local node is connected', () => {
+    client.lose(REMOTE);
+    expect(jest.getTimerCount()).toBe(0);
+  });
+
+  it('does not log a left-over row of system.peers as a node that is down', () => {
+    client.emit('hostDown', { address: '127.0.0.3' });
+    expect(logger.warn).not.toHaveBeenCalled();
+  });
+
+  it('has one search for the local nodes, whatever the remote ones do', async () => {
+    client.lose(LOCAL);
+    client.lose(REMOTE);
+    client.regain(REMOTE);
+    await pass(RETRY_MS);
+    expect(find).toHaveBeenCalledTimes(1);
+  });
+
+  it('does not replace a client that has remote connections for a remote contact point', async () => {
+    client.lose(LOCAL);
+    await pass(RETRY_MS);
+    expect(open).toHaveBeenCalledTimes(1);
+  });
+
+  it('logs no error if the driver reconnects before the search', async () => {
+    client.lose(LOCAL);
+    client.regain(LOCAL);
+    await pass(RETRY_MS);
+    expect(logger.error).not.toHaveBeenCalled();
+  });
+
+  it('logs a failed search once for each local outage', async () => {
+    for (const outages of [1, 2]) {
+      client.lose(LOCAL);
+      await pass(10_000);
+      client.lose(REMOTE);
+      client.regain(REMOTE);
+      await pass(10_000);
+      expect(logger.error).toHaveBeenCalledTimes(outages);
+      client.regain(LOCAL);
+    }
+  });
+
+  it('does not wait for the local nodes again when a new client reaches only remote ones', async () => {
+    const next = new FakeClient();
+    next.lose(LOCAL);
+    open.mockResolvedValue(next);
+    client.lose(LOCAL);
+    client.lose(REMOTE);
+    await pass(1_000);
+    await expect(connection.clientFor('eqiad', performance.now())).rejects.toThrow(DatacenterDownError);
+  });
+});
