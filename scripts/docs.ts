@@ -1,11 +1,10 @@
-// Writes the dashboard, the pictures, and the generated parts of the pages: what is between
+// Writes the dashboard and the generated parts of the pages: what is between
 // `<!-- name: arguments -->` and `<!-- end -->`. With `--check`, fails if a file is out of date instead.
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { format, resolveConfig } from 'prettier';
 import { dashboard } from '../ops/grafana/dashboard.js';
 import { problems, requestHeaders, requests, responseHeaders } from './docs/http.js';
 import { settings, undocumentedSettings } from './docs/settings.js';
-import { pictureFiles } from './pictures.js';
 
 const DASHBOARD = 'charts/kask/files/dashboard.json';
 const PAGES = ['docs/run/configuration.md', 'docs/use/http.md'];
@@ -34,7 +33,7 @@ async function formatted(file: string, text: string): Promise<string> {
 }
 
 /** The content of each generated file. */
-const files = new Map(pictureFiles);
+const files = new Map<string, string>();
 files.set(DASHBOARD, await formatted(DASHBOARD, JSON.stringify(dashboard())));
 for (const page of PAGES) files.set(page, await generate(page));
 const missing = undocumentedSettings();

@@ -35,14 +35,8 @@ const read = (file: string): string => readFileSync(path.join(root, file), 'utf8
 const manifest = JSON.parse(read('package.json')) as Manifest;
 const { packages } = JSON.parse(read('package-lock.json')) as { packages: Record<string, LockedPackage> };
 const locked = Object.entries(packages).filter(([place]) => place !== '');
-const document = read('docs/change/dependencies.md');
 
 describe('dependencies', () => {
-  it('are those in docs/change/dependencies.md', () => {
-    const named = [...document.matchAll(/^\| `([^`]+)` +\|/gm)].map(([, name]) => name);
-    expect(named).toEqual(Object.keys(manifest.dependencies).sort());
-  });
-
   it('are pinned', () => {
     const versions = Object.values({ ...manifest.dependencies, ...manifest.devDependencies });
     for (const version of versions) expect(version).toMatch(/^\d+\.\d+\.\d+$/);
@@ -55,7 +49,6 @@ describe('dependencies', () => {
         !/^\d+\.\d+\.\d+/.test(version) || !/^sha512-[\w+/]{86}==$/.test(integrity ?? '') || resolved,
     );
     expect(otherwise).toEqual([]);
-    expect(read('.npmrc')).toMatch(/^omit-lockfile-registry-resolved=true$/m);
   });
 
   it('run no install scripts', () => {

@@ -150,7 +150,6 @@ const MATRIX: [deployment: keyof typeof DEPLOYMENTS, client: string, caller: Cal
   ['open', 'without a header', {}, EVERYTHING],
 ];
 
-// README: "Sessions are secrets."
 describe.each(Object.entries(DEPLOYMENTS))('permissions with %s', (deployment, settings) => {
   let kask: Application;
 

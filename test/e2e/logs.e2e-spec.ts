@@ -168,7 +168,6 @@ describe('at level debug', () => {
     return { encryption: { key_file }, previous: { key_file: 'none', until: '2000-01-01' }, log_key_file };
   }
 
-  // README: "Sessions are secrets."
   it.each([
     ['the embedded store', () => ({})],
     ['encryption and a log key', writeSecrets],

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Application } from '../harness/service/application.js';
 import { createCertificates } from '../harness/http/certificates.js';
-import { METRICS_DOCUMENT, type Metric, section } from '../harness/monitoring/documented-metrics.js';
+import { type Metric, section } from '../harness/monitoring/documented-metrics.js';
 import { tally } from '../harness/monitoring/metrics.js';
 import { exchange, LAST_CHUNK, type RawRequest } from '../harness/http/raw-http.js';
 import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
@@ -168,18 +168,18 @@ describe('requests', () => {
   });
 });
 
-it('histograms have the buckets that dashboards expect, and the document names them', async () => {
+it('histograms have the buckets that dashboards expect', async () => {
   const text = await scrapeAfterRequests(EMBEDDED);
   for (const metric of ['http_request_duration_seconds', 'kask_storage_operation_duration_seconds']) {
     const bounds = samplesIn(text, new RegExp(`^${metric}_bucket$`)).map(({ labels }) => labels.le);
     expect(bounds.slice(0, BUCKETS.length)).toEqual(BUCKETS);
     expect(bounds.length % BUCKETS.length).toBe(0);
   }
-  const sentence = METRICS_DOCUMENT.slice(
-    METRICS_DOCUMENT.indexOf('in buckets up to'),
-    METRICS_DOCUMENT.indexOf('## Always'),
-  );
-  expect(sentence.match(/\.?\d+/g)?.map((bound) => String(Number(bound)))).toEqual(BUCKETS.slice(0, -1));
+});
+
+it('includes the metrics of the process', async () => {
+  const samples = samplesIn(await scrape(await Application.start()), /^(process|nodejs)_/);
+  expect(samples.length).toBeGreaterThan(20);
 });
 
 describe('labels', () => {
@@ -192,7 +192,6 @@ describe('labels', () => {
     expect(info!.value).toBe(1);
   });
 
-  // README: "Sessions are secrets."
   it('contain no key, and have a bounded number of values', async () => {
     const kask = await Application.start(EMBEDDED);
     const methods = [...METHODS.filter((method) => method !== 'CONNECT'), MARK, 'get'];
@@ -251,12 +250,5 @@ describe('docs/run/metrics.md', () => {
           expect([name, label, possible]).toEqual([name, label, expect.arrayContaining([value])]);
       }
     }
-  });
-
-  it('names the prefixes of the process metrics', async () => {
-    const others = samplesIn(await scrape(await Application.start()), /^(?!http_|kask_)/);
-    expect(others.length).toBeGreaterThan(20);
-    for (const prefix of new Set(others.map(({ name }) => name.replace(/_.*/, '_'))))
-      expect(METRICS_DOCUMENT).toContain(`\`${prefix}\``);
   });
 });

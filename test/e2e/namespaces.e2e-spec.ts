@@ -121,7 +121,6 @@ describe('a write budget', () => {
     expect(metrics).not.toContain('kask_namespace_budget_bytes_per_second{namespace="other"}');
   });
 
-  // README: "Kinds of sessions can be kept apart"
   it('does not affect reads, deletes and other namespaces', async () => {
     expect(await send(budgeted, 'GET', `${ALICE}:lock`)).toBe(200);
     expect(await send(budgeted, 'DELETE', 'bob:lock')).toBe(204);

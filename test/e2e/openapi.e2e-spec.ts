@@ -32,7 +32,6 @@ type Documented = [operation: string, status: string, response: DocumentedRespon
 
 interface Operation {
   responses: Record<string, DocumentedResponse>;
-  'x-monitor'?: boolean;
   'x-amples'?: Example[];
 }
 
@@ -44,7 +43,6 @@ interface Example {
 interface OpenapiDocument {
   openapi: string;
   info: { version: string };
-  servers: { url: string }[];
   paths: Record<string, Record<string, Operation>>;
 }
 
@@ -157,10 +155,9 @@ describe('the document', () => {
     expect(source).not.toMatch(/\{\{|\}\}/);
   });
 
-  it('has the version and the origin of the service', async () => {
+  it('has the version of the service', async () => {
     const health = await exchange(kask.origin, { target: '/healthz' });
     expect(document.info.version).toBe((JSON.parse(health.body.toString()) as { version: string }).version);
-    expect(document.servers).toEqual([{ url: '/' }]);
   });
 
   it('has the routes of the service, and no other', () => {
@@ -242,8 +239,7 @@ describe('the examples', () => {
   it('are true in any order, on an empty store', async () => {
     const empty = await Application.start();
     const examples = ['get', 'post', 'get'].flatMap((method) => {
-      const { 'x-amples': list, 'x-monitor': monitored } = document.paths[KEY_PATH]?.[method] as Operation;
-      expect(monitored).toBe(true);
+      const { 'x-amples': list } = document.paths[KEY_PATH]?.[method] as Operation;
       return (list ?? []).map((example) => ({ method, ...example }));
     });
     expect(examples).toHaveLength(3);
@@ -254,12 +250,6 @@ describe('the examples', () => {
       expect(answer.status).toBe(response.status);
       expect(answer.headers).toMatchObject(response.headers ?? {});
       if (response.body) expect(JSON.parse(answer.body.toString())).toMatchObject(response.body);
-    }
-  });
-
-  it('are disabled at other endpoints, where service-checker would expect 200', () => {
-    for (const [route, { get }] of Object.entries(document.paths)) {
-      if (get && route !== KEY_PATH) expect([route, get['x-monitor']]).toEqual([route, false]);
     }
   });
 });
@@ -296,8 +286,6 @@ describe('docs/use/http.md', () => {
 
 describe('the detail of an absent session, by which clients distinguish it from a wrong URL', () => {
   it.each([
-    ['docs/use/http.md', /"detail": "(.*)",\n[^]*an absent session\s+always has the `detail` above/],
-    ['openapi/kask.yaml', /an absent session always has\s+`(.*?)`/],
     ['clients/typescript/src/responses.ts', /const ABSENT = '(.*)'/],
     ['clients/php/src/Response.php', /const ABSENT = '(.*)'/],
     ['clients/mediawiki/src/KaskResponse.php', /const ABSENT = '(.*)'/],

@@ -39,7 +39,6 @@ export const DEFAULT_SCENARIOS = [
 
 export const SCENARIOS: Scenario[] = [
   {
-    // README: "Requests succeed while one of three Cassandra nodes fails"
     name: 'one-killed',
     title: 'One node is killed',
     prepare: untilRemoteHasCaughtUp,
@@ -51,14 +50,12 @@ export const SCENARIOS: Scenario[] = [
     allowed: NO_FAILURES,
   },
   {
-    // README: "Requests succeed when a datacenter loses its Cassandra"
     name: 'two-killed',
     title: 'Two of three local nodes are killed, and return',
     ...localOutage(({ eqiad }) => eqiad.slice(1)),
     allowed: PENDING_DELETES,
   },
   {
-    // README: "Requests succeed while one of three Cassandra nodes fails"
     name: 'one-frozen',
     title: 'One node is frozen',
     prepare: untilRemoteHasCaughtUp,
@@ -85,7 +82,6 @@ export const SCENARIOS: Scenario[] = [
     },
   },
   {
-    // README: "Requests succeed when a datacenter loses its Cassandra"
     name: 'two-frozen',
     title: 'Two of three local nodes are frozen',
     prepare: untilRemoteHasCaughtUp,
@@ -95,7 +91,6 @@ export const SCENARIOS: Scenario[] = [
     allowed: PENDING_DELETES,
   },
   {
-    // README: "Requests succeed when a datacenter loses its Cassandra"
     name: 'three-frozen',
     title: 'All local nodes lose power: they are frozen, and later killed and restarted',
     prepare: untilRemoteHasCaughtUp,
@@ -150,7 +145,6 @@ export const SCENARIOS: Scenario[] = [
     allowed: NO_FAILURES,
   },
   {
-    // README: "Requests succeed when a datacenter loses its Cassandra"
     name: 'three-killed',
     title: 'All local nodes are killed, and return',
     ...localOutage(({ eqiad }) => eqiad),

@@ -20,7 +20,6 @@ describe('two datacenters under load', () => {
   const selected = SCENARIOS.filter(({ name }) => RUNS_ALL || DEFAULT_SCENARIOS.includes(name));
   it.each(selected)('$title ($name)', (scenario) => runScenario(scenario, testbed));
 
-  // README: "A logout is final."
   it('A closed session stays deleted while pages write it (logouts)', async () => {
     await testbed.withoutLoad(() => runLogouts(testbed));
   });

@@ -48,7 +48,6 @@ const yamlOf = (path: string, text: string) =>
   path.split('.').reduceRight((inner, key) => `{${key}: ${inner}}`, text);
 
 describe('a configuration file', () => {
-  // README: "Kask replaces the Go service"
   it('of the Go service is valid', () => {
     const { settings, warnings } = load(`
 base_uri: /sessions/v1

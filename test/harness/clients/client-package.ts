@@ -26,10 +26,9 @@ export function installNodeClient(directory: string, packages: Record<string, st
   runInClone(clone, nodeClientBlock('Install'));
 }
 
-/** Prepares the example of a login in a fresh clone as the README says, and returns the path of its program. */
+/** Prepares the example of a login in a fresh clone, and returns the path of its program. */
 export function buildLoginExample(clone: string): string {
-  const [, program, build] = /^\[examples\/login\]\((.*?)\).* It needs `(.*?)`/m.exec(README)!;
   createFreshClone(clone);
-  runInClone(clone, `npm ci && ${build}`);
-  return path.join(clone, 'clients/typescript', program!);
+  runInClone(clone, 'npm ci && npm run build:clients');
+  return path.join(clone, 'clients/typescript/examples/login/server.mjs');
 }

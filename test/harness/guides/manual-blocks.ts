@@ -2,8 +2,6 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { REPOSITORY } from '../repository.js';
 
-/** Line above commands that the tests do not run. Their block is also marked after its language. */
-const NOT_RUN = 'Not run by our tests:';
 const FENCE = /^ *```/;
 
 /** A block of commands in the operations manual. */
@@ -13,9 +11,8 @@ export interface ManualBlock {
   script: string;
   /** Expected output, if the page has it. `…` matches any text. */
   output?: string;
+  /** False if a word follows the language of the block, as in `sh not-run-here`. */
   isRun: boolean;
-  /** Whether the line above says that the tests do not run it. */
-  isMarked: boolean;
 }
 
 /** The pages in docs/run whose commands are tested. Later pages depend on earlier ones. */
@@ -32,12 +29,12 @@ export const MANUAL_PAGES = [
 
 export function blocksOf(page: string): ManualBlock[] {
   const fences = fencesOf(readFileSync(path.join(REPOSITORY, 'docs/run', page), 'utf8'));
-  return fences.flatMap(({ info, line, text, before }, i) => {
+  return fences.flatMap(({ info, line, text }, i) => {
     if (!/^sh\b/.test(info)) return [];
     const next = fences[i + 1];
     const output = next?.info === 'text' && next.follows === line ? next.text : undefined;
     const place = `${page}:${line}`;
-    return [{ place, script: text, output, isRun: info === 'sh', isMarked: before === NOT_RUN }];
+    return [{ place, script: text, output, isRun: info === 'sh' }];
   });
 }
 
@@ -48,8 +45,6 @@ export interface Fence {
   line: number;
   info: string;
   text: string;
-  /** The last line of text above it. */
-  before: string;
   /** First line of the previous block, if there is no text between them. */
   follows?: number;
 }
@@ -57,12 +52,11 @@ export interface Fence {
 export function fencesOf(markdown: string): Fence[] {
   const lines = markdown.split('\n');
   const fences: Fence[] = [];
-  for (let i = 0, before = '', heading = '', previous: number | undefined; i < lines.length; i++) {
+  for (let i = 0, heading = '', previous: number | undefined; i < lines.length; i++) {
     const line = lines[i] as string;
     if (!FENCE.test(line)) {
       if (line.trim() === '') continue;
       heading = /^#+ (.*)/.exec(line)?.[1] ?? heading;
-      before = line.trim();
       previous = undefined;
       continue;
     }
@@ -74,7 +68,6 @@ export function fencesOf(markdown: string): Fence[] {
       line: i + 1,
       info: line.trim().slice(3),
       text: text.join('\n'),
-      before,
       follows: previous,
     });
     previous = i + 1;

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { REPOSITORY } from '../repository.js';
 
-export const METRICS_DOCUMENT = readFileSync(path.join(REPOSITORY, 'docs/run/metrics.md'), 'utf8');
+const METRICS_DOCUMENT = readFileSync(path.join(REPOSITORY, 'docs/run/metrics.md'), 'utf8');
 
 export interface Metric {
   name: string;

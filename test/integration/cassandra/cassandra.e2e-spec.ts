@@ -62,7 +62,6 @@ afterAll(async () => {
   await client.shutdown();
 });
 
-// README: "Kask replaces the Go service"
 describe('a table of the Go service', () => {
   const get = (key: string) => request(kask.origin).get(kask.path(key));
   const post = (key: string, value: string | Buffer) => request(kask.origin).post(kask.path(key)).send(value);
@@ -262,7 +261,6 @@ describe('on the wire', () => {
       await request(service.origin).delete(service.path('key')).expect(204);
     });
 
-    // README: "A slow database does not block the website."
     it('is prepared within the time limit of the request', async () => {
       await forget();
       try {

@@ -82,7 +82,6 @@ async function dump(): Promise<Row[]> {
 }
 
 describe('a dump', () => {
-  // README: "Sessions are secrets."
   it('of the table contains neither session keys nor values', async () => {
     const service = await start(['value a', 'row a']);
     for (let i = 0; i < 20; i++) await put(service, `${MARK}${i}`, VALUE).expect(201);

@@ -122,7 +122,6 @@ describe('a logout while the other datacenter is down', () => {
     expect([await post('refused'), await get(here, 'refused')]).toEqual([201, 200]);
   });
 
-  // README: "A logout is final."
   it('takes effect in the other datacenter after its return', async () => {
     await cluster.restart(codfw);
     await eventually(async () => expect(await pendingDeletes()).toBe(0), 60_000);

@@ -54,7 +54,6 @@ async function load(path: string): Promise<Record<string, number>> {
   return counts;
 }
 
-// README: "Kinds of sessions can be kept apart"
 it('one process serves two keyspaces at the same time, each with its sessions and expiry', async () => {
   const total = WORKERS * SESSIONS_OF_WORKER;
   const expected = { 'PUT 201': total, 'GET 200': total, 'DELETE 204': total / 2 };

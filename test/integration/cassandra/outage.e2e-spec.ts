@@ -123,7 +123,6 @@ describe('a value that is too large for the node', () => {
 });
 
 describe('a node that is frozen', () => {
-  // README: "A slow database does not block the website."
   it('causes 504 for requests and 503 for readiness until it continues', async () => {
     cluster.freeze(node);
     try {

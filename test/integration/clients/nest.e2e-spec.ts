@@ -36,7 +36,7 @@ describe('kask-client in a CommonJS application of Nest 11', () => {
 
   it('answers 503 in an outage with the filter of the README, and keeps the cookie', async () => {
     installNodeClient(directory, { ...(await nestPackages()), ...directoriesOf(OTHERS, REPOSITORY) });
-    const [declarations, registration] = nodeClientBlock('Nest').split(/^\/\/ In bootstrap.*/m);
+    const [declarations, registration] = nodeClientBlock('Nest').split(/^(?=app\.)/m);
     writeFileSync(
       path.join(cwd, 'main.ts'),
       `${declarations}

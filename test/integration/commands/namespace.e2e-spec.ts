@@ -48,7 +48,6 @@ describe('kask namespace empty', () => {
   const statusesOf = (name: keyof typeof PATHS, method?: string): Promise<number[]> =>
     Promise.all(KEYS.map((key) => send(kask.origin + PATHS[name] + key, method)));
 
-  // README: "Kinds of sessions can be kept apart"
   it('ends all sessions of a namespace while requests to it and to another one succeed', async () => {
     for (const name of ['echo', 'other'] as const)
       expect(new Set(await statusesOf(name, 'PUT'))).toEqual(new Set([201]));

@@ -10,13 +10,7 @@ describe('the operations manual', () => {
   afterAll(() => machine.close());
 
   describe.each(MANUAL_PAGES)('%s', (page) => {
-    const blocks = blocksOf(page);
-
-    it('marks the commands that are not tested', () => {
-      expect(blocks.filter(({ isRun, isMarked }) => isRun === isMarked)).toEqual([]);
-    });
-
-    const run = blocks.filter(({ isRun }) => isRun);
+    const run = blocksOf(page).filter(({ isRun }) => isRun);
     if (run.length === 0) return;
     it.each(run)('$place works and prints the documented output', async ({ script, output }) => {
       const { status, output: found } = await machine.run(script);

@@ -47,7 +47,8 @@ describe('README.md', () => {
   it('starts the service and stores a session in the quick start', async () => {
     const [first = '', ...requests] = commandsOf('Quick start');
     const kask = await start(first.replace('npm ci && ', ''));
-    const output = blocks.find(({ info }) => info === 'text')?.text ?? '';
+    const output =
+      blocks.find(({ heading, info }) => heading === 'Quick start' && info === 'text')?.text ?? '';
     const script = requests.join('\n').replace('http://127.0.0.1:8080', kask.origin);
     expect(run(script).trimEnd()).toMatch(printed(output));
     expect((await fetch(`${kask.origin}/docs`)).status).toBe(200);

@@ -74,7 +74,6 @@ beforeAll(async () => {
 afterAll(() => cluster?.stop());
 
 // Each test continues where the previous one has ended.
-// README: "Kask replaces the Go service"
 describe('"Replace the Go service" with Helm 3 and 4, with and without the sidecar, as the deploy role', () => {
   it('step 1 starts a canary that receives no requests', () =>
     onEachSite(async (site) => {

@@ -158,7 +158,6 @@ describe('MediaWiki', () => {
     beforeAll(() => serve(kaskExtension, `${NOTE_AFTER_LOGOUT}\n${SINGLE_SIGN_ON}`));
     afterEach(() => expect(wiki.errors()).toEqual([]));
 
-    // README: "A logout is final."
     it.each([
       ['on Special:UserLogout', logIn, logOutByPage, PAGE],
       ['through the API', logIn, logOutByApi, PAGE],

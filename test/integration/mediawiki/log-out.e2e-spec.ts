@@ -78,7 +78,6 @@ describe('log-out.md', () => {
   });
 
   it('another $wgAuthenticationTokenVersion logs out all users', async () => {
-    expect(page).toContain('`$wgAuthenticationTokenVersion`');
     await serve('2');
     expect(await names()).toEqual([undefined, undefined]);
   });

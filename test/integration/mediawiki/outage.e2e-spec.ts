@@ -62,7 +62,6 @@ describe.each([
     await backend?.close();
   });
 
-  // README: "Users stay logged in during an outage"
   it(`${seen.afterwards ? 'keeps' : 'does not keep'} users logged in while the service is down`, async () => {
     const browsers = Object.entries(pages).map(([page, visit]) => ({ page, visit, browser: user.twin() }));
     const found: Record<string, Seen> = {};

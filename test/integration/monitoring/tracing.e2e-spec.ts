@@ -267,7 +267,6 @@ describe('a collector', () => {
   });
 });
 
-// README: "Sessions are secrets."
 it('no exported data contains session keys', () => {
   expect(receiver.bodies.length).toBeGreaterThan(0);
   expect(receiver.bodies.join('')).not.toContain(MARK);

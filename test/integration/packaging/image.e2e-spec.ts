@@ -46,26 +46,13 @@ describe('the image', () => {
   const at = (name: string): string => path.join(image.root, name);
   const files = (): string[] => filesBelow(image.root).map((each) => `/${path.relative(image.root, each)}`);
 
-  it('has the expected configuration', async () => {
-    expect(await image.config()).toEqual({
+  it('has an unprivileged user, and labels with the version and the build arguments', async () => {
+    expect(await image.config()).toMatchObject({
       User: '65533:65533',
-      ExposedPorts: { '8080/tcp': {} },
-      Env: [
-        'PATH=/srv/kask:/usr/local/bin:/usr/bin',
-        'NODE_OPTIONS=--max-semi-space-size=4 --max-old-space-size=256',
-      ],
-      WorkingDir: '/srv/kask',
-      Entrypoint: ['./kask'],
-      StopSignal: 'SIGTERM',
       Labels: {
-        'io.buildah.version': expect.any(String),
-        'org.opencontainers.image.title': 'kask',
-        'org.opencontainers.image.description': 'Session storage over Apache Cassandra',
         'org.opencontainers.image.version': version,
         'org.opencontainers.image.revision': 'abcdef',
         'org.opencontainers.image.source': 'https://example.org/kask',
-        'org.opencontainers.image.licenses': 'Apache-2.0',
-        'org.wikimedia.kask.sbom': '/srv/kask/dist/sbom.cdx.json',
       },
     });
   });

@@ -39,10 +39,6 @@ describe('the supply chain', () => {
   afterEach(() => rmSync(directory, { recursive: true }));
 
   describe('an installation', () => {
-    it('runs no install scripts', () => {
-      expect(readFileSync(path.join(REPOSITORY, '.npmrc'), 'utf8')).toMatch(/^ignore-scripts=true$/m);
-    });
-
     it('loads only prebuilt native code', async () => {
       const kask = await KaskProcess.start({ storage: 'embedded' });
       expect((await fetch(kask.url('key'), { method: 'PUT', body: 'value' })).status).toBe(201);

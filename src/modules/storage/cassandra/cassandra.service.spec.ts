@@ -543,7 +543,6 @@ describe('a remote datacenter', () => {
     join(node, remote);
   });
 
-  // README: "Requests succeed when a datacenter loses its Cassandra"
   it.each<[string, () => void]>([
     ['are not connected', () => shutOut(node)],
     ['die during a request', () => node.on(OPCODE.execute, () => shutOut(node))],

@@ -343,7 +343,6 @@ describe('a request to a node that does not answer', () => {
     expect([counts(), hedges, retries]).toEqual([[1, 1, 0], ['read'], 0]);
   });
 
-  // README: "A slow database does not block the website."
   it('rejects at its deadline if no node answers, and deprioritizes none', async () => {
     connect(3);
     for (const node of nodes) node.answer = hang;
