@@ -57,10 +57,8 @@ export async function findContactPoints(
   const tryAddress = async (address: string): Promise<void> => {
     if (isOver || signal?.aborted || answers.has(address) || skipped.includes(address)) return;
     try {
-      answers.set(
-        address,
-        requireCluster(await probeContactPoint(address, connection), cluster_name, onMismatch),
-      );
+      const contact = await probeContactPoint(address, connection);
+      answers.set(address, requireCluster(contact, cluster_name, onMismatch));
       onAnswer();
     } catch (error) {
       if (error instanceof errors.NoHostAvailableError) Object.assign(failures, error.innerErrors);
