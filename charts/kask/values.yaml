@@ -116,7 +116,9 @@ service:
 
 # An affinity, or a fragment of the pod spec.
 affinity: {}
-# A list.
+# Labels that a Kubernetes node must have. Also applies to the pods of the schema job and of `helm test`.
+nodeSelector: {}
+# A list. Also applies to the pods of the schema job and of `helm test`.
 tolerations: null
 # Empty: the scheduler's defaults, which prefer to spread pods over nodes and zones.
 topologySpreadConstraints: []

@@ -141,5 +141,14 @@ volumes:
 {{- $ours := dict }}
 {{- with .Values.topologySpreadConstraints }}{{ $_ := set $ours "topologySpreadConstraints" . }}{{ end }}
 {{- with $tolerations }}{{ $_ := set $ours "tolerations" . }}{{ end }}
+{{- with .Values.nodeSelector }}{{ $_ := set $ours "nodeSelector" . }}{{ end }}
 {{- with merge $fragment $ours }}{{ toYaml . | nindent 0 }}{{ end }}
+{{- end }}
+
+{{/*
+Scheduling of the schema job and the test pod. They need the tolerations, because the selected nodes may be tainted. They get no
+affinity, because an anti-affinity to the pods of the service could leave them without a node.
+*/}}
+{{- define "kask.hookScheduling" -}}
+{{- with pick (include "kask.scheduling" . | fromYaml) "nodeSelector" "tolerations" }}{{ toYaml . }}{{ end }}
 {{- end }}

@@ -60,6 +60,9 @@ spec:
       restartPolicy: Never
       automountServiceAccountToken: false
       enableServiceLinks: false
+      {{- with include "kask.hookScheduling" . }}
+      {{- . | nindent 6 }}
+      {{- end }}
       {{- with .Values.docker.pull_secrets }}
       imagePullSecrets:
         {{- range . }}

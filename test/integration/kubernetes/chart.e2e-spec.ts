@@ -660,6 +660,27 @@ describe('availability', () => {
   });
 });
 
+describe('nodeSelector', () => {
+  const pods = (values: object) => {
+    const release = chart({ ...values, schema: { enabled: true } });
+    const job = release.one('Job').spec as { template: { spec: PodSpec } };
+    return [release.pod, job.template.spec, release.one('Pod').spec as PodSpec];
+  };
+
+  it('applies to every pod, with the tolerations that the selected nodes may need', () => {
+    const values = { nodeSelector: { pool: 'kask' }, tolerations: [{ key: 'dedicated' }] };
+    for (const pod of pods(values)) expect(pod).toMatchObject(values);
+  });
+
+  it('is merged with that of a fragment in affinity, which takes precedence', () => {
+    const values = {
+      nodeSelector: { pool: 'kask', disk: 'slow' },
+      affinity: { nodeSelector: { disk: 'fast' } },
+    };
+    for (const pod of pods(values)) expect(pod.nodeSelector).toEqual({ pool: 'kask', disk: 'fast' });
+  });
+});
+
 describe('the job for the schema', () => {
   const job = (release: ChartRelease) => {
     const { metadata, spec } = release.one('Job');

@@ -12,6 +12,9 @@ spec:
   restartPolicy: Never
   automountServiceAccountToken: false
   enableServiceLinks: false
+  {{- with include "kask.hookScheduling" . }}
+  {{- . | nindent 2 }}
+  {{- end }}
   {{- with .Values.docker.pull_secrets }}
   imagePullSecrets:
     {{- range . }}
