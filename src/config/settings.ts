@@ -69,7 +69,7 @@ export class LimitsSettings {
 export class EmbeddedSettings {
   /**
    * Directory of the embedded store, on a local disk. Kask creates it if it is missing. `cassandra.keyspace` and `cassandra.table`
-   * also name the table in this store: changing them hides its sessions.
+   * also name the table in this store. If you change either, Kask no longer finds the existing sessions.
    */
   @Text({ expected: 'the path of a directory' })
   path = './data';
@@ -113,7 +113,7 @@ export class TracingSettings {
   })
   endpoint!: string;
 
-  /** Share of requests to trace, unless the client has decided. Default: 0.01. */
+  /** Share of requests to trace. If a request has a `traceparent` header, that header decides instead. Default: 0.01. */
   @Fraction()
   sample_ratio?: number;
 }
@@ -160,7 +160,10 @@ export class Settings {
   @WholeNumber({ min: 0, max: 630720000, unit: 'seconds' })
   default_ttl = 86400;
 
-  /** Longest TTL that a client may set. Default: `default_ttl`, if that is longer. Keep it within `gc_grace_seconds` of the table. */
+  /**
+   * Longest TTL that a client may set. If this is not set and `default_ttl` is longer, `default_ttl` is the limit. Keep the limit
+   * within `gc_grace_seconds` of the table.
+   */
   @WholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
   max_ttl = 864000;
 
@@ -213,7 +216,7 @@ export class Settings {
   @Section(PreviousSettings)
   previous?: PreviousSettings;
 
-  /** Secret for the hashes by which log lines identify sessions. Without it they do not identify them. */
+  /** Secret for the hashes by which log lines identify sessions. Without this secret, log lines do not identify sessions. */
   @Text({ expected: 'the path of a file with a secret of at least 32 bytes' })
   log_key_file?: string;
 

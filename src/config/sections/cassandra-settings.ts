@@ -58,7 +58,7 @@ export class CassandraSettings {
   })
   hosts = ['localhost'];
 
-  /** CQL port of every node, unless `cassandra.hosts` contains it. */
+  /** CQL port of every node. If the entries of `cassandra.hosts` have a port, that port applies instead. */
   @WholeNumber({ min: 1, max: 65535 })
   port = 9042;
 

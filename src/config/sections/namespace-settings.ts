@@ -24,15 +24,15 @@ const keyFile = { expected: `the path of a key file, or \`${NOT_ENCRYPTED}\`` };
 export const RENEWALS_STAY_MS = 60_000;
 
 export class PreviousSettings {
-  /** Table in which the sessions were before. Default: the same as now. */
+  /** Table that held the sessions before the move. Default: the current table. */
   @Text({ ...tableName, refusesEmpty: true })
   table?: string;
 
-  /** Key file with which they were encrypted, or `none`. Default: the same as now. */
+  /** Key file that encrypted the sessions before the move, or `none`. Default: the current key file. */
   @Text({ ...keyFile, refusesEmpty: true })
   key_file?: string;
 
-  /** When processes stop writing there. By then, every process must have this setting. */
+  /** Time at which Kask switches its writes to the new table or key file. Restart every process with this setting before then. */
   @Timestamp({ required: true, refusesEmpty: true })
   until!: string;
 }
@@ -46,7 +46,7 @@ export class NamespaceSettings {
   @Text(basePath)
   base_uri?: string;
 
-  /** Table with its sessions. Default: that of `cassandra`. */
+  /** Table with its sessions. Default: `cassandra.table` in `cassandra.keyspace`. */
   @Text(tableName)
   table?: string;
 
