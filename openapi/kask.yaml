@@ -647,7 +647,7 @@ components:
                     enum: ['Bad request']
     NotAuthorized:
       description: >-
-        The service requires a client identity, and the request has no certificate with one. The response is the same whether
+        The service requires a client identity, but the client has sent no certificate that contains an identity. The response is the same whether
         or not the key exists.
       headers:
         Cache-Control:
@@ -764,7 +764,7 @@ components:
                     enum: ['Unsupported media type']
     OverBudget:
       description: >-
-        The namespace of the key exceeds one of its limits in this process.
+        The requests for the key's namespace exceed a limit in the configuration. Each Kask process counts separately.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
@@ -841,7 +841,7 @@ components:
                     enum: ['Service unavailable']
     GatewayTimeout:
       description: >-
-        The storage did not respond in time. A write or delete may still have taken effect. Both can be repeated.
+        The storage did not respond in time. A write or delete may still have taken effect. The client can repeat the request.
       headers:
         Cache-Control:
           $ref: '#/components/headers/CacheControl'
