@@ -607,6 +607,14 @@ describe('a remote datacenter', () => {
       expect([remote.rows.get(KEY), await gauge()]).toEqual([VALUE, 1]);
     });
 
+    it('gets no statement if the last local answer was late', async () => {
+      for (const each of [node, second])
+        each.on(OPCODE.execute, (request, from) => void setTimeout(() => each.answer(request, from), 520));
+      await read();
+      [node, second].forEach(freeze);
+      await expect(read()).rejects.toMatchObject({ kind: 'timeout' });
+    });
+
     it('gets no statement of an idle process that waits for one frozen node without a hedge', async () => {
       jest.spyOn(HedgePolicy.prototype, 'takeToken').mockReturnValue(false);
       freeze(node);

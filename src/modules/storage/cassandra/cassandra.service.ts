@@ -56,6 +56,7 @@ export class CassandraService implements OnApplicationShutdown {
     countNodes: (datacenter) => this.coordinatorsIn(datacenter)?.available().length ?? 0,
     lastLocalAnswerAt: () =>
       this.coordinators.get(this.connection.localDatacenter())?.lastAnswerAt ?? -Infinity,
+    lastLocalLatencyMs: () => this.coordinators.get(this.connection.localDatacenter())?.lastLatencyMs ?? 0,
     pingLocalNodes: () => this.coordinatorsIn(this.connection.localDatacenter())?.ping(),
     onChange: (datacenter, reason) => {
       if (this.remoteDatacenter) this.logger.warn({ msg: 'using a remote datacenter', datacenter, reason });

@@ -46,6 +46,8 @@ export class Coordinator {
   });
   /** Time of the last result or error that the node has sent, by `performance.now()`. */
   lastAnswerAt = -Infinity;
+  /** How long the node took for that answer. */
+  lastLatencyMs = 0;
   private readonly unanswered = new Set<Attempt>();
   private unansweredBytes = 0;
   private owesAnswer = false;
@@ -99,6 +101,7 @@ export class Coordinator {
   private async send(attempt: Attempt): Promise<types.ResultSet> {
     const { statement, values, timestamp } = attempt.request;
     const bytes = bytesOf(values);
+    const sentAt = performance.now();
     this.unanswered.add(attempt);
     this.unansweredBytes += bytes;
     this.owesAnswer = true;
@@ -111,11 +114,11 @@ export class Coordinator {
         timestamp,
         readTimeout: Math.ceil(Math.max(attempt.deadline - performance.now(), 0)) + LATE_ANSWER_MS,
       });
-      this.recordAnswer();
+      this.recordAnswer(sentAt);
       return result;
     } catch (error) {
       const reason = this.unwrap(error);
-      if (reason instanceof errors.ResponseError) this.recordAnswer();
+      if (reason instanceof errors.ResponseError) this.recordAnswer(sentAt);
       throw reason;
     } finally {
       this.unanswered.delete(attempt);
@@ -132,8 +135,9 @@ export class Coordinator {
       : error;
   }
 
-  private recordAnswer(): void {
+  private recordAnswer(sentAt: number): void {
     this.lastAnswerAt = performance.now();
+    this.lastLatencyMs = this.lastAnswerAt - sentAt;
     this.endSilence();
   }
 

@@ -62,6 +62,12 @@ export class Coordinators {
     return Math.max(...[...this.nodes.values()].map((node) => node.lastAnswerAt));
   }
 
+  /** How long the answer of `lastAnswerAt` took. */
+  get lastLatencyMs(): number {
+    const { lastAnswerAt } = this;
+    return [...this.nodes.values()].find((node) => node.lastAnswerAt === lastAnswerAt)?.lastLatencyMs ?? 0;
+  }
+
   /** Sends a read to several nodes at once. Only `lastAnswerAt` shows the outcome. */
   ping(): void {
     for (const node of this.queryPlan().slice(0, PINGED_NODES)) node.probe().catch(() => undefined);

@@ -15,6 +15,7 @@ let delaysMs: Record<string, number>;
 let isParted: boolean;
 let remoteNodes: number;
 let lastAnswerAt: number;
+let lastLatencyMs: number;
 let ping: jest.Mock;
 /** The datacenters that got the statements of `execute`. */
 let asked: string[];
@@ -53,6 +54,7 @@ beforeEach(() => {
   isParted = false;
   remoteNodes = 3;
   lastAnswerAt = -Infinity;
+  lastLatencyMs = 500;
   ping = jest.fn();
   asked = [];
   changes = [];
@@ -65,6 +67,7 @@ beforeEach(() => {
       isParted ? Promise.reject(LATE) : Promise.all([probe(datacenter), probe('eqiad')]),
     countNodes: () => remoteNodes,
     lastLocalAnswerAt: () => lastAnswerAt,
+    lastLocalLatencyMs: () => lastLatencyMs,
     pingLocalNodes: ping,
     onChange: (datacenter, reason) => {
       changes.push(datacenter);
@@ -316,6 +319,12 @@ describe('silent local nodes', () => {
       setInterval(() => (lastAnswerAt = performance.now()), 900);
       await executeInPause();
       expect(asked).toEqual(['eqiad']);
+    });
+
+    it('are not silent, and get no ping, if their last answer was late, as in an overload by many processes', async () => {
+      lastLatencyMs = 501;
+      await executeInPause();
+      expect([asked, ping.mock.calls]).toEqual([['eqiad'], []]);
     });
 
     it('are not silent if one answers a ping, as when a single node hangs', async () => {

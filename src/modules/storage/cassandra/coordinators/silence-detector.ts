@@ -7,6 +7,8 @@ const STEP_MS = 500;
 export interface SilenceOptions {
   /** Returns the time of the last result or error from any local node, by `performance.now()`. */
   lastLocalAnswerAt(): number;
+  /** Returns how long that answer took. */
+  lastLocalLatencyMs(): number;
   /** Sends a read to several local nodes. */
   pingLocalNodes(): void;
 }
@@ -41,6 +43,8 @@ export class SilenceDetector {
     const answerAt = this.options.lastLocalAnswerAt();
     const checkAgain = () => this.check(onSilence);
     if (now - answerAt < STEP_MS) return this.schedule(onSilence, answerAt + STEP_MS - now, checkAgain);
+    // Nodes that answer late are overloaded. They can spend seconds on the queued statements of other processes.
+    if (this.options.lastLocalLatencyMs() > STEP_MS) return this.schedule(onSilence, STEP_MS, checkAgain);
     if (now - this.pingedAt >= STEP_MS) {
       this.pingedAt = now;
       this.options.pingLocalNodes();
