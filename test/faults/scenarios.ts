@@ -18,7 +18,7 @@ const OUTAGE_MS = 40_000;
 const COMPARED_PER_SECOND = 10;
 const PROCESSES = 2;
 /** Requests between two replacements, like `minReadySeconds`. The nodes share two cores with the start, and have to catch up. */
-const CATCH_UP_REQUESTS = 1_000;
+const CATCH_UP_REQUESTS = 600;
 /** Time to replace all processes before sessions are written to another table. */
 const MOVE_MS = 40_000;
 const NO_FAILURES = { eqiad: NO_FAILURE, codfw: NO_FAILURE };

@@ -15,7 +15,8 @@ import { ServicePool } from './service-pool.js';
 const NODES = 3;
 const KEYSPACE = 'sessions';
 const TABLES = ['values', 'moved'];
-const REQUESTS_PER_SECOND = 50;
+/** In each datacenter. At 50, the six nodes and their clients can fill two cores before any failure. */
+const REQUESTS_PER_SECOND = 30;
 /** New nodes need the CPU to compile their code. On a slow machine, a failure at that time makes the remaining replicas time out. */
 const WARM_UP_REQUESTS = 3_000;
 /** The settings of nodes that docs/run/cassandra.md recommends. */
