@@ -429,6 +429,43 @@ it('does not keep a load balancer as a node, also if logins are slow', async () 
   expect(cassandra.connectedHosts().map(({ address }) => address)).not.toContain(`127.0.0.50:${node.port}`);
 });
 
+describe('the first client', () => {
+  it('stays in use if its contact point is a node', async () => {
+    join(node, await addNode());
+    const close = jest.spyOn(ClusterClient.prototype, 'close');
+    await start();
+    expect(close).not.toHaveBeenCalled();
+  });
+
+  it('stays in use if its contact point is a forwarded port of the only node', async () => {
+    const forwarder = createServer((socket) => node.accept(socket));
+    await once(forwarder.listen(node.port, '127.0.0.9').unref(), 'listening');
+    await start({ hosts: ['127.0.0.9'] }).finally(() => forwarder.close());
+    expect(cassandra.connectedHosts()).toHaveLength(1);
+  });
+
+  it('does not count a node of another cluster as undiscovered', async () => {
+    await start();
+    const client = app.get(ClusterConnection).client!;
+    const contact = { address: '127.0.0.9', announcedAddress: '127.0.0.9', datacenter: 'eqiad' };
+    const found = ['sessions', 'other'].map((cluster) => client.isUndiscoveredNode({ ...contact, cluster }));
+    expect(found).toEqual([true, false]);
+  });
+
+  it('waits for a remote node if no local one is up', async () => {
+    const open = ClusterClient.open.bind(ClusterClient);
+    const members: number[] = [];
+    jest.spyOn(ClusterClient, 'open').mockImplementation(async (...options) => {
+      const client = await open(...options);
+      members.push(client.members().length);
+      return client;
+    });
+    await init({ local_dc: 'codfw' });
+    await eventually(() => expect(members).not.toEqual([]));
+    expect(members[0]).toBe(1);
+  });
+});
+
 describe('a node of another cluster or datacenter', () => {
   const FOREIGN = 'belongs to the cluster "other", not "sessions"';
   const cluster_name = 'sessions';
