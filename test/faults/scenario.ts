@@ -60,10 +60,6 @@ export async function runScenario(scenario: Scenario, testbed: Testbed): Promise
     const log = testbed.pools.flatMap((pool) => pool.problemsSince(startedAt));
     const isRequest = (line: string): boolean => /session request|lines suppressed/.test(line);
     const lines = [...log.filter((line) => !isRequest(line)).slice(-30), ...log.filter(isRequest).slice(-10)];
-    for (const { at, failure = '' } of testbed.samples.filter(({ failure = '' }) =>
-      WRONG_ANSWER.test(failure),
-    ))
-      lines.push(`${new Date(performance.timeOrigin + at).toISOString()} ${failure}`);
     process.stdout.write(`${lines.join('\n')}\n`);
   }
   expect(violations).toEqual([]);
@@ -106,7 +102,9 @@ function violationsIn(
       `p99 ${during.toFixed(0)} ms (before: ${before.toFixed(0)} ms), slowest ${slowestMs.toFixed(0)} ms, ` +
       `recovered after ${Math.max(0, recoveryMs).toFixed(0)} ms\n`,
   );
-  return unexpected.map(({ failure }) => `${datacenter}: ${failure}`);
+  return unexpected.map(
+    ({ at, failure }) => `${new Date(performance.timeOrigin + at).toISOString()} ${datacenter}: ${failure}`,
+  );
 }
 
 export function describeCounts(samples: readonly Sample[]): string {

@@ -13,6 +13,7 @@ const SHUTDOWN_DELAY_MS = 2_000;
 /** The processes of the service in one datacenter, behind a load balancer that follows their readiness. */
 export class ServicePool {
   readonly processes: KaskProcess[] = [];
+  private readonly stopped: KaskProcess[] = [];
   private readonly ready = new Set<KaskProcess>();
   private readonly timer = setInterval(() => void this.probe(), PROBE_INTERVAL_MS);
   private requests = 0;
@@ -40,6 +41,7 @@ export class ServicePool {
   async stop(kask: KaskProcess): Promise<void> {
     expect([await kask.stop(), kask.stderr]).toEqual([0, '']);
     this.processes.splice(this.processes.indexOf(kask), 1);
+    this.stopped.push(kask);
     this.ready.delete(kask);
   }
 
@@ -69,9 +71,9 @@ export class ServicePool {
     return (candidates[this.requests++ % candidates.length] as KaskProcess).url(session);
   }
 
-  /** Warnings, errors and changes of the datacenter that the processes logged since a time. */
+  /** Warnings, errors and changes of the datacenter that running and stopped processes logged since a time. */
   problemsSince(time: number): string[] {
-    const lines = this.processes.flatMap((kask) => kask.logs());
+    const lines = [...this.stopped, ...this.processes].flatMap((kask) => kask.logs());
     return lines
       .filter(({ level, msg }) => /WARNING|ERROR/.test(level) || msg.includes('local datacenter'))
       .filter(({ time: at }) => Date.parse(String(at)) >= time)
