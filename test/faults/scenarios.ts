@@ -258,7 +258,7 @@ export const SCENARIOS: Scenario[] = [
       await testbed.cluster.kill(testbed.eqiad[0]);
       await inTurn(testbed.pools, async (pool) => {
         const previous = [...pool.processes];
-        await pool.start();
+        await pool.startPolitely();
         await pool.untilReady();
         await forAll(previous, (kask) => pool.stop(kask));
       });
