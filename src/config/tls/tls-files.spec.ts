@@ -72,6 +72,13 @@ const nodes = (settings: string) => load(`cassandra: {tls: {${settings}}}`);
 const clients = (settings: string) => load(`tls: {cert: DIR/one.crt, key: DIR/one.key, ${settings}}`);
 const VALID = { faults: [], warnings: [] };
 
+it('accepts only the key exchanges that docs/run/security.md names', () => {
+  const files = { cert: readFileSync(file('one.crt'), 'utf8'), key: readFileSync(file('one.key'), 'utf8') };
+  // Node.js 20 would reject a post-quantum group, and so hide it from this test.
+  jest.spyOn(tls, 'createSecureContext').mockReturnValue({ context: {} });
+  expect(serverContextOptions(files, files).ecdhCurve).toBe('X25519:prime256v1:secp384r1');
+});
+
 describe('an OpenSSL that lacks curves, as in FIPS mode,', () => {
   /** Node.js comes without a FIPS module, so the curves get a name that OpenSSL does not know. */
   function withoutCurves(names: RegExp): void {

@@ -67,6 +67,11 @@ describe.each([
     if (backend.select) expect(await backend.select(user.sessionKey())).toEqual(value);
   });
 
+  it("keeps an idle session for MediaWiki's expiry with the extension, otherwise for default_ttl", async () => {
+    const { headers } = await fetch(kask.url(user.sessionKey()));
+    expect(Math.round(Number(headers.get('kask-ttl')) / HOUR)).toBe(settings === kaskExtension ? 1 : 24);
+  });
+
   it('renews the session if less than half of its lifetime is left', async () => {
     const before = proxy.requests.length;
     await serve(10 * HOUR);

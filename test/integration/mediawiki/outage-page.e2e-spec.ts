@@ -261,6 +261,24 @@ describe('a user with "Keep me logged in"', () => {
   });
 });
 
+it.each([{ isRemembered: false }, { isRemembered: true }])(
+  'a logout gets 503 while reads fail, and succeeds afterwards: %j',
+  async (options) => {
+    const leaving = new WikiUser(wiki);
+    await logIn(leaving, options);
+    const form = await leaving.read('Special:UserLogout');
+    proxy.failingReads = /./;
+    expect((await leaving.submit(form, 'wpEditToken', {})).status).toBe(503);
+    endOutage();
+    expect((await leaving.read('Main Page')).userName).toBe('Ada');
+    await leaving.logOut();
+    expect(await leaving.read('Main Page')).toMatchObject({ status: 200, userName: undefined });
+    // A logout ends all sessions of the account, including the one that other tests use.
+    user = new WikiUser(wiki);
+    await logIn(user);
+  },
+);
+
 describe('while only writes fail', () => {
   it.each(['Special:UserLogin', 'Special:CreateAccount'])('%s gives the reason', async (title) => {
     const visitor = new WikiUser(wiki);

@@ -1,11 +1,12 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { parse, stringify } from 'yaml';
 import { eventually } from '../../harness/poll.js';
+import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { createCertificates } from '../../harness/http/certificates.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { Prometheus, type Sample } from '../../harness/monitoring/prometheus.js';
@@ -70,6 +71,26 @@ describe('promtool', () => {
   it('accepts the rules', async () => {
     await promisify(execFile)('promtool', ['check', 'rules', '--lint-fatal', RULES]);
   });
+
+  it.each(['static_configs', 'kubernetes_sd_configs'])(
+    "accepts the guide's example with %s",
+    async (name) => {
+      const guide = readFileSync(path.join(REPOSITORY, 'docs/run/monitoring.md'), 'utf8');
+      const example = fencesOf(guide).find(({ text }) => text.includes(name))!;
+      const directory = mkdtempSync(path.join(tmpdir(), 'kask-scrape-'));
+      const file = path.join(directory, 'prometheus.yml');
+      // Debian builds Prometheus without Kubernetes discovery, so only the rest of that example can be checked.
+      writeFileSync(
+        file,
+        stringify(parse(example.text), (key, value: unknown) =>
+          key === 'kubernetes_sd_configs' ? undefined : value,
+        ),
+      );
+      await promisify(execFile)('promtool', ['check', 'config', file]).finally(() =>
+        rmSync(directory, { recursive: true }),
+      );
+    },
+  );
 });
 
 describe('a Prometheus that scrapes the service', () => {
