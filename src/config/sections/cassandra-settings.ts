@@ -78,7 +78,7 @@ export class CassandraSettings {
   @Text({ expected: 'the name of a datacenter' })
   local_dc?: string;
 
-  /** Whether another datacenter serves the sessions while `cassandra.local_dc` is down. With `false`, Kask connects only to local nodes. */
+  /** Whether another datacenter serves the sessions while `cassandra.local_dc` is down. With `false`, Kask connects only to local nodes, and confirms no reads in other datacenters. */
   @Flag()
   remote_fallback = true;
 

@@ -5,7 +5,13 @@ import { Settings } from '../../config/settings.js';
 import type { RequestTrace } from '../tracing/request-trace.js';
 import { DecryptionError } from './encryption/encrypted-row.js';
 import { EncryptionKeyFiles } from './encryption/encryption-keys.service.js';
-import { type DeleteOutcome, type Session, SessionStore } from './session.store.js';
+import {
+  type DeleteOutcome,
+  type ReadOptions,
+  type Session,
+  SessionStore,
+  type WriteOptions,
+} from './session.store.js';
 import { storageTimeoutMs, withTimeout } from './storage-timeout.js';
 import { type Place, rowsOf, type SessionRow } from './session-rows.js';
 
@@ -60,9 +66,9 @@ export class SessionRepository {
   }
 
   get(address: SessionAddress): Promise<Session | undefined> {
-    return this.withRows(address, async (rows) => {
+    return this.withRows(address, async (rows, options) => {
       for (const row of rows) {
-        const stored = await this.store.get(row, { trace: address.trace });
+        const stored = await this.store.get(row, options);
         // The search ends here even if the value cannot be decrypted and counts as absent, because an older row has an outdated
         // value.
         if (stored) return this.decrypt(row, stored);
@@ -72,12 +78,12 @@ export class SessionRepository {
   }
 
   set(address: SessionAddress, value: Buffer, ttlSeconds: number): Promise<void> {
-    return this.withRows(address, async (rows) => {
+    return this.withRows(address, async (rows, options) => {
       const written = writtenIndex(rows);
       const row = rows[written]!;
       const alsoDelete = rows.slice(0, written).reverse();
-      await this.store.set(row, row.encrypt(value), { ttlSeconds, alsoDelete, trace: address.trace });
-      await this.limitTtl(address, rows.slice(written + 1), ttlSeconds);
+      await this.store.set(row, row.encrypt(value), { ttlSeconds, alsoDelete, ...options });
+      await this.limitTtl(address, rows.slice(written + 1), { ttlSeconds, ...options });
     });
   }
 
@@ -86,14 +92,14 @@ export class SessionRepository {
    * but never written would stay in the previous place forever.
    */
   renew(address: SessionAddress, ttlSeconds: number): Promise<Session | undefined> {
-    return this.withRows(address, async (rows) => {
+    return this.withRows(address, async (rows, options) => {
       const written = writtenIndex(rows, Date.now() - RENEWALS_STAY_MS);
       for (const [i, row] of rows.entries()) {
         const target = Math.min(i, written);
         const rewrite = (stored: Buffer) => reencrypt(stored, row, rows[target]!);
-        const renewed = await this.store.renew(row, { ttlSeconds, rewrite, trace: address.trace });
+        const renewed = await this.store.renew(row, { ttlSeconds, rewrite, ...options });
         if (!renewed) continue;
-        await this.limitTtl(address, rows.slice(target + 1), ttlSeconds);
+        await this.limitTtl(address, rows.slice(target + 1), { ttlSeconds, ...options });
         return this.decrypt(row, renewed);
       }
       return undefined;
@@ -111,23 +117,30 @@ export class SessionRepository {
   }
 
   /** Runs an operation on the rows of a session, with one time limit for all. For a single row, that of the store suffices. */
-  private withRows<T>(address: SessionAddress, operation: (rows: SessionRow[]) => Promise<T>): Promise<T> {
-    const rows = rowsOf(address.key, this.locationOf(address.namespace).places);
-    if (rows.length === 1) return operation(rows);
+  private withRows<T>(
+    { key, namespace, trace }: SessionAddress,
+    operation: (rows: SessionRow[], options: ReadOptions) => Promise<T>,
+  ): Promise<T> {
+    const rows = rowsOf(key, this.locationOf(namespace).places);
+    if (rows.length === 1) return operation(rows, { trace });
+    const requestDeadline = performance.now() + this.timeoutMs;
     const reason = 'the storage was too slow for all rows that may contain the session';
-    return withTimeout(operation(rows), this.timeoutMs, reason);
+    return withTimeout(operation(rows, { requestDeadline, trace }), this.timeoutMs, reason);
   }
 
   /** Older rows must not outlive the newer one: the session would reappear with an old value. */
-  private async limitTtl(address: SessionAddress, rows: SessionRow[], ttlSeconds: number): Promise<void> {
-    const { namespace, trace } = address;
+  private async limitTtl(
+    { namespace }: SessionAddress,
+    rows: SessionRow[],
+    { ttlSeconds, ...options }: WriteOptions,
+  ): Promise<void> {
     if (ttlSeconds === 0 || ttlSeconds >= this.locationOf(namespace).maxTtlSeconds) return;
     const longest = Math.max(1, ttlSeconds - EXPIRY_MARGIN_SECONDS);
     for (const row of rows) {
-      const stored = await this.store.get(row, { trace });
+      const stored = await this.store.get(row, options);
       const isLonger = stored && (stored.ttlSeconds === 0 || stored.ttlSeconds > longest);
       // A renewal, because it does not overwrite a concurrent write.
-      if (isLonger) await this.store.renew(row, { ttlSeconds: longest, trace });
+      if (isLonger) await this.store.renew(row, { ttlSeconds: longest, ...options });
     }
   }
 

@@ -27,9 +27,11 @@ export interface Session {
 export interface ReadOptions {
   /** The trace of the request, which gets a span for each statement that is sent to Cassandra. */
   readonly trace?: RequestTrace;
+  /** When a request with several operations times out, by `performance.now()`. Optional statements have to end well before. */
+  readonly requestDeadline?: number;
 }
 
-export interface DeleteOptions extends ReadOptions {
+export interface DeleteOptions extends Pick<ReadOptions, 'trace'> {
   /** Closes the rows: writes and renewals have no effect for CLOSED_SECONDS, and other deletes do not shorten that time. */
   readonly isFinal?: boolean;
   /** More rows to delete, in this order, before the row itself. */

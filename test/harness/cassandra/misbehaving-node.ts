@@ -2,7 +2,19 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer, type TlsOptions } from 'node:tls';
 import { FrameSplitter, HEADER_BYTES, OPCODE, Reader, readExecution } from './frames.js';
-import { inet, int, prepared, rows, sessionRows, short, string, textSet, TYPE, VOID } from './results.js';
+import {
+  inet,
+  int,
+  prepared,
+  rows,
+  sessionRows,
+  short,
+  string,
+  textMap,
+  textSet,
+  TYPE,
+  VOID,
+} from './results.js';
 
 /** A message of the client. */
 export interface ClientMessage {
@@ -52,6 +64,8 @@ export class MisbehavingNode {
   readonly rows = new Map<string, Buffer>();
   release = '5.0.6';
   peers: Peer[] = [];
+  /** The replication of every keyspace. Without it, the schema lists none. */
+  replication?: Record<string, string>;
   private readonly behaviours = new Map<number, Behaviour>();
 
   private constructor(
@@ -139,6 +153,8 @@ export class MisbehavingNode {
     const { text } = TYPE;
     if (cql.includes('system.local')) return describeNodes([this]);
     if (cql.includes('system.peers')) return describeNodes(this.peers);
+    if (cql.includes('system_schema.keyspaces') && this.replication)
+      return rows({ replication: TYPE.textMap }, [[textMap(this.replication)]]);
     if (!cql.includes('system_schema.columns')) return rows({ key: text }, []);
     return rows({ column_name: text, type: text, kind: text }, [
       ['key', 'text', 'partition_key'],

@@ -6,6 +6,7 @@ export const TYPE = {
   int: short(0x09),
   text: short(0x0d),
   inet: short(0x10),
+  textMap: Buffer.concat([short(0x21), short(0x0d), short(0x0d)]),
   textSet: Buffer.concat([short(0x22), short(0x0d)]),
 };
 export const VOID = int(1);
@@ -19,9 +20,12 @@ export function rows(columns: Columns, values: (Buffer | string | null)[][]): Bu
   return Buffer.concat([...head, int(values.length), ...values.flat().map(bytes)]);
 }
 
-/** The result of the statement `get`: no row for `undefined`. */
+/** The result of a statement that reads a session: no row for `undefined`. */
 export function sessionRows(key: string, value: Buffer | undefined): Buffer {
-  return rows({ key: TYPE.text, value: TYPE.blob, ttl: TYPE.int }, value ? [[key, value, null]] : []);
+  return rows(
+    { key: TYPE.text, value: TYPE.blob, ttl: TYPE.int, written: TYPE.bigint },
+    value ? [[key, value, null, null]] : [],
+  );
 }
 
 /** The answer to PREPARE for a statement of a session. Its id is its text. */
@@ -29,6 +33,10 @@ export function prepared(cql: string): Buffer {
   const markers = { key: TYPE.text, ...(cql.startsWith('INSERT') && { value: TYPE.blob, ttl: TYPE.int }) };
   const head = [int(4), string(cql), int(ONE_TABLE), int(Object.keys(markers).length), int(1), short(0)];
   return Buffer.concat([...head, specs(markers), int(0x04), int(0)]);
+}
+
+export function textMap(map: Record<string, string>): Buffer {
+  return Buffer.concat([int(Object.keys(map).length), ...Object.entries(map).flat().map(bytes)]);
 }
 
 export function textSet(text: string): Buffer {

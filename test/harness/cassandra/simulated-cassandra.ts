@@ -5,6 +5,7 @@ import type { CassandraService } from '../../../src/modules/storage/cassandra/ca
 import type { CassandraProbe } from '../../../src/modules/storage/cassandra/cassandra-probe.service.js';
 import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session.store.js';
 import { PendingDeletes } from '../../../src/modules/storage/cassandra/pending-deletes.service.js';
+import { ReadConfirmationService } from '../../../src/modules/storage/cassandra/read-confirmation.service.js';
 import type { SelectedColumns, StatementRequest } from '../../../src/modules/storage/cassandra/statements.js';
 import { rowId } from '../../../src/modules/storage/session.store.js';
 import { Timestamps } from '../../../src/modules/storage/cassandra/timestamps.service.js';
@@ -39,8 +40,10 @@ export class SimulatedCassandra {
     const service = this as unknown as CassandraService;
     const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
     const events = new Counter({ name: 'events', help: 'events', labelNames: ['event'], registers: [] });
+    const outcomes = new Counter({ name: 'reads', help: 'reads', labelNames: ['outcome'], registers: [] });
     const timestamps = new Timestamps();
     const pendingDeletes = new PendingDeletes(service, timestamps, new Settings(), events, logger);
-    return new CassandraSessionStore(service, pendingDeletes, timestamps, {} as CassandraProbe);
+    const confirmation = new ReadConfirmationService(service, outcomes, logger);
+    return new CassandraSessionStore(service, confirmation, pendingDeletes, timestamps, {} as CassandraProbe);
   }
 }

@@ -13,6 +13,7 @@ import {
 import { CassandraProbe } from './cassandra-probe.service.js';
 import { CassandraService, type Limits } from './cassandra.service.js';
 import { FINAL, PendingDeletes } from './pending-deletes.service.js';
+import { ReadConfirmationService } from './read-confirmation.service.js';
 import { Timestamps } from './timestamps.service.js';
 
 /**
@@ -41,6 +42,7 @@ const DELETE_INTERVAL_MS = 100;
 export class CassandraSessionStore extends SessionStore {
   constructor(
     private readonly cassandra: CassandraService,
+    private readonly confirmation: ReadConfirmationService,
     private readonly pendingDeletes: PendingDeletes,
     private readonly timestamps: Timestamps,
     private readonly cassandraProbe: CassandraProbe,
@@ -48,8 +50,9 @@ export class CassandraSessionStore extends SessionStore {
     super();
   }
 
-  get(row: Row, options?: ReadOptions): Promise<Session | undefined> {
-    return this.cassandra.run({ statement: 'get', row }, options) as Promise<Session | undefined>;
+  get(row: Row, { requestDeadline, trace }: ReadOptions = {}): Promise<Session | undefined> {
+    const limits = { deadline: this.newDeadline(), requestDeadline, trace };
+    return this.confirmation.read('get', row, limits) as Promise<Session | undefined>;
   }
 
   async set(row: Row, value: Buffer, options: SetOptions): Promise<void> {
@@ -59,7 +62,7 @@ export class CassandraSessionStore extends SessionStore {
     for (const other of alsoDelete) {
       // Most of these rows are absent, and a read costs less than a delete in every datacenter. A pending delete is enough: the
       // other datacenters may not have the new value yet either.
-      if (await this.get(other, { trace }))
+      if (await this.get(other, options))
         await this.pendingDeletes.delete(other, { timestamp, deadline: this.newDeadline(), trace });
     }
   }
@@ -69,9 +72,9 @@ export class CassandraSessionStore extends SessionStore {
    * wins, even if it reaches a replica before the renewal (ADR 0013).
    */
   async renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
-    const { ttlSeconds, rewrite, trace } = options;
+    const { ttlSeconds, rewrite, requestDeadline, trace } = options;
     const limits = { deadline: this.newDeadline(), trace };
-    const found = await this.cassandra.run({ statement: 'getWritten', row }, limits);
+    const found = await this.confirmation.read('getWritten', row, { ...limits, requestDeadline });
     if (!found?.value) return undefined;
     const { value, writtenAt = 0 } = found;
     const timestamp = writtenAt + 1;

@@ -4,6 +4,7 @@ import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClock } from './cluster-clock.service.js';
 import { verifiesNodes } from './connection/client-options.js';
+import { ClusterConnection } from './connection/cluster-connection.service.js';
 import { PendingDeletes } from './pending-deletes.service.js';
 
 /** docs/run/metrics.md describes them. */
@@ -20,6 +21,11 @@ export const cassandraMetrics: Provider[] = [
   makeCounterProvider({
     name: 'kask_cassandra_deprioritizations_total',
     help: 'Times that a node was deprioritized after repeated failures',
+  }),
+  makeCounterProvider({
+    name: 'kask_cassandra_second_reads_total',
+    help: 'Reads to confirm in all datacenters because the local nodes may be behind, by outcome',
+    labelNames: ['outcome'],
   }),
   makeCounterProvider({
     name: 'kask_pending_deletes_total',
@@ -60,6 +66,11 @@ export const cassandraMetrics: Provider[] = [
     name: 'kask_cassandra_remote_caught_up',
     help: '1 while a remote datacenter would take over if the local nodes fell silent',
     read: (cassandra) => Number(cassandra.hasCaughtUpRemote),
+  }),
+  gaugeOf(ClusterConnection, {
+    name: 'kask_cassandra_remote_datacenters',
+    help: 'Other datacenters that have replicas of sessions, and that the process may use',
+    read: (connection) => connection.remoteDatacenters().length,
   }),
   gaugeOf(Settings, {
     name: 'kask_cassandra_tls_verified',

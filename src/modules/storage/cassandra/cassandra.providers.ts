@@ -9,11 +9,13 @@ import { ClusterClock } from './cluster-clock.service.js';
 import { ClusterConnection } from './connection/cluster-connection.service.js';
 import { CredentialFiles } from './connection/credential-files.service.js';
 import { PendingDeletes } from './pending-deletes.service.js';
+import { ReadConfirmationService } from './read-confirmation.service.js';
 import { Timestamps } from './timestamps.service.js';
 
 /** The store, followed by its dependencies. */
 export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   CassandraSessionStore,
+  ReadConfirmationService,
   PendingDeletes,
   CassandraProbe,
   ClusterClock,

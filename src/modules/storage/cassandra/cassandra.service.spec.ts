@@ -161,6 +161,7 @@ it('executes each statement at its consistency level', async () => {
   expect(levels).toEqual({
     get: ['SELECT', localQuorum],
     getWritten: ['SELECT', localQuorum],
+    getEverywhere: ['SELECT', eachQuorum],
     getWriteTime: ['SELECT', localQuorum],
     set: ['INSERT', localQuorum],
     delete: ['DELETE', eachQuorum],
@@ -710,6 +711,39 @@ describe('a remote datacenter', () => {
     await start({ remote_fallback });
     expect(app.get(ClusterConnection).remoteDatacenters()).toEqual(expected);
   });
+
+  it('is a candidate only while it has replicas', async () => {
+    const intervals = jest.spyOn(globalThis, 'setInterval');
+    const expectCandidates = (names: string[]) =>
+      eventually(() => expect(app.get(ClusterConnection).remoteDatacenters()).toEqual(names), 20_000);
+    const localOnly = { class: 'org.apache.cassandra.locator.NetworkTopologyStrategy', eqiad: '3' };
+    node.replication = localOnly;
+    await startWithRemote();
+    await expectCandidates([]);
+    for (const [replication, names] of [
+      [{ ...localOnly, codfw: '3' }, ['codfw']],
+      [{ ...localOnly, codfw: '0' }, []],
+      [{ class: 'org.apache.cassandra.locator.SimpleStrategy' }, ['codfw']],
+    ] as const) {
+      node.replication = replication;
+      for (const [callback, intervalMs] of intervals.mock.calls) if (intervalMs === 60_000) callback();
+      await expectCandidates([...names]);
+    }
+  });
+
+  it.each([
+    [true, [localQuorum, eachQuorum]],
+    [false, [localQuorum]],
+  ])(
+    'with remote_fallback: %s, a new process reads a miss at the levels %j',
+    async (remote_fallback, levels) => {
+      await start({ remote_fallback });
+      jest.spyOn(HedgePolicy.prototype, 'takeToken').mockReturnValue(false);
+      await app.get(CassandraSessionStore).get({ ...row, key: OTHER_KEY });
+      const reads = node.executions().filter(({ key }) => key === OTHER_KEY);
+      expect(reads.map(({ consistency }) => consistency)).toEqual(levels);
+    },
+  );
 
   it('gets no connection with remote_fallback: false', async () => {
     await start({ remote_fallback: false });

@@ -89,6 +89,16 @@ export class CassandraService implements OnApplicationShutdown {
     return this.fallback.caughtUpRemotes().length > 0;
   }
 
+  /** Whether the local nodes may lack writes of other datacenters. */
+  get mayBeBehind(): boolean {
+    return this.fallback.mayBeBehind;
+  }
+
+  /** Whether the local nodes are in use, and exchange writes with other datacenters. */
+  get isReplicating(): boolean {
+    return this.fallback.isReplicating;
+  }
+
   /** Whether there are connections, but no node has answered for seconds. */
   get isSilent(): boolean {
     return this.coordinatorsInUse()?.available().length === 0;

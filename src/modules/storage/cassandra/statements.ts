@@ -4,6 +4,7 @@ import { PROBE_KEY, type Row, type Session } from '../session.store.js';
 export const STATEMENT_NAMES = [
   'get',
   'getWritten',
+  'getEverywhere',
   'getWriteTime',
   'set',
   'delete',
@@ -97,6 +98,7 @@ export function isAnswerTo(
  * - Reads and writes at LOCAL_QUORUM share at least one replica in the local datacenter, so a user reads what they wrote.
  * - Deletes at EACH_QUORUM take effect in every datacenter before the logout is answered. Cassandra refuses them while a
  *   datacenter has no quorum. The same delete at LOCAL_QUORUM or ONE then still goes to every replica that is up.
+ * - `getEverywhere` only confirms the answer of a read at LOCAL_QUORUM. No request depends on its success.
  *
  * The TTL is a bound value. If it were part of the CQL text, each TTL would need a prepared statement of its own.
  */
@@ -104,6 +106,14 @@ function sessionStatements(table: string): Record<StatementName, Template> {
   const name = qualified(parseTable(table));
   const { one, localQuorum, eachQuorum } = types.consistencies;
   const remove = `DELETE FROM ${name} WHERE key = ?`;
+  const selectWritten = {
+    cql: `SELECT key, value, TTL(value) AS ttl, WRITETIME(value) AS written FROM ${name} WHERE key = ?`,
+    columns: ['key', 'value', 'ttl', 'written'],
+    readRow: (row: types.Row) => {
+      const session = readSession(row);
+      return session && { ...session, ...readWriteTime(row) };
+    },
+  };
   return {
     get: {
       cql: `SELECT key, value, TTL(value) AS ttl FROM ${name} WHERE key = ?`,
@@ -111,15 +121,8 @@ function sessionStatements(table: string): Record<StatementName, Template> {
       columns: ['key', 'value', 'ttl'],
       readRow: readSession,
     },
-    getWritten: {
-      cql: `SELECT key, value, TTL(value) AS ttl, WRITETIME(value) AS written FROM ${name} WHERE key = ?`,
-      consistency: localQuorum,
-      columns: ['key', 'value', 'ttl', 'written'],
-      readRow: (row) => {
-        const session = readSession(row);
-        return session && { ...session, ...readWriteTime(row) };
-      },
-    },
+    getWritten: { ...selectWritten, consistency: localQuorum },
+    getEverywhere: { ...selectWritten, consistency: eachQuorum },
     getWriteTime: {
       cql: `SELECT key, WRITETIME(value) AS written FROM ${name} WHERE key = ?`,
       consistency: localQuorum,

@@ -76,8 +76,9 @@ describe('once connected', () => {
   });
 
   it('does not search while a local node is connected', () => {
+    const timers = jest.getTimerCount();
     client.lose(REMOTE);
-    expect(jest.getTimerCount()).toBe(0);
+    expect(jest.getTimerCount()).toBe(timers);
   });
 
   it('does not log a left-over row of system.peers as a node that is down', () => {

@@ -9,8 +9,9 @@ import { tablesOf } from '../../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../../config/settings.js';
 import { StorageError } from '../../storage-error.js';
 import { DatacenterDownError, explain, explainConnectError } from '../cassandra-errors.js';
+import { hasReplicasIn, type LiveKeyspace, readKeyspace } from '../schema/live-schema.js';
 import { requireSessionTables } from '../session-table.js';
-import { statementsFor } from '../statements.js';
+import { parseTable, statementsFor } from '../statements.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
 import {
@@ -29,6 +30,8 @@ const START_STOP_MS = 1_000;
 /** Failed attempts to connect are repeated less and less often: checking a password costs a node much CPU time. */
 const RECONNECT_MS = { min: 50, max: 2_000 };
 const HEARTBEAT_MS = 5_000;
+/** How often the replication of the keyspaces is read again. */
+const KEYSPACES_MS = 60_000;
 /**
  * The driver closes a connection with more overdue answers than this, which is half of its streams. The driver's default of 64 is
  * too low for an overloaded node, which needs many seconds to accept a new connection (ADR 0021).
@@ -60,6 +63,9 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
   });
   /** Faults that have been logged since a local node was lost. Each attempt to connect would repeat them. */
   private readonly logged = new Set<string>();
+  /** The keyspaces of the session tables. Until they have been read, every datacenter is assumed to have replicas. */
+  private keyspaces: LiveKeyspace[] | undefined;
+  private readonly keyspacesTimer = setInterval(() => void this.readKeyspaces(), KEYSPACES_MS).unref();
 
   constructor(settings: Settings, { logger }: PinoLogger) {
     this.logger = logger;
@@ -76,6 +82,7 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
   /** Does not wait for outstanding answers, unlike `Client.shutdown`. */
   async onApplicationShutdown(): Promise<void> {
     this.outage.abort();
+    clearInterval(this.keyspacesTimer);
     const closed = this.client?.removeAllListeners('memberDown').close();
     await Promise.race([closed, sleep(START_STOP_MS, undefined, { ref: false })]);
   }
@@ -86,10 +93,12 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
     return this.client.datacenter;
   }
 
-  /** Returns the other datacenters that may get statements. */
+  /** Returns the other datacenters that may get statements. A datacenter without replicas, as for analytics, cannot serve. */
   remoteDatacenters(): string[] {
     const nodes = this.client?.nodes().filter((host) => this.client?.uses(host)) ?? [];
-    return datacentersOf(nodes).filter((each) => each !== this.localDatacenter());
+    return datacentersOf(nodes)
+      .filter((each) => each !== this.localDatacenter())
+      .filter((each) => this.keyspaces?.some((keyspace) => hasReplicasIn(keyspace, each)) ?? true);
   }
 
   isConnectedTo(datacenter: string): boolean {
@@ -216,6 +225,18 @@ export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
       setTimeout(() => void this.search(signal), RETRY_MS).unref();
     });
     this.onMemberUp(client);
+    void this.readKeyspaces();
+  }
+
+  /** Keeps the last result if a keyspace cannot be read. */
+  private async readKeyspaces(): Promise<void> {
+    const { client } = this;
+    if (!client || datacentersOf(client.nodes()).length < 2) return;
+    const names = [...new Set(this.tables.map((table) => parseTable(table).keyspace))];
+    const keyspaces = await Promise.all(
+      names.map((name) => readKeyspace(client, name).catch(() => undefined)),
+    );
+    if (keyspaces.every((keyspace) => keyspace !== undefined)) this.keyspaces = keyspaces;
   }
 
   private onMemberUp(client: ClusterClient): void {

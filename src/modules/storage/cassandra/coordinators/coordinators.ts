@@ -84,7 +84,7 @@ export class Coordinators {
 
   private hedgePolicyOf(statement: Statement): HedgePolicy {
     let policy = this.hedgePolicies.get(statement);
-    if (!policy) this.hedgePolicies.set(statement, (policy = new HedgePolicy(statement.consistency)));
+    if (!policy) this.hedgePolicies.set(statement, (policy = new HedgePolicy(statement)));
     return policy;
   }
 

@@ -12,6 +12,9 @@ let down: Set<string>;
 let slow: Set<string>;
 /** By datacenter, how long a statement takes. From TIMEOUT_MS on, it times out. */
 let delaysMs: Record<string, number>;
+let remotes: string[];
+/** The datacenters that got a read as a probe. */
+let probed: string[];
 let isParted: boolean;
 let remoteNodes: number;
 let lastAnswerAt: number;
@@ -51,6 +54,8 @@ beforeEach(() => {
   down = new Set();
   slow = new Set();
   delaysMs = {};
+  remotes = ['codfw', 'ulsfo'];
+  probed = [];
   isParted = false;
   remoteNodes = 3;
   lastAnswerAt = -Infinity;
@@ -61,8 +66,11 @@ beforeEach(() => {
   lastReason = '';
   fallback = new DatacenterFallback({
     local: () => 'eqiad',
-    remotes: () => ['codfw', 'ulsfo'],
-    probe,
+    remotes: () => remotes,
+    probe: (datacenter) => {
+      probed.push(datacenter);
+      return probe(datacenter);
+    },
     probeReplication: (datacenter) =>
       isParted ? Promise.reject(LATE) : Promise.all([probe(datacenter), probe('eqiad')]),
     countNodes: () => remoteNodes,
@@ -247,6 +255,68 @@ it('returns once if several probes are in flight', async () => {
   delaysMs.eqiad = 2_200;
   await pass(2 * MINUTE_MS);
   expect(changes).toEqual(['codfw', 'eqiad']);
+});
+
+it('probes each datacenter once a second during a fallback', async () => {
+  await localOutage(1_000);
+  expect(probed.sort()).toEqual(['codfw', 'eqiad', 'ulsfo']);
+});
+
+it('returns from a datacenter that has left the cluster', async () => {
+  await localOutage(10 * MINUTE_MS);
+  remotes = [];
+  down.add('codfw');
+  await pass(5_000);
+  expect(changes).toEqual(['codfw', 'eqiad']);
+});
+
+describe('the local nodes may be behind', () => {
+  async function expectDoubtFor(ms: number): Promise<void> {
+    await pass(ms - 1_000);
+    expect(fallback).toMatchObject({ mayBeBehind: true, isReplicating: true });
+    await pass(1_000);
+    expect(fallback.mayBeBehind).toBe(false);
+  }
+
+  it('in the first minute, also before the first probe', async () => {
+    expect(fallback).toMatchObject({ mayBeBehind: true, isReplicating: true });
+    await expectDoubtFor(MINUTE_MS);
+  });
+
+  it('for a minute after a fallback', async () => {
+    await localOutage(MINUTE_MS);
+    await pass(MINUTE_MS);
+    await expectDoubtFor(MINUTE_MS);
+  });
+
+  it('after a cut, for as long as it has lasted', async () => {
+    await pass(MINUTE_MS);
+    isParted = true;
+    await pass(10 * MINUTE_MS);
+    isParted = false;
+    await expectDoubtFor(10 * MINUTE_MS);
+  });
+});
+
+describe('replication counts as failing', () => {
+  it('from the third failed probe until the next success', async () => {
+    const states = [];
+    for (isParted of [true, true, true, false]) {
+      await pass(1_000);
+      states.push(fallback.isReplicating);
+    }
+    expect(states).toEqual([true, true, false, true]);
+  });
+
+  it('during a fallback', async () => {
+    await localOutage(0);
+    expect(fallback.isReplicating).toBe(false);
+  });
+
+  it('without a remote datacenter', () => {
+    remotes = [];
+    expect(fallback.isReplicating).toBe(false);
+  });
 });
 
 describe('silent local nodes', () => {

@@ -11,6 +11,8 @@ const MAX_REMOTE_DOWN = 5;
  * lasts up to 20 s (ADR 0021). A return at that time would replace errors with wrong answers.
  */
 const MAX_REMOTE_FAILURES = 60;
+/** The end of a fallback is an estimate, so the local nodes are in doubt for this much longer. */
+const DOUBT_MS = 60_000;
 
 export interface FallbackOptions extends SilenceOptions {
   local(): string;
@@ -38,6 +40,8 @@ export class DatacenterFallback {
   /** By remote datacenter: its backlog, and how many nodes it had at the last probe. */
   private readonly remoteStates = new Map<string, { backlog: Backlog; nodes: number }>();
   private remoteFailures = 0;
+  /** When the last fallback ended, by `performance.now()`. */
+  private returnedAt = -Infinity;
   private readonly silence: SilenceDetector;
   private readonly timer = setInterval(() => this.probeAll(), PROBE_INTERVAL_MS).unref();
 
@@ -47,6 +51,17 @@ export class DatacenterFallback {
 
   get current(): string {
     return this.remote ?? this.options.local();
+  }
+
+  /** While replication fails, both sides miss writes. So the local nodes are in doubt whenever the remote ones are. */
+  get mayBeBehind(): boolean {
+    return performance.now() - this.returnedAt < DOUBT_MS || this.caughtUpRemotes().length === 0;
+  }
+
+  /** Each probe involves all datacenters, so one that succeeds is enough. A new process does not wait for its first probe. */
+  get isReplicating(): boolean {
+    const answers = (datacenter: string) => !this.remoteStates.get(datacenter)?.backlog.isGrowing;
+    return this.remote === undefined && this.options.remotes().some(answers);
   }
 
   /** Returns the remote datacenters that silence may lead to. Silence may be only a pause, which is not worth a wrong answer. */
@@ -109,30 +124,30 @@ export class DatacenterFallback {
   }
 
   private probeAll(): void {
-    for (const datacenter of this.options.remotes()) void this.probeRemote(datacenter);
-    if (this.remote !== undefined) void this.probeForReturn(this.remote);
+    const { options, remote } = this;
+    // The datacenter in use may have lost its replicas or left the cluster.
+    for (const datacenter of new Set(options.remotes().concat(remote ?? []))) {
+      // Replication fails while the local datacenter is down, which says nothing about the remote one.
+      const probe = remote ? options.probe(datacenter) : options.probeReplication(datacenter);
+      void this.updateBacklog(datacenter, probe);
+      if (datacenter === remote) void this.probeForReturn(remote, probe);
+    }
   }
 
-  private async probeRemote(datacenter: string): Promise<void> {
+  private async updateBacklog(datacenter: string, probe: Promise<unknown>): Promise<void> {
     const { options, remote } = this;
     const nodes = options.countNodes(datacenter);
     const { backlog, nodes: before } = this.remoteStates.get(datacenter) ?? { backlog: new Backlog(), nodes };
     this.remoteStates.set(datacenter, { backlog, nodes });
     // One node forwards each write to the others of its datacenter. Until its death is noticed, those writes arrive only as hints.
-    if (nodes < before) return backlog.recordProbe(false);
-    // Replication fails while the local datacenter is down, which says nothing about the remote one.
-    const [{ status }] = await Promise.allSettled([
-      remote ? options.probe(datacenter) : options.probeReplication(datacenter),
-    ]);
-    if (this.remote === remote) backlog.recordProbe(status === 'fulfilled');
+    if (nodes < before) backlog.recordProbe(false);
+    const [{ status }] = await Promise.allSettled([probe]);
+    if (this.remote === remote && nodes >= before) backlog.recordProbe(status === 'fulfilled');
   }
 
-  private async probeForReturn(remote: string): Promise<void> {
+  private async probeForReturn(remote: string, probe: Promise<unknown>): Promise<void> {
     const local = this.options.local();
-    const [localProbe, remoteProbe] = await Promise.allSettled([
-      this.options.probe(local),
-      this.options.probe(remote),
-    ]);
+    const [localProbe, remoteProbe] = await Promise.allSettled([this.options.probe(local), probe]);
     if (this.remote !== remote) return;
     const isLocalUp = localProbe.status === 'fulfilled';
     this.localBacklog.recordProbe(isLocalUp);
@@ -141,6 +156,7 @@ export class DatacenterFallback {
     const isRemoteLost = this.remoteFailures >= (isDown(remoteProbe) ? MAX_REMOTE_DOWN : MAX_REMOTE_FAILURES);
     if (!hasCaughtUp && !(isLocalUp && isRemoteLost)) return;
     this.remote = undefined;
+    this.returnedAt = performance.now();
     this.options.onChange(local, hasCaughtUp ? 'its nodes have had time for their hints' : `${remote} fails`);
   }
 }

@@ -16,7 +16,9 @@ function takeAll(policy: HedgePolicy): number {
 
 describe('the delay of hedges', () => {
   it('has a default, which is longer for statements that wait for every datacenter', () => {
-    expect([localQuorum, eachQuorum].map((level) => new HedgePolicy(level).delayMs)).toEqual([50, 100]);
+    expect([localQuorum, eachQuorum].map((level) => new HedgePolicy({ consistency: level }).delayMs)).toEqual(
+      [50, 100],
+    );
   });
 
   it.each([
@@ -25,14 +27,14 @@ describe('the delay of hedges', () => {
     ['at most 250 ms', 40, { every: 20, ms: 900 }, 250, 250],
     ['at least 10 ms', 0.5, { every: 100, ms: 900 }, 10, 10],
   ])('is %s', (_, ms, slow, min, max) => {
-    const policy = new HedgePolicy(localQuorum);
+    const policy = new HedgePolicy({ consistency: localQuorum });
     record(policy, 1_000, ms, slow);
     expect(policy.delayMs).toBeGreaterThanOrEqual(min);
     expect(policy.delayMs).toBeLessThanOrEqual(max);
   });
 
   it('follows a change of the latency', () => {
-    const policy = new HedgePolicy(localQuorum);
+    const policy = new HedgePolicy({ consistency: localQuorum });
     record(policy, 5_000, 20);
     record(policy, 500, 200);
     expect(policy.delayMs).toBeGreaterThan(200);
@@ -43,7 +45,7 @@ describe('the delay of hedges', () => {
 
 describe('the hedge budget', () => {
   it('allows less than one hedge in twenty requests', () => {
-    const policy = new HedgePolicy(localQuorum);
+    const policy = new HedgePolicy({ consistency: localQuorum });
     takeAll(policy);
     let hedges = 0;
     for (let i = 0; i < 10_000; i++) {
@@ -54,17 +56,21 @@ describe('the hedge budget', () => {
     expect(hedges / 10_000).toBeLessThan(0.05);
   });
 
-  it('saves at most 10 tokens, or 30 for statements that wait for every datacenter', () => {
+  it('saves at most 10 tokens, or 30 for deletes that wait for every datacenter', () => {
     const tokens = [localQuorum, eachQuorum].map((level) => {
-      const policy = new HedgePolicy(level);
+      const policy = new HedgePolicy({ consistency: level });
       record(policy, 100_000, 5);
       return takeAll(policy);
     });
     expect(tokens).toEqual([10, 30]);
   });
 
+  it('saves only 10 tokens for reads in every datacenter', () => {
+    expect(takeAll(new HedgePolicy({ consistency: eachQuorum, columns: ['key'] }))).toBe(10);
+  });
+
   it('allows none once all answers are slow', () => {
-    const policy = new HedgePolicy(localQuorum);
+    const policy = new HedgePolicy({ consistency: localQuorum });
     record(policy, 1_000, 5);
     takeAll(policy);
     record(policy, 90, 2_000);

@@ -1,4 +1,5 @@
 import { types } from 'cassandra-driver';
+import type { Statement } from '../statements.js';
 
 /** Percentage of answers that are slower than the hedge delay. */
 const SLOW_PERCENT = 2;
@@ -21,7 +22,8 @@ const SHORTEST_MS = 2 ** -4;
  * costs one, so at most 4 % of local requests are hedged. The saved tokens suffice to notice a node that hangs. Each hedge of a
  * request comes later than the one before by the factor `backoff`.
  *
- * Requests that wait for every datacenter are rare and may need several hedges, see `RequestExecution.hedge`.
+ * Deletes that wait for every datacenter are rare and may need several hedges, see `RequestExecution.hedge`. Reads in every
+ * datacenter can be many, so they have the local budget.
  */
 const BUDGETS = {
   local: { firstDelayMs: 50, tokensPerAnswer: 0.04, maxTokens: 10, backoff: 1.5 },
@@ -43,9 +45,9 @@ export class HedgePolicy {
   private readonly buckets = new Float64Array(BUCKETS);
   private answers = 0;
 
-  constructor(consistency: types.consistencies) {
+  constructor({ consistency, columns }: Pick<Statement, 'consistency' | 'columns'>) {
     this.isGlobal = consistency === types.consistencies.eachQuorum;
-    this.budget = this.isGlobal ? BUDGETS.global : BUDGETS.local;
+    this.budget = this.isGlobal && !columns ? BUDGETS.global : BUDGETS.local;
     this.delayMs = this.budget.firstDelayMs;
     this.tokens = this.budget.maxTokens;
   }

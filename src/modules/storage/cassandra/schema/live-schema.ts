@@ -70,6 +70,12 @@ export async function readKeyspace(client: ClusterClient, name: string): Promise
   };
 }
 
+/** Other strategies than NetworkTopologyStrategy place replicas in any datacenter. */
+export function hasReplicasIn({ replication }: LiveKeyspace, datacenter: string): boolean {
+  if (!replication.class?.endsWith('NetworkTopologyStrategy')) return true;
+  return Number.parseInt(replication[datacenter] ?? '0') > 0;
+}
+
 export function nodesOf(client: ClusterClient): LiveNode[] {
   return client.nodes().map((host) => ({
     address: host.address,

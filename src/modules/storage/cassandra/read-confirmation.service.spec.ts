@@ -1,0 +1,216 @@
+import { register } from 'prom-client';
+import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
+import { rowOf, SessionProcesses } from '../../../../test/harness/storage/stored-sessions.js';
+import { type Row, rowId } from '../session.store.js';
+import { StorageError } from '../storage-error.js';
+import { CassandraService, type Limits } from './cassandra.service.js';
+import { CassandraSessionStore } from './cassandra-session.store.js';
+import { ClusterClock } from './cluster-clock.service.js';
+import type { SelectedColumns, StatementRequest } from './statements.js';
+
+const MINUTE_MS = 60_000;
+const ROW = rowOf('MWSession:ada');
+const HOUR = { ttlSeconds: 3_600 };
+const MOVE = { isInOtherTable: true, previous: {} };
+
+/** Has one answer for reads in the local datacenter, and another one for reads in all. */
+class TwoDatacenters {
+  timeoutMs = 2_450;
+  mayBeBehind = true;
+  isReplicating = true;
+  hangs = false;
+  readonly local = new Map<string, SelectedColumns>();
+  readonly merged = new Map<string, SelectedColumns>();
+  readonly requests: StatementRequest[] = [];
+
+  async run(request: StatementRequest, { deadline }: Limits): Promise<SelectedColumns | undefined> {
+    const { statement, row } = request;
+    this.requests.push(request);
+    const found = this.local.get(rowId(row));
+    if (statement === 'get') return found && { value: found.value };
+    if (statement !== 'getEverywhere') return found;
+    if (!this.hangs) return this.merged.get(rowId(row));
+    await new Promise((resolve) => setTimeout(resolve, deadline - performance.now()));
+    throw new StorageError('timeout', 'late');
+  }
+}
+
+let cassandra: TwoDatacenters;
+let store: CassandraSessionStore;
+let lines: LoggedLine[];
+
+const pass = (ms: number) => jest.advanceTimersByTimeAsync(ms);
+const read = async (row = ROW) => (await store.get(row))?.value.toString();
+const readMany = (length: number) => Promise.all(Array.from({ length }, () => read()));
+const statements = () => cassandra.requests.map(({ statement }) => statement);
+const secondReads = () => statements().filter((statement) => statement === 'getEverywhere').length;
+const written = (value: string, ageMs: number) => ({
+  value: Buffer.from(value),
+  writtenAt: Date.now() * 1_000 - ageMs * 1_000,
+});
+
+function given(rows: Partial<Record<'local' | 'merged', SelectedColumns>>, row: Row = ROW): void {
+  for (const side of ['local', 'merged'] as const)
+    if (rows[side]) cassandra[side].set(rowId(row), rows[side]);
+}
+
+async function findMissedWrite(): Promise<void> {
+  given({ merged: written('missed', MINUTE_MS) }, rowOf('other'));
+  await read(rowOf('other'));
+  cassandra.requests.length = 0;
+  register.resetMetrics();
+}
+
+async function outcomes(): Promise<object> {
+  const { values } = await register.getSingleMetric('kask_cassandra_second_reads_total')!.get();
+  return Object.fromEntries(values.flatMap(({ labels, value }) => (value ? [[labels.outcome!, value]] : [])));
+}
+
+beforeEach(async () => {
+  jest.useFakeTimers();
+  cassandra = new TwoDatacenters();
+  lines = [];
+  const module = await cassandraModule(undefined, lines)
+    .overrideProvider(CassandraService)
+    .useValue(cassandra)
+    .overrideProvider(ClusterClock)
+    .useValue({})
+    .compile();
+  store = module.get(CassandraSessionStore);
+});
+
+afterEach(() => {
+  jest.useRealTimers();
+  expect(JSON.stringify(lines)).not.toContain('MWSession');
+});
+
+it.each([{ mayBeBehind: false }, { isReplicating: false }])('reads once with %j', async (state) => {
+  Object.assign(cassandra, state);
+  await read();
+  expect([statements(), await outcomes()]).toEqual([['get'], {}]);
+});
+
+it('rejects if the first read fails, without a second one', async () => {
+  const run = jest.spyOn(cassandra, 'run').mockRejectedValue(new StorageError('timeout', 'late'));
+  await expect(read()).rejects.toThrow('late');
+  expect(run).toHaveBeenCalledTimes(1);
+});
+
+describe('while the local nodes may be behind', () => {
+  it('does not confirm a hit', async () => {
+    given({ local: written('local', MINUTE_MS) });
+    expect([await read(), statements()]).toEqual(['local', ['get']]);
+  });
+
+  it.each([
+    [5_000, 'recent_write', []],
+    [5_001, 'missed_write', ['warn']],
+  ])('finds a session that was written elsewhere %i ms ago, as %s', async (ageMs, outcome, levels) => {
+    given({ merged: written('remote', ageMs) });
+    expect([await read(), await outcomes()]).toEqual(['remote', { [outcome]: 1 }]);
+    expect(lines.map(({ level }) => level)).toEqual(levels);
+  });
+
+  it('confirms five misses a second', async () => {
+    await readMany(100);
+    await pass(1_000);
+    await readMany(100);
+    expect(await outcomes()).toEqual({ same: 10, skipped: 190 });
+  });
+
+  it.each([
+    ['present', 'kask.other'],
+    ['previous', 'kask.values'],
+  ])('finds a session in the %s place of a move', async (_, table) => {
+    given({ merged: written('remote', MINUTE_MS) }, { ...ROW, table });
+    const processes = await SessionProcesses.on(store);
+    expect(String((await processes.open(MOVE).get(ROW.key))?.value)).toBe('remote');
+    processes.close();
+  });
+});
+
+describe('after a missed write was found', () => {
+  beforeEach(async () => {
+    await findMissedWrite();
+    cassandra.mayBeBehind = false;
+  });
+
+  it.each([
+    ['a missed write', 10_000, 'missed_write'],
+    ['a recent write', 1_000, 'recent_write'],
+    ['a renewal, which encrypts the value anew', MINUTE_MS - 0.001, 'same'],
+  ])('returns %s instead of the local value', async (_, ageMs, outcome) => {
+    given({ local: written('local', MINUTE_MS), merged: written('remote', ageMs) });
+    expect([await read(), await outcomes()]).toEqual(['remote', { [outcome]: 1 }]);
+  });
+
+  it('neither returns nor renews a session that was deleted elsewhere', async () => {
+    given({ local: written('local', MINUTE_MS) });
+    expect([await read(), await store.renew(ROW, HOUR)]).toEqual([undefined, undefined]);
+    expect([statements().includes('set'), await outcomes()]).toEqual([false, { deleted: 2 }]);
+  });
+
+  it('renews the latest value, just after its write time', async () => {
+    const merged = written('remote', 10_000);
+    given({ local: written('local', MINUTE_MS), merged });
+    await store.renew(ROW, HOUR);
+    const renewal = { values: [merged.value, HOUR.ttlSeconds], timestamp: merged.writtenAt + 1 };
+    expect(cassandra.requests.at(-1)).toMatchObject(renewal);
+  });
+
+  it('confirms reads until a minute after the last missed write, and logs the start and the end', async () => {
+    await pass(30_000);
+    await findMissedWrite();
+    await pass(MINUTE_MS - 1);
+    await read();
+    await pass(1);
+    await read();
+    expect(statements()).toEqual(['getWritten', 'getEverywhere', 'get']);
+    expect(lines.map(({ level }) => level)).toEqual(['warn', 'info']);
+  });
+
+  it('confirms nothing while replication fails', async () => {
+    cassandra.isReplicating = false;
+    await read();
+    expect(secondReads()).toBe(0);
+  });
+
+  it('confirms 16 reads at a time, and any number in a row', async () => {
+    await readMany(20);
+    await readMany(20);
+    expect(await outcomes()).toEqual({ same: 32, skipped: 8 });
+  });
+
+  describe('a second read that hangs', () => {
+    beforeEach(() => {
+      cassandra.hangs = true;
+      const local = { ...written('local', MINUTE_MS), ttlSeconds: 0 };
+      given({ local, merged: local });
+    });
+
+    it('leaves the local answer after a second', async () => {
+      const [value] = await Promise.all([read(), pass(1_000)]);
+      expect([value, await outcomes()]).toEqual(['local', { failed: 1 }]);
+    });
+
+    it('counts as running for as long as it can block a thread of Cassandra', async () => {
+      await Promise.all([readMany(16), pass(4_999)]);
+      cassandra.hangs = false;
+      await read();
+      await pass(1);
+      await read();
+      expect(await outcomes()).toEqual({ failed: 16, skipped: 1, same: 1 });
+    });
+
+    it.each([300, 2_500])('fails no request of a move with a time limit of %i ms', async (limitMs) => {
+      cassandra.timeoutMs = limitMs - 50;
+      const processes = await SessionProcesses.on(store);
+      const sessions = processes.open(MOVE, { request_timeout_ms: limitMs });
+      const { key } = ROW;
+      const requests = [sessions.get(key), sessions.renew(key, HOUR), sessions.set(key, Buffer.of(1), HOUR)];
+      const [results] = await Promise.all([Promise.allSettled(requests), pass(limitMs)]);
+      expect(results.filter(({ status }) => status === 'rejected')).toEqual([]);
+      processes.close();
+    });
+  });
+});
