@@ -49,7 +49,8 @@ export class Load {
 
   constructor(
     private readonly datacenter: Datacenter,
-    private readonly services: ServicePool,
+    /** Can be changed, as when a site sends its users to another datacenter. */
+    public services: ServicePool,
     private readonly samples: Sample[],
   ) {}
 

@@ -94,8 +94,14 @@ function violationsIn(
   const slowestMs = samples.reduce((most, { durationMs }) => Math.max(most, durationMs), 0);
   const recoveryMs = Math.max(...failures.map(({ at, durationMs }) => at + durationMs)) - repaired;
   const [before, during] = [
-    p99(samples.filter(({ at }) => at < failed)),
-    p99(samples.filter(({ at }) => at >= failed && at < repaired)),
+    percentile(
+      99,
+      samples.filter(({ at }) => at < failed),
+    ),
+    percentile(
+      99,
+      samples.filter(({ at }) => at >= failed && at < repaired),
+    ),
   ];
   process.stdout.write(
     `${scenario.name}, ${datacenter}: ${describeCounts(samples)}, ` +
@@ -114,7 +120,8 @@ export function describeCounts(samples: readonly Sample[]): string {
   return `${samples.length} requests, ${failures.length - pending - wrong} failed, ${wrong} wrong, ${pending} pending logouts`;
 }
 
-function p99(samples: readonly Sample[]): number {
+/** Returns the latency that this percentage of the requests has not exceeded, in milliseconds. */
+export function percentile(percent: number, samples: readonly Sample[]): number {
   const sorted = samples.map(({ durationMs }) => durationMs).sort((a, b) => a - b);
-  return sorted[Math.ceil(0.99 * sorted.length) - 1] ?? 0;
+  return sorted[Math.ceil((percent / 100) * sorted.length) - 1] ?? 0;
 }

@@ -30,6 +30,7 @@ let lastWrites: LastWrites;
 
 /** Scenarios that are part of `npm run test:all`. */
 export const DEFAULT_SCENARIOS = [
+  'behind-after-power-loss',
   'one-frozen',
   'two-frozen',
   'unavailable-coordinator',
@@ -353,7 +354,7 @@ async function killAll({ cluster }: Testbed): Promise<void> {
 }
 
 /** Resolves when the nodes have a quorum again. */
-async function restart({ cluster }: Testbed, nodes: readonly CassandraNode[]): Promise<void> {
+export async function restart({ cluster }: Testbed, nodes: readonly CassandraNode[]): Promise<void> {
   await forAll(nodes, (node) => cluster.restart(node));
   await forAll(nodes, (node) => untilServes(node, localQuorum));
 }
@@ -366,7 +367,7 @@ async function restartInOrder(testbed: Testbed, nodes: readonly CassandraNode[])
   }
 }
 
-async function forAll<T>(items: readonly T[], act: (item: T) => Promise<void>): Promise<void> {
+export async function forAll<T>(items: readonly T[], act: (item: T) => Promise<void>): Promise<void> {
   await Promise.all(items.map(act));
 }
 

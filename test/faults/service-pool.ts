@@ -45,6 +45,21 @@ export class ServicePool {
     this.ready.delete(kask);
   }
 
+  /** Ends all processes as a power failure does. Their pending deletes are lost. */
+  async crash(): Promise<void> {
+    const crashed = this.processes.splice(0);
+    this.stopped.push(...crashed);
+    this.ready.clear();
+    await Promise.all(crashed.map((kask) => kask.kill()));
+  }
+
+  /** Replaces all processes with one that knows nothing of the past. No client may use the pool meanwhile. */
+  async startAnew(): Promise<void> {
+    await this.crash();
+    await this.start();
+    await this.untilReady();
+  }
+
   async untilReady(): Promise<void> {
     await Promise.all(this.processes.map((kask) => untilReady(kask)));
     await this.probe();

@@ -51,6 +51,7 @@ export class Testbed {
       datacenters: Object.fromEntries(DATACENTERS.map((name) => [name, NODES])),
       authentication: true,
       partitions: true,
+      jmx: true,
       isPolite: true,
       // A coordinator waits half of this time for a replica that hangs, until it has calculated the table's speculative_retry.
       yaml: { read_request_timeout: '2000ms', ...AUTH_CACHES },
@@ -163,6 +164,16 @@ export class Testbed {
   async withoutLoad(action: () => Promise<void>): Promise<void> {
     await Promise.all(this.loads.map((load) => load.stop()));
     await action().finally(() => this.loads.forEach((load) => load.start(REQUESTS_PER_SECOND)));
+  }
+
+  /** Keeps codfw from delivering hints during an action. After a real outage, their delivery takes minutes or hours. */
+  async withoutHints(action: () => Promise<void>): Promise<void> {
+    for (const node of this.codfw) await this.cluster.nodetool(node, 'pausehandoff');
+    try {
+      await action();
+    } finally {
+      for (const node of this.codfw) await this.cluster.nodetool(node, 'resumehandoff');
+    }
   }
 
   settingsIn(datacenter: Datacenter, cassandra: object = {}): Record<string, unknown> {

@@ -1,12 +1,14 @@
+import { BEHIND_SCENARIOS } from './behind.js';
 import { runLogouts } from './logouts.js';
 import { runScenario } from './scenario.js';
 import { DEFAULT_SCENARIOS, SCENARIOS } from './scenarios.js';
 import { Testbed } from './testbed.js';
 import { runWikiUsers } from './wiki-users.js';
 
-jest.setTimeout(600_000);
+jest.setTimeout(900_000);
 
 const RUNS_ALL = process.env.KASK_TEST_FAULTS === 'all';
+const isSelected = ({ name }: { name: string }): boolean => RUNS_ALL || DEFAULT_SCENARIOS.includes(name);
 
 /** `npm run faults` runs all scenarios, the full test suite only some. */
 describe('two datacenters under load', () => {
@@ -17,8 +19,12 @@ describe('two datacenters under load', () => {
   });
   afterAll(() => testbed?.close());
 
-  const selected = SCENARIOS.filter(({ name }) => RUNS_ALL || DEFAULT_SCENARIOS.includes(name));
-  it.each(selected)('$title ($name)', (scenario) => runScenario(scenario, testbed));
+  it.each(BEHIND_SCENARIOS.filter(isSelected))('$title ($name)', async ({ run }) => {
+    await testbed.untilHealthy();
+    await testbed.withoutLoad(() => run(testbed));
+  });
+
+  it.each(SCENARIOS.filter(isSelected))('$title ($name)', (scenario) => runScenario(scenario, testbed));
 
   it('A closed session stays deleted while pages write it (logouts)', async () => {
     await testbed.withoutLoad(() => runLogouts(testbed));

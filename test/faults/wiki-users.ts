@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { coreClient, MediaWiki } from '../harness/mediawiki/mediawiki.js';
 import { WikiUser } from '../harness/mediawiki/wiki-user.js';
+import { forAll, restart } from './scenarios.js';
 import type { Testbed } from './testbed.js';
 
 const SECOND_USER = { name: 'Bob', password: 'another long password' };
@@ -48,6 +49,40 @@ export async function runWikiUsers(testbed: Testbed): Promise<void> {
     await readPagesDuring(testbed.untilDeletedEverywhere());
     expect(wiki.errors()).toEqual([]);
     process.stdout.write(`wiki: both users were logged in on all ${pages} pages\n`);
+  } finally {
+    await wiki.remove();
+  }
+}
+
+/** While eqiad is without power, one user logs in and another one logs out. Both then use a new process in eqiad. */
+export async function runReturningWikiUsers(testbed: Testbed): Promise<void> {
+  const { cluster, eqiad, services } = testbed;
+  const wiki = await MediaWiki.install();
+  try {
+    await wiki.serve(coreClient({ url: services.eqiad.url('') }));
+    await wiki.runCommands(
+      `php maintenance/run.php createAndPromote ${SECOND_USER.name} '${SECOND_USER.password}'`,
+    );
+    const [leaving, arriving] = [new WikiUser(wiki), new WikiUser(wiki)];
+    await leaving.logIn(wiki.admin.name, wiki.admin.password);
+    const copiedCookies = leaving.twin();
+    expect((await copiedCookies.read('Main Page')).userName).toBe(wiki.admin.name);
+
+    await services.eqiad.crash();
+    await forAll(eqiad, (node) => cluster.kill(node));
+    await wiki.serve(coreClient({ url: services.codfw.url('') }));
+    await arriving.logIn(SECOND_USER.name, SECOND_USER.password);
+    await leaving.logOut();
+    await services.codfw.startAnew();
+
+    await restart(testbed, eqiad);
+    await testbed.untilHealthy();
+    await services.eqiad.startAnew();
+    await wiki.serve(coreClient({ url: services.eqiad.url('') }));
+    const saved = await arriving.edit('Return', 'Written before any hint has arrived.');
+    const pages = [saved, await leaving.read('Return'), await copiedCookies.read('Return')];
+    expect(pages.map(({ userName }) => userName)).toEqual([SECOND_USER.name, undefined, undefined]);
+    expect([saved.text, wiki.errors()]).toEqual([expect.stringContaining('before any hint'), []]);
   } finally {
     await wiki.remove();
   }

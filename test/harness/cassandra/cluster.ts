@@ -1,13 +1,16 @@
+import { execFile } from 'node:child_process';
 import { existsSync, mkdtempSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { promisify } from 'node:util';
 import type { Client, types } from 'cassandra-driver';
 import type { Certificates } from '../http/certificates.js';
+import { freePorts } from '../system/free-ports.js';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { commandExists, requireJava } from '../system/prerequisites.js';
 import { anotherAddress, type Datacenters, planNodes } from './addresses.js';
 import { cassandraClassPath } from './jars.js';
-import { javaArguments } from './jvm.js';
+import { javaArguments, MODULES } from './jvm.js';
 import { CassandraNode } from './node.js';
 import { type Access, SERVICE_ROLE, withClient } from './node-client.js';
 import { writeNodeFiles } from './node-files.js';
@@ -23,6 +26,8 @@ export interface ClusterOptions {
   tls?: (addresses: string[]) => Certificates;
   /** Allows `partition`. Needs root and iptables. */
   partitions?: boolean;
+  /** Allows `nodetool`. */
+  jmx?: boolean;
   /** Overrides entries of cassandra.yaml. */
   yaml?: Record<string, unknown>;
   /** Overrides arguments of the JVM. */
@@ -80,11 +85,19 @@ export class CassandraCluster {
     const partitions = options.partitions ? new Partitions(path.basename(directory)) : undefined;
     const reaper = new ProcessReaper(directory, partitions?.removal);
     const settings = { seeds: addresses, yaml: options.yaml ?? {}, ...access };
-    const nodes = plans.map((plan) => {
+    const jmxPorts = options.jmx ? await freePorts(plans.length) : [];
+    const nodes = plans.map((plan, i) => {
+      const jmxPort = jmxPorts[i];
+      const jvm = [...(jmxPort ? [`-Dcassandra.jmx.local.port=${jmxPort}`] : []), ...(options.jvm ?? [])];
       const files = writeNodeFiles(path.join(directory, plan.name), plan, settings);
       const priority = options.isPolite && commandExists('chrt') ? ['sh', '-c', LOW_PRIORITY, 'sh'] : [];
-      const command = [...priority, java, ...javaArguments(files, classPath, plans.length, options.jvm)];
-      return new CassandraNode(plan, files, command, options.partitions ? groupOf(plan.address) : undefined);
+      const command = [...priority, java, ...javaArguments(files, classPath, plans.length, jvm)];
+      return new CassandraNode(
+        { ...plan, jmxPort },
+        files,
+        command,
+        options.partitions ? groupOf(plan.address) : undefined,
+      );
     });
     return new CassandraCluster(directory, nodes, access, reaper, partitions);
   }
@@ -146,6 +159,12 @@ export class CassandraCluster {
   async stop(): Promise<void> {
     await this.reaper.finish();
     await Promise.all(this.nodes.map((node) => node.exited()));
+  }
+
+  async nodetool(node: CassandraNode, command: string): Promise<void> {
+    const jvm = ['-Xmx128m', '-XX:TieredStopAtLevel=1', `-Duser.home=${this.directory}`, ...MODULES];
+    const tool = ['org.apache.cassandra.tools.NodeTool', '-h', '127.0.0.1', '-p', String(node.jmxPort)];
+    await promisify(execFile)(requireJava(), [...jvm, '-cp', await cassandraClassPath(), ...tool, command]);
   }
 
   /** Runs a statement as superuser. */

@@ -12,11 +12,12 @@ export class CassandraNode {
   readonly name: string;
   address: string;
   readonly datacenter: string;
+  readonly jmxPort?: number;
   private child?: ChildProcess;
   private isFrozen = false;
 
   constructor(
-    plan: NodePlan,
+    plan: NodePlan & { jmxPort?: number },
     private readonly files: NodeFiles,
     private readonly command: readonly string[],
     /** Group id of the process, by which iptables recognizes its packets. */
@@ -25,6 +26,7 @@ export class CassandraNode {
     this.name = plan.name;
     this.address = plan.address;
     this.datacenter = plan.datacenter;
+    this.jmxPort = plan.jmxPort;
   }
 
   /** Undefined while the node is not running. */
