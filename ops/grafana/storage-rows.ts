@@ -24,6 +24,18 @@ export const STORAGE_ROWS: Record<string, Panel[]> = {
       series: { '{{instance}}': 'kask_cassandra_remote_fallback_active' },
       alert: 'KaskUsesRemoteDatacenter',
     }),
+    graph('Remote datacenter caught up', {
+      description: '1 while another datacenter would take over within a second. Always 0 if there is none.',
+      unit: 'none',
+      series: { '{{instance}}': 'kask_cassandra_remote_caught_up' },
+      alert: 'KaskRemoteNotCaughtUp',
+    }),
+    graph('Second reads', {
+      description:
+        'Reads that Kask confirms in all datacenters. missed_write means that the local nodes are behind.',
+      unit: 'ops',
+      series: { '{{outcome}}': 'sum by (outcome) (rate(kask_cassandra_second_reads_total))' },
+    }),
     graph('Hedges', {
       description:
         'Share of operations that were also sent to a second node because the first was slow. Below 4 % is normal.',

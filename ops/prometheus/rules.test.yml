@@ -594,6 +594,45 @@ tests:
         exp_samples:
           - { labels: '{alertname="KaskUsesRemoteDatacenter", severity="page"}', value: 1 }
 
+  - name: a remote datacenter never catches up, beside one that needs three hours and a site without one
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x300' }
+      - {
+          series: 'kask_cassandra_remote_datacenters{job="kask", datacenter="eqiad", instance="a"}',
+          values: '1x300',
+        }
+      - {
+          series: 'kask_cassandra_remote_caught_up{job="kask", datacenter="eqiad", instance="a"}',
+          values: '0x300',
+        }
+      - { series: 'up{job="kask", datacenter="codfw", instance="a"}', values: '1x300' }
+      - {
+          series: 'kask_cassandra_remote_datacenters{job="kask", datacenter="codfw", instance="a"}',
+          values: '1x300',
+        }
+      - {
+          series: 'kask_cassandra_remote_caught_up{job="kask", datacenter="codfw", instance="a"}',
+          values: '0x200 1x100',
+        }
+      - { series: 'up{job="kask", datacenter="single", instance="a"}', values: '1x300' }
+      - {
+          series: 'kask_cassandra_remote_datacenters{job="kask", datacenter="single", instance="a"}',
+          values: '0x300',
+        }
+      - {
+          series: 'kask_cassandra_remote_caught_up{job="kask", datacenter="single", instance="a"}',
+          values: '0x300',
+        }
+    promql_expr_test:
+      - eval_time: 200m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 245m
+        expr: count by (alertname, severity, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskRemoteNotCaughtUp", severity="ticket", datacenter="eqiad"}', value: 1 }
+
   - name: one process has another row secret for a small namespace
     interval: 1m
     input_series:

@@ -223,6 +223,19 @@ groups:
           description: 'Processes whose local Cassandra nodes are down or catching up: {{ $value }}. Requests succeed, but take longer.'
           runbook_url: docs/run/runbook.md#kaskusesremotedatacenter
           dashboard: *dashboard
+      # After an outage, Kask waits at most three hours for the hints.
+      - alert: KaskRemoteNotCaughtUp
+        expr: |
+          count by (job, kubernetes_namespace, datacenter) (
+            kask_cassandra_remote_caught_up{job="kask"} == 0 and kask_cassandra_remote_datacenters{job="kask"} > 0
+          )
+        for: 4h
+        labels: { severity: ticket }
+        annotations:
+          summary: No other datacenter is ready for a quick fallback
+          description: 'Processes for which no other datacenter has caught up: {{ $value }}. If their local nodes fall silent, requests fail for up to 35 s.'
+          runbook_url: docs/run/runbook.md#kaskremotenotcaughtup
+          dashboard: *dashboard
       - alert: KaskInstanceWithoutStorage
         expr: kask_storage_up{job="kask"} == 0
         for: 10m
