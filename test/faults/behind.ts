@@ -16,7 +16,8 @@ const USUAL = { perSecond: 20, requests: 600 };
 /** Creates about 30 sessions, ends 15, and changes most of the others. */
 const OUTAGE = { perSecond: 50, requests: 1_500 };
 const AFTER_RETURN = { perSecond: 20, requests: 1_000 };
-const OVERLOAD = { perSecond: 700, requests: 10_000 };
+/** About what two cores serve. At twice this rate, the clients leave the nodes no CPU time, with or without second reads. */
+const OVERLOAD = { perSecond: 350, requests: 10_000 };
 const MISSES = { perSecond: 300, requests: 4_500 };
 const QUIET_MINUTES = 10;
 const STALE_HIT = /^GET (older value|alive after its logout)$/;
