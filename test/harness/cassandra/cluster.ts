@@ -32,6 +32,8 @@ export interface ClusterOptions {
   yaml?: Record<string, unknown>;
   /** Overrides arguments of the JVM. */
   jvm?: string[];
+  /** Returns more arguments for the JVMs of one datacenter. */
+  jvmIn?: (datacenter: string) => string[];
   /** Gives the service and its clients priority on the CPU. In production they run on other machines. */
   isPolite?: boolean;
 }
@@ -88,7 +90,11 @@ export class CassandraCluster {
     const jmxPorts = options.jmx ? await freePorts(plans.length) : [];
     const nodes = plans.map((plan, i) => {
       const jmxPort = jmxPorts[i];
-      const jvm = [...(jmxPort ? [`-Dcassandra.jmx.local.port=${jmxPort}`] : []), ...(options.jvm ?? [])];
+      const jvm = [
+        ...(jmxPort ? [`-Dcassandra.jmx.local.port=${jmxPort}`] : []),
+        ...(options.jvm ?? []),
+        ...(options.jvmIn?.(plan.datacenter) ?? []),
+      ];
       const files = writeNodeFiles(path.join(directory, plan.name), plan, settings);
       const priority = options.isPolite && commandExists('chrt') ? ['sh', '-c', LOW_PRIORITY, 'sh'] : [];
       const command = [...priority, java, ...javaArguments(files, classPath, plans.length, jvm)];

@@ -11,100 +11,139 @@ import {
 } from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
 import path from 'node:path';
+import { parse } from 'yaml';
 import { cassandraClassPath } from '../cassandra/jars.js';
 import { CassandraCluster } from '../cassandra/cluster.js';
 import { MODULES } from '../cassandra/jvm.js';
+import type { CassandraNode } from '../cassandra/node.js';
 import { SUPERUSER } from '../cassandra/node-client.js';
 import { CertificateAuthority } from '../http/certificates.js';
 import { freePorts } from '../system/free-ports.js';
 import { createFreshClone, runInClone } from './fresh-clone.js';
 import { ProcessReaper } from '../system/process-reaper.js';
-import { blocksOf } from './manual-blocks.js';
+import { blocksOf, listingOf, type ManualBlock, printed } from './manual-blocks.js';
 import { requireJava } from '../system/prerequisites.js';
-import { REPOSITORY } from '../repository.js';
+import { pythonProgram } from '../system/python-program.js';
 
 /** The owner that stands for the user `kask`. Only root can give a file to another user. */
 export const SERVICE_UID = userInfo().uid || 65_534;
 
+/** The password that the operator chooses for the role `admin`. */
+export const ADMIN_PASSWORD = 'a password of the administrator';
+
+/** Makes `cqlsh` exit with 2 after a change of the schema while a node is down. The manual says to ignore it. */
+const SCHEMA_WARNING = 'schema version mismatch detected';
+/** Printed because the `cqlsh` of the tests does not come with the node's release. */
+const VERSION_WARNING = 'cqlsh was built against';
+
+export type Datacenter = 'eqiad' | 'codfw';
+
+/** The server of a datacenter, which runs Kask and a Cassandra node. */
+interface Server {
+  directory: string;
+  /** Cassandra reads this file at each start. */
+  jvmOptions: string;
+  ports: { jmx: number; sessions: number; management: number };
+}
+
 /**
- * The environment for the commands of the manual: `kask`, `nodetool`, a Cassandra node with authentication, and replacements for
- * `cqlsh` and `systemctl`.
+ * The environment for the commands of the manual. Each datacenter has `kask`, `nodetool`, `cqlsh`, a replacement for `systemctl`,
+ * and a Cassandra node with passwords and the settings of cassandra.md.
  */
 export class GuideMachine {
   private readonly groups: number[] = [];
 
   private constructor(
     private readonly directory: string,
-    private readonly cluster: CassandraCluster,
-    private readonly names: ReadonlyMap<string, string>,
+    readonly cluster: CassandraCluster,
+    private readonly servers: ReadonlyMap<string, Server>,
     private readonly reaper: ProcessReaper,
   ) {}
 
-  static async open(): Promise<GuideMachine> {
+  static async open(datacenters: readonly Datacenter[] = ['eqiad']): Promise<GuideMachine> {
     const directory = mkdtempSync(path.join(tmpdir(), 'kask-manual-'));
     const reaper = new ProcessReaper(directory);
     buildKask(path.join(directory, 'clone'));
-    const [jmx, sessions, management] = (await freePorts(3)) as [number, number, number];
-    const jvm = [`-Dcassandra.jmx.local.port=${jmx}`];
-    const cluster = await CassandraCluster.start({ datacenters: { eqiad: 1 }, authentication: true, jvm });
-    const [node] = cluster.nodes;
-    if (!node) throw new Error('The cluster has no node');
-    const names = new Map([
-      ['/root/', path.join(directory, 'root/')],
-      ['-o kask', `-o ${SERVICE_UID}`],
-      ['/etc/kask', path.join(directory, 'etc')],
-      ['/var/lib/kask', path.join(directory, 'lib')],
-      ['/var/lib/cassandra', path.join(cluster.directory, node.name)],
-      ['cassandra1.example.org', node.address],
-      ['cassandra2.example.org', node.address],
-      ['cassandra3.example.org', node.address],
-      // With more replicas of system_auth, the only node would have no quorum for logins.
-      ["'eqiad': 2}", "'eqiad': 1}"],
-      ['sessions.example:8080', `sessions.example:${sessions}`],
-      ['listen_port: 8080', `listen_port: ${sessions}`],
-      ['localhost:9090', `localhost:${management}`],
-      ['listen_port: 9090', `listen_port: ${management}`],
-    ]);
-    for (const name of ['bin', 'etc', 'lib', 'root']) mkdirSync(path.join(directory, name));
-    await writePrograms(directory, node.address, jmx);
-    writeFileSync(path.join(directory, 'etc/new.yaml'), configWithNewTable(node.address));
+    mkdirSync(path.join(directory, 'root'));
     writeCertificates(path.join(directory, 'root'));
-    return new GuideMachine(directory, cluster, names, reaper);
+    const servers = new Map<string, Server>();
+    for (const name of datacenters) servers.set(name, await createServer(path.join(directory, name)));
+    const cluster = await CassandraCluster.start({
+      datacenters: Object.fromEntries(datacenters.map((name) => [name, 1])),
+      authentication: true,
+      yaml: parse(listingOf('cassandra.md', 'Role and permissions', 'yaml')) as Record<string, unknown>,
+      jvmIn: (name) => {
+        const { ports, jvmOptions } = servers.get(name) as Server;
+        return [`-Dcassandra.jmx.local.port=${ports.jmx}`, `@${jvmOptions}`];
+      },
+    });
+    const machine = new GuideMachine(directory, cluster, servers, reaper);
+    writeFileSync(machine.here('/etc/kask/new.yaml'), configWithNewTable(machine.node('eqiad').address));
+    // The harness has replicated the roles. The manual starts from Cassandra's default.
+    await cluster.execute(
+      "ALTER KEYSPACE system_auth WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+    );
+    return machine;
   }
 
-  /** Replaces the paths, ports and host names of the manual. */
-  here(text: string): string {
-    return [...this.names].reduce((replaced, [name, ours]) => replaced.replaceAll(name, ours), text);
+  server(datacenter: Datacenter): Server {
+    return this.servers.get(datacenter) as Server;
   }
 
-  /** Runs commands in bash, up to the first failure. Background processes end with the machine. */
-  async run(script: string): Promise<{ status: number | null; output: string }> {
-    const file = path.join(this.directory, 'output');
-    const child = spawn('bash', ['-euo', 'pipefail', '-c', `exec >${file} 2>&1\n${this.here(script)}`], {
-      cwd: this.directory,
+  node(datacenter: Datacenter): CassandraNode {
+    return this.cluster.nodes.find((node) => node.datacenter === datacenter) as CassandraNode;
+  }
+
+  /** Replaces the paths, ports, host names and numbers of replicas of the manual. */
+  here(text: string, datacenter: Datacenter = 'eqiad'): string {
+    const { directory, ports } = this.server(datacenter);
+    const names = {
+      '/root/': path.join(this.directory, 'root/'),
+      '-o kask': `-o ${SERVICE_UID}`,
+      '/etc/kask': path.join(directory, 'etc'),
+      '/var/lib/kask': path.join(directory, 'lib'),
+      '/var/lib/cassandra': path.join(this.cluster.directory, this.node(datacenter).name),
+      'cassandra1.example.org': this.node('eqiad').address,
+      'cassandra2.example.org': this.node('eqiad').address,
+      'cassandra3.example.org': this.node(this.servers.has('codfw') ? 'codfw' : 'eqiad').address,
+      'local_dc: eqiad': `local_dc: ${datacenter}`,
+      // With more replicas, the only node of a datacenter would have no quorum.
+      "'eqiad': 2}": `${[...this.servers.keys()].map((name) => `'${name}': 1`).join(', ')}}`,
+      "'eqiad': 3": "'eqiad': 1",
+      "'codfw': 3": "'codfw': 1",
+      'sessions.example:8080': `sessions.example:${ports.sessions}`,
+      'listen_port: 8080': `listen_port: ${ports.sessions}`,
+      'localhost:9090': `localhost:${ports.management}`,
+      'listen_port: 9090': `listen_port: ${ports.management}`,
+    };
+    return Object.entries(names).reduce((replaced, [name, ours]) => replaced.replaceAll(name, ours), text);
+  }
+
+  /** Runs a block of the manual, and expects success and the documented output. */
+  async follow({ script, output }: ManualBlock, datacenter: Datacenter = 'eqiad'): Promise<void> {
+    const found = await this.run(script, datacenter);
+    if (output !== undefined) expect(found.trimEnd()).toMatch(printed(this.here(output, datacenter)));
+  }
+
+  /** Runs commands in bash, and returns their output. Rejects at the first failure. Background processes end with the machine. */
+  async run(script: string, datacenter: Datacenter = 'eqiad'): Promise<string> {
+    const { directory } = this.server(datacenter);
+    const file = path.join(directory, 'output');
+    const terminal = `exec >${file} 2>&1 <<<'${ADMIN_PASSWORD}'`;
+    const child = spawn('bash', ['-euo', 'pipefail', '-c', `${terminal}\n${this.here(script, datacenter)}`], {
+      cwd: directory,
       detached: true,
       stdio: 'ignore',
-      env: { ...process.env, ...this.environment() },
+      env: { ...process.env, ...environment(directory) },
     });
     this.groups.push(-(child.pid as number));
     this.reaper.watch(this.groups.filter(hasProcesses));
     const [status] = (await once(child, 'exit')) as [number | null];
-    return { status, output: readFileSync(file, 'utf8') };
-  }
-
-  /** Log of the service. */
-  get log(): string {
-    const file = path.join(this.directory, 'log');
-    return existsSync(file) ? readFileSync(file, 'utf8') : '';
-  }
-
-  /** Variables that a page exports. Each block runs in a shell of its own. */
-  private environment(): Record<string, string> {
-    return {
-      PATH: `${path.join(this.directory, 'bin')}:${process.env.PATH}`,
-      KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE: path.join(this.directory, 'etc/cassandra-password'),
-      KASK_SHUTDOWN_DELAY_MS: '0',
-    };
+    const output = readFileSync(file, 'utf8');
+    if (status === 0) return output;
+    const log = path.join(directory, 'log');
+    const cause = existsSync(log) ? readFileSync(log, 'utf8') : undefined;
+    throw new Error(`${script}\nended with ${status} in ${datacenter}:\n${output}`, { cause });
   }
 
   async close(): Promise<void> {
@@ -113,6 +152,24 @@ export class GuideMachine {
     await this.cluster.stop();
     rmSync(this.directory, { recursive: true, force: true });
   }
+}
+
+/** Variables that a page exports. Each block runs in a shell of its own. */
+function environment(directory: string): Record<string, string> {
+  return {
+    PATH: `${path.join(directory, 'bin')}:${process.env.PATH}`,
+    KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE: path.join(directory, 'etc/cassandra-password'),
+    KASK_SHUTDOWN_DELAY_MS: '0',
+  };
+}
+
+async function createServer(directory: string): Promise<Server> {
+  const [jmx, sessions, management] = (await freePorts(3)) as [number, number, number];
+  for (const name of ['bin', 'etc', 'lib']) mkdirSync(path.join(directory, name), { recursive: true });
+  await writePrograms(directory, jmx);
+  const jvmOptions = path.join(directory, 'jvm-server.options');
+  writeFileSync(jvmOptions, '');
+  return { directory, jvmOptions, ports: { jmx, sessions, management } };
 }
 
 /** Builds a fresh clone with the line of install.md that does so. The other lines of its block need root. */
@@ -134,34 +191,40 @@ function hasProcesses(group: number): boolean {
 }
 
 /** `nodetool` writes its history to the home directory. */
-async function writePrograms(directory: string, address: string, jmx: number): Promise<void> {
+async function writePrograms(directory: string, jmx: number): Promise<void> {
   const quiet = path.join(directory, 'logback.xml');
   writeFileSync(quiet, '<configuration/>');
   const jvm = ['-Xmx128m', '-XX:TieredStopAtLevel=1', `-Duser.home=${directory}`, ...MODULES];
   const nodetool = ['org.apache.cassandra.tools.NodeTool', '-h', '127.0.0.1', '-p', String(jmx)];
   const logging = `-Dlogback.configurationFile=${quiet}`;
-  const commands = {
-    nodetool: [requireJava(), ...jvm, logging, '-cp', await cassandraClassPath(), ...nodetool],
-    cqlsh: [
-      'node',
-      path.join(REPOSITORY, 'test/harness/cassandra/cqlsh.cjs'),
-      address,
-      ...Object.values(SUPERUSER),
-    ],
-  };
-  for (const [name, command] of Object.entries(commands))
-    writeProgram(directory, name, `exec '${command.join("' '")}' "$@"`);
+  const command = [requireJava(), ...jvm, logging, '-cp', await cassandraClassPath(), ...nodetool];
+  writeProgram(directory, 'nodetool', `exec '${command.join("' '")}' "$@"`);
+  writeProgram(directory, 'cqlsh', await cqlsh(directory));
   writeProgram(directory, 'systemctl', systemctl(directory));
   const config = path.join(directory, 'etc/config.yaml');
   writeProgram(
     directory,
     'kask',
-    `exec '${path.join(directory, 'clone/dist/main.js')}' --config '${config}' "$@"`,
+    `exec '${path.join(directory, '../clone/dist/main.js')}' --config '${config}' "$@"`,
   );
 }
 
 function writeProgram(directory: string, name: string, script: string): void {
   writeFileSync(path.join(directory, 'bin', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+}
+
+/** Gives `cqlsh -u ROLE` the password that an operator would type, and enough time for a busy machine. */
+async function cqlsh(home: string): Promise<string> {
+  const program = await pythonProgram('cqlsh==6.2.2', 'cqlsh');
+  const options = '--insecure-password-without-warning --connect-timeout 30 --request-timeout 60';
+  return `case $2 in admin) password='${ADMIN_PASSWORD}';; *) password='${SUPERUSER.password}';; esac
+output=$(HOME='${home}' '${program}' ${options} -p "$password" "$@" 2>&1)
+status=$?
+printf %s "$output" | grep -v '${VERSION_WARNING}'
+case $output in
+  *'${SCHEMA_WARNING}'*) ! echo "$output" | grep -qv -e '${SCHEMA_WARNING}' -e '${VERSION_WARNING}';;
+  *) exit $status;;
+esac`;
 }
 
 /** A replacement for `systemctl` with `enable --now` and `restart`. The unit is always the service. */

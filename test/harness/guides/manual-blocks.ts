@@ -8,11 +8,14 @@ const FENCE = /^ *```/;
 export interface ManualBlock {
   /** File and line, such as `install.md:12`. */
   place: string;
+  heading: string;
   script: string;
   /** Expected output, if the page has it. `…` matches any text. */
   output?: string;
   /** False if a word follows the language of the block, as in `sh not-run-here`. */
   isRun: boolean;
+  /** True for `sh two-datacenters`: only recovery.e2e-spec.ts runs such a block. */
+  needsTwoDatacenters: boolean;
 }
 
 /** The pages in docs/run whose commands are tested. Later pages depend on earlier ones. */
@@ -27,15 +30,36 @@ export const MANUAL_PAGES = [
   'move-sessions.md',
 ];
 
+function fencesOfPage(page: string): Fence[] {
+  return fencesOf(readFileSync(path.join(REPOSITORY, 'docs/run', page), 'utf8'));
+}
+
+/** Returns the text of the first block in a language below a heading. */
+export function listingOf(page: string, heading: string, language: string): string {
+  const fence = fencesOfPage(page).find((each) => each.heading === heading && each.info === language);
+  if (!fence) throw new Error(`${page} has no ${language} block below "${heading}"`);
+  return fence.text;
+}
+
 export function blocksOf(page: string): ManualBlock[] {
-  const fences = fencesOf(readFileSync(path.join(REPOSITORY, 'docs/run', page), 'utf8'));
-  return fences.flatMap(({ info, line, text }, i) => {
+  const fences = fencesOfPage(page);
+  return fences.flatMap(({ heading, info, line, text }, i) => {
     if (!/^sh\b/.test(info)) return [];
     const next = fences[i + 1];
     const output = next?.info === 'text' && next.follows === line ? next.text : undefined;
     const place = `${page}:${line}`;
-    return [{ place, script: text, output, isRun: info === 'sh' }];
+    const needsTwoDatacenters = info === 'sh two-datacenters';
+    return [{ place, heading, script: text, output, isRun: info === 'sh', needsTwoDatacenters }];
   });
+}
+
+/** Returns the blocks of install.md, with those of the sections of cassandra.md that its step 4 links to. */
+export function installationBlocks(): ManualBlock[] {
+  const blocks = blocksOf('install.md').filter(({ isRun }) => isRun);
+  const sections = ['Replicate the roles', 'Create an administrator'];
+  const linked = blocksOf('cassandra.md').filter(({ heading }) => sections.includes(heading));
+  const step5 = blocks.findIndex(({ script }) => script.includes('cqlsh'));
+  return [...blocks.slice(0, step5), ...linked, ...blocks.slice(step5)];
 }
 
 /** A fenced code block in Markdown. */
