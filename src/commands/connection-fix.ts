@@ -73,7 +73,7 @@ export const CONNECTION_FIXES: readonly ConnectionFix[] = [
   {
     reason: /password are incorrect/,
     example: 'Provided username … and/or password are incorrect',
-    fix: 'correct cassandra.authentication, or the role',
+    fix: 'correct cassandra.authentication, or the role; new or emptied nodes need docs/run/cassandra.md#repairs',
   },
   {
     reason: /requires authentication|Authentication provider not set/,

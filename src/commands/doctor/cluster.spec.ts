@@ -1,5 +1,28 @@
 import { Settings } from '../../config/settings.js';
-import { checkCommitLog } from './cluster.js';
+import { checkCluster, checkCommitLog } from './cluster.js';
+
+describe('checkCluster', () => {
+  it.each<[Record<string, string>, string | undefined]>([
+    [{ eqiad: '3' }, undefined],
+    [{ eqiad: '3', analytics: '0' }, undefined],
+    [{ eqiad: '3', codfw: '3' }, 'append a node of codfw'],
+    [{ replication_factor: '3' }, 'append a node of analytics or codfw'],
+  ])('advises only hosts in datacenters with replicas, given %j', async (replication, fix) => {
+    const nodes = ['analytics', 'codfw', 'eqiad'].map((datacenter) => ({
+      address: '',
+      datacenter,
+      release: '5.0.6',
+      isUp: true,
+    }));
+    const keyspaces = new Map([['kask', { replication, durableWrites: true }]]);
+    const schema = { nodes, keyspaces, tables: new Map(), hintWindowSeconds: 0 };
+    const results = await checkCluster(
+      new Settings(),
+      Promise.resolve({ schema, contactDatacenters: ['eqiad'] }),
+    );
+    expect(results.find(({ what }) => what === 'cassandra.hosts')?.fix).toBe(fix);
+  });
+});
 
 describe('checkCommitLog', () => {
   it.each([

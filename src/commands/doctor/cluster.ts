@@ -87,14 +87,25 @@ export async function checkCluster(
   return [result, ...checkHosts(cassandra, await cluster), ...ignored.map(ignoredAddressWarning)];
 }
 
+/** Leaves out each datacenter that lacks replicas of a keyspace with sessions, such as a datacenter for analytics. */
+export function datacentersWithSessions({ nodes, keyspaces }: LiveSchema): string[] {
+  return datacentersOf(nodes).filter((datacenter) =>
+    [...keyspaces.values()].every(
+      ({ replication }) =>
+        Number.parseInt(replication[datacenter] ?? replication.replication_factor ?? '0') > 0,
+    ),
+  );
+}
+
 /** A new process knows only `cassandra.hosts`, so these nodes must not all fail with one datacenter. */
 function checkHosts(
   cassandra: Settings['cassandra'],
   { schema, contactDatacenters = [] }: Cluster,
 ): CheckResult[] {
+  if (!cassandra.remote_fallback || !schema) return [];
   const [listed] = contactDatacenters;
-  const others = datacentersOf(schema?.nodes ?? []).filter((each) => each !== listed);
-  if (!cassandra.remote_fallback || contactDatacenters.length > 1 || others.length === 0) return [];
+  const others = datacentersWithSessions(schema).filter((each) => each !== listed);
+  if (contactDatacenters.length > 1 || others.length === 0) return [];
   const found = `all are in ${listed}: a process that starts while ${listed} is down cannot serve`;
   return [warn('cassandra.hosts', found, `append a node of ${others.join(' or ')}`)];
 }

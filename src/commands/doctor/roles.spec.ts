@@ -19,6 +19,7 @@ it.each<[Record<string, string>, Record<string, number>, RegExp]>([
   [byDatacenter({ eqiad: '6' }), { eqiad: 6 }, /^ok .+$/],
   [byDatacenter({ eqiad: '3' }), TWO, /^warn .+ codfw: 0 of 3 nodes: Kask cannot log in/m],
   [byDatacenter({ eqiad: '3', codfw: '3' }), TWO, /^ok .+\nok .+$/],
+  [byDatacenter({ eqiad: '3', codfw: '3' }), ONE, /^warn .+ codfw: the cluster has no such datacenter/m],
 ])('reports system_auth with %j on the nodes %j as %s', async (replication, sizes, expected) => {
   const nodes = Object.entries(sizes).flatMap(([datacenter, length]) =>
     Array.from({ length }, () => ({ address: '', datacenter, release: '5.0.6', isUp: true })),

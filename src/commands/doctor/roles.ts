@@ -6,6 +6,7 @@ import type { Cluster } from './cluster.js';
 
 /** Contains no statement to copy, because a new replica denies every role until it is repaired. */
 const FIX = 'follow docs/run/cassandra.md#replicate-the-roles; ALTER KEYSPACE alone can lock out all roles';
+const REMOVE = 'follow docs/run/backup-and-restore.md#the-datacenter-does-not-come-back';
 
 /** Checks that Cassandra can verify the password and the permissions of Kask while a node or a datacenter is down. */
 export async function checkRoles(_settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
@@ -18,9 +19,14 @@ export async function checkRoles(_settings: Settings, cluster: Promise<Cluster>)
     const found = 'SimpleStrategy: all requests can fail while another datacenter is down';
     return [warn('replication of system_auth', found, FIX)];
   }
-  return datacenters.map((datacenter) => {
+  const replicated = isSimple
+    ? []
+    : Object.keys(replication).filter((name) => Number.parseInt(replication[name]!) > 0);
+  return [...new Set([...datacenters, ...replicated])].map((datacenter) => {
     const what = `replication of system_auth in ${datacenter}`;
     const size = schema.nodes.filter((node) => node.datacenter === datacenter).length;
+    if (size === 0)
+      return warn(what, 'the cluster has no such datacenter: CREATE ROLE and GRANT can fail', REMOVE);
     const count = Number.parseInt(replication[isSimple ? 'replication_factor' : datacenter] ?? '0');
     const found = `${count} of ${size} nodes`;
     if (count === 0) return warn(what, `${found}: Kask cannot log in there`, FIX);

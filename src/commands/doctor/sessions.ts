@@ -3,7 +3,6 @@ import { tablesOf } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { explain, toStorageError } from '../../modules/storage/cassandra/cassandra-errors.js';
 import type { ClusterClient } from '../../modules/storage/cassandra/connection/cluster-client.js';
-import { datacentersOf } from '../../modules/storage/cassandra/connection/local-datacenter.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { Coordinators } from '../../modules/storage/cassandra/coordinators/coordinators.js';
 import { isSessionTable } from '../../modules/storage/cassandra/session-table.js';
@@ -19,7 +18,7 @@ import { storageTimeoutMs } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
 import { fail, type CheckResult, ok, warn } from '../terminal.js';
 import { describeTables } from '../schema-checks.js';
-import type { Cluster } from './cluster.js';
+import { type Cluster, datacentersWithSessions } from './cluster.js';
 
 /** The key of the test row is one byte longer than a session key can be, so that no client can access that row. */
 const KEY_BYTES = 1_025;
@@ -51,14 +50,14 @@ export async function checkSessions(settings: Settings, cluster: Promise<Cluster
   const tables = tablesOf(settings)
     .map((name) => ({ ...parseTable(name), statements: statementsFor(name) }))
     .filter((name) => isSessionTable(schema?.tables.get(qualified(name))?.columns ?? []));
-  if (!hasDatacenter || tables.length === 0) return [];
+  if (!schema || !hasDatacenter || tables.length === 0) return [];
   try {
     return await withOperatorClient(cassandra, 'reading', async ({ client }) => {
       const trialIn = (datacenter: string) => newTrial(client, { datacenter, table: tables[0]!, settings });
       const local = trialIn(client.datacenter);
       const results: CheckResult[] = [];
       for (const operation of OPERATIONS) results.push(...(await tryOperation(operation, tables, local)));
-      const remotes = datacentersOf(client.nodes()).filter((each) => each !== client.datacenter);
+      const remotes = datacentersWithSessions(schema).filter((each) => each !== client.datacenter);
       const fallbacks = remotes.map((datacenter) => tryFallback(datacenter, tables, trialIn(datacenter)));
       return [...results, ...(await Promise.all(fallbacks))];
     });
