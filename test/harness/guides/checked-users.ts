@@ -1,0 +1,114 @@
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import type { IncomingMessage } from 'node:http';
+import { Agent, request } from 'node:https';
+import { text } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Datacenter, GuideMachine } from './guide-machine.js';
+
+/** Limits the rate of requests, so that the nodes have CPU time to start. */
+const PAUSE_MS = 250;
+/** A busy machine can make single requests time out. A wrong answer is never repeated. */
+const ATTEMPTS = 4;
+
+const noCounts = () => ({
+  requests: 0,
+  pending: 0,
+  repeated: 0,
+  failed: 0,
+  absent: 0,
+  outdated: 0,
+  revived: 0,
+});
+
+/** Users of the service of install.md. Each read is checked against the last acknowledged write or logout. */
+export class CheckedUsers {
+  /** The value of each user's session; undefined after a logout. */
+  private readonly sessions: (string | undefined)[] = [];
+  private readonly agent: Agent;
+  private counts = noCounts();
+
+  constructor(private readonly machine: GuideMachine) {
+    const ca = readFileSync(machine.here('/root/ca.crt'));
+    this.agent = new Agent({ ca, servername: 'sessions.example', keepAlive: true });
+  }
+
+  /** Uses a datacenter until the steps have ended. */
+  async during(datacenter: Datacenter, steps: () => Promise<unknown>): Promise<void> {
+    let isOver = false;
+    const load = async () => {
+      for (; !isOver; await sleep(PAUSE_MS)) await this.visit(datacenter);
+    };
+    const running = load();
+    try {
+      await steps();
+    } finally {
+      isOver = true;
+      await running;
+    }
+  }
+
+  /** In each round, a user logs in, an earlier user changes a session or logs out, and both sessions are read. */
+  async visit(datacenter: Datacenter, rounds = 1): Promise<void> {
+    for (let round = 0; round < rounds; round++) {
+      const user = this.sessions.length;
+      await this.change(datacenter, user, 'logged in');
+      const earlier = this.sessions.findIndex((value, i) => i >= user / 2 && value !== undefined);
+      await this.check(datacenter, earlier);
+      await this.change(datacenter, earlier, user % 4 === 0 ? undefined : `changed in round ${user}`);
+      await this.check(datacenter, earlier);
+      await this.check(datacenter, user);
+    }
+  }
+
+  /** Reads every session that has ever existed. */
+  async checkAll(datacenter: Datacenter): Promise<void> {
+    for (const user of this.sessions.keys()) await this.check(datacenter, user);
+  }
+
+  /** From now on, a read that finds one of the present sessions is wrong. */
+  markLoggedOut(): void {
+    this.sessions.fill(undefined);
+  }
+
+  /** Returns the counts since the previous call. `pending` counts logouts with 202, `revived` reads of a session after its logout. */
+  takeCounts(): ReturnType<typeof noCounts> {
+    const { counts } = this;
+    this.counts = noCounts();
+    return counts;
+  }
+
+  private async change(datacenter: Datacenter, user: number, value: string | undefined): Promise<void> {
+    const { status } = await this.send(datacenter, user, { method: value ? 'PUT' : 'DELETE', value });
+    if (status === 202) this.counts.pending++;
+    else if (status !== 201 && status !== 204) this.counts.failed++;
+    this.sessions[user] = value;
+  }
+
+  private async check(datacenter: Datacenter, user: number): Promise<void> {
+    const expected = this.sessions[user];
+    const { status, body } = await this.send(datacenter, user, { method: 'GET' });
+    if (status !== 200 && status !== 404) this.counts.failed++;
+    else if (status === 404 && expected) this.counts.absent++;
+    else if (status === 200 && body !== expected) this.counts[expected ? 'outdated' : 'revived']++;
+  }
+
+  private async send(
+    datacenter: Datacenter,
+    user: number,
+    { method, value }: { method: string; value?: string },
+  ): Promise<{ status: number; body?: string }> {
+    const url = `https://127.0.0.1:${this.machine.server(datacenter).ports.sessions}/sessions/v1/user${user}`;
+    const exchange = async () => {
+      const sent = request(url, { method, agent: this.agent }).end(value);
+      const [response] = (await once(sent, 'response')) as [IncomingMessage];
+      return { status: response.statusCode ?? 0, body: await text(response) };
+    };
+    this.counts.requests++;
+    for (let attempt = 1; ; attempt++) {
+      const reply = await exchange().catch(() => ({ status: 0 }));
+      if (![0, 503, 504].includes(reply.status) || attempt === ATTEMPTS) return reply;
+      this.counts.repeated++;
+    }
+  }
+}

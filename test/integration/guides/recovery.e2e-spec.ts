@@ -1,0 +1,226 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { parseDocument } from 'yaml';
+import { CheckedUsers } from '../../harness/guides/checked-users.js';
+import { ADMIN_PASSWORD, type Datacenter, GuideMachine } from '../../harness/guides/guide-machine.js';
+import { blocksOf, installationBlocks, listingOf, MANUAL_PAGES } from '../../harness/guides/manual-blocks.js';
+import { eventually, patiently } from '../../harness/poll.js';
+
+const BOTH = ['eqiad', 'codfw'] as const;
+const BLOCKS = MANUAL_PAGES.flatMap(blocksOf);
+const WITH_DATA = 'The datacenter comes back with its data';
+const EMPTY = 'The datacenter comes back empty';
+const GONE = 'The datacenter does not come back';
+const WAIT_MS = 120_000;
+const EXPECTED_WARNINGS = [
+  // The configuration and the role of install.md.
+  /authentication: none|cluster_name: not set|commitlog_sync cannot be read/,
+  // The test has one node in each datacenter, and a short-lived certificate.
+  /(1 replica|1 of 1 nodes): .* -> add nodes|tls.cert: .* -> renew it/,
+  // Durations depend on the other suites.
+  /_QUORUM: [\d.]+ ms|^warn +clock/,
+];
+
+jest.setTimeout(600_000);
+
+let machine: GuideMachine;
+let users: CheckedUsers;
+const followed = new Set<string>();
+
+/** Runs the blocks below a heading of the manual: all, or those that contain `command`. */
+async function follow(heading: string, datacenter: Datacenter, command = ''): Promise<void> {
+  const blocks = BLOCKS.filter((block) => block.heading === heading && block.script.includes(command));
+  expect(blocks).not.toEqual([]);
+  for (const block of blocks) {
+    await machine.follow(block, datacenter);
+    followed.add(block.place);
+  }
+}
+
+async function install(): Promise<void> {
+  for (const block of installationBlocks()) {
+    await machine.follow(block, 'eqiad');
+    // The guide creates the secrets, the roles and the table only once.
+    if (block.script.includes('openssl rand'))
+      await machine.run(`cp -a /etc/kask/{cassandra-password,log-secret,keys} ../codfw/etc`);
+    else if (!block.script.includes('cqlsh')) await machine.follow(block, 'codfw');
+  }
+}
+
+/** Changes settings in Kask's section `cassandra`. */
+function configure(datacenter: Datacenter, settings: Record<string, unknown>): void {
+  const file = machine.here('/etc/kask/config.yaml', datacenter);
+  const config = parseDocument(readFileSync(file, 'utf8'));
+  for (const [name, value] of Object.entries(settings)) config.setIn(['cassandra', name], value);
+  writeFileSync(file, String(config));
+}
+
+async function restartKask(datacenter: Datacenter, settings: Record<string, unknown> = {}): Promise<void> {
+  configure(datacenter, settings);
+  await machine.run('systemctl restart kask', datacenter);
+  await untilReports(datacenter, '/healthz/ready');
+}
+
+async function untilReports(datacenter: Datacenter, path: string, pattern = /^/): Promise<void> {
+  const url = `http://127.0.0.1:${machine.server(datacenter).ports.management}${path}`;
+  const attempt = async () => {
+    const response = await fetch(url);
+    expect([response.status, await response.text()]).toEqual([200, expect.stringMatching(pattern)]);
+  };
+  await eventually(attempt, WAIT_MS, 250);
+}
+
+/** Waits until `nodetool status` in codfw shows this state for the node in eqiad. */
+async function untilEqiadIs(state: 'UN' | 'DN'): Promise<void> {
+  const line = `${state}  ${machine.node('eqiad').address}`;
+  await patiently(async () => expect(await machine.run('nodetool status', 'codfw')).toContain(line), WAIT_MS);
+}
+
+/** `terminate` saves the half minute that codfw needs to notice a crash. */
+async function loseEqiad(how: 'kill' | 'terminate'): Promise<void> {
+  await users.during('codfw', async () => {
+    await machine.cluster[how](machine.node('eqiad'));
+    await untilEqiadIs('DN');
+  });
+  await users.visit('codfw', 20);
+}
+
+async function startEqiad(): Promise<void> {
+  await machine.cluster.restart(machine.node('eqiad'));
+  await untilEqiadIs('UN');
+}
+
+async function eraseEqiad(): Promise<void> {
+  await machine.run('rm -r /var/lib/cassandra/{data,commitlog,hints,saved_caches}', 'eqiad');
+}
+
+/** Checks all sessions in eqiad through a process without a fallback, so that codfw cannot hide what eqiad lacks. */
+async function returnToEqiad(): Promise<void> {
+  await untilNoDeleteIsPending();
+  await restartKask('eqiad', { remote_fallback: false });
+  configure('eqiad', { remote_fallback: true });
+  await users.checkAll('eqiad');
+  await users.visit('eqiad', 20);
+}
+
+function untilNoDeleteIsPending(): Promise<void> {
+  return untilReports('codfw', '/metrics', /^kask_pending_deletes(\{.*\})? 0$/m);
+}
+
+/** Expects a clean `doctor` and no wrong answer, and prints the counts. */
+async function expectRecovered(datacenters: readonly Datacenter[] = BOTH): Promise<void> {
+  const reports = await Promise.all(datacenters.map((each) => machine.run('kask doctor', each)));
+  const warnings = reports.join('').match(/^warn.*/gm) ?? [];
+  await users.checkAll('codfw');
+  const counts = users.takeCounts();
+  const summary = Object.entries(counts).map(([name, count]) => `${count} ${name}`);
+  process.stdout.write(`${expect.getState().currentTestName}: ${summary.join(', ')}\n`);
+  expect(counts).toMatchObject({ failed: 0, absent: 0, outdated: 0, revived: 0 });
+  expect(warnings.filter((line) => !EXPECTED_WARNINGS.some((each) => each.test(line)))).toEqual([]);
+}
+
+// Each test continues with the cluster of the previous one.
+describe('an operator of two datacenters with passwords', () => {
+  beforeAll(async () => {
+    machine = await GuideMachine.open(BOTH);
+    users = new CheckedUsers(machine);
+  });
+  afterAll(() => machine.close());
+
+  it('installs Kask', async () => {
+    await install();
+    await users.visit('eqiad', 50);
+    await expectRecovered();
+  });
+
+  it('restarts a node, and waits for its hints', async () => {
+    await users.during('codfw', () => follow('Restart the nodes', 'eqiad', 'drain'));
+    await loseEqiad('terminate');
+    await users.during('codfw', async () => {
+      await startEqiad();
+      await follow('Restart the nodes', 'eqiad', 'statusbinary');
+      await follow(WITH_DATA, 'codfw', 'throttle');
+      await patiently(() => follow(WITH_DATA, 'codfw', 'listpendinghints'), WAIT_MS);
+    });
+    await returnToEqiad();
+    await expectRecovered();
+  });
+
+  it('ends all sessions while a datacenter has crashed, and repairs it', async () => {
+    // From here on, outages leave no hints, as if they lasted longer than the hint window.
+    await machine.run('nodetool disablehandoff', 'codfw');
+    await loseEqiad('kill');
+    await expect(machine.run('cqlsh -u cassandra cassandra3.example.org -e "LIST ROLES"')).rejects.toThrow(
+      /consistency level QUORUM/,
+    );
+    // The chart's schema job runs this command.
+    await machine.run(
+      `unset KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE
+      KASK_CASSANDRA_AUTHENTICATION_USERNAME=admin KASK_CASSANDRA_AUTHENTICATION_PASSWORD='${ADMIN_PASSWORD}' kask schema apply`,
+      'codfw',
+    );
+    for (const datacenter of BOTH) configure(datacenter, { table: 'values2' });
+    await users.during('codfw', () => follow('A datacenter is down', 'codfw'));
+    await restartKask('codfw');
+    users.markLoggedOut();
+    await users.checkAll('codfw');
+    await users.during('codfw', async () => {
+      await startEqiad();
+      await follow('Repairs', 'eqiad');
+    });
+    await returnToEqiad();
+    await expectRecovered();
+  });
+
+  it('fills a datacenter that comes back empty', async () => {
+    await loseEqiad('terminate');
+    await eraseEqiad();
+    await restartKask('codfw', { remote_fallback: false });
+    const { jvmOptions } = machine.server('eqiad');
+    writeFileSync(jvmOptions, machine.here(listingOf('backup-and-restore.md', EMPTY, 'properties')));
+    await users.during('codfw', async () => {
+      await startEqiad();
+      await expect(machine.run('kask doctor', 'eqiad')).rejects.toThrow(
+        /^fail +node .*password are incorrect -> .*#repairs/m,
+      );
+      await follow('Repairs', 'eqiad');
+    });
+    writeFileSync(jvmOptions, '');
+    await restartKask('codfw', { remote_fallback: true });
+    await returnToEqiad();
+    await expectRecovered();
+  });
+
+  it('removes a datacenter that does not come back', async () => {
+    await loseEqiad('terminate');
+    await users.during('codfw', () => follow(GONE, 'codfw'));
+    await untilNoDeleteIsPending();
+    configure('codfw', { hosts: [machine.node('codfw').address] });
+    // The built-in role needs a quorum of all replicas, so it fails if system_auth still has eqiad.
+    await machine.run('cqlsh -u cassandra cassandra3.example.org -e "CREATE ROLE another"');
+    await expectRecovered(['codfw']);
+  });
+
+  it('adds a datacenter', async () => {
+    await eraseEqiad();
+    await restartKask('codfw', { remote_fallback: false });
+    await users.during('codfw', async () => {
+      // Gossip ignores the address of a removed node for minutes.
+      await machine.cluster.restartElsewhere(machine.node('eqiad'));
+      await untilEqiadIs('UN');
+      const report = await machine.run('KASK_CASSANDRA_REMOTE_FALLBACK=true kask doctor', 'codfw');
+      expect(report).toContain('replication in eqiad: no replicas');
+      expect(report).not.toMatch(/append a node|fallback to eqiad/);
+      await follow('Add a datacenter', 'codfw');
+      await follow('Repairs', 'eqiad');
+    });
+    for (const datacenter of BOTH) configure(datacenter, { hosts: machine.cluster.contactPoints });
+    await restartKask('codfw', { remote_fallback: true });
+    await returnToEqiad();
+    await expectRecovered();
+  });
+
+  it('has run every command for a lost datacenter', () => {
+    const blocks = BLOCKS.filter((block) => block.needsTwoDatacenters || /datacenter/.test(block.heading));
+    expect(blocks.map(({ place }) => place).filter((place) => !followed.has(place))).toEqual([]);
+  });
+});
