@@ -6,8 +6,9 @@ describe('checkCluster', () => {
     [{ eqiad: '3' }, undefined],
     [{ eqiad: '3', analytics: '0' }, undefined],
     [{ eqiad: '3', codfw: '3' }, 'append a node of codfw'],
-    [{ replication_factor: '3' }, 'append a node of analytics or codfw'],
-  ])('advises only hosts in datacenters with replicas, given %j', async (replication, fix) => {
+    [{ class: 'SimpleStrategy', replication_factor: '3' }, 'append a node of analytics or codfw'],
+  ])('advises only hosts in datacenters with replicas, given %j', async (replicas, fix) => {
+    const replication = { class: 'NetworkTopologyStrategy', ...replicas };
     const nodes = ['analytics', 'codfw', 'eqiad'].map((datacenter) => ({
       address: '',
       datacenter,

@@ -15,6 +15,7 @@ import {
 } from '../../modules/storage/cassandra/connection/operator-client.js';
 import {
   factsOf,
+  hasReplicasIn,
   type LiveKeyspace,
   type LiveSchema,
   readKeyspace,
@@ -87,13 +88,10 @@ export async function checkCluster(
   return [result, ...checkHosts(cassandra, await cluster), ...ignored.map(ignoredAddressWarning)];
 }
 
-/** Leaves out each datacenter that lacks replicas of a keyspace with sessions, such as a datacenter for analytics. */
+/** Leaves out a datacenter without replicas, such as one for analytics, as the service does. */
 export function datacentersWithSessions({ nodes, keyspaces }: LiveSchema): string[] {
   return datacentersOf(nodes).filter((datacenter) =>
-    [...keyspaces.values()].every(
-      ({ replication }) =>
-        Number.parseInt(replication[datacenter] ?? replication.replication_factor ?? '0') > 0,
-    ),
+    [...keyspaces.values()].some((keyspace) => hasReplicasIn(keyspace, datacenter)),
   );
 }
 
