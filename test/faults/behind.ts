@@ -114,7 +114,7 @@ export const BEHIND_SCENARIOS: { name: string; title: string; run: (testbed: Tes
     title: 'Writes and reads of the same keys in both datacenters are no sign that nodes are behind',
     run: async (testbed) => {
       let races = 0;
-      // Only a process in its first minute makes second reads at all.
+      // Only a new process makes second reads at all.
       for (let minute = 0; minute < QUIET_MINUTES; minute++) {
         await forAll(testbed.pools, (pool) => pool.startAnew());
         const end = performance.now() + 60_000;

@@ -78,7 +78,10 @@ export async function runReturningWikiUsers(testbed: Testbed): Promise<void> {
     await restart(testbed, eqiad);
     await testbed.untilHealthy();
     await services.eqiad.startAnew();
+    // An operator may send the users back long after the first minute of the process.
+    await services.eqiad.untilRemoteHasCaughtUp();
     await wiki.serve(coreClient({ url: services.eqiad.url('') }));
+    // The order matters: a process confirms hits only after it has found a missed write.
     const saved = await arriving.edit('Return', 'Written before any hint has arrived.');
     const pages = [saved, await leaving.read('Return'), await copiedCookies.read('Return')];
     expect(pages.map(({ userName }) => userName)).toEqual([SECOND_USER.name, undefined, undefined]);

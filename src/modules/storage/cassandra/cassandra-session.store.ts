@@ -50,8 +50,8 @@ export class CassandraSessionStore extends SessionStore {
     super();
   }
 
-  get(row: Row, { requestDeadline, trace }: ReadOptions = {}): Promise<Session | undefined> {
-    const limits = { deadline: this.newDeadline(), requestDeadline, trace };
+  get(row: Row, options?: ReadOptions): Promise<Session | undefined> {
+    const limits = { ...options, deadline: this.newDeadline() };
     return this.confirmation.read('get', row, limits) as Promise<Session | undefined>;
   }
 
@@ -72,9 +72,9 @@ export class CassandraSessionStore extends SessionStore {
    * wins, even if it reaches a replica before the renewal (ADR 0013).
    */
   async renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
-    const { ttlSeconds, rewrite, requestDeadline, trace } = options;
+    const { ttlSeconds, rewrite, trace } = options;
     const limits = { deadline: this.newDeadline(), trace };
-    const found = await this.confirmation.read('getWritten', row, { ...limits, requestDeadline });
+    const found = await this.confirmation.read('getWritten', row, { ...options, ...limits });
     if (!found?.value) return undefined;
     const { value, writtenAt = 0 } = found;
     const timestamp = writtenAt + 1;

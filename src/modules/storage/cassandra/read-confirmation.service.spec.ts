@@ -84,10 +84,19 @@ afterEach(() => {
   expect(JSON.stringify(lines)).not.toContain('MWSession');
 });
 
-it.each([{ mayBeBehind: false }, { isReplicating: false }])('reads once with %j', async (state) => {
-  Object.assign(cassandra, state);
+it('reads once without replication, as with one datacenter', async () => {
+  cassandra.isReplicating = false;
   await read();
   expect([statements(), await outcomes()]).toEqual([['get'], {}]);
+});
+
+it('confirms the first 100 misses however late they come, and further ones only in doubt', async () => {
+  cassandra.mayBeBehind = false;
+  for (let i = 0; i < 110; i++) await pass(MINUTE_MS).then(() => read());
+  expect(await outcomes()).toEqual({ same: 100 });
+  cassandra.mayBeBehind = true;
+  await read();
+  expect(await outcomes()).toEqual({ same: 101 });
 });
 
 it('rejects if the first read fails, without a second one', async () => {
@@ -159,6 +168,7 @@ describe('after a missed write was found', () => {
   });
 
   it('confirms reads until a minute after the last missed write, and logs the start and the end', async () => {
+    given({ local: written('local', MINUTE_MS) });
     await pass(30_000);
     await findMissedWrite();
     await pass(MINUTE_MS - 1);
@@ -175,10 +185,29 @@ describe('after a missed write was found', () => {
     expect(secondReads()).toBe(0);
   });
 
-  it('confirms 16 reads at a time, and any number in a row', async () => {
+  it('confirms 16 misses at a time, and any number in a row', async () => {
     await readMany(20);
     await readMany(20);
     expect(await outcomes()).toEqual({ same: 32, skipped: 8 });
+  });
+
+  it('confirms a miss, but no hit, while the storage is busy', async () => {
+    await store.get(ROW, { isBusy: true });
+    given({ local: written('local', MINUTE_MS) });
+    await store.get(ROW, { isBusy: true });
+    await store.renew(ROW, { ...HOUR, isBusy: true });
+    expect(await outcomes()).toEqual({ same: 1, skipped: 2 });
+  });
+
+  it('confirms again at once after second reads were refused', async () => {
+    const refusal = jest.spyOn(cassandra.merged, 'get').mockImplementation(() => {
+      throw new StorageError('unavailable', 'no quorum');
+    });
+    await readMany(16);
+    refusal.mockRestore();
+    await pass(1);
+    await read();
+    expect(await outcomes()).toEqual({ failed: 16, same: 1 });
   });
 
   describe('a second read that hangs', () => {
@@ -193,13 +222,19 @@ describe('after a missed write was found', () => {
       expect([value, await outcomes()]).toEqual(['local', { failed: 1 }]);
     });
 
+    it('leaves room for misses', async () => {
+      await Promise.all([readMany(100), pass(1_000)]);
+      cassandra.hangs = false;
+      expect(await read(rowOf('other'))).toBe('missed');
+    });
+
     it('counts as running for as long as it can block a thread of Cassandra', async () => {
-      await Promise.all([readMany(16), pass(4_999)]);
+      await Promise.all([readMany(12), pass(4_999)]);
       cassandra.hangs = false;
       await read();
       await pass(1);
       await read();
-      expect(await outcomes()).toEqual({ failed: 16, skipped: 1, same: 1 });
+      expect(await outcomes()).toEqual({ failed: 12, skipped: 1, same: 1 });
     });
 
     it.each([300, 2_500])('fails no request of a move with a time limit of %i ms', async (limitMs) => {

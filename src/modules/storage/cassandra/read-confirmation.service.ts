@@ -4,6 +4,7 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
 import { Counter } from 'prom-client';
 import type { ReadOptions, Row } from '../session.store.js';
+import { StorageError } from '../storage-error.js';
 import { CassandraService, type Limits } from './cassandra.service.js';
 import type { SelectedColumns } from './statements.js';
 
@@ -12,13 +13,15 @@ const TIMEOUT_MS = 1_000;
 const DEADLINE_SHARE = 0.5;
 /** Applies until a missed write is found. A process in production has about three misses a second. */
 const MAX_MISSES_PER_SECOND = 5;
-/** Enough for 80 reads a second with datacenters that are 80 ms apart. */
-const MAX_RUNNING = 16;
+/** A new process confirms so many misses even after its first minute, because clients may return long after its start. */
+const FIRST_MISSES = 100;
+/** Enough for 80 reads a second with datacenters that are 60 ms apart. Hits leave room, because a wrong miss logs a user out. */
+const MAX_RUNNING = { forHits: 12, forMisses: 16 };
 /**
- * A failed read still counts as running for this long. While a replica hangs, the read blocks a thread of its coordinator until
+ * A read that timed out still counts as running for this long. While a replica hangs, the read blocks a thread of its coordinator until
  * Cassandra's `read_request_timeout` of five seconds, and local reads need the same threads.
  */
-const FAILED_READ_MS = 4_000;
+const TIMED_OUT_MS = 4_000;
 /** A younger write may still be on its way to the local nodes. */
 const RECENT_WRITE_MS = 5_000;
 /** Write times that differ by less belong to the same write: each renewal adds a microsecond, whenever it is made. */
@@ -40,6 +43,7 @@ export class ReadConfirmationService implements OnApplicationShutdown {
   private readonly logger: Logger;
   /** Set while the local nodes are known to be behind. */
   private behindTimer: NodeJS.Timeout | undefined;
+  private started = 0;
   private running = 0;
   private missWindow = { endsAt: 0, misses: 0 };
 
@@ -60,10 +64,8 @@ export class ReadConfirmationService implements OnApplicationShutdown {
   async read(statement: 'get' | 'getWritten', row: Row, limits: Limits & ReadOptions): Promise<Found> {
     const { cassandra } = this;
     const local = await cassandra.run({ statement: this.isBehind ? 'getWritten' : statement, row }, limits);
-    const isInDoubt = this.isBehind || (!local && cassandra.mayBeBehind);
-    if (!isInDoubt || !cassandra.isReplicating) return local;
-    if (this.running < MAX_RUNNING && (this.isBehind || this.admitMiss()))
-      return this.confirm(local, row, limits);
+    if (!this.isInDoubt(local) || !cassandra.isReplicating) return local;
+    if (local ? this.admitHit(limits) : this.admitMiss()) return this.confirm(local, row, limits);
     this.record('skipped');
     return local;
   }
@@ -72,7 +74,17 @@ export class ReadConfirmationService implements OnApplicationShutdown {
     return this.behindTimer !== undefined;
   }
 
+  private isInDoubt(local: Found): boolean {
+    return this.isBehind || (!local && (this.started < FIRST_MISSES || this.cassandra.mayBeBehind));
+  }
+
+  private admitHit({ isBusy }: ReadOptions): boolean {
+    return !isBusy && this.running < MAX_RUNNING.forHits;
+  }
+
   private admitMiss(): boolean {
+    if (this.running >= MAX_RUNNING.forMisses) return false;
+    if (this.isBehind) return true;
     const now = performance.now();
     if (now >= this.missWindow.endsAt) this.missWindow = { endsAt: now + 1_000, misses: 0 };
     return ++this.missWindow.misses <= MAX_MISSES_PER_SECOND;
@@ -82,14 +94,16 @@ export class ReadConfirmationService implements OnApplicationShutdown {
     const { requestDeadline = limits.deadline, trace } = limits;
     const now = performance.now();
     const deadline = now + Math.min((requestDeadline - now) * DEADLINE_SHARE, TIMEOUT_MS);
+    this.started++;
     this.running++;
     try {
       const merged = await this.cassandra.run({ statement: 'getEverywhere', row }, { deadline, trace });
       this.running--;
       this.record(compare(local, merged));
       return merged;
-    } catch {
-      setTimeout(() => this.running--, FAILED_READ_MS).unref();
+    } catch (error) {
+      const isSlow = error instanceof StorageError && error.isTimeoutOrOverload;
+      setTimeout(() => this.running--, isSlow ? TIMED_OUT_MS : 0).unref();
       this.record('failed');
       return local;
     }
