@@ -115,6 +115,7 @@ async function expectRecovered(datacenters: readonly Datacenter[] = BOTH): Promi
   const summary = Object.entries(counts).map(([name, count]) => `${count} ${name}`);
   process.stdout.write(`${expect.getState().currentTestName}: ${summary.join(', ')}\n`);
   expect(counts).toMatchObject({ failed: 0, absent: 0, outdated: 0, revived: 0 });
+  expect(counts.repeated).toBeLessThan(counts.requests / 50);
   expect(warnings.filter((line) => !EXPECTED_WARNINGS.some((each) => each.test(line)))).toEqual([]);
 }
 
@@ -176,7 +177,9 @@ describe('an operator of two datacenters with passwords', () => {
     await eraseEqiad();
     await restartKask('codfw', { remote_fallback: false });
     const { jvmOptions } = machine.server('eqiad');
-    writeFileSync(jvmOptions, machine.here(listingOf('backup-and-restore.md', EMPTY, 'properties')));
+    const documented = machine.here(listingOf('backup-and-restore.md', EMPTY, 'properties'));
+    // An empty node chooses new tokens, but the harness would give it the old one.
+    writeFileSync(jvmOptions, `${documented}\n-Dcassandra.initial_token=42\n`);
     await users.during('codfw', async () => {
       await startEqiad();
       await expect(machine.run('kask doctor', 'eqiad')).rejects.toThrow(
