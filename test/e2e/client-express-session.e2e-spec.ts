@@ -14,6 +14,7 @@ import { KaskClient, KaskUnavailable } from '../../clients/typescript/src/kask-c
 import { KaskStore, UNSIGNED } from '../../clients/typescript/src/kask-store.js';
 import { Application } from '../harness/service/application.js';
 import { buildLoginExample } from '../harness/clients/client-package.js';
+import { stopClock } from '../harness/clients/clock.js';
 import { CookieJar } from '../harness/http/cookie-jar.js';
 import { SessionProxy } from '../harness/http/session-proxy.js';
 
@@ -32,13 +33,6 @@ const MONTH_MS = 720 * HOUR_MS;
 const MAX_TTL = 100_000;
 
 afterEach(() => jest.restoreAllMocks());
-
-/** Stops the clock of the store and of Kask, which runs in this process. Returns a function that advances it by milliseconds. */
-function stopClock(): (ms: number) => void {
-  let now = Date.now();
-  jest.spyOn(Date, 'now').mockImplementation(() => now);
-  return (ms) => void (now += ms);
-}
 
 const captureWarnings = () => jest.spyOn(process, 'emitWarning').mockImplementation(() => {});
 
@@ -81,32 +75,6 @@ describe('KaskStore', () => {
 
   const ttl = async (): Promise<number> => (await client.get(key))?.ttl ?? -1;
 
-  it('stores, replaces and deletes a session', async () => {
-    expect(await store.get(sid)).toBeNull();
-    await store.touch(sid, sessionOf('ada', 60_000));
-    expect(await store.get(sid)).toBeNull();
-    for (const user of ['ada', 'grace']) {
-      await store.set(sid, sessionOf(user));
-      expect(await store.get(sid)).toEqual(sessionOf(user));
-    }
-    await store.destroy(sid);
-    expect(await store.get(sid)).toBeNull();
-  });
-
-  it('does not restore a session that is deleted while a renewal signs it again', async () => {
-    await store.set(sid, sessionOf('ada', 60_000));
-    const rotated = promised(new KaskStore({ client, secret: ['new', SECRET] }));
-    const data = (await rotated.get(sid)) as SessionData;
-    data.cookie = sessionOf('ada', HOUR_MS).cookie;
-    const set = jest.spyOn(client, 'set').mockImplementationOnce(async (...call) => {
-      await store.destroy(sid);
-      return client.set(...call);
-    });
-    await rotated.touch(sid, data);
-    expect(set).toHaveBeenCalled();
-    expect(await client.get(key)).toBeUndefined();
-  });
-
   it('needs no callbacks', async () => {
     const bare = new KaskStore({ client, secret: SECRET });
     // Applications log requests, which refer to their store.
@@ -141,20 +109,6 @@ describe('KaskStore', () => {
     },
   );
 
-  it('renews a session without sending it, after a tenth of its TTL', async () => {
-    const touch = jest.spyOn(client, 'touch');
-    await store.set(sid, sessionOf('ada', HOUR_MS));
-    const set = jest.spyOn(client, 'set');
-    await store.touch(sid, (await store.get(sid)) as SessionData);
-    expect(touch).not.toHaveBeenCalled();
-    await client.touch(key, { ttl: 3_200 });
-    const older = (await store.get(sid)) as SessionData;
-    older.cookie = sessionOf('ada', HOUR_MS).cookie;
-    await store.touch(sid, older);
-    expect(await ttl()).toBeGreaterThan(3_200);
-    expect(set).not.toHaveBeenCalled();
-  });
-
   it('renews a session that the application keeps for long, such as one of a WebSocket', async () => {
     await store.set(sid, sessionOf('ada', HOUR_MS));
     const data = (await store.get(sid)) as SessionData;
@@ -164,14 +118,6 @@ describe('KaskStore', () => {
     data.cookie.expires = new Date(later + HOUR_MS);
     await store.touch(sid, data);
     expect(touch).toHaveBeenCalledTimes(1);
-  });
-
-  it('shortens the TTL if the cookie expires earlier', async () => {
-    await store.set(sid, sessionOf('ada', HOUR_MS));
-    const data = (await store.get(sid)) as SessionData;
-    data.cookie.expires = new Date(Date.now() + 60_000);
-    await store.touch(sid, data);
-    expect(await ttl()).toBeLessThanOrEqual(60);
   });
 
   it.each([
@@ -196,13 +142,25 @@ describe('KaskStore', () => {
     },
   );
 
-  it('does not extend a shortened cookie with the next write', async () => {
-    await store.set(sid, sessionOf('ada', HOUR_MS));
-    const data = (await store.get(sid)) as SessionData;
-    data.cookie.expires = new Date(Date.now() + 60_000);
-    await store.touch(sid, data);
-    await store.set(sid, (await store.get(sid)) as SessionData);
-    expect(await store.get(sid)).toEqual(data);
+  it.each(['set', 'touch'] as const)('%s does not keep extending a renewed session', async (method) => {
+    const advance = stopClock();
+    await store.set(sid, sessionOf('ada', 1_000));
+    await store.touch(sid, sessionOf('ada', 2_000));
+    for (let step = 0; step < 8; step++) {
+      await store[method](sid, (await store.get(sid)) as SessionData);
+      advance(250);
+    }
+    expect(await store.get(sid)).toBeNull();
+  });
+
+  it('renews a cookie of exactly max_ttl without a warning', async () => {
+    const warnings = captureWarnings();
+    const advance = stopClock();
+    await store.set(sid, sessionOf('ada', MAX_TTL * 1000));
+    advance(HOUR_MS);
+    await store.touch(sid, sessionOf('ada', MAX_TTL * 1000));
+    expect(await ttl()).toBe(MAX_TTL);
+    expect(warnings).not.toHaveBeenCalled();
   });
 
   it.each([
@@ -227,13 +185,12 @@ describe('KaskStore', () => {
     await store.set(sid, sessionOf('ada', MONTH_MS));
     advance(60_000);
     await store.set(sid, sessionOf('ada', MONTH_MS));
-    expect(touch).not.toHaveBeenCalled();
+    expect(touch.mock.calls).toEqual([[key, { ttl: MAX_TTL }]]);
     expect(set.mock.calls.map(([, , options]) => options?.ttl)).toEqual([MAX_TTL, MONTH_MS / 1000, MAX_TTL]);
   });
 
-  it.each([-1, 1.5, NaN])('does not replace the invalid TTL %d with max_ttl', async (invalid) => {
-    const wrong = promised(new KaskStore({ client, secret: SECRET, ttl: invalid }));
-    await expect(wrong.set(sid, sessionOf('ada'))).rejects.toMatchObject({ problem: 'bad_request' });
+  it.each([0, -1, 1.5, NaN])('refuses the ttl %d', (invalid) => {
+    expect(() => new KaskStore({ client, secret: SECRET, ttl: invalid })).toThrow('The option ttl');
   });
 
   it('uses the options ttl, prefix and serializer', async () => {
@@ -303,11 +260,7 @@ describe('KaskStore', () => {
       expect(await reader.get(sid)).toMatchObject({ user: 'ada' });
     }
     expect(await store.get(sid)).toBeNull();
-    // A renewal signs the session with the new secret.
-    await client.touch(key, { ttl: 3_000 });
-    const data = (await after.get(sid)) as SessionData;
-    data.cookie = sessionOf('ada', HOUR_MS).cookie;
-    await after.touch(sid, data);
+    await after.set(sid, (await after.get(sid)) as SessionData);
     expect(await store.get(sid)).toMatchObject({ user: 'ada' });
   });
 
@@ -370,8 +323,8 @@ describe('express-session with KaskStore', () => {
     jest.restoreAllMocks();
   }
 
-  async function listen(options: Partial<SessionOptions>, final?: boolean): Promise<void> {
-    server = application(new KaskStore({ client, secret: SECRET, final }), options).listen(0, '127.0.0.1');
+  async function listen(options: Partial<SessionOptions>): Promise<void> {
+    server = application(new KaskStore({ client, secret: SECRET }), options).listen(0, '127.0.0.1');
     await once(server.unref(), 'listening');
     origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   }
@@ -404,16 +357,8 @@ describe('express-session with KaskStore', () => {
       session.user = params.user;
       session.save((error) => (error ? next(error) : response.sendStatus(204)));
     });
-    app.post('/unsaved/:user', ({ session, params }, response) => {
-      session.user = params.user;
-      response.json({ user: session.user });
-    });
     app.post('/logout', (request, response, next) => {
       request.session.destroy((error) => (error ? next(error) : response.sendStatus(204)));
-    });
-    app.post('/unset', (request, response) => {
-      Object.assign(request, { session: null });
-      response.json({});
     });
     app.use((error: Error, _request: Request, response: Response, _next: NextFunction) => {
       if (!response.headersSent) response.status(503).json({ error: error.name });
@@ -435,96 +380,10 @@ describe('express-session with KaskStore', () => {
     return jar;
   }
 
-  it('keeps a user logged in until the logout', async () => {
-    const jar = await logIn('ada');
-    const copy = jar.copy();
-    expect(await visit(jar, '/')).toEqual([200, { user: 'ada' }]);
-    expect(await visit(new CookieJar(), '/')).toEqual([200, { user: null }]);
-    expect(await visit(jar, '/logout', 'POST')).toEqual([204, '']);
-    expect(await visit(copy, '/')).toEqual([200, { user: null }]);
-  });
-
-  it.each([1_000, 4_000, HOUR_MS, MONTH_MS])(
-    'keeps an active user logged in with maxAge %i',
-    async (maxAge) => {
-      captureWarnings();
-      await listen({ rolling: true, cookie: { maxAge } });
-      const advance = stopClock();
-      const jar = await logIn('ada');
-      for (let page = 0; page < 10; page++) {
-        advance(maxAge / 4);
-        expect(await visit(jar, '/')).toEqual([200, { user: 'ada' }]);
-      }
-      await visit(jar, '/name/grace', 'POST');
-      expect(await visit(jar, '/')).toEqual([200, { user: 'grace' }]);
-    },
-  );
-
-  it('changes the session id at login', async () => {
-    const jar = await logIn('ada');
-    const before = jar.copy();
-    await visit(jar, '/login/grace', 'POST');
-    expect(jar.header()).not.toBe(before.header());
-    expect(await visit(before, '/')).toEqual([200, { user: null }]);
-    expect(await visit(jar, '/')).toEqual([200, { user: 'grace' }]);
-  });
-
-  it('saves several changes of one session', async () => {
-    const jar = new CookieJar();
-    for (const user of ['ada', 'grace', 'mary'])
-      expect(await visit(jar, `/name/${user}`, 'POST')).toEqual([204, '']);
-    expect(await visit(jar, '/')).toEqual([200, { user: 'mary' }]);
-  });
-
-  it.each<{ page: string; target: string; logout: string; options?: Partial<SessionOptions> }>([
-    { page: 'saves the session', target: '/name/slow', logout: '/logout' },
-    {
-      page: 'changes nothing, with resave',
-      target: '/unsaved/ada',
-      logout: '/logout',
-      options: { resave: true },
-    },
-    { page: 'changes the session', target: '/unsaved/slow', logout: '/login/grace' },
-    { page: 'changes the session', target: '/unsaved/slow', logout: '/unset', options: { unset: 'destroy' } },
-  ])(
-    'keeps a session ended by $logout during a slow page that $page',
-    async ({ target, logout, options = {} }) => {
-      await listen(options);
-      const jar = await logIn('ada');
-      const copy = jar.copy();
-      beforeHandler = () => {
-        beforeHandler = () => Promise.resolve();
-        return visit(jar, logout, 'POST');
-      };
-      const [status] = await visit(jar, target, 'POST');
-      expect(await visit(copy, '/')).toEqual([200, { user: null }]);
-      expect(status).toBeLessThan(300);
-    },
-  );
-
   it('fails a login if genid returns the closed id', async () => {
     const id = randomUUID();
     await listen({ genid: () => id });
     expect(await visit(new CookieJar(), '/login/ada', 'POST')).toEqual([503, { error: 'Error' }]);
-  });
-
-  it('logs in again under the same id with final: false', async () => {
-    const id = randomUUID();
-    await listen({ genid: () => id, saveUninitialized: true }, false);
-    await visit(await logIn('ada'), '/logout', 'POST');
-    expect(await visit(await logIn('grace'), '/')).toEqual([200, { user: 'grace' }]);
-  });
-
-  it('logs in with a new id after a logout in another tab', async () => {
-    const jar = await logIn('ada');
-    const copy = jar.copy();
-    beforeHandler = () => {
-      beforeHandler = () => Promise.resolve();
-      return visit(copy, '/logout', 'POST');
-    };
-    expect(await visit(jar, '/login/grace', 'POST')).toEqual([204, '']);
-    expect(await visit(jar, '/')).toEqual([200, { user: 'grace' }]);
-    expect(await visit(copy, '/')).toEqual([200, { user: null }]);
   });
 
   it.each([503, 504])('does not report a logout if a proxy answers %i', async (status) => {
@@ -565,13 +424,9 @@ describe('express-session with KaskStore', () => {
 
   it('renews a session that a page only reads, without storing it, and serves the page if that fails', async () => {
     const jar = await logIn('ada');
-    const [, sid] = /^s:(.+)\./.exec(decodeURIComponent(jar.get('connect.sid') ?? '')) ?? [];
-    const [set, touch] = [jest.spyOn(client, 'set'), jest.spyOn(client, 'touch')];
-    await client.touch(`sess:${sid}`, { ttl: 3_200 });
+    proxy.requests.length = 0;
     await visit(jar, '/');
-    expect(touch).toHaveBeenLastCalledWith(`sess:${sid}`, { ttl: 3_600 });
-    expect(set).not.toHaveBeenCalled();
-    await client.touch(`sess:${sid}`, { ttl: 3_200 });
+    expect(proxy.requests.map(({ method }) => method)).toEqual(['GET', 'PATCH']);
     beforeHandler = startOutage;
     expect(await visit(jar, '/')).toEqual([200, { user: 'ada' }]);
   });

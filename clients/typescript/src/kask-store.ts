@@ -1,5 +1,5 @@
 import { callbackify } from 'node:util';
-import { type Session, type SessionData, Store } from 'express-session';
+import { type SessionData, Store } from 'express-session';
 import { type KaskClient, KaskRefused, KaskUnavailable } from './kask-client.js';
 import { type Secrets, Signer } from './signer.js';
 import { TtlLimit } from './ttl-limit.js';
@@ -15,7 +15,7 @@ export interface KaskStoreOptions {
   secret: Secrets;
   /** Prefix of the keys, different for each application. Default `sess:`. */
   prefix?: string;
-  /** TTL in seconds for cookies without an expiry. Defaults to `default_ttl` of the service. */
+  /** TTL in seconds for cookies without an expiry, at least 1. Defaults to `default_ttl` of the service. */
   ttl?: number;
   /** Default JSON. */
   serializer?: Serializer;
@@ -30,22 +30,11 @@ export interface Serializer {
 
 type Done = (error?: unknown) => void;
 
-/** The state of a session at its last read or write. It decides which request `touch` needs. Times are in milliseconds since 1970. */
-interface Stored {
-  /** End of the TTL. Undefined if the service chose the TTL. */
-  expiresAt?: number;
-  /** Expiry of the cookie in the stored value. A renewal of the TTL does not change it. */
-  writtenExpiry?: number;
-  /** Whether the first secret signed it. */
-  isCurrent: boolean;
-}
-
-/** A session is renewed when less than this share of its TTL is left. */
-const RENEW_BELOW = 0.9;
-/** A TTL can seem to end this long after its cookie: the write and the read both round up to seconds, and the write takes time. */
-const ROUNDING_MS = 3000;
-/** A read reliably recognizes a renewal if the TTL ends at least this long after the written expiry. */
-const MIN_RENEWAL_MS = ROUNDING_MS + 2000;
+/**
+ * A renewal leaves the old expiry in the value, so only the TTL has the new one. The TTL also outlasts the old expiry without a renewal:
+ * writes and reads round up to seconds, and writes take time. A renewal therefore adds this margin to the TTL, and a read subtracts it.
+ */
+const RENEWAL_MARGIN_SECONDS = 3;
 
 /**
  * Stores sessions of express-session in Kask. Errors are passed to the callback, and express-session then fails the request. If the store
@@ -59,11 +48,16 @@ export class KaskStore extends Store {
   readonly #serializer: Serializer;
   readonly #ttl?: number;
   readonly #final: boolean;
-  readonly #stored = new WeakMap<object, Stored>();
+  /** The expiry of each result of `get`, unless its TTL ends earlier. */
+  readonly #storedUntil = new WeakMap<SessionData, number>();
   readonly #limit = new TtlLimit();
 
   constructor({ client, secret, prefix = 'sess:', ttl, serializer = JSON, final = true }: KaskStoreOptions) {
     super();
+    if (ttl !== undefined && !(Number.isInteger(ttl) && ttl > 0))
+      throw new TypeError(
+        'The option ttl must be a whole number of seconds, at least 1. To use default_ttl, omit it',
+      );
     this.#client = client;
     this.#signer = new Signer(secret);
     this.#prefix = prefix;
@@ -80,7 +74,7 @@ export class KaskStore extends Store {
     callbackify(() => this.#write(sid, session))(done);
   }
 
-  /** Renews the TTL after a tenth of it has passed. Does not restore a deleted session. */
+  /** Renews the TTL. Never writes the value, which would overwrite a concurrent change. */
   override touch(sid: string, session: SessionData, done: Done = ignore): void {
     callbackify(() => this.#renew(sid, session))(done);
   }
@@ -106,28 +100,21 @@ export class KaskStore extends Store {
     });
   }
 
-  /** Creates the session object that express-session later passes to `set` and `touch`. */
-  override createSession(...[request, data]: Parameters<Store['createSession']>): Session & SessionData {
-    const session = super.createSession(request, data);
-    this.#copyState(data, session);
-    return session;
-  }
-
   async #read(sid: string): Promise<SessionData | null> {
     const key = this.#prefix + sid;
     const askedAt = Date.now();
     const stored = await this.#client.get(key);
-    const verified = stored && this.#signer.verify(key, stored.value);
-    if (!verified) return null;
-    const session = this.#parse(new TextDecoder().decode(verified.value));
-    const expiresAt = askedAt + stored.ttl * 1000;
+    const value = stored && this.#signer.verify(key, stored.value);
+    if (!value) return null;
+    const session = this.#parse(new TextDecoder().decode(value));
     const writtenExpiry = expiryOf(session);
-    if (writtenExpiry !== undefined) {
-      const expiry = currentExpiry(writtenExpiry, expiresAt);
-      if (expiry <= askedAt) return null;
-      session.cookie.expires = new Date(expiry);
-    }
-    this.#stored.set(session, { expiresAt, writtenExpiry, isCurrent: verified.isCurrent });
+    if (writtenExpiry === undefined) return session;
+    const ttlEnd = askedAt + stored.ttl * 1000;
+    const expiry = Math.max(writtenExpiry, ttlEnd - RENEWAL_MARGIN_SECONDS * 1000);
+    if (expiry <= askedAt) return null;
+    // `session.save()` passes this expiry to `set`. The written one may have passed, and `set` would then delete the session.
+    session.cookie.expires = new Date(expiry);
+    if (expiry <= ttlEnd) this.#storedUntil.set(session, expiry);
     return session;
   }
 
@@ -145,10 +132,7 @@ export class KaskStore extends Store {
     const wanted = this.#ttlOf(session);
     if (wanted === 0) return this.#delete(sid);
     const value = this.#signer.sign(key, this.#serializer.stringify(session));
-    const writtenExpiry = expiryOf(session);
-    const accepted = await this.#limit.send(wanted, (ttl) => this.#client.set(key, value, { ttl }));
-    const expiresAt = accepted && Date.now() + accepted * 1000;
-    this.#stored.set(session, { expiresAt, writtenExpiry, isCurrent: true });
+    await this.#limit.send(wanted, (ttl) => this.#client.set(key, value, { ttl }));
   }
 
   async #delete(sid: string, final = false): Promise<void> {
@@ -158,29 +142,16 @@ export class KaskStore extends Store {
   async #renew(sid: string, session: SessionData): Promise<void> {
     const wanted = this.#ttlOf(session);
     if (wanted === 0) return this.#delete(sid);
-    const stored = this.#stored.get(session) ?? { isCurrent: true };
-    const renewal = renewalOf(stored, expiryOf(session), this.#limit.cap(wanted));
-    if (renewal === 'none') return;
+    const expiry = expiryOf(session);
+    // A caller that repeats `get` and `touch` with an unchanged cookie would round its expiry up each time.
+    if (expiry !== undefined && expiry === this.#storedUntil.get(session)) return;
+    const margin = expiry === undefined ? 0 : RENEWAL_MARGIN_SECONDS;
     try {
-      if (renewal === 'rewrite') await this.#rewrite(sid, session);
-      else await this.#limit.send(wanted, (ttl) => this.#client.touch(this.#prefix + sid, { ttl }));
+      await this.#limit.send(wanted, (ttl) => this.#client.touch(this.#prefix + sid, { ttl }), margin);
     } catch (error) {
       // The session has not expired yet, and the next request tries again.
       if (!isTemporary(error)) throw error;
     }
-  }
-
-  /** Writes the session with its new cookie and signature. Reads it first, to keep a change since the last read. */
-  async #rewrite(sid: string, session: SessionData): Promise<void> {
-    const latest = await this.#read(sid);
-    if (!latest) return;
-    await this.#write(sid, Object.assign(latest, { cookie: session.cookie }));
-    this.#copyState(latest, session);
-  }
-
-  #copyState(from: SessionData, to: SessionData): void {
-    const stored = this.#stored.get(from);
-    if (stored) this.#stored.set(to, stored);
   }
 
   /** Seconds until the cookie expires, rounded up. */
@@ -195,37 +166,6 @@ function expiryOf({ cookie }: SessionData): number | undefined {
   // In a parsed session the expiry is a string.
   const expiry = new Date(cookie?.expires || NaN).getTime();
   return Number.isNaN(expiry) ? undefined : expiry;
-}
-
-/**
- * Returns the written expiry of a cookie, or after a renewal the end of the TTL, rounded down. The TTL alone is not enough: `max_ttl` may
- * have shortened it, and its rounding would move the expiry with every write.
- */
-function currentExpiry(writtenExpiry: number, expiresAt: number): number {
-  return expiresAt > writtenExpiry + ROUNDING_MS ? expiresAt - 1000 : writtenExpiry;
-}
-
-/** Chooses the request for an unchanged session. Prefers `touch`, which cannot overwrite a concurrent change. */
-function renewalOf(
-  { expiresAt, writtenExpiry, isCurrent }: Stored,
-  cookieExpiry?: number,
-  ttl?: number,
-): 'none' | 'touch' | 'rewrite' {
-  // After `touch`, currentExpiry() would miss an earlier expiry, and one that is only seconds later.
-  if (writtenExpiry !== undefined && cookieExpiry !== undefined && ttl !== undefined) {
-    if (cookieExpiry < writtenExpiry - ROUNDING_MS) return 'rewrite';
-    const isDue = writtenExpiry - Date.now() <= RENEW_BELOW * (cookieExpiry - Date.now());
-    if (isDue && Math.abs(Date.now() + ttl * 1000 - writtenExpiry) < MIN_RENEWAL_MS) return 'rewrite';
-  }
-  if (isFresh(expiresAt, ttl)) return 'none';
-  return isCurrent ? 'touch' : 'rewrite';
-}
-
-/** False if the session needs a renewal, or a shorter TTL. */
-function isFresh(expiresAt?: number, ttl?: number): boolean {
-  if (expiresAt === undefined || ttl === undefined) return false;
-  const leftMs = expiresAt - Date.now();
-  return leftMs > RENEW_BELOW * ttl * 1000 && leftMs <= ttl * 1000 + ROUNDING_MS;
 }
 
 function isTemporary(error: unknown): boolean {

@@ -8,12 +8,6 @@ type Secret = string | typeof UNSIGNED;
 /** The first secret signs, and all are accepted. */
 export type Secrets = string | readonly Secret[];
 
-export interface Verified {
-  value: Uint8Array;
-  /** Whether the first secret signed the value. */
-  isCurrent: boolean;
-}
-
 const SCHEME = 'hmac-sha256.';
 /** The scheme, 44 characters of Base64 and a dot. */
 const HEADER_BYTES = 57;
@@ -36,12 +30,11 @@ export class Signer {
     return typeof secret === 'string' ? Buffer.concat([headerOf(key, value, secret), value]) : value;
   }
 
-  /** Returns undefined if no secret matches. */
-  verify(key: string, stored: Uint8Array): Verified | undefined {
-    const index = this.#secrets.findIndex((secret) => isSignedWith(secret, key, stored));
-    if (index < 0) return undefined;
-    const value = this.#secrets[index] === UNSIGNED ? stored : stored.subarray(HEADER_BYTES);
-    return { value, isCurrent: index === 0 };
+  /** Returns the value without its signature, or undefined if no secret matches. */
+  verify(key: string, stored: Uint8Array): Uint8Array | undefined {
+    const secret = this.#secrets.find((each) => isSignedWith(each, key, stored));
+    if (secret === undefined) return undefined;
+    return secret === UNSIGNED ? stored : stored.subarray(HEADER_BYTES);
   }
 }
 
