@@ -48,7 +48,7 @@ class KaskHttpClient {
 	 *  - proxy: URL of an HTTP proxy
 	 *  - caBundlePath: trusted authorities; by default those of the system
 	 *  - clientCertPath, clientKeyPath: client certificate and its private key
-	 *  - persistent: keeps the connection for the next page; requires PHP 8.5 and absolute paths
+	 *  - persistent: keeps an HTTPS connection for the next page; requires PHP 8.5 and absolute paths
 	 *  - telemetry: set by MediaWiki, so that Kask logs the id of the wiki's request
 	 */
 	public function __construct( array $params ) {
@@ -77,24 +77,28 @@ class KaskHttpClient {
 			CURLOPT_NOSIGNAL => true,
 			CURLOPT_RETURNTRANSFER => true,
 		];
-		// A maintenance script has no next page. If it forks, its children would read each other's responses.
-		if ( !empty( $params['persistent'] ) && PHP_SAPI !== 'cli' ) {
-			$this->options += self::persistentOptions( $tls );
+		// Without TLS, the pages after a fork could read each other's responses.
+		$isTls = stripos( $params['url'] ?? '', 'https:' ) === 0;
+		// A maintenance script has no next page.
+		if ( !empty( $params['persistent'] ) && $isTls && PHP_SAPI !== 'cli' ) {
+			$this->options += self::persistentOptions( $tls, $params['logger'] ?? null );
 		}
 	}
 
 	/** Returns the options of curl that keep the connection for the next page of this PHP worker. */
-	private static function persistentOptions( array $tlsPaths ): array {
+	private static function persistentOptions( array $tlsPaths, ?LoggerInterface $logger ): array {
 		if ( !function_exists( 'curl_share_init_persistent' ) || !defined( 'CURLOPT_MAXLIFETIME_CONN' ) ) {
-			throw new InvalidArgumentException(
-				'The option persistent requires PHP 8.5 and curl 7.80, or later releases'
+			$logger?->warning(
+				'The wiki ignores the option persistent, which requires PHP 8.5 and curl 7.80, or later releases'
 			);
+			return [];
 		}
 		// curl reuses a connection if the paths are equal. In another wiki, a relative path names another certificate.
 		if ( preg_grep( '~^(/|\w+:)~', $tlsPaths, PREG_GREP_INVERT ) ) {
-			throw new InvalidArgumentException(
-				'The option persistent requires absolute paths in caBundlePath, clientCertPath and clientKeyPath'
+			$logger?->warning(
+				'The wiki ignores the option persistent, which requires absolute paths of the certificate files'
 			);
+			return [];
 		}
 		return [
 			CURLOPT_SHARE => curl_share_init_persistent( [ CURL_LOCK_DATA_CONNECT ] ),
