@@ -16,6 +16,8 @@ final class Connection
     private const IDLE_TIMEOUT_SECONDS = 60;
     /** Only a new connection uses changed certificate files or a changed address in the DNS. */
     private const PERSISTENT_LIFETIME_SECONDS = 60;
+    /** A write does not use a persistent connection that has been idle for this long. */
+    private const WRITE_IDLE_MS = 1_000;
     /** PHP allocates memory in chunks of 2 MiB, and a growing response can need several. */
     private const RESERVED_BYTES = 8 * 1024 * 1024;
     /** The errors of curl if the server closes the connection during or after the TLS handshake. */
@@ -24,6 +26,7 @@ final class Connection
     private readonly string $url;
     private array $options;
     private ?CurlHandle $curl = null;
+    private int $lastUsedMs = 0;
 
     public function __construct(string $url, ?string $ca, ?string $cert, ?string $key, bool $persistent)
     {
@@ -38,13 +41,15 @@ final class Connection
             CURLOPT_SSLCERT => $cert,
             CURLOPT_SSLKEY => $key,
         ]);
+        $scheme = strtolower((string) parse_url($url, PHP_URL_SCHEME));
         $schemes = $tls === [] ? ['https', 'http'] : ['https'];
         // With http:// curl would ignore the certificates and send sessions unencrypted.
-        if (!in_array(strtolower((string) parse_url($url, PHP_URL_SCHEME)), $schemes, true)) {
+        if (!in_array($scheme, $schemes, true)) {
             throw new ValueError('The URL of Kask must begin with https://, or with http:// if ca, cert and key are not set');
         }
-        // A command-line script has no next page. If it forks, its children would read each other's responses.
-        $this->options = $tls + ($persistent && PHP_SAPI !== 'cli' ? self::persistentOptions($tls) : []);
+        // A command-line script has no next page. Without TLS, the pages after a fork could read each other's responses.
+        $isPersistent = $persistent && PHP_SAPI !== 'cli' && $scheme === 'https';
+        $this->options = $tls + ($isPersistent ? self::persistentOptions($tls) : []);
     }
 
     /**
@@ -58,9 +63,11 @@ final class Connection
         #[SensitiveParameter] ?string $value,
         int $deadlineMs,
     ): Response {
-        if ($this->curl === null && $value !== null) {
-            // Kask may have closed the connection of an earlier page. curl 7.88 notices that only after sending, and a write has no retry.
+        $isIdle = self::nowMs() - $this->lastUsedMs >= self::WRITE_IDLE_MS;
+        if ($value !== null && $isIdle && isset($this->options[CURLOPT_SHARE])) {
+            // Kask may have closed the connection. curl 7.88 notices that only after sending, and a write has no retry.
             unset($this->options[CURLOPT_SHARE]);
+            $this->curl = null;
         }
         $this->limitResponseToFreeMemory();
         $this->curl ??= curl_init();
@@ -88,6 +95,7 @@ final class Connection
             curl_setopt_array($this->curl, $this->bodyOptions($value, $wasSent));
         }
         $message = curl_exec($this->curl);
+        $this->lastUsedMs = self::nowMs();
         if ($message === false) {
             $wasSent = $wasSent || curl_getinfo($this->curl, CURLINFO_PRETRANSFER_TIME_T) > 0;
             $error = curl_errno($this->curl);
@@ -151,11 +159,13 @@ final class Connection
     private static function persistentOptions(array $tlsPaths): array
     {
         if (!function_exists('curl_share_init_persistent') || !defined('CURLOPT_MAXLIFETIME_CONN')) {
-            throw new ValueError('The option persistent requires PHP 8.5 and curl 7.80, or later releases');
+            error_log('The Kask client ignores the option persistent, which requires PHP 8.5 and curl 7.80, or later releases');
+            return [];
         }
         // curl reuses a connection if the paths are equal. In another application, a relative path names another certificate.
         if (preg_grep('~^(/|\w+:)~', $tlsPaths, PREG_GREP_INVERT)) {
-            throw new ValueError('The option persistent requires absolute paths in ca, cert and key');
+            error_log('The Kask client ignores the option persistent, which requires absolute paths in ca, cert and key');
+            return [];
         }
         return [
             CURLOPT_SHARE => curl_share_init_persistent([CURL_LOCK_DATA_CONNECT]),

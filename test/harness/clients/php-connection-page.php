@@ -1,13 +1,30 @@
 <?php
 
 // A page that sends requests with the PHP client or with the HTTP client of the MediaWiki extension. Input, as the body or the argument:
-// {client, options: named arguments of KaskClient, steps: ["read" | "write" | [file to copy, target]]}. Output: "ok" or an error message.
+// {client, options: named arguments of KaskClient, steps: ["read" | "write" | "idle" | [file to copy, target]]}.
+// Output: warnings, and then "ok" or an error message.
 
 declare(strict_types=1);
 
-use Kask\KaskClient;
+// The PHP client calls the functions of this namespace instead of PHP's own.
+namespace Kask;
+
 use MediaWiki\Extension\Kask\KaskHttpClient;
 use Psr\Log\NullLogger;
+use Throwable;
+
+$nowSeconds = 1_000;
+
+/** Time passes only in the step "idle". */
+function hrtime(): int
+{
+    return $GLOBALS['nowSeconds'] * 1_000_000_000;
+}
+
+function error_log(string $message): void
+{
+    echo "$message\n";
+}
 
 function phpClient(array $options): array
 {
@@ -26,6 +43,12 @@ function extensionClient(array $options): array
         'caBundlePath' => $options['ca'] ?? null,
         'clientCertPath' => $options['cert'] ?? null,
         'clientKeyPath' => $options['key'] ?? null,
+        'logger' => new class extends NullLogger {
+            public function warning($message, array $context = []): void
+            {
+                error_log($message);
+            }
+        },
     ]);
     $client->setLogger(new NullLogger());
     $request = ['url' => "{$options['url']}key", 'headers' => []];
@@ -38,6 +61,7 @@ function extensionClient(array $options): array
 $input = json_decode($argv[1] ?? file_get_contents('php://input'), true, 512, JSON_THROW_ON_ERROR);
 try {
     $calls = $input['client'] === 'PHP client' ? phpClient($input['options']) : extensionClient($input['options']);
+    $calls['idle'] = fn () => $GLOBALS['nowSeconds']++;
     foreach ($input['steps'] as $step) {
         is_array($step) ? copy(...$step) : $calls[$step]();
     }

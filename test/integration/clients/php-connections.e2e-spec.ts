@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, mkdtempSync, readFileSync } from 'node:fs';
-import type { ServerResponse } from 'node:http';
+import { createServer as createPlainServer, type ServerResponse } from 'node:http';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -21,7 +21,7 @@ jest.setTimeout(120_000);
 const PAGE = path.join(REPOSITORY, 'test/harness/clients/php-connection-page.php');
 const SECONDS_PER_DAY = 86_400;
 
-type Step = 'read' | 'write' | [fileToCopy: string, target: string];
+type Step = 'read' | 'write' | 'idle' | [fileToCopy: string, target: string];
 
 const directory = mkdtempSync(path.join(tmpdir(), 'kask-php-connections-'));
 const reaper = new ProcessReaper(directory);
@@ -239,14 +239,44 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
       expect(connections).toHaveLength(writes === 1 ? 2 : 1);
     });
 
-    it('refuses a relative path', async () => {
+    it('sends a write after an idle second on the old connection only if it can be repeated', async () => {
       const page = await startWorker(php85);
-      expect(await page({ persistent, cert: 'app.pem' })).toContain('requires absolute paths');
+      const connections = await connectionsOf(async (url) => {
+        expect(await page({ url, persistent }, ['read', 'idle', 'write'])).toBe('ok');
+        expect(await page({ url, persistent }, ['read', 'idle', 'read', 'write'])).toBe('ok');
+      });
+      expect(connections).toHaveLength(writes === 1 ? 2 : 1);
     });
 
-    it('is refused by PHP 8.4', async () => {
+    it('is ignored without TLS', async () => {
+      const page = await startWorker(php85);
+      const headers = { 'Content-Type': 'application/octet-stream', 'Kask-TTL': '60' };
+      const plain = createPlainServer((_, response) => response.writeHead(200, headers).end());
+      const connect = jest.fn();
+      await once(plain.on('connection', connect).listen(0, '127.0.0.1'), 'listening');
+      const url = `http://127.0.0.1:${(plain.address() as AddressInfo).port}/`;
+      const options = { url, persistent, ca: null, cert: null, key: null };
+      try {
+        for (let i = 0; i < 2; i++) expect(await page(options, ['read'])).toBe('ok');
+      } finally {
+        plain.close().closeAllConnections();
+      }
+      expect(connect).toHaveBeenCalledTimes(2);
+    });
+
+    it('is ignored with a warning if a path is relative', async () => {
+      const page = await startWorker(php85);
+      const cert = path.relative(process.cwd(), app.cert);
+      const connections = await connectionsOf(async (url) => {
+        for (let i = 0; i < 2; i++)
+          expect(await page({ url, persistent, cert })).toMatch(/requires absolute paths.*\nok$/);
+      });
+      expect(connections).toHaveLength(2);
+    });
+
+    it('is ignored with a warning by PHP 8.4', async () => {
       const page = await startWorker(release.php);
-      expect(await page({ persistent })).toContain('The option persistent requires PHP 8.5');
+      expect(await page({ persistent })).toMatch(/requires PHP 8\.5.*\nok$/);
     });
 
     it('is ignored on the command line', async () => {
