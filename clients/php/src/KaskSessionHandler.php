@@ -19,8 +19,8 @@ final class KaskSessionHandler implements
     SessionIdInterface,
     SessionUpdateTimestampHandlerInterface
 {
-    /** An unchanged session is renewed when less than this share of its TTL is left. */
-    private const RENEW_BELOW = 0.9;
+    /** An unchanged session gets the signature of a new secret when less than this share of its TTL is left. */
+    private const SIGN_AGAIN_BELOW = 0.9;
     /** An empty session, as written by `php` and `php_binary`, and by `php_serialize`. */
     private const EMPTY = ['', 'a:0:{}'];
 
@@ -32,9 +32,11 @@ final class KaskSessionHandler implements
     private ?string $validatedId = null;
     /** The outcome of validateId(), which saves read() a request. */
     private string|KaskException|null $prefetched = null;
-    /** The id that create_sid() or read() has last seen without a session. */
-    private ?string $absentId = null;
-    /** @var ?array{id: string, expiresAtMs: int, isCurrent: bool} isCurrent: whether the first secret signed it */
+    /** The id that create_sid() has returned, until its session is stored. */
+    private ?string $newId = null;
+    /** The id for which read() has returned an empty session, until a session is stored. */
+    private ?string $emptyId = null;
+    /** @var ?array{id: string, ttlSeconds: int, isCurrent: bool} isCurrent: whether the first secret signed it */
     private ?array $lastRead = null;
     private bool $hasWarned = false;
 
@@ -64,14 +66,14 @@ final class KaskSessionHandler implements
     public function open(string $path, string $name): bool
     {
         $this->validatedId = null;
-        $this->absentId = null;
+        $this->newId = null;
         $this->isStarting = true;
         return true;
     }
 
     public function create_sid(): string
     {
-        return $this->absentId = bin2hex(random_bytes(32));
+        return $this->newId = bin2hex(random_bytes(32));
     }
 
     public function validateId(#[SensitiveParameter] string $id): bool
@@ -96,41 +98,31 @@ final class KaskSessionHandler implements
     {
         $value = $this->isStarting && $this->validatedId === $id ? $this->prefetched : $this->load($id);
         $this->isStarting = false;
-        $this->absentId = $value === null ? $id : null;
+        $this->emptyId = in_array($value ?? '', self::EMPTY, true) ? $id : null;
         return $value instanceof KaskException ? throw $value : $value ?? '';
     }
 
     public function write(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
-        $key = $this->prefix . $id;
-        if (!in_array($data, self::EMPTY, true)) {
-            // Even a failed write may create the session.
-            $this->absentId = null;
-            $value = $this->signer->sign($key, $data);
-            $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->set($key, $value, $ttlSeconds));
-        } elseif ($this->absentId !== $id) {
-            // Kask does not store empty values. The key stays open: a concurrent request may fill the session.
-            $this->kask->delete($key);
+        // PHP calls write() for an empty session even if the page has not changed it.
+        if ($this->emptyId === $id && in_array($data, self::EMPTY, true)) {
+            $this->keepEmpty($id, $data);
+        } else {
+            $this->store($id, $data);
         }
         return true;
     }
 
-    /** Renews an unchanged session. Does not restore a deleted one. */
+    /** Renews an unchanged session. Does not restore the data of a deleted one. */
     public function updateTimestamp(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
-        $read = ($this->lastRead['id'] ?? null) === $id ? $this->lastRead : null;
-        $leftMs = $read === null ? 0 : $read['expiresAtMs'] - Connection::nowMs();
-        if ($data === '' || self::isFresh($leftMs, $this->lifetimeSeconds())) {
+        if (in_array($data, self::EMPTY, true)) {
+            $this->keepEmpty($id, $data);
             return true;
         }
         try {
-            if ($read === null || $read['isCurrent']) {
-                $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->touch($this->prefix . $id, $ttlSeconds), $leftMs);
-                return true;
-            }
-            // Writes the session with a new signature. Reads it first, to keep a change since the last read.
-            $value = $this->load($id);
-            return $value === null || $this->write($id, $value);
+            $this->renew($id);
+            return true;
         } catch (KaskException) {
             // The session has not expired yet. PHP logs a warning.
             return false;
@@ -172,7 +164,7 @@ final class KaskSessionHandler implements
     private function load(#[SensitiveParameter] string $id): ?string
     {
         // An id that create_sid() has just returned needs no request.
-        if ($this->isStarting && $this->absentId === $id) {
+        if ($this->isStarting && $this->newId === $id) {
             return null;
         }
         $key = $this->prefix . $id;
@@ -181,31 +173,69 @@ final class KaskSessionHandler implements
         if ($verified === null) {
             return null;
         }
-        $this->absentId = null;
         [$value, $isCurrent] = $verified;
-        $expiresAtMs = Connection::nowMs() + 1_000 * $stored->ttlSeconds;
-        $this->lastRead = ['id' => $id, 'expiresAtMs' => $expiresAtMs, 'isCurrent' => $isCurrent];
+        $this->lastRead = ['id' => $id, 'ttlSeconds' => $stored->ttlSeconds, 'isCurrent' => $isCurrent];
         return $value;
+    }
+
+    private function store(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): void
+    {
+        // Even a failed write may take effect.
+        $this->newId = $this->emptyId = null;
+        $key = $this->prefix . $id;
+        $value = $this->signer->sign($key, $data);
+        $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->set($key, $value, $ttlSeconds));
+    }
+
+    /**
+     * Stores an empty session once, so that strict mode accepts its id, and then only renews it. A new cookie or another
+     * write could undo a concurrent login.
+     */
+    private function keepEmpty(#[SensitiveParameter] string $id, string $data): void
+    {
+        // In strict mode, no other request can use a new id before its session is stored.
+        $isUnused = $this->newId === $id && filter_var(ini_get('session.use_strict_mode'), FILTER_VALIDATE_BOOL);
+        try {
+            if ($isUnused || !$this->renew($id)) {
+                $this->store($id, $data);
+            }
+        } catch (KaskException $failure) {
+            // No data is lost, so the page goes on. After `false`, session_regenerate_id() would drop a login.
+            error_log("Failed to store or renew an empty session: {$failure->getMessage()}");
+        }
+    }
+
+    /** Returns false if the session is absent. */
+    private function renew(#[SensitiveParameter] string $id): bool
+    {
+        if (($this->lastRead['id'] ?? null) !== $id || $this->lastRead['isCurrent']) {
+            return $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->touch($this->prefix . $id, $ttlSeconds));
+        }
+        // A new signature needs a write, which can overwrite a concurrent change. A second read makes that unlikely.
+        $value = $this->load($id);
+        // Without this limit, servers that differ in their first secret would write the session on every page.
+        if ($value !== null && $this->lastRead['ttlSeconds'] <= self::SIGN_AGAIN_BELOW * $this->lifetimeSeconds()) {
+            $this->store($id, $value);
+        }
+        return $value !== null;
     }
 
     /**
      * Sends a request with the session lifetime, and repeats it with Kask's `max_ttl` if the lifetime is too long.
      *
-     * @param Closure(int): mixed $request gets the TTL in seconds
-     * @param int $leftMs remaining TTL of an unchanged session, which needs no renewal while that is close to `max_ttl`
+     * @template T
+     * @param Closure(int): T $request gets the TTL in seconds
+     * @return T
      */
-    private function sendWithTtl(#[SensitiveParameter] Closure $request, int $leftMs = 0): void
+    private function sendWithTtl(#[SensitiveParameter] Closure $request): mixed
     {
         $ttlSeconds = $this->lifetimeSeconds();
         try {
-            $request($ttlSeconds);
+            return $request($ttlSeconds);
         } catch (KaskRefused $refused) {
             $maxTtlSeconds = $refused->maxTtlSeconds;
             if ($maxTtlSeconds === null || $ttlSeconds <= $maxTtlSeconds) {
                 throw $refused;
-            }
-            if (self::isFresh($leftMs, $maxTtlSeconds)) {
-                return;
             }
             if (!$this->hasWarned) {
                 $this->hasWarned = true;
@@ -215,13 +245,8 @@ final class KaskSessionHandler implements
                     . 'without a request. Raise max_ttl, or shorten the lifetime.',
                 );
             }
-            $request($maxTtlSeconds);
+            return $request($maxTtlSeconds);
         }
-    }
-
-    private static function isFresh(int $leftMs, int $ttlSeconds): bool
-    {
-        return $leftMs > self::RENEW_BELOW * 1_000 * $ttlSeconds;
     }
 
     private function lifetimeSeconds(): int

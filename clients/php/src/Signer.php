@@ -13,6 +13,8 @@ final readonly class Signer
     private const SCHEME = 'hmac-sha256.';
     /** The scheme, 44 characters of Base64 and a dot. */
     private const HEADER_BYTES = 57;
+    /** Stands for an empty value without a signature, because Kask stores no empty values. */
+    private const EMPTY_MARKER = 'empty-session';
 
     /** @var list<string|Signature> the first signs, all are accepted */
     private array $secrets;
@@ -29,7 +31,8 @@ final readonly class Signer
 
     public function sign(#[SensitiveParameter] string $key, #[SensitiveParameter] string $value): string
     {
-        return self::header($key, $value, $this->secrets[0]) . $value;
+        $stored = self::header($key, $value, $this->secrets[0]) . $value;
+        return $stored === '' ? self::EMPTY_MARKER : $stored;
     }
 
     /**
@@ -39,7 +42,7 @@ final readonly class Signer
     {
         $isSigned = str_starts_with($stored, self::SCHEME);
         $header = $isSigned ? substr($stored, 0, self::HEADER_BYTES) : '';
-        $value = substr($stored, strlen($header));
+        $value = $stored === self::EMPTY_MARKER ? '' : substr($stored, strlen($header));
         foreach ($this->secrets as $i => $secret) {
             if (is_string($secret) === $isSigned && hash_equals(self::header($key, $value, $secret), $header)) {
                 return [$value, $i === 0];

@@ -27,8 +27,13 @@ export class RedisServer {
   }
 
   keys(): string[] {
-    const command = ['-h', '127.0.0.1', '-p', String(this.port), 'keys', '*'];
-    return execFileSync('redis-cli', command, { encoding: 'utf8' }).split('\n').filter(Boolean);
+    return this.run('keys', '*').split('\n').filter(Boolean);
+  }
+
+  run(...command: string[]): string {
+    return execFileSync('redis-cli', ['-h', '127.0.0.1', '-p', String(this.port), ...command], {
+      encoding: 'utf8',
+    });
   }
 
   async stop(): Promise<void> {

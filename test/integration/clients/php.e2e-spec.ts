@@ -108,23 +108,12 @@ describe('the example application', () => {
     const copy = cookies.copy();
     expect((await open(cookies, { logout: '' })).text).toContain('Log in');
     expect((await open(copy)).text).toContain('Log in');
-    expect((await fetch(kask.url(keyOf(copy)))).status).toBe(404);
+    expect((await fetch(kask.url(keyOf(cookies)))).status).toBe(404);
   });
 
   it('does not run without a secret', async () => {
     const env = { SESSION_SECRET: '' };
     await expect(runPhp([`${CLIENT}/example/index.php`], { env })).rejects.toThrow('ValueError: The secret');
-  });
-
-  it('sets and renews the TTL from gc_maxlifetime', async () => {
-    const cookies = await logIn('Ada');
-    const key = kask.url(keyOf(cookies));
-    const ttl = async (): Promise<number> => Number((await fetch(key)).headers.get('kask-ttl'));
-    expect(await ttl()).toBeGreaterThan(3_000);
-    const body = await (await fetch(key)).text();
-    await fetch(key, { method: 'PUT', body, headers: { 'Kask-TTL': '900' } });
-    await open(cookies);
-    expect(await ttl()).toBeGreaterThan(3_000);
   });
 
   it('replaces an id from the browser, and the id at each login', async () => {
@@ -137,17 +126,18 @@ describe('the example application', () => {
     for (const id of [ID, first]) expect((await fetch(kask.url(`example:${id}`))).status).toBe(404);
   });
 
-  it('sends no request for a visitor without a session', async () => {
-    const before = await requestCounts(kask);
-    expect((await open(new CookieJar())).text).toContain('Log in');
-    expect(await requestCounts(kask)).toEqual(before);
-  });
-
-  it('sends one request for a page that only reads the session', async () => {
-    const cookies = await logIn('Ada');
-    const before = await requestCounts(kask);
-    await open(cookies);
-    expect(await requestCounts(kask)).toEqual({ ...before, 'GET 200': (before['GET 200'] ?? 0) + 1 });
+  it('stores a session once, and then reads and renews it on each page', async () => {
+    const cookies = new CookieJar();
+    async function expectPageToSend(...requests: string[]): Promise<void> {
+      const expected = await requestCounts(kask);
+      for (const request of requests) expected[request] = (expected[request] ?? 0) + 1;
+      await open(cookies);
+      expect(await requestCounts(kask)).toEqual(expected);
+    }
+    await expectPageToSend('PUT 201');
+    await expectPageToSend('GET 200', 'PATCH 204');
+    await open(cookies, { name: 'Ada' });
+    await expectPageToSend('GET 200', 'PATCH 204');
   });
 
   it('answers 503 in an outage, and users stay logged in', async () => {
@@ -160,6 +150,9 @@ describe('the example application', () => {
       setsCookie: false,
     });
     expect((await open(cookies, { logout: '' })).status).toBe(503);
+    // A visitor without a cookie has no data to lose, but cannot log in.
+    expect((await open(new CookieJar())).status).toBe(200);
+    expect((await open(new CookieJar(), { name: 'Grace' })).status).toBe(503);
     kask = await start(Number(port));
     expect((await open(cookies)).text).toContain('You are Ada.');
   });
@@ -182,13 +175,13 @@ describe('KaskSessionHandler', () => {
   });
   afterAll(() => kask?.stop());
 
-  it('stores values byte for byte, and deletes an empty session', async () => {
+  it('stores values byte for byte, also an empty session', async () => {
     const value = 'n|s:4:"a\u0000|😀";';
     // PHP's serializers write an empty session in two ways.
     for (const empty of ['', 'a:0:{}']) {
       const results = await call(plain, ['write', ID, value], ['close'], ['read', ID], ['write', ID, empty]);
       expect(results).toEqual([true, true, value, true]);
-      expect(await get(`app:${ID}`)).toBeUndefined();
+      expect(await get(`app:${ID}`)).toBe(empty);
     }
   });
 
@@ -256,6 +249,18 @@ describe('KaskSessionHandler', () => {
     expect(await call(plain, ['read', ID], ['destroy', ID])).toEqual(['a|i:2;', true]);
   });
 
+  it('does not write a fresh session only because another server signs with another secret', async () => {
+    const ahead = { ...plain, secret: ['new', SECRET] };
+    const results = await callEach(
+      [plain, 'write', ID, 'a|i:1;'],
+      [ahead, 'read', ID],
+      [ahead, 'updateTimestamp', ID, 'a|i:1;'],
+      [plain, 'read', ID],
+      [plain, 'destroy', ID],
+    );
+    expect(results).toEqual([true, 'a|i:1;', true, 'a|i:1;', true]);
+  });
+
   it('does not restore a deleted session by a renewal', async () => {
     expect(await call(plain, ['updateTimestamp', ID, 'a|i:1;'])).toEqual([true]);
     expect(await get(`app:${ID}`)).toBeUndefined();
@@ -318,7 +323,6 @@ describe('KaskSessionHandler', () => {
     });
 
     it.each([
-      ['$_SESSION is emptied', `${STRICT} ${START} $_SESSION = [];`],
       ['strict mode is off', `${NOT_STRICT} ${START} session_destroy();`],
       ['a wrapper has no validateId', `${SETTING} ${WRAPPER} ${START} session_destroy();`],
       ['a framework calls the handler', `${SETTING} $handler->read($id); $handler->destroy($id);`],
@@ -356,13 +360,6 @@ describe('KaskSessionHandler', () => {
         expect(Math.round(Number(headers.get('kask-ttl')) / 86_400)).toBe(10);
       });
 
-      it('does not renew a session before a tenth of max_ttl has passed', async () => {
-        await runPage(page());
-        const before = await requestCounts(kask);
-        expect(await runPage(page())).toBe('');
-        expect((await requestCounts(kask))['PATCH 204']).toBe(before['PATCH 204']);
-      });
-
       it.each([`set('k', 'v', 864001)`, `touch('k', 864001)`])(
         'throws from KaskClient::%s',
         async (method) => {
@@ -378,18 +375,9 @@ describe('KaskSessionHandler', () => {
       await expect(runPage(code)).rejects.toThrow('KaskRefused');
     });
 
-    describe.each([
-      ['in strict mode', STRICT],
-      ['without strict mode', NOT_STRICT],
-    ])('%s', (_mode, mode) => {
-      it.each([
-        ['a change', ''],
-        ['session_regenerate_id', 'session_regenerate_id(true);'],
-        ['session_destroy and a start with the old id', `session_destroy(); ${START}`],
-      ])('stores the session after %s', async (_title, code) => {
-        const lastId = await runPage(`${mode} ${START} ${code} $_SESSION = ['n' => 1];`);
-        expect(await get(`app:${lastId}`)).toBe('n|i:1;');
-      });
+    it('keeps a login under a new id whose empty first page is still running, without strict mode', async () => {
+      const login = `(clone $handler)->write(session_id(), '${ADA}');`;
+      expect(await get(`app:${await runPage(`${NOT_STRICT} session_start(); ${login}`)}`)).toBe(ADA);
     });
   });
 
@@ -554,10 +542,12 @@ describe('KaskSessionHandler with a failing server', () => {
     expect(requests.join(' ')).toBe(expected);
   });
 
-  it.each(['session_destroy()', 'session_regenerate_id(true)', '$_SESSION = []; session_write_close()'])(
-    'throws from %s if Kask does not confirm the delete',
-    async (logout) => {
-      const script = `require '${CLIENT}/autoload.php';
+  it.each([
+    ['session_destroy()', 'GET DELETE DELETE'],
+    ['session_regenerate_id(true)', 'GET DELETE DELETE'],
+    ['$_SESSION = []; session_write_close()', 'GET PUT'],
+  ])('throws from %s if Kask does not confirm it', async (logout, expected) => {
+    const script = `require '${CLIENT}/autoload.php';
         (new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', [Kask\\Signature::None, 's']))->register();
         session_id('${ID}');
         session_start(['use_cookies' => false, 'cache_limiter' => '']);
@@ -566,13 +556,12 @@ describe('KaskSessionHandler with a failing server', () => {
         } catch (Kask\\KaskUnavailable $failure) {
           echo $failure->status;
         }`;
-      for (const failure of [unavailable, timeout]) {
-        [replies, requests] = [[found, failure, failure], []];
-        expect(await runPhp(['-r', script, handler.url])).toBe(String(failure.status));
-        expect(requests).toEqual(['GET', 'DELETE', 'DELETE']);
-      }
-    },
-  );
+    for (const failure of [unavailable, timeout]) {
+      [replies, requests] = [[found, failure, failure], []];
+      expect(await runPhp(['-r', script, handler.url])).toBe(String(failure.status));
+      expect(requests.join(' ')).toBe(expected);
+    }
+  });
 
   it('waits for Retry-After', async () => {
     replies = [retryAfter(1, unavailable), found];
@@ -589,17 +578,6 @@ describe('KaskSessionHandler with a failing server', () => {
   it('reads a session again after a failed delete, which may have been applied', async () => {
     replies = [found, timeout, timeout, absent];
     expect(await call(handler, read, destroy, read)).toEqual(['a|i:1;', unknownOutcome, '']);
-  });
-
-  it('renews a session that a worker read long ago', async () => {
-    replies = [{ ...found, headers: { ...headers, 'Kask-TTL': '1' } }, done];
-    const script = `require '${CLIENT}/autoload.php';
-      $handler = new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', [Kask\\Signature::None, 's'], ttlSeconds: 1);
-      $handler->read('${ID}');
-      usleep(200_000);
-      $handler->updateTimestamp('${ID}', 'a|i:1;');`;
-    await runPhp(['-r', script, handler.url]);
-    expect(requests).toEqual(['GET', 'PATCH']);
   });
 
   it('knows that a write without a connection was not applied', async () => {

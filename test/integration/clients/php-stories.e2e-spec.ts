@@ -1,0 +1,213 @@
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import {
+  type Action,
+  kaskStore,
+  redisStore,
+  type Settings,
+  type Step,
+  type Store,
+  Visitor,
+  Website,
+} from '../../harness/clients/php-website.js';
+import { RedisServer } from '../../harness/mediawiki/redis-server.js';
+import { REPOSITORY } from '../../harness/repository.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+
+interface Story {
+  before?: Step[];
+  /** A slow page can run beside these steps. */
+  during: Step[];
+  after?: Step[];
+  /** The text of one more page at the end. */
+  ends: string;
+}
+
+const DAY_MINUTES = 1_440;
+const ADA = 'user=Ada';
+const VIEW: Action[] = [];
+const BUY: Action[] = ['buy'];
+const LOGIN: Action[] = ['new-id', 'log-in'];
+const away = (awayMinutes: number): Step => ({ awayMinutes });
+const lifetime = (lifetimeMinutes: number): Step => ({ lifetimeMinutes });
+
+const VISITS: Record<string, Story> = {
+  'a visitor keeps an empty session': { before: [VIEW], during: [VIEW], ends: '' },
+  'a visitor with an empty session logs in': { before: [VIEW], during: [LOGIN], ends: ADA },
+  'a visitor without a cookie logs in': { during: [LOGIN], ends: ADA },
+  'a login keeps the id': { before: [BUY], during: [['log-in']], ends: `cart=1&${ADA}` },
+  'a login leaves the old session': { before: [VIEW], during: [['copy-to-new-id', 'log-in']], ends: ADA },
+  'a user logs out': { before: [LOGIN], during: [['destroy', 'delete-cookie']], ends: '' },
+  'a logout starts a new session': {
+    before: [LOGIN],
+    during: [['destroy', 'start', 'flash']],
+    ends: 'flash=Saved',
+  },
+  'a user logs in again': { before: [LOGIN, ['destroy'], VIEW], during: [LOGIN], ends: ADA },
+  'an emptied session is filled again': {
+    before: [LOGIN],
+    during: [['clear']],
+    after: [BUY],
+    ends: 'cart=1',
+  },
+  'a user sees a flash message once': {
+    before: [LOGIN],
+    during: [['flash']],
+    after: [['show-flash']],
+    ends: ADA,
+  },
+  'a flash message is the only data': { before: [['flash']], during: [['show-flash']], ends: '' },
+  'a page opens its session twice': { during: [['save', 'start', 'buy']], ends: 'cart=1' },
+};
+
+const LIFETIMES: Record<string, Story> = {
+  'an unused session expires': { before: [LOGIN], during: [away(25)], ends: '' },
+  'each page extends a session': { before: [LOGIN, away(2)], during: [VIEW], after: [away(23)], ends: ADA },
+  'each page extends an empty session': {
+    before: [VIEW, away(20)],
+    during: [VIEW],
+    after: [away(20)],
+    ends: '',
+  },
+  'an empty session expires': { before: [VIEW], during: [away(25)], ends: '' },
+  'a short session keeps a change': { before: [lifetime(1), LOGIN], during: [BUY], ends: `cart=1&${ADA}` },
+  'a long session lasts': {
+    before: [
+      lifetime(30 * DAY_MINUTES),
+      { options: { cookie_lifetime: 30 * 86_400 } },
+      LOGIN,
+      away(9 * DAY_MINUTES),
+    ],
+    during: [VIEW],
+    after: [away(9 * DAY_MINUTES)],
+    ends: ADA,
+  },
+  'a longer lifetime applies': {
+    before: [LOGIN],
+    during: [lifetime(120), VIEW],
+    after: [away(100)],
+    ends: ADA,
+  },
+  'a shorter lifetime applies': { before: [LOGIN], during: [lifetime(5), VIEW], after: [away(6)], ends: '' },
+};
+
+const OPTIONS: Record<string, Story> = {
+  'gc_maxlifetime sets the lifetime': {
+    before: [{ options: { gc_maxlifetime: 3_600 } }, LOGIN, away(50)],
+    during: [VIEW],
+    after: [away(50)],
+    ends: ADA,
+  },
+  'read_and_close keeps the expiry fixed': {
+    before: [LOGIN, away(20)],
+    during: [{ options: { read_and_close: true } }, VIEW],
+    after: [away(5)],
+    ends: '',
+  },
+  'the secret changes': {
+    before: [LOGIN, away(5), { secrets: ['new', 'old'] }],
+    during: [VIEW],
+    after: [away(20), { secrets: ['new'] }],
+    ends: ADA,
+  },
+  'the secret and the session change': {
+    before: [LOGIN, away(5), { secrets: ['new', 'old'] }],
+    during: [BUY, away(5)],
+    after: [{ secrets: ['new'] }],
+    ends: `cart=1&${ADA}`,
+  },
+  'an empty session gets its first signature': {
+    before: [{ secrets: [null, 'new'] }, VIEW, VIEW, away(5), { secrets: ['new', null] }],
+    during: [VIEW],
+    after: [{ secrets: ['new'] }],
+    ends: '',
+  },
+};
+
+/** The README has the same list. */
+const DIFFERENCES: Record<string, Story & { slowPage?: Action[]; phpredisEnds: string }> = {
+  'A logout is final': {
+    before: [LOGIN],
+    slowPage: BUY,
+    during: [['destroy']],
+    ends: '',
+    phpredisEnds: `cart=1&${ADA}`,
+  },
+  'A page that leaves its session empty does not overwrite it': {
+    before: [VIEW],
+    slowPage: VIEW,
+    during: [['log-in']],
+    ends: ADA,
+    phpredisEnds: '',
+  },
+  'The lifetime is at most `max_ttl`': {
+    during: [lifetime(30 * DAY_MINUTES), LOGIN, away(11 * DAY_MINUTES)],
+    ends: '',
+    phpredisEnds: ADA,
+  },
+  'A session with the signature of an old secret can expire early': {
+    during: [lifetime(100), LOGIN, away(5), { secrets: ['new', 'old'] }, VIEW, away(97)],
+    ends: '',
+    phpredisEnds: ADA,
+  },
+};
+
+let kask: KaskProcess;
+let redis: RedisServer;
+let website: Website;
+
+beforeAll(async () => {
+  kask = await KaskProcess.start({ storage: 'embedded' });
+  redis = await RedisServer.start();
+  website = await Website.start();
+}, 300_000);
+afterAll(() => Promise.all([website?.stop(), redis?.stop(), kask?.stop()]));
+
+/** Returns the pages that the visitor sees with each store. */
+async function run({ before = [], during, after = [] }: Story, settings: Settings, slowPage?: Action[]) {
+  async function pagesWith(store: Store) {
+    const visitor = new Visitor(website, store, settings);
+    await visitor.follow(before);
+    await (slowPage ? visitor.followBeside(slowPage, during) : visitor.follow(during));
+    await visitor.follow([...after, VIEW]);
+    return visitor.pages;
+  }
+  return { ours: await pagesWith(kaskStore(kask)), phpredis: await pagesWith(redisStore(redis)) };
+}
+
+describe.each<[string, Settings, Record<string, Story>]>([
+  ['in strict mode', {}, { ...VISITS, ...LIFETIMES, ...OPTIONS }],
+  ['with php_serialize', { options: { serialize_handler: 'php_serialize' } }, VISITS],
+  ['without lazy_write', { options: { lazy_write: false } }, VISITS],
+  ['without strict mode', { isStrict: false }, VISITS],
+  ['in Laravel', { isLaravel: true }, { ...VISITS, ...LIFETIMES }],
+])('a website shows the same pages with Kask and phpredis %s', (_, settings, stories) => {
+  describe.each(Object.entries(stories))('when %s', (_title, story) => {
+    it('without a slow page', async () => {
+      const { ours, phpredis } = await run(story, settings);
+      expect(ours).toEqual(phpredis);
+      expect(ours.at(-1)?.text).toBe(story.ends);
+    });
+
+    it.each([
+      ['reads', VIEW],
+      ['writes', BUY],
+    ])('beside a slow page that %s', async (_verb, slowPage) => {
+      const { ours, phpredis } = await run(story, settings, slowPage);
+      expect(ours).toEqual(phpredis);
+    });
+  });
+});
+
+describe('the differences from phpredis', () => {
+  it.each(Object.entries(DIFFERENCES))('%s', async (_, story) => {
+    const { ours, phpredis } = await run(story, {}, story.slowPage);
+    expect([ours.at(-1)?.text, phpredis.at(-1)?.text]).toEqual([story.ends, story.phpredisEnds]);
+  });
+
+  it('are those in the README', () => {
+    const readme = readFileSync(path.join(REPOSITORY, 'clients/php/README.md'), 'utf8');
+    const section = readme.split('\n## ').find((text) => text.startsWith('Differences'));
+    expect(section?.match(/(?<=^- \*\*)[^.*]+/gm)).toEqual(Object.keys(DIFFERENCES));
+  });
+});
