@@ -1,11 +1,7 @@
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
 import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect, promisify } from 'node:util';
 import express, { type NextFunction, type Request, type Response } from 'express';
@@ -13,12 +9,9 @@ import session, { type SessionData, type SessionOptions } from 'express-session'
 import { KaskClient, KaskUnavailable } from '../../clients/typescript/src/kask-client.js';
 import { KaskStore, UNSIGNED } from '../../clients/typescript/src/kask-store.js';
 import { Application } from '../harness/service/application.js';
-import { buildLoginExample } from '../harness/clients/client-package.js';
 import { stopClock } from '../harness/clients/clock.js';
 import { CookieJar } from '../harness/http/cookie-jar.js';
 import { SessionProxy } from '../harness/http/session-proxy.js';
-
-jest.setTimeout(120_000);
 
 declare module 'express-session' {
   interface SessionData {
@@ -440,68 +433,5 @@ describe('express-session with KaskStore', () => {
     expect(jar.header()).toBe(cookies);
     endOutage();
     expect(await visit(jar, '/')).toEqual([200, { user: 'ada' }]);
-  });
-});
-
-describe('the example of a login', () => {
-  const clone = mkdtempSync(path.join(tmpdir(), 'kask-clone-'));
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-login-'));
-  let kask: Application;
-  let example: string;
-  let application: ChildProcess;
-  let origin: string;
-
-  const startKask = (port = 0): Promise<Application> =>
-    Application.start({ embedded: { path: directory }, listen_port: port });
-
-  beforeAll(async () => {
-    example = buildLoginExample(clone);
-    kask = await startKask();
-    const env = { ...process.env, KASK_URL: kask.url(''), PORT: '0', SESSION_SECRET: SECRET };
-    application = spawn(process.execPath, [example], { env, stdio: ['ignore', 'pipe', 'inherit'] });
-    const [line] = (await once(application.stdout as NodeJS.ReadableStream, 'data')) as [Buffer];
-    origin = line.toString().trim();
-  }, 180_000);
-  afterAll(async () => {
-    application?.kill();
-    await kask?.stop();
-    for (const each of [directory, clone]) rmSync(each, { recursive: true });
-  });
-
-  async function visit(jar: CookieJar, target: string, form?: Record<string, string>): Promise<string> {
-    const response = await fetch(origin + target, {
-      method: form ? 'POST' : 'GET',
-      redirect: 'manual',
-      headers: { cookie: jar.header() },
-      ...(form && { body: new URLSearchParams(form) }),
-    });
-    jar.keep(response);
-    return `${response.status} ${await response.text()}`;
-  }
-
-  it('does not start without a secret', () => {
-    const { stderr } = spawnSync(process.execPath, [example], { env: { PORT: '0' }, timeout: 30_000 });
-    expect(String(stderr)).toContain('The secret that signs sessions is missing');
-  });
-
-  it('keeps a user logged in through an outage, until the logout', async () => {
-    const login = { user: 'ada', password: 'correct horse battery staple' };
-    const jar = new CookieJar();
-    expect(await visit(jar, '/')).toMatch(/^200 [^]*name="password"/);
-    expect(await visit(jar, '/login', { ...login, password: 'wrong' })).toMatch(/^403 /);
-    expect(await visit(jar, '/login', login)).toMatch(/^302 /);
-    const home = await visit(jar, '/');
-    expect(home).toMatch(/^200 [^]*ada is logged in since 20/);
-
-    const port = Number(new URL(kask.origin).port);
-    await kask.stop();
-    for (const form of [undefined, login])
-      expect(await visit(jar, form ? '/login' : '/', form)).toMatch(/^503 /);
-    kask = await startKask(port);
-    expect(await visit(jar, '/')).toBe(home);
-
-    const copy = jar.copy();
-    expect(await visit(jar, '/logout', {})).toMatch(/^302 /);
-    expect(await visit(copy, '/')).toMatch(/^200 [^]*name="password"/);
   });
 });

@@ -1,10 +1,12 @@
-import { execFileSync } from 'node:child_process';
+import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { minifySync } from '@swc/core';
 import { installNodeClient, nodeClientBlock } from '../harness/clients/client-package.js';
 import { createFreshClone, runInClone } from '../harness/guides/fresh-clone.js';
+import { CookieJar } from '../harness/http/cookie-jar.js';
 import { KaskProcess } from '../harness/service/kask.js';
 import { REPOSITORY } from '../harness/repository.js';
 
@@ -24,10 +26,17 @@ describe('the package kask-client, installed from a fresh clone as the README sa
   const at = (...names: string[]): string => path.join(directory, 'shop', ...names);
   let kask: KaskProcess;
 
+  const startKask = (port = 0): Promise<KaskProcess> =>
+    KaskProcess.start({
+      storage: 'embedded',
+      embedded: { path: path.join(directory, 'data') },
+      listen_port: port,
+    });
+
   beforeAll(async () => {
     const packages = DEPENDENCIES.map((name) => [name, path.join(REPOSITORY, 'node_modules', name)] as const);
     installNodeClient(directory, Object.fromEntries(packages));
-    kask = await KaskProcess.start({ storage: 'embedded' });
+    kask = await startKask();
   });
   afterAll(async () => {
     await kask?.stop();
@@ -135,6 +144,57 @@ describe('the package kask-client, installed from a fresh clone as the README sa
     const tsc = path.join(REPOSITORY, 'node_modules/typescript/bin/tsc');
     const options = `--strict --noEmit --skipLibCheck --target es2022 --types node ${modules}`;
     runNode(tsc, ...options.split(' '), file);
+  });
+
+  describe('the example of a login', () => {
+    const example = path.join(directory, 'kask/clients/typescript/examples/login/server.mjs');
+    let application: ChildProcess;
+    let origin: string;
+
+    beforeAll(async () => {
+      const env = { ...process.env, KASK_URL: kask.url(''), PORT: '0', SESSION_SECRET: 'a secret' };
+      application = spawn(process.execPath, [example], { env, stdio: ['ignore', 'pipe', 'inherit'] });
+      const [line] = (await once(application.stdout as NodeJS.ReadableStream, 'data')) as [Buffer];
+      origin = line.toString().trim();
+    });
+    afterAll(() => void application?.kill());
+
+    async function visit(jar: CookieJar, target: string, form?: Record<string, string>): Promise<string> {
+      const response = await fetch(origin + target, {
+        method: form ? 'POST' : 'GET',
+        redirect: 'manual',
+        headers: { cookie: jar.header() },
+        ...(form && { body: new URLSearchParams(form) }),
+      });
+      jar.keep(response);
+      return `${response.status} ${await response.text()}`;
+    }
+
+    it('does not start without a secret', () => {
+      const { stderr } = spawnSync(process.execPath, [example], { env: { PORT: '0' }, timeout: 30_000 });
+      expect(String(stderr)).toContain('The secret that signs sessions is missing');
+    });
+
+    it('keeps a user logged in through an outage, until the logout', async () => {
+      const login = { user: 'ada', password: 'correct horse battery staple' };
+      const jar = new CookieJar();
+      expect(await visit(jar, '/')).toMatch(/^200 [^]*name="password"/);
+      expect(await visit(jar, '/login', { ...login, password: 'wrong' })).toMatch(/^403 /);
+      expect(await visit(jar, '/login', login)).toMatch(/^302 /);
+      const home = await visit(jar, '/');
+      expect(home).toMatch(/^200 [^]*ada is logged in since 20/);
+
+      const port = Number(new URL(kask.origin).port);
+      await kask.stop();
+      for (const form of [undefined, login])
+        expect(await visit(jar, form ? '/login' : '/', form)).toMatch(/^503 /);
+      kask = await startKask(port);
+      expect(await visit(jar, '/')).toBe(home);
+
+      const copy = jar.copy();
+      expect(await visit(jar, '/logout', {})).toMatch(/^302 /);
+      expect(await visit(copy, '/')).toMatch(/^200 [^]*name="password"/);
+    });
   });
 });
 
