@@ -104,11 +104,13 @@ final class KaskSessionHandler implements
 
     public function write(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
-        // PHP calls write() for an empty session even if the page has not changed it.
-        if ($this->emptyId === $id && in_array($data, self::EMPTY, true)) {
+        if (!in_array($data, self::EMPTY, true)) {
+            $this->store($id, $data);
+        } elseif ($this->emptyId === $id) {
+            // PHP calls write() for an empty session even if the page has not changed it.
             $this->keepEmpty($id, $data);
         } else {
-            $this->store($id, $data);
+            $this->clear($id, $data);
         }
         return true;
     }
@@ -185,6 +187,16 @@ final class KaskSessionHandler implements
         $key = $this->prefix . $id;
         $value = $this->signer->sign($key, $data);
         $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->set($key, $value, $ttlSeconds));
+    }
+
+    /** Emptying a session may be a logout. Kask accepts a delete even while it refuses writes. */
+    private function clear(#[SensitiveParameter] string $id, string $data): void
+    {
+        try {
+            $this->store($id, $data);
+        } catch (KaskException) {
+            $this->kask->delete($this->prefix . $id);
+        }
     }
 
     /**

@@ -199,6 +199,11 @@ describe.each<[string, Settings, Record<string, Story>]>([
   });
 });
 
+it('keeps a login beside a slow page with an empty session', async () => {
+  const { ours } = await run(VISITS['a visitor with an empty session logs in']!, {}, VIEW);
+  expect(ours.at(-1)?.text).toBe(ADA);
+});
+
 describe('the differences from phpredis', () => {
   it.each(Object.entries(DIFFERENCES))('%s', async (_, story) => {
     const { ours, phpredis } = await run(story, {}, story.slowPage);

@@ -500,6 +500,13 @@ describe('KaskSessionHandler with a failing server', () => {
     ['does not retry a write after 503', write, [unavailable], unknownOutcome, 'PUT'],
     ['does not retry a write after 504', write, [timeout], unknownOutcome, 'PUT'],
     ['does not retry a write after a closed connection', write, ['reset'], unknownOutcome, 'PUT'],
+    [
+      'deletes an emptied session if its write is refused',
+      ['write', ID, ''],
+      [{ status: 429, problem: 'over_budget' }, done],
+      true,
+      'PUT DELETE',
+    ],
     ['retries a renewal', renew, [unavailable, done], true, 'PATCH PATCH'],
     ['returns false for a failed renewal', renew, [timeout, timeout], false, 'PATCH PATCH'],
     ['retries a delete', destroy, [timeout, done], true, 'DELETE DELETE'],
@@ -545,7 +552,7 @@ describe('KaskSessionHandler with a failing server', () => {
   it.each([
     ['session_destroy()', 'GET DELETE DELETE'],
     ['session_regenerate_id(true)', 'GET DELETE DELETE'],
-    ['$_SESSION = []; session_write_close()', 'GET PUT'],
+    ['$_SESSION = []; session_write_close()', 'GET PUT DELETE DELETE'],
   ])('throws from %s if Kask does not confirm it', async (logout, expected) => {
     const script = `require '${CLIENT}/autoload.php';
         (new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', [Kask\\Signature::None, 's']))->register();
@@ -557,7 +564,7 @@ describe('KaskSessionHandler with a failing server', () => {
           echo $failure->status;
         }`;
     for (const failure of [unavailable, timeout]) {
-      [replies, requests] = [[found, failure, failure], []];
+      [replies, requests] = [[found, failure, failure, failure], []];
       expect(await runPhp(['-r', script, handler.url])).toBe(String(failure.status));
       expect(requests.join(' ')).toBe(expected);
     }
