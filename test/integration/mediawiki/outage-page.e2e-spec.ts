@@ -387,6 +387,21 @@ describe('a session whose ID is in no cookie', () => {
     expect([response.status, await response.json()]).toMatchObject([201, { source: 'Saved.' }]);
   });
 
+  it('gives an OAuth client an invalid token after a failed read, and a valid one at the next attempt', async () => {
+    const call = async (fields: Record<string, string>): Promise<unknown> =>
+      (await post('api.php', { format: 'json', type: 'csrf', ...fields }, headers)).json();
+    const checkNewToken = async (): Promise<unknown> => {
+      const { query } = (await call({ action: 'query', meta: 'tokens' })) as {
+        query: { tokens: { csrftoken: string } };
+      };
+      endOutage();
+      return call({ action: 'checktoken', token: query.tokens.csrftoken });
+    };
+    proxy.failingReads = /./;
+    expect(await checkNewToken()).toHaveProperty('checktoken.result', 'invalid');
+    expect(await checkNewToken()).toHaveProperty('checktoken.result', 'valid');
+  });
+
   it('does not ask an OAuth client to repeat a login, which it does not need', async () => {
     proxy.failure = 504;
     const response = await post('api.php', { action: 'login', format: 'json' }, headers);
