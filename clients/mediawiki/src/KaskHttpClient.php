@@ -4,14 +4,16 @@ namespace MediaWiki\Extension\Kask;
 
 use CurlHandle;
 use InvalidArgumentException;
+use LogicException;
 use Psr\Log\LoggerInterface;
+use Wikimedia\Http\MultiHttpClient;
 use Wikimedia\Http\TelemetryHeadersInterface;
 
 /**
  * The HTTP client that RESTBagOStuff uses for Kask. Core's own client logs URLs, which contain session keys, and has no
- * client certificates.
+ * client certificates. This class extends it only because RESTBagOStuff expects that type.
  */
-class KaskHttpClient {
+class KaskHttpClient extends MultiHttpClient {
 	/** Enough for one lost packet: the system repeats it after 1 s. */
 	private const CONNECT_TIMEOUT_SECONDS = 1.2;
 	/** Kask answers within 2.5 s. */
@@ -36,7 +38,6 @@ class KaskHttpClient {
 	/** Remaining TTL of that value. Null if the service does not send it, 0 if the value never expires. */
 	public ?int $receivedTtlSeconds = null;
 
-	private LoggerInterface $logger;
 	private ?CurlHandle $curl = null;
 	private array $options;
 	private ?TelemetryHeadersInterface $telemetry;
@@ -57,6 +58,7 @@ class KaskHttpClient {
 				"The option caBundlePath is empty. To trust the system's authorities, omit it"
 			);
 		}
+		parent::__construct( [] );
 		$this->telemetry = $params['telemetry'] ?? null;
 		$tls = array_filter( [
 			CURLOPT_CAINFO => $params['caBundlePath'] ?? null,
@@ -106,19 +108,20 @@ class KaskHttpClient {
 		];
 	}
 
-	/** Called by RESTBagOStuff. */
-	public function setLogger( LoggerInterface $logger ): void {
-		$this->logger = $logger;
+	/** RESTBagOStuff does not call this method. The inherited one would ignore the certificates, and log keys. */
+	public function runMulti( array $requests, mixed ...$unused ): array {
+		throw new LogicException( 'The extension Kask does not support runMulti()' );
 	}
 
 	/**
 	 * Called by RESTBagOStuff.
 	 *
 	 * @param array $request method, url, headers and, for a write, body
+	 * @param mixed ...$unused The other parameters differ between releases of MediaWiki
 	 * @return array Status, reason, headers, body and error
 	 * @throws KaskRequestFailed
 	 */
-	public function run( array $request ): array {
+	public function run( array $request, mixed ...$unused ): array {
 		$isWrite = isset( $request['body'] );
 		$request['headers'] = array_change_key_case( $request['headers'] );
 		if ( $isWrite ) {

@@ -22,9 +22,14 @@ class ReaderSession {
 		if ( !$request->hasSafeMethod() || !preg_match( '/:MWSession:([^:]+)$/', $key, $match ) ) {
 			return null;
 		}
-		$config = MediaWikiServices::getInstance()->getMainConfig();
+		$services = MediaWikiServices::getInstance();
+		$config = $services->getMainConfig();
+		// MediaWiki 1.43 lacks the service, and later releases deprecate singleton().
+		$manager = $services->has( 'SessionManager' )
+			? $services->get( 'SessionManager' )
+			: SessionManager::singleton();
 		foreach ( array_column( $config->get( MainConfigNames::SessionProviders ), 'class' ) as $class ) {
-			$provider = SessionManager::singleton()->getProvider( $class );
+			$provider = $manager->getProvider( $class );
 			// The provider knows which cookies name a user. Other kinds of providers may consume a nonce in this call.
 			$info = $provider instanceof CookieSessionProvider ? $provider->provideSessionInfo( $request ) : null;
 			$user = $info?->getUserInfo();

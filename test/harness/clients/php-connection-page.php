@@ -36,6 +36,7 @@ function phpClient(array $options): array
 function extensionClient(array $options): array
 {
     require getenv('MW_INSTALL_PATH') . '/vendor/autoload.php';
+    require getenv('MW_INSTALL_PATH') . '/includes/libs/http/MultiHttpClient.php';
     foreach (['KaskHttpClient', 'KaskRequestFailed', 'KaskResponse'] as $class) {
         require __DIR__ . "/../../../clients/mediawiki/src/$class.php";
     }

@@ -10,6 +10,7 @@ import { WikiUser } from '../../harness/mediawiki/wiki-user.js';
 jest.setTimeout(120_000);
 
 const CALLS = path.join(REPOSITORY, 'test/harness/mediawiki/store-calls.php');
+const CLEAN_UPS = path.join(REPOSITORY, 'test/harness/mediawiki/cleaned-up-core.php');
 const OURS = 'MediaWiki\\Extension\\Kask\\KaskBagOStuff';
 const UNREACHABLE = 'http://127.0.0.1:1/';
 
@@ -134,6 +135,16 @@ END`);
     const refusal = { error: { code: 'blockedtitle' } };
     expect([await edit(), await edit()]).toMatchObject([refusal, refusal]);
     expect(wiki.errors()).toEqual([]);
+  });
+
+  it.each([
+    ['declares the types of its HTTP client', 'declareTypes'],
+    ['removes SessionManager::singleton()', 'replaceSingletonWithService'],
+  ])('keeps a user logged in through an outage if core %s', async (_title, cleanUp) => {
+    const user = await logIn(`require '${CLEAN_UPS}'; ${cleanUp}();`);
+    failingReads = 1;
+    expect((await user.read('Special:BlankPage')).status).toBe(503);
+    expect([(await user.read('Special:BlankPage')).userName, wiki.errors()]).toEqual(['Ada', []]);
   });
 
   it('shows pages while a store of other values is down', async () => {
