@@ -38,6 +38,7 @@ class KaskHttpClient extends MultiHttpClient {
 	/** Remaining TTL of that value. Null if the service does not send it, 0 if the value never expires. */
 	public ?int $receivedTtlSeconds = null;
 
+	private FailureBudget $failureBudget;
 	private ?CurlHandle $curl = null;
 	private array $options;
 	private ?TelemetryHeadersInterface $telemetry;
@@ -59,6 +60,7 @@ class KaskHttpClient extends MultiHttpClient {
 			);
 		}
 		parent::__construct( [] );
+		$this->failureBudget = new FailureBudget( (float)( $params['reqTimeout'] ?? 0 ) ?: self::TIMEOUT_SECONDS );
 		$this->telemetry = $params['telemetry'] ?? null;
 		$tls = array_filter( [
 			CURLOPT_CAINFO => $params['caBundlePath'] ?? null,
@@ -173,16 +175,31 @@ class KaskHttpClient extends MultiHttpClient {
 	}
 
 	private function send( array $request ): KaskResponse {
-		$response = $this->exchange( $request );
+		// A delete is always sent, because it may revoke a session or a token.
+		if ( $request['method'] !== 'DELETE' && $this->failureBudget->isExceeded() ) {
+			return new KaskResponse( 0, [], '', 'Not sent, because this page has waited too long for failed requests' );
+		}
+		$response = $this->attempt( $request );
 		$isBroken = $response->status === 0 && curl_errno( $this->curl ) !== CURLE_OPERATION_TIMEDOUT;
 		$isRepeated = match ( $request['method'] ) {
 			'GET' => $isBroken,
-			// A logout is worth a second timeout.
-			'DELETE' => $response->status === 0 || $response->status >= 500,
+			// A logout is worth a second timeout. Another delete is repeated if both attempts fit in the budget.
+			'DELETE' => $response->isUnavailable() &&
+				( $this->isFinal || !$this->failureBudget->isExceeded( 2 * $this->lastRequestSeconds() ) ),
 			default => false,
 		};
 		// A new connection may reach another process of Kask.
-		return $isRepeated ? $this->exchange( $request, [ CURLOPT_FRESH_CONNECT => true ] ) : $response;
+		return $isRepeated ? $this->attempt( $request, [ CURLOPT_FRESH_CONNECT => true ] ) : $response;
+	}
+
+	private function attempt( array $request, array $options = [] ): KaskResponse {
+		$response = $this->exchange( $request, $options );
+		$this->failureBudget->record( $request['method'], $response->isUnavailable(), $this->lastRequestSeconds() );
+		return $response;
+	}
+
+	private function lastRequestSeconds(): float {
+		return curl_getinfo( $this->curl, CURLINFO_TOTAL_TIME );
 	}
 
 	private function exchange( array $request, array $options = [] ): KaskResponse {

@@ -25,6 +25,10 @@ class KaskResponse {
 		return $this->status === 200 || ( $method !== 'GET' && intdiv( $this->status, 100 ) === 2 );
 	}
 
+	public function isUnavailable(): bool {
+		return $this->status === 0 || $this->status >= 500;
+	}
+
 	/** Whether Kask, and not a proxy, says that the session does not exist. */
 	public function isAbsence(): bool {
 		return $this->status === 404 && $this->member( 'detail' ) === self::ABSENT;

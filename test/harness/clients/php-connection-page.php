@@ -37,7 +37,7 @@ function extensionClient(array $options): array
 {
     require getenv('MW_INSTALL_PATH') . '/vendor/autoload.php';
     require getenv('MW_INSTALL_PATH') . '/includes/libs/http/MultiHttpClient.php';
-    foreach (['KaskHttpClient', 'KaskRequestFailed', 'KaskResponse'] as $class) {
+    foreach (['FailureBudget', 'KaskHttpClient', 'KaskRequestFailed', 'KaskResponse'] as $class) {
         require __DIR__ . "/../../../clients/mediawiki/src/$class.php";
     }
     $client = new KaskHttpClient($options + [

@@ -23,6 +23,8 @@ export class SessionProxy {
   failingWrites: RegExp | undefined;
   /** This many of the next deletes are answered with 504. */
   failingDeletes = 0;
+  /** A request gets no response, and is not recorded, if this function returns true. */
+  hangs: ((method: string) => boolean) | undefined;
   private readonly server = createServer((incoming, response) => void this.handle(incoming, response));
 
   private constructor(private readonly service: string) {}
@@ -45,6 +47,7 @@ export class SessionProxy {
   private async handle(incoming: IncomingMessage, response: ServerResponse): Promise<void> {
     const { method = '', url = '', headers } = incoming;
     const body = Buffer.concat(await incoming.toArray());
+    if (this.hangs?.(method)) return;
     const record = (status: number) => this.requests.push({ method, sent: body.length, status });
     const isFailingDelete = method === 'DELETE' && this.failingDeletes > 0;
     if (isFailingDelete) this.failingDeletes -= 1;

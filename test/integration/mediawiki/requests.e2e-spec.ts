@@ -9,6 +9,17 @@ const KEY = 'testwiki:MWSession:g1mvh4akca3ajnqr21fb70suul3peqlj';
 /** Error codes of BagOStuff. */
 const [UNREACHABLE, UNEXPECTED] = [2, 3];
 
+/** With `?calls=get set other:get`, a page only calls these methods of the session store, or of another store. */
+const CALLS_IN_PAGE = `$wgObjectCaches['other'] = $wgObjectCaches['sessions'];
+if ( isset( $_GET['jobRunner'] ) ) define( 'MEDIAWIKI_JOB_RUNNER', true );
+$wgExtensionFunctions[] = static function () {
+  foreach ( explode( ' ', $_GET['calls'] ) as $index => $call ) {
+    [ $store, $method ] = array_pad( explode( ':', $call ), -2, 'sessions' );
+    ObjectCache::getInstance( $store )->$method( "${KEY}$index", 0 );
+  }
+  exit( 'done' );
+};`;
+
 const done = (result: unknown): ClientResult => ({ result, error: 0 });
 const failed = (error: number): ClientResult => ({ result: false, error });
 
@@ -22,6 +33,7 @@ afterAll(() => wiki?.remove());
 describe('the MediaWiki extension with a failing service', () => {
   interface Reply {
     status: number;
+    delayMs?: number;
     body?: string;
     headers?: Record<string, string>;
   }
@@ -46,7 +58,8 @@ describe('the MediaWiki extension with a failing service', () => {
       request.resume();
       const reply = replies.shift() ?? 'silence';
       if (reply === 'reset') request.once('end', () => request.socket.destroy());
-      if (typeof reply !== 'string') response.writeHead(reply.status, reply.headers).end(reply.body);
+      if (typeof reply !== 'string')
+        setTimeout(() => response.writeHead(reply.status, reply.headers).end(reply.body), reply.delayMs);
     });
     await once(server.listen(0, '127.0.0.1'), 'listening');
     const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
@@ -163,5 +176,77 @@ describe('the MediaWiki extension with a failing service', () => {
     expect(lines).toContain(log);
     expect(log === '' ? lines : '').toBe('');
     expect(lines).not.toContain('g1mvh4akca3ajnqr21fb70suul3peqlj');
+  });
+
+  it('goes on after two timeouts in a maintenance script', async () => {
+    replies = ['silence', 'silence', created];
+    expect((await wiki.callClient(settings, [set, set, set])).at(-1)).toEqual(done(true));
+  });
+
+  describe('in a web request', () => {
+    const slow = { ...created, delayMs: 200 };
+    const timedOut = { status: 504, delayMs: 800 };
+
+    async function requestsOf(query: string, given: typeof replies): Promise<string> {
+      [replies, requests] = [given, []];
+      expect(await (await fetch(`${wiki.url}/index.php?${query}`)).text()).toBe('done');
+      return requests.join(' ');
+    }
+
+    beforeAll(() => wiki.serve(`${settings}\n${CALLS_IN_PAGE}`));
+
+    it('stops reading and writing after two timeouts, and logs the reason without the key', async () => {
+      expect(await requestsOf('calls=get set get set', [])).toBe('GET POST');
+      expect(wiki.sessionErrors().at(-1)).toContain('Not sent, because this page has waited too long');
+      expect(wiki.sessionErrors().join()).not.toContain('g1mvh4akca3ajnqr21fb70suul3peqlj');
+    });
+
+    it.each<[title: string, calls: string, given: typeof replies, sent: string]>([
+      [
+        'stops after two late 504s, although a read succeeds',
+        'set get set set',
+        [timedOut, found, timedOut],
+        'POST GET POST',
+      ],
+      [
+        'sends a delete once after two timeouts',
+        'set set delete',
+        ['silence', 'silence', unavailable],
+        'POST POST DELETE',
+      ],
+      [
+        'uses another store after two timeouts',
+        'set set set other:get',
+        ['silence', 'silence', found],
+        'POST POST GET',
+      ],
+      [
+        'goes on after isolated timeouts',
+        'get set set set',
+        ['silence', created, 'silence', created],
+        'GET POST POST POST',
+      ],
+      [
+        'goes on after deletes that hang',
+        'delete delete set',
+        ['silence', 'silence', created],
+        'DELETE DELETE POST',
+      ],
+      ['goes on after quick failures', 'set set set', [unavailable, unavailable, created], 'POST POST POST'],
+    ])('%s', async (_title, calls, given, sent) => {
+      expect(await requestsOf(`calls=${calls}`, given)).toBe(sent);
+    });
+
+    it('sends all requests to a slow service', async () => {
+      const given = Array<Reply>(9).fill(slow);
+      await requestsOf(`calls=${given.map(() => 'set').join(' ')}`, given);
+      expect(requests).toHaveLength(9);
+    });
+
+    it('goes on after two timeouts in a job runner', async () => {
+      expect(await requestsOf('calls=set set set&jobRunner', ['silence', 'silence', created])).toBe(
+        'POST POST POST',
+      );
+    });
   });
 });
