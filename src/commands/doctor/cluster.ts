@@ -90,6 +90,8 @@ export async function checkCluster(
 
 /** Leaves out a datacenter without replicas, such as one for analytics, as the service does. */
 export function datacentersWithSessions({ nodes, keyspaces }: LiveSchema): string[] {
+  // `schema apply` will create replicas in every datacenter.
+  if (keyspaces.size === 0) return datacentersOf(nodes);
   return datacentersOf(nodes).filter((datacenter) =>
     [...keyspaces.values()].some((keyspace) => hasReplicasIn(keyspace, datacenter)),
   );
