@@ -10,7 +10,7 @@ import { ProcessReaper } from '../system/process-reaper.js';
 import { commandExists, requireJava } from '../system/prerequisites.js';
 import { anotherAddress, type Datacenters, planNodes } from './addresses.js';
 import { cassandraClassPath } from './jars.js';
-import { javaArguments, MODULES } from './jvm.js';
+import { javaArguments, nodetoolCommand } from './jvm.js';
 import { CassandraNode } from './node.js';
 import { type Access, SERVICE_ROLE, withClient } from './node-client.js';
 import { writeNodeFiles } from './node-files.js';
@@ -168,9 +168,8 @@ export class CassandraCluster {
   }
 
   async nodetool(node: CassandraNode, command: string): Promise<void> {
-    const jvm = ['-Xmx128m', '-XX:TieredStopAtLevel=1', `-Duser.home=${this.directory}`, ...MODULES];
-    const tool = ['org.apache.cassandra.tools.NodeTool', '-h', '127.0.0.1', '-p', String(node.jmxPort)];
-    await promisify(execFile)(requireJava(), [...jvm, '-cp', await cassandraClassPath(), ...tool, command]);
+    const [java, ...args] = await nodetoolCommand(this.directory, node.jmxPort!);
+    await promisify(execFile)(java, [...args, command]);
   }
 
   /** Runs a statement as superuser. */

@@ -1,4 +1,7 @@
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { requireJava } from '../system/prerequisites.js';
+import { cassandraClassPath } from './jars.js';
 import type { NodeFiles } from './node-files.js';
 
 /** Short start time and little memory. The fast compiler alone saves a third of the CPU time of a start. */
@@ -37,7 +40,7 @@ const OPENS = [
 ];
 
 /** JVM arguments for Cassandra and its tools. */
-export const MODULES = [
+const MODULES = [
   ...EXPORTS.map((each) => `--add-exports=${each}=ALL-UNNAMED`),
   ...OPENS.map((each) => `--add-opens=${each}=ALL-UNNAMED`),
   '-Djdk.attach.allowAttachSelf=true',
@@ -88,4 +91,14 @@ export function javaArguments(
     classPath,
     'org.apache.cassandra.service.CassandraDaemon',
   ];
+}
+
+/** Returns the program and the arguments that run `nodetool` for a node. It writes its history to the directory `home`. */
+export async function nodetoolCommand(home: string, jmxPort: number): Promise<[string, ...string[]]> {
+  const quiet = path.join(home, 'logback.xml');
+  writeFileSync(quiet, '<configuration/>');
+  const jvm = ['-Xmx128m', '-XX:TieredStopAtLevel=1', `-Duser.home=${home}`, ...MODULES];
+  const nodetool = ['org.apache.cassandra.tools.NodeTool', '-h', '127.0.0.1', '-p', String(jmxPort)];
+  const logging = `-Dlogback.configurationFile=${quiet}`;
+  return [requireJava(), ...jvm, logging, '-cp', await cassandraClassPath(), ...nodetool];
 }

@@ -12,9 +12,8 @@ import {
 import { tmpdir, userInfo } from 'node:os';
 import path from 'node:path';
 import { parse } from 'yaml';
-import { cassandraClassPath } from '../cassandra/jars.js';
 import { CassandraCluster } from '../cassandra/cluster.js';
-import { MODULES } from '../cassandra/jvm.js';
+import { nodetoolCommand } from '../cassandra/jvm.js';
 import type { CassandraNode } from '../cassandra/node.js';
 import { SUPERUSER } from '../cassandra/node-client.js';
 import { CertificateAuthority } from '../http/certificates.js';
@@ -22,7 +21,6 @@ import { freePorts } from '../system/free-ports.js';
 import { createFreshClone, runInClone } from './fresh-clone.js';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { blocksOf, listingOf, type ManualBlock, printed } from './manual-blocks.js';
-import { requireJava } from '../system/prerequisites.js';
 import { pythonProgram } from '../system/python-program.js';
 
 /** The owner that stands for the user `kask`. Only root can give a file to another user. */
@@ -190,14 +188,8 @@ function hasProcesses(group: number): boolean {
   }
 }
 
-/** `nodetool` writes its history to the home directory. */
 async function writePrograms(directory: string, jmx: number): Promise<void> {
-  const quiet = path.join(directory, 'logback.xml');
-  writeFileSync(quiet, '<configuration/>');
-  const jvm = ['-Xmx128m', '-XX:TieredStopAtLevel=1', `-Duser.home=${directory}`, ...MODULES];
-  const nodetool = ['org.apache.cassandra.tools.NodeTool', '-h', '127.0.0.1', '-p', String(jmx)];
-  const logging = `-Dlogback.configurationFile=${quiet}`;
-  const command = [requireJava(), ...jvm, logging, '-cp', await cassandraClassPath(), ...nodetool];
+  const command = await nodetoolCommand(directory, jmx);
   writeProgram(directory, 'nodetool', `exec '${command.join("' '")}' "$@"`);
   writeProgram(directory, 'cqlsh', await cqlsh(directory));
   writeProgram(directory, 'systemctl', systemctl(directory));
