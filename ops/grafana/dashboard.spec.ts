@@ -30,6 +30,10 @@ it('the panels of the dashboard have unique ids', () => {
 
 const graphs = panels.filter(({ type }) => type !== 'row').map((panel) => [panel.title, panel] as const);
 
+it('shows operators that the local nodes are behind, which no alert does', () => {
+  expect(JSON.stringify(graphs)).toContain('kask_cassandra_second_reads_total');
+});
+
 it.each(graphs)(
   'the panel "%s" has a description, a unit, documented metrics and a link to an alert in the runbook',
   (_, panel) => {

@@ -660,6 +660,12 @@ describe('a remote datacenter', () => {
       expect(withoutProbes(remote)).toEqual([]);
     });
 
+    it('leaves the local nodes in doubt only while it has a backlog', () => {
+      expect(cassandra.mayBeBehind).toBe(false);
+      jest.spyOn(Backlog.prototype, 'hasCaughtUp', 'get').mockReturnValue(false);
+      expect(cassandra.mayBeBehind).toBe(true);
+    });
+
     it('no longer counts as such when it loses a node', async () => {
       jest.spyOn(Coordinator.prototype, 'isAvailable', 'get').mockReturnValue(false);
       const metric = await register.getSingleMetric('kask_cassandra_remote_caught_up')?.get();
@@ -710,6 +716,8 @@ describe('a remote datacenter', () => {
   ])('with remote_fallback: %s, the candidates are %j', async (remote_fallback, expected) => {
     await start({ remote_fallback });
     expect(app.get(ClusterConnection).remoteDatacenters()).toEqual(expected);
+    const metric = await register.getSingleMetric('kask_cassandra_remote_datacenters')?.get();
+    expect(metric?.values[0]?.value).toBe(expected.length);
   });
 
   it('is a candidate only while it has replicas', async () => {
