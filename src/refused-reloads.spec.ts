@@ -13,7 +13,7 @@ import { CredentialFiles } from './modules/storage/cassandra/connection/credenti
 import { ConcurrencyLimit } from './modules/storage/concurrency-limit.service.js';
 import { EncryptionKeyFiles } from './modules/storage/encryption/encryption-keys.service.js';
 import { storageMetrics } from './modules/storage/storage.metrics.js';
-import { tlsExpiryMetric } from './config/files/reload.metrics.js';
+import { tlsValidityMetrics } from './config/files/reload.metrics.js';
 import { CassandraSettings } from './config/sections/cassandra-settings.js';
 
 const certificates = createCertificates();
@@ -31,7 +31,7 @@ afterEach(async () => {
 afterAll(() => rmSync(certificates.directory, { recursive: true }));
 
 async function start(provider: Provider, settings?: object): Promise<TestingModule> {
-  const providers = [provider, tlsExpiryMetric, ConcurrencyLimit, ...storageMetrics];
+  const providers = [provider, ...tlsValidityMetrics, ConcurrencyLimit, ...storageMetrics];
   return (started = await storageTestingModule({ providers }, settings).compile());
 }
 
@@ -88,7 +88,7 @@ describe('kask_reload_refused', () => {
   });
 });
 
-it('kask_tls_expiry_timestamp_seconds follows the certificates for Cassandra', async () => {
+it('the metrics of expiry and lifetime follow the certificates for Cassandra', async () => {
   const authority = CertificateAuthority.create(certificates.directory, 'Cassandra');
   const tls = { ca: authority.certificate, cert: `${file}.crt`, key: `${file}.key` };
   const expiryOf = (pem: string) => Date.parse(new X509Certificate(readFileSync(pem)).validTo) / 1_000;
@@ -101,5 +101,9 @@ it('kask_tls_expiry_timestamp_seconds follows the certificates for Cassandra', a
     const text = await register.getSingleMetricAsString('kask_tls_expiry_timestamp_seconds');
     expect(text).toContain(`{file="cassandra_cert"} ${expiryOf(certificate)}`);
     expect(text).toContain(`{file="cassandra_ca"} ${expiryOf(tls.ca)}`);
+    const issuedAt = Date.parse(new X509Certificate(readFileSync(certificate)).validFrom) / 1_000;
+    expect(await register.getSingleMetricAsString('kask_tls_lifetime_seconds')).toContain(
+      `{file="cassandra_cert"} ${expiryOf(certificate) - issuedAt}`,
+    );
   }
 });

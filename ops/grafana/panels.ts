@@ -7,8 +7,6 @@ import * as stats from '@grafana/grafana-foundation-sdk/stat';
 import * as tables from '@grafana/grafana-foundation-sdk/table';
 import * as timeseries from '@grafana/grafana-foundation-sdk/timeseries';
 
-/** In seconds. */
-export const DAY = 86_400;
 export const DATASOURCE = { type: 'prometheus', uid: '${datasource}' };
 export const DEPLOYMENT = 'job="$job", kubernetes_namespace="$namespace", datacenter=~"$datacenter"';
 

@@ -1,4 +1,4 @@
-import { DAY, graph, heatmap, type Panel, stat, whileUp } from './panels.js';
+import { graph, heatmap, type Panel, stat, whileUp } from './panels.js';
 
 export const SERVICE_ROWS: Record<string, Panel[]> = {
   'At a glance': [
@@ -47,9 +47,8 @@ export const SERVICE_ROWS: Record<string, Panel[]> = {
     stat('Next certificate expiry', {
       description: 'Time until the first certificate expires. "Certificates" also shows revocation lists.',
       unit: 'dtdurations',
-      // A revocation list is valid only for days, so it would never be green.
+      // A revocation list is valid only for days, so it would hide the certificates.
       query: 'min(kask_tls_expiry_timestamp_seconds{file!="client_crl"} - time())',
-      limits: [14 * DAY, 3 * DAY],
       alert: 'KaskCertificateExpires',
     }),
     stat('Clock', {

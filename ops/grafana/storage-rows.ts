@@ -1,4 +1,4 @@
-import { DAY, graph, type Panel, table } from './panels.js';
+import { graph, type Panel, table } from './panels.js';
 
 export const STORAGE_ROWS: Record<string, Panel[]> = {
   Cassandra: [
@@ -112,7 +112,6 @@ export const STORAGE_ROWS: Record<string, Panel[]> = {
       description: 'Time until the first certificate or revocation list in each file expires.',
       unit: 'dtdurations',
       series: { '{{file}}': 'min by (file) (kask_tls_expiry_timestamp_seconds - time())' },
-      limits: [14 * DAY, 3 * DAY],
       alert: 'KaskCertificateExpires',
     }),
     graph('Reloads', {

@@ -1037,6 +1037,20 @@ tests:
         expr: count_over_time(ALERTS{alertstate="firing"}[30m])
         exp_samples: []
 
+  - name: one application server of a large site has an expired certificate
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_http_connections_closed_total{job="kask", datacenter="eqiad", instance="a", reason="client_certificate"}'
+        values: '0+900x30'
+      - series: 'http_requests_total{job="kask", datacenter="eqiad", instance="a", code="200", method="GET"}'
+        values: '0+120000x30'
+    promql_expr_test:
+      - eval_time: 15m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskHandshakesFail", severity="ticket"}', value: 1 }
+
   - name: handshakes fail
     interval: 1m
     input_series:
@@ -1083,18 +1097,18 @@ tests:
         exp_samples:
           - { labels: '{alertname="KaskConnectionsNearLimit", severity="ticket"}', value: 1 }
 
-  - name: certificates of two processes expire in ten days, and a revocation list in six hours
+  - name: certificates of two processes expire in eight days, and a revocation list in six hours
     interval: 1m
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
       # Time begins at 0 in these tests.
       - {
           series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}',
-          values: '864000x60',
+          values: '691200x60',
         }
       - {
           series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="b", file="cert"}',
-          values: '864000x60',
+          values: '691200x60',
         }
       - {
           series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="client_crl"}',
@@ -1106,7 +1120,7 @@ tests:
         }
     promql_expr_test:
       - {
-          eval_time: 10m,
+          eval_time: 0m,
           expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
           exp_samples: [],
         }
@@ -1125,6 +1139,103 @@ tests:
               description: tls.client_crl expires in 5h 40m 0s.
               runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
               dashboard: /d/kask?var-job=kask&var-namespace=&var-datacenter=eqiad
+
+  - name: a certificate and a revocation list of 24 hours are renewed when a third is left
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
+        values: '32400x59 90000x60'
+      - series: 'kask_tls_lifetime_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
+        values: '86400x600'
+      - series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="client_crl"}'
+        values: '32400x59 90000x60'
+      - series: 'kask_tls_lifetime_seconds{job="kask", datacenter="eqiad", instance="a", file="client_crl"}'
+        values: '86400x600'
+    promql_expr_test:
+      - eval_time: 2h
+        expr: count_over_time(ALERTS{alertstate="firing"}[2h])
+        exp_samples: []
+
+  - name: a certificate of 24 hours is not renewed when a third is left
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
+        values: '28800x600'
+      - series: 'kask_tls_lifetime_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
+        values: '86400x600'
+    promql_expr_test:
+      - eval_time: 2h
+        expr: count_over_time(ALERTS{alertstate="firing"}[2h])
+        exp_samples: []
+      - eval_time: 130m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskCertificateExpires", severity="ticket"}', value: 1 }
+      - eval_time: 340m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskCertificateExpires", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskCertificateExpiresSoon", severity="page"}', value: 1 }
+
+  - name: a certificate of one hour pages before it expires
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
+        values: '3600x60'
+      - series: 'kask_tls_lifetime_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
+        values: '3600x600'
+    promql_expr_test:
+      - eval_time: 45m
+        expr: count_over_time(ALERTS{alertstate="firing"}[45m])
+        exp_samples: []
+      - eval_time: 56m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskCertificateExpires", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskCertificateExpiresSoon", severity="page"}', value: 1 }
+
+  - name: certificates of 28 days and of a year have ten days left, and an authority of ten years has one year left
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
+        values: '864000x60'
+      - series: 'kask_tls_lifetime_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
+        values: '2419200x600'
+      - series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="cassandra_cert"}'
+        values: '864000x60'
+      - series: 'kask_tls_lifetime_seconds{job="kask", datacenter="eqiad", instance="a", file="cassandra_cert"}'
+        values: '31536000x600'
+      - series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="client_ca"}'
+        values: '31536000x60'
+      - series: 'kask_tls_lifetime_seconds{job="kask", datacenter="eqiad", instance="a", file="client_ca"}'
+        values: '315360000x600'
+    promql_expr_test:
+      - eval_time: 1h
+        expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        exp_samples: []
+
+  - name: a certificate of a year reaches its last three days
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
+      - series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
+        values: '261000x60'
+      - series: 'kask_tls_lifetime_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
+        values: '31536000x600'
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskCertificateExpires", severity="ticket"}', value: 1 }
+      - eval_time: 40m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskCertificateExpires", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskCertificateExpiresSoon", severity="page"}', value: 1 }
 
   - name: changed permissions cannot be loaded
     interval: 1m

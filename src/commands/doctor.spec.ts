@@ -2,7 +2,10 @@ import { CassandraTlsSettings } from '../config/sections/cassandra-settings.js';
 import { Settings } from '../config/settings.js';
 import { ConnectionError } from '../modules/storage/cassandra/cassandra-errors.js';
 import { CONNECTION_FIXES, connectionFix } from './connection-fix.js';
+import { checkExpiry } from './doctor/certificates.js';
 import { checkPrevious } from './doctor/previous.js';
+
+const DAY_MS = 86_400_000;
 
 it.each(CONNECTION_FIXES)('finds the fix for: $example', ({ code, example, isTls, fix }) => {
   // The code decides, even if the message resembles another fault.
@@ -10,8 +13,17 @@ it.each(CONNECTION_FIXES)('finds the fix for: $example', ({ code, example, isTls
   expect(connectionFix(error, { tls: isTls ? new CassandraTlsSettings() : undefined })).toBe(fix);
 });
 
+it.each([
+  { lifetime: 1, left: 0.33, verdict: 'ok' },
+  { lifetime: 1, left: 0.2, verdict: 'warn' },
+  { lifetime: 365, left: 10, verdict: 'ok' },
+  { lifetime: 365, left: 8, verdict: 'warn' },
+])('says $verdict for a certificate with $left of $lifetime days left', ({ lifetime, left, verdict }) => {
+  const to = Date.now() + left * DAY_MS;
+  expect(checkExpiry('tls.cert', 'kask', { from: to - lifetime * DAY_MS, to })).toMatchObject({ verdict });
+});
+
 describe('says when sessions have moved', () => {
-  const DAY_MS = 86_400_000;
   const now = Date.now();
   const daysAgo = (days: number, plusMs = 0) => new Date(now - days * DAY_MS + plusMs).toISOString();
   const resultsOf = (settings: object) => checkPrevious(Object.assign(new Settings(), settings));

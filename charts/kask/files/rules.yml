@@ -391,8 +391,9 @@ groups:
           description: '{{ $value | humanize }} connections in three minutes had a client certificate that is expired, revoked or not trusted.'
           runbook_url: docs/run/runbook.md#kaskclientcertificaterefused
           dashboard: *dashboard
+      # Includes refused certificates: one locked-out server of a large site stays below the 1 % of the alert above.
       - alert: KaskHandshakesFail
-        expr: sum by (job, kubernetes_namespace, datacenter) (rate(kask_http_connections_closed_total{job="kask", reason="tls"}[5m])) > 1
+        expr: sum by (job, kubernetes_namespace, datacenter) (rate(kask_http_connections_closed_total{job="kask", reason=~"tls|client_certificate"}[5m])) > 1
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -409,12 +410,17 @@ groups:
           description: '{{ $labels.instance }} uses {{ $value | humanizePercentage }} of limits.connections. At the limit, Kask closes idle connections to accept new ones.'
           runbook_url: docs/run/runbook.md#kaskconnectionsnearlimit
           dashboard: *dashboard
-      # Revocation lists are valid only for days and are renewed more often, so their threshold is lower.
+      # Issuers commonly renew a certificate when a third of its lifetime is left, so both alerts wait for a smaller share. The
+      # fixed times keep an authority of ten years from alerting years ahead. Revocation lists are often renewed later.
       - alert: KaskCertificateExpires
         expr: |
-          min by (job, kubernetes_namespace, datacenter, file) (kask_tls_expiry_timestamp_seconds{job="kask", file!="client_crl"} - time()) < 14 * 86400
-          or min by (job, kubernetes_namespace, datacenter, file) (kask_tls_expiry_timestamp_seconds{job="kask", file="client_crl"} - time()) < 2 * 86400
-        for: 15m
+          min by (job, kubernetes_namespace, datacenter, file) (
+            (
+              kask_tls_expiry_timestamp_seconds{job="kask", file!="client_crl"} - time() < 9 * 86400
+              or kask_tls_expiry_timestamp_seconds{job="kask", file="client_crl"} - time() < 2 * 86400
+            ) unless kask_tls_expiry_timestamp_seconds{job="kask"} - time() > kask_tls_lifetime_seconds{job="kask"} / 4
+          )
+        for: 5m
         labels: { severity: ticket }
         annotations:
           summary: A certificate has to be renewed
@@ -423,9 +429,13 @@ groups:
           dashboard: *dashboard
       - alert: KaskCertificateExpiresSoon
         expr: |
-          min by (job, kubernetes_namespace, datacenter, file) (kask_tls_expiry_timestamp_seconds{job="kask", file!="client_crl"} - time()) < 3 * 86400
-          or min by (job, kubernetes_namespace, datacenter, file) (kask_tls_expiry_timestamp_seconds{job="kask", file="client_crl"} - time()) < 43200
-        for: 15m
+          min by (job, kubernetes_namespace, datacenter, file) (
+            (
+              kask_tls_expiry_timestamp_seconds{job="kask", file!="client_crl"} - time() < 3 * 86400
+              or kask_tls_expiry_timestamp_seconds{job="kask", file="client_crl"} - time() < 43200
+            ) unless kask_tls_expiry_timestamp_seconds{job="kask"} - time() > kask_tls_lifetime_seconds{job="kask"} / 10
+          )
+        for: 1m
         labels: { severity: page }
         annotations:
           summary: A certificate is about to expire, and then no client can connect

@@ -1,12 +1,12 @@
 import type { X509Certificate } from 'node:crypto';
 import { readText } from '../../config/files/files.js';
 import type { Settings } from '../../config/settings.js';
-import { certificatesIn, isBundle } from '../../config/tls/tls-files.js';
+import { certificatesIn, isBundle, type Validity, validityOf } from '../../config/tls/tls-files.js';
 import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
 import { fail, type CheckResult, ok, warn } from '../terminal.js';
 
 const DAY_MS = 86_400_000;
-const WARNING_DAYS = 14;
+const WARNING_MS = 9 * DAY_MS;
 
 /** Checks dates and order. The check of the configuration covers unreadable files, and keys that do not match. */
 export function checkCertificates({ tls, cassandra, storage }: Settings): CheckResult[] {
@@ -20,19 +20,21 @@ export function checkCertificates({ tls, cassandra, storage }: Settings): CheckR
   ];
 }
 
-export function checkExpiry(what: string, names: string, expiresAt: number): CheckResult {
-  const days = Math.floor((expiresAt - Date.now()) / DAY_MS);
-  const date = new Date(expiresAt).toISOString().slice(0, 10);
+/** Warns when the alert KaskCertificateExpires fires: in the last quarter of the lifetime, and at most nine days ahead. */
+export function checkExpiry(what: string, names: string, { from, to }: Validity): CheckResult {
+  const leftMs = to - Date.now();
+  const days = Math.floor(leftMs / DAY_MS);
+  const date = new Date(to).toISOString().slice(0, 10);
   if (days < 0) return fail(what, `${names}, expired on ${date}`, 'renew it');
   const found = `${names}, until ${date} (${days} days)`;
-  return days < WARNING_DAYS ? warn(what, found, 'renew it') : ok(what, found);
+  return leftMs < Math.min(WARNING_MS, (to - from) / 4) ? warn(what, found, 'renew it') : ok(what, found);
 }
 
 function checkChain(setting: string, file: string | undefined): CheckResult[] {
   const chain = read(file);
   const [leaf] = chain;
   if (!leaf) return [];
-  const results = [checkExpiry(setting, leaf.subjectAltName ?? subjectOf(leaf), Date.parse(leaf.validTo))];
+  const results = [checkExpiry(setting, leaf.subjectAltName ?? subjectOf(leaf), validityOf(leaf))];
   if (Date.parse(leaf.validFrom) > Date.now())
     results.push(
       fail(setting, `not valid before ${leaf.validFrom}`, 'wait, or correct the clock of this machine'),
@@ -50,7 +52,7 @@ function checkChain(setting: string, file: string | undefined): CheckResult[] {
 function checkAuthorities(setting: string, file: string | undefined): CheckResult[] {
   const authorities = read(file);
   if (isBundle(authorities)) return [ok(setting, `${authorities.length} authorities`)];
-  return authorities.map((ca) => checkExpiry(setting, subjectOf(ca), Date.parse(ca.validTo)));
+  return authorities.map((ca) => checkExpiry(setting, subjectOf(ca), validityOf(ca)));
 }
 
 function hasSigned(issuer: X509Certificate, certificate: X509Certificate): boolean {

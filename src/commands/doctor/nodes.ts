@@ -85,7 +85,7 @@ async function connect(
       (isUnknown || isRemote ? warn : fail)(what, about + explain(error), connectionFix(error, cassandra)),
     ];
   }
-  const { tcpMs, tlsMs, names = 'no name', expiresAt } = visit;
+  const { tcpMs, tlsMs, names = 'no name', validity } = visit;
   const found = `${about}TCP in ${tcpMs.toFixed(1)} ms${tlsMs === undefined ? '' : `, TLS in ${tlsMs.toFixed(1)} ms`}`;
   const isDown = node && !node.isUp;
   const results = [
@@ -93,7 +93,7 @@ async function connect(
       ? warn(what, `${found}, but other nodes report that it is down`, 'see nodetool status')
       : ok(what, found),
   ];
-  if (expiresAt === undefined) return results;
-  const expiry = checkExpiry(`certificate of ${address}`, names, expiresAt);
+  if (!validity) return results;
+  const expiry = checkExpiry(`certificate of ${address}`, names, validity);
   return expiry.verdict === 'ok' ? results : [...results, expiry];
 }

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { connect as connectTcp } from 'node:net';
 import { connect as connectTls, TLSSocket } from 'node:tls';
 import type { CassandraSettings } from '../../config/sections/cassandra-settings.js';
+import type { Validity } from '../../config/tls/tls-files.js';
 import { ConnectionError, nodeErrors } from '../../modules/storage/cassandra/cassandra-errors.js';
 import {
   connectionOptions,
@@ -17,7 +18,7 @@ export interface NodeVisit {
   tlsMs?: number;
   /** The subject alternative names of the certificate. */
   names?: string;
-  expiresAt?: number;
+  validity?: Validity;
 }
 
 /** Connects to a node in the same way as the service. Rejects with the reason if that fails or takes longer than `timeoutMs`. */
@@ -55,8 +56,8 @@ async function measureHandshakes(
     if (!(socket instanceof TLSSocket)) return { tcpMs };
     await once(socket, 'secureConnect', { signal });
     const tlsMs = performance.now() - startedAt - tcpMs;
-    const { subjectaltname: names, valid_to } = socket.getPeerCertificate();
-    return { tcpMs, tlsMs, names, expiresAt: Date.parse(valid_to) };
+    const { subjectaltname: names, valid_from, valid_to } = socket.getPeerCertificate();
+    return { tcpMs, tlsMs, names, validity: { from: Date.parse(valid_from), to: Date.parse(valid_to) } };
   } finally {
     socket.on('error', () => undefined).destroy();
   }

@@ -9,17 +9,20 @@ export const reloadRefusedMetric = makeGaugeProvider({
   labelNames: ['file'],
 });
 
-const TLS_EXPIRY = 'kask_tls_expiry_timestamp_seconds';
-
-/** Modules share this gauge like `reloadRefusedMetric`. It is exposed only if `tls` or `cassandra.tls` is set. */
-export const tlsExpiryMetric = {
-  provide: getToken(TLS_EXPIRY),
+/** Modules share these gauges like `reloadRefusedMetric`. They are exposed only if `tls` or `cassandra.tls` is set. */
+export const tlsValidityMetrics = Object.entries({
+  kask_tls_expiry_timestamp_seconds:
+    'Unix time when the first certificate or revocation list of a file expires',
+  kask_tls_lifetime_seconds:
+    'Whole period of validity of the certificate or revocation list of a file that expires first',
+}).map(([name, help]) => ({
+  provide: getToken(name),
   inject: [Settings],
   useFactory: ({ tls, cassandra }: Settings) =>
     getOrCreateMetric('Gauge', {
-      name: TLS_EXPIRY,
-      help: 'Unix time when the first certificate or revocation list of a file expires',
+      name,
+      help,
       labelNames: ['file'],
       registers: tls || cassandra.tls ? [register] : [],
     }),
-};
+}));

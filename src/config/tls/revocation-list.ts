@@ -6,6 +6,8 @@ import type * as X509 from '@peculiar/asn1-x509';
 export interface RevocationList {
   /** Encoded name of the authority, by which OpenSSL finds its list. */
   issuer: Buffer;
+  /** When the authority issued the list. Milliseconds. */
+  thisUpdate: number;
   /** After this time OpenSSL refuses every certificate of the authority. Milliseconds; Infinity if the list has none. */
   nextUpdate: number;
 }
@@ -16,9 +18,10 @@ const UNLIMITED = { berOptions: { maxNodes: Infinity, maxContentLength: Infinity
 /** Parses a list of RFC 5280 section 5.1. Throws for anything else. */
 export function parseRevocationList(der: Buffer): RevocationList {
   const { AsnConvert, CertificateList } = loadParser();
-  const { issuer, nextUpdate } = AsnConvert.parse(der, CertificateList, UNLIMITED).tbsCertList;
+  const { issuer, thisUpdate, nextUpdate } = AsnConvert.parse(der, CertificateList, UNLIMITED).tbsCertList;
   return {
     issuer: Buffer.from(AsnConvert.serialize(issuer)),
+    thisUpdate: thisUpdate.getTime().getTime(),
     nextUpdate: nextUpdate?.getTime().getTime() ?? Infinity,
   };
 }

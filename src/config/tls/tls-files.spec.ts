@@ -6,6 +6,7 @@ import tls from 'node:tls';
 import { CertificateAuthority } from '../../../test/harness/http/certificates.js';
 import { InvalidSettings, SettingsSource } from '../reader/settings-source.js';
 import { serverContextOptions } from './tls-context.js';
+import { serverValidities } from './tls-files.js';
 
 let directory: string;
 const file = (name: string) => join(directory, name);
@@ -244,4 +245,24 @@ it('does not warn about expired authorities in the bundle of a distribution', ()
   writeFileSync(file('bundle.crt'), readFileSync(file('one.crt'), 'utf8').repeat(13));
   jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 60 * 86_400_000);
   expect(nodes('ca: DIR/bundle.crt')).toMatchObject(VALID);
+});
+
+it('reports the validity of the certificate or revocation list that expires first in each file', () => {
+  const authority = makeIdentity('lifetimes');
+  const read = (files: string[]) => files.map((each) => readFileSync(each, 'utf8')).join('');
+  const cert = read(
+    [50, 5, 20].map((days) => authority.issueClient(`for-${days}`, 'kask', { days }).certificate),
+  );
+  const clientCrl = read([7, 1].map((days) => authority.revocationList(`list-${days}`, days)));
+  const inDays = (time: number) => Math.round((time - Date.now()) / 86_400_000);
+  expect(
+    serverValidities({ cert, key: '', clientCrl }).map(([name, { from, to }]) => [
+      name,
+      inDays(from),
+      inDays(to),
+    ]),
+  ).toEqual([
+    ['cert', -30, 5],
+    ['client_crl', -30, 1],
+  ]);
 });

@@ -80,18 +80,31 @@ export function readTlsFiles(tls: TlsSettings, report: ValidationReport): TlsFil
   return undefined;
 }
 
-/** Returns the time at which the first certificate or revocation list in each file expires, in milliseconds. */
-export function expiriesOf({ cert, clientCa, clientCrl }: TlsFiles): [file: string, time: number][] {
-  const lists = (pem: string) => revocationListsIn(pem).map(({ nextUpdate }) => nextUpdate);
-  return [
-    ['cert', firstExpiry(certificatesIn(cert))],
-    ...(clientCa ? [['client_ca', firstExpiry(certificatesIn(clientCa))] as [string, number]] : []),
-    ...(clientCrl ? [['client_crl', Math.min(...lists(clientCrl))] as [string, number]] : []),
-  ];
+/** The period in which a certificate or revocation list is valid, as Unix times in milliseconds. */
+export interface Validity {
+  from: number;
+  to: number;
 }
 
-/** Returns the time at which the first certificate expires, in milliseconds, for each readable file of `cassandra.tls` in use. */
-export function cassandraExpiriesOf(tls: CassandraTlsSettings): [file: string, time: number][] {
+/** For each file, the validity of the certificate or revocation list that expires first. */
+export type FileValidities = [file: string, validity: Validity][];
+
+export function validityOf({ validFrom, validTo }: X509Certificate): Validity {
+  return { from: Date.parse(validFrom), to: Date.parse(validTo) };
+}
+
+export function serverValidities({ cert, clientCa, clientCrl }: TlsFiles): FileValidities {
+  const lists = clientCrl ? revocationListsIn(clientCrl) : [];
+  const files = {
+    cert: certificatesIn(cert).map(validityOf),
+    client_ca: clientCa ? certificatesIn(clientCa).map(validityOf) : [],
+    client_crl: lists.map(({ thisUpdate, nextUpdate }) => ({ from: thisUpdate, to: nextUpdate })),
+  };
+  return Object.entries(files).flatMap(([name, all]) => (all.length > 0 ? [[name, firstToExpire(all)]] : []));
+}
+
+/** Covers each readable file of `cassandra.tls` that is in use. */
+export function cassandraValidities(tls: CassandraTlsSettings): FileValidities {
   const files = {
     cassandra_cert: tls.cert,
     cassandra_ca: tls.enable_host_verification === false ? undefined : tls.ca,
@@ -100,12 +113,12 @@ export function cassandraExpiriesOf(tls: CassandraTlsSettings): [file: string, t
     const pem = file && parsePem(file, 'certificates');
     const certificates = pem && typeof pem === 'string' ? certificatesIn(pem) : [];
     if (certificates.length === 0 || isBundle(certificates)) return [];
-    return [[name, firstExpiry(certificates)]];
+    return [[name, firstToExpire(certificates.map(validityOf))]];
   });
 }
 
-function firstExpiry(certificates: readonly X509Certificate[]): number {
-  return Math.min(...certificates.map(({ validTo }) => Date.parse(validTo)));
+function firstToExpire(validities: readonly Validity[]): Validity {
+  return validities.reduce((first, each) => (each.to < first.to ? each : first));
 }
 
 /** Throws if a text has no certificate, or an invalid one. */

@@ -8,7 +8,7 @@ import { FileWatch } from '../../config/files/file-watch.js';
 import { Settings, type TlsSettings } from '../../config/settings.js';
 import { ValidationReport } from '../../config/reader/validation-report.js';
 import { serverContextOptions, type TlsFiles } from '../../config/tls/tls-context.js';
-import { expiriesOf, readTlsFiles } from '../../config/tls/tls-files.js';
+import { serverValidities, readTlsFiles } from '../../config/tls/tls-files.js';
 import { HttpConnections } from '../connections/connections.service.js';
 
 /** The options of the server that never change. ServerTls adds the others. */
@@ -34,6 +34,7 @@ export class ServerTls implements OnModuleInit, OnApplicationShutdown {
     @InjectMetric('kask_tls_reloads_total') private readonly reloads: Counter<'result'>,
     @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
     @InjectMetric('kask_tls_expiry_timestamp_seconds') private readonly expiries: Gauge<'file'>,
+    @InjectMetric('kask_tls_lifetime_seconds') private readonly lifetimes: Gauge<'file'>,
   ) {
     this.settings = tls as TlsSettings;
     const { cert, key, client_ca, client_crl } = this.settings;
@@ -81,7 +82,10 @@ export class ServerTls implements OnModuleInit, OnApplicationShutdown {
   private apply(): void {
     const server = this.adapterHost.httpAdapter.getHttpServer() as TlsServer;
     server.setSecureContext(serverContextOptions(this.files, this.settings));
-    for (const [file, ms] of expiriesOf(this.files)) this.expiries.set({ file }, ms / 1_000);
+    for (const [file, { from, to }] of serverValidities(this.files)) {
+      this.expiries.set({ file }, to / 1_000);
+      this.lifetimes.set({ file }, (to - from) / 1_000);
+    }
   }
 
   private read() {

@@ -1,6 +1,6 @@
 import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
-import { reloadRefusedMetric, tlsExpiryMetric } from '../../config/files/reload.metrics.js';
+import { reloadRefusedMetric, tlsValidityMetrics } from '../../config/files/reload.metrics.js';
 import { HttpServerModule } from '../http-server.module.js';
 import { ServerTls } from './server-tls.service.js';
 
@@ -11,7 +11,7 @@ const tlsMetrics = [
     labelNames: ['result'],
   }),
   reloadRefusedMetric,
-  tlsExpiryMetric,
+  ...tlsValidityMetrics,
 ];
 
 /** Only imported if the settings have a section `tls`. */

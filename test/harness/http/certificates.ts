@@ -230,9 +230,10 @@ function extension(extnID: string, value: unknown): x509.Extension {
 }
 
 /** From yesterday, or the day before the expiry if that is in the past. */
+/** Begins 30 days earlier, so that a certificate with few days left is due for renewal. */
 function validity(days: number): { notBefore: Date; notAfter: Date } {
   const at = (offset: number) => new Date(Date.now() + offset * DAY_MS);
-  return { notBefore: at(Math.min(days, 0) - 1), notAfter: at(days) };
+  return { notBefore: at(Math.min(days, 0) - 30), notAfter: at(days) };
 }
 
 /** Writes PKCS#8, which Cassandra's PEMBasedSslContextFactory requires. */

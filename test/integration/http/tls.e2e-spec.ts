@@ -243,6 +243,7 @@ describe('client certificates', () => {
     expect(await metrics(shows(client))).toMatch(
       /kask_tls_expiry_timestamp_seconds\{file="client_crl"\} 1\d{9}$/m,
     );
+    expect(await metrics(shows(client))).toMatch(/kask_tls_lifetime_seconds\{file="client_crl"\} 276480\d$/m);
     await kask.stop();
     await start({ ...tls, client_crl: clients.revocationList('late', -1) });
     expect(await visit(shows(client))).not.toBe(200);

@@ -6,7 +6,7 @@ import { currentSecret, secretFile } from '../../../../config/reader/environment
 import { FileWatch } from '../../../../config/files/file-watch.js';
 import { ValidationReport } from '../../../../config/reader/validation-report.js';
 import { Settings } from '../../../../config/settings.js';
-import { cassandraExpiriesOf, checkCassandraTls } from '../../../../config/tls/tls-files.js';
+import { cassandraValidities, checkCassandraTls } from '../../../../config/tls/tls-files.js';
 
 const PASSWORD = 'cassandra.authentication.password';
 
@@ -20,6 +20,7 @@ export class CredentialFiles implements OnApplicationShutdown {
     private readonly logger: PinoLogger,
     @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
     @InjectMetric('kask_tls_expiry_timestamp_seconds') private readonly expiries: Gauge<'file'>,
+    @InjectMetric('kask_tls_lifetime_seconds') private readonly lifetimes: Gauge<'file'>,
   ) {
     const { ca, cert, key } = settings.cassandra.tls ?? {};
     this.watch = new FileWatch([secretFile(PASSWORD), ca, cert, key].filter((file) => file !== undefined));
@@ -46,6 +47,9 @@ export class CredentialFiles implements OnApplicationShutdown {
 
   private reportExpiries(): void {
     const { tls } = this.settings.cassandra;
-    for (const [file, ms] of tls ? cassandraExpiriesOf(tls) : []) this.expiries.set({ file }, ms / 1_000);
+    for (const [file, { from, to }] of tls ? cassandraValidities(tls) : []) {
+      this.expiries.set({ file }, to / 1_000);
+      this.lifetimes.set({ file }, (to - from) / 1_000);
+    }
   }
 }
