@@ -9,7 +9,7 @@ const SERVICE_LINK = /^(tcp|udp|sctp):\/\//;
 /** Variables that Kubernetes sets for Services, and those of tests and of the command line. */
 const OTHER_VARIABLES = /^KASK_(CONFIG|PORT(_.*)?|(.+_)?SERVICE_(HOST|PORT(_.*)?)|.+_PORT_\d+_.*|TEST_.*)$/;
 
-function variableOf(path: string): string {
+export function variableOf(path: string): string {
   return `KASK_${path.replaceAll('.', '_').toUpperCase()}`;
 }
 

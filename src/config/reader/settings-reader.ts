@@ -1,4 +1,5 @@
 import { validateSync } from 'class-validator';
+import { variableOf } from './environment.js';
 import { type ValidationReport, quote, Unusable, type RawSetting } from './validation-report.js';
 import { keysOf, NUMBER, type SectionClass, type Setting, settingsOf } from './schema.js';
 import { Settings } from '../settings.js';
@@ -83,7 +84,10 @@ export class SettingsReader {
     for (const { property } of validateSync(section, { forbidUnknownValues: false })) {
       const path = join(parent, property);
       const { expected, secret } = settings.get(property)!;
-      this.report.fault(path, describe(this.report.written.get(path), secret), expected);
+      const written = this.report.written.get(path);
+      const alternative =
+        secret && !written ? `, or the path of a file in the variable ${variableOf(path)}_FILE` : '';
+      this.report.fault(path, describe(written, secret), expected + alternative);
       Reflect.deleteProperty(section, property);
     }
   }

@@ -288,6 +288,12 @@ describe('settings', () => {
   ])('%s requires %s', (yaml, path) => {
     expect(faults(yaml)).toContainEqual(expect.stringContaining(`${path} is missing; expected `));
   });
+
+  it('names the variable for the file of a missing password', () => {
+    expect(faults('cassandra: {authentication: {username: kask}}')).toEqual([
+      expect.stringMatching(/password is missing; .* KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE/),
+    ]);
+  });
 });
 
 describe('related settings', () => {
