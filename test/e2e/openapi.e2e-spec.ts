@@ -32,6 +32,7 @@ type Documented = [operation: string, status: string, response: DocumentedRespon
 
 interface Operation {
   responses: Record<string, DocumentedResponse>;
+  'x-monitor'?: boolean;
   'x-amples'?: Example[];
 }
 
@@ -43,6 +44,7 @@ interface Example {
 interface OpenapiDocument {
   openapi: string;
   info: { version: string };
+  servers: { url: string }[];
   paths: Record<string, Record<string, Operation>>;
 }
 
@@ -231,6 +233,22 @@ describe('the service', () => {
       expect([route, looked.status, names(looked)]).toEqual([route, got.status, names(got)]);
       expect(looked.body).toHaveLength(0);
     }
+  });
+});
+
+describe("Wikimedia's service-checker", () => {
+  it('reaches the process that it checks, because the URL of the server is relative', () => {
+    expect(document.servers).toEqual([{ url: '/' }]);
+  });
+
+  it('notices failing reads and writes, and raises no false alarm at endpoints that need not answer 200', () => {
+    // service-checker sends only GET and POST, and checks an operation unless x-monitor is false.
+    const checked = Object.entries(document.paths).flatMap(([route, item]) =>
+      ['get', 'post']
+        .filter((method) => item[method] && item[method]['x-monitor'] !== false)
+        .map((method) => `${method} ${route}`),
+    );
+    expect(checked).toEqual([`get ${KEY_PATH}`, `post ${KEY_PATH}`]);
   });
 });
 
