@@ -43,6 +43,7 @@ jobs:
       - run: npm run build
       - run: npx jest test/integration/cassandra/
 
+  # Uses `docker run` instead of `container`, because two steps have to run on the host.
   full:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
@@ -51,13 +52,23 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
-        with:
-          node-version-file: .nvmrc
-          cache: npm
-      - name: Install micromamba, and the keys for Debian's packages of MediaWiki
+      - name: Install micromamba
         run: |
           "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/mamba" --override-channels --channel conda-forge micromamba
-          sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/
-          sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+      # AppArmor attaches profiles by path, also in a privileged container. This profile denies the configuration of the tests.
+      - name: Unload the runner's AppArmor profile for rsyslogd
+        run: |
+          if sudo grep --quiet rsyslogd /sys/kernel/security/apparmor/profiles; then
+            sudo apparmor_parser --remove /etc/apparmor.d/usr.sbin.rsyslogd
+          fi
+      # --privileged, --cgroupns: the tests mount file systems, change iptables and start containers.
+      # --init: the tests wait for orphaned processes to end, so process 1 has to reap them.
+      # --volume /tmp: Buildah cannot use overlayfs on top of the container's overlayfs.
+      # cp: git refuses a repository that belongs to another user.
+      - name: Run all tests on Debian 12
+        run: |
+          docker run --rm --privileged --cgroupns host --init --env CI \
+            --volume /tmp \
+            --volume "$RUNNER_TEMP/mamba/bin/micromamba:/usr/local/bin/micromamba:ro" \
+            --volume "$PWD:/checkout:ro" \
+            "node:$(cat .nvmrc)-bookworm" sh -c 'cp -r /checkout /build && /build/.ci/run'
