@@ -98,6 +98,8 @@ export class GuideMachine {
     const names = {
       '/root/': path.join(this.directory, 'root/'),
       '-o kask': `-o ${SERVICE_UID}`,
+      '/srv/kask': path.join(this.directory, 'clone'),
+      '/etc/systemd/system': directory,
       '/etc/kask': path.join(directory, 'etc'),
       '/var/lib/kask': path.join(directory, 'lib'),
       '/var/lib/cassandra': path.join(this.cluster.directory, this.node(datacenter).name),
@@ -227,7 +229,7 @@ start() {
   kask >>log 2>&1 </dev/null &
   echo $! >pid
 }
-case $1 in restart) stop && start;; enable) start;; *) exit 64;; esac`;
+case $1 in restart) stop && start;; enable) test -f kask.service && start;; *) exit 64;; esac`;
 }
 
 function configWithNewTable(host: string): string {

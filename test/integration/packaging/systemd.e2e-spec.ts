@@ -1,0 +1,68 @@
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { parse } from 'yaml';
+import { createLogger } from '../../../src/logging/logger.js';
+import { listingOf } from '../../harness/guides/manual-blocks.js';
+import { REPOSITORY } from '../../harness/repository.js';
+
+const UNIT = readFileSync(path.join(REPOSITORY, 'ops/systemd/kask.service'), 'utf8');
+
+function analyze(args: string[], unit = UNIT) {
+  const directory = mkdtempSync(path.join(tmpdir(), 'kask-unit-'));
+  const file = path.join(directory, 'kask.service');
+  // systemd-analyze requires that the program exists.
+  writeFileSync(file, unit.replace('/usr/local/bin/kask', process.execPath));
+  const { error, status, stdout, stderr } = spawnSync('systemd-analyze', [...args, file], {
+    encoding: 'utf8',
+  });
+  rmSync(directory, { recursive: true });
+  if (error) throw error;
+  return { status, stdout, stderr };
+}
+
+describe('the systemd unit', () => {
+  it.each([
+    ['as shipped', UNIT],
+    ['with the drop-in of install.md', `${UNIT}\n${listingOf('install.md', 'Sandbox', 'ini')}`],
+  ])('has no line that systemd refuses or ignores, %s', (_, unit) => {
+    expect(analyze(['verify', '--recursive-errors=no'], unit)).toEqual({ status: 0, stdout: '', stderr: '' });
+  });
+
+  it('has an exposure of at most 3.5 out of 10', () => {
+    const { stdout } = analyze(['security', '--offline=true']);
+    expect(Number(/Overall exposure level .*: ([\d.]+)/.exec(stdout)?.[1])).toBeLessThanOrEqual(3.5);
+  });
+
+  it.each([
+    ['rewriting its keys', 'ProtectSystem='],
+    ['reading home directories', 'ProtectHome='],
+    ['reading the temporary files of other programs', 'PrivateTmp='],
+    ['opening devices', 'PrivateDevices='],
+    ['gaining privileges', 'NoNewPrivileges='],
+  ])('keeps the service from %s', (_, name) => {
+    const { stdout } = analyze(['security', '--offline=true', '--json=short']);
+    expect(JSON.parse(stdout)).toContainEqual(expect.objectContaining({ name, set: true }));
+  });
+
+  it('lets the service create the socket for the sidecar of security.md', () => {
+    const { listen_socket } = parse(listingOf('security.md', 'Sidecar', 'yaml')) as { listen_socket: string };
+    expect(UNIT).toContain(`\nRuntimeDirectory=${path.relative('/run', path.dirname(listen_socket))}\n`);
+  });
+});
+
+describe("the runbook's pattern for journalctl", () => {
+  it('finds errors and failed starts, and no other log lines', () => {
+    const [, pattern = ''] =
+      /--grep '(.*)'/.exec(listingOf('runbook.md', 'Runbook', 'sh not-run-here')) ?? [];
+    const lines: string[] = [];
+    const logger = createLogger(
+      { service_name: 'kask', log_level: 'info' },
+      { write: (line) => lines.push(line) },
+    );
+    for (const level of ['info', 'warn', 'error', 'fatal'] as const) logger[level]('ERROR');
+    lines.push('kask: invalid settings');
+    expect(lines.map((line) => new RegExp(pattern).test(line))).toEqual([false, false, true, true, true]);
+  });
+});
