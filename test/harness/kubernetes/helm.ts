@@ -62,11 +62,11 @@ export function lint(files: string[]): string {
 }
 
 /** Returns the notes that Helm prints after an installation. */
-export function notes(values: object): string {
+export function notes(values: object, files: string[] = []): string {
   const text = helm(
     ['install', 'production', CHART, '--dry-run=client', '--namespace', 'sessions'],
     values,
-    [],
+    files,
   );
   return text.slice(text.indexOf('NOTES:'));
 }

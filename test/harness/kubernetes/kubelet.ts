@@ -1,4 +1,7 @@
+import { readFileSync } from 'node:fs';
+import { createServer, type Server } from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { KeyPair } from '../http/certificates.js';
 import type { KubernetesApi, KubernetesObject, Pod } from './api.js';
 
 const INTERVAL_MS = 200;
@@ -7,15 +10,23 @@ const LONG_AGO = '2020-01-01T00:00:00Z';
 
 /**
  * Replaces the kubelets of all nodes, and runs no containers. A scheduled pod becomes ready when the ConfigMaps and Secrets of its
- * volumes exist; the pod of a Job or of `helm test` succeeds. A deleted pod disappears at once.
+ * volumes exist; the pod of a Job or of `helm test` succeeds. A deleted pod disappears at once. The log of a container is the
+ * path at which the API server requests it.
  */
 export class Kubelet {
   private readonly conditions = new Map<string, (pod: Pod) => boolean>();
   private readonly loop: Promise<void>;
+  private readonly logs: Server;
   private isStopped = false;
   private addresses = 0;
 
-  constructor(private readonly api: KubernetesApi) {
+  constructor(
+    private readonly api: KubernetesApi,
+    { certificate, key }: KeyPair,
+    port: number,
+  ) {
+    const tls = { cert: readFileSync(certificate), key: readFileSync(key) };
+    this.logs = createServer(tls, ({ url }, response) => response.end(url)).listen(port, '127.0.0.1');
     this.loop = this.run();
   }
 
@@ -26,6 +37,7 @@ export class Kubelet {
 
   async stop(): Promise<void> {
     this.isStopped = true;
+    this.logs.close().closeAllConnections();
     await this.loop;
   }
 

@@ -50,12 +50,15 @@ export class KubernetesCluster {
   private readonly server: KeyPair;
   private failure?: Hopeless;
 
-  private constructor(private readonly port: number) {
+  private constructor(
+    private readonly port: number,
+    private readonly kubeletPort: number,
+  ) {
     const authority = CertificateAuthority.create(this.file('ca'), 'Kubernetes');
     this.server = authority.issueServer('server', { addresses: ['127.0.0.1'] });
     const origin = `https://127.0.0.1:${port}`;
     this.api = new KubernetesApi(origin, readFileSync(authority.certificate), this.tokens.admin);
-    this.kubelet = new Kubelet(this.api);
+    this.kubelet = new Kubelet(this.api, this.server, kubeletPort);
     const { admin, deploy } = this.tokens;
     writeFileSync(this.file('tokens.csv'), `${admin},admin,1,system:masters\n${deploy},deploy,2\n`);
     for (const [user, token] of Object.entries(this.tokens)) {
@@ -74,8 +77,8 @@ export class KubernetesCluster {
   /** Starts a cluster with the nodes `node1` to `node3`, which have no zone labels. */
   static async start(): Promise<KubernetesCluster> {
     await fetchKubernetes();
-    const [port, client, peer] = (await freePorts(3)) as [number, number, number];
-    const cluster = new KubernetesCluster(port);
+    const [port, client, peer, kubelet] = (await freePorts(4)) as [number, number, number, number];
+    const cluster = new KubernetesCluster(port, kubelet);
     try {
       await cluster.startApiServer(`http://127.0.0.1:${client}`, `http://127.0.0.1:${peer}`);
       await cluster.startControllers();
@@ -91,7 +94,12 @@ export class KubernetesCluster {
     const capacity = { cpu: '256', memory: '256Gi', pods: '250' };
     await this.api.send('POST', '/api/v1/nodes', {
       metadata: { name, labels: { 'kubernetes.io/hostname': name, ...labels } },
-      status: { capacity, conditions: [{ type: 'Ready', status: 'True' }] },
+      status: {
+        capacity,
+        conditions: [{ type: 'Ready', status: 'True' }],
+        addresses: [{ type: 'InternalIP', address: '127.0.0.1' }],
+        daemonEndpoints: { kubeletEndpoint: { Port: this.kubeletPort } },
+      },
     });
   }
 

@@ -89,8 +89,8 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
 
   it('step 2 is allowed, and finds the pod of the canary', () =>
     onEachSite(async ({ operator }) => {
-      // The API server would now connect to the kubelet, but the nodes have no address.
-      expect((await operator.attempt(page.doctor)).output).toContain('no preferred addresses found');
+      // The kubelet runs no command, and answers with the path of the request.
+      expect((await operator.attempt(page.doctor)).output).toMatch(/\/exec\/[^/]+\/kask-canary-/);
     }));
 
   it('step 3 sends requests to the canary', () =>
