@@ -21,7 +21,7 @@ app:
 
 main_app:
   image: kask
-  # Image tag; empty for the appVersion of the chart.
+  # Image tag; empty for the appVersion of the chart. Quote a tag such as 1.10 or 0123, which YAML reads as another number.
   version: ''
   base_uri: kask/v1
   # Seconds. Must match the session expiry of the clients.
@@ -123,6 +123,7 @@ tolerations: null
 # Empty: the scheduler's defaults, which prefer to spread pods over nodes and zones.
 topologySpreadConstraints: []
 priorityClassName: ''
+# These three also apply to the pods of the schema job and of `helm test`. The chart does not create the service account.
 serviceAccountName: ''
 podAnnotations: {}
 podLabels: {}
@@ -194,6 +195,8 @@ monitoring:
     runbook: ''
     # Namespaces of Kask in which many reads normally find nothing. KaskSessionsMissing does not page for them.
     ignoreMissesIn: []
+    # Alerts to turn off, by name, for example `KaskNodeFlaps: true`.
+    disabled: {}
   # ConfigMap with the dashboard, for the sidecar of the Grafana chart.
   dashboard:
     enabled: false
@@ -211,6 +214,10 @@ schema:
   existingSecret: ''
   usernameKey: ''
   passwordKey: password
+  # Override the top-level values of the same names for this pod, for example to turn off an injected sidecar.
+  serviceAccountName: ''
+  podAnnotations: {}
+  podLabels: {}
 
 # helm test
 test:
@@ -218,6 +225,10 @@ test:
   serverName: ''
   # Secret with ca.crt; also tls.crt and tls.key if clients need a certificate.
   existingSecret: ''
+  # Override the top-level values of the same names for this pod, for example to turn off an injected sidecar.
+  serviceAccountName: ''
+  podAnnotations: {}
+  podLabels: {}
 
 # Volume for `storage: embedded`. Empty: the sessions are lost with the pod.
 persistence:
@@ -269,3 +280,6 @@ mesh:
     limits:
       cpu: 500m
       memory: 500Mi
+
+# Do not set this value. The chart needs it to distinguish a null value from a default that `--reuse-values` has left out.
+valuesFileLoaded: true

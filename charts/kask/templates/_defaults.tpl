@@ -4,6 +4,7 @@ are newer than the installed release. Every file that Helm renders calls this fi
 */}}
 {{- define "kask.defaults" -}}
 {{- if not (hasKey . "hasDefaults") }}
+  {{- include "kask.refuseNullProtections" .Values }}
   {{- include "kask.fill" (list .Values (include "kask.defaultValues" . | fromYaml)) }}
   {{- include "kask.removeNulls" .Values.config }}
   {{- $_ := set . "hasDefaults" true }}
@@ -60,6 +61,7 @@ secrets:
   encryption: {key: keys}
   log: {key: secret}
 service: {type: ClusterIP}
+podLabels: {}
 podSecurityContext: {runAsNonRoot: true, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
 securityContext:
   allowPrivilegeEscalation: false

@@ -3,17 +3,25 @@
 {{- $egress := .Values.networkpolicy.egress }}
 {{- $config := include "kask.config" . | fromYaml }}
 - ports:
-    - port: 53
+    {{- /* A policy applies to the port of the DNS pods, which is 5353 on OpenShift. */}}
+    {{- range list 53 5353 }}
+    - port: {{ . }}
       protocol: UDP
-    - port: 53
+    - port: {{ . }}
       protocol: TCP
+    {{- end }}
   {{- with $egress.dns }}
   to:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 {{- if and (eq ($config.storage | default "cassandra") "cassandra") (not (or $egress.dst_nets $egress.dst_ports)) }}
+{{- /* Kask uses one port for all nodes. An IPv6 address has a port only after brackets. */}}
+{{- $port := $config.cassandra.port | default 9042 }}
+{{- range $config.cassandra.hosts }}
+  {{- if regexMatch `^(\[.*\]|[^:]*):[0-9]+$` (toString .) }}{{ $port = splitList ":" . | last | atoi }}{{ end }}
+{{- end }}
 - ports:
-    - port: {{ int ($config.cassandra.port | default 9042) }}
+    - port: {{ int $port }}
       protocol: TCP
 {{- end }}
 {{- with $egress.dst_ports }}

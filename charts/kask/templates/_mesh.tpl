@@ -14,7 +14,7 @@ so it can forward the last requests. In older versions the preStop hook keeps it
 {{- define "kask.mesh.container" -}}
 {{- $mesh := .Values.mesh }}
 - name: {{ include "kask.name" . }}-tls-proxy
-  image: "{{ with .Values.docker.registry }}{{ . }}/{{ end }}{{ $mesh.image_name }}:{{ $mesh.image_version }}"
+  image: "{{ with .Values.docker.registry }}{{ . }}/{{ end }}{{ $mesh.image_name }}:{{ include "kask.text" $mesh.image_version }}"
   imagePullPolicy: {{ .Values.docker.pull_policy }}
   {{- if eq (include "kask.mesh.kind" .) "native" }}
   restartPolicy: Always
@@ -36,7 +36,7 @@ so it can forward the last requests. In older versions the preStop hook keeps it
             {{- end }}
   env:
     - name: SERVICE_NAME
-      value: {{ .Release.Name }}
+      value: {{ toYaml .Release.Name }}
     - name: SERVICE_ZONE
       value: default
     - name: ADMIN_PORT
@@ -86,7 +86,7 @@ so it can forward the last requests. In older versions the preStop hook keeps it
 {{- if .Values.mesh.public_port }}
 - name: tls-certs-volume
   secret:
-    secretName: {{ include "kask.mesh.secret" . }}
+    secretName: {{ include "kask.mesh.secret" . | toYaml }}
     defaultMode: 0440
 {{- end }}
 {{- end }}
@@ -118,7 +118,7 @@ Envoy forwards them unchanged, and the log format omits them, unlike the default
 {{- /* The metrics of the sidecar have the labels of the Go service's chart, which dashboards select. */}}
 {{- $cluster := printf "LOCAL_%s" .Release.Namespace }}
 # Envoy reads certificates from files only if the node has an id and a cluster.
-node: {id: {{ .Release.Name }}, cluster: {{ include "kask.name" . }}}
+node: {id: {{ toYaml .Release.Name }}, cluster: {{ include "kask.name" . }}}
 admin:
   address:
     socket_address: {address: 127.0.0.1, port_value: {{ int $mesh.admin.port }}}
@@ -222,7 +222,7 @@ static_resources:
                   {{- with $mesh.request_headers_to_add }}
                   request_headers_to_add:
                     {{- range . }}
-                    - header: {key: {{ .header }}, value: {{ .value | quote }}}
+                    - header: {key: {{ .header }}, value: {{ include "kask.text" .value | quote }}}
                       {{- if hasKey . "append" }}
                       append_action: {{ ternary "APPEND_IF_EXISTS_OR_ADD" "OVERWRITE_IF_EXISTS_OR_ADD" .append }}
                       {{- end }}

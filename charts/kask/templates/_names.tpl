@@ -24,15 +24,15 @@
 
 {{- define "kask.selector" -}}
 app: {{ include "kask.chart" . }}
-release: {{ .Release.Name }}
+release: {{ toYaml .Release.Name }}
 {{- end }}
 
 {{/* Excludes the chart version, so that a new chart version alone does not restart pods. */}}
 {{- define "kask.podLabels" -}}
 {{ include "kask.selector" . }}
-routed_via: {{ .Values.routed_via | default .Release.Name }}
+routed_via: {{ .Values.routed_via | default .Release.Name | toYaml }}
 app.kubernetes.io/name: kask
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ toYaml .Release.Name }}
 {{- end }}
 
 {{- define "kask.labels" -}}
@@ -40,16 +40,32 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 heritage: {{ .Release.Service }}
 app.kubernetes.io/name: kask
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ toYaml .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 {{- end }}
 
 {{- define "kask.image" -}}
-{{ with .Values.docker.registry }}{{ . }}/{{ end }}{{ .Values.main_app.image }}:{{ .Values.main_app.version | default .Chart.AppVersion }}
+{{ with .Values.docker.registry }}{{ . }}/{{ end }}{{ .Values.main_app.image }}:{{ .Values.main_app.version | default .Chart.AppVersion | include "kask.text" }}
 {{- end }}
 
-{{/* Labels of the test pod. The Service and the NetworkPolicy do not select it as a pod of the service. */}}
-{{- define "kask.testLabels" -}}
-app: {{ include "kask.chart" . }}-test
-release: {{ .Release.Name }}
+{{/* Labels that identify a hook, from (root, hook). Every selector for the pods of Kask has another `app`. */}}
+{{- define "kask.hookSelector" -}}
+app: {{ include "kask.chart" .root }}-{{ .hook }}
+release: {{ toYaml .root.Release.Name }}
+{{- end }}
+
+{{/* A value as text. Helm reads numbers as floats, and would print 20261231 as 2.0261231e+07. */}}
+{{- define "kask.text" -}}
+{{ if kindIs "float64" . }}{{ toJson . }}{{ else }}{{ . }}{{ end }}
+{{- end }}
+
+{{/* Merges a list of maps into labels or annotations, whose values must be strings. Later maps override, and null removes an entry. */}}
+{{- define "kask.textMap" -}}
+{{- $merged := dict }}
+{{- range . }}
+  {{- range $name, $value := . }}
+    {{- if kindIs "invalid" $value }}{{ $_ := unset $merged $name }}{{ else }}{{ $_ := set $merged $name (include "kask.text" $value) }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- with $merged }}{{ toYaml . }}{{ end }}
 {{- end }}

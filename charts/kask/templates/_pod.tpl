@@ -4,15 +4,15 @@ automountServiceAccountToken: false
 # A Service named kask-cassandra would set KASK_CASSANDRA_PORT, which is also a setting of the service.
 enableServiceLinks: false
 {{- with .Values.serviceAccountName }}
-serviceAccountName: {{ . }}
+serviceAccountName: {{ toYaml . }}
 {{- end }}
 {{- with .Values.priorityClassName }}
-priorityClassName: {{ . }}
+priorityClassName: {{ toYaml . }}
 {{- end }}
 {{- with .Values.docker.pull_secrets }}
 imagePullSecrets:
   {{- range . }}
-  - name: {{ . }}
+  - name: {{ toYaml . }}
   {{- end }}
 {{- end }}
 terminationGracePeriodSeconds: {{ include "kask.gracePeriod" . }}
@@ -108,7 +108,7 @@ volumes:
   - name: data
     {{- if .Values.persistence.existingClaim }}
     persistentVolumeClaim:
-      claimName: {{ .Values.persistence.existingClaim }}
+      claimName: {{ toYaml .Values.persistence.existingClaim }}
     {{- else }}
     emptyDir: {}
     {{- end }}
@@ -146,9 +146,48 @@ volumes:
 {{- end }}
 
 {{/*
-Scheduling of the schema job and the test pod. They need the tolerations, because the selected nodes may be tainted. They get no
-affinity, because an anti-affinity to the pods of the service could leave them without a node.
+Labels and annotations of a hook's pod, from (root, hook, annotations). `hook` is `schema` or `test`. The pod inherits those of Kask's
+pods, except for labels that identify Kask, and annotations that refer to its metrics or containers.
 */}}
-{{- define "kask.hookScheduling" -}}
-{{- with pick (include "kask.scheduling" . | fromYaml) "nodeSelector" "tolerations" }}{{ toYaml . }}{{ end }}
+{{- define "kask.hookMetadata" -}}
+{{- $values := .root.Values }}
+{{- $labels := omit $values.podLabels "routed_via" "app.kubernetes.io/name" }}
+{{- $annotations := dict }}
+{{- range $name, $value := $values.podAnnotations }}
+  {{- if not (regexMatch `^(prometheus\.io/|envoyproxy\.io/|container\.apparmor\.|kubectl\.kubernetes\.io/default-)` $name) }}
+    {{- $_ := set $annotations $name $value }}
+  {{- end }}
+{{- end }}
+{{- $own := get $values .hook -}}
+labels:
+  {{- include "kask.textMap" (list $labels $own.podLabels (include "kask.hookSelector" . | fromYaml)) | nindent 2 }}
+{{- with include "kask.textMap" (list $annotations $own.podAnnotations .annotations) }}
+annotations:
+  {{- . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/*
+Shared fields of the pod spec of a hook, from (root, hook). The pod needs the tolerations, because the selected nodes may be tainted.
+It gets no affinity, because an anti-affinity to the pods of the service could leave it without a node.
+*/}}
+{{- define "kask.hookPod" -}}
+{{- $values := .root.Values -}}
+restartPolicy: Never
+automountServiceAccountToken: false
+enableServiceLinks: false
+{{- with (get $values .hook).serviceAccountName | default $values.serviceAccountName }}
+serviceAccountName: {{ toYaml . }}
+{{- end }}
+{{- with pick (include "kask.scheduling" .root | fromYaml) "nodeSelector" "tolerations" }}
+{{ toYaml . }}
+{{- end }}
+{{- with $values.docker.pull_secrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ toYaml . }}
+  {{- end }}
+{{- end }}
+securityContext:
+  {{- toYaml $values.podSecurityContext | nindent 2 }}
 {{- end }}

@@ -59,12 +59,12 @@ An item has the key in the Secret, the file name, and the setting that contains 
 {{- range (include "kask.secretFiles" . | fromYaml).files }}
 - name: {{ .name }}
   secret:
-    secretName: {{ .secret }}
+    secretName: {{ toYaml .secret }}
     defaultMode: 0440
     items:
       {{- range .items }}
-      - key: {{ .key }}
-        path: {{ .path }}
+      - key: {{ toYaml .key }}
+        path: {{ toYaml .path }}
       {{- end }}
 {{- end }}
 {{- end }}
@@ -80,8 +80,8 @@ An item has the key in the Secret, the file name, and the setting that contains 
 - name: KASK_CASSANDRA_AUTHENTICATION_USERNAME
   valueFrom:
     secretKeyRef:
-      name: {{ .secret }}
-      key: {{ $given.usernameKey }}
+      name: {{ toYaml .secret }}
+      key: {{ toYaml $given.usernameKey }}
 {{- end }}
 {{- end }}
 {{- end }}

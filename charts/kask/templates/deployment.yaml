@@ -46,10 +46,8 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "kask.podLabels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- $labels := list (include "kask.podLabels" . | fromYaml) .Values.podLabels (include "kask.selector" . | fromYaml) }}
+        {{- include "kask.textMap" $labels | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: {{ include "kask.name" . }}
         checksum/config: {{ include "kask.restartChecksum" . }}
@@ -61,8 +59,8 @@ spec:
         {{- with include "kask.mesh.annotations" . }}
         {{- . | trim | nindent 8 }}
         {{- end }}
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
+        {{- with include "kask.textMap" (list .Values.podAnnotations) }}
+        {{- . | nindent 8 }}
         {{- end }}
     spec:
       {{- include "kask.pod" . | trim | nindent 6 }}

@@ -28,8 +28,8 @@ metadata:
   name: {{ include "kask.name" $ }}
   labels:
     {{- include "kask.labels" $ | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
+    {{- with include "kask.textMap" (list .labels) }}
+    {{- . | nindent 4 }}
     {{- end }}
 spec:
   selector:
@@ -37,7 +37,7 @@ spec:
       {{- include "kask.selector" $ | nindent 6 }}
       component: metrics
   namespaceSelector:
-    matchNames: [{{ $.Release.Namespace }}]
+    matchNames: [{{ toYaml $.Release.Namespace }}]
   endpoints:
     - port: metrics
       path: /metrics
@@ -54,10 +54,10 @@ spec:
         - targetLabel: job
           replacement: {{ $job }}
         - targetLabel: kubernetes_namespace
-          replacement: {{ $.Release.Namespace }}
+          replacement: {{ toYaml $.Release.Namespace }}
         {{- with .datacenter | default (dig "cassandra" "local_dc" "" (include "kask.config" $ | fromYaml)) }}
         - targetLabel: datacenter
-          replacement: {{ . }}
+          replacement: {{ include "kask.text" . | toYaml }}
         {{- end }}
 {{- end }}
 {{- end }}
@@ -70,15 +70,29 @@ metadata:
   name: {{ include "kask.name" $ }}
   labels:
     {{- include "kask.labels" $ | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
+    {{- with include "kask.textMap" (list .labels) }}
+    {{- . | nindent 4 }}
     {{- end }}
 spec:
   {{- $selector := .selector | default (printf "job=%q" $job) }}
   {{- $runbook := printf "runbook_url: %s" (.runbook | default "docs/run/runbook.md") }}
   {{- $rules := $.Files.Get "files/rules.yml" | replace "job=\"kask\"" $selector | replace "runbook_url: docs/run/runbook.md" $runbook }}
   {{- $rules = replace "namespace!~\"\"" (printf "namespace!~%q" (join "|" .ignoreMissesIn)) $rules }}
-  {{- $rules | fromYaml | toYaml | nindent 2 }}
+  {{- $disabled := .disabled | default dict }}
+  {{- $unknown := keys $disabled }}
+  {{- $groups := list }}
+  {{- range $group := (fromYaml $rules).groups }}
+    {{- $kept := list }}
+    {{- range .rules }}
+      {{- $unknown = without $unknown .alert }}
+      {{- if not (and .alert (get $disabled .alert)) }}{{ $kept = append $kept . }}{{ end }}
+    {{- end }}
+    {{- if $kept }}{{ $groups = append $groups (set $group "rules" $kept) }}{{ end }}
+  {{- end }}
+  {{- with $unknown }}
+    {{- fail (printf "monitoring.prometheusRule.disabled: files/rules.yml has no alert named %s" (sortAlpha . | join ", ")) }}
+  {{- end }}
+  {{- toYaml (dict "groups" $groups) | nindent 2 }}
 {{- end }}
 {{- end }}
 {{- with .Values.monitoring.dashboard }}
@@ -90,8 +104,8 @@ metadata:
   name: {{ include "kask.name" $ }}-dashboard
   labels:
     {{- include "kask.labels" $ | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
+    {{- with include "kask.textMap" (list .labels) }}
+    {{- . | nindent 4 }}
     {{- end }}
 data:
   kask.json: {{ $.Files.Get "files/dashboard.json" | fromJson | toJson | quote }}

@@ -26,7 +26,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         - podSelector:
             matchLabels:
-              {{- include "kask.testLabels" $ | nindent 14 }}
+              {{- include "kask.hookSelector" (dict "root" $ "hook" "test") | nindent 14 }}
       {{- end }}
     # For scrapers. Without a management port, the session port has the metrics.
     - ports:

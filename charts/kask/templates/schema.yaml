@@ -1,6 +1,7 @@
 {{- include "kask.defaults" . }}
 {{- if .Values.schema.enabled }}
 {{- $schema := .Values.schema }}
+{{- $hook := dict "root" . "hook" "schema" }}
 {{- $name := printf "%s-schema" (include "kask.name" .) }}
 {{- $credentials := include "kask.credentials" . | fromYaml }}
 {{- $isOwnRole := or $schema.username $schema.existingSecret }}
@@ -28,8 +29,7 @@ kind: Secret
 metadata:
   name: {{ $name }}
   labels:
-    app: {{ include "kask.chart" . }}-schema
-    release: {{ .Release.Name }}
+    {{- include "kask.hookSelector" $hook | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-5"
@@ -43,8 +43,7 @@ kind: Job
 metadata:
   name: {{ $name }}
   labels:
-    app: {{ include "kask.chart" . }}-schema
-    release: {{ .Release.Name }}
+    {{- include "kask.hookSelector" $hook | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -53,24 +52,9 @@ spec:
   activeDeadlineSeconds: 300
   template:
     metadata:
-      labels:
-        app: {{ include "kask.chart" . }}-schema
-        release: {{ .Release.Name }}
+      {{- include "kask.hookMetadata" $hook | nindent 6 }}
     spec:
-      restartPolicy: Never
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      {{- with include "kask.hookScheduling" . }}
-      {{- . | nindent 6 }}
-      {{- end }}
-      {{- with .Values.docker.pull_secrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
-      securityContext:
-        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- include "kask.hookPod" $hook | nindent 6 }}
       containers:
         - name: schema
           image: {{ include "kask.image" . | quote }}
@@ -93,8 +77,8 @@ spec:
             - name: KASK_CASSANDRA_AUTHENTICATION_USERNAME
               valueFrom:
                 secretKeyRef:
-                  name: {{ $existing }}
-                  key: {{ $keys.usernameKey }}
+                  name: {{ toYaml $existing }}
+                  key: {{ toYaml $keys.usernameKey }}
             {{- end }}
           {{- end }}
           resources:
@@ -128,21 +112,21 @@ spec:
         {{- with $existing }}
         - name: cassandra
           secret:
-            secretName: {{ . }}
+            secretName: {{ toYaml . }}
             defaultMode: 0440
             items:
-              - key: {{ $keys.passwordKey }}
+              - key: {{ toYaml $keys.passwordKey }}
                 path: password
         {{- end }}
         {{- range $tls }}
         - name: {{ .name }}
           secret:
-            secretName: {{ ternary $name .secret (not (empty .data)) }}
+            secretName: {{ ternary $name .secret (not (empty .data)) | toYaml }}
             defaultMode: 0440
             items:
               {{- range .items }}
-              - key: {{ .key }}
-                path: {{ .path }}
+              - key: {{ toYaml .key }}
+                path: {{ toYaml .path }}
               {{- end }}
         {{- end }}
 {{- end }}

@@ -11,15 +11,15 @@ metadata:
   name: {{ include "kask.service" . }}
   labels:
     {{- include "kask.labels" . | nindent 4 }}
-  {{- with $service.annotations }}
+  {{- with include "kask.textMap" (list $service.annotations) }}
   annotations:
-    {{- toYaml . | nindent 4 }}
+    {{- . | nindent 4 }}
   {{- end }}
 spec:
   type: {{ $type }}
   selector:
     app: {{ include "kask.chart" . }}
-    routed_via: {{ .Release.Name }}
+    routed_via: {{ toYaml .Release.Name }}
   ports:
     - name: {{ if $sidecar }}https{{ else }}http{{ end }}
       protocol: TCP

@@ -8,6 +8,7 @@ import {
   CHART,
   fetchHelm,
   type Manifest,
+  notes,
   productionValues,
   render,
   type RenderOptions,
@@ -235,22 +236,75 @@ describe('without the defaults in values.yaml, as after `helm upgrade --reuse-va
   });
 });
 
-describe('null in config', () => {
+describe('null', () => {
   const values = { secrets: { tls: { existingSecret: 'tls' } }, schema: { enabled: true } };
-  const paths = allSettings(Settings).map(([name]) => name);
+  const nullAt = (name: string) =>
+    name.split('.').reduceRight<object | null>((value, key) => ({ [key]: value }), null) as object;
+  const settings = allSettings(Settings).filter(([name]) => !name.startsWith('authorization'));
+  // The chart accepts no value for listen_socket, so null cannot remove one.
+  const protections = settings
+    .filter(
+      ([name, { refusesEmpty }]) =>
+        (refusesEmpty && name !== 'listen_socket') ||
+        /^(encryption|previous|namespaces|tls)\b|^(listen_address|log.syslog.ca|cassandra(.tls(.ca)?)?)$/.test(
+          name,
+        ),
+    )
+    .map(([name]) => name);
   let defaults: Manifest[];
   beforeAll(() => (defaults = render(values)));
 
-  it.each(paths.filter((name) => !/\*|^authorization/.test(name)))('leaves %s at its default', (name) => {
-    const config = name.split('.').reduceRight<object | null>((value, key) => ({ [key]: value }), null);
-    expect(render({ ...values, config })).toEqual(defaults);
+  it.each(settings.map(([name]) => name).filter((name) => !protections.includes(name)))(
+    'leaves config.%s at its default',
+    (name) => {
+      expect(render({ ...values, config: nullAt(name) })).toEqual(defaults);
+    },
+  );
+
+  it.each([
+    ...protections.map((name) => `config.${name}`),
+    'config',
+    'main_app.cassandra.cluster_name',
+    'main_app.certs.kask.client_ca',
+    'main_app.certs.kask.client_crl',
+    'secrets',
+    'secrets.encryption',
+    'secrets.encryption.keys',
+    'secrets.encryption.existingSecret',
+    'secrets.tls.existingSecret',
+    'secrets.tls.clientCaKey',
+    'secrets.tls.clientCrlKey',
+    'secrets.cassandraTls.existingSecret',
+    'mesh.enabled',
+    'mesh.client_auth',
+    'management.enabled',
+    'persistence.existingClaim',
+    'networkpolicy.ingress.clients',
+    'networkpolicy.ingress.scrapers',
+    'networkpolicy.egress.dns',
+  ])('is refused for the protection %s', (name) => {
+    expect(() => render(nullAt(name))).toThrow(`${name} is null`);
   });
 
-  it('is kept in the settings of clients and namespaces', () => {
-    const config = {
-      authorization: { clients: { 'wiki.example': { keys: null } } },
-      namespaces: { anonymous: { key_file: null } },
-    };
+  describe('that the chart has to accept', () => {
+    const files = productionValues('sessionstore', 'eqiad');
+    const off = (given: object) =>
+      /^Protections that are off: (.*)/m.exec(notes(given, files))?.[1]?.split(', ');
+
+    it.each([
+      ['TLS for clients', nullAt('mesh.public_port')],
+      ['TLS to Cassandra', { main_app: { certs: null, cassandra: { tls: null } } }],
+      ['networkpolicy.egress.dst_nets', nullAt('networkpolicy.egress.dst_nets')],
+      ['securityContext.capabilities', nullAt('securityContext.capabilities.drop')],
+      ['podSecurityContext.runAsNonRoot', nullAt('podSecurityContext.runAsNonRoot')],
+    ])('makes the notes report that %s is off', (name, given) => {
+      expect(off({})).toEqual(['cassandra.cluster_name', 'encryption.key_file']);
+      expect(off(given)).toContain(name);
+    });
+  });
+
+  it('is kept in the permissions of a client, where it allows nothing', () => {
+    const config = { authorization: { clients: { 'wiki.example': { keys: null } } } };
     expect(chart({ config }).config).toMatchObject(config);
   });
 });

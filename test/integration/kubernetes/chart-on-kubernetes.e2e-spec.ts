@@ -96,6 +96,28 @@ describe.each(HELM_VERSIONS)('the README of the chart with Helm %d', (helm) => {
   });
 });
 
+describe.each(HELM_VERSIONS)('with Helm %d', (helm) => {
+  it('`helm test --logs` prints the log of a test that passed, also the second time', async () => {
+    const operator = await operatorIn(`logs-${helm}`, helm);
+    await operator.run('kubectl --namespace sessions create serviceaccount kask');
+    await operator.run(`${UPGRADE} --set schema.enabled=true,serviceAccountName=kask,podLabels.team=7`);
+    const test = () => operator.run('helm test production --namespace sessions --logs');
+    for (const output of [await test(), await test()])
+      expect(output).toContain(`/containerLogs/logs-${helm}/kask-production-test/test`);
+  });
+
+  it.each([
+    'secrets.encryption.existingSecret',
+    'config.encryption.key_file',
+    'main_app.cassandra.cluster_name',
+  ])('null cannot override %s', async (name) => {
+    const operator = cluster.operator({ helm, namespace: 'default', user: 'admin' });
+    await expect(operator.run(`${UPGRADE} --set ${name}=a --set ${name}=null`)).rejects.toThrow(
+      `${name} is null`,
+    );
+  });
+});
+
 it('the main README has only commands from the README of the chart', () => {
   const lines = (page: string, heading: string) => blocks(page, 'sh', heading).join('\n').split('\n');
   const short = lines('README.md', 'Kubernetes');
@@ -120,6 +142,7 @@ describe('the API server under Pod Security "restricted"', () => {
   let operator: Operator;
   beforeAll(async () => {
     operator = await operatorIn('sessions', 4, 'admin');
+    await operator.run('kubectl --namespace sessions create serviceaccount kask');
   });
 
   function dryRun(manifests: Manifest[]): Promise<string> {

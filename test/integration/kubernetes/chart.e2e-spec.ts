@@ -444,7 +444,18 @@ describe('the network policy', () => {
     };
   const monitoring = { namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': 'monitoring' } } };
   const tcp = (port: number) => ({ port, protocol: 'TCP' });
-  const dns = { ports: [{ port: 53, protocol: 'UDP' }, tcp(53)] };
+  const dns = { ports: [{ port: 53, protocol: 'UDP' }, tcp(53), { port: 5353, protocol: 'UDP' }, tcp(5353)] };
+
+  it.each([
+    [{ hosts: ['a.example:9142', 'b.example:9142'] }, 9142],
+    [{ hosts: ['192.0.2.1:9142'], port: 9042 }, 9142],
+    [{ hosts: ['[2001:db8::1]:9142'] }, 9142],
+    [{ hosts: ['2001:db8::1'] }, 9042],
+    [{ hosts: ['a.example'], port: 9142 }, 9142],
+  ])('lets Kask reach Cassandra at %j', (cassandra, port) => {
+    for (const values of [{ main_app: { cassandra } }, { config: { cassandra } }])
+      expect(policy(values).egress?.at(-1)).toEqual({ ports: [tcp(port)] });
+  });
 
   it('allows clients, scrapers, and connections to DNS and Cassandra', () => {
     expect(policy({})).toEqual({
@@ -572,6 +583,12 @@ describe('monitoring', () => {
     expect(release.one('Service', 'kask-production').metadata.labels).not.toHaveProperty('component');
   });
 
+  it("keeps Kask's label `namespace`, so that alerts can distinguish its namespaces", () => {
+    expect(example('everything').one('ServiceMonitor').spec).toMatchObject({
+      endpoints: [{ honorLabels: true }],
+    });
+  });
+
   it('does not compare the certificate of a pod with its address', () => {
     const monitoring = { serviceMonitor: { enabled: true } };
     const secrets = { tls: { existingSecret: 'kask-tls' } };
@@ -613,6 +630,43 @@ describe('monitoring', () => {
   });
 });
 
+describe('alerts', () => {
+  const groups = (disabled?: object, files: string[] = []) => {
+    const { spec } = chart({ monitoring: { prometheusRule: { enabled: true, disabled } } }, { files }).one(
+      'PrometheusRule',
+    );
+    return (spec as { groups: { rules: { alert?: string; expr: string }[] }[] }).groups.map(
+      ({ rules }) => rules,
+    );
+  };
+
+  it('can be turned off by name, and on again with false or null', () => {
+    const others = groups()
+      .flat()
+      .filter(({ alert }) => alert !== 'KaskNodeFlaps');
+    expect(groups({ KaskNodeFlaps: true, KaskGone: false, KaskRestarts: null }).flat()).toEqual(others);
+  });
+
+  it('can all be turned off, which leaves the recording rules and no empty group', () => {
+    const rules = groups().flat();
+    const left = groups(Object.fromEntries(rules.flatMap(({ alert }) => (alert ? [[alert, true]] : []))));
+    expect(left.flat()).toEqual(rules.filter(({ alert }) => !alert));
+    expect(left).not.toContainEqual([]);
+  });
+
+  it.each(['KaskNodeFlap', 'datacenter:kask_reads:rate5m'])(
+    'have no name %s, so the chart refuses it',
+    (name) => {
+      expect(() => groups({ [name]: true })).toThrow(`no alert named ${name}`);
+    },
+  );
+
+  it('do not page for the misses of echostore', () => {
+    const rules = groups(undefined, productionValues('echostore', 'eqiad')).flat();
+    expect(rules.find(({ alert }) => alert === 'KaskSessionsMissing')?.expr).toContain('namespace!~"other"');
+  });
+});
+
 describe('the dashboard', () => {
   it('is in a ConfigMap for Grafana', () => {
     expect(chart().all('ConfigMap')).toHaveLength(1);
@@ -624,6 +678,18 @@ describe('the dashboard', () => {
 });
 
 describe('availability', () => {
+  it('stops no pod in an upgrade before its replacement is ready', () => {
+    expect(chart().deployment.strategy).toMatchObject({ rollingUpdate: { maxUnavailable: 0 } });
+  });
+
+  it('keeps a pod depooled when its container restarts', () => {
+    const { config, container, pod } = chart();
+    const mount = container.volumeMounts.find(
+      ({ mountPath, readOnly }) => !readOnly && mountPath === path.dirname(config.depool_file as string),
+    );
+    expect(pod.volumes.find(({ name }) => name === mount?.name)).toHaveProperty('emptyDir');
+  });
+
   it('has an optional disruption budget, in which minAvailable replaces maxUnavailable', () => {
     const enabled = { enabled: true };
     const byDefault = chart({ podDisruptionBudget: enabled }).one('PodDisruptionBudget').spec;
@@ -678,6 +744,98 @@ describe('nodeSelector', () => {
       affinity: { nodeSelector: { disk: 'fast' } },
     };
     for (const pod of pods(values)) expect(pod.nodeSelector).toEqual({ pool: 'kask', disk: 'fast' });
+  });
+});
+
+describe.each(['schema', 'test'])('the pod of the hook `%s`', (hook) => {
+  type Template = ChartRelease['deployment']['template'];
+  const hookPod = (values: object, own: object = {}) => {
+    if (hook === 'test') return chart({ ...values, test: own }).one('Pod');
+    const { spec } = chart({ ...values, schema: { enabled: true, ...own } }).one('Job');
+    return (spec as { template: Template }).template;
+  };
+  const meshed = {
+    podLabels: { team: 'a', 'sidecar.istio.io/inject': 'true' },
+    podAnnotations: { 'linkerd.io/inject': 'enabled' },
+    serviceAccountName: 'kask',
+  };
+  const podWith = ({ podLabels, podAnnotations, serviceAccountName }: typeof meshed) => ({
+    metadata: { labels: podLabels, annotations: podAnnotations },
+    spec: { serviceAccountName },
+  });
+
+  it('has the labels, annotations and service account that policies require', () => {
+    expect(hookPod(meshed)).toMatchObject(podWith(meshed));
+  });
+
+  it.each([
+    ['the values', meshed],
+    ['the namespace', {}],
+  ])('can decline a sidecar requested by %s', (_, values) => {
+    const own = {
+      podLabels: { team: '', 'sidecar.istio.io/inject': 'false' },
+      podAnnotations: { 'linkerd.io/inject': 'disabled' },
+      serviceAccountName: 'default',
+    };
+    expect(hookPod(values, own)).toMatchObject(podWith(own));
+    expect(chart({ ...values, [hook]: own }).deployment).toEqual(chart(values).deployment);
+  });
+
+  it('can drop an inherited label', () => {
+    expect(hookPod(meshed, { podLabels: { team: null } }).metadata.labels).not.toHaveProperty('team');
+  });
+
+  it('is neither selected nor scraped as a pod of Kask, even if the values repeat their metadata', () => {
+    const { labels, annotations } = example('production').deployment.template.metadata;
+    const { metadata } = hookPod(
+      { podLabels: labels, podAnnotations: annotations },
+      { podLabels: { app: 'kask' } },
+    );
+    expect(metadata.labels).toEqual({
+      app: `kask-${hook}`,
+      release: 'production',
+      'app.kubernetes.io/instance': 'production',
+    });
+    expect(JSON.stringify(metadata.annotations)).not.toMatch(/scrape|default-container/);
+  });
+});
+
+describe('a number', () => {
+  const value = 20261231;
+
+  it('keeps its digits in tags, labels, annotations and headers', () => {
+    const labels = { value };
+    const { manifests, container, sidecar } = chart({
+      main_app: { version: value },
+      mesh: { enabled: true, image_version: value, request_headers_to_add: [{ header: 'a', value }] },
+      config: { cassandra: { local_dc: value } },
+      podLabels: labels,
+      podAnnotations: labels,
+      service: { annotations: labels },
+      schema: { enabled: true },
+      monitoring: { serviceMonitor: { enabled: true, labels }, dashboard: { enabled: true, labels } },
+    });
+    expect([container.image, sidecar.image]).toEqual(['kask:20261231', 'envoy:20261231']);
+    expect(JSON.stringify(manifests)).not.toMatch(/2\.0261231|":20261231/);
+  });
+
+  it('stays a string in the names of the release, of Secrets and of their keys', () => {
+    const name = String(value);
+    const existing = { existingSecret: name };
+    const values = {
+      docker: { pull_secrets: [name] },
+      serviceAccountName: name,
+      priorityClassName: name,
+      secrets: {
+        cassandra: { ...existing, usernameKey: name, passwordKey: name },
+        cassandraTls: existing,
+        encryption: { files: { [name]: 'a' } },
+      },
+      mesh: { enabled: true, ...existing },
+      schema: { enabled: true },
+      test: existing,
+    };
+    expect(JSON.stringify(chart(values, { release: name }).manifests)).not.toContain(`":${name}`);
   });
 });
 

@@ -73,6 +73,8 @@ config:
   private: {}
 monitoring:
   enabled: true
+  # Not a value of the Go service's chart. Many users have never seen a notification, so misses are normal.
+  prometheusRule: { ignoreMissesIn: [other] }
 mesh:
   enabled: true
   image_version: 1.36.2-1

@@ -1,28 +1,14 @@
 {{- include "kask.defaults" . }}
+{{- /* The pod stays after a test, because `helm test --logs` reads the log only after Helm 3 has applied the delete policy. */}}
+{{- $annotations := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation" }}
+{{- $hook := dict "root" . "hook" "test" "annotations" $annotations }}
 apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "kask.name" . }}-test
-  labels:
-    {{- include "kask.testLabels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- include "kask.hookMetadata" $hook | nindent 2 }}
 spec:
-  restartPolicy: Never
-  automountServiceAccountToken: false
-  enableServiceLinks: false
-  {{- with include "kask.hookScheduling" . }}
-  {{- . | nindent 2 }}
-  {{- end }}
-  {{- with .Values.docker.pull_secrets }}
-  imagePullSecrets:
-    {{- range . }}
-    - name: {{ . }}
-    {{- end }}
-  {{- end }}
-  securityContext:
-    {{- toYaml .Values.podSecurityContext | nindent 4 }}
+  {{- include "kask.hookPod" $hook | nindent 2 }}
   containers:
     - name: test
       image: {{ include "kask.image" . | quote }}
@@ -62,6 +48,6 @@ spec:
   volumes:
     - name: certificates
       secret:
-        secretName: {{ . }}
+        secretName: {{ toYaml . }}
         defaultMode: 0440
   {{- end }}
