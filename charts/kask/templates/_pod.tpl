@@ -151,7 +151,7 @@ pods, except for labels that identify Kask, and annotations that refer to its me
 */}}
 {{- define "kask.hookMetadata" -}}
 {{- $values := .root.Values }}
-{{- $labels := omit $values.podLabels "routed_via" "app.kubernetes.io/name" }}
+{{- $labels := omit $values.podLabels "routed_via" "app.kubernetes.io/name" "app.kubernetes.io/instance" }}
 {{- $annotations := dict }}
 {{- range $name, $value := $values.podAnnotations }}
   {{- if not (regexMatch `^(prometheus\.io/|envoyproxy\.io/|container\.apparmor\.|kubectl\.kubernetes\.io/default-)` $name) }}

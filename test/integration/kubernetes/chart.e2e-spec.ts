@@ -791,11 +791,7 @@ describe.each(['schema', 'test'])('the pod of the hook `%s`', (hook) => {
       { podLabels: labels, podAnnotations: annotations },
       { podLabels: { app: 'kask' } },
     );
-    expect(metadata.labels).toEqual({
-      app: `kask-${hook}`,
-      release: 'production',
-      'app.kubernetes.io/instance': 'production',
-    });
+    expect(metadata.labels).toEqual({ app: `kask-${hook}`, release: 'production' });
     expect(JSON.stringify(metadata.annotations)).not.toMatch(/scrape|default-container/);
   });
 });
