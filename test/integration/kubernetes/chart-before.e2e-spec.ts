@@ -264,6 +264,8 @@ describe('null', () => {
   it.each([
     ...protections.map((name) => `config.${name}`),
     'config',
+    'main_app',
+    'main_app.listen_address',
     'main_app.cassandra.cluster_name',
     'main_app.certs.kask.client_ca',
     'main_app.certs.kask.client_crl',
