@@ -147,15 +147,21 @@ volumes:
 
 {{/*
 Labels and annotations of a hook's pod, from (root, hook, annotations). `hook` is `schema` or `test`. The pod inherits those of Kask's
-pods, except for labels that identify Kask, and annotations that refer to its metrics or containers.
+pods, except for labels that identify Kask, annotations that refer to its metrics or containers, and requests for a sidecar,
+which could keep the hook from ending.
 */}}
 {{- define "kask.hookMetadata" -}}
 {{- $values := .root.Values }}
-{{- $labels := omit $values.podLabels "routed_via" "app.kubernetes.io/name" "app.kubernetes.io/instance" }}
+{{- $labels := omit $values.podLabels "routed_via" "app.kubernetes.io/name" "app.kubernetes.io/instance" "istio.io/rev" }}
 {{- $annotations := dict }}
 {{- range $name, $value := $values.podAnnotations }}
   {{- if not (regexMatch `^(prometheus\.io/|envoyproxy\.io/|container\.apparmor\.|kubectl\.kubernetes\.io/default-)` $name) }}
     {{- $_ := set $annotations $name $value }}
+  {{- end }}
+{{- end }}
+{{- range $inherited := list $labels $annotations }}
+  {{- range $name, $value := $inherited }}
+    {{- if regexMatch `inject(ion)?=(true|enabled)$` (printf "%s=%v" $name $value) }}{{ $_ := unset $inherited $name }}{{ end }}
   {{- end }}
 {{- end }}
 {{- $own := get $values .hook -}}

@@ -765,7 +765,18 @@ describe.each(['schema', 'test'])('the pod of the hook `%s`', (hook) => {
   });
 
   it('has the labels, annotations and service account that policies require', () => {
-    expect(hookPod(meshed)).toMatchObject(podWith(meshed));
+    const unmeshed = {
+      ...meshed,
+      podLabels: { team: 'a', 'sidecar.istio.io/inject': 'false' },
+      podAnnotations: { 'linkerd.io/inject': 'disabled' },
+    };
+    expect(hookPod(unmeshed)).toMatchObject(podWith(unmeshed));
+  });
+
+  it('requests a sidecar, which could keep it from ending, only if its own values do', () => {
+    const podLabels = { ...meshed.podLabels, 'istio.io/rev': 'a', 'kuma.io/sidecar-injection': 'enabled' };
+    expect(JSON.stringify(hookPod({ ...meshed, podLabels }).metadata)).not.toMatch(/istio|linkerd|kuma/);
+    expect(hookPod({}, meshed)).toMatchObject(podWith(meshed));
   });
 
   it.each([
