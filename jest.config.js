@@ -1,30 +1,25 @@
+import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 
+function readJson(file) {
+  const url = new URL(file, import.meta.url);
+  // The lock file also lists packages for other platforms, which are not installed.
+  return existsSync(url) ? JSON.parse(readFileSync(url, 'utf8')) : {};
+}
+
 // Jest 30 runs our sources as CommonJS, because its ESM mode cannot load CommonJS packages that require the ESM-only
-// Nest 12, such as nestjs-pino. End-to-end tests run the built service, which is ESM.
-const esmOnly = [
-  '@nestjs',
-  'nestjs-pino',
-  'file-type',
-  'strtok3',
-  'token-types',
-  'uint8array-extras',
-  '@tokenizer',
-  '@borewit',
-  'iterare',
-  'cookie',
-  '@peculiar',
-  'asn1js',
-  // CommonJS, but it calls import().
-  '@opentelemetry/otlp-exporter-base',
-];
+// Nest 12, such as nestjs-pino. So Jest also has to compile each package whose manifest declares ES modules.
+const esmPackages = Object.keys(readJson('package-lock.json').packages)
+  .filter((folder) => folder && readJson(`${folder}/package.json`).type === 'module')
+  // CommonJS, but it calls import(), which no manifest shows.
+  .concat('node_modules/@opentelemetry/otlp-exporter-base');
 
 const shared = {
   // Contains other copies of package.json.
   modulePathIgnorePatterns: ['<rootDir>/.cache/'],
   testEnvironment: 'node',
   transform: {
-    '^.+\\.[jt]s$': [
+    '\\.(ts|js|mjs)$': [
       '@swc/jest',
       {
         jsc: {
@@ -36,7 +31,7 @@ const shared = {
       },
     ],
   },
-  transformIgnorePatterns: [`/node_modules/(?!(${esmOnly.join('|')})/)`],
+  transformIgnorePatterns: [`^(?!.*/(${esmPackages.join('|')})/(?!node_modules/)).*/node_modules/.*\\.js$`],
   moduleNameMapper: { '^(\\.{1,2}/.*)\\.js$': '$1' },
 };
 
