@@ -27,6 +27,7 @@ import {
   Post,
   Query,
   RequestMethod,
+  Res,
   Scope,
   type Type,
   UnauthorizedException,
@@ -428,6 +429,11 @@ describe('pipes', () => {
     find(@Param('id', ParseIntPipe) id: number, @Query('q') q: string): object {
       return { id, q };
     }
+
+    @Get('twice')
+    twice(@Res() reply: FastifyReply): void {
+      void reply.send('first').send('second');
+    }
   }
 
   const providers = [{ provide: APP_PIPE, useValue: new ValidationPipe({ whitelist: true }) }];
@@ -468,6 +474,23 @@ describe('pipes', () => {
     expect(await connection.answer()).toMatchObject({ status: 100 });
     connection.send('no chunk\r\n');
     expect(await connection.answer()).toMatchObject({ status: 400 });
+  });
+
+  it('a body with two faults gets the answer to the first, and the process survives', async () => {
+    const connection = await RawConnection.open(kask.origin);
+    const head = 'Host: a\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked';
+    connection.send(`POST /notes HTTP/1.1\r\n${head}\r\n\r\nno chunk\r\n`);
+    expect(await connection.answer()).toMatchObject({
+      status: 415,
+      headers: { 'content-type': 'application/problem+json' },
+    });
+  });
+
+  it('a second response before the end of the body is dropped, and the process survives', async () => {
+    const connection = await RawConnection.open(kask.origin);
+    connection.send('GET /twice HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n');
+    expect(String((await connection.answer()).body)).toBe('first');
+    connection.destroy();
   });
 
   it.each([

@@ -30,7 +30,9 @@ export function prepareBody(request: FastifyRequest, reply: FastifyReply, connec
     connection.reserveText(Math.min(Number(raw.headers['content-length'] ?? Infinity), MAX_BODY_BYTES));
     // Fastify still receives the body. Here, `discardBody` only limits the number of its chunks.
     discardBody(raw, connection);
-    connection.onBodyFault((problem) => void reply.send(problem));
+    connection.onBodyFault((problem) => {
+      if (!reply.failure) void reply.send(problem);
+    });
     return sendContinue(reply.raw);
   }
   const hasMethodWithBody = METHODS_WITH_BODY.includes(method);

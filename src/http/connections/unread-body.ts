@@ -52,6 +52,9 @@ export function discardRestOfBody(reply: FastifyReply, connection: Connection, c
   discardBody(request, connection);
   // The end of the body may be among the bytes that Node.js has received, but not parsed yet.
   setImmediate(() => {
+    // While one response waits here, Fastify accepts a second one, such as the error for an aborted body. Writing the second
+    // one would throw, and end the process.
+    if (reply.raw.headersSent) return;
     if (!request.complete) limitRestOfBody(reply, connection);
     callback();
   });
