@@ -455,7 +455,11 @@ export function describeHttpContract(
       const before = await residentBytes();
       const connection = await open(post(CHUNKED));
       const part = chunk(Buffer.alloc(1_048_576));
-      for (let sent = 0; sent < 256 && !connection.closed; sent++) await connection.deliver(part);
+      for (let sent = 0; sent < 256 && !connection.closed; sent++) {
+        await connection.deliver(part);
+        // Lets the client read. If every write succeeds at once, the reset would arrive before the first read.
+        await new Promise(setImmediate);
+      }
       expect((await residentBytes()) - before).toBeLessThan(128 * 1_048_576);
       expect(parsed(await connection.answer())).toEqual(refused);
     });
