@@ -51,6 +51,11 @@ describe('dependencies', () => {
     expect(otherwise).toEqual([]);
   });
 
+  it("have one copy of fastify, at the version that Nest's adapter requires", () => {
+    const copies = locked.map(([place]) => place).filter((place) => nameOf(place) === 'fastify');
+    expect(copies).toEqual(['node_modules/fastify']);
+  });
+
   it('run no install scripts', () => {
     expect(read('.npmrc')).toMatch(/^ignore-scripts=true$/m);
     const withScript = locked.filter(([, { hasInstallScript }]) => hasInstallScript);
