@@ -63,6 +63,13 @@ export default {
       globalTeardown: '<rootDir>/test/harness/jest/global-teardown.ts',
       displayName: 'integration',
       testMatch: ['<rootDir>/test/integration/**/*.e2e-spec.ts'],
+      testPathIgnorePatterns: ['<rootDir>/test/integration/process/'],
+    },
+    // Tests that need no Cassandra, but are too slow for `npm test`: most of them start a process.
+    {
+      ...endToEnd,
+      displayName: 'integration',
+      testMatch: ['<rootDir>/test/integration/process/*.e2e-spec.ts'],
     },
     // Clusters under load. They need the whole machine, so no other suite runs at the same time.
     { ...endToEnd, displayName: 'faults', testMatch: [`<rootDir>/test/faults/${faultSuites}.e2e-spec.ts`] },

@@ -4,11 +4,11 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { minifySync } from '@swc/core';
-import { installNodeClient, nodeClientBlock } from '../harness/clients/client-package.js';
-import { createFreshClone, runInClone } from '../harness/guides/fresh-clone.js';
-import { CookieJar } from '../harness/http/cookie-jar.js';
-import { KaskProcess } from '../harness/service/kask.js';
-import { REPOSITORY } from '../harness/repository.js';
+import { installNodeClient, nodeClientBlock } from '../../harness/clients/client-package.js';
+import { createFreshClone, runInClone } from '../../harness/guides/fresh-clone.js';
+import { CookieJar } from '../../harness/http/cookie-jar.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { REPOSITORY } from '../../harness/repository.js';
 
 jest.setTimeout(180_000);
 

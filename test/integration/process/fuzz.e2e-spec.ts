@@ -1,11 +1,11 @@
 import { readFileSync, rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import fc from 'fast-check';
-import { eventually } from '../harness/poll.js';
-import { createCertificates } from '../harness/http/certificates.js';
-import { KaskProcess } from '../harness/service/kask.js';
-import { metric, scrape } from '../harness/monitoring/metrics.js';
-import { exchange, RawConnection, requestBytes } from '../harness/http/raw-http.js';
+import { eventually } from '../../harness/poll.js';
+import { createCertificates } from '../../harness/http/certificates.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { metric, scrape } from '../../harness/monitoring/metrics.js';
+import { exchange, RawConnection, requestBytes } from '../../harness/http/raw-http.js';
 
 jest.setTimeout(120_000);
 
@@ -15,7 +15,7 @@ const KEY = 'SECRETSESSION';
 const FORWARDED = { 'X-Forwarded-Client-Cert': `URI=${IDENTITY}` };
 
 const bytes = fc.uint8Array({ maxLength: 40 }).map((array) => Buffer.from(array).toString('latin1'));
-const special = fc.constantFrom('%00', '%zz', '%c3%28', '../', '//', '?', '"', ',;=', '__proto__', '-1');
+const special = fc.constantFrom('%00', '%zz', '%c3%28', '../../', '//', '?', '"', ',;=', '__proto__', '-1');
 const text = fc.oneof({ weight: 8, arbitrary: fc.string() }, { weight: 2, arbitrary: special }, bytes);
 const long = fc.tuple(special, fc.nat(20_000)).map(([part, times]) => part.repeat(times));
 const method = fc.constantFrom('GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS', 'TRACE', 'get');

@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readable } from '../../scripts/readable-log.js';
-import { freePorts } from '../harness/system/free-ports.js';
-import { KaskProcess } from '../harness/service/kask.js';
-import { REPOSITORY } from '../harness/repository.js';
+import { readable } from '../../../scripts/readable-log.js';
+import { freePorts } from '../../harness/system/free-ports.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { REPOSITORY } from '../../harness/repository.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
 

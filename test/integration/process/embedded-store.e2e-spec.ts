@@ -1,8 +1,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { Application } from '../harness/service/application.js';
-import { EmbeddedStore, get, outcome, put } from '../harness/storage/embedded-store.js';
-import { REPOSITORY } from '../harness/repository.js';
+import { Application } from '../../harness/service/application.js';
+import { EmbeddedStore, get, outcome, put } from '../../harness/storage/embedded-store.js';
+import { REPOSITORY } from '../../harness/repository.js';
 
 const CANNOT_START = 70;
 const MISCONFIGURED = 78;

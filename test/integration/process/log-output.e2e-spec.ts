@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import request from 'supertest';
-import { freePorts } from '../harness/system/free-ports.js';
-import { KaskProcess } from '../harness/service/kask.js';
+import { freePorts } from '../../harness/system/free-ports.js';
+import { KaskProcess } from '../../harness/service/kask.js';
 
 describe('a service that cannot write its log', () => {
   let directory: string;

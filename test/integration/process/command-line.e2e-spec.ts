@@ -5,9 +5,9 @@ import net from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { parse } from 'yaml';
-import { KaskProcess } from '../harness/service/kask.js';
+import { KaskProcess } from '../../harness/service/kask.js';
 
-const MAIN = path.resolve(__dirname, '../../dist/main.js');
+const MAIN = path.resolve(__dirname, '../../../dist/main.js');
 
 /** A configuration of the Go service, with a host that does not answer and a document that does not exist. */
 const OLD_FILE = {

@@ -1,6 +1,6 @@
-import { OPCODE } from '../harness/cassandra/frames.js';
-import { MisbehavingNode } from '../harness/cassandra/misbehaving-node.js';
-import { KaskProcess } from '../harness/service/kask.js';
+import { OPCODE } from '../../harness/cassandra/frames.js';
+import { MisbehavingNode } from '../../harness/cassandra/misbehaving-node.js';
+import { KaskProcess } from '../../harness/service/kask.js';
 
 let node: MisbehavingNode;
 let foreign: MisbehavingNode;

@@ -3,10 +3,10 @@ import { appendFileSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSy
 import http from 'node:http';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { Application } from '../harness/service/application.js';
-import { metric, untilInFlight } from '../harness/monitoring/metrics.js';
-import { RawConnection, requestBytes } from '../harness/http/raw-http.js';
-import { REPOSITORY } from '../harness/repository.js';
+import { Application } from '../../harness/service/application.js';
+import { metric, untilInFlight } from '../../harness/monitoring/metrics.js';
+import { RawConnection, requestBytes } from '../../harness/http/raw-http.js';
+import { REPOSITORY } from '../../harness/repository.js';
 
 describe('pool and depool', () => {
   let directory: string;

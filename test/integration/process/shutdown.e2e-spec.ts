@@ -5,10 +5,10 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import request from 'supertest';
-import { createCertificates } from '../harness/http/certificates.js';
-import { KaskProcess } from '../harness/service/kask.js';
-import { untilInFlight } from '../harness/monitoring/metrics.js';
-import { RawConnection, requestBytes } from '../harness/http/raw-http.js';
+import { createCertificates } from '../../harness/http/certificates.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { untilInFlight } from '../../harness/monitoring/metrics.js';
+import { RawConnection, requestBytes } from '../../harness/http/raw-http.js';
 
 const SHUTTING_DOWN = 'shutting down: not ready, still serving';
 

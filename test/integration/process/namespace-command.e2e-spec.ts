@@ -1,5 +1,5 @@
-import { Application } from '../harness/service/application.js';
-import { EmbeddedStore, get, put } from '../harness/storage/embedded-store.js';
+import { Application } from '../../harness/service/application.js';
+import { EmbeddedStore, get, put } from '../../harness/storage/embedded-store.js';
 
 const NAMESPACES = { echo: { base_uri: '/echoseen/v1/', table: 'echo' }, locks: { keys: ['*:lock'] } };
 
