@@ -16,7 +16,7 @@ export async function start(options: AppOptions): Promise<INestApplication> {
   const app = await NestFactory.create(
     AppModule.register(options),
     createFastifyAdapter(settings),
-    // Errors are thrown, and main.ts reports them in one line.
+    // Errors are thrown, and runCommandLine reports them.
     // Only JSON is parsed: Nest's parser for forms would take `curl -d '{…}'` for a form without known fields.
     { bufferLogs: true, autoFlushLogs: false, abortOnError: false, bodyParser: false },
   );

@@ -1,6 +1,8 @@
 import { constants } from 'node:os';
 import { CommanderError } from 'commander';
 import { InvalidSettings, SettingsSource } from '../config/reader/settings-source.js';
+import { StartError } from '../config/start-error.js';
+import { StorageError } from '../modules/storage/storage-error.js';
 import { UsageError } from './command-line.js';
 import { createProgram, normalizeArguments } from './program.js';
 import { StopSignals } from './stop-signals.js';
@@ -35,7 +37,20 @@ function exitCodeOf(signal: NodeJS.Signals): number {
 function reportError(error: unknown): number {
   // Commander has printed the help, the version or the mistake.
   if (error instanceof CommanderError) return error.exitCode === 0 ? ExitCode.ok : ExitCode.usage;
-  process.stderr.write(`kask: ${error instanceof Error ? error.message : String(error)}\n`);
+  process.stderr.write(`kask: ${describeError(error)}\n`);
   if (error instanceof UsageError) return ExitCode.usage;
   return error instanceof InvalidSettings ? ExitCode.configuration : ExitCode.internalError;
+}
+
+/**
+ * Returns the message of an error that the operator can correct, and the stack trace of any other. Omits the cause and the other
+ * properties, which may contain a session key.
+ */
+function describeError(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  const isExpected = [InvalidSettings, UsageError, StartError, StorageError].some(
+    (type) => error instanceof type,
+  );
+  // Errors of the operating system, such as a port in use, name the address or the file.
+  return isExpected || 'syscall' in error ? error.message : (error.stack ?? error.message);
 }

@@ -6,6 +6,7 @@ import { type AddressInfo, connect } from 'node:net';
 import type { TlsOptions } from 'node:tls';
 import { errorCode } from '../config/files/files.js';
 import type { Settings } from '../config/settings.js';
+import { StartError } from '../config/start-error.js';
 import { MAX_HEADER_FIELDS } from './request-rules.js';
 
 /** How long a client may take for its TLS handshake, in milliseconds. */
@@ -90,7 +91,7 @@ async function removeStaleSocket(path: string): Promise<void> {
 }
 
 function socketError(code: string, reason: string): Error {
-  return Object.assign(new Error(`listen_socket: ${reason}`), { code });
+  return Object.assign(new StartError(`listen_socket: ${reason}`), { code });
 }
 
 function originOf(server: Server): string {

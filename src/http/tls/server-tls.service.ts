@@ -9,6 +9,7 @@ import { Settings, type TlsSettings } from '../../config/settings.js';
 import { ValidationReport } from '../../config/reader/validation-report.js';
 import { serverContextOptions, type TlsFiles } from '../../config/tls/tls-context.js';
 import { serverValidities, readTlsFiles } from '../../config/tls/tls-files.js';
+import { StartError } from '../../config/start-error.js';
 import { HttpConnections } from '../connections/connections.service.js';
 
 /** The options of the server that never change. ServerTls adds the others. */
@@ -41,7 +42,7 @@ export class ServerTls implements OnModuleInit, OnApplicationShutdown {
     this.watch = new FileWatch([cert, key, client_ca, client_crl].filter((path) => path !== undefined));
     const { files, faults } = this.read();
     // The files were valid when the settings were loaded.
-    if (!files) throw new Error(`the TLS files have changed and are invalid: ${faults.join('; ')}`);
+    if (!files) throw new StartError(`the TLS files have changed and are invalid: ${faults.join('; ')}`);
     this.files = files;
     for (const result of ['ok', 'failed']) reloads.inc({ result }, 0);
     isRefused.set({ file: 'tls' }, 0);

@@ -6,6 +6,7 @@ import { Counter, type Gauge, register } from 'prom-client';
 import { FileWatch } from '../../../config/files/file-watch.js';
 import { type NamedSecret, readEncryptionKeys } from '../../../config/files/key-files.js';
 import { NOT_ENCRYPTED } from '../../../config/sections/namespace-settings.js';
+import { StartError } from '../../../config/start-error.js';
 
 /** The start of every encrypted value. The first byte occurs in no UTF-8 text, and the second is the number of the format. */
 export const MAGIC = Buffer.from([0xff, 0x01]);
@@ -60,7 +61,7 @@ export class EncryptionKeyFiles implements OnApplicationShutdown {
     if (opened) return opened;
     const watch = new FileWatch([path]);
     const { keys, faults } = readKeys(path);
-    if (!keys) throw new Error(`${path}: ${faults.join('; ')}`);
+    if (!keys) throw new StartError(`${path}: ${faults.join('; ')}`);
     const file = { keys };
     if (this.files.size === 0) this.exposeMetrics();
     this.initializeReads(keys);
