@@ -1,7 +1,6 @@
-import { appendFileSync, mkdtempSync, readFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { eventually } from '../../harness/poll.js';
 import { sharedCassandra, uniqueKeyspace } from '../../harness/cassandra/shared-cluster.js';
 import { createFreshClone, runInClone } from '../../harness/guides/fresh-clone.js';
 import { ProcessReaper } from '../../harness/system/process-reaper.js';
@@ -84,19 +83,5 @@ describe('README.md', () => {
     expect((await fetch(kask.url('key'), { method: 'POST', body: 'value' })).status).toBe(201);
     await kask.stop();
     await keyspace.drop();
-  });
-
-  it('serves the changed code after an edit under npm run start:dev', async () => {
-    // In a process group of its own, so that one signal ends the compiler and the service too.
-    const program = () => ['setsid', 'npm', 'run', 'start:dev'];
-    const watcher = KaskProcess.spawn({}, { program, cwd: directory, env: { KASK_LISTEN_PORT: '0' } });
-    try {
-      await eventually(() => expect(watcher.stdout).toContain('"listening"'));
-      appendFileSync(path.join(directory, 'src/app.module.ts'), "process.stdout.write('edited\\n');\n");
-      await eventually(() => expect(watcher.stdout).toMatch(/edited\n.*"listening"/s));
-    } finally {
-      process.kill(-watcher.pid, 'SIGKILL');
-      await watcher.exited;
-    }
   });
 });

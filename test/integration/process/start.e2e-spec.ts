@@ -1,7 +1,6 @@
 import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readable } from '../../../scripts/readable-log.js';
 import { freePorts } from '../../harness/system/free-ports.js';
@@ -100,10 +99,10 @@ describe('the service', () => {
 });
 
 it('npm start prints the address and how to stop, or JSON if the output is redirected', async () => {
-  const program = () => [process.execPath, '--import', 'tsx', 'scripts/start.ts'];
+  const program = () => [process.execPath, '--import', 'tsx', 'scripts/start.ts', MAIN];
   const env = { KASK_LISTEN_PORT: '0', KASK_EMBEDDED_PATH: path.join(directory, 'data') };
   const kask = await KaskProcess.start({}, { program, cwd: REPOSITORY, env });
-  const { value } = await readable(Readable.from(kask.stdout.split('\n'))).next();
+  const value = kask.stdout.split('\n').map(readable).join('');
   const { origin } = kask;
   expect(value).toContain(`Kask listens on ${origin}. Try it at ${origin}/docs. Ctrl-C stops it.`);
   expect(await kask.stop()).toBe(0);
