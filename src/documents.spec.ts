@@ -1,7 +1,17 @@
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { descriptionsIn } from '../scripts/docs/settings.js';
+import { problemsOf } from '../scripts/docs/http.js';
 import { KeyFileWriter } from '../test/harness/storage/key-file-writer.js';
 import { fencesOf } from '../test/harness/guides/manual-blocks.js';
 import { SettingsSource } from './config/reader/settings-source.js';
@@ -83,6 +93,26 @@ it('generated parts are up to date', () => {
       stdio: 'pipe',
     });
   expect(check).not.toThrow();
+});
+
+it('the description of a setting is found in any file but a test', () => {
+  const folder = mkdtempSync(path.join(tmpdir(), 'kask-documents-'));
+  mkdirSync(path.join(folder, 'new'));
+  writeFileSync(path.join(folder, 'new/a.ts'), 'class A {\n/** The text. */\n@Flag() on = true }');
+  writeFileSync(path.join(folder, 'new/b.spec.ts'), 'class A { on = true }');
+  const descriptions = descriptionsIn(folder);
+  rmSync(folder, { recursive: true });
+  expect([...descriptions]).toEqual([['A.on', 'The text.']]);
+});
+
+it('the list of problems has each type once, also if types share a status', () => {
+  const operations = ['not_found', 'no_widget', 'not_found'].map((name) => {
+    const schema = { allOf: [{}, { properties: { type: { enum: [`errors/${name}`] } } }] };
+    return {
+      responses: { 404: { description: 'Text', content: { 'application/problem+json': { schema } } } },
+    };
+  });
+  expect(problemsOf(operations)).toEqual(['- **404** `not_found`: Text', '- **404** `no_widget`: Text']);
 });
 
 it('links lead from the README to every document', () => {

@@ -16,8 +16,8 @@ interface Operation {
 }
 interface Response {
   description: string;
-  headers: Record<string, Reference | { description: string }>;
-  content?: Record<string, { schema: { allOf?: [Reference, { properties: { type: { enum: string[] } } }] } }>;
+  headers?: Record<string, Reference | { description: string }>;
+  content?: Record<string, { schema?: { allOf?: { properties?: { type?: { enum?: string[] } } }[] } }>;
 }
 
 const METHODS = ['get', 'head', 'post', 'put', 'patch', 'delete'];
@@ -57,22 +57,26 @@ export function requestHeaders(): string[] {
 export function responseHeaders(): string[] {
   const headers = onSessions
     .flatMap(({ responses }) => Object.values(responses).map(resolved<Response>))
-    .flatMap((response) => Object.entries(response.headers));
+    .flatMap((response) => Object.entries(response.headers ?? {}));
   return [...new Map(headers)].map(([name, header]) => `- \`${name}\`: ${resolved(header).description}`);
 }
 
-/** Lists the responses that have a problem type, by status. */
 export function problems(): string[] {
-  const responses = [...onSessions, api.paths['x-other-methods'] as unknown as Operation]
+  // Sessions come last, so that the page has their descriptions.
+  return problemsOf([...operations, api.paths['x-other-methods'] as unknown as Operation, ...onSessions]);
+}
+
+/** Lists the responses that have a problem type, by status. If responses have the same types, the last one is listed. */
+export function problemsOf(described: Pick<Operation, 'responses'>[]): string[] {
+  const responses = described
     .flatMap((operation) => Object.entries(operation.responses))
     .flatMap(([status, reference]) => {
       const { description, content = {} } = resolved<Response>(reference);
-      const types = Object.values(content)[0]?.schema.allOf?.[1].properties.type.enum ?? [];
+      const types = Object.values(content)[0]?.schema?.allOf?.[1]?.properties?.type?.enum ?? [];
       return types.length > 0 ? [{ status, description, types }] : [];
     });
-  // The last response with a status is that of a write, which can have more types than that of a read.
-  const byStatus = new Map(responses.map((response) => [response.status, response]));
-  return [...byStatus.values()]
+  const byTypes = new Map(responses.map((response) => [response.types.join(), response]));
+  return [...byTypes.values()]
     .sort((a, b) => Number(a.status) - Number(b.status))
     .map(({ status, types, description }) => {
       const names = types.map((type) => `\`${type.replace(/.*\//, '')}\``);

@@ -1,16 +1,9 @@
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import ts from 'typescript';
 import { allSettings, type SectionClass, settingsOf } from '../../src/config/reader/schema.js';
 import { Settings } from '../../src/config/settings.js';
 
-const SOURCES = [
-  'settings',
-  'sections/authorization-settings',
-  'sections/cassandra-settings',
-  'sections/namespace-settings',
-];
-/** The comment of each property of a class, by `Class.property`. */
-const comments = new Map(SOURCES.flatMap((name) => commentsIn(`src/config/${name}.ts`)));
+const comments = descriptionsIn('src/config');
 /** Settings that are not on the page yet. Sections are there only if the operator names them. */
 const remaining = new Map(allSettings(Settings).filter(([, { section, names }]) => !section || names));
 
@@ -18,7 +11,10 @@ const remaining = new Map(allSettings(Settings).filter(([, { section, names }]) 
 export function settings(names: string): string[] {
   return names.split(' ').flatMap((name) => {
     const paths = [...remaining.keys()].filter((path) => path === name || path.startsWith(`${name}.`));
-    if (paths.length === 0) throw new Error(`${name} is not a setting, or is on the page already`);
+    if (paths.length === 0)
+      throw new Error(
+        `${name} is not a property with a decorator such as @Flag(), or is on the page already`,
+      );
     return paths.map(describe);
   });
 }
@@ -40,6 +36,13 @@ function describe(path: string): string {
   const comment = comments.get(`${section.name}.${key}`);
   if (!comment) throw new Error(`${path} has no description in src/config`);
   return `- \`${path}\` (${type}${presence})\\\n${comment}`;
+}
+
+/** Returns the comment of each property of the classes in a folder and its subfolders, by `Class.property`. */
+export function descriptionsIn(folder: string): Map<string, string | undefined> {
+  const files = readdirSync(folder, { recursive: true, encoding: 'utf8' });
+  const sources = files.filter((file) => /(?<!\.spec)\.ts$/.test(file));
+  return new Map(sources.flatMap((file) => commentsIn(`${folder}/${file}`)));
 }
 
 function commentsIn(file: string): [name: string, comment: string | undefined][] {
