@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { INestApplication } from '@nestjs/common';
+import { type INestApplication, ValidationPipe } from '@nestjs/common';
 import { type NestApplication, NestFactory } from '@nestjs/core';
 import { PARAMS_PROVIDER_TOKEN, PinoLogger } from 'nestjs-pino';
 import { AppModule, type AppOptions } from './app.module.js';
@@ -30,6 +30,9 @@ export async function start(options: AppOptions): Promise<INestApplication> {
 export async function configure(app: INestApplication): Promise<void> {
   app.useLogger(new FrameworkLogger(await app.resolve(PinoLogger), app.get(PARAMS_PROVIDER_TOKEN)));
   app.flushLogs();
+  // No `whitelist`: it would silently drop properties without a rule. `forbidNonWhitelisted` answers with names from the body,
+  // which may be session keys.
+  app.useGlobalPipes(new ValidationPipe({ transform: true }));
 }
 
 /** Replaces `app.listen`, which knows neither the management port nor the mode of a Unix socket. Resolves with the origins. */

@@ -32,13 +32,12 @@ import {
   type Type,
   UnauthorizedException,
   UseFilters,
-  ValidationPipe,
   Version,
 } from '@nestjs/common';
-import { APP_GUARD, APP_INTERCEPTOR, APP_PIPE } from '@nestjs/core';
+import { APP_GUARD, APP_INTERCEPTOR } from '@nestjs/core';
 import { FastifyAdapter, type NestFastifyApplication } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
-import { IsBoolean, IsOptional } from 'class-validator';
+import { IsBoolean, IsOptional, IsString } from 'class-validator';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PARAMS_PROVIDER_TOKEN, type Params } from 'nestjs-pino';
 import { register } from 'prom-client';
@@ -48,6 +47,7 @@ import { eventually } from '../test/harness/poll.js';
 import { exchange, RawConnection } from '../test/harness/http/raw-http.js';
 import { AppModule } from './app.module.js';
 import { stop } from './application.js';
+import { Problem, PROBLEM_TYPES, type ProblemName, PROBLEMS } from './http/problems/problem.js';
 import { RequestRecorder } from './modules/sessions/request-recorder.service.js';
 import { Requires } from './modules/access/access.decorators.js';
 import { HealthModule } from './modules/health/health.module.js';
@@ -61,6 +61,7 @@ import { SessionStore } from './modules/storage/session.store.js';
 import { StorageModule } from './modules/storage/storage.module.js';
 
 // What a maintainer adds after reading the overview of Nest's documentation, by its chapters.
+// The routes are added to the real application, so their paths must differ from the examples in our documents.
 
 const KEY = 'enwiki:MWSession:markedsessionkey';
 const SESSIONS_PATH = '/sessions/v1/';
@@ -89,7 +90,7 @@ describe('controllers', () => {
   class MoreRoutes {
     constructor(private readonly sessions: SessionsService) {}
 
-    @Get(':key/ttl')
+    @Get(':key/widget-ttl')
     @Requires('read')
     async ttl(@SessionParam() session: SessionAddress): Promise<number> {
       return (await this.sessions.read(session)).ttlSeconds;
@@ -105,53 +106,64 @@ describe('controllers', () => {
   it('a new route for sessions is served beside the others, with the decoded key and a query', async () => {
     await add(added, { default_ttl: 0 });
     await expectSessionsToWork();
-    await kask.http.get(`${kask.path(KEY)}/ttl`).expect(200, '0');
+    await kask.http.get(`${kask.path(KEY)}/widget-ttl`).expect(200, '0');
     await kask.http.get('/sessions/v1/a%2F%253A/without-permission/b%3A?q=c').expect(200, 'a/%3A b: c');
   });
 
-  function notes(...decorators: MethodDecorator[]): Type<{ list: () => string }> {
+  function widgets(...decorators: MethodDecorator[]): Type<{ list: () => string }> {
     @Controller()
-    class Notes {
+    class Widgets {
       @applyDecorators(...decorators)
       list(): string {
-        return 'notes';
+        return 'widgets';
       }
     }
-    return Notes;
+    return Widgets;
   }
 
   it.each([
-    ['/sessions/v1/notes collides', notes(Get('sessions/v1/notes'))],
-    ['/sessions/v1/:id/echo collides', notes(Get('sessions/v1/:id/echo'))],
+    ['/sessions/v1/widgets collides', widgets(Get('sessions/v1/widgets'))],
+    ['/sessions/v1/:id/echo collides', widgets(Get('sessions/v1/:id/echo'))],
   ])('the start is refused if the route %s', (reason, controller) =>
     expect(add({ controllers: [controller] })).rejects.toThrow(reason),
   );
 
+  it('with the base URI /, the start is refused if a route begins with another parameter than :key', () =>
+    expect(add({ controllers: [widgets(Get(':id/echo'))] }, { base_uri: '/' })).rejects.toThrow('collides'));
+
   it.each([
-    ['/sessions/v1/:id/echo', notes(Get(':id/echo'))],
-    ['/sessions/v1/echo/:key', notes(Get('echo/:key'))],
-    ['/v2/sessions/v1/:key/ttl', notes(Get(':key/ttl'), Version('2'))],
-  ])('the start is refused if SessionsController has the route %s', async (route, Notes) => {
-    Reflect.set(SessionsController.prototype, 'list', new Notes().list);
+    ['/sessions/v1/:id/echo', widgets(Get(':id/echo'))],
+    ['/sessions/v1/echo/:key', widgets(Get('echo/:key'))],
+    ['/v2/sessions/v1/:key/widget-ttl', widgets(Get(':key/widget-ttl'), Version('2'))],
+  ])('the start is refused if SessionsController has the route %s', async (route, Widgets) => {
+    Reflect.set(SessionsController.prototype, 'list', new Widgets().list);
     const started = Application.start({}, { use: (app) => app.enableVersioning() });
     await expect(started).rejects.toThrow(`${route} of SessionsController has to begin with`);
   });
   afterEach(() => void Reflect.deleteProperty(SessionsController.prototype, 'list'));
 
-  it.each(['/notes/1', '/top', '/middleware'])('only the main port serves a new DELETE %s', async (path) => {
-    const use: Changes['use'] = (app) => app.use('/middleware', (_: unknown, to: ServerResponse) => to.end());
-    kask = await Application.start({ management }, { controllers: [notes(All(['notes/:id', 'top']))], use });
-    await kask.http.delete(path).expect(200);
-    expect((await exchange(kask.management, { method: 'DELETE', target: path })).status).toBe(404);
-  });
+  it.each(['/widgets/1', '/top', '/middleware'])(
+    'only the main port serves a new DELETE %s',
+    async (path) => {
+      const use: Changes['use'] = (app) =>
+        app.use('/middleware', (_: unknown, to: ServerResponse) => to.end());
+      kask = await Application.start(
+        { management },
+        { controllers: [widgets(All(['widgets/:id', 'top']))], use },
+      );
+      await kask.http.delete(path).expect(200);
+      expect((await exchange(kask.management, { method: 'DELETE', target: path })).status).toBe(404);
+    },
+  );
 
   it.each([
-    ['/sessions/v1/', 'v1/notes'],
-    ['/sessions/v1/', 'sessions/v1/notes/all'],
-    ['/', 'v1/notes'],
+    ['/sessions/v1/', 'v1/widgets'],
+    ['/sessions/v1/', 'sessions/v1/widgets/all'],
+    ['/', 'v1/widgets'],
+    ['/', 'widgets'],
   ])('with the base URI %s, a controller %s is an ordinary one', async (base_uri, path) => {
-    await add({ controllers: [notes(Get(path))] }, { base_uri });
-    await kask.http.get(`/${path}`).expect(200, 'notes');
+    await add({ controllers: [widgets(Get(path))] }, { base_uri });
+    await kask.http.get(`/${path}`).expect(200, 'widgets');
     await expectSessionsToWork();
   });
 
@@ -160,7 +172,7 @@ describe('controllers', () => {
     await add(added, { authorization });
     const get = (route: string) =>
       kask.http.get(`${kask.path(KEY)}/${route}`).set('x-forwarded-client-cert', 'URI=spiffe://a/b');
-    await get('ttl').expect(404);
+    await get('widget-ttl').expect(404);
     await get('without-permission/1').expect(403);
   });
 });
@@ -168,12 +180,12 @@ describe('controllers', () => {
 describe('providers and modules', () => {
   it('a module that imports StorageModule gets the one store', async () => {
     @Injectable()
-    class Notes {
+    class Widgets {
       constructor(readonly store: SessionStore) {}
     }
-    await add({ imports: [StorageModule], providers: [Notes] });
+    await add({ imports: [StorageModule], providers: [Widgets] });
     await ask('put').expect(201);
-    const session = await kask.app.get(Notes).store.get({ table: 'kask.values', key: KEY });
+    const session = await kask.app.get(Widgets).store.get({ table: 'kask.values', key: KEY });
     expect(session?.value.toString()).toBe('value');
   });
 
@@ -226,20 +238,22 @@ describe('methods of the application, just before it listens', () => {
     await ask('put').expect(409);
   });
 
+  const sessionRoutes = ['sessions/v1/:key', 'sessions/v1/:key/*rest'];
+
   it.each([
-    [[], '/api/sessions/v1/:key of SessionsController'],
+    [[], /\/api\/sessions\/v1\/:key\S* of SessionsController/],
     [
       [{ path: 'sessions/v1/:key', method: RequestMethod.GET }],
-      '/api/sessions/v1/:key of SessionsController',
+      /\/api\/sessions\/v1\/:key\S* of SessionsController/,
     ],
-    [['sessions/v1/:key'], ': /healthz, /healthz/live, /healthz/ready, /metrics, /openapi, /top'],
+    [sessionRoutes, ': /healthz, /healthz/live, /healthz/ready, /metrics, /openapi, /top'],
   ])('setGlobalPrefix prevents the start if it excludes only %j', async (exclude, missing) => {
     const use: Changes['use'] = (app) => app.setGlobalPrefix('api', { exclude });
     await expect(Application.start({ management }, { use })).rejects.toThrow(missing);
   });
 
   it('setGlobalPrefix works if it excludes the routes that clients rely on', async () => {
-    const exclude = ['sessions/v1/:key', 'healthz', 'healthz/live', 'healthz/ready', 'metrics', 'openapi'];
+    const exclude = [...sessionRoutes, 'healthz', 'healthz/live', 'healthz/ready', 'metrics', 'openapi'];
     kask = await Application.start({}, { use: (app) => app.setGlobalPrefix('api', { exclude }) });
     await expectSessionsToWork();
   });
@@ -337,7 +351,7 @@ describe('exception filters', () => {
 
   @Controller()
   class Failing {
-    @Get(['notes', 'notes/:key', `${SESSIONS_PATH}:key/notes`])
+    @Get(['widgets', 'widgets/:key', `${SESSIONS_PATH}:key/widgets`])
     fail(): never {
       throw thrown;
     }
@@ -356,7 +370,7 @@ describe('exception filters', () => {
     '%i keeps its status and message',
     async (status) => {
       thrown = new HttpException('The reason', status);
-      for (const path of ['/notes', `${kask.path(KEY)}/notes`]) {
+      for (const path of ['/widgets', `${kask.path(KEY)}/widgets`]) {
         const { body, headers } = await kask.http.get(path).expect(status);
         expect(headers['content-type']).toBe('application/problem+json');
         expect(headers['retry-after']).toBe(status === 503 ? '1' : undefined);
@@ -369,7 +383,7 @@ describe('exception filters', () => {
     'a message with the key is neither answered nor logged: %s',
     async (quoted) => {
       thrown = new ConflictException(`There is ${quoted} already`);
-      for (const path of [`/notes/${KEY}`, `/notes?id=${KEY}`, `${kask.path(KEY)}/notes`])
+      for (const path of [`/widgets/${KEY}`, `/widgets?id=${KEY}`, `${kask.path(KEY)}/widgets`])
         expect((await kask.http.get(path).expect(409)).body.detail).toBe('Conflict');
       expect(kask.stdout.toLowerCase()).not.toContain(SECRET);
     },
@@ -377,7 +391,7 @@ describe('exception filters', () => {
 
   it('the message of an unexpected error is logged only if the route has no key, and never answered', async () => {
     thrown = new TypeError('The reason');
-    for (const path of ['/notes?id=1', `/notes?id=${KEY}`, `${kask.path(KEY)}/notes`])
+    for (const path of ['/widgets?id=1', `/widgets?id=${KEY}`, `${kask.path(KEY)}/widgets`])
       expect((await kask.http.get(path).set('x-request-id', 'r1').expect(500)).text).not.toContain('reason');
     const line = (reason: RegExp) => ({
       level: 'ERROR',
@@ -394,14 +408,42 @@ describe('exception filters', () => {
 
   it('an object as the response gives its text, and a hidden message is not that of an absent session', async () => {
     thrown = new HttpException({ status: 403, error: 'The reason' }, 403);
-    expect((await kask.http.get('/notes').expect(403)).body.detail).toBe('The reason');
+    expect((await kask.http.get('/widgets').expect(403)).body.detail).toBe('The reason');
     thrown = new HttpException(KEY, 404);
-    expect((await kask.http.get(`${kask.path(KEY)}/notes`).expect(404)).body.detail).toBe('Not Found');
+    expect((await kask.http.get(`${kask.path(KEY)}/widgets`).expect(404)).body.detail).toBe('Not Found');
   });
 
   it("a library's error with the status 404 does not look like an absent session", async () => {
     thrown = Object.assign(new Error('Not found'), { statusCode: 404 });
-    await kask.http.get(`${kask.path(KEY)}/notes`).expect(500);
+    await kask.http.get(`${kask.path(KEY)}/widgets`).expect(500);
+  });
+
+  describe.each(['first', 'last'])('a new problem in the %s row of the table', (place) => {
+    const original = { ...PROBLEMS };
+    function setTable(rows: object): void {
+      for (const name of Object.keys(PROBLEMS)) Reflect.deleteProperty(PROBLEMS, name);
+      Object.assign(PROBLEMS, rows);
+    }
+    afterEach(() => setTable(original));
+
+    it.each([
+      [403, `${PROBLEM_TYPES}forbidden`],
+      [404, `${PROBLEM_TYPES}not_found`],
+      [409, 'about:blank'],
+    ])('is answered and logged as itself, and a plain %i stays %s', async (status, plainType) => {
+      const texts = { title: 'No widget', detail: 'The widget is missing' };
+      const row = { no_widget: { status, ...texts } };
+      setTable(place === 'first' ? { ...row, ...original } : { ...original, ...row });
+      // A new application has not reached its limit of log lines.
+      await add({ controllers: [Failing] });
+      const get = () => kask.http.get(`${kask.path(KEY)}/widgets`).expect(status);
+
+      thrown = new Problem('no_widget' as ProblemName);
+      expect((await get()).body).toMatchObject({ type: `${PROBLEM_TYPES}no_widget`, ...texts });
+      thrown = new HttpException('The reason', status);
+      expect((await get()).body.type).toBe(plainType);
+      expect(kask.logs()).toContainEqual(expect.objectContaining({ status, reason: texts.detail }));
+    });
   });
 
   it('a filter of a route answers its exceptions', async () => {
@@ -416,16 +458,28 @@ describe('pipes', () => {
     dryRun?: boolean;
   }
 
+  class CreateWidgetDto {
+    @IsString()
+    name!: string;
+
+    colour = 'red';
+  }
+
   const received = jest.fn();
 
   @Controller()
-  class Notes {
-    @Post(['notes', 'healthz/notes', `${SESSIONS_PATH}:key/notes`])
+  class Widgets {
+    @Post(['widgets', 'healthz/widgets', `${SESSIONS_PATH}:key/widgets`])
     cleanUp(@Body() dto: CleanUpDto): void {
       received(dto);
     }
 
-    @Get('notes/:id')
+    @Post('widgets/:id')
+    create(@Param('id') id: string, @Body() dto: CreateWidgetDto): object {
+      return { id, ...dto };
+    }
+
+    @Get('widgets/:id')
     find(@Param('id', ParseIntPipe) id: number, @Query('q') q: string): object {
       return { id, q };
     }
@@ -436,22 +490,36 @@ describe('pipes', () => {
     }
   }
 
-  const providers = [{ provide: APP_PIPE, useValue: new ValidationPipe({ whitelist: true }) }];
-  beforeAll(() => add({ controllers: [Notes], providers }));
+  beforeAll(() => add({ controllers: [Widgets] }));
   beforeEach(() => received.mockClear());
 
   it('ParseIntPipe converts a parameter', async () => {
-    await kask.http.get('/notes/1?q=a').expect(200, { id: 1, q: 'a' });
-    expect((await kask.http.get('/notes/one').expect(400)).body.detail).toMatch(/numeric string/);
+    await kask.http.get('/widgets/1?q=a').expect(200, { id: 1, q: 'a' });
+    expect((await kask.http.get('/widgets/one').expect(400)).body.detail).toMatch(/numeric string/);
   });
 
-  const paths = ['/notes', '/healthz/notes', '/sessions/v1/key/notes'];
+  const paths = ['/widgets', '/healthz/widgets', '/sessions/v1/key/widgets'];
   it.each(paths)('ValidationPipe checks the body of %s', async (path) => {
     await kask.http.post(path).send({ dryRun: true }).expect(201);
     const { body } = await kask.http.post(path).send({ dryRun: 'yes' }).expect(400);
     expect(body.detail).toBe('dryRun must be a boolean value');
     expect(received.mock.calls).toEqual([[{ dryRun: true }]]);
   });
+
+  it('a body has the defaults of its class, and keeps the properties without a rule', async () => {
+    const create = (body: object) => kask.http.post('/widgets/1').send(body);
+    await create({ name: 'a' }).expect(201, { id: '1', name: 'a', colour: 'red' });
+    await create({ name: 'a', colour: 'blue' }).expect(201, { id: '1', name: 'a', colour: 'blue' });
+  });
+
+  it.each([undefined, '{}', '{"name":1}', `{"name":["${KEY}"]}`, `{"${KEY}":1}`, `"${KEY}"`, `[${SECRET}`])(
+    'an invalid body is refused, and is neither answered nor logged: %s',
+    async (body) => {
+      const request = kask.http.post('/widgets/1');
+      const { text } = await (body ? request.type('json').send(body) : request).expect(400);
+      expect(text + kask.stdout).not.toContain(SECRET);
+    },
+  );
 
   it.each([
     ['text/plain', '{"dryRun":true}', 415],
@@ -461,7 +529,7 @@ describe('pipes', () => {
     ['application/json', `"${'x'.repeat(65_536)}"`, 413],
   ])('a body that cannot be parsed does not reach the route: %s (%#)', async (type, body, status) => {
     const headers: Record<string, string> = type ? { 'content-type': type } : {};
-    const request = { method: 'POST', target: '/notes', headers, body };
+    const request = { method: 'POST', target: '/widgets', headers, body };
     expect(await exchange(kask.origin, request)).toMatchObject({ status });
     expect(received).not.toHaveBeenCalled();
   });
@@ -470,7 +538,7 @@ describe('pipes', () => {
     const connection = await RawConnection.open(kask.origin);
     const head =
       'Host: a\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\nExpect: 100-continue';
-    connection.send(`POST /notes HTTP/1.1\r\n${head}\r\n\r\n`);
+    connection.send(`POST /widgets HTTP/1.1\r\n${head}\r\n\r\n`);
     expect(await connection.answer()).toMatchObject({ status: 100 });
     connection.send('no chunk\r\n');
     expect(await connection.answer()).toMatchObject({ status: 400 });
@@ -498,7 +566,7 @@ describe('pipes', () => {
     ['that never end', 60, '1\r\n \r\n', 'memory|slow_request'],
   ])('bodies %s cannot fill the memory before the guard decides', async (_, count, chunks, reason) => {
     const head =
-      'POST /notes HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked';
+      'POST /widgets HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked';
     const connections = await Promise.all(
       Array.from({ length: count }, () => RawConnection.open(kask.origin)),
     );

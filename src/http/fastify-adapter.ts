@@ -57,6 +57,8 @@ function faultOfRoute({ url, config, constraints }: RouteOptions, baseUris: Base
   if (config?.isForSession)
     return 'of SessionsController has to begin with a base URI and :key, without a prefix or version';
   const baseUri = baseUris.of(url);
+  // Every route is below the base URI `/`. A new route takes precedence over a key there, as `/metrics` does.
+  if (baseUri === '/' && !url.startsWith('/:')) return undefined;
   // The router prefers `notes` to `:key`, which hides the session `notes`. `:id/echo` gets keys that no hook has checked.
   const collides = baseUri !== undefined && /^(:|[^/*][^/]*$)/.test(url.slice(baseUri.length));
   return collides ? `collides with the keys of sessions, ${baseUri}:key` : undefined;

@@ -39,13 +39,30 @@ export const PROBLEMS = {
 
 export type ProblemName = keyof typeof PROBLEMS;
 
+/** The problems of exceptions that have only a status, such as NotFoundException. A new problem does not need to be here. */
+const GENERAL_PROBLEMS: readonly ProblemName[] = [
+  'bad_request',
+  'not_authorized',
+  'forbidden',
+  'not_found',
+  'method_not_allowed',
+  'request_timeout',
+  'too_large',
+  'unsupported_media_type',
+  'over_budget',
+  'headers_too_large',
+  'server_error',
+  'unavailable',
+  'timeout',
+];
+
 export const PROBLEM_CONTENT_TYPE = 'application/problem+json';
 
 export const NOTHING_AT_PATH = 'There is nothing at this path';
 
 /** An error response (RFC 9457). Clients see its detail and headers, so they must not contain a session key. A 503 has `Retry-After`. */
 export class Problem extends HttpException {
-  /** Undefined for a status that PROBLEMS does not list. */
+  /** Undefined for a status without a general problem. */
   readonly problem: ProblemName | undefined;
   readonly detail: string;
 
@@ -55,7 +72,10 @@ export class Problem extends HttpException {
     readonly headers: Readonly<Record<string, string>> = {},
   ) {
     const status = typeof nameOrStatus === 'number' ? nameOrStatus : PROBLEMS[nameOrStatus].status;
-    const problem = (Object.keys(PROBLEMS) as ProblemName[]).find((name) => PROBLEMS[name].status === status);
+    const problem =
+      typeof nameOrStatus === 'number'
+        ? GENERAL_PROBLEMS.find((name) => PROBLEMS[name].status === status)
+        : nameOrStatus;
     super(detail ?? (problem ? PROBLEMS[problem].detail : (STATUS_CODES[status] ?? 'Error')), status);
     this.problem = problem;
     this.detail = this.message;

@@ -92,6 +92,6 @@ function isDisconnected({ raw, failure }: FastifyReply): boolean {
 function levelOf({ request, failure }: FastifyReply, status: number): 'debug' | 'warn' | 'error' {
   if (status >= 500) return 'error';
   if (status === CLIENT_DISCONNECTED) return 'warn';
-  const isMiss = status === 404 && request.session !== undefined;
+  const isMiss = failure?.problem.problem === 'not_found' && request.session !== undefined;
   return status < 400 || isMiss || isAccessDenied(failure?.problem) ? 'debug' : 'warn';
 }
