@@ -23,7 +23,7 @@ const NOT_PRODUCED = / (202|408|500|504)$|^(get|head) .* 429$/i;
 type Schema = Record<string, unknown>;
 
 interface DocumentedResponse {
-  headers: Record<string, { required: boolean; schema: Schema }>;
+  headers?: Record<string, { required: boolean; schema: Schema }>;
   content?: Record<string, { schema: Schema }>;
 }
 
@@ -54,7 +54,7 @@ interface Case extends RawRequest {
   method: string;
   status: number;
   service?: keyof typeof SERVICES;
-  /** A value to store before the request. */
+  /** A value to store under the key of the target, before the request. */
   stored?: string;
 }
 
@@ -166,7 +166,7 @@ describe('the document', () => {
     const mapped = kask.logs().flatMap(({ msg }) => {
       const [, route, method] = /^Mapped \{(.*), (\w+)\} route/.exec(msg) ?? [];
       // The health checks answer every method, and the document describes GET.
-      const operation = `${method?.replace('ALL', 'GET')} ${route?.replace(':key', '{key}')}`;
+      const operation = `${method?.replace('ALL', 'GET')} ${route?.replace(/:(\w+)/g, '{$1}')}`;
       return route ? [operation] : [];
     });
     mapped.push(`HEAD ${KEY_PATH}`); // Fastify derives it from GET.
@@ -213,7 +213,7 @@ describe.each(Object.entries(SERVICES))('the service, %s,', (name, settings) => 
 });
 
 describe('the service', () => {
-  it('returns every documented response', () => {
+  it('returns every documented response to a request in CASES', () => {
     const shown = new Set(
       CASES.map(({ method, path: route, status }) => `${operationOf(method, route)} ${status}`),
     );
@@ -226,7 +226,7 @@ describe('the service', () => {
   it('supports HEAD where it supports GET', async () => {
     kask = await Application.start();
     for (const [route] of Object.entries(document.paths).filter(([, item]) => item.get)) {
-      const target = route.replace('{key}', 'absent');
+      const target = route.replace(/\{\w+\}/g, 'absent');
       const got = await exchange(kask.origin, { target });
       const looked = await exchange(kask.origin, { method: 'HEAD', target });
       const names = ({ headers }: RawAnswer) => Object.keys(headers).sort();
@@ -317,7 +317,8 @@ describe('the detail of an absent session, by which clients distinguish it from 
 
 async function perform({ service, stored, ...request }: Case): Promise<RawAnswer> {
   const { origin, management } = kask;
-  if (stored !== undefined) await exchange(origin, { method: 'PUT', target: request.target, body: stored });
+  const [key] = String(request.target).slice(BASE.length).split('/');
+  if (stored !== undefined) await exchange(origin, { method: 'PUT', target: BASE + key, body: stored });
   return exchange(service === 'managed' ? management : origin, request);
 }
 
@@ -347,7 +348,7 @@ function documentedResponse({ method, path: route, status }: Case): DocumentedRe
   return documentedResponses().find(([each, code]) => each === name && code === String(status))?.[2];
 }
 
-function expectHeaders(answer: RawAnswer, { headers }: DocumentedResponse): void {
+function expectHeaders(answer: RawAnswer, { headers = {} }: DocumentedResponse): void {
   const documented = Object.entries(headers).map(([name, header]) => [name.toLowerCase(), header] as const);
   const shown = Object.keys(answer.headers).filter((name) => !UNDOCUMENTED_HEADERS.includes(name));
   expect(documented.map(([name]) => name)).toEqual(expect.arrayContaining(shown));
