@@ -547,7 +547,7 @@ describe('pipes', () => {
   it('a body with two faults gets the answer to the first, and the process survives', async () => {
     const connection = await RawConnection.open(kask.origin);
     const head = 'Host: a\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked';
-    connection.send(`POST /notes HTTP/1.1\r\n${head}\r\n\r\nno chunk\r\n`);
+    connection.send(`POST /widgets HTTP/1.1\r\n${head}\r\n\r\nno chunk\r\n`);
     expect(await connection.answer()).toMatchObject({
       status: 415,
       headers: { 'content-type': 'application/problem+json' },
