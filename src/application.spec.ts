@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Application } from '../test/harness/service/application.js';
 import { HttpConnection } from './http/connections/connection.js';
-import { HttpConnections } from './http/connections/connections.service.js';
+import { ConnectionsService } from './http/connections/connections.service.js';
 import { SessionStore } from './modules/storage/session.store.js';
 import { StorageError } from './modules/storage/storage-error.js';
 
@@ -152,7 +152,7 @@ describe('the memory of clients', () => {
       finishes.push(await writing);
       client.resetAndDestroy();
     }
-    while (kask.app.get(HttpConnections).count > 0) await nextTurn();
+    while (kask.app.get(ConnectionsService).count > 0) await nextTurn();
     await kask.http.put('/v1/key').send(value).expect(503);
     for (const finish of finishes) finish();
     await nextTurn();

@@ -5,10 +5,10 @@ import { PARAMS_PROVIDER_TOKEN, PinoLogger } from 'nestjs-pino';
 import { AppModule, type AppOptions } from './app.module.js';
 import { Settings } from './config/settings.js';
 import { createFastifyAdapter } from './http/fastify-adapter.js';
-import { HttpHooks } from './http/http-hooks.service.js';
-import { HttpServers } from './http/servers.service.js';
+import { HttpHooksService } from './http/http-hooks.service.js';
+import { ServersService } from './http/servers.service.js';
 import { FrameworkLogger } from './logging/logger.js';
-import { GracefulShutdown } from './modules/health/graceful-shutdown.service.js';
+import { GracefulShutdownService } from './modules/health/graceful-shutdown.service.js';
 
 /** Creates the application, and resolves when it listens. */
 export async function start(options: AppOptions): Promise<INestApplication> {
@@ -36,10 +36,10 @@ export async function configure(app: INestApplication): Promise<void> {
 }
 
 /** Replaces `app.listen`, which knows neither the management port nor the mode of a Unix socket. Resolves with the origins. */
-export async function listen(app: INestApplication): ReturnType<HttpServers['listen']> {
+export async function listen(app: INestApplication): ReturnType<ServersService['listen']> {
   await app.init();
-  app.get(HttpHooks).requireContract();
-  return app.get(HttpServers).listen();
+  app.get(HttpHooksService).requireContract();
+  return app.get(ServersService).listen();
 }
 
 /**
@@ -52,7 +52,7 @@ export async function stop(
 ): Promise<number> {
   const { shutdown_delay_ms: delayMs, shutdown_timeout_ms: timeoutMs } = app.get(Settings);
   const { logger } = await app.resolve(PinoLogger);
-  const shutdown = app.get(GracefulShutdown);
+  const shutdown = app.get(GracefulShutdownService);
   const second = signals.second.then((signal) => shutdown.skipDelay(signal));
   const timeout = Promise.race([second, sleep(delayMs, undefined, { ref: false })]).then(() =>
     sleep(timeoutMs, 'timeout'),

@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs';
+import { basename } from 'node:path';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import {
   All,
@@ -48,7 +49,7 @@ import { exchange, RawConnection } from '../test/harness/http/raw-http.js';
 import { AppModule } from './app.module.js';
 import { stop } from './application.js';
 import { Problem, PROBLEM_TYPES, type ProblemName, PROBLEMS } from './http/problems/problem.js';
-import { RequestRecorder } from './modules/sessions/request-recorder.service.js';
+import { RequestRecorderService } from './modules/sessions/request-recorder.service.js';
 import { Requires } from './modules/access/access.decorators.js';
 import { HealthModule } from './modules/health/health.module.js';
 import { MetricsModule } from './modules/metrics/metrics.module.js';
@@ -219,7 +220,7 @@ describe('providers and modules', () => {
     class ScopedRecorder {
       constructor(readonly perRequest: PerRequest) {}
     }
-    const started = Application.start({}, dependingOnRequest(RequestRecorder, ScopedRecorder));
+    const started = Application.start({}, dependingOnRequest(RequestRecorderService, ScopedRecorder));
     await expect(started).rejects.toThrow('must not depend on a request-scoped provider');
   });
 });
@@ -677,6 +678,16 @@ it('the file of each provider has a suffix for its role', () => {
   expect(
     files.filter((file) => readFileSync(`${__dirname}/${file}`, 'utf8').includes('\n@Injectable')),
   ).toEqual([]);
+});
+
+it('each service is named like its file', () => {
+  const misnamed = readdirSync(__dirname, { recursive: true, encoding: 'utf8' })
+    .filter((file) => file.endsWith('.service.ts'))
+    .filter((file) => {
+      const declaration = new RegExp(`export class ${basename(file, '.ts').replaceAll(/[-.]/g, '')}\\b`, 'i');
+      return !declaration.test(readFileSync(`${__dirname}/${file}`, 'utf8'));
+    });
+  expect(misnamed).toEqual([]);
 });
 
 describe('testing', () => {

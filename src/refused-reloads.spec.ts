@@ -7,11 +7,11 @@ import { register } from 'prom-client';
 import { CertificateAuthority, createCertificates } from '../test/harness/http/certificates.js';
 import { KeyFileWriter } from '../test/harness/storage/key-file-writer.js';
 import { storageTestingModule } from '../test/harness/storage/storage-module.js';
-import { SessionHash } from './logging/session-hash.service.js';
+import { SessionHashService } from './logging/session-hash.service.js';
 import { cassandraTlsOptions } from './modules/storage/cassandra/connection/client-options.js';
-import { CredentialFiles } from './modules/storage/cassandra/connection/credential-files.service.js';
-import { ConcurrencyLimit } from './modules/storage/concurrency-limit.service.js';
-import { EncryptionKeyFiles } from './modules/storage/encryption/encryption-keys.service.js';
+import { CredentialFilesService } from './modules/storage/cassandra/connection/credential-files.service.js';
+import { ConcurrencyLimitService } from './modules/storage/concurrency-limit.service.js';
+import { EncryptionKeysService } from './modules/storage/encryption/encryption-keys.service.js';
 import { storageMetrics } from './modules/storage/storage.metrics.js';
 import { tlsValidityMetrics } from './config/files/reload.metrics.js';
 import { CassandraSettings } from './config/sections/cassandra-settings.js';
@@ -31,7 +31,7 @@ afterEach(async () => {
 afterAll(() => rmSync(certificates.directory, { recursive: true }));
 
 async function start(provider: Provider, settings?: object): Promise<TestingModule> {
-  const providers = [provider, ...tlsValidityMetrics, ConcurrencyLimit, ...storageMetrics];
+  const providers = [provider, ...tlsValidityMetrics, ConcurrencyLimitService, ...storageMetrics];
   return (started = await storageTestingModule({ providers }, settings).compile());
 }
 
@@ -53,13 +53,13 @@ async function expectRefusalWhileEmpty(label: string): Promise<void> {
 describe('kask_reload_refused', () => {
   it('reports log_key_file', async () => {
     writeFileSync(file, 'x'.repeat(32));
-    await start(SessionHash, { log_key_file: file });
+    await start(SessionHashService, { log_key_file: file });
     await expectRefusalWhileEmpty('log_key');
   });
 
   it('reports a key file, also after another one was reloaded', async () => {
     const [writer, other] = [new KeyFileWriter(), `${file}-other`];
-    const keyFiles = (await start(EncryptionKeyFiles)).get(EncryptionKeyFiles);
+    const keyFiles = (await start(EncryptionKeysService)).get(EncryptionKeysService);
     for (const each of [file, other]) {
       writer.write(each, ['value a', 'row a']);
       keyFiles.open(each);
@@ -73,13 +73,13 @@ describe('kask_reload_refused', () => {
   it('reports the file with the Cassandra password', async () => {
     writeFileSync(file, 'hunter2');
     process.env.KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE = file;
-    await start(CredentialFiles);
+    await start(CredentialFilesService);
     await expectRefusalWhileEmpty('cassandra');
   });
 
   it('reports cassandra.tls.ca, whose previous content stays in use', async () => {
     copyFileSync(certificates.ca, file);
-    await start(CredentialFiles, { cassandra });
+    await start(CredentialFilesService, { cassandra });
     await expectRefusalWhileEmpty('cassandra');
     const options = cassandraTlsOptions(cassandra)!;
     const { secureContext } = options;
@@ -96,7 +96,7 @@ it('the metrics of expiry and lifetime follow the certificates for Cassandra', a
     const { certificate, key } = authority.issueClient(`kask-${days}`, 'kask', { days });
     copyFileSync(certificate, tls.cert);
     copyFileSync(key, tls.key);
-    if (!started) await start(CredentialFiles, { cassandra: { ...cassandra, tls } });
+    if (!started) await start(CredentialFilesService, { cassandra: { ...cassandra, tls } });
     jest.advanceTimersByTime(2_000);
     const text = await register.getSingleMetricAsString('kask_tls_expiry_timestamp_seconds');
     expect(text).toContain(`{file="cassandra_cert"} ${expiryOf(certificate)}`);

@@ -269,5 +269,5 @@ export function isAuthenticationRequired({ authentication, authorization, tls }:
   return (authentication ?? (authorization || tls?.client_ca ? 'required' : 'none')) === 'required';
 }
 
-/** Share of `shutdown_timeout_ms` for running requests. PendingDeletes needs up to a quarter afterwards, even if a client stalls. */
+/** Share of `shutdown_timeout_ms` for running requests. PendingDeletesService needs up to a quarter afterwards, even if a client stalls. */
 export const DRAIN_SHARE = 0.7;

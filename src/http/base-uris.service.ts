@@ -6,7 +6,7 @@ import { isOnManagementPort } from './connections/connections.service.js';
 
 declare module 'fastify' {
   interface FastifyRequest {
-    /** Set by HttpHooks if the request is for a session, even an invalid one. */
+    /** Set by HttpHooksService if the request is for a session, even an invalid one. */
     sessionBaseUri?: string;
   }
   interface FastifyContextConfig {
@@ -23,7 +23,7 @@ export const MANAGEMENT_PATHS = [...ENDPOINTS, '/top'];
 
 /** The base URIs of all namespaces. SessionsController is mounted at each of them. */
 @Injectable()
-export class BaseUris {
+export class BaseUrisService {
   readonly all: readonly string[];
   private readonly showsPaths: boolean;
 

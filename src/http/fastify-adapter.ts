@@ -2,7 +2,7 @@ import { type IncomingMessage, maxHeaderSize, METHODS } from 'node:http';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyReply, FastifyRequest, FastifyServerOptions, RouteOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
-import { BaseUris } from './base-uris.service.js';
+import { BaseUrisService } from './base-uris.service.js';
 import { MAX_BODY_BYTES, METHODS_WITH_BODY } from './body-parsing.js';
 import { portOf } from './connections/connections.service.js';
 import { createServer } from './server.js';
@@ -10,7 +10,7 @@ import { serverTlsOptions } from './tls/server-tls.service.js';
 
 declare module 'fastify' {
   interface FastifyInstance {
-    /** Answers a request whose target the router cannot decode. HttpHooks adds this method. */
+    /** Answers a request whose target the router cannot decode. HttpHooksService adds this method. */
     refuseMalformedUrl(request: FastifyRequest, reply: FastifyReply): void;
   }
 }
@@ -26,7 +26,7 @@ const PORT_CONSTRAINT = {
   validate: () => undefined,
 };
 
-/** Creates Fastify on our own server. HttpServers connects the two, and handles the errors of connections. */
+/** Creates Fastify on our own server. ServersService connects the two, and handles the errors of connections. */
 export function createFastifyAdapter(settings: Settings): FastifyAdapter {
   const options: FastifyServerOptions = {
     serverFactory: () => createServer(settings.tls && serverTlsOptions(settings.tls)),
@@ -43,7 +43,7 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
   // Health checks answer every method.
   for (const method of METHODS)
     fastify.addHttpMethod(method, { hasBody: METHODS_WITH_BODY.includes(method), overrideExisting: true });
-  const baseUris = new BaseUris(settings);
+  const baseUris = new BaseUrisService(settings);
   fastify.addHook('onRoute', (route) => {
     const fault = faultOfRoute(route, baseUris);
     if (fault) throw new Error(`The route ${route.url} ${fault}`);
@@ -52,7 +52,10 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
 }
 
 /** Returns why a route would skip the checks of sessions, or hide a session. */
-function faultOfRoute({ url, config, constraints }: RouteOptions, baseUris: BaseUris): string | undefined {
+function faultOfRoute(
+  { url, config, constraints }: RouteOptions,
+  baseUris: BaseUrisService,
+): string | undefined {
   if (constraints?.port === 'management' || baseUris.isSessionRoute(url)) return undefined;
   if (config?.isForSession)
     return 'of SessionsController has to begin with a base URI and :key, without a prefix or version';

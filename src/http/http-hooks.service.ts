@@ -6,9 +6,9 @@ import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../config/settings.js';
 import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
 import { requestIdOf } from '../logging/request-id.js';
-import { BaseUris, ENDPOINTS, HEALTH_PATHS, MANAGEMENT_PATHS, pathOf } from './base-uris.service.js';
+import { BaseUrisService, ENDPOINTS, HEALTH_PATHS, MANAGEMENT_PATHS, pathOf } from './base-uris.service.js';
 import { configureParsers, prepareBody } from './body-parsing.js';
-import { HttpConnections, isOnManagementPort } from './connections/connections.service.js';
+import { ConnectionsService, isOnManagementPort } from './connections/connections.service.js';
 import { discardRestOfBody } from './connections/unread-body.js';
 import { closeAfter, HEADERS } from './headers.js';
 import { ProblemFilter } from './problems/problem.filter.js';
@@ -31,14 +31,14 @@ export interface SessionSteps {
 
 /** Hooks of Fastify for all requests. Unlike guards and interceptors, hooks also run for requests without a route. */
 @Injectable()
-export class HttpHooks implements OnModuleInit {
+export class HttpHooksService implements OnModuleInit {
   private sessionSteps: SessionSteps | undefined;
   private readonly notFoundLines: RateLimitedLogger;
 
   constructor(
     private readonly adapterHost: HttpAdapterHost<FastifyAdapter>,
-    private readonly baseUris: BaseUris,
-    private readonly connections: HttpConnections,
+    private readonly baseUris: BaseUrisService,
+    private readonly connections: ConnectionsService,
     private readonly problems: ProblemFilter,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
@@ -94,7 +94,7 @@ export class HttpHooks implements OnModuleInit {
         `These routes are missing; exclude them from any prefix or version: ${missing.join(', ')}`,
       );
     if (!this.sessionSteps)
-      throw new Error('SessionHooks has not started; it must not depend on a request-scoped provider');
+      throw new Error('SessionHooksService has not started; it must not depend on a request-scoped provider');
   }
 
   private begin(request: FastifyRequest, reply: FastifyReply, next: () => void): void {

@@ -1,21 +1,21 @@
 import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
-import { HttpConnections } from './connections/connections.service.js';
-import { HttpServers } from './servers.service.js';
+import { ConnectionsService } from './connections/connections.service.js';
+import { ServersService } from './servers.service.js';
 
 export const httpMetrics = [
   makeGaugeProvider({
     name: 'kask_http_connections',
     help: 'Open client connections',
-    inject: [HttpConnections],
-    collect(connections: HttpConnections) {
+    inject: [ConnectionsService],
+    collect(connections: ConnectionsService) {
       this.set(connections.count);
     },
   }),
   makeGaugeProvider({
     name: 'kask_http_connections_limit',
     help: 'Maximum open client connections',
-    inject: [HttpServers],
-    collect(servers: HttpServers) {
+    inject: [ServersService],
+    collect(servers: ServersService) {
       this.set(servers.limits.max);
     },
   }),

@@ -35,7 +35,7 @@ const OPTIONS: ServerOptions & { optimizeEmptyRequests: boolean } = {
   requireHostHeader: false,
   // Since 24.12, a request without a body emits no `end` or `close` with this option, which saves CPU time.
   optimizeEmptyRequests: true,
-  // Node would set a timer after each response; HttpConnections closes idle connections.
+  // Node would set a timer after each response; ConnectionsService closes idle connections.
   keepAliveTimeout: 0,
 };
 

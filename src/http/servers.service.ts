@@ -8,7 +8,7 @@ import type { FastifyAdapter } from '@nestjs/platform-fastify';
 import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../config/settings.js';
 import { ConnectionLimits, connectionLimits } from './connections/connection-limits.js';
-import { HttpConnections, type PortOptions } from './connections/connections.service.js';
+import { ConnectionsService, type PortOptions } from './connections/connections.service.js';
 import { CHECK_CONNECTIONS_EVERY_MS, createServer, listenOn } from './server.js';
 import { clientErrorHandler } from './connections/unparsable-requests.js';
 
@@ -20,7 +20,7 @@ const CLOSE_IDLE_EVERY_MS = 50;
 
 /** Fastify's server and, if `management` is set, a second one without TLS for metrics and health. */
 @Injectable()
-export class HttpServers implements OnModuleInit, OnApplicationShutdown {
+export class ServersService implements OnModuleInit, OnApplicationShutdown {
   readonly limits: ConnectionLimits;
   private readonly management: Server | undefined;
   /** Undefined in a test without an HTTP adapter, or with a plain one: Fastify then has a server of its own. */
@@ -30,7 +30,7 @@ export class HttpServers implements OnModuleInit, OnApplicationShutdown {
   constructor(
     private readonly settings: Settings,
     private readonly adapterHost: HttpAdapterHost<FastifyAdapter>,
-    private readonly connections: HttpConnections,
+    private readonly connections: ConnectionsService,
     private readonly logger: PinoLogger,
   ) {
     this.limits = connectionLimits(settings.limits, logger.logger);

@@ -37,7 +37,7 @@ export class LogKey {
 
 /** Hashes session keys with the secret in `log_key_file`, and reloads that file when it changes. */
 @Injectable()
-export class SessionHash implements OnApplicationShutdown {
+export class SessionHashService implements OnApplicationShutdown {
   private key: LogKey | undefined;
   private readonly watch: FileWatch | undefined;
 

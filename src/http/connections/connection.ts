@@ -30,7 +30,7 @@ export interface ConnectionOptions {
   isKeepAliveOff: boolean;
   /** Counts closed connections by reason. */
   closed: Counter<'reason'>;
-  /** The memory budget for request heads and for bodies that are text. The values of sessions use BufferBudget instead. */
+  /** The memory budget for request heads and for bodies that are text. The values of sessions use BufferBudgetService instead. */
   budget: MemoryBudget;
 }
 

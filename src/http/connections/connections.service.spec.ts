@@ -15,13 +15,15 @@ import { RawConnection } from '../../../test/harness/http/raw-http.js';
 import { clientHello } from '../../../test/harness/http/tls-records.js';
 import type { HttpConnection } from './connection.js';
 import { ConnectionLimits } from './connection-limits.js';
-import { HttpConnections } from './connections.service.js';
+import { ConnectionsService } from './connections.service.js';
 import { Problem } from '../problems/problem.js';
 import { createServer } from '../server.js';
 import { clientErrorHandler } from './unparsable-requests.js';
 
 const createConnections = () =>
-  new HttpConnections(new Counter({ name: 'closed', help: 'Closed', labelNames: ['reason'], registers: [] }));
+  new ConnectionsService(
+    new Counter({ name: 'closed', help: 'Closed', labelNames: ['reason'], registers: [] }),
+  );
 
 /** A connection without a server: requests are answered when the test says so. */
 function fakeConnection() {
@@ -59,7 +61,7 @@ async function send(port: number, bytes: string): Promise<RawConnection> {
   return client;
 }
 
-const closedFor = async ({ closed }: HttpConnections, reason: string): Promise<number> =>
+const closedFor = async ({ closed }: ConnectionsService, reason: string): Promise<number> =>
   (await closed.get()).values.find(({ labels }) => labels.reason === reason)?.value ?? 0;
 
 /** A server that lets the listener answer each request that has its memory. */
@@ -211,7 +213,7 @@ describe('a TLS handshake', () => {
   const files = createCertificates({ addresses: [host] });
   const ca = readFileSync(files.ca);
   let server: Server;
-  let connections: HttpConnections;
+  let connections: ConnectionsService;
 
   beforeEach(async () => {
     const [cert, key] = [readFileSync(files.serverCertificate), readFileSync(files.serverKey)];

@@ -45,7 +45,7 @@ export interface PortOptions {
  * own `closeIdleConnections` spares connections that have sent nothing yet, or half a head.
  */
 @Injectable()
-export class HttpConnections {
+export class ConnectionsService {
   private readonly open = new Set<HttpConnection>();
   /** The TLS connections by their addresses and port, because Node.js does not say which TCP socket a TLS socket uses. */
   private readonly byEndpoints = new Map<string, HttpConnection>();

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import type { Logger } from 'pino';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import type { CloseReason } from './close-reasons.js';
-import type { HttpConnections } from './connections.service.js';
+import type { ConnectionsService } from './connections.service.js';
 import { HEADERS } from '../headers.js';
 import { Problem, PROBLEM_CONTENT_TYPE } from '../problems/problem.js';
 
@@ -23,7 +23,7 @@ const FAULTS: Record<string, Fault> = {
 const OTHER_FAULT: Fault = { problem: new Problem('bad_request', 'The request could not be read as HTTP') };
 
 /** Handles the event `clientError` of a server: failed TLS handshakes, and bytes that Node cannot parse as HTTP. */
-export function clientErrorHandler(connections: HttpConnections, logger: Logger) {
+export function clientErrorHandler(connections: ConnectionsService, logger: Logger) {
   const requestLines = new RateLimitedLogger(logger);
   const handshakeLines = new RateLimitedLogger(logger);
 

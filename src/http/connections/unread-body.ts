@@ -9,7 +9,7 @@ const MAX_CHUNKS_PER_READ = 256;
 /** How long a client may go on sending after the last response of its connection, in milliseconds. */
 const LINGER_MS = 5_000;
 
-/** How much of a body is discarded after an early response, as in the Go service. RequestBodies allows more. */
+/** How much of a body is discarded after an early response, as in the Go service. RequestBodiesService allows more. */
 const MAX_UNREAD_BYTES = 256 * 1024;
 
 declare module 'fastify' {

@@ -6,7 +6,7 @@ import { stackWithoutMessage } from '../../logging/error-stack.js';
 import { StorageError } from '../../modules/storage/storage-error.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { Problem, PROBLEM_CONTENT_TYPE, toProblem } from './problem.js';
-import { BaseUris } from '../base-uris.service.js';
+import { BaseUrisService } from '../base-uris.service.js';
 
 declare module 'fastify' {
   interface FastifyReply {
@@ -25,7 +25,7 @@ export class ProblemFilter implements ExceptionFilter {
   private readonly lines: RateLimitedLogger;
 
   constructor(
-    private readonly baseUris: BaseUris,
+    private readonly baseUris: BaseUrisService,
     private readonly logger: PinoLogger,
   ) {
     this.lines = new RateLimitedLogger(logger.logger);

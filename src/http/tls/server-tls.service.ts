@@ -10,9 +10,9 @@ import { ValidationReport } from '../../config/reader/validation-report.js';
 import { serverContextOptions, type TlsFiles } from '../../config/tls/tls-context.js';
 import { serverValidities, readTlsFiles } from '../../config/tls/tls-files.js';
 import { StartError } from '../../config/start-error.js';
-import { HttpConnections } from '../connections/connections.service.js';
+import { ConnectionsService } from '../connections/connections.service.js';
 
-/** The options of the server that never change. ServerTls adds the others. */
+/** The options of the server that never change. ServerTlsService adds the others. */
 export function serverTlsOptions({ client_auth = 'none' }: TlsSettings): TlsOptions {
   return {
     requestCert: client_auth !== 'none',
@@ -22,7 +22,7 @@ export function serverTlsOptions({ client_auth = 'none' }: TlsSettings): TlsOpti
 
 /** Gives the server its certificates, key and revocation lists, and reloads them for new connections when the files change. */
 @Injectable()
-export class ServerTls implements OnModuleInit, OnApplicationShutdown {
+export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   private readonly settings: TlsSettings;
   private readonly watch: FileWatch;
   private files: TlsFiles;
@@ -30,7 +30,7 @@ export class ServerTls implements OnModuleInit, OnApplicationShutdown {
   constructor(
     { tls }: Settings,
     private readonly adapterHost: HttpAdapterHost,
-    private readonly connections: HttpConnections,
+    private readonly connections: ConnectionsService,
     private readonly logger: PinoLogger,
     @InjectMetric('kask_tls_reloads_total') private readonly reloads: Counter<'result'>,
     @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,

@@ -2,7 +2,7 @@ import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric, tlsValidityMetrics } from '../../config/files/reload.metrics.js';
 import { HttpServerModule } from '../http-server.module.js';
-import { ServerTls } from './server-tls.service.js';
+import { ServerTlsService } from './server-tls.service.js';
 
 const tlsMetrics = [
   makeCounterProvider({
@@ -15,5 +15,5 @@ const tlsMetrics = [
 ];
 
 /** Only imported if the settings have a section `tls`. */
-@Module({ imports: [HttpServerModule], providers: [ServerTls, ...tlsMetrics] })
+@Module({ imports: [HttpServerModule], providers: [ServerTlsService, ...tlsMetrics] })
 export class TlsModule {}

@@ -4,13 +4,13 @@ import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
 import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessGuard } from './access.guard.js';
-import { AuthorizationReload } from './authorization-reload.service.js';
+import { AuthorizationReloadService } from './authorization-reload.service.js';
 
 @Module({
   imports: [HttpServerModule],
   providers: [
     AccessGuard,
-    AuthorizationReload,
+    AuthorizationReloadService,
     { provide: APP_GUARD, useExisting: AccessGuard },
     reloadRefusedMetric,
     makeCounterProvider({

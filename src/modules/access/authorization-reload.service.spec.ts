@@ -5,9 +5,9 @@ import type { PinoLogger } from 'nestjs-pino';
 import { Gauge } from 'prom-client';
 import type { Settings } from '../../config/settings.js';
 import { SettingsSource } from '../../config/reader/settings-source.js';
-import type { HttpConnections } from '../../http/connections/connections.service.js';
+import type { ConnectionsService } from '../../http/connections/connections.service.js';
 import type { AccessGuard } from './access.guard.js';
-import { AuthorizationReload } from './authorization-reload.service.js';
+import { AuthorizationReloadService } from './authorization-reload.service.js';
 
 const allow = (may: string): string => `authorization: {clients: {"spiffe://a/b": {may: [${may}]}}}`;
 
@@ -30,7 +30,7 @@ async function change(before: string, after: string) {
   writeFileSync(file, after);
   let applied: Settings | undefined;
   const guard = { reload: (reloaded: Settings) => (applied = reloaded) } as unknown as AccessGuard;
-  const connections = { closeAuthenticated: jest.fn() } as unknown as HttpConnections;
+  const connections = { closeAuthenticated: jest.fn() } as unknown as ConnectionsService;
   const errors: object[] = [];
   const logger = {
     info: jest.fn(),
@@ -38,14 +38,14 @@ async function change(before: string, after: string) {
     error: (line: object) => errors.push(line),
   } as unknown as PinoLogger;
   const gauge = new Gauge({ name: 'refused', help: 'refused', labelNames: ['file'], registers: [] });
-  const reload = new AuthorizationReload(source, guard, connections, settings, logger, gauge);
+  const reload = new AuthorizationReloadService(source, guard, connections, settings, logger, gauge);
   reload.onApplicationBootstrap();
   jest.advanceTimersByTime(2_000);
   reload.onApplicationShutdown();
   return { applied, refused: (await gauge.get()).values[0]?.value, errors };
 }
 
-describe('AuthorizationReload', () => {
+describe('AuthorizationReloadService', () => {
   it('applies a change made while the service starts', async () => {
     const { applied, refused } = await change(allow('read, write'), allow('read'));
     expect([applied?.authorization?.clients?.['spiffe://a/b']?.may, refused]).toEqual([['read'], 0]);

@@ -5,7 +5,7 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
 import { SettingsSource } from '../../config/reader/settings-source.js';
-import { HttpConnections } from '../../http/connections/connections.service.js';
+import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { AccessGuard } from './access.guard.js';
 
 /** Invalid settings are read again after this time: the cause may be another file, such as a certificate. */
@@ -17,14 +17,14 @@ const WOULD_OPEN =
 
 /** Reloads `authorization` when the settings file changes, so that a permission can be revoked without a restart. */
 @Injectable()
-export class AuthorizationReload implements OnApplicationBootstrap, OnApplicationShutdown {
+export class AuthorizationReloadService implements OnApplicationBootstrap, OnApplicationShutdown {
   private retry: NodeJS.Timeout | undefined;
   private loggedReason: string | undefined;
 
   constructor(
     private readonly source: SettingsSource,
     private readonly guard: AccessGuard,
-    private readonly connections: HttpConnections,
+    private readonly connections: ConnectionsService,
     private settings: Settings,
     private readonly logger: PinoLogger,
     @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,

@@ -2,22 +2,22 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type BeforeApplicationShutdown, Injectable } from '@nestjs/common';
 import { PinoLogger } from 'nestjs-pino';
 import { DRAIN_SHARE, Settings } from '../../config/settings.js';
-import { HttpServers } from '../../http/servers.service.js';
-import { Readiness } from './readiness.service.js';
+import { ServersService } from '../../http/servers.service.js';
+import { ReadinessService } from './readiness.service.js';
 
 /**
  * Reports that the service is not ready, serves until load balancers have noticed, and finishes the running requests. Providers
  * that requests need, such as the store, close after that, in `onApplicationShutdown`.
  */
 @Injectable()
-export class GracefulShutdown implements BeforeApplicationShutdown {
+export class GracefulShutdownService implements BeforeApplicationShutdown {
   /** Requests that were still running at the end of the time limit. */
   requestsCutOff = 0;
   private readonly delay = new AbortController();
 
   constructor(
-    private readonly readiness: Readiness,
-    private readonly servers: HttpServers,
+    private readonly readiness: ReadinessService,
+    private readonly servers: ServersService,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
   ) {}

@@ -11,7 +11,7 @@ import { HealthCheck, type HealthCheckResult, HealthCheckService } from '@nestjs
 import type { FastifyReply } from 'fastify';
 import { type BuildInfo, buildInfo } from '../../config/build-info.js';
 import { Public } from '../access/access.decorators.js';
-import { Readiness } from './readiness.service.js';
+import { ReadinessService } from './readiness.service.js';
 import { type StorageState, StorageHealthIndicator } from './storage.health.js';
 
 /** Sends the report of a failed check as it is, instead of a problem document. */
@@ -29,7 +29,7 @@ class HealthReportFilter implements ExceptionFilter<ServiceUnavailableException>
 export class HealthController {
   constructor(
     private readonly health: HealthCheckService,
-    private readonly readiness: Readiness,
+    private readonly readiness: ReadinessService,
     private readonly storage: StorageHealthIndicator,
   ) {}
 

@@ -3,9 +3,9 @@ import { TerminusModule } from '@nestjs/terminus';
 import { makeGaugeProvider } from '@willsoto/nestjs-prometheus';
 import { HttpServerModule } from '../../http/http-server.module.js';
 import { StorageModule } from '../storage/storage.module.js';
-import { GracefulShutdown } from './graceful-shutdown.service.js';
+import { GracefulShutdownService } from './graceful-shutdown.service.js';
 import { HealthController } from './health.controller.js';
-import { Readiness } from './readiness.service.js';
+import { ReadinessService } from './readiness.service.js';
 import { StorageHealthIndicator } from './storage.health.js';
 
 @Module({
@@ -13,8 +13,8 @@ import { StorageHealthIndicator } from './storage.health.js';
   imports: [TerminusModule.forRoot({ logger: false }), HttpServerModule, StorageModule],
   controllers: [HealthController],
   providers: [
-    Readiness,
-    GracefulShutdown,
+    ReadinessService,
+    GracefulShutdownService,
     StorageHealthIndicator,
     makeGaugeProvider({ name: 'kask_pooled', help: '0 while the file depool_file exists' }),
     makeGaugeProvider({ name: 'kask_storage_up', help: '1 if the last probe of the storage succeeded' }),

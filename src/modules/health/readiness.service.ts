@@ -6,7 +6,7 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { Settings } from '../../config/settings.js';
-import { HttpConnections } from '../../http/connections/connections.service.js';
+import { ConnectionsService } from '../../http/connections/connections.service.js';
 
 /** `depool_file` is checked, not watched for changes: after a missed change the service would stay depooled. */
 const CHECK_EVERY_MS = 500;
@@ -16,7 +16,7 @@ const CHECK_EVERY_MS = 500;
  * Requests that still arrive are served.
  */
 @Injectable()
-export class Readiness implements OnApplicationBootstrap {
+export class ReadinessService implements OnApplicationBootstrap {
   private isShuttingDown = false;
   private isDepooled = false;
   /** Why `depool_file` could not be checked, so that it is logged once. */
@@ -24,7 +24,7 @@ export class Readiness implements OnApplicationBootstrap {
 
   constructor(
     private readonly indicators: HealthIndicatorService,
-    private readonly connections: HttpConnections,
+    private readonly connections: ConnectionsService,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
     @InjectMetric('kask_pooled') private readonly pooled: Gauge,

@@ -2,16 +2,22 @@ import { Module } from '@nestjs/common';
 import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
 import { SettingsModule } from '../../config/settings.module.js';
 import { LoggingModule } from '../../logging/logging.module.js';
-import { SessionHash } from '../../logging/session-hash.service.js';
-import { Namespaces } from './namespaces.service.js';
+import { SessionHashService } from '../../logging/session-hash.service.js';
+import { NamespacesService } from './namespaces.service.js';
 import { NamespaceMetrics, namespacesMetrics } from './namespaces.metrics.js';
-import { RecentWrites } from './recent-writes.service.js';
+import { RecentWritesService } from './recent-writes.service.js';
 import { TopController } from './top.controller.js';
 
 @Module({
   imports: [SettingsModule, LoggingModule],
-  providers: [SessionHash, RecentWrites, Namespaces, reloadRefusedMetric, ...namespacesMetrics],
-  exports: [SessionHash, RecentWrites, Namespaces, NamespaceMetrics],
+  providers: [
+    SessionHashService,
+    RecentWritesService,
+    NamespacesService,
+    reloadRefusedMetric,
+    ...namespacesMetrics,
+  ],
+  exports: [SessionHashService, RecentWritesService, NamespacesService, NamespaceMetrics],
 })
 export class NamespacesModule {}
 

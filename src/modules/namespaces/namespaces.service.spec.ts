@@ -5,12 +5,12 @@ import { Settings } from '../../config/settings.js';
 import { SessionsService } from '../sessions/sessions.service.js';
 import { type Row, SessionStore } from '../storage/session.store.js';
 import { StorageModule } from '../storage/storage.module.js';
-import { Namespaces } from './namespaces.service.js';
+import { NamespacesService } from './namespaces.service.js';
 import { NamespacesModule } from './namespaces.module.js';
 
 const SECOND = { ttlSeconds: 1 };
 let sessions: SessionsService;
-let namespaces: Namespaces;
+let namespaces: NamespacesService;
 
 /** Starts the service with the namespaces `one` and `two`, both with these limits. */
 async function start(limits: Partial<NamespaceSettings>, store: Partial<SessionStore>): Promise<void> {
@@ -20,7 +20,7 @@ async function start(limits: Partial<NamespaceSettings>, store: Partial<SessionS
     .overrideProvider(SessionStore)
     .useValue(store)
     .compile();
-  [sessions, namespaces] = [module.get(SessionsService), module.get(Namespaces)];
+  [sessions, namespaces] = [module.get(SessionsService), module.get(NamespacesService)];
 }
 
 const at = (name: string, key = name) => ({ key, namespace: namespaces.of(new Settings().base_uri, name) });

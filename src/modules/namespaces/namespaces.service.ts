@@ -14,7 +14,7 @@ import { WriteBudget } from './write-budget.js';
 
 /** Finds the namespace of a session, and applies the limits of each namespace. An exceeded limit is a Problem (429). */
 @Injectable()
-export class Namespaces {
+export class NamespacesService {
   private readonly find: NamespaceFinder;
   /** By the name of the namespace. In both maps, a namespace without the limit has no entry. */
   private readonly budgets = new Map<string, WriteBudget>();

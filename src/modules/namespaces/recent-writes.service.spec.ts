@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
-import { LogKey, type SessionHash } from '../../logging/session-hash.service.js';
-import { RecentWrites } from './recent-writes.service.js';
+import { LogKey, type SessionHashService } from '../../logging/session-hash.service.js';
+import { RecentWritesService } from './recent-writes.service.js';
 
 const MINUTE_MS = 60_000;
 
 let now: number;
 let logKey: LogKey | undefined;
-let writes: RecentWrites;
+let writes: RecentWritesService;
 
 beforeEach(() => {
   now = 0;
@@ -17,8 +17,8 @@ beforeEach(() => {
     get id() {
       return logKey?.id;
     },
-  } as unknown as SessionHash;
-  writes = new RecentWrites(sessionHash);
+  } as unknown as SessionHashService;
+  writes = new RecentWritesService(sessionHash);
 });
 
 afterEach(() => jest.restoreAllMocks());

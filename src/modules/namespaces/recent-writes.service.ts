@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { Injectable } from '@nestjs/common';
-import { LogKey, SessionHash } from '../../logging/session-hash.service.js';
+import { LogKey, SessionHashService } from '../../logging/session-hash.service.js';
 
 /** Writes are counted in the current window and the one before. */
 const WINDOW_MS = 600_000;
@@ -43,12 +43,12 @@ class Window {
 
 /** Counts the writes of each recently written session. Keeps keyed hashes in place of the keys. */
 @Injectable()
-export class RecentWrites {
+export class RecentWritesService {
   private readonly processKey = new LogKey(randomBytes(32));
   private previous = new Window();
   private current = new Window();
 
-  constructor(private readonly sessionHash: SessionHash) {}
+  constructor(private readonly sessionHash: SessionHashService) {}
 
   record(key: string, bytes: number, namespace: string): void {
     this.rotate();

@@ -1,11 +1,11 @@
 import { Controller, Get } from '@nestjs/common';
 import { RouteConstraints } from '@nestjs/platform-fastify';
 import { Requires } from '../access/access.decorators.js';
-import { RecentWrites, type Top } from './recent-writes.service.js';
+import { RecentWritesService, type Top } from './recent-writes.service.js';
 
 @Controller('top')
 export class TopController {
-  constructor(private readonly writes: RecentWrites) {}
+  constructor(private readonly writes: RecentWritesService) {}
 
   @Get()
   @RouteConstraints({ port: 'management' })

@@ -1,22 +1,22 @@
 import { EventEmitter } from 'node:events';
 import type { FastifyReply } from 'fastify';
 import { Settings } from '../../config/settings.js';
-import type { HttpConnections } from '../../http/connections/connections.service.js';
-import { BufferBudget } from './buffer-budget.service.js';
+import type { ConnectionsService } from '../../http/connections/connections.service.js';
+import { BufferBudgetService } from './buffer-budget.service.js';
 
 const KIBIBYTE = 1_024;
 const MEBIBYTE = 1_048_576;
 
-describe('BufferBudget', () => {
+describe('BufferBudgetService', () => {
   let closed: FastifyReply[];
-  let budget: BufferBudget;
+  let budget: BufferBudgetService;
   afterEach(() => jest.useRealTimers());
   beforeEach(() => {
     jest.useFakeTimers();
     closed = [];
     const settings = Object.assign(new Settings(), { max_value_bytes: 8 * MEBIBYTE });
     const connections = { of: (request: { connection: unknown }) => request.connection };
-    budget = new BufferBudget(settings, connections as unknown as HttpConnections);
+    budget = new BufferBudgetService(settings, connections as unknown as ConnectionsService);
   });
 
   /** A request that waits for its client to send the body or to read the response, or for the storage. */

@@ -3,7 +3,7 @@ import { Injectable } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
 import { namespacesOf } from '../../config/namespaces/namespaces.js';
 import { Settings } from '../../config/settings.js';
-import { HttpConnections } from '../../http/connections/connections.service.js';
+import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { MemoryBudget } from '../../http/connections/memory-budget.js';
 import { Problem } from '../../http/problems/problem.js';
 
@@ -17,11 +17,11 @@ export const TOO_MANY_VALUES = new Problem('unavailable', 'Too many large values
 
 /** Limits the memory for values in transit: request bodies that are not stored yet, and responses that are not read yet. */
 @Injectable()
-export class BufferBudget {
+export class BufferBudgetService {
   private readonly small: MemoryBudget;
   private readonly large: MemoryBudget;
 
-  constructor(settings: Settings, connections: HttpConnections) {
+  constructor(settings: Settings, connections: ConnectionsService) {
     const evict = ({ req }: ServerResponse): void => connections.of(req).evict();
     const maxValueBytes = Math.max(...namespacesOf(settings).map((each) => each.max_value_bytes));
     this.small = new MemoryBudget({ ...SMALL, evict });

@@ -1,12 +1,12 @@
 import { Injectable } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
 import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
-import { HttpConnections } from '../../http/connections/connections.service.js';
+import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { Problem } from '../../http/problems/problem.js';
 import { sendContinue } from '../../http/request-rules.js';
 import { hasBody } from '../../http/connections/unread-body.js';
-import { Namespaces } from '../namespaces/namespaces.service.js';
-import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.service.js';
+import { NamespacesService } from '../namespaces/namespaces.service.js';
+import { BufferBudgetService, TOO_MANY_VALUES } from './buffer-budget.service.js';
 
 const EMPTY = Buffer.alloc(0);
 const MIN_UNREAD_BYTES = 16 * 1024 * 1024;
@@ -14,11 +14,11 @@ export const DISCONNECTED = new Problem('bad_request', 'The client disconnected 
 
 /** Reads request bodies as bytes, whatever their Content-Type. */
 @Injectable()
-export class RequestBodies {
+export class RequestBodiesService {
   constructor(
-    private readonly budget: BufferBudget,
-    private readonly connections: HttpConnections,
-    private readonly namespaces: Namespaces,
+    private readonly budget: BufferBudgetService,
+    private readonly connections: ConnectionsService,
+    private readonly namespaces: NamespacesService,
   ) {}
 
   /** Resolves with the complete body. Rejects with a Problem if it is too large, or if it is a value and exceeds the write budget. */

@@ -4,11 +4,11 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { requestIdOf } from '../../logging/request-id.js';
-import { SessionHash } from '../../logging/session-hash.service.js';
+import { SessionHashService } from '../../logging/session-hash.service.js';
 import { isAccessDenied } from '../access/access.guard.js';
 import { RequestMetrics } from '../metrics/request.metrics.js';
 import type { RequestTrace } from '../tracing/request-trace.js';
-import { Tracer } from '../tracing/tracer.service.js';
+import { TracerService } from '../tracing/tracer.service.js';
 import { DISCONNECTED } from './request-bodies.service.js';
 
 declare module 'fastify' {
@@ -23,15 +23,15 @@ const CLIENT_DISCONNECTED = 499;
 
 /** Counts, traces and logs each request for a session, by the status that the client has received. */
 @Injectable()
-export class RequestRecorder {
+export class RequestRecorderService {
   private readonly logger: Logger;
   /** One limit for each level, so that errors of clients do not suppress errors of the service. */
   private readonly lines: Record<'warn' | 'error', RateLimitedLogger>;
 
   constructor(
     private readonly metrics: RequestMetrics,
-    private readonly sessionHash: SessionHash,
-    private readonly tracer: Tracer,
+    private readonly sessionHash: SessionHashService,
+    private readonly tracer: TracerService,
     { logger }: PinoLogger,
   ) {
     this.logger = logger;

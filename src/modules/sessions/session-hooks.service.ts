@@ -4,11 +4,11 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { isLocalHost } from '../../config/addresses.js';
 import { Settings } from '../../config/settings.js';
 import { pathOf } from '../../http/base-uris.service.js';
-import { HttpHooks, type SessionSteps } from '../../http/http-hooks.service.js';
+import { HttpHooksService, type SessionSteps } from '../../http/http-hooks.service.js';
 import { Problem } from '../../http/problems/problem.js';
 import { refuseMethod } from '../../http/request-rules.js';
-import { Namespaces } from '../namespaces/namespaces.service.js';
-import { RequestRecorder } from './request-recorder.service.js';
+import { NamespacesService } from '../namespaces/namespaces.service.js';
+import { RequestRecorderService } from './request-recorder.service.js';
 import { problemOfUnroutedKey, refuseQuery, validateKey } from './session-key.js';
 
 const OTHER_SITE = new Problem('forbidden', 'Pages of other sites have no access to sessions');
@@ -18,11 +18,11 @@ const OTHER_SITE = new Problem('forbidden', 'Pages of other sites have no access
  * no lifecycle hooks of a request-scoped provider, so this class must not depend on one.
  */
 @Injectable()
-export class SessionHooks implements SessionSteps, OnModuleInit {
+export class SessionHooksService implements SessionSteps, OnModuleInit {
   constructor(
-    private readonly httpHooks: HttpHooks,
-    private readonly recorder: RequestRecorder,
-    private readonly namespaces: Namespaces,
+    private readonly httpHooks: HttpHooksService,
+    private readonly recorder: RequestRecorderService,
+    private readonly namespaces: NamespacesService,
     private readonly settings: Settings,
   ) {}
 

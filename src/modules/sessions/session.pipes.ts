@@ -3,7 +3,7 @@ import { createParamDecorator, type ExecutionContext, Injectable, type PipeTrans
 import type { FastifyReply } from 'fastify';
 import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
 import { Problem } from '../../http/problems/problem.js';
-import { RequestBodies } from './request-bodies.service.js';
+import { RequestBodiesService } from './request-bodies.service.js';
 import { sessionOf } from './session-param.decorator.js';
 import type { Deletion, Renewal, Write } from './sessions.service.js';
 
@@ -30,7 +30,7 @@ export const Parsed = createParamDecorator((_: unknown, context: ExecutionContex
  */
 @Injectable()
 export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>> {
-  constructor(private readonly bodies: RequestBodies) {}
+  constructor(private readonly bodies: RequestBodiesService) {}
 
   async transform(context: ExecutionContext): Promise<Write> {
     const reply = context.switchToHttp().getResponse<FastifyReply>();
@@ -48,7 +48,7 @@ export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>
 /** Parses `Kask-TTL` of a PATCH. Rejects with a Problem for an invalid TTL or a precondition (400), and for a body (413, 415). */
 @Injectable()
 export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Renewal>> {
-  constructor(private readonly bodies: RequestBodies) {}
+  constructor(private readonly bodies: RequestBodiesService) {}
 
   async transform(context: ExecutionContext): Promise<Renewal> {
     const reply = context.switchToHttp().getResponse<FastifyReply>();
@@ -64,7 +64,7 @@ export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Rene
 /** Parses `Kask-Final` of a DELETE. Rejects with a Problem for an invalid header or a precondition (400), or too large a body (413). */
 @Injectable()
 export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Deletion>> {
-  constructor(private readonly bodies: RequestBodies) {}
+  constructor(private readonly bodies: RequestBodiesService) {}
 
   async transform(context: ExecutionContext): Promise<Deletion> {
     const reply = context.switchToHttp().getResponse<FastifyReply>();

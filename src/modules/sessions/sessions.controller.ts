@@ -1,10 +1,10 @@
 import { Controller, Delete, Get, HttpCode, HttpStatus, Patch, Post, Put, Res } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
 import { PROBLEM_TYPES } from '../../http/problems/problem.js';
-import { BaseUris } from '../../http/base-uris.service.js';
+import { BaseUrisService } from '../../http/base-uris.service.js';
 import { Requires } from '../access/access.decorators.js';
 import type { SessionAddress } from '../storage/session.repository.js';
-import { BufferBudget, TOO_MANY_VALUES } from './buffer-budget.service.js';
+import { BufferBudgetService, TOO_MANY_VALUES } from './buffer-budget.service.js';
 import { SessionParam } from './session-param.decorator.js';
 import { DeletionPipe, Parsed, RenewalPipe, TTL_HEADER, WritePipe } from './session.pipes.js';
 import { type Deletion, type Renewal, SessionsService, type Write } from './sessions.service.js';
@@ -26,8 +26,8 @@ const DELETE_PENDING = {
 export class SessionsController {
   constructor(
     private readonly sessions: SessionsService,
-    private readonly buffers: BufferBudget,
-    private readonly baseUris: BaseUris,
+    private readonly buffers: BufferBudgetService,
+    private readonly baseUris: BaseUrisService,
   ) {}
 
   /** Fastify derives the route for HEAD from this one. */

@@ -1,31 +1,37 @@
 import { Controller, Module } from '@nestjs/common';
 import { MetadataScanner, Reflector } from '@nestjs/core';
 import { RouteConfig } from '@nestjs/platform-fastify';
-import { BaseUris } from '../../http/base-uris.service.js';
+import { BaseUrisService } from '../../http/base-uris.service.js';
 import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessModule } from '../access/access.module.js';
 import { MetricsModule } from '../metrics/metrics.module.js';
 import { NamespacesModule } from '../namespaces/namespaces.module.js';
 import { StorageModule } from '../storage/storage.module.js';
 import { TracingModule } from '../tracing/tracing.module.js';
-import { BufferBudget } from './buffer-budget.service.js';
-import { RequestBodies } from './request-bodies.service.js';
-import { RequestRecorder } from './request-recorder.service.js';
-import { SessionHooks } from './session-hooks.service.js';
+import { BufferBudgetService } from './buffer-budget.service.js';
+import { RequestBodiesService } from './request-bodies.service.js';
+import { RequestRecorderService } from './request-recorder.service.js';
+import { SessionHooksService } from './session-hooks.service.js';
 import { SessionsController } from './sessions.controller.js';
 import { SessionsService } from './sessions.service.js';
 
 @Module({
   imports: [HttpServerModule, AccessModule, NamespacesModule, StorageModule, MetricsModule, TracingModule],
   controllers: [SessionsController],
-  providers: [SessionsService, SessionHooks, RequestRecorder, RequestBodies, BufferBudget],
+  providers: [
+    SessionsService,
+    SessionHooksService,
+    RequestRecorderService,
+    RequestBodiesService,
+    BufferBudgetService,
+  ],
   exports: [SessionsService],
 })
 export class SessionsModule {
   /** The paths come from the settings, so the decorator is applied here. Nest reads it later, in `app.init()`. */
-  constructor(baseUris: BaseUris, reflector: Reflector) {
+  constructor(baseUris: BaseUrisService, reflector: Reflector) {
     Controller([...baseUris.all])(SessionsController);
-    // The adapter refuses the start if a route with this mark would skip SessionHooks.
+    // The adapter refuses the start if a route with this mark would skip SessionHooksService.
     for (const name of new MetadataScanner().getAllMethodNames(SessionsController.prototype)) {
       const handler = Reflect.get(SessionsController.prototype, name) as () => unknown;
       RouteConfig({ ...reflector.get<object>(RouteConfig({}).KEY, handler), isForSession: true })(handler);

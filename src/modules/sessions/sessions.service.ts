@@ -1,8 +1,8 @@
 import { Injectable } from '@nestjs/common';
 import { Problem } from '../../http/problems/problem.js';
-import { Namespaces } from '../namespaces/namespaces.service.js';
+import { NamespacesService } from '../namespaces/namespaces.service.js';
 import { NamespaceMetrics } from '../namespaces/namespaces.metrics.js';
-import { RecentWrites } from '../namespaces/recent-writes.service.js';
+import { RecentWritesService } from '../namespaces/recent-writes.service.js';
 import { storedBytes } from '../namespaces/write-budget.js';
 import { type SessionAddress, SessionRepository } from '../storage/session.repository.js';
 import type { DeleteOutcome, Session } from '../storage/session.store.js';
@@ -31,9 +31,9 @@ export interface Write extends Renewal {
 export class SessionsService {
   constructor(
     private readonly repository: SessionRepository,
-    private readonly namespaces: Namespaces,
+    private readonly namespaces: NamespacesService,
     private readonly metrics: NamespaceMetrics,
-    private readonly recentWrites: RecentWrites,
+    private readonly recentWrites: RecentWritesService,
   ) {}
 
   async read(address: SessionAddress): Promise<Session> {

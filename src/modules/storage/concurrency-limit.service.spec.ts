@@ -1,18 +1,18 @@
 import { Settings } from '../../config/settings.js';
-import { ConcurrencyLimit } from './concurrency-limit.service.js';
+import { ConcurrencyLimitService } from './concurrency-limit.service.js';
 import { storageTimeoutMs } from './storage-timeout.js';
 
 const SETTINGS = new Settings();
 const TIMEOUT_MS = storageTimeoutMs(SETTINGS);
 
-describe('ConcurrencyLimit', () => {
+describe('ConcurrencyLimitService', () => {
   let now: number;
-  let limit: ConcurrencyLimit;
+  let limit: ConcurrencyLimitService;
   let rejected: number;
   /** The limits of all processes; `limit` is the first. */
-  let limits: ConcurrencyLimit[];
+  let limits: ConcurrencyLimitService[];
   /** The operations in progress, with their start times. */
-  let queue: { start: number; limit: ConcurrencyLimit }[];
+  let queue: { start: number; limit: ConcurrencyLimitService }[];
   /** Operations that have timed out. The storage still executes them before the others. */
   let abandoned: number;
 
@@ -20,7 +20,7 @@ describe('ConcurrencyLimit', () => {
     now = 0;
     // A spy would record millions of calls.
     performance.now = () => now;
-    limit = new ConcurrencyLimit(SETTINGS);
+    limit = new ConcurrencyLimitService(SETTINGS);
     limits = [limit];
     rejected = 0;
     queue = [];
@@ -50,7 +50,7 @@ describe('ConcurrencyLimit', () => {
     return completedInTime / seconds;
   }
 
-  function begin(own: ConcurrencyLimit): void {
+  function begin(own: ConcurrencyLimitService): void {
     if (own.isReached) return void rejected++;
     own.begin();
     queue.push({ start: now, limit: own });
@@ -110,7 +110,7 @@ describe('ConcurrencyLimit', () => {
   });
 
   it.each([135, 330])('lets eight processes share a capacity of 100/s at a demand of %d/s', (demand) => {
-    limits = Array.from({ length: 8 }, () => new ConcurrencyLimit(SETTINGS));
+    limits = Array.from({ length: 8 }, () => new ConcurrencyLimitService(SETTINGS));
     load(40, { capacity: 100, demand, latencyMs: 10 });
     expect(load(120, { capacity: 100, demand, latencyMs: 10 })).toBeGreaterThan(90);
   });

@@ -34,7 +34,7 @@ const DRIFT = 1.01;
  * steps are factors, because an additive increase takes minutes to recover from an outage.
  */
 @Injectable()
-export class ConcurrencyLimit {
+export class ConcurrencyLimitService {
   max = INITIAL_LIMIT;
   private running = 0;
   private mostRunning = 0;

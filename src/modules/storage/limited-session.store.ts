@@ -1,7 +1,7 @@
 import { Inject, Injectable, Optional } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { Counter, Histogram } from 'prom-client';
-import { ConcurrencyLimit } from './concurrency-limit.service.js';
+import { ConcurrencyLimitService } from './concurrency-limit.service.js';
 import {
   type DeleteOptions,
   type DeleteOutcome,
@@ -30,7 +30,7 @@ const NO_STORE: SessionStore = { get: refuse, set: refuse, renew: refuse, delete
 export class LimitedSessionStore extends SessionStore {
   constructor(
     @Optional() @Inject(BACKING_STORE) private readonly store: SessionStore = NO_STORE,
-    private readonly limit: ConcurrencyLimit,
+    private readonly limit: ConcurrencyLimitService,
     @InjectMetric('kask_storage_operations_total') private readonly results: Counter,
     @InjectMetric('kask_storage_operation_duration_seconds') private readonly durations: Histogram,
   ) {

@@ -4,7 +4,7 @@ import { longestTtl, type NamespaceConfig, namespacesOf } from '../../config/nam
 import { Settings } from '../../config/settings.js';
 import type { RequestTrace } from '../tracing/request-trace.js';
 import { DecryptionError } from './encryption/encrypted-row.js';
-import { EncryptionKeyFiles } from './encryption/encryption-keys.service.js';
+import { EncryptionKeysService } from './encryption/encryption-keys.service.js';
 import {
   type DeleteOutcome,
   type ReadOptions,
@@ -51,7 +51,7 @@ export class SessionRepository {
 
   constructor(
     private readonly store: SessionStore,
-    private readonly keyFiles: EncryptionKeyFiles,
+    private readonly keyFiles: EncryptionKeysService,
     settings: Settings,
   ) {
     this.timeoutMs = storageTimeoutMs(settings);

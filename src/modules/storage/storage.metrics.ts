@@ -1,6 +1,6 @@
 import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
-import { ConcurrencyLimit } from './concurrency-limit.service.js';
+import { ConcurrencyLimitService } from './concurrency-limit.service.js';
 import type { DeleteOutcome, Session } from './session.store.js';
 
 export const OPERATIONS = ['get', 'set', 'renew', 'delete'] as const;
@@ -29,12 +29,12 @@ export const storageMetrics = [
   makeGaugeProvider({
     name: 'kask_storage_operations_limit',
     help: 'Concurrent reads and writes allowed; more are rejected. Adapts to the latency of the storage',
-    inject: [ConcurrencyLimit],
-    collect(limit: ConcurrencyLimit) {
+    inject: [ConcurrencyLimitService],
+    collect(limit: ConcurrencyLimitService) {
       this.set(limit.max);
     },
   }),
-  // EncryptionKeyFiles registers these two if there is a key file.
+  // EncryptionKeysService registers these two if there is a key file.
   makeCounterProvider({
     name: 'kask_encryption_reads_total',
     help: 'Sessions read, by the names of the row secret and of the value key',

@@ -2,8 +2,8 @@ import { type DynamicModule, Module, type Provider, type Type } from '@nestjs/co
 import { SettingsModule } from '../../config/settings.module.js';
 import type { Settings } from '../../config/settings.js';
 import { LoggingModule } from '../../logging/logging.module.js';
-import { ConcurrencyLimit } from './concurrency-limit.service.js';
-import { EncryptionKeyFiles } from './encryption/encryption-keys.service.js';
+import { ConcurrencyLimitService } from './concurrency-limit.service.js';
+import { EncryptionKeysService } from './encryption/encryption-keys.service.js';
 import { BACKING_STORE, LimitedSessionStore } from './limited-session.store.js';
 import { SessionRepository } from './session.repository.js';
 import { SessionStore } from './session.store.js';
@@ -18,8 +18,8 @@ class BackingStoreModule {}
   providers: [
     SessionRepository,
     { provide: SessionStore, useClass: LimitedSessionStore },
-    ConcurrencyLimit,
-    EncryptionKeyFiles,
+    ConcurrencyLimitService,
+    EncryptionKeysService,
     ...storageMetrics,
   ],
   exports: [SessionRepository, SessionStore],

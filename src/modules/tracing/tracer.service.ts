@@ -15,7 +15,7 @@ const FLUSH_TIMEOUT_MS = 500;
 
 /** Begins the traces of requests. */
 @Injectable()
-export class Tracer implements OnModuleInit, OnApplicationShutdown {
+export class TracerService implements OnModuleInit, OnApplicationShutdown {
   /** Undefined while tracing is off. */
   private sdk: TracingSdk | undefined;
   private readonly server: Attributes;

@@ -1,6 +1,6 @@
 import { Module } from '@nestjs/common';
-import { Tracer } from './tracer.service.js';
+import { TracerService } from './tracer.service.js';
 import { tracingMetrics } from './tracing.metrics.js';
 
-@Module({ providers: [Tracer, ...tracingMetrics], exports: [Tracer] })
+@Module({ providers: [TracerService, ...tracingMetrics], exports: [TracerService] })
 export class TracingModule {}

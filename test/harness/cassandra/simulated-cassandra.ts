@@ -2,13 +2,13 @@ import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../src/config/settings.js';
 import type { CassandraService } from '../../../src/modules/storage/cassandra/cassandra.service.js';
-import type { CassandraProbe } from '../../../src/modules/storage/cassandra/cassandra-probe.service.js';
+import type { CassandraProbeService } from '../../../src/modules/storage/cassandra/cassandra-probe.service.js';
 import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session.store.js';
-import { PendingDeletes } from '../../../src/modules/storage/cassandra/pending-deletes.service.js';
+import { PendingDeletesService } from '../../../src/modules/storage/cassandra/pending-deletes.service.js';
 import { ReadConfirmationService } from '../../../src/modules/storage/cassandra/read-confirmation.service.js';
 import type { SelectedColumns, StatementRequest } from '../../../src/modules/storage/cassandra/statements.js';
 import { rowId } from '../../../src/modules/storage/session.store.js';
-import { Timestamps } from '../../../src/modules/storage/cassandra/timestamps.service.js';
+import { TimestampsService } from '../../../src/modules/storage/cassandra/timestamps.service.js';
 import { TABLES } from '../storage/stored-sessions.js';
 
 const TTL_SECONDS = 86_400;
@@ -41,9 +41,15 @@ export class SimulatedCassandra {
     const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
     const events = new Counter({ name: 'events', help: 'events', labelNames: ['event'], registers: [] });
     const outcomes = new Counter({ name: 'reads', help: 'reads', labelNames: ['outcome'], registers: [] });
-    const timestamps = new Timestamps();
-    const pendingDeletes = new PendingDeletes(service, timestamps, new Settings(), events, logger);
+    const timestamps = new TimestampsService();
+    const pendingDeletes = new PendingDeletesService(service, timestamps, new Settings(), events, logger);
     const confirmation = new ReadConfirmationService(service, outcomes, logger);
-    return new CassandraSessionStore(service, confirmation, pendingDeletes, timestamps, {} as CassandraProbe);
+    return new CassandraSessionStore(
+      service,
+      confirmation,
+      pendingDeletes,
+      timestamps,
+      {} as CassandraProbeService,
+    );
   }
 }

@@ -10,7 +10,7 @@ import { AppModule } from '../../../src/app.module.js';
 import { configure, listen } from '../../../src/application.js';
 import { SettingsSource } from '../../../src/config/reader/settings-source.js';
 import { createFastifyAdapter } from '../../../src/http/fastify-adapter.js';
-import { HttpServers } from '../../../src/http/servers.service.js';
+import { ServersService } from '../../../src/http/servers.service.js';
 import { createLogger } from '../../../src/logging/logger.js';
 import { Service, writeConfig } from './service.js';
 
@@ -93,7 +93,7 @@ async function create(
 }
 
 async function close(app: INestApplication): Promise<void> {
-  await app.get(HttpServers).drain(0);
+  await app.get(ServersService).drain(0);
   await app.close();
 }
 

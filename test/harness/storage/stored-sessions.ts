@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { namespacesOf } from '../../../src/config/namespaces/namespaces.js';
 import { Settings } from '../../../src/config/settings.js';
-import { ConcurrencyLimit } from '../../../src/modules/storage/concurrency-limit.service.js';
-import { EncryptionKeyFiles } from '../../../src/modules/storage/encryption/encryption-keys.service.js';
+import { ConcurrencyLimitService } from '../../../src/modules/storage/concurrency-limit.service.js';
+import { EncryptionKeysService } from '../../../src/modules/storage/encryption/encryption-keys.service.js';
 import { SessionRepository } from '../../../src/modules/storage/session.repository.js';
 import type { Row, SessionStore, WriteOptions } from '../../../src/modules/storage/session.store.js';
 import { storageMetrics } from '../../../src/modules/storage/storage.metrics.js';
@@ -37,7 +37,7 @@ export class SessionProcesses {
   private constructor(
     private readonly store: SessionStore,
     private readonly tables: readonly [string, string],
-    private readonly keyFiles: EncryptionKeyFiles,
+    private readonly keyFiles: EncryptionKeysService,
   ) {}
 
   /** The processes share the store and their metrics. */
@@ -45,9 +45,9 @@ export class SessionProcesses {
     store: SessionStore,
     tables: readonly [string, string] = TABLES,
   ): Promise<SessionProcesses> {
-    const providers = [EncryptionKeyFiles, ConcurrencyLimit, ...storageMetrics];
+    const providers = [EncryptionKeysService, ConcurrencyLimitService, ...storageMetrics];
     const module = await storageTestingModule({ providers }).compile();
-    return new SessionProcesses(store, tables, module.get(EncryptionKeyFiles));
+    return new SessionProcesses(store, tables, module.get(EncryptionKeysService));
   }
 
   open({ previous, ...place }: Places = {}, changes: Partial<Settings> = {}) {

@@ -7,7 +7,7 @@ import request from 'supertest';
 import { parse, stringify } from 'yaml';
 import { start } from '../../../src/application.js';
 import { SettingsSource } from '../../../src/config/reader/settings-source.js';
-import { HttpServers } from '../../../src/http/servers.service.js';
+import { ServersService } from '../../../src/http/servers.service.js';
 import { createLogger } from '../../../src/logging/logger.js';
 import { PROTOCOL } from '../../harness/cassandra/node-client.js';
 import { eventually } from '../../harness/poll.js';
@@ -155,7 +155,7 @@ async function startService(yaml: string, until = SOON): Promise<Service> {
   const logger = createLogger(settings, { write: () => undefined });
   const app = await start({ settings, source, log: { logger } });
   stops.push(async () => {
-    await app.get(HttpServers).drain(0);
+    await app.get(ServersService).drain(0);
     await app.close();
   });
   const service = request(app.getHttpServer());

@@ -4,12 +4,12 @@ import { NamespaceSettings } from '../../../config/sections/namespace-settings.j
 import { Settings } from '../../../config/settings.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';
-import { CassandraProbe } from './cassandra-probe.service.js';
-import { ClusterClock } from './cluster-clock.service.js';
+import { CassandraProbeService } from './cassandra-probe.service.js';
+import { ClusterClockService } from './cluster-clock.service.js';
 
 let cassandra: SimulatedCassandra;
 let offsetMs: number | undefined;
-let probe: CassandraProbe;
+let probe: CassandraProbeService;
 
 beforeEach(async () => {
   cassandra = Object.assign(new SimulatedCassandra(), { requireTables: () => Promise.resolve() });
@@ -18,11 +18,11 @@ beforeEach(async () => {
   const module = await cassandraModule(Object.assign(new Settings(), { namespaces: { moved } }))
     .overrideProvider(CassandraService)
     .useValue(cassandra)
-    .overrideProvider(ClusterClock)
+    .overrideProvider(ClusterClockService)
     // The nodes need half a second to answer.
     .useValue({ readOffset: (maxMs = 0) => Promise.resolve(maxMs > 500 ? offsetMs : undefined) })
     .compile();
-  probe = module.get(CassandraProbe);
+  probe = module.get(CassandraProbeService);
 });
 
 function refuse(table: string, refused: string): void {

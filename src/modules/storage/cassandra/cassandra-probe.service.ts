@@ -3,7 +3,7 @@ import { tablesOf } from '../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../config/settings.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';
-import { ClusterClock, describeOffset } from './cluster-clock.service.js';
+import { ClusterClockService, describeOffset } from './cluster-clock.service.js';
 import { probeRow } from './statements.js';
 
 /**
@@ -20,12 +20,12 @@ const OLDEST_TIMESTAMP = 1;
  * make all running processes unready.
  */
 @Injectable()
-export class CassandraProbe {
+export class CassandraProbeService {
   private hasSucceeded = false;
 
   constructor(
     private readonly cassandra: CassandraService,
-    private readonly clock: ClusterClock,
+    private readonly clock: ClusterClockService,
     private readonly settings: Settings,
   ) {}
 

@@ -10,11 +10,11 @@ import {
   SessionStore,
   type SetOptions,
 } from '../session.store.js';
-import { CassandraProbe } from './cassandra-probe.service.js';
+import { CassandraProbeService } from './cassandra-probe.service.js';
 import { CassandraService, type Limits } from './cassandra.service.js';
-import { FINAL, PendingDeletes } from './pending-deletes.service.js';
+import { FINAL, PendingDeletesService } from './pending-deletes.service.js';
 import { ReadConfirmationService } from './read-confirmation.service.js';
-import { Timestamps } from './timestamps.service.js';
+import { TimestampsService } from './timestamps.service.js';
 
 /**
  * Share of the time limit of a delete for reading the write times of its rows. With the default limit, this leaves the read
@@ -43,9 +43,9 @@ export class CassandraSessionStore extends SessionStore {
   constructor(
     private readonly cassandra: CassandraService,
     private readonly confirmation: ReadConfirmationService,
-    private readonly pendingDeletes: PendingDeletes,
-    private readonly timestamps: Timestamps,
-    private readonly cassandraProbe: CassandraProbe,
+    private readonly pendingDeletes: PendingDeletesService,
+    private readonly timestamps: TimestampsService,
+    private readonly cassandraProbe: CassandraProbeService,
   ) {
     super();
   }

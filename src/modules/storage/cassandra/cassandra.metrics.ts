@@ -2,10 +2,10 @@ import type { Provider, Type } from '@nestjs/common';
 import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
-import { ClusterClock } from './cluster-clock.service.js';
+import { ClusterClockService } from './cluster-clock.service.js';
 import { verifiesNodes } from './connection/client-options.js';
-import { ClusterConnection } from './connection/cluster-connection.service.js';
-import { PendingDeletes } from './pending-deletes.service.js';
+import { ClusterConnectionService } from './connection/cluster-connection.service.js';
+import { PendingDeletesService } from './pending-deletes.service.js';
 
 /** docs/run/metrics.md describes them. */
 export const cassandraMetrics: Provider[] = [
@@ -67,7 +67,7 @@ export const cassandraMetrics: Provider[] = [
     help: '1 while a remote datacenter would take over if the local nodes fell silent',
     read: (cassandra) => Number(cassandra.hasCaughtUpRemote),
   }),
-  gaugeOf(ClusterConnection, {
+  gaugeOf(ClusterConnectionService, {
     name: 'kask_cassandra_remote_datacenters',
     help: 'Other datacenters that have replicas of sessions, and that the process may use',
     read: (connection) => connection.remoteDatacenters().length,
@@ -77,17 +77,17 @@ export const cassandraMetrics: Provider[] = [
     help: '0 if nodes are not verified, or connections not encrypted',
     read: ({ cassandra }) => (verifiesNodes(cassandra) ? 1 : 0),
   }),
-  gaugeOf(PendingDeletes, {
+  gaugeOf(PendingDeletesService, {
     name: 'kask_pending_deletes',
     help: 'Deletes that are repeated until every datacenter acknowledges them',
     read: (deletes) => deletes.count,
   }),
-  gaugeOf(PendingDeletes, {
+  gaugeOf(PendingDeletesService, {
     name: 'kask_pending_deletes_oldest_seconds',
     help: 'Age of the oldest pending delete',
     read: (deletes) => deletes.oldestSeconds(),
   }),
-  gaugeOf(ClusterClock, {
+  gaugeOf(ClusterClockService, {
     name: 'kask_clock_offset_seconds',
     help: 'How far our timestamps are ahead of the clocks of the Cassandra nodes',
     read: (clock) => clock.offsetSeconds,

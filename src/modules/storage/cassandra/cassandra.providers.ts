@@ -3,26 +3,26 @@ import { reloadRefusedMetric, tlsValidityMetrics } from '../../../config/files/r
 import type { SessionStore } from '../session.store.js';
 import { cassandraMetrics } from './cassandra.metrics.js';
 import { CassandraService } from './cassandra.service.js';
-import { CassandraProbe } from './cassandra-probe.service.js';
+import { CassandraProbeService } from './cassandra-probe.service.js';
 import { CassandraSessionStore } from './cassandra-session.store.js';
-import { ClusterClock } from './cluster-clock.service.js';
-import { ClusterConnection } from './connection/cluster-connection.service.js';
-import { CredentialFiles } from './connection/credential-files.service.js';
-import { PendingDeletes } from './pending-deletes.service.js';
+import { ClusterClockService } from './cluster-clock.service.js';
+import { ClusterConnectionService } from './connection/cluster-connection.service.js';
+import { CredentialFilesService } from './connection/credential-files.service.js';
+import { PendingDeletesService } from './pending-deletes.service.js';
 import { ReadConfirmationService } from './read-confirmation.service.js';
-import { Timestamps } from './timestamps.service.js';
+import { TimestampsService } from './timestamps.service.js';
 
 /** The store, followed by its dependencies. */
 export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   CassandraSessionStore,
   ReadConfirmationService,
-  PendingDeletes,
-  CassandraProbe,
-  ClusterClock,
-  Timestamps,
+  PendingDeletesService,
+  CassandraProbeService,
+  ClusterClockService,
+  TimestampsService,
   CassandraService,
-  ClusterConnection,
-  CredentialFiles,
+  ClusterConnectionService,
+  CredentialFilesService,
   reloadRefusedMetric,
   ...tlsValidityMetrics,
   ...cassandraMetrics,

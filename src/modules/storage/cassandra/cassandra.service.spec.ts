@@ -31,17 +31,17 @@ import { CassandraSettings } from '../../../config/sections/cassandra-settings.j
 import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { toStorageError } from './cassandra-errors.js';
-import { CassandraProbe } from './cassandra-probe.service.js';
+import { CassandraProbeService } from './cassandra-probe.service.js';
 import { CassandraSessionStore } from './cassandra-session.store.js';
-import { ClusterClock } from './cluster-clock.service.js';
+import { ClusterClockService } from './cluster-clock.service.js';
 import { ClusterClient } from './connection/cluster-client.js';
-import { ClusterConnection } from './connection/cluster-connection.service.js';
+import { ClusterConnectionService } from './connection/cluster-connection.service.js';
 import { STRAGGLER_MS } from './connection/contact-points.js';
 import { Backlog } from './coordinators/backlog.js';
 import { Coordinator } from './coordinators/coordinator.js';
 import { Coordinators } from './coordinators/coordinators.js';
 import { HedgePolicy } from './coordinators/hedge-policy.js';
-import { FINAL, PendingDeletes } from './pending-deletes.service.js';
+import { FINAL, PendingDeletesService } from './pending-deletes.service.js';
 import { REPLICATION_PROBE_KEY, STATEMENT_NAMES } from './statements.js';
 
 const KEY = 'MWSession:ada';
@@ -59,7 +59,7 @@ let directory: string;
 async function init(settings: Partial<CassandraSettings> = {}): Promise<void> {
   const all = Object.assign(new CassandraSettings(), { hosts: [node.address], port: node.port }, settings);
   app = await cassandraModule(Object.assign(new Settings(), { cassandra: all }), lines)
-    .overrideProvider(ClusterClock)
+    .overrideProvider(ClusterClockService)
     .useValue({})
     .compile();
   await app.init();
@@ -271,7 +271,7 @@ describe('a silent entry of hosts', () => {
 it('does not let the driver sort the tokens of the ring', async () => {
   join(node, await addNode());
   await start();
-  expect(app.get(ClusterConnection).client?.metadata.getTokenRanges().size).toBe(0);
+  expect(app.get(ClusterConnectionService).client?.metadata.getTokenRanges().size).toBe(0);
 });
 
 it.each([
@@ -316,7 +316,7 @@ describe('after the loss of all connections', () => {
   ])('does not repeat a request that %s', async (_, error, isConnected) => {
     await start();
     jest.spyOn(Coordinators.prototype, 'execute').mockImplementationOnce(() => {
-      jest.spyOn(app.get(ClusterConnection), 'isConnectedTo').mockReturnValueOnce(isConnected);
+      jest.spyOn(app.get(ClusterConnectionService), 'isConnectedTo').mockReturnValueOnce(isConnected);
       return Promise.reject(error);
     });
     await expect(read()).rejects.toBe(error);
@@ -385,7 +385,7 @@ it.each([
     await start({ local_dc });
     await eventually(() => expect(cassandra.connectedHosts()).toHaveLength(2));
     reset(node);
-    await once(app.get(ClusterConnection).client!, 'memberUp');
+    await once(app.get(ClusterConnectionService).client!, 'memberUp');
     expect(logged('connected to Cassandra')).toHaveLength(1);
     expect(logged('local_dc is not set')).toHaveLength(warnings);
   },
@@ -399,7 +399,7 @@ it('closes a client that connects after the shutdown', async () => {
   });
   await init();
   await eventually(() => expect(resume).toBeDefined());
-  await app.get(ClusterConnection).onApplicationShutdown();
+  await app.get(ClusterConnectionService).onApplicationShutdown();
   resume!();
   await eventually(() => expect(node.openConnections).toBe(0), 10_000);
 });
@@ -447,7 +447,7 @@ describe('the first client', () => {
 
   it('does not count a node of another cluster as undiscovered', async () => {
     await start();
-    const client = app.get(ClusterConnection).client!;
+    const client = app.get(ClusterConnectionService).client!;
     const contact = { address: '127.0.0.9', announcedAddress: '127.0.0.9', datacenter: 'eqiad' };
     const found = ['sessions', 'other'].map((cluster) => client.isUndiscoveredNode({ ...contact, cluster }));
     expect(found).toEqual([true, false]);
@@ -573,7 +573,7 @@ describe('a remote datacenter', () => {
 
   async function startWithRemote(settings: Partial<CassandraSettings> = {}): Promise<void> {
     await start({ local_dc: 'eqiad', ...settings });
-    await eventually(() => expect(app.get(ClusterConnection).isConnectedTo('codfw')).toBe(true));
+    await eventually(() => expect(app.get(ClusterConnectionService).isConnectedTo('codfw')).toBe(true));
   }
 
   beforeEach(async () => {
@@ -715,7 +715,7 @@ describe('a remote datacenter', () => {
     [false, []],
   ])('with remote_fallback: %s, the candidates are %j', async (remote_fallback, expected) => {
     await start({ remote_fallback });
-    expect(app.get(ClusterConnection).remoteDatacenters()).toEqual(expected);
+    expect(app.get(ClusterConnectionService).remoteDatacenters()).toEqual(expected);
     const metric = await register.getSingleMetric('kask_cassandra_remote_datacenters')?.get();
     expect(metric?.values[0]?.value).toBe(expected.length);
   });
@@ -723,7 +723,7 @@ describe('a remote datacenter', () => {
   it('is a candidate only while it has replicas', async () => {
     const intervals = jest.spyOn(globalThis, 'setInterval');
     const expectCandidates = (names: string[]) =>
-      eventually(() => expect(app.get(ClusterConnection).remoteDatacenters()).toEqual(names), 20_000);
+      eventually(() => expect(app.get(ClusterConnectionService).remoteDatacenters()).toEqual(names), 20_000);
     const localOnly = { class: 'org.apache.cassandra.locator.NetworkTopologyStrategy', eqiad: '3' };
     node.replication = localOnly;
     await startWithRemote();
@@ -785,7 +785,7 @@ describe('a remote datacenter', () => {
     lookup.mockResolvedValue([{ address: moved.address, family: 4 }] as never);
     const values = new Set<unknown>();
     await eventually(async () => {
-      const isFound = app.get(ClusterConnection).isConnectedTo('eqiad');
+      const isFound = app.get(ClusterConnectionService).isConnectedTo('eqiad');
       values.add(String((await read())?.value));
       expect(isFound).toBe(true);
     }, 20_000);
@@ -821,7 +821,7 @@ describe('a remote datacenter', () => {
         return from.replyError(request, code.unavailableException, '', NO_QUORUM);
       });
     const options = { timestamp: FINAL, deadline: performance.now() + 10_000 };
-    expect(await app.get(PendingDeletes).delete(row, options)).toBe('pending');
+    expect(await app.get(PendingDeletesService).delete(row, options)).toBe('pending');
     shutOut(node);
     await eventually(async () => expect(await read()).toBeUndefined(), 20_000);
   });
@@ -920,7 +920,7 @@ it('sends no further values while a node leaves 32 MiB without an answer', async
 
 it('lets the probe report slowness while a silent node keeps its connection, and an outage after that', async () => {
   await start();
-  const probe = () => app.get(CassandraProbe).run();
+  const probe = () => app.get(CassandraProbeService).run();
   node.on(OPCODE.execute, () => undefined);
   await expect(read()).rejects.toMatchObject({ kind: 'timeout' });
   await eventually(() => expect(cassandra.connectedHosts()).toEqual([]), 30_000);

@@ -11,7 +11,7 @@ import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs } from '../storage-timeout.js';
 import { isConnectionLoss, toStorageError } from './cassandra-errors.js';
 import type { ClusterClient } from './connection/cluster-client.js';
-import { ClusterConnection } from './connection/cluster-connection.service.js';
+import { ClusterConnectionService } from './connection/cluster-connection.service.js';
 import { Coordinators } from './coordinators/coordinators.js';
 import { DatacenterFallback } from './coordinators/datacenter-fallback.js';
 import { requireSessionTables } from './session-table.js';
@@ -65,7 +65,7 @@ export class CassandraService implements OnApplicationShutdown {
   });
 
   constructor(
-    private readonly connection: ClusterConnection,
+    private readonly connection: ClusterConnectionService,
     settings: Settings,
     { logger }: PinoLogger,
     @InjectMetric('kask_cassandra_hedges_total') private readonly hedges: Counter<'operation'>,
@@ -209,7 +209,7 @@ export class CassandraService implements OnApplicationShutdown {
       onHealthChange: (...change) => this.logHealth(...change),
       onMixedUpAnswer: (node) => {
         this.logger.error({ msg: 'Cassandra node sent the answer to another request', node });
-        // The next wrong answer may be "no row", which has no key to check. ClusterConnection opens a new client.
+        // The next wrong answer may be "no row", which has no key to check. ClusterConnectionService opens a new client.
         void client.close();
       },
     });

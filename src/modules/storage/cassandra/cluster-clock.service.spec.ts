@@ -2,7 +2,7 @@ import { type Host, types } from 'cassandra-driver';
 import { register } from 'prom-client';
 import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { CassandraService } from './cassandra.service.js';
-import { ClusterClock } from './cluster-clock.service.js';
+import { ClusterClockService } from './cluster-clock.service.js';
 
 const NOON = Date.UTC(2026, 0, 1, 12);
 
@@ -17,7 +17,7 @@ let nodes: FakeNode[];
 let startedAt: number;
 let measurements: number;
 let lines: LoggedLine[];
-let clock: ClusterClock;
+let clock: ClusterClockService;
 
 const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 const trueTime = (): number => Math.round(performance.now() - startedAt) + NOON;
@@ -40,7 +40,7 @@ async function start(): Promise<void> {
     .overrideProvider(CassandraService)
     .useValue(cassandra)
     .compile();
-  clock = module.get(ClusterClock);
+  clock = module.get(ClusterClockService);
   clock.onApplicationBootstrap();
 }
 

@@ -25,7 +25,7 @@ export type ClockState = 'ok' | 'warning' | 'error';
  * offset, and all of them would stop serving although they agree with each other.
  */
 @Injectable()
-export class ClusterClock implements OnApplicationBootstrap, OnApplicationShutdown {
+export class ClusterClockService implements OnApplicationBootstrap, OnApplicationShutdown {
   private offsetMs = NaN;
   private state: ClockState = 'ok';
   private measuredState: ClockState = 'ok';

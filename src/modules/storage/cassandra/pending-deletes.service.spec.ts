@@ -4,7 +4,7 @@ import { rowOf } from '../../../../test/harness/storage/stored-sessions.js';
 import { Settings } from '../../../config/settings.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService, type RunOptions } from './cassandra.service.js';
-import { FINAL, PendingDeletes } from './pending-deletes.service.js';
+import { FINAL, PendingDeletesService } from './pending-deletes.service.js';
 import type { StatementName, StatementRequest } from './statements.js';
 
 const KEY = 'enwiki:MWSession:secret';
@@ -27,11 +27,11 @@ const hang: Answer = async (attempt) => {
   return late(attempt);
 };
 
-describe('PendingDeletes', () => {
+describe('PendingDeletesService', () => {
   let answers: Partial<Record<StatementName, Answer>>;
   let attempts: Attempt[];
   let logs: LoggedLine[];
-  let deletes: PendingDeletes;
+  let deletes: PendingDeletesService;
 
   beforeEach(async () => {
     answers = { delete: refuse };
@@ -51,7 +51,7 @@ describe('PendingDeletes', () => {
       .overrideProvider(CassandraService)
       .useValue({ run, timeoutMs: TIMEOUT_MS })
       .compile();
-    deletes = module.get(PendingDeletes);
+    deletes = module.get(PendingDeletesService);
     jest.useFakeTimers();
   });
   afterEach(() => {

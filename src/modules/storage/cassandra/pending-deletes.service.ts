@@ -10,7 +10,7 @@ import { StorageError } from '../storage-error.js';
 import { isMissingGrant } from './cassandra-errors.js';
 import { CassandraService, type Limits, type RunOptions } from './cassandra.service.js';
 import type { StatementRequest } from './statements.js';
-import { Timestamps } from './timestamps.service.js';
+import { TimestampsService } from './timestamps.service.js';
 
 /** The timestamp of a final delete. It is later than every other one, and each attempt replaces it with a time hours ahead. */
 export const FINAL = Infinity;
@@ -58,7 +58,7 @@ interface PendingDelete {
  * it succeeds. Session keys are credentials, so they stay in memory.
  */
 @Injectable()
-export class PendingDeletes implements OnApplicationShutdown {
+export class PendingDeletesService implements OnApplicationShutdown {
   /** By row, the oldest first. */
   private readonly pending = new Map<string, PendingDelete>();
   private keyCharacters = 0;
@@ -72,7 +72,7 @@ export class PendingDeletes implements OnApplicationShutdown {
 
   constructor(
     private readonly cassandra: CassandraService,
-    private readonly timestamps: Timestamps,
+    private readonly timestamps: TimestampsService,
     settings: Settings,
     @InjectMetric('kask_pending_deletes_total') private readonly events: Counter<'event'>,
     private readonly logger: PinoLogger,

@@ -5,7 +5,7 @@ import { type Row, rowId } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService, type Limits } from './cassandra.service.js';
 import { CassandraSessionStore } from './cassandra-session.store.js';
-import { ClusterClock } from './cluster-clock.service.js';
+import { ClusterClockService } from './cluster-clock.service.js';
 import type { SelectedColumns, StatementRequest } from './statements.js';
 
 const MINUTE_MS = 60_000;
@@ -73,7 +73,7 @@ beforeEach(async () => {
   const module = await cassandraModule(undefined, lines)
     .overrideProvider(CassandraService)
     .useValue(cassandra)
-    .overrideProvider(ClusterClock)
+    .overrideProvider(ClusterClockService)
     .useValue({})
     .compile();
   store = module.get(CassandraSessionStore);

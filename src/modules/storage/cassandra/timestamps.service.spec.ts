@@ -1,13 +1,13 @@
-import { Timestamps } from './timestamps.service.js';
+import { TimestampsService } from './timestamps.service.js';
 
 const NOON = Date.UTC(2026, 0, 1, 12);
 const HOUR_MS = 3_600_000;
 
-describe('Timestamps', () => {
-  let timestamps: Timestamps;
+describe('TimestampsService', () => {
+  let timestamps: TimestampsService;
   beforeEach(() => {
     jest.useFakeTimers({ now: NOON });
-    timestamps = new Timestamps();
+    timestamps = new TimestampsService();
   });
   afterEach(() => jest.useRealTimers());
 

@@ -9,7 +9,7 @@ const MAX_ADJUSTMENT = 1_000_000;
 
 /** Timestamps for writes, in microseconds since the epoch. They follow the system clock, also if it jumps (ADR 0006). */
 @Injectable()
-export class Timestamps {
+export class TimestampsService {
   private last = 0;
 
   /** Returns the next timestamp that is not before `earliest`. */

@@ -42,7 +42,7 @@ export interface EncryptionKeyFile {
 
 /** Reloads key files when they change, and has the metrics of decryption. */
 @Injectable()
-export class EncryptionKeyFiles implements OnApplicationShutdown {
+export class EncryptionKeysService implements OnApplicationShutdown {
   private readonly files = new Map<string, EncryptionKeyFile>();
   private readonly watches: FileWatch[] = [];
   private readonly refusedPaths = new Set<string>();

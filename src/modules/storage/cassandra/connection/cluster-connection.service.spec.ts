@@ -4,7 +4,7 @@ import { CassandraSettings } from '../../../../config/sections/cassandra-setting
 import { Settings } from '../../../../config/settings.js';
 import { DatacenterDownError } from '../cassandra-errors.js';
 import { ClusterClient } from './cluster-client.js';
-import { ClusterConnection } from './cluster-connection.service.js';
+import { ClusterConnectionService } from './cluster-connection.service.js';
 import { type ContactPoint, findContactPoints, RETRY_MS } from './contact-points.js';
 
 // These tests need an exact order of events. cassandra.service.spec.ts tests the class with the real driver.
@@ -42,7 +42,7 @@ const pass = (ms: number) => jest.advanceTimersByTimeAsync(ms);
 let client: FakeClient;
 let open: jest.SpyInstance;
 let logger: Record<'debug' | 'info' | 'warn' | 'error', jest.Mock>;
-let connection: ClusterConnection;
+let connection: ClusterConnectionService;
 
 beforeEach(() => {
   jest.useFakeTimers();
@@ -51,7 +51,7 @@ beforeEach(() => {
   open = jest.spyOn(ClusterClient, 'open').mockResolvedValue(client as unknown as ClusterClient);
   logger = { debug: jest.fn(), info: jest.fn(), warn: jest.fn(), error: jest.fn() };
   const cassandra = Object.assign(new CassandraSettings(), { local_dc: 'eqiad' });
-  connection = new ClusterConnection(Object.assign(new Settings(), { cassandra }), {
+  connection = new ClusterConnectionService(Object.assign(new Settings(), { cassandra }), {
     logger,
   } as unknown as PinoLogger);
 });

@@ -44,7 +44,7 @@ const NOT_CONNECTED = 'not connected to Cassandra';
  * nodes by itself. While no local one is up, a new client also searches `cassandra.hosts`, whose addresses may have changed (ADR 0024).
  */
 @Injectable()
-export class ClusterConnection implements OnModuleInit, OnApplicationShutdown {
+export class ClusterConnectionService implements OnModuleInit, OnApplicationShutdown {
   /** The last client that has connected. It stays open during an outage. */
   client: ClusterClient | undefined;
   private readonly settings: CassandraSettings;

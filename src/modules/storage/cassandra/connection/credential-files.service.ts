@@ -12,7 +12,7 @@ const PASSWORD = 'cassandra.authentication.password';
 
 /** Reports an unusable password file or TLS file when it changes. The driver reads it only for the next connection, maybe weeks later. */
 @Injectable()
-export class CredentialFiles implements OnApplicationShutdown {
+export class CredentialFilesService implements OnApplicationShutdown {
   private readonly watch: FileWatch;
 
   constructor(
