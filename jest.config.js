@@ -69,7 +69,7 @@ export default {
     {
       ...endToEnd,
       displayName: 'integration',
-      testMatch: ['<rootDir>/test/integration/process/*.e2e-spec.ts'],
+      testMatch: ['<rootDir>/test/integration/process/**/*.e2e-spec.ts'],
     },
     // Clusters under load. They need the whole machine, so no other suite runs at the same time.
     { ...endToEnd, displayName: 'faults', testMatch: [`<rootDir>/test/faults/${faultSuites}.e2e-spec.ts`] },
