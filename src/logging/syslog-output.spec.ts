@@ -3,6 +3,7 @@ import { type AddressInfo, createServer, type Server, type Socket } from 'node:n
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
 import { eventually } from '../../test/harness/poll.js';
+import { freePort } from '../../test/harness/system/free-ports.js';
 import { SyslogOutput } from './syslog-output.js';
 
 const DEBUG = 20;
@@ -19,7 +20,7 @@ describe('SyslogOutput', () => {
     sockets = [];
     received = '';
     logged = [];
-    await listen(0);
+    await listen(await freePort());
     output = new SyslogOutput({ address }, 'kask');
     output.logger = pino({ base: null, timestamp: false }, { write: (line) => void logged.push(line) });
     await eventually(() => expect(sockets).toHaveLength(1), 20_000);

@@ -16,7 +16,7 @@ import {
 import { ALL_BYTES } from '../contract/http-contract.js';
 import { Application } from '../harness/service/application.js';
 import { CertificateAuthority, createCertificates } from '../harness/http/certificates.js';
-import { freePorts } from '../harness/system/free-ports.js';
+import { freePort } from '../harness/system/free-ports.js';
 
 const BASE = '/sessions/v1/';
 /** No message or inspected object may contain the secret part of this key. */
@@ -156,7 +156,7 @@ it.each(['route', 'path'])(
 
 describe('KaskClient during an outage', () => {
   it('throws KaskUnavailable, and works again with the next process', async () => {
-    const [port] = await freePorts(1);
+    const port = await freePort();
     const client = clientOf(`http://127.0.0.1:${port}`, { retries: 1 });
     for (const call of [client.get(KEY), client.set(KEY, 'value'), client.delete(KEY), client.touch(KEY)]) {
       const error = await errorOf(call);
@@ -379,7 +379,7 @@ describe('KaskClient with a failing server', () => {
 
   it.each(ALL)('retries %s after a refused connection', async (call) => {
     jest.spyOn(Math, 'random').mockReturnValue(0.99);
-    const [port = 0] = await freePorts(1);
+    const port = await freePort();
     const pending = CALLS[call](clientOf(`http://127.0.0.1:${port}`, { retries: 5 }));
     await sleep(50);
     await serve([success], port);

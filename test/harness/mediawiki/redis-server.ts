@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { freePorts } from '../system/free-ports.js';
+import { freePort } from '../system/free-ports.js';
 import { ProcessReaper } from '../system/process-reaper.js';
 
 /** A Redis server that stores nothing on disk. */
@@ -15,7 +15,7 @@ export class RedisServer {
 
   static async start(): Promise<RedisServer> {
     const directory = mkdtempSync(path.join(tmpdir(), 'kask-redis-'));
-    const [port] = (await freePorts(1)) as [number];
+    const port = await freePort();
     const settings = ['--bind', '127.0.0.1', '--port', String(port), '--save', '', '--dir', directory];
     const server = spawn('redis-server', settings, { stdio: ['ignore', 'pipe', 'ignore'] });
     const reaper = new ProcessReaper(directory);

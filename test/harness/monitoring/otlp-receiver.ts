@@ -1,6 +1,7 @@
 import { createServer, type IncomingHttpHeaders, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { eventually } from '../poll.js';
+import { refuseEphemeralPort } from '../system/free-ports.js';
 
 interface KeyValue {
   key: string;
@@ -62,6 +63,7 @@ export class OtlpReceiver {
   }
 
   static async start(port = 0): Promise<OtlpReceiver> {
+    refuseEphemeralPort(port);
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve));
     return new OtlpReceiver(server);

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { stringify } from 'yaml';
 import { eventually, Hopeless } from '../poll.js';
-import { freePorts } from '../system/free-ports.js';
+import { freePort } from '../system/free-ports.js';
 import { ProcessReaper } from '../system/process-reaper.js';
 
 const START_MS = 60_000;
@@ -40,7 +40,7 @@ export class Prometheus {
     const directory = mkdtempSync(path.join(tmpdir(), 'kask-prometheus-'));
     writeFileSync(path.join(directory, 'rules.yml'), rules);
     writeFileSync(path.join(directory, 'prometheus.yml'), configuration(targets, jobs));
-    const [port] = await freePorts(1);
+    const port = await freePort();
     const address = `127.0.0.1:${port}`;
     const options = {
       'config.file': 'prometheus.yml',

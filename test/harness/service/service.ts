@@ -3,6 +3,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import request from 'supertest';
 import { stringify } from 'yaml';
+import { refuseEphemeralPort } from '../system/free-ports.js';
 
 export type LogLine = Record<string, unknown> & { msg: string; level: string };
 
@@ -72,6 +73,7 @@ export function writeConfig(directory: string, settings: object): Config {
     shutdown_delay_ms: 0,
     ...settings,
   };
+  refuseEphemeralPort(all.listen_port);
   const file = path.join(directory, 'config.yaml');
   writeFileSync(file, stringify(all));
   return { file, baseUri: all.base_uri };

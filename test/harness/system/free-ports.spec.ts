@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { freePorts } from './free-ports.js';
+import { freePort, freePorts } from './free-ports.js';
 
 it('returns distinct ports that the kernel does not assign to other programs', async () => {
   const ports = [...(await freePorts(3)), ...(await freePorts(3))];
@@ -9,7 +9,7 @@ it('returns distinct ports that the kernel does not assign to other programs', a
 });
 
 it('skips a port that is in use', async () => {
-  const [port = 0] = await freePorts(1);
+  const port = await freePort();
   const server = createServer().listen(port, '127.0.0.1').unref();
   await once(server, 'listening');
   expect(await freePorts(200)).not.toContain(port);

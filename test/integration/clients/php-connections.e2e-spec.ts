@@ -15,6 +15,7 @@ import { originOf } from '../../harness/mediawiki/mediawiki.js';
 import { fetchPhp85, runPhp } from '../../harness/clients/php.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { privately } from '../../harness/system/small-disk.js';
+import { freePort } from '../../harness/system/free-ports.js';
 
 jest.setTimeout(120_000);
 
@@ -39,7 +40,7 @@ function issue(name: string, identity?: ClientIdentity): { cert: string; key: st
   return { cert: certificate, key };
 }
 
-function startKask(port = 0): Promise<KaskProcess> {
+function startKask(port: number): Promise<KaskProcess> {
   return KaskProcess.start({
     storage: 'embedded',
     listen_port: port,
@@ -73,7 +74,7 @@ async function connectionsOf(
 }
 
 beforeAll(async () => {
-  [release, php85, kask] = await Promise.all([mediaWikiRelease(), fetchPhp85(), startKask()]);
+  [release, php85, kask] = await Promise.all([mediaWikiRelease(), fetchPhp85(), freePort().then(startKask)]);
 }, 300_000);
 afterAll(async () => {
   await kask?.stop();

@@ -15,6 +15,7 @@ import { originOf } from '../../harness/mediawiki/mediawiki.js';
 import { runPhp } from '../../harness/clients/php.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { requestCounts } from '../../harness/monitoring/metrics.js';
+import { freePort } from '../../harness/system/free-ports.js';
 
 jest.setTimeout(120_000);
 
@@ -60,7 +61,7 @@ describe('the example application', () => {
   let application: ChildProcess;
   let url: string;
 
-  const start = (port = 0): Promise<KaskProcess> =>
+  const start = (port: number): Promise<KaskProcess> =>
     KaskProcess.start({ storage: 'embedded', embedded: { path: data }, listen_port: port });
 
   async function open(cookies: CookieJar, form?: Record<string, string>) {
@@ -84,7 +85,7 @@ describe('the example application', () => {
 
   beforeAll(async () => {
     data = mkdtempSync(path.join(tmpdir(), 'kask-embedded-'));
-    kask = await start();
+    kask = await start(await freePort());
     const args = ['-d', 'display_errors=0', '-S', '127.0.0.1:0', `${CLIENT}/example/index.php`];
     application = spawn('php', args, {
       env: { ...process.env, KASK_URL: kask.url(''), SESSION_SECRET: SECRET },

@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline';
 import request from 'supertest';
 import { eventually } from '../../harness/poll.js';
 import { EmbeddedStore, get, put } from '../../harness/storage/embedded-store.js';
-import { freePorts } from '../../harness/system/free-ports.js';
+import { freePort } from '../../harness/system/free-ports.js';
 import { REPOSITORY } from '../../harness/repository.js';
 
 // Node.js cannot open a pseudo-terminal, so these tests need `script` from util-linux.
@@ -17,7 +17,7 @@ it('the service serves, and exits with 0, when its terminal is not read', async 
   try {
     const [device] = (await once(createInterface(terminal.stdout), 'line')) as [string];
     terminal.kill('SIGSTOP');
-    const [port] = await freePorts(1);
+    const port = await freePort();
     const under = ['sh', '-c', 'exec "$@" > "$0"', device];
     const kask = store.spawn({ listen_port: port, log_level: 'debug' }, { under });
     const http = request(`http://127.0.0.1:${port}`);

@@ -11,6 +11,7 @@ import { RedisServer } from '../../harness/mediawiki/redis-server.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { openBackend, type SessionBackend } from '../../harness/storage/session-backend.js';
 import { WikiUser } from '../../harness/mediawiki/wiki-user.js';
+import { freePort } from '../../harness/system/free-ports.js';
 
 jest.setTimeout(120_000);
 
@@ -70,7 +71,7 @@ describe.each(['redis', 'database'] as const)('moving from the %s', (from) => {
   /** A browser with the cookies of the user who logged out last. */
   let loggedOut: WikiUser | undefined;
 
-  const start = (port = 0): Promise<KaskProcess> =>
+  const start = (port: number): Promise<KaskProcess> =>
     KaskProcess.start({ ...backend.settings, listen_port: port });
 
   const before = (): string =>
@@ -130,7 +131,7 @@ describe.each(['redis', 'database'] as const)('moving from the %s', (from) => {
   beforeAll(async () => {
     redis = await RedisServer.start();
     backend = await openBackend('embedded');
-    kask = await start();
+    kask = await start(await freePort());
     await step(0, HOUR);
     staying = [await logIn()];
     idle = await logIn();

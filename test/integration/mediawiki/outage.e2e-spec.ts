@@ -4,6 +4,7 @@ import { coreClient, kaskExtension, MediaWiki } from '../../harness/mediawiki/me
 import { openBackend, type SessionBackend } from '../../harness/storage/session-backend.js';
 import { SessionProxy } from '../../harness/http/session-proxy.js';
 import { type WikiPage, WikiUser } from '../../harness/mediawiki/wiki-user.js';
+import { freePort } from '../../harness/system/free-ports.js';
 
 jest.setTimeout(120_000);
 
@@ -42,13 +43,13 @@ describe.each([
     preferences: (browser) => browser.read('Special:Preferences'),
   };
 
-  const start = (port = 0): Promise<KaskProcess> =>
+  const start = (port: number): Promise<KaskProcess> =>
     KaskProcess.start({ ...backend.settings, listen_port: port });
 
   beforeAll(async () => {
     wiki = await MediaWiki.install();
     backend = await openBackend('embedded');
-    kask = await start();
+    kask = await start(await freePort());
     proxy = await SessionProxy.start(kask.origin);
     await wiki.serve(settings({ url: `${proxy.origin}${kask.path('')}` }));
     user = new WikiUser(wiki);

@@ -11,6 +11,8 @@ import { eventually } from '../../harness/poll.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { metric } from '../../harness/monitoring/metrics.js';
 import { OtlpReceiver } from '../../harness/monitoring/otlp-receiver.js';
+import { EmbeddedStore } from '../../harness/storage/embedded-store.js';
+import { freePort } from '../../harness/system/free-ports.js';
 
 jest.setTimeout(120_000);
 
@@ -25,6 +27,7 @@ const CALLER = '00f067aa0ba902b7';
 const LOCAL_PARENT = 0x101;
 const REMOTE_PARENT = 0x301;
 
+const store = EmbeddedStore.forEachTest();
 let receiver: OtlpReceiver;
 let directory: string;
 beforeAll(async () => {
@@ -32,20 +35,14 @@ beforeAll(async () => {
   writeFileSync(path.join(directory, 'log-key'), 'a secret of more than thirty-two bytes');
   receiver = await OtlpReceiver.start();
 });
+afterEach(() => void (receiver.status = 200));
 afterAll(async () => {
   await receiver.stop();
   rmSync(directory, { recursive: true });
 });
 
 const embedded = (tracing: object, env: Record<string, string> = {}): Promise<KaskProcess> =>
-  KaskProcess.start(
-    {
-      storage: 'embedded',
-      embedded: { path: path.join(directory, 'data') },
-      tracing: { endpoint: receiver.endpoint, ...tracing },
-    },
-    { env },
-  );
+  store.start({ tracing: { endpoint: receiver.endpoint, ...tracing } }, { env });
 
 /** Headers with a trace id that ends with these two digits. */
 const calledBy = (digits: string, flags = '01') => ({
@@ -220,7 +217,6 @@ describe('a collector', () => {
     await burst(kask, 60);
     expect(await metric(kask, 'kask_spans_dropped_total')).toBe(3_000 - 2_048);
     expect(await kask.stop()).toBe(0);
-    receiver.status = 200;
   });
 
   it('receives the spans of a short outage afterwards', async () => {
@@ -239,16 +235,15 @@ describe('a collector', () => {
   });
 
   it('loses the spans of a long outage, which are counted, and the outage is logged once', async () => {
-    const away = await OtlpReceiver.start();
-    const { endpoint } = away;
-    await away.stop();
+    const port = await freePort();
+    const endpoint = `http://127.0.0.1:${port}`;
     const kask = await embedded({ endpoint, sample_ratio: 1 }, { OTEL_EXPORTER_OTLP_TIMEOUT: '2000' });
     await burst(kask, 4);
     await kask.waitForLog(
       ({ msg, reason }) => msg === 'traces cannot be exported' && reason === 'ECONNREFUSED',
     );
     await eventually(async () => expect(await metric(kask, 'kask_spans_dropped_total')).toBe(200), 30_000);
-    const back = await OtlpReceiver.start(Number(new URL(endpoint).port));
+    const back = await OtlpReceiver.start(port);
     await burst(kask, 1);
     await eventually(() => Promise.resolve(expect(back.spans).toHaveLength(50)), 30_000);
     await kask.waitForLog(({ msg }) => msg === 'traces are exported again');
@@ -262,7 +257,6 @@ describe('a collector', () => {
     receiver.status = 400;
     await burst(kask, 1);
     await eventually(async () => expect(await metric(kask, 'kask_spans_dropped_total')).toBe(50), 20_000);
-    receiver.status = 200;
     await kask.stop();
   });
 });

@@ -9,6 +9,7 @@ import { createFreshClone, runInClone } from '../../harness/guides/fresh-clone.j
 import { CookieJar } from '../../harness/http/cookie-jar.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { freePort } from '../../harness/system/free-ports.js';
 
 jest.setTimeout(180_000);
 
@@ -26,7 +27,7 @@ describe('the package kask-client, installed from a fresh clone as the README sa
   const at = (...names: string[]): string => path.join(directory, 'shop', ...names);
   let kask: KaskProcess;
 
-  const startKask = (port = 0): Promise<KaskProcess> =>
+  const startKask = (port: number): Promise<KaskProcess> =>
     KaskProcess.start({
       storage: 'embedded',
       embedded: { path: path.join(directory, 'data') },
@@ -36,7 +37,7 @@ describe('the package kask-client, installed from a fresh clone as the README sa
   beforeAll(async () => {
     const packages = DEPENDENCIES.map((name) => [name, path.join(REPOSITORY, 'node_modules', name)] as const);
     installNodeClient(directory, Object.fromEntries(packages));
-    kask = await startKask();
+    kask = await startKask(await freePort());
   });
   afterAll(async () => {
     await kask?.stop();

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { parse } from 'yaml';
 import { KaskProcess } from '../../harness/service/kask.js';
+import { freePort } from '../../harness/system/free-ports.js';
 
 const MAIN = path.resolve(__dirname, '../../../dist/main.js');
 
@@ -29,9 +30,10 @@ function kask(...args: string[]) {
 }
 
 async function listen(): Promise<{ server: net.Server; port: number }> {
-  const server = net.createServer().listen(0, '127.0.0.1');
+  const port = await freePort();
+  const server = net.createServer().listen(port, '127.0.0.1');
   await once(server, 'listening');
-  return { server, port: (server.address() as net.AddressInfo).port };
+  return { server, port };
 }
 
 describe('the command line', () => {

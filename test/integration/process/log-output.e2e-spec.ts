@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import request from 'supertest';
-import { freePorts } from '../../harness/system/free-ports.js';
+import { freePort } from '../../harness/system/free-ports.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 
 describe('a service that cannot write its log', () => {
@@ -17,7 +17,7 @@ describe('a service that cannot write its log', () => {
     // The pipe is full from the start.
     ['the reader does not read', 'mkfifo log; exec 3<> log; head -c 65536 /dev/zero >&3; exec "$@" > log'],
   ])('serves and exits with 0 when %s', async (_, command) => {
-    const [port] = await freePorts(1);
+    const port = await freePort();
     const kask = KaskProcess.spawn(
       { storage: 'embedded', embedded: { path: directory }, listen_port: port },
       { under: ['sh', '-c', command, 'sh'] },

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readable } from '../../../scripts/readable-log.js';
-import { freePorts } from '../../harness/system/free-ports.js';
+import { freePort } from '../../harness/system/free-ports.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { REPOSITORY } from '../../harness/repository.js';
 
@@ -87,7 +87,7 @@ describe('the service', () => {
   });
 
   it('survives requests to the management port as soon as it is open', async () => {
-    const [listen_port] = await freePorts(1);
+    const listen_port = await freePort();
     const management = { listen_address: '127.0.0.1', listen_port };
     const starting = KaskProcess.start({ ...cassandra(), management });
     const probe = () => fetch(`http://127.0.0.1:${listen_port}/healthz/live`).catch(() => undefined);
