@@ -15,6 +15,8 @@ export interface PodOptions {
   cassandra: string[];
   /** Content of the Secrets that the chart does not render. */
   secrets: Secrets;
+  /** Further variables of the service. */
+  env?: Record<string, string>;
 }
 
 /** The service and its Envoy sidecar, which run as processes with the files and variables of a rendered pod. */
@@ -27,7 +29,8 @@ export class Pod {
     private readonly directory: string,
   ) {}
 
-  static async start(release: ChartRelease, { address, cassandra, secrets }: PodOptions): Promise<Pod> {
+  static async start(release: ChartRelease, options: PodOptions): Promise<Pod> {
+    const { address, cassandra, secrets } = options;
     const directory = mkdtempSync(path.join(tmpdir(), 'kask-pod-'));
     const { config, env } = release.mount(directory, secrets);
     release.mount(directory, secrets, release.sidecar);
@@ -36,7 +39,10 @@ export class Pod {
     const place = { KASK_LISTEN_ADDRESS: address, KASK_CASSANDRA_HOSTS: cassandra.join(',') };
     const kask = await KaskProcess.start(
       {},
-      { program: () => [MAIN, '--config', config], env: { ...env, ...place, KASK_SHUTDOWN_DELAY_MS: '0' } },
+      {
+        program: () => [MAIN, '--config', config],
+        env: { ...env, ...place, KASK_SHUTDOWN_DELAY_MS: '0', ...options.env },
+      },
     );
     return new Pod(release, address, kask, await EnvoyProcess.start(proxy), directory);
   }
