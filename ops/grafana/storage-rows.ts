@@ -18,17 +18,12 @@ export const STORAGE_ROWS: Record<string, Panel[]> = {
       },
       alert: 'KaskNodeDown',
     }),
-    graph('Remote datacenter', {
-      description: '1 while the process uses the Cassandra nodes of another datacenter.',
+    graph('Failover', {
+      description:
+        'Processes by state. remote: another datacenter serves. isolated: replication fails. catching_up: reads are confirmed.',
       unit: 'none',
-      series: { '{{instance}}': 'kask_cassandra_remote_fallback_active' },
+      series: { '{{state}}': 'sum by (state) (kask_cassandra_failover_state)' },
       alert: 'KaskUsesRemoteDatacenter',
-    }),
-    graph('Remote datacenter caught up', {
-      description: '1 while another datacenter would take over within a second. Always 0 if there is none.',
-      unit: 'none',
-      series: { '{{instance}}': 'kask_cassandra_remote_caught_up' },
-      alert: 'KaskRemoteNotCaughtUp',
     }),
     graph('Second reads', {
       description:

@@ -580,7 +580,7 @@ tests:
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
       - {
-          series: 'kask_cassandra_remote_fallback_active{job="kask", datacenter="eqiad", instance="a"}',
+          series: 'kask_cassandra_failover_state{job="kask", state="remote", datacenter="eqiad", instance="a"}',
           values: '0x9 1 1 1 0x6 1x40',
         }
     promql_expr_test:
@@ -594,44 +594,22 @@ tests:
         exp_samples:
           - { labels: '{alertname="KaskUsesRemoteDatacenter", severity="page"}', value: 1 }
 
-  - name: a remote datacenter never catches up, beside one that needs three hours and a site without one
+  - name: replication fails for ten minutes, and later for long
     interval: 1m
     input_series:
-      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x300' }
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x60' }
       - {
-          series: 'kask_cassandra_remote_datacenters{job="kask", datacenter="eqiad", instance="a"}',
-          values: '1x300',
-        }
-      - {
-          series: 'kask_cassandra_remote_caught_up{job="kask", datacenter="eqiad", instance="a"}',
-          values: '0x300',
-        }
-      - { series: 'up{job="kask", datacenter="codfw", instance="a"}', values: '1x300' }
-      - {
-          series: 'kask_cassandra_remote_datacenters{job="kask", datacenter="codfw", instance="a"}',
-          values: '1x300',
-        }
-      - {
-          series: 'kask_cassandra_remote_caught_up{job="kask", datacenter="codfw", instance="a"}',
-          values: '0x200 1x100',
-        }
-      - { series: 'up{job="kask", datacenter="single", instance="a"}', values: '1x300' }
-      - {
-          series: 'kask_cassandra_remote_datacenters{job="kask", datacenter="single", instance="a"}',
-          values: '0x300',
-        }
-      - {
-          series: 'kask_cassandra_remote_caught_up{job="kask", datacenter="single", instance="a"}',
-          values: '0x300',
+          series: 'kask_cassandra_failover_state{job="kask", state="isolated", datacenter="eqiad", instance="a"}',
+          values: '1x10 0x9 1x39',
         }
     promql_expr_test:
-      - eval_time: 200m
+      - eval_time: 30m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples: []
-      - eval_time: 245m
-        expr: count by (alertname, severity, datacenter) (ALERTS{alertstate="firing"})
+      - eval_time: 40m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskRemoteNotCaughtUp", severity="ticket", datacenter="eqiad"}', value: 1 }
+          - { labels: '{alertname="KaskReplicationFails", severity="ticket"}', value: 1 }
 
   - name: one process has another row secret for a small namespace
     interval: 1m

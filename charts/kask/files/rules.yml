@@ -213,9 +213,9 @@ groups:
           description: 'Only {{ $value | humanizePercentage }} of the processes can read from the storage.'
           runbook_url: docs/run/runbook.md#kaskstoragedown
           dashboard: *dashboard
-      # A pause of the local nodes causes a fallback of little more than a minute, which ends before this alert fires.
+      # A pause of the local nodes causes a fallback of a few seconds, which ends before this alert fires.
       - alert: KaskUsesRemoteDatacenter
-        expr: sum by (job, kubernetes_namespace, datacenter) (kask_cassandra_remote_fallback_active{job="kask"}) > 0
+        expr: sum by (job, kubernetes_namespace, datacenter) (kask_cassandra_failover_state{job="kask", state="remote"}) > 0
         for: 3m
         labels: { severity: page }
         annotations:
@@ -223,18 +223,14 @@ groups:
           description: 'Processes whose local Cassandra nodes are down or catching up: {{ $value }}. Requests succeed, but take longer.'
           runbook_url: docs/run/runbook.md#kaskusesremotedatacenter
           dashboard: *dashboard
-      # After an outage, Kask waits at most three hours for the hints.
-      - alert: KaskRemoteNotCaughtUp
-        expr: |
-          count by (job, kubernetes_namespace, datacenter) (
-            kask_cassandra_remote_caught_up{job="kask"} == 0 and kask_cassandra_remote_datacenters{job="kask"} > 0
-          )
-        for: 4h
+      - alert: KaskReplicationFails
+        expr: sum by (job, kubernetes_namespace, datacenter) (kask_cassandra_failover_state{job="kask", state="isolated"}) > 0
+        for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: No other datacenter is ready for a quick fallback
-          description: 'Processes for which no other datacenter has caught up: {{ $value }}. If their local nodes fall silent, requests fail for up to 35 s.'
-          runbook_url: docs/run/runbook.md#kaskremotenotcaughtup
+          summary: Writes do not reach every datacenter
+          description: 'Processes whose writes at EACH_QUORUM fail: {{ $value }}. Users who change their datacenter can be logged out.'
+          runbook_url: docs/run/runbook.md#kaskreplicationfails
           dashboard: *dashboard
       - alert: KaskInstanceWithoutStorage
         expr: kask_storage_up{job="kask"} == 0

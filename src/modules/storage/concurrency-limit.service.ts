@@ -8,6 +8,8 @@ const MIN_LIMIT = 8;
 const MAX_LIMIT = 2_048;
 const INCREASE = 1.05;
 const DECREASE = 0.8;
+/** An unused limit has to recover within seconds. Otherwise, the operations that wait for a remote datacenter could fill it. */
+const RECOVERY = 2;
 /** Operations that have timed out still occupy the storage, so the limit has to fall quickly. */
 const DECREASE_AT_TIMEOUT = 0.5;
 /** The limit counts as used from this share on. Latency says little about a limit that is not used. */
@@ -54,10 +56,6 @@ export class ConcurrencyLimitService {
     return this.running >= this.max;
   }
 
-  get isHalfUsed(): boolean {
-    return this.running > this.max / 2;
-  }
-
   begin(): void {
     this.running++;
     if (this.running > this.mostRunning) this.mostRunning = this.running;
@@ -89,6 +87,6 @@ export class ConcurrencyLimitService {
     if (mostRunning >= max * USED_SHARE) return max * (areMostSlow ? DECREASE : INCREASE);
     // Fast operations do not raise the limit while the storage is unavailable, because failures are fast too.
     if (areMostSlow || this.wasUnavailable || max >= INITIAL_LIMIT) return max;
-    return Math.min(max * INCREASE, INITIAL_LIMIT);
+    return Math.min(max * RECOVERY, INITIAL_LIMIT);
   }
 }

@@ -39,7 +39,7 @@ export class LimitedSessionStore extends SessionStore {
   }
 
   get(row: Row, options?: ReadOptions): Promise<Session | undefined> {
-    return this.run('get', () => this.store.get(row, { ...options, isBusy: this.limit.isHalfUsed }));
+    return this.run('get', () => this.store.get(row, options));
   }
 
   set(row: Row, value: Buffer, options: SetOptions): Promise<void> {
@@ -47,7 +47,7 @@ export class LimitedSessionStore extends SessionStore {
   }
 
   renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
-    return this.run('renew', () => this.store.renew(row, { ...options, isBusy: this.limit.isHalfUsed }));
+    return this.run('renew', () => this.store.renew(row, options));
   }
 
   delete(row: Row, options?: DeleteOptions): Promise<DeleteOutcome> {

@@ -17,6 +17,7 @@ const TTL_SECONDS = 86_400;
 export class SimulatedCassandra {
   readonly timeoutMs = 2_450;
   readonly defaultTable = TABLES[0];
+  readonly failover = { confirmsReads: false };
   /** By `rowId`. */
   readonly rows = new Map<string, { value: Buffer | undefined; timestamp: number }>();
   /** Called before a request is executed, and again before it is answered. May delay it, or reject. */
@@ -43,7 +44,7 @@ export class SimulatedCassandra {
     const outcomes = new Counter({ name: 'reads', help: 'reads', labelNames: ['outcome'], registers: [] });
     const timestamps = new TimestampsService();
     const pendingDeletes = new PendingDeletesService(service, timestamps, new Settings(), events, logger);
-    const confirmation = new ReadConfirmationService(service, outcomes, logger);
+    const confirmation = new ReadConfirmationService(service, outcomes);
     return new CassandraSessionStore(
       service,
       confirmation,

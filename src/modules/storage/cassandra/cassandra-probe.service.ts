@@ -36,9 +36,9 @@ export class CassandraProbeService {
       else await this.checkEverything();
       this.hasSucceeded = true;
     } catch (error) {
-      // Silent nodes may just be slow, so this counts as a timeout. If they are gone, the driver closes the connections after a
+      // The nodes of stalled connections may just be slow, so this counts as a timeout. If they are gone, the driver closes the connections after a
       // failed heartbeat.
-      if (this.cassandra.isSilent) throw new StorageError('timeout', 'Cassandra did not answer in time');
+      if (this.cassandra.isStalled) throw new StorageError('timeout', 'Cassandra did not answer in time');
       // If a table is missing or wrong, this throws an error that says so.
       if (error instanceof StorageError && !error.isTimeoutOrOverload) await this.cassandra.requireTables();
       throw error;

@@ -4,7 +4,7 @@ import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 import { verifiesNodes } from './connection/client-options.js';
-import { ClusterConnectionService } from './connection/cluster-connection.service.js';
+import { FAILOVER_STATES } from './failover.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
 
 /** docs/run/metrics.md describes them. */
@@ -57,20 +57,14 @@ export const cassandraMetrics: Provider[] = [
     help: 'Requests that wait for an answer of Cassandra',
     read: (cassandra) => cassandra.counts().inFlight,
   }),
-  gaugeOf(CassandraService, {
-    name: 'kask_cassandra_remote_fallback_active',
-    help: '1 while the statements go to a remote datacenter',
-    read: (cassandra) => (cassandra.remoteDatacenter === undefined ? 0 : 1),
-  }),
-  gaugeOf(CassandraService, {
-    name: 'kask_cassandra_remote_caught_up',
-    help: '1 while a remote datacenter would take over if the local nodes fell silent',
-    read: (cassandra) => Number(cassandra.hasCaughtUpRemote),
-  }),
-  gaugeOf(ClusterConnectionService, {
-    name: 'kask_cassandra_remote_datacenters',
-    help: 'Other datacenters that have replicas of sessions, and that the process may use',
-    read: (connection) => connection.remoteDatacenters().length,
+  makeGaugeProvider({
+    name: 'kask_cassandra_failover_state',
+    help: '1 for the present state of the failover between datacenters, 0 for the others',
+    labelNames: ['state'],
+    inject: [CassandraService],
+    collect({ failover }: CassandraService) {
+      for (const state of FAILOVER_STATES) this.set({ state }, Number(state === failover.state));
+    },
   }),
   gaugeOf(Settings, {
     name: 'kask_cassandra_tls_verified',

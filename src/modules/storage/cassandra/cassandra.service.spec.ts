@@ -37,8 +37,6 @@ import { ClusterClockService } from './cluster-clock.service.js';
 import { ClusterClient } from './connection/cluster-client.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
 import { STRAGGLER_MS } from './connection/contact-points.js';
-import { Backlog } from './coordinators/backlog.js';
-import { Coordinator } from './coordinators/coordinator.js';
 import { Coordinators } from './coordinators/coordinators.js';
 import { HedgePolicy } from './coordinators/hedge-policy.js';
 import { FINAL, PendingDeletesService } from './pending-deletes.service.js';
@@ -407,7 +405,7 @@ it('closes a client that connects after the shutdown', async () => {
 it('is not silent, and has no connected nodes, before the first connection', async () => {
   shutOut(node);
   await init();
-  expect([cassandra.isSilent, cassandra.connectedHosts()]).toEqual([false, []]);
+  expect([cassandra.isStalled, cassandra.connectedHosts()]).toEqual([false, []]);
 });
 
 it('leaves no connection open to a node that refuses the first queries', async () => {
@@ -569,7 +567,9 @@ describe('a remote datacenter', () => {
     each.on(OPCODE.execute, (request, from) => from.replyError(request, number, message, details));
   const loseQuorum = (each: MisbehavingNode): void => refuse(each, code.unavailableException, '', NO_QUORUM);
   const gauge = async () =>
-    (await register.getSingleMetric('kask_cassandra_remote_fallback_active')?.get())?.values[0]?.value;
+    (await register.getSingleMetric('kask_cassandra_failover_state')?.get())?.values.find(
+      ({ labels }) => labels.state === 'remote',
+    )?.value;
 
   async function startWithRemote(settings: Partial<CassandraSettings> = {}): Promise<void> {
     await start({ local_dc: 'eqiad', ...settings });
@@ -626,56 +626,21 @@ describe('a remote datacenter', () => {
     expect([withoutProbes(remote), await gauge()]).toEqual([[], 0]);
   });
 
-  describe('that has caught up', () => {
-    let second: MisbehavingNode;
-    const freeze = (each: MisbehavingNode): void => each.on(OPCODE.execute, () => undefined);
+  it('executes a statement to which the local nodes stay silent', async () => {
+    await startWithRemote();
+    node.on(OPCODE.execute, () => undefined);
+    await write();
+    expect([remote.rows.get(KEY), await gauge()]).toEqual([VALUE, 1]);
+  });
 
-    beforeEach(async () => {
-      jest.spyOn(Backlog.prototype, 'hasCaughtUp', 'get').mockReturnValue(true);
-      join(node, (second = await addNode()), remote);
-      await startWithRemote();
-      await eventually(() =>
-        expect([cassandra.connectedHosts().length, cassandra.hasCaughtUpRemote]).toEqual([2, true]),
-      );
+  it('is probed with a delete at EACH_QUORUM through the local nodes', async () => {
+    await startWithRemote();
+    const probe = expect.objectContaining({
+      statement: 'delete',
+      consistency: eachQuorum,
+      key: REPLICATION_PROBE_KEY,
     });
-
-    it('executes a statement to which the local nodes stay silent', async () => {
-      [node, second].forEach(freeze);
-      await write();
-      expect([remote.rows.get(KEY), await gauge()]).toEqual([VALUE, 1]);
-    });
-
-    it('gets no statement if the last local answer was late', async () => {
-      for (const each of [node, second])
-        each.on(OPCODE.execute, (request, from) => void setTimeout(() => each.answer(request, from), 520));
-      await read();
-      [node, second].forEach(freeze);
-      await expect(read()).rejects.toMatchObject({ kind: 'timeout' });
-    });
-
-    it('gets no statement of an idle process that waits for one frozen node without a hedge', async () => {
-      jest.spyOn(HedgePolicy.prototype, 'takeToken').mockReturnValue(false);
-      freeze(node);
-      await Promise.allSettled([read(), read()]);
-      expect(withoutProbes(remote)).toEqual([]);
-    });
-
-    it('leaves the local nodes in doubt only while it has a backlog', () => {
-      expect(cassandra.mayBeBehind).toBe(false);
-      jest.spyOn(Backlog.prototype, 'hasCaughtUp', 'get').mockReturnValue(false);
-      expect(cassandra.mayBeBehind).toBe(true);
-    });
-
-    it('no longer counts as such when it loses a node', async () => {
-      jest.spyOn(Coordinator.prototype, 'isAvailable', 'get').mockReturnValue(false);
-      const metric = await register.getSingleMetric('kask_cassandra_remote_caught_up')?.get();
-      expect(metric?.values[0]?.value).toBe(0);
-    });
-
-    it('is probed with a delete at EACH_QUORUM', async () => {
-      const probe = { statement: 'delete', consistency: eachQuorum, key: REPLICATION_PROBE_KEY };
-      await eventually(() => expect(remote.executions()[0]).toMatchObject(probe), 20_000);
-    });
+    await eventually(() => expect(node.executions()).toContainEqual(probe), 20_000);
   });
 
   it('gets no statement if one local node answers Unavailable, and another one is overloaded', async () => {
@@ -716,8 +681,6 @@ describe('a remote datacenter', () => {
   ])('with remote_fallback: %s, the candidates are %j', async (remote_fallback, expected) => {
     await start({ remote_fallback });
     expect(app.get(ClusterConnectionService).remoteDatacenters()).toEqual(expected);
-    const metric = await register.getSingleMetric('kask_cassandra_remote_datacenters')?.get();
-    expect(metric?.values[0]?.value).toBe(expected.length);
   });
 
   it('is a candidate only while it has replicas', async () => {
@@ -769,8 +732,11 @@ describe('a remote datacenter', () => {
     expect(await read()).toMatchObject({ value: VALUE });
     shutOut(remote);
     expect(await read()).toBeUndefined();
-    await eventually(async () => expect(await gauge()).toBe(0), 30_000);
-    expect(logged('using the local datacenter again')).toHaveLength(1);
+    expect(await gauge()).toBe(0);
+    expect(lines.filter((line) => 'state' in line)).toMatchObject([
+      { state: 'remote' },
+      { state: 'catching_up' },
+    ]);
   });
 
   it('stays in use while a local node is found at a new address of hosts', async () => {
@@ -829,7 +795,7 @@ describe('a remote datacenter', () => {
   it('serves a process that starts while the local nodes are down, if hosts has one of its nodes', async () => {
     shutOut(node);
     await start({ hosts: [node.address, remote.address] });
-    expect(cassandra.remoteDatacenter).toBe('codfw');
+    expect(cassandra.failover.remote).toBe('codfw');
   });
 
   it('is not used at the start because it answers before the local nodes', async () => {
@@ -918,7 +884,7 @@ it('sends no further values while a node leaves 32 MiB without an answer', async
   await unanswered;
 });
 
-it('lets the probe report slowness while a silent node keeps its connection, and an outage after that', async () => {
+it('lets the probe report slowness while a stalled connection stays open, and an outage after that', async () => {
   await start();
   const probe = () => app.get(CassandraProbeService).run();
   node.on(OPCODE.execute, () => undefined);

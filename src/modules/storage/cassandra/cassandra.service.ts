@@ -13,7 +13,7 @@ import { isConnectionLoss, toStorageError } from './cassandra-errors.js';
 import type { ClusterClient } from './connection/cluster-client.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
 import { Coordinators } from './coordinators/coordinators.js';
-import { DatacenterFallback } from './coordinators/datacenter-fallback.js';
+import { Failover, type FailoverState } from './failover.js';
 import { requireSessionTables } from './session-table.js';
 import { StatementTrace } from './statement-trace.js';
 import {
@@ -27,6 +27,15 @@ import {
   type TableStatements,
 } from './statements.js';
 
+/** With more nodes than replicas, only some rows may lack a quorum. A single read would end the fallback again and again. */
+const PROBED_ROWS = 8;
+const STATE_MESSAGES: Record<FailoverState, string> = {
+  local: 'using the local datacenter',
+  isolated: 'using the local datacenter, but replication fails',
+  catching_up: 'using the local datacenter, which may be behind: confirming all reads',
+  remote: 'using a remote datacenter',
+};
+
 export interface RunOptions {
   /** A time of `performance.now()`. By default, the statement has the time limit of a request. */
   readonly deadline?: number;
@@ -36,7 +45,7 @@ export interface RunOptions {
 /** The time limit of a request, for all its statements. */
 export type Limits = RunOptions & { readonly deadline: number };
 
-/** Executes the statements of sessions. `DatacenterFallback` chooses the datacenter, and `Coordinators` the nodes in it. */
+/** Executes the statements of sessions. `Failover` chooses the datacenter, and `Coordinators` the nodes in it. */
 @Injectable()
 export class CassandraService implements OnApplicationShutdown {
   /** The time limit of a request, with all its statements. */
@@ -47,20 +56,17 @@ export class CassandraService implements OnApplicationShutdown {
   private readonly logger: Logger;
   /** By datacenter, for the current client. */
   private readonly coordinators = new Map<string, Coordinators>();
-  private readonly fallback: DatacenterFallback = new DatacenterFallback({
+  readonly failover: Failover = new Failover({
     local: () => this.connection.localDatacenter(),
-    remotes: () => this.connection.remoteDatacenters(),
-    probe: (datacenter) => this.executeIn(datacenter, this.probe(), performance.now() + this.timeoutMs),
-    probeReplication: (datacenter) =>
-      this.executeIn(datacenter, this.replicationProbe(), performance.now() + this.timeoutMs),
-    countNodes: (datacenter) => this.coordinatorsIn(datacenter)?.available().length ?? 0,
-    lastLocalAnswerAt: () =>
-      this.coordinators.get(this.connection.localDatacenter())?.lastAnswerAt ?? -Infinity,
-    lastLocalLatencyMs: () => this.coordinators.get(this.connection.localDatacenter())?.lastLatencyMs ?? 0,
-    pingLocalNodes: () => this.coordinatorsIn(this.connection.localDatacenter())?.ping(),
-    onChange: (datacenter, reason) => {
-      if (this.remoteDatacenter) this.logger.warn({ msg: 'using a remote datacenter', datacenter, reason });
-      else this.logger.info({ msg: 'using the local datacenter again', datacenter, reason });
+    remotes: () => this.connection.client && this.connection.remoteDatacenters(),
+    areLocalNodesSilent: (forMs) =>
+      this.coordinatorsIn(this.connection.localDatacenter())?.areSilent(forMs) ?? false,
+    probeLocalNodes: (deadline) => this.probeLocalNodes(deadline),
+    probeReplication: (deadline) =>
+      this.executeIn(this.connection.localDatacenter(), this.replicationProbe(), deadline),
+    onChange: (state, reason) => {
+      const line = { msg: STATE_MESSAGES[state], state, datacenter: this.failover.current, reason };
+      this.logger[state === 'local' ? 'info' : 'warn'](line);
     },
   });
 
@@ -79,33 +85,13 @@ export class CassandraService implements OnApplicationShutdown {
     for (const operation of STATEMENT_NAMES) hedges.inc({ operation }, 0);
   }
 
-  /** The datacenter that executes the statements, unless it is the local one. */
-  get remoteDatacenter(): string | undefined {
-    return this.fallback.remote;
-  }
-
-  /** Whether another datacenter would take over if the local nodes fell silent. */
-  get hasCaughtUpRemote(): boolean {
-    return this.fallback.caughtUpRemotes().length > 0;
-  }
-
-  /** Whether the local nodes may lack writes of other datacenters. */
-  get mayBeBehind(): boolean {
-    return this.fallback.mayBeBehind;
-  }
-
-  /** Whether the local nodes are in use, and exchange writes with other datacenters. */
-  get isReplicating(): boolean {
-    return this.fallback.isReplicating;
-  }
-
   /** Whether there are connections, but no node has answered for seconds. */
-  get isSilent(): boolean {
+  get isStalled(): boolean {
     return this.coordinatorsInUse()?.available().length === 0;
   }
 
   onApplicationShutdown(): void {
-    this.fallback.close();
+    this.failover.close();
   }
 
   /** Resolves with the row that a read finds. Rejects with a StorageError if the cluster is at fault. */
@@ -169,8 +155,8 @@ export class CassandraService implements OnApplicationShutdown {
   private execute(request: BoundStatement, deadline: number): Promise<types.Row | undefined> {
     const executeIn = (datacenter: string) => this.executeIn(datacenter, request, deadline);
     return request.statement.consistency === types.consistencies.localQuorum
-      ? this.fallback.execute(executeIn)
-      : executeIn(this.fallback.current);
+      ? this.failover.execute(executeIn)
+      : executeIn(this.failover.current);
   }
 
   /** If all connections break while a request is in flight, the request waits for a new one, as later requests do. */
@@ -186,7 +172,7 @@ export class CassandraService implements OnApplicationShutdown {
   }
 
   private coordinatorsInUse(): Coordinators | undefined {
-    return this.connection.client && this.coordinatorsIn(this.fallback.current);
+    return this.connection.client && this.coordinatorsIn(this.failover.current);
   }
 
   private coordinatorsIn(datacenter: string): Coordinators | undefined {
@@ -216,6 +202,11 @@ export class CassandraService implements OnApplicationShutdown {
     this.coordinators.set(datacenter, coordinators);
     client.once('close', () => this.coordinators.delete(datacenter));
     return coordinators;
+  }
+
+  private probeLocalNodes(deadline: number): Promise<unknown> {
+    const read = () => this.executeIn(this.connection.localDatacenter(), this.probe(), deadline);
+    return Promise.all(Array.from({ length: PROBED_ROWS }, read));
   }
 
   private probe(): BoundStatement {

@@ -49,7 +49,7 @@ describe('PendingDeletesService', () => {
     };
     const module = await cassandraModule(Object.assign(new Settings(), { shutdown_timeout_ms: 400 }), logs)
       .overrideProvider(CassandraService)
-      .useValue({ run, timeoutMs: TIMEOUT_MS })
+      .useValue({ run, timeoutMs: TIMEOUT_MS, failover: {} })
       .compile();
     deletes = module.get(PendingDeletesService);
     jest.useFakeTimers();

@@ -252,7 +252,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
   }
 
   private get datacenter(): string {
-    return this.cassandra.remoteDatacenter ?? 'local';
+    return this.cassandra.failover.remote ?? 'local';
   }
 
   private remind(): void {

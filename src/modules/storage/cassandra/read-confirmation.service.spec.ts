@@ -16,8 +16,8 @@ const MOVE = { isInOtherTable: true, previous: {} };
 /** Has one answer for reads in the local datacenter, and another one for reads in all. */
 class TwoDatacenters {
   timeoutMs = 2_450;
-  mayBeBehind = true;
-  isReplicating = true;
+  readonly failover = { confirmsReads: true, countSecondRead: jest.fn(), recordMissedWrite: jest.fn() };
+  localMs = 0;
   hangs = false;
   readonly local = new Map<string, SelectedColumns>();
   readonly merged = new Map<string, SelectedColumns>();
@@ -27,7 +27,7 @@ class TwoDatacenters {
     const { statement, row } = request;
     this.requests.push(request);
     const found = this.local.get(rowId(row));
-    if (statement === 'get') return found && { value: found.value };
+    if (this.localMs > 0) await new Promise((resolve) => setTimeout(resolve, this.localMs));
     if (statement !== 'getEverywhere') return found;
     if (!this.hangs) return this.merged.get(rowId(row));
     await new Promise((resolve) => setTimeout(resolve, deadline - performance.now()));
@@ -43,7 +43,6 @@ const pass = (ms: number) => jest.advanceTimersByTimeAsync(ms);
 const read = async (row = ROW) => (await store.get(row))?.value.toString();
 const readMany = (length: number) => Promise.all(Array.from({ length }, () => read()));
 const statements = () => cassandra.requests.map(({ statement }) => statement);
-const secondReads = () => statements().filter((statement) => statement === 'getEverywhere').length;
 const written = (value: string, ageMs: number) => ({
   value: Buffer.from(value),
   writtenAt: Date.now() * 1_000 - ageMs * 1_000,
@@ -52,13 +51,6 @@ const written = (value: string, ageMs: number) => ({
 function given(rows: Partial<Record<'local' | 'merged', SelectedColumns>>, row: Row = ROW): void {
   for (const side of ['local', 'merged'] as const)
     if (rows[side]) cassandra[side].set(rowId(row), rows[side]);
-}
-
-async function findMissedWrite(): Promise<void> {
-  given({ merged: written('missed', MINUTE_MS) }, rowOf('other'));
-  await read(rowOf('other'));
-  cassandra.requests.length = 0;
-  register.resetMetrics();
 }
 
 async function outcomes(): Promise<object> {
@@ -84,19 +76,10 @@ afterEach(() => {
   expect(JSON.stringify(lines)).not.toContain('MWSession');
 });
 
-it('reads once without replication, as with one datacenter', async () => {
-  cassandra.isReplicating = false;
+it('reads once unless the process is catching up', async () => {
+  cassandra.failover.confirmsReads = false;
   await read();
   expect([statements(), await outcomes()]).toEqual([['get'], {}]);
-});
-
-it('confirms the first 100 misses however late they come, and further ones only in doubt', async () => {
-  cassandra.mayBeBehind = false;
-  for (let i = 0; i < 110; i++) await pass(MINUTE_MS).then(() => read());
-  expect(await outcomes()).toEqual({ same: 100 });
-  cassandra.mayBeBehind = true;
-  await read();
-  expect(await outcomes()).toEqual({ same: 101 });
 });
 
 it('rejects if the first read fails, without a second one', async () => {
@@ -105,26 +88,14 @@ it('rejects if the first read fails, without a second one', async () => {
   expect(run).toHaveBeenCalledTimes(1);
 });
 
-describe('while the local nodes may be behind', () => {
-  it('does not confirm a hit', async () => {
-    given({ local: written('local', MINUTE_MS) });
-    expect([await read(), statements()]).toEqual(['local', ['get']]);
-  });
-
+describe('while the process is catching up', () => {
   it.each([
-    [5_000, 'recent_write', []],
-    [5_001, 'missed_write', ['warn']],
-  ])('finds a session that was written elsewhere %i ms ago, as %s', async (ageMs, outcome, levels) => {
+    [5_000, 'recent_write', 0],
+    [5_001, 'missed_write', 1],
+  ])('finds a session that was written elsewhere %i ms ago, as %s', async (ageMs, outcome, missed) => {
     given({ merged: written('remote', ageMs) });
     expect([await read(), await outcomes()]).toEqual(['remote', { [outcome]: 1 }]);
-    expect(lines.map(({ level }) => level)).toEqual(levels);
-  });
-
-  it('confirms five misses a second', async () => {
-    await readMany(100);
-    await pass(1_000);
-    await readMany(100);
-    expect(await outcomes()).toEqual({ same: 10, skipped: 190 });
+    expect(cassandra.failover.recordMissedWrite).toHaveBeenCalledTimes(missed);
   });
 
   it.each([
@@ -135,13 +106,6 @@ describe('while the local nodes may be behind', () => {
     const processes = await SessionProcesses.on(store);
     expect(String((await processes.open(MOVE).get(ROW.key))?.value)).toBe('remote');
     processes.close();
-  });
-});
-
-describe('after a missed write was found', () => {
-  beforeEach(async () => {
-    await findMissedWrite();
-    cassandra.mayBeBehind = false;
   });
 
   it.each([
@@ -167,36 +131,20 @@ describe('after a missed write was found', () => {
     expect(cassandra.requests.at(-1)).toMatchObject(renewal);
   });
 
-  it('confirms reads until a minute after the last missed write, and logs the start and the end', async () => {
-    given({ local: written('local', MINUTE_MS) });
-    await pass(30_000);
-    await findMissedWrite();
-    await pass(MINUTE_MS - 1);
-    await read();
-    await pass(1);
-    await read();
-    expect(statements()).toEqual(['getWritten', 'getEverywhere', 'get']);
-    expect(lines.map(({ level }) => level)).toEqual(['warn', 'info']);
-  });
-
-  it('confirms nothing while replication fails', async () => {
-    cassandra.isReplicating = false;
-    await read();
-    expect(secondReads()).toBe(0);
-  });
-
   it('confirms 16 misses at a time, and any number in a row', async () => {
     await readMany(20);
     await readMany(20);
     expect(await outcomes()).toEqual({ same: 32, skipped: 8 });
   });
 
-  it('confirms a miss, but no hit, while the storage is busy', async () => {
-    await store.get(ROW, { isBusy: true });
-    given({ local: written('local', MINUTE_MS) });
-    await store.get(ROW, { isBusy: true });
-    await store.renew(ROW, { ...HOUR, isBusy: true });
-    expect(await outcomes()).toEqual({ same: 1, skipped: 2 });
+  it.each([
+    ['16 misses', {}, { same: 16, skipped: 4 }],
+    ['2 hits', { local: written('local', MINUTE_MS) }, { deleted: 2, skipped: 18 }],
+  ])('confirms %s at a time if the first reads are slow', async (_, rows, expected) => {
+    given(rows);
+    cassandra.localMs = 51;
+    await Promise.all([readMany(20), pass(200)]);
+    expect(await outcomes()).toEqual(expected);
   });
 
   it('confirms again at once after second reads were refused', async () => {
@@ -222,19 +170,13 @@ describe('after a missed write was found', () => {
       expect([value, await outcomes()]).toEqual(['local', { failed: 1 }]);
     });
 
-    it('leaves room for misses', async () => {
-      await Promise.all([readMany(100), pass(1_000)]);
-      cassandra.hangs = false;
-      expect(await read(rowOf('other'))).toBe('missed');
-    });
-
     it('counts as running for as long as it can block a thread of Cassandra', async () => {
-      await Promise.all([readMany(12), pass(4_999)]);
+      await Promise.all([readMany(16), pass(4_999)]);
       cassandra.hangs = false;
       await read();
       await pass(1);
       await read();
-      expect(await outcomes()).toEqual({ failed: 12, skipped: 1, same: 1 });
+      expect(await outcomes()).toEqual({ failed: 16, skipped: 1, same: 1 });
     });
 
     it.each([300, 2_500])('fails no request of a move with a time limit of %i ms', async (limitMs) => {

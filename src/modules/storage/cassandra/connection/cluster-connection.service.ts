@@ -143,7 +143,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     if (!outage.aborted) setTimeout(() => void this.search(outage, attempt + 1), delayMs).unref();
   }
 
-  private async openClient(signal: AbortSignal, attempt: number): Promise<ClusterClient> {
+  protected async openClient(signal: AbortSignal, attempt: number): Promise<ClusterClient> {
     signal.throwIfAborted();
     const { settings, connection, client: previous } = this;
     // The nodes of the previous client are tried only if that client is closed. An open client reconnects to them by itself.

@@ -1,13 +1,14 @@
-import { type Client, errors, type Host, policies, type types } from 'cassandra-driver';
+import { type Client, errors, type Host, policies, types } from 'cassandra-driver';
 import { withTimeout } from '../../storage-timeout.js';
 import { innerErrors, MixedUpAnswer } from '../cassandra-errors.js';
 import { type BoundStatement, isAnswerTo } from '../statements.js';
 import { NodeHealth } from './node-health.js';
 
-const PROBE_TIMEOUT_MS = 500;
-/** A node is silent if it owes an answer, and has sent none, for this time. */
-const SILENT_SECONDS = 5;
-/** The driver waits this much longer than the request, because a late answer shows that the node is not silent. */
+/** A healthy node answers sooner, also if it pauses for garbage collection. */
+export const SLOW_MS = 500;
+/** A connection is stalled if its node owes an answer, and has sent none, for this time. */
+const STALLED_MS = 5_000;
+/** The driver waits this much longer than the request, because a late answer shows that the connection is not stalled. */
 const LATE_ANSWER_MS = 10_000;
 /** The driver keeps a value until the node has answered, also after the client has got its 504. */
 const MAX_UNANSWERED_BYTES = 32 * 1024 * 1024;
@@ -18,19 +19,9 @@ export interface CoordinatorOptions {
   probe: BoundStatement;
   /** Whether a node has reported the expected cluster and datacenter on its current connection. */
   isMember: (host: Host) => boolean;
-  isLastNode: (node: Coordinator) => boolean;
   onHealthChange?: (address: string, isDeprioritized: boolean, reason: string) => void;
   /** The connection to this node cannot be trusted any more. */
   onMixedUpAnswer?: (address: string) => void;
-}
-
-/** A request that is sent to one node. */
-export interface Attempt {
-  readonly request: BoundStatement;
-  /** A time of `performance.now()`. */
-  readonly deadline: number;
-  /** Called if the node is deprioritized before it has answered. */
-  readonly onDeprioritized?: () => void;
 }
 
 /** A node that coordinates statements. The driver owns its connection. */
@@ -38,24 +29,14 @@ export class Coordinator {
   readonly address: string;
   readonly health = new NodeHealth({
     probe: () => this.probe(),
-    isLastNode: () => this.options.isLastNode(this),
-    onChange: (isDeprioritized, reason) => {
-      this.options.onHealthChange?.(this.address, isDeprioritized, reason);
-      if (isDeprioritized) for (const attempt of this.unanswered) attempt.onDeprioritized?.();
-    },
+    onChange: (...change) => this.options.onHealthChange?.(this.address, ...change),
   });
-  /** Time of the last result or error that the node has sent, by `performance.now()`. */
-  lastAnswerAt = -Infinity;
-  /** How long the node took for that answer. */
-  lastLatencyMs = 0;
-  private readonly unanswered = new Set<Attempt>();
+  /** The last result or error that the node has sent. `at` is a time of `performance.now()`. */
+  lastAnswer = { at: 0, wasSlow: false };
+  /** When the first request after the last answer was sent. */
+  private askedAt: number | undefined;
+  private unanswered = 0;
   private unansweredBytes = 0;
-  private owesAnswer = false;
-  private silentSeconds = 0;
-  /** Counts ticks instead of reading the clock, so that a pause of this process is not taken for silence. */
-  private readonly silenceTimer = setInterval(() => {
-    if (this.owesAnswer) this.silentSeconds++;
-  }, 1_000).unref();
 
   constructor(
     private readonly driver: Client,
@@ -65,46 +46,51 @@ export class Coordinator {
     this.address = host.address;
   }
 
-  /**
-   * A silent node gets no requests. The driver tests only an idle connection with a heartbeat, and replaces it if that
-   * fails. TCP alone notices the death of a node only after many minutes.
-   */
-  get isAvailable(): boolean {
-    return this.options.isMember(this.host) && this.silentSeconds <= SILENT_SECONDS;
+  /** Whether the node neither hangs nor is overloaded. */
+  get isResponsive(): boolean {
+    return this.owedMs < SLOW_MS && !this.lastAnswer.wasSlow;
   }
 
   /**
-   * Executes the request on this node, without a retry. May settle long after the deadline. Rejects with a
-   * NoHostAvailableError or a BusyConnectionError if the request was not sent.
+   * A stalled connection gets no requests. The driver tests only an idle connection with a heartbeat, and replaces it if that
+   * fails. TCP alone notices the death of a node only after many minutes.
    */
-  async execute(attempt: Attempt): Promise<types.Row | undefined> {
-    if (!this.isAvailable) throw new errors.NoHostAvailableError({ [this.address]: 'down or silent' });
+  get isAvailable(): boolean {
+    return this.options.isMember(this.host) && this.owedMs < STALLED_MS;
+  }
+
+  /**
+   * Executes the request on this node, without a retry. May settle long after the deadline, a time of `performance.now()`. Rejects
+   * with a NoHostAvailableError or a BusyConnectionError if the request was not sent.
+   */
+  async execute(request: BoundStatement, deadline: number): Promise<types.Row | undefined> {
+    if (!this.isAvailable) throw new errors.NoHostAvailableError({ [this.address]: 'down or stalled' });
     if (this.unansweredBytes > MAX_UNANSWERED_BYTES)
-      throw new errors.BusyConnectionError(this.address, this.unanswered.size, 1);
-    const result = await this.send(attempt);
-    if (isAnswerTo(attempt.request, result)) return result.first() ?? undefined;
+      throw new errors.BusyConnectionError(this.address, this.unanswered, 1);
+    const result = await this.send(request, deadline);
+    if (isAnswerTo(request, result)) return result.first() ?? undefined;
     this.options.onMixedUpAnswer?.(this.address);
     throw new MixedUpAnswer();
   }
 
-  /** Resolves if the node executes a read in time. */
-  probe(): Promise<unknown> {
-    const attempt = { request: this.options.probe, deadline: performance.now() + PROBE_TIMEOUT_MS };
-    return withTimeout(this.execute(attempt), PROBE_TIMEOUT_MS, 'the probe was not answered in time');
+  /** How long the node has owed an answer without sending any, in milliseconds. */
+  private get owedMs(): number {
+    return this.askedAt === undefined ? 0 : performance.now() - this.askedAt;
   }
 
-  close(): void {
-    clearInterval(this.silenceTimer);
-    this.health.close();
+  private probe(): Promise<unknown> {
+    const answer = this.execute(this.options.probe, performance.now() + SLOW_MS);
+    return withTimeout(answer, SLOW_MS, 'the probe was not answered in time');
   }
 
-  private async send(attempt: Attempt): Promise<types.ResultSet> {
-    const { statement, values, timestamp } = attempt.request;
+  private async send({ statement, values, timestamp }: BoundStatement, deadline: number) {
     const bytes = bytesOf(values);
     const sentAt = performance.now();
-    this.unanswered.add(attempt);
+    // A statement that waits for other datacenters says nothing about the speed of this node.
+    const isTimed = statement.consistency !== types.consistencies.eachQuorum;
+    if (isTimed) this.askedAt ??= sentAt;
+    this.unanswered++;
     this.unansweredBytes += bytes;
-    this.owesAnswer = true;
     try {
       const result = await this.driver.execute(statement.cql, values, {
         host: this.host,
@@ -112,18 +98,17 @@ export class Coordinator {
         retry: NO_RETRY,
         consistency: statement.consistency,
         timestamp,
-        readTimeout: Math.ceil(Math.max(attempt.deadline - performance.now(), 0)) + LATE_ANSWER_MS,
+        readTimeout: Math.ceil(Math.max(deadline - sentAt, 0)) + LATE_ANSWER_MS,
       });
-      this.recordAnswer(sentAt);
+      if (isTimed) this.recordAnswer(sentAt);
       return result;
     } catch (error) {
       const reason = this.unwrap(error);
-      if (reason instanceof errors.ResponseError) this.recordAnswer(sentAt);
+      if (isTimed && reason instanceof errors.ResponseError) this.recordAnswer(sentAt);
       throw reason;
     } finally {
-      this.unanswered.delete(attempt);
       this.unansweredBytes -= bytes;
-      if (this.unanswered.size === 0) this.endSilence();
+      if (--this.unanswered === 0) this.askedAt = undefined;
     }
   }
 
@@ -136,14 +121,9 @@ export class Coordinator {
   }
 
   private recordAnswer(sentAt: number): void {
-    this.lastAnswerAt = performance.now();
-    this.lastLatencyMs = this.lastAnswerAt - sentAt;
-    this.endSilence();
-  }
-
-  private endSilence(): void {
-    this.owesAnswer = false;
-    this.silentSeconds = 0;
+    const at = performance.now();
+    this.lastAnswer = { at, wasSlow: at - sentAt > SLOW_MS };
+    this.askedAt = undefined;
   }
 }
 

@@ -161,7 +161,7 @@ describe('the nodes in use', () => {
     const [second] = addNodes(1);
     driver.emit('hostRemove', nodes.shift());
     await executeTimes(3);
-    expect([counts([first, second!]), jest.getTimerCount()]).toEqual([[1, 3], 1]);
+    expect(counts([first, second!])).toEqual([1, 3]);
   });
 
   it('omit a node while the driver considers it down', async () => {
@@ -174,31 +174,29 @@ describe('the nodes in use', () => {
   });
 
   it('have no timers after the driver has closed', async () => {
-    connect(1);
-    await execute();
+    connect(2)[0].answer = fail(REFUSAL);
+    await executeTimes(10);
+    expect(jest.getTimerCount()).toBe(1);
     driver.emit('close');
     expect(jest.getTimerCount()).toBe(0);
   });
 });
 
-describe('a silent node', () => {
+describe('a stalled connection', () => {
   const HEARTBEAT_MS = 5_000;
 
   async function load(seconds: number): Promise<void> {
     for (let i = 0; i < seconds * 10; i++, await pass(100)) void failureOf(execute());
   }
 
-  it.each([1, 3])(
-    'of %i gets neither requests nor probes, so the driver tests its connection',
-    async (count) => {
-      const [first] = connect(count);
-      first.answer = hang;
-      await load(6);
-      const { sent } = first;
-      await load(HEARTBEAT_MS / 1000 + 1);
-      expect(first.sent).toBe(sent);
-    },
-  );
+  it.each([1, 3])('of %i gets neither requests nor probes, so the driver tests it', async (count) => {
+    const [first] = connect(count);
+    first.answer = hang;
+    await load(6);
+    const { sent } = first;
+    await load(HEARTBEAT_MS / 1000 + 1);
+    expect(first.sent).toBe(sent);
+  });
 
   it('gets requests again after a late answer', async () => {
     const [node] = connect(1);
@@ -245,7 +243,7 @@ describe('requests are sent', () => {
     await failureOf(execute());
     expect(counts()[0]).toBe(6);
     for (const node of nodes) node.answer = succeed;
-    await pass(2_000);
+    await pass(3_000);
     expect(healthChanges.at(-1)).toBe(`${first.address} recovered: 3 probes succeeded`);
     await executeTimes(30);
     expect(counts()[0]).toBe(16);
@@ -365,26 +363,35 @@ describe('a request to a node that does not answer', () => {
     expect(await result).toBe('late row');
   });
 
-  it('is not hedged without tokens, but retried once the node is deprioritized', async () => {
+  it('is hedged without a token after half a second, and the node is deprioritized', async () => {
     const [first] = connect(3);
     first.answer = hang;
     const results = Array.from({ length: 120 }, () => execute());
-    await pass(HEDGE_MS);
-    expect(await Promise.all(results)).toEqual(Array(120).fill('row'));
-    expect(counts()[0]).toBe(40);
+    await pass(499);
     expect(hedges.length).toBeLessThanOrEqual(15);
-    expect(healthChanges).toEqual([
-      `${first.address} deprioritized: it was silent until another node had answered`,
-    ]);
+    await pass(250);
+    expect(await Promise.all(results)).toEqual(Array(120).fill('row'));
+    expect(healthChanges).toEqual([`${first.address} deprioritized: another node answered first`]);
   });
 
-  it('is retried without tokens if the node is silent while others answer', async () => {
-    const [first] = connect(3);
+  it('is hedged without a token past a second node that hangs', async () => {
+    const [first, second] = connect(3);
     await useAllTokens();
-    for (const node of nodes) node.answer = node === first ? hang : succeed;
-    const results: Promise<unknown>[] = [];
-    for (let i = 0; i < 60; i++, await pass(20)) results.push(execute());
-    expect(new Set(await Promise.all(results))).toEqual(new Set(['row']));
+    for (const node of nodes) node.answer = [first, second].includes(node) ? hang : succeed;
+    const [results] = await Promise.all([Promise.all([execute(), execute()]), pass(1_000)]);
+    expect(results).toEqual(['row', 'row']);
+  });
+
+  it.each<[string, Answer]>([
+    ['hang too', hang],
+    ['are overloaded', (attempt) => setTimeout(() => attempt.answered('row'), 900)],
+  ])('is not hedged without a token if the other nodes %s', async (_, answer) => {
+    connect(3);
+    await useAllTokens();
+    for (const node of nodes) node.answer = answer;
+    hedges = [];
+    for (let i = 0; i < 40; i++, await pass(50)) void failureOf(execute());
+    expect(hedges).toEqual([]);
   });
 
   it('is not a failure of the node if the others are as slow', async () => {
@@ -396,63 +403,6 @@ describe('a request to a node that does not answer', () => {
     await pass(900);
     expect(new Set(await Promise.all(results))).toEqual(new Set(['row']));
     expect(healthChanges).toEqual([]);
-  });
-
-  it('is a failure of the node if another one has answered other requests in the meantime', async () => {
-    const [first, second] = connect(2);
-    first.answer = hang;
-    for (let i = 0; i < 5; i++) {
-      second.answer = hang;
-      const failures = [failureOf(execute()), failureOf(execute())];
-      await pass(TIMEOUT_MS / 2);
-      second.answerWaiting();
-      second.answer = succeed;
-      await Promise.all([...failures, pass(TIMEOUT_MS)]);
-      first.answerWaiting();
-      await pass(0);
-    }
-    expect(healthChanges[0]).toMatch(first.address);
-  });
-});
-
-describe('a node that is deprioritized while a request waits for another', () => {
-  let first: FakeNode, second: FakeNode, third: FakeNode;
-  let waiting: Attempt;
-  let result: Promise<unknown>;
-
-  beforeEach(async () => {
-    [first, second, third] = connect(3);
-    first.answer = (attempt) => (waiting = attempt);
-    result = failureOf(execute());
-    first.answer = succeed;
-    second.answer = fail(REFUSAL);
-    await executeTimes(30);
-  });
-
-  it.each<[string, () => unknown]>([
-    ['a hedge', () => pass(HEDGE_MS)],
-    ['a retry after an error', () => waiting.failed(REFUSAL)],
-    [
-      'a retry after the other node is deprioritized too',
-      () => {
-        first.answer = fail(REFUSAL);
-        return executeTimes(30);
-      },
-    ],
-  ])('is skipped by %s', async (_, cause) => {
-    await cause();
-    await pass(0);
-    expect([second, third].map(({ requests }) => requests.includes(waiting.request))).toEqual([false, true]);
-    expect(await result).toBe('row');
-  });
-
-  it('gets the retry if no healthy node is left for the request', async () => {
-    second.answer = succeed;
-    third.answer = (attempt) => attempt.request === waiting.request || attempt.failed(REFUSAL);
-    waiting.failed(REFUSAL);
-    await executeTimes(30);
-    expect(second.requests).toContain(waiting.request);
-    expect(await result).toBe('row');
   });
 });
 
@@ -487,6 +437,16 @@ describe('a request that waits for every datacenter', () => {
     }
     expect(counts()).toEqual([10, 10, 10]);
     expect(healthChanges).toEqual([]);
+  });
+
+  it('gets no hedge without a token, and does not make its node look slow', async () => {
+    connect(1)[0].answer = (attempt) => setTimeout(() => attempt.answered('row'), 1_900);
+    const results = Array.from({ length: 40 }, remove);
+    await pass(1_000);
+    const isResponsive = () => client.available()[0]?.isResponsive;
+    expect([hedges.length, isResponsive()]).toEqual([30, true]);
+    await Promise.all([...results, pass(1_000)]);
+    expect(isResponsive()).toBe(true);
   });
 
   it('is not sent again to nodes that refuse it', async () => {

@@ -1,13 +1,10 @@
-import type { Client, Host, types } from 'cassandra-driver';
+import { type Client, errors, type Host, type types } from 'cassandra-driver';
 import type { BoundStatement, Statement } from '../statements.js';
 import { Coordinator, type CoordinatorOptions } from './coordinator.js';
 import { HedgePolicy } from './hedge-policy.js';
-import { type ExecutionOptions, RequestExecution, type SharedState } from './request-execution.js';
+import { type Attempt, type ExecutionOptions, RequestExecution } from './request-execution.js';
 
-/** Enough that one of them answers while a single node hangs. */
-const PINGED_NODES = 3;
-
-export interface CoordinatorsOptions extends Omit<CoordinatorOptions, 'isLastNode'>, ExecutionOptions {
+export interface CoordinatorsOptions extends CoordinatorOptions, ExecutionOptions {
   /** Only nodes of this datacenter receive requests. */
   datacenter: string;
 }
@@ -19,14 +16,12 @@ export interface CoordinatorsOptions extends Omit<CoordinatorOptions, 'isLastNod
 export class Coordinators {
   private readonly nodes = new Map<Host, Coordinator>();
   private readonly hedgePolicies = new Map<Statement, HedgePolicy>();
-  private readonly shared: SharedState;
   private requests = 0;
 
   constructor(
     private readonly driver: Client,
     private readonly options: CoordinatorsOptions,
   ) {
-    this.shared = { options, lastAnswerAt: -Infinity, answeredSentAt: -Infinity };
     driver.on('hostRemove', (host: Host) => this.remove(host));
     driver.once('close', () => this.nodes.forEach(({ host }) => this.remove(host)));
   }
@@ -37,12 +32,12 @@ export class Coordinators {
    */
   execute(request: BoundStatement, deadline: number): Promise<types.Row | undefined> {
     const hedgePolicy = this.hedgePolicyOf(request.statement);
-    return new RequestExecution(this.shared, {
-      request,
-      deadline,
-      plan: this.queryPlan(),
-      hedgePolicy,
-    }).run();
+    const onAnswer = (node: Coordinator, overtaken: readonly Attempt[]): void => {
+      // A slow statement for all datacenters may be the fault of a remote node.
+      if (!hedgePolicy.isGlobal) this.updateHealth(node, overtaken);
+    };
+    const plan = this.queryPlan();
+    return new RequestExecution(this.options, { request, deadline, plan, hedgePolicy, onAnswer }).run();
   }
 
   available(): Coordinator[] {
@@ -57,20 +52,24 @@ export class Coordinators {
     return [...this.nodes.values()].filter(({ health }) => health.isDeprioritized).length;
   }
 
-  /** Time of the last result or error that any node has sent, by `performance.now()`. */
-  get lastAnswerAt(): number {
-    return Math.max(...[...this.nodes.values()].map((node) => node.lastAnswerAt));
+  /**
+   * Returns whether no node has answered anything for this time, as after a loss of power. Nodes whose last answer was slow are
+   * overloaded instead: they can spend seconds on the queued statements of other processes.
+   */
+  areSilent(forMs: number): boolean {
+    const answers = [...this.nodes.values()].map((node) => node.lastAnswer);
+    const [last] = answers.sort((a, b) => b.at - a.at);
+    return last !== undefined && !last.wasSlow && performance.now() - last.at >= forMs;
   }
 
-  /** How long the answer of `lastAnswerAt` took. */
-  get lastLatencyMs(): number {
-    const { lastAnswerAt } = this;
-    return [...this.nodes.values()].find((node) => node.lastAnswerAt === lastAnswerAt)?.lastLatencyMs ?? 0;
-  }
-
-  /** Sends a read to several nodes at once. Only `lastAnswerAt` shows the outcome. */
-  ping(): void {
-    for (const node of this.queryPlan().slice(0, PINGED_NODES)) node.probe().catch(() => undefined);
+  /** A node fails only where another one succeeds with the same request, so a problem of the whole cluster deprioritizes none. */
+  private updateHealth(answering: Coordinator, overtaken: readonly Attempt[]): void {
+    answering.health.recordSuccess();
+    for (const { node, error } of overtaken) {
+      if (!error) node.health.recordFailure('another node answered first');
+      else if (error instanceof errors.ResponseError)
+        node.health.recordFailure(this.options.convertError(error).message);
+    }
   }
 
   /** Returns the nodes in the order in which they are tried: in round robin, with deprioritized nodes last. */
@@ -89,15 +88,13 @@ export class Coordinators {
   }
 
   private add(host: Host): Coordinator {
-    const isLastNode = (node: Coordinator): boolean =>
-      this.available().every((other) => other === node || other.health.isDeprioritized);
-    const node = new Coordinator(this.driver, host, { ...this.options, isLastNode });
+    const node = new Coordinator(this.driver, host, this.options);
     this.nodes.set(host, node);
     return node;
   }
 
   private remove(host: Host): void {
-    this.nodes.get(host)?.close();
+    this.nodes.get(host)?.health.close();
     this.nodes.delete(host);
   }
 }

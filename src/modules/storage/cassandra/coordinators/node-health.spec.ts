@@ -1,7 +1,6 @@
 import { NodeHealth } from './node-health.js';
 
 let probeSucceeds: boolean;
-let isLastNode: boolean;
 let probes: number;
 let changes: string[];
 let health: NodeHealth;
@@ -14,11 +13,9 @@ const pass = (ms: number): Promise<void> => jest.advanceTimersByTimeAsync(ms);
 beforeEach(() => {
   jest.useFakeTimers();
   probeSucceeds = false;
-  isLastNode = false;
   probes = 0;
   changes = [];
   health = new NodeHealth({
-    isLastNode: () => isLastNode,
     probe: () => (probes++, probeSucceeds ? Promise.resolve() : Promise.reject(new Error('failed'))),
     onChange: (isDeprioritized, reason) =>
       changes.push(`${isDeprioritized ? 'deprioritized' : 'recovered'}: ${reason}`),
@@ -51,59 +48,27 @@ describe('a node', () => {
     expect(health.isDeprioritized).toBe(true);
   });
 
-  it('is not deprioritized while it is the last one', () => {
-    isLastNode = true;
-    fail(20);
-    expect(health.isDeprioritized).toBe(false);
-    isLastNode = false;
-    fail(1);
-    expect(health.isDeprioritized).toBe(true);
-  });
-
-  it('is probed after 200 ms and then after 1, 2 and 4 seconds, and recovers after three successes in a row', async () => {
+  it('is probed once a second, and recovers after three successes in a row', async () => {
     fail(5);
-    await pass(199);
-    expect(probes).toBe(0);
-    await pass(3_001);
-    expect(probes).toBe(3);
-    probeSucceeds = true;
-    await pass(4_000);
-    expect([probes, health.isDeprioritized]).toEqual([4, true]);
-    probeSucceeds = false;
-    await pass(200);
-    probeSucceeds = true;
-    await pass(4_000);
-    expect(health.isDeprioritized).toBe(true);
-    await pass(400);
-    expect(health.isDeprioritized).toBe(false);
-    expect(changes).toEqual(['deprioritized: refused', 'recovered: 3 probes succeeded']);
+    for (probeSucceeds of [true, true, false, true, true]) await pass(1_000);
+    expect([probes, health.isDeprioritized]).toEqual([5, true]);
+    await pass(1_000);
     fail(4);
-    expect(health.isDeprioritized).toBe(false);
-  });
-
-  it('is probed later each time that it fails soon after its recovery, up to half a minute', async () => {
-    probeSucceeds = true;
-    const seconds: number[] = [];
-    for (let i = 0; i < 8; i++) {
-      fail(5);
-      const began = performance.now();
-      while (health.isDeprioritized) await pass(100);
-      seconds.push(Math.round((performance.now() - began) / 100) / 10);
-    }
-    expect(seconds).toEqual([0.6, 1.4, 2.4, 4.4, 8.4, 16.4, 30.4, 30.4]);
-    await pass(3_001);
-    fail(5);
-    await pass(600);
-    expect(health.isDeprioritized).toBe(false);
-  });
-
-  it('is not probed after it was closed, not even if a probe was running', async () => {
-    fail(5);
-    const probing = pass(200);
-    health.close();
-    await probing;
     await pass(10_000);
-    expect(probes).toBeLessThanOrEqual(1);
-    expect(changes).toHaveLength(1);
+    expect([probes, changes]).toEqual([6, ['deprioritized: refused', 'recovered: 3 probes succeeded']]);
+  });
+
+  it('needs three new probes if it is deprioritized again', async () => {
+    probeSucceeds = true;
+    for (let i = 0; i < 2; i++, await pass(3_000)) fail(5);
+    expect([probes, health.isDeprioritized]).toEqual([6, false]);
+  });
+
+  it.each([0, 5])('is not probed after it was closed with %i failures', async (failures) => {
+    fail(failures);
+    health.close();
+    fail(5);
+    await pass(10_000);
+    expect(probes).toBe(0);
   });
 });

@@ -1,0 +1,200 @@
+import { StorageError } from '../storage-error.js';
+import { DatacenterDownError } from './cassandra-errors.js';
+import { Failover } from './failover.js';
+
+// test/simulation shows what clients get. These tests have the limits and the races that its schedules do not meet.
+
+type Behaviour = 'answers' | 'down' | 'times out' | 'hangs';
+
+let datacenters: Record<string, Behaviour>;
+let isConnected: boolean;
+let replicates: boolean;
+let asked: string[];
+let changes: string[];
+let failover: Failover;
+
+const pass = (seconds: number) => jest.advanceTimersByTimeAsync(seconds * 1_000);
+const execute = () => failover.execute((datacenter) => (asked.push(datacenter), executeIn(datacenter)));
+const outcomeOf = (succeeds: boolean) => (succeeds ? Promise.resolve() : Promise.reject(new Error('failed')));
+
+function executeIn(datacenter: string): Promise<string> {
+  const behaviour = datacenters[datacenter];
+  if (behaviour === 'down')
+    return Promise.reject(new DatacenterDownError(`${datacenter} is down`, undefined));
+  if (behaviour === 'times out') return Promise.reject(new StorageError('timeout', `${datacenter} is late`));
+  return behaviour === 'hangs' ? new Promise(() => undefined) : Promise.resolve(datacenter);
+}
+
+function confirmReads(count: number): void {
+  for (let i = 0; i < count; i++) failover.countSecondRead();
+}
+
+async function fallBackFor(seconds: number): Promise<void> {
+  datacenters.eqiad = 'down';
+  await execute();
+  await pass(seconds);
+  datacenters.eqiad = 'answers';
+}
+
+async function secondsUntil(state: string): Promise<number> {
+  let seconds = 0;
+  for (; failover.state !== state && seconds < 1_000; seconds++) await pass(1);
+  return seconds;
+}
+
+beforeEach(() => {
+  jest.useFakeTimers();
+  datacenters = { eqiad: 'answers', codfw: 'answers', drmrs: 'answers' };
+  isConnected = replicates = true;
+  asked = [];
+  changes = [];
+  failover = new Failover({
+    local: () => 'eqiad',
+    remotes: () => (isConnected ? Object.keys(datacenters).slice(1) : undefined),
+    areLocalNodesSilent: () => datacenters.eqiad === 'hangs',
+    probeLocalNodes: () => executeIn('eqiad'),
+    probeReplication: () => outcomeOf(replicates),
+    onChange: (state) => changes.push(`${state} ${failover.current}`),
+  });
+});
+
+afterEach(() => {
+  failover.close();
+  expect(jest.getTimerCount()).toBe(0);
+  jest.useRealTimers();
+});
+
+describe('a new process', () => {
+  it('confirms 100 reads, however late it connects and however late they come', async () => {
+    isConnected = replicates = false;
+    await pass(60);
+    isConnected = replicates = true;
+    confirmReads(99);
+    await pass(600);
+    expect(failover.confirmsReads).toBe(true);
+    confirmReads(1);
+    expect([failover.confirmsReads, changes]).toEqual([false, ['local eqiad']]);
+  });
+
+  it('confirms no read if there is no other datacenter', async () => {
+    datacenters = { eqiad: 'answers' };
+    expect(failover.confirmsReads).toBe(false);
+    await pass(2);
+    expect(changes).toEqual(['local eqiad']);
+  });
+});
+
+describe('catching up', () => {
+  beforeEach(() => confirmReads(100));
+
+  it('lasts for a minute and 100 reads after the last missed write', async () => {
+    failover.recordMissedWrite();
+    confirmReads(100);
+    await pass(30);
+    failover.recordMissedWrite();
+    confirmReads(100);
+    expect(await secondsUntil('local')).toBe(60);
+    failover.recordMissedWrite();
+    await pass(120);
+    expect(failover.state).toBe('catching_up');
+  });
+
+  it('follows three failed probes in a row, and lasts as long as the probes have failed', async () => {
+    for (replicates of [false, false, true, false, false]) await pass(1);
+    expect(failover.state).toBe('local');
+    await pass(120);
+    replicates = true;
+    await pass(1);
+    confirmReads(100);
+    expect(await secondsUntil('local')).toBe(123);
+    expect(changes.slice(1)).toEqual(['isolated eqiad', 'catching_up eqiad', 'local eqiad']);
+  });
+
+  it('is neither started nor ended by late second reads during a fallback', async () => {
+    await fallBackFor(0);
+    failover.recordMissedWrite();
+    confirmReads(100);
+    expect(failover.state).toBe('remote');
+  });
+});
+
+describe('a fallback', () => {
+  it.each([
+    { down: 0, replicates: true, seconds: 5 },
+    { down: 30, replicates: true, seconds: 35 },
+    { down: 700, replicates: true, seconds: 600 },
+    { down: 0, replicates: false, seconds: 51 },
+  ])('ends $seconds s after an outage of $down s, if replication works: $replicates', async (outage) => {
+    await fallBackFor(outage.down);
+    replicates = outage.replicates;
+    expect(await secondsUntil('catching_up')).toBe(outage.seconds);
+  });
+
+  it('does not wait for the backlog of an earlier cut', async () => {
+    replicates = false;
+    await pass(100);
+    replicates = true;
+    await fallBackFor(0);
+    expect(await secondsUntil('catching_up')).toBe(5);
+  });
+
+  it('keeps its backlog when it changes to a third datacenter', async () => {
+    await fallBackFor(30);
+    datacenters = { eqiad: 'down', codfw: 'down', drmrs: 'answers' };
+    await execute();
+    datacenters.eqiad = 'answers';
+    expect(await secondsUntil('catching_up')).toBe(35);
+    expect(changes).toEqual(['remote codfw', 'remote drmrs', 'catching_up eqiad']);
+  });
+
+  it.each(['down', 'times out'] as const)(
+    'ends at once if the remote datacenter fails: %s',
+    async (behaviour) => {
+      await fallBackFor(30);
+      datacenters.codfw = behaviour;
+      expect([await execute(), failover.state]).toEqual(['eqiad', 'catching_up']);
+    },
+  );
+
+  it('takes over the statements that have waited for less than a second', async () => {
+    datacenters.eqiad = 'hangs';
+    const first = execute();
+    await pass(0.9);
+    const [answers] = await Promise.all([Promise.all([first, execute()]), pass(0.2)]);
+    expect([answers, changes]).toEqual([['codfw', 'codfw'], ['remote codfw']]);
+  });
+
+  it('is not undone by the late answer to a statement from before its start', async () => {
+    let answer!: (datacenter: string) => void;
+    datacenters.eqiad = 'down';
+    const slow = failover.execute((name) =>
+      name === 'codfw' ? new Promise((done) => (answer = done)) : executeIn(name),
+    );
+    datacenters.codfw = 'down';
+    await execute();
+    answer('codfw');
+    await slow;
+    expect(changes).toEqual(['remote drmrs']);
+  });
+});
+
+describe('a statement', () => {
+  it('goes to each datacenter once, and rejects with the first error if all are down', async () => {
+    datacenters = { eqiad: 'down', codfw: 'down', drmrs: 'down' };
+    await expect(execute()).rejects.toThrow('eqiad is down');
+    expect([asked, changes]).toEqual([['eqiad', 'codfw', 'drmrs'], []]);
+  });
+
+  it('rejects with the timeout of a remote datacenter, where a write may have been applied', async () => {
+    datacenters = { eqiad: 'down', codfw: 'times out', drmrs: 'answers' };
+    await expect(execute()).rejects.toThrow('codfw is late');
+  });
+
+  it('keeps waiting for silent local nodes after a remote error, and asks the others only once', async () => {
+    datacenters = { eqiad: 'hangs', codfw: 'times out' };
+    const late = new Promise((resolve) => setTimeout(resolve, 2_000, 'eqiad'));
+    const result = failover.execute((name) => (asked.push(name), name === 'eqiad' ? late : executeIn(name)));
+    await pass(2);
+    expect([await result, asked, changes]).toEqual(['eqiad', ['eqiad', 'codfw'], []]);
+  });
+});

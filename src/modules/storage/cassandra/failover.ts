@@ -1,0 +1,220 @@
+import { StorageError } from '../storage-error.js';
+import { DatacenterDownError } from './cassandra-errors.js';
+
+/** The interval of the probes, and their time limit. The constants that count probes are therefore also times in seconds. */
+const PROBE_MS = 1_000;
+/** Replication counts as failing after so many failed probes in a row. Single ones also fail when one node dies. */
+const MAX_FAILED_PROBES = 3;
+/** The limits of the backlog after an outage. Second reads cover the hints that take longer. */
+const BACKLOG_SECONDS = { min: 5, max: 600 };
+/** Local nodes that answer while replication fails may get no hints, so a second counts only this much towards their return. */
+const UNREPLICATED_SECOND = 0.1;
+/** Catching up lasts at least this long and for so many second reads, because clients may return long after an outage. */
+const CATCH_UP = { ms: 60_000, reads: 100 };
+/**
+ * After this wait, another datacenter may get a statement too. That leaves it more than half of the time of a request, and comes before
+ * the last live node of three ends the silence with a WriteTimeout, after 2 s.
+ */
+const PATIENCE_MS = 1_000;
+/** How often a waiting statement checks whether another datacenter should get it too. */
+const CHECK_MS = 100;
+
+export const FAILOVER_STATES = ['local', 'isolated', 'catching_up', 'remote'] as const;
+export type FailoverState = (typeof FAILOVER_STATES)[number];
+
+/** The deadlines are times of `performance.now()`. */
+export interface FailoverOptions {
+  local(): string;
+  /** Returns the other datacenters that may get statements, or nothing before the first connection. */
+  remotes(): readonly string[] | undefined;
+  areLocalNodesSilent(forMs: number): boolean;
+  /** Resolves if the local nodes execute reads at LOCAL_QUORUM. */
+  probeLocalNodes(deadline: number): Promise<unknown>;
+  /** Resolves if the local nodes execute a write at EACH_QUORUM. */
+  probeReplication(deadline: number): Promise<unknown>;
+  onChange(state: FailoverState, reason: string): void;
+}
+
+type ExecuteIn<T> = (datacenter: string) => Promise<T>;
+
+interface Answer<T> {
+  readonly result: T;
+  /** Set if another datacenter has answered than the one in use, with the reason why it was asked. */
+  readonly change?: { datacenter: string; reason: string };
+}
+
+/**
+ * Decides which datacenter executes the statements, and when reads are confirmed (ADR 0025). The states:
+ * - `local`: the local nodes serve.
+ * - `isolated`: the local nodes serve, but replication between the datacenters fails.
+ * - `catching_up`: the local nodes serve, and may lack writes. A new process does not know the past, so it starts here.
+ * - `remote`: the local nodes were down or silent, and another datacenter serves.
+ */
+export class Failover {
+  state: FailoverState = 'catching_up';
+  /** The datacenter in use, in the state `remote`. */
+  remote: string | undefined;
+  /** Estimates how long the hints of an outage still need: as long as the outage has lasted. */
+  private backlogSeconds = 0;
+  private catchUp = { until: 0, readsLeft: CATCH_UP.reads };
+  private failedProbes = 0;
+  private readonly timer = setInterval(() => void this.probe(), PROBE_MS).unref();
+
+  constructor(private readonly options: FailoverOptions) {}
+
+  get current(): string {
+    return this.remote ?? this.options.local();
+  }
+
+  get confirmsReads(): boolean {
+    return this.state === 'catching_up' && Boolean(this.options.remotes()?.length);
+  }
+
+  /**
+   * Runs an idempotent statement at LOCAL_QUORUM in the datacenter in use, and in the others if that one fails or takes too long. The
+   * datacenter that answers first stays in use. If none answers, rejects with the error of the last one that is not down.
+   */
+  async execute<T>(executeIn: ExecuteIn<T>): Promise<T> {
+    const first = this.current;
+    const sentAt = performance.now();
+    let timer: NodeJS.Timeout | undefined;
+    let others: Promise<Answer<T> | undefined> | undefined;
+    const { result, change } = await new Promise<Answer<T>>((resolve, reject) => {
+      const askOthers = async (reason: string): Promise<void> => {
+        const answer = await (others ??= this.executeElsewhere(executeIn, first, reason));
+        if (answer) resolve(answer);
+      };
+      timer = setInterval(() => {
+        if (this.takesTooLong(first, sentAt)) askOthers('no answer for a second').catch(() => undefined);
+      }, CHECK_MS);
+      executeIn(first).then(
+        (result) => resolve({ result }),
+        (error: Error) =>
+          this.isFailureOf(first, error)
+            ? askOthers(error.reason).then(() => reject(error), reject)
+            : reject(error),
+      );
+    }).finally(() => clearInterval(timer));
+    // Another statement may have changed the datacenter meanwhile.
+    if (change && this.current === first) this.use(change.datacenter, `${first}: ${change.reason}`);
+    return result;
+  }
+
+  /** Has to be called when a second read starts. */
+  countSecondRead(): void {
+    this.catchUp.readsLeft--;
+    this.endCatchUpIfDue();
+  }
+
+  recordMissedWrite(): void {
+    if (this.state === 'local' || this.state === 'catching_up')
+      this.startCatchUp('the local nodes lack a write');
+  }
+
+  close(): void {
+    clearInterval(this.timer);
+  }
+
+  /** Slow local nodes are overloaded, and their load would overwhelm another datacenter too. Only silence counts for them. */
+  private takesTooLong(datacenter: string, sentAt: number): boolean {
+    if (datacenter !== this.current) return true;
+    if (performance.now() - sentAt < PATIENCE_MS) return false;
+    if (this.remote) return true;
+    // Silence may be only a pause, which is not worth the wrong answers of a datacenter that lacks writes.
+    return this.backlogSeconds <= 0 && this.options.areLocalNodesSilent(PATIENCE_MS);
+  }
+
+  /** Every failure of a remote datacenter counts, so that it cannot fail a request which the local nodes would answer. */
+  private isFailureOf(datacenter: string, error: Error): error is StorageError {
+    return error instanceof (datacenter === this.options.local() ? DatacenterDownError : StorageError);
+  }
+
+  /** Tries the other datacenters one after the other while they are down. Resolves with nothing if all are. */
+  private async executeElsewhere<T>(executeIn: ExecuteIn<T>, first: string, reason: string) {
+    for (const datacenter of new Set([
+      this.current,
+      this.options.local(),
+      ...(this.options.remotes() ?? []),
+    ])) {
+      try {
+        if (datacenter !== first)
+          return { result: await executeIn(datacenter), change: { datacenter, reason } };
+      } catch (error) {
+        if (!(error instanceof DatacenterDownError)) throw error;
+      }
+    }
+    return undefined;
+  }
+
+  private async probe(): Promise<void> {
+    const { options, remote } = this;
+    const remotes = options.remotes();
+    if (!remotes) return;
+    if (!remote && remotes.length === 0) return this.enter('local', 'there is no other datacenter');
+    const deadline = performance.now() + PROBE_MS;
+    const [replicates, isLocalUp] = await Promise.all([
+      succeeds(options.probeReplication(deadline)),
+      remote !== undefined && succeeds(options.probeLocalNodes(deadline)),
+    ]);
+    if (this.remote !== remote) return;
+    this.failedProbes = replicates ? 0 : this.failedProbes + 1;
+    if (remote) this.afterProbeInFallback(isLocalUp, replicates);
+    else this.afterProbe(replicates);
+  }
+
+  private afterProbe(replicates: boolean): void {
+    if (this.failedProbes >= MAX_FAILED_PROBES) {
+      this.growBacklog();
+      this.enter('isolated', 'writes at EACH_QUORUM fail');
+    } else if (replicates) {
+      this.backlogSeconds = Math.max(this.backlogSeconds - 1, 0);
+      if (this.state === 'isolated') this.startCatchUp('writes at EACH_QUORUM succeed again');
+      this.endCatchUpIfDue();
+    }
+  }
+
+  private afterProbeInFallback(isLocalUp: boolean, replicates: boolean): void {
+    if (!isLocalUp) return this.growBacklog();
+    this.backlogSeconds -= replicates ? 1 : UNREPLICATED_SECOND;
+    if (this.backlogSeconds <= 0)
+      this.use(this.options.local(), 'the local nodes have had time for their hints');
+  }
+
+  private growBacklog(): void {
+    this.backlogSeconds = Math.min(
+      Math.max(this.backlogSeconds + 1, BACKLOG_SECONDS.min),
+      BACKLOG_SECONDS.max,
+    );
+  }
+
+  private use(datacenter: string, reason: string): void {
+    if (datacenter === this.options.local()) return this.startCatchUp(reason);
+    if (!this.remote) this.backlogSeconds = BACKLOG_SECONDS.min;
+    this.enter('remote', reason, datacenter);
+  }
+
+  private startCatchUp(reason: string): void {
+    this.catchUp = { until: performance.now() + CATCH_UP.ms, readsLeft: CATCH_UP.reads };
+    this.enter('catching_up', reason);
+  }
+
+  private endCatchUpIfDue(): void {
+    const { until, readsLeft } = this.catchUp;
+    const isDue = readsLeft <= 0 && performance.now() >= until && this.backlogSeconds <= 0;
+    if (isDue && this.state === 'catching_up') this.enter('local', 'second reads find no missed writes');
+  }
+
+  private enter(state: FailoverState, reason: string, remote?: string): void {
+    if (state === this.state && remote === this.remote) return;
+    this.state = state;
+    this.remote = remote;
+    this.options.onChange(state, reason);
+  }
+}
+
+function succeeds(probe: Promise<unknown>): Promise<boolean> {
+  return probe.then(
+    () => true,
+    () => false,
+  );
+}
