@@ -50,7 +50,7 @@ export default {
     {
       ...shared,
       displayName: 'unit',
-      testMatch: ['src', 'bench', 'ops', 'test/contract', 'test/harness'].map(
+      testMatch: ['src', 'bench', 'ops', 'test/contract', 'test/harness', 'test/simulation'].map(
         (folder) => `<rootDir>/${folder}/**/*.spec.ts`,
       ),
     },

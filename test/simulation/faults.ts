@@ -1,0 +1,151 @@
+import type { Cluster } from './model/cluster.js';
+import type { Endpoint } from './model/network.js';
+import { Node, type Surroundings } from './model/node.js';
+import type { Site } from './site.js';
+import type { Users } from './users.js';
+
+/** The requests a second that three nodes of the model sustain for the plain client, while no other datacenter has load. */
+export const CAPACITY = 350;
+const SLOW_LINK_MS = 400;
+const FLAP_MS = [500, 4_000] as const;
+/** After a loss of power, the processes start this long after the nodes, and the users return this long after the processes. */
+const POWER_UP_MS = 5_000;
+
+export interface Fault {
+  readonly kind: keyof typeof FAULTS;
+  readonly datacenter: string;
+  /** The start and the duration, in seconds. */
+  readonly at: number;
+  readonly lasts: number;
+  /** For a fault of nodes: their numbers in the datacenter, from 1. The default is all nodes. */
+  readonly nodes?: readonly number[];
+  /** For a surge: the additional requests, as a share of CAPACITY. */
+  readonly load?: number;
+}
+
+/** The parts that a fault affects. */
+export interface Target extends Surroundings {
+  readonly fault: Fault;
+  readonly cluster: Cluster;
+  readonly nodes: Node[];
+  readonly site: Site;
+  readonly otherSite: Site;
+  readonly users: Users;
+}
+
+type Repair = () => void;
+
+/** Each function starts a fault. A local fault excuses failed requests in its datacenter; the others do not. */
+export const FAULTS = {
+  'nodes killed': local((target) => all(target.nodes.map((node) => kill(node, target)))),
+  'nodes frozen': local(freeze),
+  'nodes dark': local(darken),
+  'nodes parted from their peers': local(({ network, nodes }) =>
+    network.obstruct((one, other) => isAmong(one, nodes) && other instanceof Node),
+  ),
+  'nodes flapping': local(flap),
+  'link cut': (target) => target.network.obstruct(crossesLink(target)),
+  'link cut for nodes': (target) =>
+    target.network.obstruct(
+      (one, other) => one instanceof Node && other instanceof Node && crossesLink(target)(one, other),
+    ),
+  'link slow': (target) => target.network.obstruct(crossesLink(target), SLOW_LINK_MS),
+  'hints late': ({ nodes }) => {
+    for (const node of nodes) node.hintPauses++;
+    return () => nodes.forEach((node) => node.hintPauses--);
+  },
+  'power lost': local(losePower),
+  'users sent elsewhere': sendUsersAway,
+  surge: ({ users, fault: { load = 1 } }) => {
+    users.surgePerSecond += load * CAPACITY;
+    return () => (users.surgePerSecond -= load * CAPACITY);
+  },
+  deployment: ({ site }) => (site.deploy(), () => undefined),
+  'process killed': local(({ site }) => {
+    if (site.pods[0]) site.kill(site.pods[0]);
+    return () => site.startMissing();
+  }),
+  'process paused': local(({ site, clock }) =>
+    all(site.pods.slice(0, 1).map(({ actor }) => clock.pause(actor))),
+  ),
+  'process without network': local(
+    ({
+      site: {
+        pods: [pod],
+      },
+      network,
+    }) => network.obstruct((one) => one === pod),
+  ),
+} satisfies Record<string, (target: Target) => Repair>;
+
+export function describeFault({ kind, datacenter, nodes, load }: Fault): string {
+  const detail = nodes?.join(', ') ?? (load && `${Math.round(load * 100)} % of the capacity`);
+  return `${datacenter}: ${kind}${detail ? ` (${detail})` : ''}`;
+}
+
+function local(start: (target: Target) => Repair): (target: Target) => Repair {
+  return (target) => all([target.site.markUnhealthy(), start(target)]);
+}
+
+function all(repairs: Repair[]): Repair {
+  return () => repairs.forEach((repair) => repair());
+}
+
+function isAmong(endpoint: Endpoint, endpoints: readonly Endpoint[]): boolean {
+  return endpoints.includes(endpoint);
+}
+
+function crossesLink({ fault: { datacenter } }: Target): (one: Endpoint, other: Endpoint) => boolean {
+  return (one, other) => one.datacenter === datacenter && other.datacenter !== datacenter;
+}
+
+/** Of two faults that kill the same node, the first repair restarts it. */
+function kill(node: Node, { cluster }: Target): Repair {
+  node.kill();
+  cluster.noticeChange();
+  return () => {
+    if (!node.actor.isAlive) node.restart();
+    cluster.noticeChange();
+  };
+}
+
+function freeze({ nodes, clock, cluster }: Target): Repair {
+  const thaw = all(nodes.map(({ actor }) => clock.pause(actor)));
+  cluster.noticeChange();
+  return all([thaw, () => cluster.noticeChange()]);
+}
+
+function darken({ network, nodes }: Target): Repair {
+  return network.obstruct((one) => isAmong(one, nodes));
+}
+
+/** Freezes and thaws the nodes every few seconds. */
+function flap(target: Target): Repair {
+  const { clock, random } = target;
+  const times = random.fork();
+  let thaw: Repair | undefined;
+  const toggle = (): void => {
+    thaw = thaw ? void thaw() : freeze(target);
+    timer = clock.after(times.between(...FLAP_MS), clock.world, toggle);
+  };
+  let timer = clock.after(0, clock.world, toggle);
+  return () => (timer.clear(), thaw?.());
+}
+
+/** Machines without power close no connections. */
+function losePower(target: Target): Repair {
+  const { site, nodes, clock } = target;
+  const restart = all([darken(target), ...nodes.map((node) => kill(node, target))]);
+  const bringUsersBack = all([sendUsersAway(target), site.markUnhealthy()]);
+  for (const pod of site.pods) site.kill(pod);
+  return () => {
+    restart();
+    clock.after(POWER_UP_MS, clock.world, () => site.startMissing());
+    clock.after(2 * POWER_UP_MS, clock.world, bringUsersBack);
+  };
+}
+
+function sendUsersAway({ users, otherSite }: Target): Repair {
+  users.detours.push(otherSite);
+  return () => users.detours.pop();
+}

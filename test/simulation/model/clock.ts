@@ -1,0 +1,161 @@
+import { syncBuiltinESMExports } from 'node:module';
+import timers from 'node:timers/promises';
+import type { Random } from './random.js';
+
+const EPOCH_MS = Date.UTC(2027, 0);
+
+/** A process of the operating system. Its timers wait while it is paused, and end with it. */
+export class Actor {
+  isAlive = true;
+  pauses = 0;
+  overdue: Timer[] = [];
+
+  /** `usesPromises` is false for the model's own actors, which saves the wait for promise callbacks after each timer. */
+  constructor(readonly usesPromises = false) {}
+}
+
+export class Timer {
+  at = 0;
+  order = 0;
+  intervalMs: number | undefined = undefined;
+  /** Node.js runs overdue timers before it reads its sockets. */
+  isMessage = false;
+
+  constructor(
+    readonly actor: Actor,
+    public run: (() => void) | undefined,
+  ) {}
+
+  unref(): this {
+    return this;
+  }
+
+  clear(): void {
+    this.run = undefined;
+  }
+}
+
+/** Virtual time, in milliseconds. It jumps from one timer to the next. */
+export class Clock {
+  now = 0;
+  /** Owns the faults and everything else that cannot fail. */
+  readonly world = new Actor();
+  private running = this.world;
+  /** A binary heap, the next timer first. */
+  private readonly queue: Timer[] = [];
+  private orders = 0;
+
+  after(delayMs: number, actor: Actor, run: () => void): Timer {
+    return this.add(new Timer(actor, run), delayMs);
+  }
+
+  every(intervalMs: number, actor: Actor, run: () => void): Timer {
+    const timer = this.after(intervalMs, actor, run);
+    timer.intervalMs = intervalMs;
+    return timer;
+  }
+
+  /** Returns a function that ends the pause. */
+  pause(actor: Actor): () => void {
+    actor.pauses++;
+    return () => {
+      if (--actor.pauses > 0) return;
+      const overdue = actor.overdue.splice(0).sort((a, b) => Number(a.isMessage) - Number(b.isMessage));
+      for (const timer of overdue) this.add(timer, 0);
+    };
+  }
+
+  /** Replaces the timers, clocks and random numbers of Node.js until the condition holds. No real timer fires meanwhile. */
+  async runUntil(isOver: () => boolean, random: Random): Promise<void> {
+    const restore = this.replaceGlobals(random);
+    await new Promise<void>((resolve, reject) => {
+      // A tick that a microtask has queued runs after all promise callbacks.
+      const afterPromises = (): void => process.nextTick(step);
+      const step = (): void => {
+        try {
+          while (!isOver()) if (this.fireNext()) return void Promise.resolve().then(afterPromises);
+          resolve();
+        } catch (error) {
+          reject(error as Error);
+        }
+      };
+      step();
+    }).finally(restore);
+  }
+
+  /** Returns whether promise callbacks may be waiting. */
+  private fireNext(): boolean {
+    const timer = this.removeFirst();
+    const { actor, run } = timer;
+    this.now = timer.at;
+    if (!run || !actor.isAlive) return false;
+    if (actor.pauses > 0) return !actor.overdue.push(timer);
+    if (timer.intervalMs !== undefined) this.add(timer, timer.intervalMs);
+    this.running = actor;
+    run();
+    return actor.usesPromises;
+  }
+
+  private replaceGlobals(random: Random): () => void {
+    const setTimeout = (run: () => void, ms: number) => this.after(Math.max(ms, 1), this.running, run);
+    const clear = (timer?: Timer) => timer?.clear();
+    const timeoutSignal = (ms: number): AbortSignal => {
+      const controller = new AbortController();
+      setTimeout(() => controller.abort(), ms);
+      return controller.signal;
+    };
+    const restores = [
+      replace(globalThis, 'setTimeout', setTimeout),
+      replace(globalThis, 'setInterval', (run: () => void, ms: number) => this.every(ms, this.running, run)),
+      replace(globalThis, 'setImmediate', (run: () => void) => this.after(0, this.running, run)),
+      replace(globalThis, 'clearTimeout', clear),
+      replace(globalThis, 'clearInterval', clear),
+      replace(globalThis, 'performance', { now: () => this.now }),
+      replace(timers, 'setTimeout', (ms: number) => new Promise<void>((done) => setTimeout(done, ms))),
+      replace(AbortSignal, 'timeout', timeoutSignal),
+      replace(Date, 'now', () => EPOCH_MS + Math.floor(this.now)),
+      replace(Math, 'random', random.next),
+      // Stack traces of expected errors would take most of the time.
+      replace(Error, 'stackTraceLimit', undefined),
+    ];
+    syncBuiltinESMExports();
+    return () => {
+      for (const restore of restores) restore();
+      syncBuiltinESMExports();
+    };
+  }
+
+  private add(timer: Timer, delayMs: number): Timer {
+    const { queue } = this;
+    timer.at = this.now + delayMs;
+    timer.order = this.orders++;
+    let i = queue.length;
+    for (let parent; i > 0 && isBefore(timer, queue[(parent = (i - 1) >> 1)]!); i = parent)
+      queue[i] = queue[parent]!;
+    return (queue[i] = timer);
+  }
+
+  private removeFirst(): Timer {
+    const { queue } = this;
+    const first = queue[0]!;
+    const last = queue.pop()!;
+    let i = 0;
+    for (let child; (child = 2 * i + 1) < queue.length; i = child) {
+      if (child + 1 < queue.length && isBefore(queue[child + 1]!, queue[child]!)) child++;
+      if (isBefore(last, queue[child]!)) break;
+      queue[i] = queue[child]!;
+    }
+    if (queue.length > 0) queue[i] = last;
+    return first;
+  }
+}
+
+function isBefore(a: Timer, b: Timer): boolean {
+  return a.at < b.at || (a.at === b.at && a.order < b.order);
+}
+
+function replace(target: object, name: string, value: unknown): () => void {
+  const original = Object.getOwnPropertyDescriptor(target, name)!;
+  Object.defineProperty(target, name, { value, configurable: true, writable: true });
+  return () => Object.defineProperty(target, name, original);
+}

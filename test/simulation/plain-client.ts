@@ -1,0 +1,61 @@
+import { types } from 'cassandra-driver';
+import type { Query } from './model/cluster.js';
+import { Connection } from './model/connection.js';
+import type { Cell } from './model/node.js';
+import type { Service, ServiceOptions } from './service.js';
+
+const { localQuorum, eachQuorum } = types.consistencies;
+const TIMEOUT_MS = 12_000;
+/** gocql sends heartbeats on busy connections too, and gives up after six have timed out. */
+const HEARTBEAT = { idleMs: 0, timeoutMs: 6 * TIMEOUT_MS };
+
+/** Acts like the Go service: round robin, remote nodes only if no local one is connected, and no retry. */
+export class PlainClient implements Service {
+  readonly isReady = true;
+  readonly closesKeys = false;
+  private readonly connections: Connection[];
+  private turn = 0;
+
+  constructor(private readonly options: ServiceOptions) {
+    this.connections = Connection.toAll(options.endpoint, { ...options, heartbeat: HEARTBEAT });
+  }
+
+  async get(key: string): Promise<Buffer | undefined> {
+    return (await this.execute({ key, consistency: localQuorum }))?.value;
+  }
+
+  /** The Go service has no renewals. These are the statements of Kask, so that both put the same load on the nodes. */
+  async renew(key: string): Promise<Buffer | undefined> {
+    const { value, timestamp = 0 } = (await this.execute({ key, consistency: localQuorum })) ?? {};
+    if (value)
+      await this.execute({ key, consistency: localQuorum, cell: { value, timestamp: timestamp + 1 } });
+    return value;
+  }
+
+  async set(key: string, value: Buffer): Promise<void> {
+    await this.execute({ key, consistency: localQuorum, cell: this.cell(value) });
+  }
+
+  async delete(key: string): Promise<boolean> {
+    await this.execute({ key, consistency: eachQuorum, cell: this.cell(undefined) });
+    return true;
+  }
+
+  async shutDown(): Promise<void> {}
+
+  abnormality(): undefined {}
+
+  private cell(value: Buffer | undefined): Cell {
+    return { value, timestamp: this.options.clock.now * 1_000 };
+  }
+
+  private execute(query: Query): Promise<Cell | undefined> {
+    const open = this.connections.filter(({ isOpen }) => isOpen);
+    const local = open.filter(({ node }) => node.datacenter === this.options.endpoint.datacenter);
+    const usable = local.length > 0 ? local : open;
+    return (
+      usable[this.turn++ % usable.length]?.execute(query, TIMEOUT_MS) ??
+      Promise.reject(new Error('no connections'))
+    );
+  }
+}

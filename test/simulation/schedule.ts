@@ -1,0 +1,70 @@
+import { type Fault, FAULTS } from './faults.js';
+import type { Layout } from './model/cluster.js';
+import { Random } from './model/random.js';
+
+/** A cluster, its load, and the faults that happen to it. */
+export interface Schedule extends Layout {
+  /** Decides the requests and everything else that is random. */
+  readonly seed: number;
+  /** In each datacenter. */
+  readonly processes: number;
+  readonly sessions: number;
+  /** In the order of `datacenters`. */
+  readonly perSecond: readonly number[];
+  readonly faults: readonly Fault[];
+}
+
+const KINDS = Object.keys(FAULTS) as Fault['kind'][];
+/** Pauses, outages that end before or after the failure detector has noticed them, and outages of minutes. */
+const SECONDS = [
+  [1, 4],
+  [1, 4],
+  [4, 20],
+  [4, 20],
+  [4, 20],
+  [20, 60],
+  [20, 60],
+  [20, 60],
+] as const;
+const LONG = { share: 0.02, seconds: [180, 720] } as const;
+/** Surges have most of the requests, so they are short. */
+const MAX_SURGE_SECONDS = 12;
+
+/** Returns up to three faults. Each begins during the previous one, or soon after its end. */
+export function scheduleOf(seed: number): Schedule {
+  const random = new Random(seed);
+  const datacenters = ['eqiad', 'codfw', 'drmrs'].slice(0, random.pick([2, 2, 2, 3]));
+  const nodesPerDatacenter = random.pick([3, 3, 3, 6]);
+  const faults: Fault[] = [];
+  let at = random.between(5, 75);
+  for (let count = random.pick([1, 2, 2, 3, 3]); count > 0; count--) {
+    const place = { datacenter: random.pick(datacenters), at: Math.round(at * 10) / 10 };
+    const fault = { ...place, ...randomFault(random, nodesPerDatacenter) };
+    faults.push(fault);
+    at += random.between(0, fault.lasts + 20);
+  }
+  const perSecond = random.pick([2, 2, 3, 3, 5, 5, 10]);
+  return {
+    seed,
+    datacenters,
+    nodesPerDatacenter,
+    hintsPerSecond: random.pick([1, 5, 1_000]),
+    processes: random.pick([1, 2, 2]),
+    sessions: random.pick([20, 100, 400]),
+    perSecond: datacenters.map(() => perSecond),
+    faults,
+  };
+}
+
+function randomFault(random: Random, nodesPerDatacenter: number): Omit<Fault, 'datacenter' | 'at'> {
+  const kind = random.pick(KINDS);
+  const [min, max] = random.next() < LONG.share ? LONG.seconds : random.pick(SECONDS);
+  const lasts = Math.round(random.between(min, max));
+  if (kind === 'surge')
+    return { kind, lasts: Math.min(lasts, MAX_SURGE_SECONDS), load: random.pick([0.5, 0.8, 1.5]) };
+  if (!kind.startsWith('nodes')) return { kind, lasts };
+  const nodes = Array.from({ length: nodesPerDatacenter }, (_, i) => i + 1);
+  for (const count = random.pick([1, 2, nodes.length]); nodes.length > count;)
+    nodes.splice(nodes.indexOf(random.pick(nodes)), 1);
+  return { kind, lasts, nodes };
+}

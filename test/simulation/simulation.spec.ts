@@ -1,0 +1,130 @@
+import { CASES, codfw, eqiad, testbed } from './cases.js';
+import type { Fault } from './faults.js';
+import { Kask } from './kask.js';
+import { PlainClient } from './plain-client.js';
+import { describeTimeLine } from './report.js';
+import { type Schedule, scheduleOf } from './schedule.js';
+import { type Result, simulate, wrongAnswers } from './simulation.js';
+
+const [ONE, TWO] = [{ nodes: [1] }, { nodes: [1, 2] }];
+const IDLE = { perSecond: [0, 0] };
+
+/** Few requests keep the tests quick. */
+function light(faults: readonly Fault[], changes?: Partial<Schedule>): Schedule {
+  return testbed(faults, { perSecond: [4, 0], sessions: 30, ...changes });
+}
+
+/** Throws with the time line if Kask breaks a rule. */
+async function run(schedule: Schedule): Promise<Result & { wrong: number; fallbacks: number }> {
+  const result = await simulate(schedule, Kask);
+  if (result.violations.length > 0) throw new Error(describeTimeLine(result));
+  const fallbacks = result.timeLine.filter(({ text }) => /^eqiad.*using a remote/.test(text)).length;
+  return { ...result, wrong: wrongAnswers(result), fallbacks };
+}
+
+describe('Kask', () => {
+  it.each([1, 2, 3, 4, 5, 6])('breaks no rule with seed %i', (seed) => run(scheduleOf(seed)));
+
+  it.each<[string, Schedule]>([
+    ['two local nodes are frozen', light(CASES['two-frozen'].faults)],
+    ['a pause is followed by a cut', light(CASES['pause-then-cut'].faults)],
+    ['two local nodes go dark soon after a cut', light(CASES['cut-then-local-dark'].faults)],
+    ['the link is cut during a fallback', light([eqiad('nodes dark', [5, 20]), eqiad('link cut', [42, 20])])],
+    [
+      'two remote nodes go dark during a fallback',
+      light([eqiad('nodes dark', [5, 20]), codfw('nodes dark', [42, 20], TWO)]),
+    ],
+    [
+      'all local nodes are killed for three minutes',
+      light([eqiad('nodes killed', [5, 180])], { perSecond: [2, 0] }),
+    ],
+    [
+      'only a third datacenter is left',
+      light([codfw('power lost', [5, 30]), eqiad('nodes killed', [20, 5])], {
+        datacenters: ['eqiad', 'codfw', 'esams'],
+        perSecond: [4, 0, 0],
+      }),
+    ],
+  ])('fails no request if %s', async (_, schedule) => {
+    expect(await run(schedule)).toMatchObject({ failed: 0 });
+  });
+
+  it.each<[string, Schedule]>([
+    ['one node is frozen', light([eqiad('nodes frozen', [5, 15], ONE)])],
+    ['one node of an idle process is frozen', light([eqiad('nodes frozen', [5, 15], ONE)], IDLE)],
+    ['one node flaps', light([eqiad('nodes flapping', [5, 40], ONE)])],
+    ['one coordinator answers Unavailable', light([eqiad('nodes parted from their peers', [5, 45], ONE)])],
+    ['the process pauses', light([eqiad('process paused', [5, 2])])],
+  ])('neither fails a request nor falls back if %s', async (_, schedule) => {
+    expect(await run(schedule)).toMatchObject({ failed: 0, wrong: 0, fallbacks: 0 });
+  });
+
+  it.each<[string, readonly Fault[]]>([
+    ['a loss of power', [eqiad('power lost', [5, 30])]],
+    ['a cut', [eqiad('link cut', [5, 30]), eqiad('users sent elsewhere', [4, 35])]],
+    ['a fallback', [eqiad('nodes killed', [5, 30])]],
+  ])('gives no wrong answer after %s, although the hints are late', async (_, faults) => {
+    const schedule = testbed([...faults, eqiad('hints late', [5, 110])], { perSecond: [8, 0], sessions: 60 });
+    expect(wrongAnswers(await simulate(schedule, PlainClient))).toBeGreaterThan(10);
+    expect(await run(schedule)).toMatchObject({ wrong: 0 });
+  });
+
+  it('waits for paused local nodes while the other datacenter lacks writes', async () => {
+    const faults = [
+      codfw('nodes killed', [5, 20]),
+      codfw('hints late', [5, 40]),
+      eqiad('nodes frozen', [29, 2]),
+    ];
+    expect(await run(light(faults))).toMatchObject({ wrong: 0, fallbacks: 0 });
+  });
+
+  it('falls back once if some rows of six nodes lack a quorum', async () => {
+    const faults = [eqiad('nodes killed', [5, 70], { nodes: [1, 3] })];
+    expect(await run(light(faults, { nodesPerDatacenter: 6 }))).toMatchObject({ fallbacks: 1 });
+  });
+
+  it('rejects no request in a cut after timeouts have lowered the concurrency limit', async () => {
+    await run(
+      testbed([
+        eqiad('link cut for nodes', [4, 6]),
+        eqiad('nodes dark', [8, 22]),
+        eqiad('link cut', [36, 4]),
+      ]),
+    );
+  });
+
+  it('slows no more than 100 reads of each process in a deployment', async () => {
+    const { slow, failed } = await run(testbed([eqiad('deployment', [12, 0])]));
+    expect([failed, Math.round(slow / 10)]).toEqual([0, 20]);
+  });
+
+  it('sustains 80 % of the capacity while it is catching up', async () => {
+    const faults = [eqiad('link cut', [2, 5]), eqiad('surge', [10, 10], { load: 0.8 })];
+    expect(await run(testbed(faults, { ...IDLE, processes: 2 }))).toMatchObject({ failed: 0 });
+  });
+
+  it('does not send an overload to the other datacenter', async () => {
+    const faults = [eqiad('surge', [5, 8], { load: 1.5 })];
+    expect(await run(testbed(faults, { ...IDLE, processes: 8 }))).toMatchObject({ fallbacks: 0 });
+  });
+});
+
+describe('the simulation', () => {
+  it('replays a seed exactly', async () => {
+    expect(await simulate(scheduleOf(1), Kask)).toEqual(await simulate(scheduleOf(1), Kask));
+  });
+
+  it.each<[string, object]>([
+    ['a request failed in eqiad', { set: () => Promise.reject(new Error('failed')) }],
+    ['a final logout that got 204 was undone', { closesKeys: true }],
+    ['eqiad process 1 still limps', { abnormality: () => 'limps' }],
+  ])('reports that %s', async (violation, defect) => {
+    class Defective extends PlainClient {
+      readonly defect = Object.assign(this, defect);
+    }
+    const schedule = testbed([eqiad('hints late', [0, 600])], {
+      perSecond: [violation.includes('logout') ? 10 : 0.1, 0],
+    });
+    expect((await simulate(schedule, Defective)).violations).toEqual([expect.stringContaining(violation)]);
+  });
+});
