@@ -24,6 +24,8 @@ type options struct {
 	hosts      string
 	datacenter string
 	keyspace   string
+	username   string
+	password   string
 	baseURI    string
 	ttl        int
 	cert       string
@@ -35,6 +37,8 @@ func main() {
 	flag.StringVar(&given.hosts, "hosts", "127.0.0.1", "addresses of nodes, separated by commas")
 	flag.StringVar(&given.datacenter, "dc", "", "datacenter whose nodes coordinate")
 	flag.StringVar(&given.keyspace, "keyspace", "kask", "keyspace of the table \"values\"")
+	flag.StringVar(&given.username, "username", "", "role in Cassandra, if the nodes ask for one")
+	flag.StringVar(&given.password, "password", "", "password of the role")
 	flag.StringVar(&given.baseURI, "base-uri", "/sessions/v1/", "prefix of keys")
 	flag.IntVar(&given.ttl, "ttl", 86400, "TTL of sessions in seconds")
 	flag.StringVar(&given.cert, "cert", "", "certificate (PEM); with it the service speaks TLS")

@@ -25,6 +25,7 @@ func openStore(given options) (*store, error) {
 	cluster := gocql.NewCluster(strings.Split(given.hosts, ",")...)
 	cluster.Timeout = 12 * time.Second
 	cluster.ConnectTimeout = 5 * time.Second
+	cluster.Authenticator = gocql.PasswordAuthenticator{Username: given.username, Password: given.password}
 	cluster.PoolConfig.HostSelectionPolicy = gocql.TokenAwareHostPolicy(gocql.DCAwareRoundRobinPolicy(given.datacenter))
 	session, err := cluster.CreateSession()
 	if err != nil {
