@@ -36,8 +36,6 @@ const shared = {
 };
 
 const endToEnd = { ...shared, setupFilesAfterEnv: ['<rootDir>/test/harness/jest/leave-nothing-running.ts'] };
-// `npm run faults` runs all scenarios, the full test suite only some of those in two datacenters.
-const faultSuites = process.env.KASK_TEST_FAULTS === 'all' ? '*' : 'two-datacenters';
 
 export default {
   testTimeout: 60_000,
@@ -72,6 +70,6 @@ export default {
       testMatch: ['<rootDir>/test/integration/process/**/*.e2e-spec.ts'],
     },
     // Clusters under load. They need the whole machine, so no other suite runs at the same time.
-    { ...endToEnd, displayName: 'faults', testMatch: [`<rootDir>/test/faults/${faultSuites}.e2e-spec.ts`] },
+    { ...endToEnd, displayName: 'faults', testMatch: ['<rootDir>/test/faults/*.e2e-spec.ts'] },
   ],
 };

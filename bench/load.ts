@@ -43,11 +43,16 @@ interface Result {
   latencyMs: number;
 }
 
-/** Builds the load generator and the Go reference. Needs Go. */
+/** Builds the load generator and the Go reference, and returns the path of the reference. Needs Go. */
 export async function buildPrograms(): Promise<string> {
   mkdirSync(DIRECTORY, { recursive: true });
   const env = { ...process.env, GOBIN: DIRECTORY };
   await run('go', ['install', VEGETA_PACKAGE], { env });
+  return buildGoReference();
+}
+
+/** Returns the path of the program. Needs Go. */
+export async function buildGoReference(): Promise<string> {
   const reference = path.join(DIRECTORY, 'go-reference');
   await run('go', ['build', '-o', reference, '.'], { cwd: path.join(REPOSITORY, 'bench/go-reference') });
   return reference;

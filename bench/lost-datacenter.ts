@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
+import { failoverState } from '../test/harness/cassandra/failover-state.js';
 import { patiently } from '../test/harness/poll.js';
 import type { KaskProcess } from '../test/harness/service/kask.js';
-import { metric } from '../test/harness/monitoring/metrics.js';
 import { send } from '../test/harness/http/send.js';
 import { CLIENT_TIMEOUT_MS, RECOVERY_MS, SESSIONS, underLoad, VALUE_BYTES, WRITE_SHARE } from './failures.js';
 import { DATACENTER, type Peer } from './peers.js';
@@ -28,8 +28,7 @@ export async function compareLostDatacenter(peers: Peer[], cluster: CassandraClu
     await sleep(OUTAGE_MS);
     await Promise.all(local.map((node) => cluster.restart(node)));
     await patiently(async () => {
-      if ((await metric(services[0]!, 'kask_cassandra_remote_fallback_active')) === 1)
-        throw new Error('Kask has not returned');
+      if ((await failoverState(services[0]!)) === 'remote') throw new Error('Kask has not returned');
     });
     await sleep(RECOVERY_MS);
   });

@@ -1,16 +1,19 @@
 import { eventually } from '../harness/poll.js';
 import { type Reply, send } from '../harness/http/send.js';
-import type { ServicePool } from './service-pool.js';
 
 export const DATACENTERS = ['eqiad', 'codfw'] as const;
 export type Datacenter = (typeof DATACENTERS)[number];
+
+/** Kask or the Go reference in one datacenter. */
+export interface Endpoint {
+  url(session: string): string;
+}
 
 /** One request as its client saw it. */
 export interface Sample {
   /** Start of the request, by `performance.now()`. */
   at: number;
   durationMs: number;
-  datacenter: Datacenter;
   /** For example `GET 503 unavailable`, or `DELETE 202 delete_pending`. Undefined if the answer was the expected one. */
   failure?: string;
 }
@@ -33,6 +36,7 @@ const TICK_MS = 5;
  * checked against the writes and logouts that were acknowledged before its request began.
  */
 export class Load {
+  readonly samples: Sample[] = [];
   /** By session, the number of the last write that was acknowledged. */
   readonly latest = new Map<string, number>();
   /** By session, the answer to its DELETE, such as `202 delete_pending`. */
@@ -48,10 +52,10 @@ export class Load {
   private static writeCount = 0;
 
   constructor(
-    private readonly datacenter: Datacenter,
     /** Can be changed, as when a site sends its users to another datacenter. */
-    public services: ServicePool,
-    private readonly samples: Sample[],
+    public service: Endpoint,
+    /** The Go reference has no PATCH, so its clients read instead. */
+    private readonly canRenew = true,
   ) {}
 
   /** Call this before `start`, while the cluster is healthy. */
@@ -79,14 +83,11 @@ export class Load {
   async expectLatestValues(): Promise<void> {
     for (const [session, value] of [...this.latest])
       await eventually(async () => {
-        const { status, body } = await send(this.services.url(session));
+        const { status, body } = await send(this.service.url(session));
         if (this.deleted.has(session)) return;
         // A write without an answer may have replaced the value.
         expect([session, status, parseInt(body.toString()) >= value]).toEqual([session, 200, true]);
       }, 10_000);
-    process.stdout.write(
-      `${this.datacenter}: ${this.latest.size} sessions kept, ${this.deleted.size} deleted\n`,
-    );
   }
 
   /** The mix of production: 75 % reads, 24 % writes and renewals, 1 % deletes. */
@@ -96,7 +97,8 @@ export class Load {
     else if (draw < 0.07) await this.request('GET', this.anyLoggedOut(), 404);
     else if (draw < 0.75) await this.request('GET', this.anySession(), 200);
     else if (draw < 0.77) await this.create();
-    else if (draw < 0.82) await this.request('PATCH', this.anySession(), 204);
+    else if (draw < 0.82 && this.canRenew) await this.request('PATCH', this.anySession(), 204);
+    else if (draw < 0.82) await this.request('GET', this.anySession(), 200);
     else if (draw < 0.99 || this.sessions.length < SESSIONS / 2) await this.write(this.anySession(READ_ONLY));
     else await this.delete();
   }
@@ -134,7 +136,7 @@ export class Load {
     const at = performance.now();
     const acknowledged = this.latest.get(session) ?? 0;
     const body = method === 'POST' ? Buffer.alloc(VALUE_BYTES, `${Load.writeCount} `) : undefined;
-    const reply = await send(this.services.url(session), {
+    const reply = await send(this.service.url(session), {
       method,
       headers,
       body,
@@ -145,7 +147,7 @@ export class Load {
     if (reply.status === 200 && expected === 404) failure = 'GET alive after its logout';
     else if (reply.status === 200 && parseInt(reply.body.toString()) < acknowledged)
       failure = 'GET older value';
-    this.samples.push({ at, durationMs: reply.durationMs, datacenter: this.datacenter, failure });
+    this.samples.push({ at, durationMs: reply.durationMs, failure });
     return reply;
   }
 

@@ -22,7 +22,6 @@ const LOGOUTS_PER_PHASE = 15;
  * the scenario can find the fault.
  */
 export async function runLogouts(testbed: Testbed): Promise<void> {
-  await testbed.untilHealthy();
   const shifted: Record<Datacenter, KaskProcess[]> = { eqiad: [], codfw: [] };
   try {
     for (const datacenter of DATACENTERS)

@@ -1,9 +1,7 @@
-import { execFileSync } from 'node:child_process';
-import { existsSync, writeFileSync } from 'node:fs';
-import { LOW_PRIORITY } from '../harness/cassandra/cluster.js';
+import { type FailoverState, failoverState } from '../harness/cassandra/failover-state.js';
 import { patiently } from '../harness/poll.js';
 import { KaskProcess } from '../harness/service/kask.js';
-import { metric } from '../harness/monitoring/metrics.js';
+import type { LogLine } from '../harness/service/service.js';
 import { readiness, untilReady } from '../harness/service/readiness.js';
 
 const PROBE_INTERVAL_MS = 200;
@@ -18,23 +16,16 @@ export class ServicePool {
   private readonly timer = setInterval(() => void this.probe(), PROBE_INTERVAL_MS);
   private requests = 0;
 
-  constructor(private readonly settings: () => Record<string, unknown>) {}
+  constructor(
+    private readonly settings: () => Record<string, unknown>,
+    private readonly under?: string[],
+  ) {}
 
-  async start(under?: string[]): Promise<KaskProcess> {
+  async start(): Promise<KaskProcess> {
     const settings = { ...this.settings(), shutdown_delay_ms: SHUTDOWN_DELAY_MS };
-    const kask = await KaskProcess.start(settings, { under });
+    const kask = await KaskProcess.start(settings, { under: this.under });
     this.processes.push(kask);
     return kask;
-  }
-
-  /**
-   * Starts a process with the low priority of the nodes, until it listens. Otherwise it would take their cores for two seconds,
-   * which no pod does in production, and requests would time out.
-   */
-  async startPolitely(): Promise<void> {
-    const { pid } = await this.start(['setsid', 'sh', '-c', LOW_PRIORITY, 'sh']);
-    execFileSync('chrt', ['--all-tasks', '--other', '--pid', '0', String(pid)]);
-    if (existsSync(`/proc/${pid}/autogroup`)) writeFileSync(`/proc/${pid}/autogroup`, '0');
   }
 
   /** Shuts a process down as a rolling update does. Node.js warns of leaked event listeners on standard error. */
@@ -65,19 +56,13 @@ export class ServicePool {
     await this.probe();
   }
 
-  /** Resolves when all processes use a remote datacenter, or when all use the local one. */
-  async untilUsing(datacenter: 'local' | 'remote'): Promise<void> {
-    const expected = Number(datacenter === 'remote');
-    for (const kask of this.processes)
-      await patiently(async () =>
-        expect(await metric(kask, 'kask_cassandra_remote_fallback_active')).toBe(expected),
-      );
+  /** Returns the failover state of the oldest process. */
+  state(): Promise<FailoverState> {
+    return failoverState(this.processes[0]!);
   }
 
-  /** Resolves when all processes would fall back if their local nodes fell silent. */
-  async untilRemoteHasCaughtUp(): Promise<void> {
-    for (const kask of this.processes)
-      await patiently(async () => expect(await metric(kask, 'kask_cassandra_remote_caught_up')).toBe(1));
+  async untilIn(...states: FailoverState[]): Promise<void> {
+    await patiently(async () => expect(states).toContain(await this.state()));
   }
 
   /** Returns the URL of a session at the next ready process. If none is ready, uses the newest, because older ones may be draining. */
@@ -86,13 +71,12 @@ export class ServicePool {
     return (candidates[this.requests++ % candidates.length] as KaskProcess).url(session);
   }
 
-  /** Warnings, errors and changes of the datacenter that running and stopped processes logged since a time. */
-  problemsSince(time: number): string[] {
-    const lines = [...this.stopped, ...this.processes].flatMap((kask) => kask.logs());
-    return lines
-      .filter(({ level, msg }) => /WARNING|ERROR/.test(level) || msg.includes('local datacenter'))
-      .filter(({ time: at }) => Date.parse(String(at)) >= time)
-      .map((line) => JSON.stringify(line));
+  /** Returns the warnings, errors and changes of the failover state that running and stopped processes logged since a time. */
+  problemsSince(time: number): LogLine[] {
+    return [...this.stopped, ...this.processes]
+      .flatMap((kask) => kask.logs())
+      .filter(({ level, state }) => /WARNING|ERROR/.test(level) || state !== undefined)
+      .filter(({ time: at }) => Date.parse(String(at)) >= time);
   }
 
   async kill(): Promise<void> {

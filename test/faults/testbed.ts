@@ -1,24 +1,19 @@
-import path from 'node:path';
 import { type Client, types } from 'cassandra-driver';
 import { untilServes } from '../harness/cassandra/availability.js';
 import { CassandraCluster } from '../harness/cassandra/cluster.js';
 import type { CassandraNode } from '../harness/cassandra/node.js';
 import { SERVICE_ROLE, withClient } from '../harness/cassandra/node-client.js';
-import { eventually, patiently } from '../harness/poll.js';
+import { eventually } from '../harness/poll.js';
 import { alterRetryOptions } from '../harness/cassandra/retry-options.js';
-import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
-import { metric } from '../harness/monitoring/metrics.js';
-import { send } from '../harness/http/send.js';
-import { type Datacenter, DATACENTERS, Load, type Sample } from './load.js';
+import { GoReference } from './go-reference.js';
+import { type Datacenter, DATACENTERS } from './load.js';
 import { ServicePool } from './service-pool.js';
+
+/** `npm run faults` runs all scenarios, with the Go reference beside Kask. The full test suite runs some, and needs no Go. */
+export const RUNS_ALL = process.env.KASK_TEST_FAULTS === 'all';
 
 const NODES = 3;
 const KEYSPACE = 'sessions';
-const TABLES = ['values', 'moved'];
-/** In each datacenter. At 50, the six nodes and their clients can fill two cores before any failure. */
-const REQUESTS_PER_SECOND = 30;
-/** New nodes need the CPU to compile their code. On a slow machine, a failure at that time makes the remaining replicas time out. */
-const WARM_UP_REQUESTS = 3_000;
 /** The settings of nodes that docs/run/cassandra.md recommends. */
 const AUTH_CACHES = {
   roles_validity: '10m',
@@ -29,21 +24,18 @@ const AUTH_CACHES = {
 
 type ThreeNodes = [CassandraNode, CassandraNode, CassandraNode];
 
-/** Two datacenters of three Cassandra nodes, with the service and its clients in each. */
+/** Two datacenters of three Cassandra nodes, with the service in each. */
 export class Testbed {
   readonly eqiad: ThreeNodes;
   readonly codfw: ThreeNodes;
   readonly services: Record<Datacenter, ServicePool>;
-  readonly samples: Sample[] = [];
-  /** Settings for processes that start from now on. */
-  private namespaces?: Record<string, unknown>;
-  private readonly loads: Load[];
+  readonly references?: Record<Datacenter, GoReference>;
 
   private constructor(readonly cluster: CassandraCluster) {
     this.eqiad = cluster.nodes.slice(0, NODES) as ThreeNodes;
     this.codfw = cluster.nodes.slice(NODES) as ThreeNodes;
     this.services = { eqiad: this.poolIn('eqiad'), codfw: this.poolIn('codfw') };
-    this.loads = DATACENTERS.map((name) => new Load(name, this.services[name], this.samples));
+    if (RUNS_ALL) this.references = { eqiad: this.referenceIn('eqiad'), codfw: this.referenceIn('codfw') };
   }
 
   static async open(): Promise<Testbed> {
@@ -57,20 +49,15 @@ export class Testbed {
       yaml: { read_request_timeout: '2000ms', ...AUTH_CACHES },
     });
     const testbed = new Testbed(cluster);
-    await cluster.createSessionTables(KEYSPACE, TABLES);
-    await cluster.createServiceRole(KEYSPACE, TABLES);
-    for (const table of TABLES) await cluster.execute(alterRetryOptions(KEYSPACE, table));
+    await cluster.createSessionTables(KEYSPACE);
+    await cluster.createServiceRole(KEYSPACE, ['values']);
+    await cluster.execute(alterRetryOptions(KEYSPACE));
     for (const pool of testbed.pools) await pool.start();
-    await testbed.untilHealthy();
-    await Promise.all(testbed.loads.map((load) => load.createSessions()));
-    for (const load of testbed.loads) load.start(REQUESTS_PER_SECOND);
-    await testbed.untilRequests(WARM_UP_REQUESTS);
     return testbed;
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.loads.map((load) => load.stop()));
-    await Promise.all(this.pools.map((pool) => pool.kill()));
+    await forAll(this.pools, (pool) => pool.kill());
     await this.cluster.stop();
   }
 
@@ -78,66 +65,45 @@ export class Testbed {
     return Object.values(this.services);
   }
 
+  /**
+   * Ends the failures that a failed scenario may have left, and replaces the processes that are not in their normal state: they
+   * would need minutes to return to it.
+   */
+  async reset(): Promise<void> {
+    const { cluster } = this;
+    await cluster.heal();
+    for (const node of cluster.nodes.filter(({ isRunning }) => isRunning)) cluster.thaw(node);
+    await this.restart(cluster.nodes.filter(({ isRunning }) => !isRunning));
+    await this.untilNodesServe();
+    await forAll(this.pools, async (pool) => {
+      if (pool.processes.length === 0 || (await pool.state()) !== 'local') await pool.startAnew();
+      await pool.untilReady();
+    });
+    for (const name of DATACENTERS) await this.references?.[name].startAnew();
+  }
+
   /** Resolves when all nodes see each other and the service is ready in its own datacenter. */
   async untilHealthy(): Promise<void> {
-    await Promise.all(this.cluster.nodes.map((node) => untilServes(node, types.consistencies.all)));
-    await Promise.all(this.pools.map((pool) => pool.untilReady()));
-    await Promise.all(this.pools.map((pool) => pool.untilUsing('local')));
+    await this.untilNodesServe();
+    await forAll(this.pools, (pool) => pool.untilReady());
+    await this.untilReturned();
   }
 
-  /** Resolves when so many more requests have ended. */
-  async untilRequests(count: number): Promise<void> {
-    const total = this.samples.length + count;
-    await eventually(() => expect(this.samples.length).toBeGreaterThan(total));
+  /** Resolves when all nodes see each other. */
+  untilNodesServe(): Promise<void> {
+    return forAll(this.cluster.nodes, (node) => untilServes(node, types.consistencies.all));
   }
 
-  /** Gives the sessions of the load a table and a key file of their own, for processes that start from now on. */
-  moveSessions(until: number): void {
-    const key_file = path.join(this.cluster.directory, 'keys');
-    new KeyFileWriter().write(key_file, ['value a', 'row a']);
-    const previous = { table: 'values', key_file: 'none', until: new Date(until).toISOString() };
-    this.namespaces = { moved: { keys: ['session*'], table: 'moved', key_file, previous } };
+  /** Resolves when no process uses a remote datacenter. */
+  untilReturned(): Promise<void> {
+    const running = this.pools.filter(({ processes }) => processes.length > 0);
+    return forAll(running, (pool) => pool.untilIn('local', 'catching_up', 'isolated'));
   }
 
-  /** Resolves when no delete is pending, and checks that deleted sessions are gone in both datacenters. */
-  async untilDeletedEverywhere(): Promise<void> {
-    for (const kask of this.pools.flatMap(({ processes }) => processes))
-      await eventually(async () => expect(await metric(kask, 'kask_pending_deletes')).toBe(0), 60_000);
-    for (const [session, answerToDelete] of this.loads.flatMap((load) => [...load.deleted]))
-      for (const url of this.pools.map((pool) => pool.url(session)))
-        await eventually(async () => {
-          const { status } = await send(url);
-          expect({ session, answerToDelete, status }).toEqual({ session, answerToDelete, status: 404 });
-        }, 10_000);
-  }
-
-  /** Runs an action that may lose pending deletes. Later checks skip the deletes that got 503 or 504 during the action. */
-  async allowLostDeletes(action: () => Promise<void>): Promise<void> {
-    const earlier = new Map(this.loads.flatMap(({ deleted }) => [...deleted]));
-    await action();
-    for (const { deleted } of this.loads)
-      for (const [session, answer] of deleted)
-        if (answer !== earlier.get(session) && /^50[34]/.test(answer)) deleted.delete(session);
-  }
-
-  /** Checks that clients read the latest value of every session in the datacenter where they have written it. */
-  async expectLatestValues(): Promise<void> {
-    for (const load of this.loads) await load.expectLatestValues();
-  }
-
-  /** Resolves when codfw has the writes that eqiad has acknowledged so far, and prints how many it lacked at first. */
-  async untilReplicated(): Promise<void> {
-    const [{ latest }] = this.loads as [Load];
-    const lacking = new Map(latest);
-    const check = async (): Promise<number> => {
-      for (const [session, value] of lacking) {
-        const { body } = await send(this.services.codfw.url(session));
-        if (!latest.has(session) || parseInt(body.toString()) >= value) lacking.delete(session);
-      }
-      return lacking.size;
-    };
-    process.stdout.write(`codfw lacks ${await check()} of the ${latest.size} last writes in eqiad\n`);
-    await patiently(async () => expect(await check()).toBe(0));
+  /** Resolves when the nodes have a quorum again. */
+  async restart(nodes: readonly CassandraNode[]): Promise<void> {
+    await forAll(nodes, (node) => this.cluster.restart(node));
+    await forAll(nodes, (node) => untilServes(node, types.consistencies.localQuorum));
   }
 
   /** A read at ALL gives each replica every write that another one has. Hints do the same, but a client cannot see when they are done. */
@@ -154,31 +120,18 @@ export class Testbed {
     return withClient(this.eqiad[1].address, { authentication: true, role: SERVICE_ROLE }, use);
   }
 
-  /** Sets the requests a second in eqiad and codfw. */
-  async setRates(perSecond = [REQUESTS_PER_SECOND, REQUESTS_PER_SECOND]): Promise<void> {
-    await Promise.all(this.loads.map((load) => load.stop()));
-    this.loads.forEach((load, i) => load.start(perSecond[i]!));
-  }
-
-  /** Stops the load during an action that has clients of its own. */
-  async withoutLoad(action: () => Promise<void>): Promise<void> {
-    await Promise.all(this.loads.map((load) => load.stop()));
-    await action().finally(() => this.loads.forEach((load) => load.start(REQUESTS_PER_SECOND)));
-  }
-
   /** Keeps codfw from delivering hints during an action. After a real outage, their delivery takes minutes or hours. */
   async withoutHints(action: () => Promise<void>): Promise<void> {
-    for (const node of this.codfw) await this.cluster.nodetool(node, 'pausehandoff');
+    await forAll(this.codfw, (node) => this.cluster.nodetool(node, 'pausehandoff'));
     try {
       await action();
     } finally {
-      for (const node of this.codfw) await this.cluster.nodetool(node, 'resumehandoff');
+      await forAll(this.codfw, (node) => this.cluster.nodetool(node, 'resumehandoff'));
     }
   }
 
   settingsIn(datacenter: Datacenter, cassandra: object = {}): Record<string, unknown> {
     return {
-      namespaces: this.namespaces,
       cassandra: {
         hosts: this[datacenter].map((node) => node.address),
         keyspace: KEYSPACE,
@@ -190,6 +143,19 @@ export class Testbed {
   }
 
   private poolIn(datacenter: Datacenter): ServicePool {
-    return new ServicePool(() => this.settingsIn(datacenter));
+    return new ServicePool(() => this.settingsIn(datacenter), this.inGroupOf(datacenter));
   }
+
+  private referenceIn(datacenter: Datacenter): GoReference {
+    return new GoReference(this[datacenter], KEYSPACE, this.inGroupOf(datacenter));
+  }
+
+  /** Returns a command that puts a process on the side of this datacenter in a partition `withClients`. */
+  private inGroupOf(datacenter: Datacenter): string[] {
+    return ['setpriv', '--regid', String(this[datacenter][0].group), '--clear-groups'];
+  }
+}
+
+export async function forAll<T>(items: readonly T[], act: (item: T) => Promise<void>): Promise<void> {
+  await Promise.all(items.map(act));
 }

@@ -1,37 +1,32 @@
 import { BEHIND_SCENARIOS } from './behind.js';
-import { runLogouts } from './logouts.js';
-import { runScenario } from './scenario.js';
-import { DEFAULT_SCENARIOS, SCENARIOS } from './scenarios.js';
-import { Testbed } from './testbed.js';
-import { runWikiUsers } from './wiki-users.js';
+import { DATACENTERS } from './load.js';
+import { CALIBRATION_SCENARIOS, OTHER_SCENARIOS } from './scenarios.js';
+import { forAll, RUNS_ALL, Testbed } from './testbed.js';
+import { Users } from './users.js';
 
 jest.setTimeout(900_000);
 
-const RUNS_ALL = process.env.KASK_TEST_FAULTS === 'all';
-const isSelected = ({ name }: { name: string }): boolean => RUNS_ALL || DEFAULT_SCENARIOS.includes(name);
+/** The scenarios of `npm run test:all` and `.ci/run`. */
+const DEFAULT_SCENARIOS = ['pause-then-cut', 'one-frozen', 'datacenters-parted', 'behind-after-power-loss'];
+const SCENARIOS = [...CALIBRATION_SCENARIOS, ...BEHIND_SCENARIOS, ...OTHER_SCENARIOS].filter(
+  ({ name }) => RUNS_ALL || DEFAULT_SCENARIOS.includes(name),
+);
+/** New nodes need the CPU to compile their code. On a slow machine, a failure at that time makes the remaining replicas time out. */
+const WARM_UP = { perSecond: 50, requests: 1_500 };
 
-/** `npm run faults` runs all scenarios, the full test suite only some. */
 describe('two datacenters under load', () => {
   let testbed: Testbed;
 
   beforeAll(async () => {
     testbed = await Testbed.open();
+    await testbed.untilHealthy();
+    await forAll(DATACENTERS, async (name) => {
+      const users = await Users.logIn(testbed, name, false);
+      await users.visit(WARM_UP);
+    });
   });
+  beforeEach(() => testbed.reset());
   afterAll(() => testbed?.close());
 
-  it.each(BEHIND_SCENARIOS.filter(isSelected))('$title ($name)', async ({ run }) => {
-    await testbed.untilHealthy();
-    await testbed.withoutLoad(() => run(testbed));
-  });
-
-  it.each(SCENARIOS.filter(isSelected))('$title ($name)', (scenario) => runScenario(scenario, testbed));
-
-  it('A closed session stays deleted while pages write it (logouts)', async () => {
-    await testbed.withoutLoad(() => runLogouts(testbed));
-  });
-
-  if (RUNS_ALL)
-    it('Users of a wiki stay logged in while all local nodes are killed and return (wiki)', async () => {
-      await testbed.withoutLoad(() => runWikiUsers(testbed));
-    });
+  it.each(SCENARIOS)('$title ($name)', (scenario) => scenario.run(testbed));
 });

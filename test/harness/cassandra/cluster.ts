@@ -47,7 +47,7 @@ const REPLICAS = 3;
  * Runs its arguments at the lowest priority. `chrt` is not enough: Linux first divides the CPU among autogroups, and each node has
  * its own. Without CAP_SYS_ADMIN, Linux accepts only one change of an autogroup in 100 ms.
  */
-export const LOW_PRIORITY = `
+const LOW_PRIORITY = `
 [ -w /proc/self/autogroup ] && for attempt in $(seq 20); do echo 19 >/proc/self/autogroup && break; sleep 0.1; done 2>/dev/null
 exec chrt --idle 0 "$@"
 `;
@@ -135,10 +135,17 @@ export class CassandraCluster {
     node.thaw();
   }
 
-  /** Drops all packets between two groups of nodes. Clients reach both. Nodes notice it within 30 s. */
-  async partition(some: readonly CassandraNode[], others: readonly CassandraNode[]): Promise<void> {
+  /**
+   * Drops all packets between two groups of nodes, which notice it within 30 s. Clients reach both groups. With `withClients`, a
+   * client that runs with the `group` of a node reaches only that node's side.
+   */
+  async partition(
+    some: readonly CassandraNode[],
+    others: readonly CassandraNode[],
+    { withClients = false } = {},
+  ): Promise<void> {
     if (!this.partitions) throw new Error('The cluster was started without the option `partitions`');
-    await this.partitions.cut(some, others);
+    await this.partitions.cut(some, others, withClients);
   }
 
   /** Ends all partitions. */

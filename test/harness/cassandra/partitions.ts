@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { STORAGE_PORT } from './addresses.js';
+import { CQL_PORT, STORAGE_PORT } from './addresses.js';
 import type { CassandraNode } from './node.js';
 
 /**
@@ -23,25 +23,24 @@ export class Partitions {
     await iptables('-I', 'OUTPUT', '-j', this.chain);
   }
 
-  async cut(some: readonly CassandraNode[], others: readonly CassandraNode[]): Promise<void> {
-    for (const node of some) await this.drop(node, others);
-    for (const node of others) await this.drop(node, some);
+  /** `withClients` also drops the CQL packets of processes that have the group id of a node. */
+  async cut(
+    some: readonly CassandraNode[],
+    others: readonly CassandraNode[],
+    withClients: boolean,
+  ): Promise<void> {
+    const ports = `${STORAGE_PORT}:${withClients ? CQL_PORT : STORAGE_PORT}`;
+    for (const node of some) await this.drop(node, others, ports);
+    for (const node of others) await this.drop(node, some, ports);
   }
 
   async heal(): Promise<void> {
     await iptables('-F', this.chain);
   }
 
-  private async drop(from: CassandraNode, to: readonly CassandraNode[]): Promise<void> {
+  private async drop(from: CassandraNode, to: readonly CassandraNode[], ports: string): Promise<void> {
     const sender = ['-m', 'owner', '--gid-owner', String(from.group)];
-    const receivers = [
-      '-p',
-      'tcp',
-      '--dport',
-      String(STORAGE_PORT),
-      '-d',
-      to.map((node) => node.address).join(),
-    ];
+    const receivers = ['-p', 'tcp', '--dport', ports, '-d', to.map((node) => node.address).join()];
     await iptables('-A', this.chain, ...sender, ...receivers, '-j', 'DROP');
   }
 }
