@@ -13,10 +13,12 @@ import { Users } from './users.js';
 /** Creates about 30 sessions, ends 15, and changes most of the others. */
 const OUTAGE = { perSecond: 50, requests: 1_500 };
 const AFTER_RETURN = { perSecond: 20, requests: 1_000 };
-/** Two cores sustain about 350 requests a second without second reads. The margin is for a machine that is shared. */
-const HIGH_LOAD = { perSecond: 250, requests: 2_500 };
+/** The share of the measured capacity that is offered. The rest is a margin for a machine whose speed varies. */
+const HIGH_LOAD = 0.8;
+const HIGH_LOAD_SECONDS = 8;
+const CAPACITY_REQUESTS = 2_000;
 /** Lets Node.js compile the code of a process. */
-const WARM_UP = { perSecond: 100, requests: 1_000 };
+const WARM_UP = { perSecond: 100, requests: 2_000 };
 /** The share of requests that a pause of the machine can fail in one run and not in another. */
 const NOISE = 0.01;
 
@@ -83,10 +85,17 @@ async function compareHighLoads(testbed: Testbed): Promise<void> {
   try {
     await plain.startAnew();
     const users = await Users.logIn(testbed, 'eqiad', false);
+    users.load.service = plain;
+    // The first round only warms the process up.
+    await users.load.measureCapacity(CAPACITY_REQUESTS);
+    const perSecond = Math.round(HIGH_LOAD * (await users.load.measureCapacity(CAPACITY_REQUESTS)));
+    const highLoad = { perSecond, requests: perSecond * HIGH_LOAD_SECONDS };
+
     const key = `missed${Math.random()}`;
     await cutDuring(testbed, async () => {
       await send(codfw.url(key), { method: 'PUT', body: 'value' });
-      for (users.load.service of [plain, confirming]) await users.visit(WARM_UP);
+      users.load.service = confirming;
+      await users.visit(WARM_UP);
     });
     await patiently(async () => expect((await send(confirming.url(key))).status).toBe(200), 30_000);
 
@@ -95,13 +104,13 @@ async function compareHighLoads(testbed: Testbed): Promise<void> {
     for (const kind of ['without', 'with', 'with', 'without'] as const) {
       if (kind === 'with') expect(await confirming.state()).toBe('catching_up');
       users.load.service = kind === 'with' ? confirming : plain;
-      const failures = failuresIn(await users.visit(HIGH_LOAD, `${kind} second reads`));
+      const failures = failuresIn(await users.visit(highLoad, `${perSecond} a second ${kind} second reads`));
       expect(failures.filter((failure) => WRONG_ANSWER.test(failure))).toEqual([]);
       failed[kind] += failures.length;
       await testbed.untilNodesServe();
     }
     print(`second reads ${JSON.stringify(await secondReads(testbed))}`);
-    expect(failed.with).toBeLessThanOrEqual(failed.without + NOISE * 2 * HIGH_LOAD.requests);
+    expect(failed.with).toBeLessThanOrEqual(failed.without + NOISE * 2 * highLoad.requests);
   } finally {
     await plain.kill();
   }

@@ -29,6 +29,8 @@ const SESSIONS = 200;
 const READ_ONLY = 25;
 /** The logouts of about two minutes are read again. */
 const RECENT_LOGOUTS = 60;
+/** Enough to keep two cores busy, and too few for the concurrency limit of Kask. */
+const SATURATING_CLIENTS = 8;
 const TICK_MS = 5;
 
 /**
@@ -77,6 +79,17 @@ export class Load {
   async stop(): Promise<void> {
     clearInterval(this.timer);
     await Promise.all(this.running);
+  }
+
+  /** Sends requests as fast as a few clients get their answers, and returns how many ended in a second. */
+  async measureCapacity(requests: number): Promise<number> {
+    const started = performance.now();
+    let left = requests;
+    const client = async (): Promise<void> => {
+      while (left-- > 0) await this.sendNext();
+    };
+    await Promise.all(Array.from({ length: SATURATING_CLIENTS }, client));
+    return (requests * 1_000) / (performance.now() - started);
   }
 
   /** Checks that clients read the latest value of every session that was not deleted. */

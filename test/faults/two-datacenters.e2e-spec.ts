@@ -6,8 +6,8 @@ import { Users } from './users.js';
 
 jest.setTimeout(900_000);
 
-/** The scenarios of `npm run test:all` and `.ci/run`. */
-const DEFAULT_SCENARIOS = ['pause-then-cut', 'one-frozen', 'datacenters-parted', 'behind-after-power-loss'];
+/** The scenarios of `npm run test:all` and `.ci/run`. They neither start nor overload a node, so a slow machine passes them too. */
+const DEFAULT_SCENARIOS = ['pause-then-cut', 'one-frozen', 'datacenters-parted', 'behind-after-cut'];
 const SCENARIOS = [...CALIBRATION_SCENARIOS, ...BEHIND_SCENARIOS, ...OTHER_SCENARIOS].filter(
   ({ name }) => RUNS_ALL || DEFAULT_SCENARIOS.includes(name),
 );
