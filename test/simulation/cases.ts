@@ -1,5 +1,5 @@
 import type { Fault } from './faults.js';
-import type { Schedule } from './schedule.js';
+import { MEDIAWIKI_TIMEOUT_MS, type Schedule } from './schedule.js';
 
 type Seconds = [at: number, lasts: number];
 
@@ -19,21 +19,36 @@ export const codfw = faultIn('codfw');
 /** Returns a schedule with the layout of `test/faults`, and with users only in eqiad. */
 export function testbed(faults: readonly Fault[], changes?: Partial<Schedule>): Schedule {
   const layout = { datacenters: ['eqiad', 'codfw'], nodesPerDatacenter: 3, hintsPerSecond: 1_000 };
-  return { seed: 1, ...layout, processes: 1, sessions: 200, perSecond: [20, 0], faults, ...changes };
+  const users = { sessions: 200, perSecond: [20, 0], clientTimeoutMs: MEDIAWIKI_TIMEOUT_MS };
+  return { seed: 1, processes: 1, ...layout, ...users, faults, ...changes };
+}
+
+/** The clients of `test/faults` wait for 20 s. */
+function event(...faults: Fault[]): Schedule {
+  return testbed(faults, { clientTimeoutMs: 20_000 });
 }
 
 /** The events that `test/faults` runs on real nodes, under the same names. docs/change/simulation.md has both results. */
 export const CASES = {
-  'one-frozen': testbed([eqiad('nodes frozen', [10, 15], { nodes: [1] })]),
-  'two-frozen': testbed([eqiad('nodes frozen', [10, 35], { nodes: [2, 3] })]),
-  'pause-then-cut': testbed([eqiad('nodes frozen', [10, 2]), eqiad('link cut', [24, 30])]),
-  'pause-then-remote-dark': testbed([
-    eqiad('nodes frozen', [10, 2]),
-    codfw('nodes frozen', [24, 30], { nodes: [1, 2] }),
-  ]),
-  'cut-then-local-dark': testbed([
-    eqiad('link cut', [10, 10]),
-    eqiad('nodes frozen', [35, 40], { nodes: [1] }),
-    eqiad('nodes frozen', [45, 30], { nodes: [2] }),
-  ]),
+  'one-frozen': event(eqiad('nodes frozen', [5, 15], { nodes: [1] })),
+  'two-frozen': event(eqiad('nodes frozen', [5, 35], { nodes: [2, 3] })),
+  'three-killed': event(eqiad('nodes killed', [5, 45])),
+  'unavailable-coordinator': event(eqiad('nodes parted from their peers', [5, 39], { nodes: [1] })),
+  'datacenters-parted': event(eqiad('link cut for nodes', [5, 50])),
+  'pause-then-cut': event(eqiad('nodes frozen', [5, 2]), eqiad('link cut', [19, 30])),
+  'pause-then-remote-dark': event(
+    eqiad('nodes frozen', [5, 2]),
+    codfw('nodes frozen', [19, 30], { nodes: [1, 2] }),
+  ),
+  'cut-then-local-dark': event(
+    eqiad('link cut', [5, 10]),
+    eqiad('nodes frozen', [30, 40], { nodes: [1] }),
+    eqiad('nodes frozen', [40, 30], { nodes: [2] }),
+  ),
+  'behind-after-cut': event(
+    eqiad('link cut for nodes', [5, 72]),
+    eqiad('users sent elsewhere', [5, 77]),
+    eqiad('hints late', [5, 127]),
+  ),
+  'behind-after-power-loss': event(eqiad('power lost', [5, 65]), eqiad('hints late', [5, 125])),
 } satisfies Record<string, Schedule>;

@@ -11,9 +11,11 @@ export interface Schedule extends Layout {
   readonly sessions: number;
   /** In the order of `datacenters`. */
   readonly perSecond: readonly number[];
+  readonly clientTimeoutMs: number;
   readonly faults: readonly Fault[];
 }
 
+export const MEDIAWIKI_TIMEOUT_MS = 3_000;
 const KINDS = Object.keys(FAULTS) as Fault['kind'][];
 /** Pauses, outages that end before or after the failure detector has noticed them, and outages of minutes. */
 const SECONDS = [
@@ -36,7 +38,7 @@ export function scheduleOf(seed: number): Schedule {
   const datacenters = ['eqiad', 'codfw', 'drmrs'].slice(0, random.pick([2, 2, 2, 3]));
   const nodesPerDatacenter = random.pick([3, 3, 3, 6]);
   const faults: Fault[] = [];
-  let at = random.between(5, 75);
+  let at = random.between(5, 45);
   for (let count = random.pick([1, 2, 2, 3, 3]); count > 0; count--) {
     const place = { datacenter: random.pick(datacenters), at: Math.round(at * 10) / 10 };
     const fault = { ...place, ...randomFault(random, nodesPerDatacenter) };
@@ -49,9 +51,10 @@ export function scheduleOf(seed: number): Schedule {
     datacenters,
     nodesPerDatacenter,
     hintsPerSecond: random.pick([1, 5, 1_000]),
-    processes: random.pick([1, 2, 2]),
+    processes: random.pick([1, 2]),
     sessions: random.pick([20, 100, 400]),
     perSecond: datacenters.map(() => perSecond),
+    clientTimeoutMs: MEDIAWIKI_TIMEOUT_MS,
     faults,
   };
 }

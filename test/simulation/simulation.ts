@@ -58,12 +58,18 @@ class Simulation {
     const random = (this.random = new Random(schedule.seed).fork());
     const model = { clock, network: new Network(clock), random: random.fork() };
     const surroundings = (this.surroundings = { ...model, cluster: new Cluster(schedule, model) });
-    const { datacenters, processes, sessions, perSecond } = schedule;
+    const { datacenters, processes, sessions, perSecond, clientTimeoutMs } = schedule;
     const log = (text: string) => this.log(text);
     const sites = (this.sites = datacenters.map(
       (name) => new Site(name, { ...surroundings, Service, processes, log }),
     ));
-    const options = { ...surroundings, sites, sessions, onAnswer: (answer: Answer) => this.record(answer) };
+    const options = {
+      ...surroundings,
+      sites,
+      sessions,
+      clientTimeoutMs,
+      onAnswer: (answer: Answer) => this.record(answer),
+    };
     this.users = sites.map(
       (site, i) => new Users(site, { ...options, random: random.fork(), perSecond: perSecond[i]! }),
     );

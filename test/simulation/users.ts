@@ -3,8 +3,6 @@ import type { Surroundings } from './model/node.js';
 import type { Service } from './service.js';
 import type { Site } from './site.js';
 
-/** MediaWiki waits this long for an answer. */
-export const CLIENT_TIMEOUT_MS = 3_000;
 const RECENT_LOGOUTS = 60;
 
 /** `failed` includes a client's timeout. `alive` is a session after its logout, and `undone` one after a final logout with 204. */
@@ -22,6 +20,7 @@ export interface UsersOptions extends Surroundings {
   readonly sites: readonly Site[];
   readonly sessions: number;
   readonly perSecond: number;
+  readonly clientTimeoutMs: number;
   readonly onAnswer: (answer: Answer) => void;
 }
 
@@ -134,7 +133,7 @@ export class Users {
     request: { operation: Answer['operation']; site?: Site; onEnd?: (outcome: Outcome) => void },
     call: (service: Service) => Promise<Outcome>,
   ): void {
-    const { clock, onAnswer } = this.options;
+    const { clock, clientTimeoutMs, onAnswer } = this.options;
     const { operation, site = this.detours.at(-1) ?? this.home, onEnd } = request;
     const sentAt = clock.now;
     if (this.surgePerSecond > 0) site.markUnhealthy()();
@@ -144,7 +143,7 @@ export class Users {
       onEnd?.(outcome);
       onAnswer({ operation, outcome, site, sentAt });
     };
-    const timeout = clock.after(CLIENT_TIMEOUT_MS, clock.world, () => end('failed'));
+    const timeout = clock.after(clientTimeoutMs, clock.world, () => end('failed'));
     const { actor, service } = site.nextPod() ?? {};
     if (!actor || !service) return end('failed');
     // A paused process does not see a request whose client has given up.
