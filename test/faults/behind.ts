@@ -21,6 +21,7 @@ const CAPACITY_REQUESTS = 2_000;
 const WARM_UP = { perSecond: 100, requests: 2_000 };
 /** The share of requests that a pause of the machine can fail in one run and not in another. */
 const NOISE = 0.01;
+const STALE_HIT = /^GET (older value|alive after its logout)$/;
 
 /** Scenarios of ADR 0026. The simulation is calibrated with the counts that they print. */
 export const BEHIND_SCENARIOS: Scenario[] = [
@@ -59,7 +60,7 @@ export const BEHIND_SCENARIOS: Scenario[] = [
   },
 ];
 
-/** After the outage, no answer in eqiad fails or is wrong, from the first one on. */
+/** After the outage, no request in eqiad fails and no session is absent. Only a hit that Kask skips on busy nodes can be outdated. */
 function returningUsers(outage: (testbed: Testbed, users: Users) => Promise<void>) {
   return (testbed: Testbed) =>
     testbed.withoutHints(async () => {
@@ -73,7 +74,9 @@ function returningUsers(outage: (testbed: Testbed, users: Users) => Promise<void
       const samples = await users.visit(AFTER_RETURN, 'eqiad, after the return');
       const after = await secondReads(testbed);
       print(`second reads before ${JSON.stringify(before)}, after ${JSON.stringify(after)}`);
-      expect(tally(failuresIn(samples))).toEqual({});
+      const failures = failuresIn(samples);
+      expect(tally(failures.filter((failure) => !STALE_HIT.test(failure)))).toEqual({});
+      expect(failures.length).toBeLessThanOrEqual(after.skipped! - before.skipped!);
       expect(after.missed_write).toBeGreaterThan(before.missed_write!);
     });
 }

@@ -19,7 +19,7 @@ let codfw: CassandraNode;
 let here: KaskProcess;
 let there: KaskProcess;
 
-async function start(node: CassandraNode, settings: object = {}): Promise<KaskProcess> {
+async function start(node: CassandraNode, settings: object = {}, cassandra = {}): Promise<KaskProcess> {
   const kask = await KaskProcess.start({
     ...settings,
     cassandra: {
@@ -27,6 +27,7 @@ async function start(node: CassandraNode, settings: object = {}): Promise<KaskPr
       keyspace: 'sessions',
       local_dc: node.datacenter,
       query_timeout_ms: TIMEOUT_MS,
+      ...cassandra,
     },
   });
   await untilReady(kask);
@@ -83,10 +84,16 @@ describe('a logout while the other datacenter is down', () => {
     await cluster.execute(
       `INSERT INTO sessions."values" (key, value) VALUES ('enwiki:MWSession:ahead', 0x00) USING TIMESTAMP ${timestamp}`,
     );
+    // With the fallback, the other datacenter would provide the write time.
+    const kask = await start(eqiad, {}, { remote_fallback: false });
     cluster.freeze(eqiad);
-    const { answer } = await remove('ahead').finally(() => cluster.thaw(eqiad));
+    const answer = await request(url(kask, 'ahead'))
+      .delete('')
+      .then((response) => response)
+      .finally(() => cluster.thaw(eqiad));
     expect(answer.status).toBe(504);
-    await eventually(async () => expect(await pendingDeletes()).toBe(0), 60_000);
+    await eventually(async () => expect(await metric(kask, 'kask_pending_deletes')).toBe(0), 60_000);
+    await kask.stop();
     expect(await get(here, 'ahead')).toBe(200);
     await eventually(async () => expect((await remove('ahead')).answer.status).toBe(204), 60_000);
     expect(await get(here, 'ahead')).toBe(404);
@@ -141,7 +148,12 @@ describe('a logout while the other datacenter is down', () => {
     await cluster.kill(codfw);
     await expectPending('left');
     expect(await here.stop()).toBe(0);
-    expect(here.logs().slice(-2)).toMatchObject([
+    expect(
+      here
+        .logs()
+        .filter((line) => !('state' in line))
+        .slice(-2),
+    ).toMatchObject([
       { level: 'WARNING', msg: 'trying pending deletes a last time', pending: 1 },
       { level: 'ERROR', msg: 'ending with deletes that not every datacenter has acknowledged', pending: 1 },
     ]);

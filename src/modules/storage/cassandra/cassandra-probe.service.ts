@@ -36,8 +36,8 @@ export class CassandraProbeService {
       else await this.checkEverything();
       this.hasSucceeded = true;
     } catch (error) {
-      // The nodes of stalled connections may just be slow, so this counts as a timeout. If they are gone, the driver closes the connections after a
-      // failed heartbeat.
+      // The nodes of stalled connections may just be slow, so this counts as a timeout. If they are gone, the driver closes
+      // the connections after a failed heartbeat.
       if (this.cassandra.isStalled) throw new StorageError('timeout', 'Cassandra did not answer in time');
       // If a table is missing or wrong, this throws an error that says so.
       if (error instanceof StorageError && !error.isTimeoutOrOverload) await this.cassandra.requireTables();

@@ -9,13 +9,13 @@ type Behaviour = 'answers' | 'down' | 'times out' | 'hangs';
 let datacenters: Record<string, Behaviour>;
 let isConnected: boolean;
 let replicates: boolean;
+let probeMs: number;
 let asked: string[];
 let changes: string[];
 let failover: Failover;
 
 const pass = (seconds: number) => jest.advanceTimersByTimeAsync(seconds * 1_000);
 const execute = () => failover.execute((datacenter) => (asked.push(datacenter), executeIn(datacenter)));
-const outcomeOf = (succeeds: boolean) => (succeeds ? Promise.resolve() : Promise.reject(new Error('failed')));
 
 function executeIn(datacenter: string): Promise<string> {
   const behaviour = datacenters[datacenter];
@@ -26,7 +26,7 @@ function executeIn(datacenter: string): Promise<string> {
 }
 
 function confirmReads(count: number): void {
-  for (let i = 0; i < count; i++) failover.countSecondRead();
+  for (let i = 0; i < count; i++) failover.recordConfirmedRead();
 }
 
 async function fallBackFor(seconds: number): Promise<void> {
@@ -46,6 +46,7 @@ beforeEach(() => {
   jest.useFakeTimers();
   datacenters = { eqiad: 'answers', codfw: 'answers', drmrs: 'answers' };
   isConnected = replicates = true;
+  probeMs = 0;
   asked = [];
   changes = [];
   failover = new Failover({
@@ -53,7 +54,10 @@ beforeEach(() => {
     remotes: () => (isConnected ? Object.keys(datacenters).slice(1) : undefined),
     areLocalNodesSilent: () => datacenters.eqiad === 'hangs',
     probeLocalNodes: () => executeIn('eqiad'),
-    probeReplication: () => outcomeOf(replicates),
+    probeReplication: async () => {
+      if (probeMs > 0) await new Promise((resolve) => setTimeout(resolve, probeMs));
+      if (!replicates) throw new Error('failed');
+    },
     onChange: (state) => changes.push(`${state} ${failover.current}`),
   });
 });
@@ -65,11 +69,11 @@ afterEach(() => {
 });
 
 describe('a new process', () => {
-  it('confirms 100 reads, however late it connects and however late they come', async () => {
+  it('confirms 80 reads, however late it connects and however late they come', async () => {
     isConnected = replicates = false;
     await pass(60);
     isConnected = replicates = true;
-    confirmReads(99);
+    confirmReads(79);
     await pass(600);
     expect(failover.confirmsReads).toBe(true);
     confirmReads(1);
@@ -85,14 +89,14 @@ describe('a new process', () => {
 });
 
 describe('catching up', () => {
-  beforeEach(() => confirmReads(100));
+  beforeEach(() => confirmReads(80));
 
-  it('lasts for a minute and 100 reads after the last missed write', async () => {
+  it('lasts for a minute and 80 reads after the last missed write', async () => {
     failover.recordMissedWrite();
-    confirmReads(100);
+    confirmReads(80);
     await pass(30);
     failover.recordMissedWrite();
-    confirmReads(100);
+    confirmReads(80);
     expect(await secondsUntil('local')).toBe(60);
     failover.recordMissedWrite();
     await pass(120);
@@ -105,15 +109,15 @@ describe('catching up', () => {
     await pass(120);
     replicates = true;
     await pass(1);
-    confirmReads(100);
+    confirmReads(80);
     expect(await secondsUntil('local')).toBe(123);
     expect(changes.slice(1)).toEqual(['isolated eqiad', 'catching_up eqiad', 'local eqiad']);
   });
 
   it('is neither started nor ended by late second reads during a fallback', async () => {
     await fallBackFor(0);
+    confirmReads(80);
     failover.recordMissedWrite();
-    confirmReads(100);
     expect(failover.state).toBe('remote');
   });
 });
@@ -156,6 +160,33 @@ describe('a fallback', () => {
     },
   );
 
+  it('is not ended by probes from before its start', async () => {
+    replicates = false;
+    await pass(2);
+    probeMs = 500;
+    await pass(1);
+    await fallBackFor(0.5);
+    expect(changes).toEqual(['remote codfw']);
+  });
+
+  it.each(['hangs', 'times out'] as const)(
+    'reaches a third datacenter if the local one %s',
+    async (behaviour) => {
+      await fallBackFor(0);
+      datacenters = { eqiad: behaviour, codfw: 'down', drmrs: 'answers' };
+      expect(await Promise.all([execute(), pass(1)])).toContain('drmrs');
+    },
+  );
+
+  it('begins only after a statement has waited for a second', async () => {
+    datacenters.eqiad = 'hangs';
+    void execute();
+    await pass(0.95);
+    expect(asked).toEqual(['eqiad']);
+    await pass(0.05);
+    expect(changes).toEqual(['remote codfw']);
+  });
+
   it('takes over the statements that have waited for less than a second', async () => {
     datacenters.eqiad = 'hangs';
     const first = execute();
@@ -186,7 +217,7 @@ describe('a statement', () => {
   });
 
   it('rejects with the timeout of a remote datacenter, where a write may have been applied', async () => {
-    datacenters = { eqiad: 'down', codfw: 'times out', drmrs: 'answers' };
+    datacenters = { eqiad: 'down', codfw: 'times out', drmrs: 'down' };
     await expect(execute()).rejects.toThrow('codfw is late');
   });
 

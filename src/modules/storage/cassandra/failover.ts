@@ -9,8 +9,11 @@ const MAX_FAILED_PROBES = 3;
 const BACKLOG_SECONDS = { min: 5, max: 600 };
 /** Local nodes that answer while replication fails may get no hints, so a second counts only this much towards their return. */
 const UNREPLICATED_SECOND = 0.1;
-/** Catching up lasts at least this long and for so many second reads, because clients may return long after an outage. */
-const CATCH_UP = { ms: 60_000, reads: 100 };
+/**
+ * Catching up lasts at least this long and for so many confirmed reads, because clients may return long after an outage. With the second
+ * reads that are still running at its end, a new process slows fewer than 100 reads.
+ */
+const CATCH_UP = { ms: 60_000, reads: 80 };
 /**
  * After this wait, another datacenter may get a statement too. That leaves it more than half of the time of a request, and comes before
  * the last live node of three ends the silence with a WriteTimeout, after 2 s.
@@ -39,8 +42,9 @@ type ExecuteIn<T> = (datacenter: string) => Promise<T>;
 
 interface Answer<T> {
   readonly result: T;
-  /** Set if another datacenter has answered than the one in use, with the reason why it was asked. */
-  readonly change?: { datacenter: string; reason: string };
+  readonly datacenter: string;
+  /** Why the first datacenter was passed over. */
+  readonly reason?: string;
 }
 
 /**
@@ -76,32 +80,14 @@ export class Failover {
    */
   async execute<T>(executeIn: ExecuteIn<T>): Promise<T> {
     const first = this.current;
-    const sentAt = performance.now();
-    let timer: NodeJS.Timeout | undefined;
-    let others: Promise<Answer<T> | undefined> | undefined;
-    const { result, change } = await new Promise<Answer<T>>((resolve, reject) => {
-      const askOthers = async (reason: string): Promise<void> => {
-        const answer = await (others ??= this.executeElsewhere(executeIn, first, reason));
-        if (answer) resolve(answer);
-      };
-      timer = setInterval(() => {
-        if (this.takesTooLong(first, sentAt)) askOthers('no answer for a second').catch(() => undefined);
-      }, CHECK_MS);
-      executeIn(first).then(
-        (result) => resolve({ result }),
-        (error: Error) =>
-          this.isFailureOf(first, error)
-            ? askOthers(error.reason).then(() => reject(error), reject)
-            : reject(error),
-      );
-    }).finally(() => clearInterval(timer));
+    const { result, datacenter, reason } = await this.ask(executeIn, [first]);
     // Another statement may have changed the datacenter meanwhile.
-    if (change && this.current === first) this.use(change.datacenter, `${first}: ${change.reason}`);
+    if (datacenter !== first && this.current === first) this.use(datacenter, `${first}: ${reason}`);
     return result;
   }
 
-  /** Has to be called when a second read starts. */
-  countSecondRead(): void {
+  /** Counts a second read that has found no missed write. */
+  recordConfirmedRead(): void {
     this.catchUp.readsLeft--;
     this.endCatchUpIfDue();
   }
@@ -115,42 +101,58 @@ export class Failover {
     clearInterval(this.timer);
   }
 
+  /** Sends the statement to the last datacenter of `asked`, and to the next one if that one fails or takes too long. */
+  private ask<T>(executeIn: ExecuteIn<T>, asked: readonly string[]): Promise<Answer<T>> {
+    const datacenter = asked.at(-1)!;
+    const sentAt = performance.now();
+    let timer: NodeJS.Timeout | undefined;
+    let next: Promise<Answer<T>> | undefined;
+    return new Promise<Answer<T>>((resolve, reject) => {
+      const askNext = async (reason: string): Promise<void> =>
+        resolve({ ...(await (next ??= this.askNext(executeIn, asked))), reason });
+      const onError = (error: Error): void => {
+        if (!this.isWorthAskingNext(asked, error)) return reject(error);
+        askNext(error.reason).catch((other: Error) =>
+          reject(other instanceof DatacenterDownError ? error : other),
+        );
+      };
+      timer = setInterval(() => {
+        if (this.takesTooLong(asked, sentAt)) askNext('no answer for a second').catch(() => undefined);
+      }, CHECK_MS);
+      executeIn(datacenter).then((result) => resolve({ result, datacenter }), onError);
+    }).finally(() => clearInterval(timer));
+  }
+
+  private async askNext<T>(executeIn: ExecuteIn<T>, asked: readonly string[]): Promise<Answer<T>> {
+    const all = [this.options.local(), ...(this.options.remotes() ?? [])];
+    const next = all.find((datacenter) => !asked.includes(datacenter));
+    if (next === undefined) throw new DatacenterDownError('no other datacenter is left', undefined);
+    return this.ask(executeIn, [...asked, next]);
+  }
+
   /** Slow local nodes are overloaded, and their load would overwhelm another datacenter too. Only silence counts for them. */
-  private takesTooLong(datacenter: string, sentAt: number): boolean {
-    if (datacenter !== this.current) return true;
+  private takesTooLong(asked: readonly string[], sentAt: number): boolean {
+    if (!asked.includes(this.current)) return true;
     if (performance.now() - sentAt < PATIENCE_MS) return false;
-    if (this.remote) return true;
+    if (!this.isOnlyLocal(asked)) return true;
     // Silence may be only a pause, which is not worth the wrong answers of a datacenter that lacks writes.
     return this.backlogSeconds <= 0 && this.options.areLocalNodesSilent(PATIENCE_MS);
   }
 
   /** Every failure of a remote datacenter counts, so that it cannot fail a request which the local nodes would answer. */
-  private isFailureOf(datacenter: string, error: Error): error is StorageError {
-    return error instanceof (datacenter === this.options.local() ? DatacenterDownError : StorageError);
+  private isWorthAskingNext(asked: readonly string[], error: Error): error is StorageError {
+    return error instanceof (this.isOnlyLocal(asked) ? DatacenterDownError : StorageError);
   }
 
-  /** Tries the other datacenters one after the other while they are down. Resolves with nothing if all are. */
-  private async executeElsewhere<T>(executeIn: ExecuteIn<T>, first: string, reason: string) {
-    for (const datacenter of new Set([
-      this.current,
-      this.options.local(),
-      ...(this.options.remotes() ?? []),
-    ])) {
-      try {
-        if (datacenter !== first)
-          return { result: await executeIn(datacenter), change: { datacenter, reason } };
-      } catch (error) {
-        if (!(error instanceof DatacenterDownError)) throw error;
-      }
-    }
-    return undefined;
+  private isOnlyLocal(asked: readonly string[]): boolean {
+    return asked.length === 1 && asked[0] === this.options.local();
   }
 
   private async probe(): Promise<void> {
     const { options, remote } = this;
     const remotes = options.remotes();
     if (!remotes) return;
-    if (!remote && remotes.length === 0) return this.enter('local', 'there is no other datacenter');
+    if (remotes.length === 0) return this.enter('local', 'there is no other datacenter');
     const deadline = performance.now() + PROBE_MS;
     const [replicates, isLocalUp] = await Promise.all([
       succeeds(options.probeReplication(deadline)),
@@ -159,14 +161,14 @@ export class Failover {
     if (this.remote !== remote) return;
     this.failedProbes = replicates ? 0 : this.failedProbes + 1;
     if (remote) this.afterProbeInFallback(isLocalUp, replicates);
-    else this.afterProbe(replicates);
+    else this.afterProbe();
   }
 
-  private afterProbe(replicates: boolean): void {
+  private afterProbe(): void {
     if (this.failedProbes >= MAX_FAILED_PROBES) {
       this.growBacklog();
       this.enter('isolated', 'writes at EACH_QUORUM fail');
-    } else if (replicates) {
+    } else {
       this.backlogSeconds = Math.max(this.backlogSeconds - 1, 0);
       if (this.state === 'isolated') this.startCatchUp('writes at EACH_QUORUM succeed again');
       this.endCatchUpIfDue();
@@ -200,8 +202,9 @@ export class Failover {
 
   private endCatchUpIfDue(): void {
     const { until, readsLeft } = this.catchUp;
-    const isDue = readsLeft <= 0 && performance.now() >= until && this.backlogSeconds <= 0;
-    if (isDue && this.state === 'catching_up') this.enter('local', 'second reads find no missed writes');
+    // The states `isolated` and `remote` always have a backlog.
+    if (readsLeft <= 0 && performance.now() >= until && this.backlogSeconds <= 0)
+      this.enter('local', 'second reads find no missed writes');
   }
 
   private enter(state: FailoverState, reason: string, remote?: string): void {

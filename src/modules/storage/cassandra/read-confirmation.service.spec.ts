@@ -16,7 +16,7 @@ const MOVE = { isInOtherTable: true, previous: {} };
 /** Has one answer for reads in the local datacenter, and another one for reads in all. */
 class TwoDatacenters {
   timeoutMs = 2_450;
-  readonly failover = { confirmsReads: true, countSecondRead: jest.fn(), recordMissedWrite: jest.fn() };
+  readonly failover = { confirmsReads: true, recordConfirmedRead: jest.fn(), recordMissedWrite: jest.fn() };
   localMs = 0;
   hangs = false;
   readonly local = new Map<string, SelectedColumns>();
@@ -138,12 +138,12 @@ describe('while the process is catching up', () => {
   });
 
   it.each([
-    ['16 misses', {}, { same: 16, skipped: 4 }],
-    ['2 hits', { local: written('local', MINUTE_MS) }, { deleted: 2, skipped: 18 }],
-  ])('confirms %s at a time if the first reads are slow', async (_, rows, expected) => {
+    ['4 misses', {}, { same: 80 + 4, skipped: 12 }],
+    ['3 hits', { local: written('local', MINUTE_MS) }, { deleted: 80 + 3, skipped: 13 }],
+  ])('confirms its first 80 reads on slow nodes, and then %s at a time', async (_, rows, expected) => {
     given(rows);
     cassandra.localMs = 51;
-    await Promise.all([readMany(20), pass(200)]);
+    for (let i = 0; i < 6; i++) await Promise.all([readMany(16), pass(200)]);
     expect(await outcomes()).toEqual(expected);
   });
 
@@ -156,6 +156,7 @@ describe('while the process is catching up', () => {
     await pass(1);
     await read();
     expect(await outcomes()).toEqual({ failed: 16, same: 1 });
+    expect(cassandra.failover.recordConfirmedRead).toHaveBeenCalledTimes(1);
   });
 
   describe('a second read that hangs', () => {

@@ -10,12 +10,14 @@ const TIMEOUT_MS = 1_000;
 /** A second read gets at most this share of the time that its request has left, because more statements may follow. */
 const DEADLINE_SHARE = 0.5;
 /**
- * The usual limit is enough for 80 reads a second with datacenters that are 60 ms apart. On busy nodes, most hits stay unconfirmed,
- * because second reads would overload the nodes. Misses keep the usual limit, because a wrong one logs a user out.
+ * The usual limit is enough for 80 reads a second with datacenters that are 60 ms apart. That many would overload busy nodes. Hits then
+ * leave room for misses, because a wrong miss logs a user out.
  */
-const MAX_RUNNING = { usual: 16, forHitsOnBusyNodes: 2 };
+const MAX_RUNNING = { usual: 16, busy: { hits: 3, misses: 4 } };
 /** The local nodes count as busy if the first read takes longer. */
 const BUSY_MS = 50;
+/** The first reads of a process have the usual limit. After a loss of power, nodes are slow at first, and most likely behind. */
+const FIRST_READS = 80;
 /**
  * A read that timed out still counts as running for this long. While a replica hangs, the read blocks a thread of its coordinator until
  * Cassandra's `read_request_timeout` of five seconds, and local reads need the same threads.
@@ -37,6 +39,7 @@ type Found = SelectedColumns | undefined;
 @Injectable()
 export class ReadConfirmationService {
   private running = 0;
+  private reads = 0;
 
   constructor(
     private readonly cassandra: CassandraService,
@@ -52,9 +55,9 @@ export class ReadConfirmationService {
     const first = cassandra.failover.confirmsReads ? 'getWritten' : statement;
     const local = await cassandra.run({ statement: first, row }, limits);
     if (!cassandra.failover.confirmsReads) return local;
-    const isBusy = performance.now() - start > BUSY_MS;
-    if (this.running < (local && isBusy ? MAX_RUNNING.forHitsOnBusyNodes : MAX_RUNNING.usual))
-      return this.confirm(local, row, limits);
+    const isBusy = ++this.reads > FIRST_READS && performance.now() - start > BUSY_MS;
+    const limit = isBusy ? MAX_RUNNING.busy[local ? 'hits' : 'misses'] : MAX_RUNNING.usual;
+    if (this.running < limit) return this.confirm(local, row, limits);
     this.outcomes.inc({ outcome: 'skipped' });
     return local;
   }
@@ -64,7 +67,6 @@ export class ReadConfirmationService {
     const { requestDeadline = limits.deadline, trace } = limits;
     const now = performance.now();
     const deadline = now + Math.min((requestDeadline - now) * DEADLINE_SHARE, TIMEOUT_MS);
-    cassandra.failover.countSecondRead();
     this.running++;
     try {
       const merged = await cassandra.run({ statement: 'getEverywhere', row }, { deadline, trace });
@@ -72,6 +74,7 @@ export class ReadConfirmationService {
       const outcome = compare(local, merged);
       this.outcomes.inc({ outcome });
       if (outcome === 'missed_write') cassandra.failover.recordMissedWrite();
+      else cassandra.failover.recordConfirmedRead();
       return merged;
     } catch (error) {
       const isSlow = error instanceof StorageError && error.isTimeoutOrOverload;

@@ -5,7 +5,7 @@ import { type BoundStatement, isAnswerTo } from '../statements.js';
 import { NodeHealth } from './node-health.js';
 
 /** A healthy node answers sooner, also if it pauses for garbage collection. */
-export const SLOW_MS = 500;
+const SLOW_MS = 500;
 /** A connection is stalled if its node owes an answer, and has sent none, for this time. */
 const STALLED_MS = 5_000;
 /** The driver waits this much longer than the request, because a late answer shows that the connection is not stalled. */
@@ -46,9 +46,14 @@ export class Coordinator {
     this.address = host.address;
   }
 
+  /** Whether the node has owed an answer for half a second. A busy node still answers some requests. */
+  get hangs(): boolean {
+    return this.owedMs >= SLOW_MS;
+  }
+
   /** Whether the node neither hangs nor is overloaded. */
   get isResponsive(): boolean {
-    return this.owedMs < SLOW_MS && !this.lastAnswer.wasSlow;
+    return !this.hangs && !this.lastAnswer.wasSlow;
   }
 
   /**

@@ -208,6 +208,16 @@ describe('a stalled connection', () => {
     expect(await execute()).toBe('row');
   });
 
+  it('gets requests again after the driver has replaced it', async () => {
+    const [node] = connect(1);
+    node.answer = hang;
+    await load(9);
+    node.answer = succeed;
+    node.close();
+    await pass(0);
+    expect(await execute()).toBe('row');
+  });
+
   it('is not one whose answers are all late', async () => {
     const [node] = connect(1);
     node.answer = (attempt) => setTimeout(() => attempt.answered('row'), 2 * TIMEOUT_MS);
@@ -224,6 +234,21 @@ describe('a stalled connection', () => {
     await pass(9_000);
     expect(await execute()).toBe('row');
   });
+});
+
+it.each<[string, boolean, Answer]>([
+  ['a quick answer a second ago', true, succeed],
+  [
+    'a slow answer a second ago, as in an overload',
+    false,
+    (attempt) => setTimeout(() => attempt.answered('row'), 501),
+  ],
+  ['an answer less than a second ago', false, (attempt) => setTimeout(() => attempt.answered('row'), 400)],
+  ['an error less than a second ago', false, (attempt) => setTimeout(() => attempt.failed(REFUSAL), 400)],
+])('after %s, the nodes count as silent: %s', async (title, areSilent, answer) => {
+  connect(1)[0].answer = answer;
+  await Promise.all([failureOf(execute()), pass(title.includes('slow') ? 1_501 : 1_000)]);
+  expect(client.areSilent(1_000)).toBe(areSilent);
 });
 
 describe('requests are sent', () => {
@@ -308,6 +333,29 @@ describe('a request that fails on a node', () => {
     expect([client.deprioritizedNodes, retries]).toEqual([0, 2]);
   });
 
+  it('is not retried if the driver has wrapped an error of the statement', async () => {
+    const [first] = connect(2);
+    const error = response(code.syntaxError);
+    first.answer = fail(new errors.NoHostAvailableError({ [first.address]: error }));
+    expect(await failureOf(execute())).toBe(error);
+  });
+
+  it('does not deprioritize a node that fails only now and then', async () => {
+    const [first] = connect(2);
+    first.answer = (attempt) => (first.sent % 10 === 0 ? attempt.failed(REFUSAL) : succeed(attempt));
+    await executeTimes(200);
+    expect(healthChanges).toEqual([]);
+  });
+
+  it('keeps a node deprioritized while its probes are slow', async () => {
+    const [first] = connect(2);
+    first.answer = fail(REFUSAL);
+    await executeTimes(10);
+    first.answer = (attempt) => setTimeout(() => attempt.answered('row'), 600);
+    await pass(10_000);
+    expect(client.deprioritizedNodes).toBe(1);
+  });
+
   it('does not deprioritize a node that has lost its connection', async () => {
     const [first] = connect(2);
     first.answer = fail(LOST);
@@ -390,8 +438,19 @@ describe('a request to a node that does not answer', () => {
     await useAllTokens();
     for (const node of nodes) node.answer = answer;
     hedges = [];
-    for (let i = 0; i < 40; i++, await pass(50)) void failureOf(execute());
+    for (let i = 0; i < 40; i++, await pass(50)) nodes.forEach(() => void failureOf(execute()));
     expect(hedges).toEqual([]);
+  });
+
+  it('is not hedged without a token if its node is only busy', async () => {
+    const [first] = connect(3);
+    await useAllTokens();
+    for (const node of nodes) node.answer = succeed;
+    first.answer = (attempt) => setTimeout(() => attempt.answered('row'), 900);
+    for (let i = 0; i < 40; i++, await pass(50)) void execute();
+    hedges = [];
+    for (let i = 0; i < 40; i++, await pass(50)) void execute();
+    expect(hedges.length).toBeLessThanOrEqual(1);
   });
 
   it('is not a failure of the node if the others are as slow', async () => {
@@ -447,6 +506,12 @@ describe('a request that waits for every datacenter', () => {
     expect([hedges.length, isResponsive()]).toEqual([30, true]);
     await Promise.all([...results, pass(1_000)]);
     expect(isResponsive()).toBe(true);
+  });
+
+  it('does not count against a node that another one overtakes', async () => {
+    connect(2)[0].answer = hang;
+    for (let i = 0; i < 20; i++) await Promise.all([remove(), pass(100)]);
+    expect(healthChanges).toEqual([]);
   });
 
   it('is not sent again to nodes that refuse it', async () => {

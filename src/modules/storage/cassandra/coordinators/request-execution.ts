@@ -1,7 +1,7 @@
 import { errors, type types } from 'cassandra-driver';
 import { isRetryable } from '../cassandra-errors.js';
 import type { BoundStatement, Statement } from '../statements.js';
-import { type Coordinator, SLOW_MS } from './coordinator.js';
+import type { Coordinator } from './coordinator.js';
 import type { HedgePolicy } from './hedge-policy.js';
 
 /** Once this many nodes have refused a request, others would refuse it as well. */
@@ -36,7 +36,6 @@ interface PlannedRequest {
  * delay without an answer, the next node gets the request as well (a hedge), and the first answer counts.
  */
 export class RequestExecution {
-  private readonly startedAt = performance.now();
   private hedgeDelayMs: number;
   /** In the order in which they were sent. */
   private readonly attempts: Attempt[] = [];
@@ -91,8 +90,8 @@ export class RequestExecution {
 
   /** An earlier fault may have used up the tokens. A node that hangs must not fail requests while another one is responsive. */
   private isHedgeFree(node: Coordinator): boolean {
-    const waitedMs = performance.now() - this.attempts.at(-1)!.sentAt;
-    return waitedMs >= SLOW_MS && node.isResponsive && !this.planned.hedgePolicy.isGlobal;
+    const { isGlobal } = this.planned.hedgePolicy;
+    return !isGlobal && this.attempts.at(-1)!.node.hangs && node.isResponsive;
   }
 
   private sendTo(node: Coordinator): void {
@@ -108,8 +107,7 @@ export class RequestExecution {
     if (this.isOver) return;
     this.end();
     const { hedgePolicy, request, onAnswer } = this.planned;
-    // Attempts that met a slow node in another datacenter must not delay the hedges of later requests.
-    hedgePolicy.recordLatency(performance.now() - (hedgePolicy.isGlobal ? attempt.sentAt : this.startedAt));
+    hedgePolicy.recordLatency(performance.now() - attempt.sentAt);
     request.observer?.answered(attempt.node.address);
     onAnswer(attempt.node, this.attempts.slice(0, this.attempts.indexOf(attempt)));
     this.resolve(row);
