@@ -434,23 +434,32 @@ describe('a request to a node that does not answer', () => {
     ['hang too', hang],
     ['are overloaded', (attempt) => setTimeout(() => attempt.answered('row'), 900)],
   ])('is not hedged without a token if the other nodes %s', async (_, answer) => {
-    connect(3);
+    const [first] = connect(3);
     await useAllTokens();
-    for (const node of nodes) node.answer = answer;
+    for (const node of nodes) node.answer = node === first ? hang : answer;
     hedges = [];
     for (let i = 0; i < 40; i++, await pass(50)) nodes.forEach(() => void failureOf(execute()));
     expect(hedges).toEqual([]);
   });
 
-  it('is not hedged without a token if its node is only busy', async () => {
-    const [first] = connect(3);
+  it('is not hedged without a token if its node answers other requests', async () => {
+    connect(3);
     await useAllTokens();
-    for (const node of nodes) node.answer = succeed;
-    first.answer = (attempt) => setTimeout(() => attempt.answered('row'), 900);
-    for (let i = 0; i < 40; i++, await pass(50)) void execute();
+    const values = ['slow'];
+    for (const node of nodes) node.answer = (attempt) => attempt.request === values || succeed(attempt);
     hedges = [];
-    for (let i = 0; i < 40; i++, await pass(50)) void execute();
-    expect(hedges.length).toBeLessThanOrEqual(1);
+    void failureOf(execute({ values }));
+    for (let i = 0; i < 4; i++, await pass(400)) await executeTimes(3);
+    expect(hedges).toEqual([]);
+  });
+
+  it('waits longer before each further hedge', async () => {
+    for (const node of connect(3)) node.answer = hang;
+    void failureOf(execute());
+    await pass(2.5 * HEDGE_MS - 1);
+    expect(counts()).toEqual([1, 1, 0]);
+    await pass(1);
+    expect(counts()).toEqual([1, 1, 1]);
   });
 
   it('is not a failure of the node if the others are as slow', async () => {
@@ -498,7 +507,7 @@ describe('a request that waits for every datacenter', () => {
     expect(healthChanges).toEqual([]);
   });
 
-  it('gets no hedge without a token, and does not make its node look slow', async () => {
+  it('does not make its node look slow', async () => {
     connect(1)[0].answer = (attempt) => setTimeout(() => attempt.answered('row'), 1_900);
     const results = Array.from({ length: 40 }, remove);
     await pass(1_000);

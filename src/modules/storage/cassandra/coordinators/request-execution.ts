@@ -82,16 +82,12 @@ export class RequestExecution {
     if (!node || this.isLate) return this.hedgeIn(Infinity);
     this.hedgeDelayMs *= hedgePolicy.budget.backoff;
     this.hedgeIn(this.hedgeDelayMs);
-    if (!this.isHedgeFree(node) && !hedgePolicy.takeToken()) return;
+    // An earlier fault may have used up the tokens. A node that hangs must not fail requests while another one is responsive.
+    const isFree = this.attempts.at(-1)!.node.hangs && node.isResponsive;
+    if (!isFree && !hedgePolicy.takeToken()) return;
     this.options.onHedge?.(request.statement);
     request.observer?.hedged(node.address);
     this.sendTo(node);
-  }
-
-  /** An earlier fault may have used up the tokens. A node that hangs must not fail requests while another one is responsive. */
-  private isHedgeFree(node: Coordinator): boolean {
-    const { isGlobal } = this.planned.hedgePolicy;
-    return !isGlobal && this.attempts.at(-1)!.node.hangs && node.isResponsive;
   }
 
   private sendTo(node: Coordinator): void {
