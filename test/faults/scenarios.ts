@@ -47,6 +47,17 @@ export const CALIBRATION_SCENARIOS: Scenario[] = [
       }),
   },
   {
+    name: 'cut-in-fallback',
+    title: 'The link is cut during a fallback, after the local nodes have their hints',
+    run: (testbed) =>
+      underLoad(testbed, READS_AND_WRITES, async (note) => {
+        await freeze(testbed.eqiad, 30_000, note);
+        await sleep(25_000);
+        expect(await testbed.services.eqiad.state()).toBe('remote');
+        await cutLink(testbed, 20_000, note);
+      }),
+  },
+  {
     name: 'cut-then-local-dark',
     title: 'Soon after a cut, one local node goes dark, and then a second',
     run: (testbed) =>

@@ -40,6 +40,7 @@ export const CASES = {
     eqiad('nodes frozen', [5, 2]),
     codfw('nodes frozen', [19, 30], { nodes: [1, 2] }),
   ),
+  'cut-in-fallback': event(eqiad('nodes frozen', [5, 30]), eqiad('link cut', [60, 20])),
   'cut-then-local-dark': event(
     eqiad('link cut', [5, 10]),
     eqiad('nodes frozen', [30, 40], { nodes: [1] }),

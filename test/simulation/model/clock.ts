@@ -76,7 +76,7 @@ export class Clock {
           while (!isOver()) if (this.fireNext()) return void Promise.resolve().then(afterPromises);
           resolve();
         } catch (error) {
-          reject(error as Error);
+          reject(error instanceof Error ? error : new Error(String(error)));
         }
       };
       step();
