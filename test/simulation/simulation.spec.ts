@@ -106,6 +106,19 @@ describe('Kask', () => {
 });
 
 describe('the simulation', () => {
+  it.each([
+    ['one-frozen', 'failed', 18],
+    ['two-frozen', 'failed', 678],
+    ['unavailable-coordinator', 'failed', 154],
+    ['behind-after-cut', 'outdated', 291],
+  ] as const)(
+    'predicts for %s, within a factor of two, the %s requests of the Go service',
+    async (name, count, real) => {
+      const predicted = (await simulate(CASES[name], PlainClient))[count];
+      expect(Math.abs(Math.log2(predicted / real))).toBeLessThan(1);
+    },
+  );
+
   it('replays a seed exactly', async () => {
     expect(await simulate(scheduleOf(1), Kask)).toEqual(await simulate(scheduleOf(1), Kask));
   });
