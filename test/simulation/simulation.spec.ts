@@ -93,6 +93,19 @@ describe('Kask', () => {
     );
   });
 
+  it('does not fill a lowered concurrency limit with second reads over a slow link', async () => {
+    await run(testbed([eqiad('link slow', [4, 30]), eqiad('process without network', [8, 14])]));
+  });
+
+  it('ends a fallback over a slow link as soon as the local nodes answer', async () => {
+    const faults = [
+      eqiad('link cut for nodes', [4, 6]),
+      eqiad('link slow', [6, 50]),
+      eqiad('nodes dark', [8, 30]),
+    ];
+    await run(testbed(faults, { perSecond: [12, 0] }));
+  });
+
   it('slows no more than 100 reads of each process in a deployment', async () => {
     const { slow, failed } = await run(testbed([eqiad('deployment', [12, 0])]));
     expect(failed).toBe(0);

@@ -56,6 +56,10 @@ export class ConcurrencyLimitService {
     return this.running >= this.max;
   }
 
+  get isHalfUsed(): boolean {
+    return this.running > this.max / 2;
+  }
+
   begin(): void {
     this.running++;
     if (this.running > this.mostRunning) this.mostRunning = this.running;

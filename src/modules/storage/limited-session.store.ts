@@ -39,7 +39,7 @@ export class LimitedSessionStore extends SessionStore {
   }
 
   get(row: Row, options?: ReadOptions): Promise<Session | undefined> {
-    return this.run('get', () => this.store.get(row, options));
+    return this.run('get', () => this.store.get(row, { ...options, isBusy: this.limit.isHalfUsed }));
   }
 
   set(row: Row, value: Buffer, options: SetOptions): Promise<void> {
@@ -47,7 +47,7 @@ export class LimitedSessionStore extends SessionStore {
   }
 
   renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
-    return this.run('renew', () => this.store.renew(row, options));
+    return this.run('renew', () => this.store.renew(row, { ...options, isBusy: this.limit.isHalfUsed }));
   }
 
   delete(row: Row, options?: DeleteOptions): Promise<DeleteOutcome> {

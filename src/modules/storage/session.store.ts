@@ -29,6 +29,8 @@ export interface ReadOptions {
   readonly trace?: RequestTrace;
   /** When a request with several operations times out, by `performance.now()`. Optional statements have to end well before. */
   readonly requestDeadline?: number;
+  /** Whether optional statements could cause other operations to be rejected. */
+  readonly isBusy?: boolean;
 }
 
 export interface DeleteOptions extends Pick<ReadOptions, 'trace'> {

@@ -13,6 +13,7 @@ const TIMEOUT_MS = 2_500;
 
 describe('the SessionStore of StorageModule', () => {
   let store: SessionStore;
+  let backing: SessionStore;
 
   beforeEach(async () => {
     const inner = {
@@ -28,6 +29,7 @@ describe('the SessionStore of StorageModule', () => {
       .useValue(inner)
       .compile();
     store = module.get(SessionStore);
+    backing = module.get(EmbeddedSessionStore);
   });
 
   it('limits concurrent writes and renewals, and not deletes', async () => {
@@ -38,6 +40,14 @@ describe('the SessionStore of StorageModule', () => {
     const counts = await register.getSingleMetricAsString('kask_storage_operations_total');
     expect(counts).toContain('{operation="set",result="rejected"} 1');
     expect(await register.metrics()).not.toMatch(/duration_seconds_count\{operation="(set|renew).*"\} [1-9]/);
+  });
+
+  it('marks reads as busy while more than half of the limit is used', async () => {
+    const get = jest.spyOn(backing, 'get');
+    await store.get(rowOf('key'));
+    for (let i = 0; i < 512; i++) void store.set(rowOf('key'), VALUE, MINUTE);
+    await store.get(rowOf('key'));
+    expect(get.mock.calls.map(([, options]) => options?.isBusy)).toEqual([false, true]);
   });
 
   it('lowers the limit after timeouts', async () => {

@@ -61,6 +61,10 @@ export class CassandraService implements OnApplicationShutdown {
     remotes: () => this.connection.client && this.connection.remoteDatacenters(),
     areLocalNodesSilent: (forMs) =>
       this.coordinatorsIn(this.connection.localDatacenter())?.areSilent(forMs) ?? false,
+    hasResponsiveNode: () =>
+      this.coordinatorsInUse()
+        ?.available()
+        .some((node) => node.isResponsive) ?? true,
     probeLocalNodes: (deadline) => this.probeLocalNodes(deadline),
     probeReplication: (deadline) =>
       this.executeIn(this.connection.localDatacenter(), this.replicationProbe(), deadline),

@@ -53,6 +53,7 @@ beforeEach(() => {
     local: () => 'eqiad',
     remotes: () => (isConnected ? Object.keys(datacenters).slice(1) : undefined),
     areLocalNodesSilent: () => datacenters.eqiad === 'hangs',
+    hasResponsiveNode: () => true,
     probeLocalNodes: () => executeIn('eqiad'),
     probeReplication: async () => {
       if (probeMs > 0) await new Promise((resolve) => setTimeout(resolve, probeMs));

@@ -31,6 +31,8 @@ export interface FailoverOptions {
   /** Returns the other datacenters that may get statements, or nothing before the first connection. */
   remotes(): readonly string[] | undefined;
   areLocalNodesSilent(forMs: number): boolean;
+  /** Returns whether a node of the datacenter in use answers quickly. */
+  hasResponsiveNode(): boolean;
   /** Resolves if the local nodes execute reads at LOCAL_QUORUM. */
   probeLocalNodes(deadline: number): Promise<unknown>;
   /** Resolves if the local nodes execute a write at EACH_QUORUM. */
@@ -178,8 +180,9 @@ export class Failover {
   private afterProbeInFallback(isLocalUp: boolean, replicates: boolean): void {
     if (!isLocalUp) return this.growBacklog();
     this.backlogSeconds -= replicates ? 1 : UNREPLICATED_SECOND;
-    if (this.backlogSeconds <= 0)
-      this.use(this.options.local(), 'the local nodes have had time for their hints');
+    if (this.backlogSeconds <= 0) this.startCatchUp('the local nodes have had time for their hints');
+    // Slow statements keep the concurrency limit low, which rejects requests that the local nodes would answer.
+    else if (!this.options.hasResponsiveNode()) this.startCatchUp(`${this.remote}: all nodes are slow`);
   }
 
   private growBacklog(): void {

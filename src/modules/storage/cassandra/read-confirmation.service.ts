@@ -10,8 +10,8 @@ const TIMEOUT_MS = 1_000;
 /** A second read gets at most this share of the time that its request has left, because more statements may follow. */
 const DEADLINE_SHARE = 0.5;
 /**
- * The usual limit is enough for 80 reads a second with datacenters that are 60 ms apart. That many would overload busy nodes. Hits then
- * leave room for misses, because a wrong miss logs a user out.
+ * The usual limit is enough for 80 reads a second with datacenters that are 60 ms apart. That many would overload busy nodes, or fill a
+ * lowered concurrency limit. Hits then leave room for misses, because a wrong miss logs a user out.
  */
 const MAX_RUNNING = { usual: 16, busy: { hits: 3, misses: 4 } };
 /** The local nodes count as busy if the first read takes longer. */
@@ -55,8 +55,8 @@ export class ReadConfirmationService {
     const first = cassandra.failover.confirmsReads ? 'getWritten' : statement;
     const local = await cassandra.run({ statement: first, row }, limits);
     if (!cassandra.failover.confirmsReads) return local;
-    const isBusy = ++this.reads > FIRST_READS && performance.now() - start > BUSY_MS;
-    const limit = isBusy ? MAX_RUNNING.busy[local ? 'hits' : 'misses'] : MAX_RUNNING.usual;
+    const isSlow = ++this.reads > FIRST_READS && performance.now() - start > BUSY_MS;
+    const limit = isSlow || limits.isBusy ? MAX_RUNNING.busy[local ? 'hits' : 'misses'] : MAX_RUNNING.usual;
     if (this.running < limit) return this.confirm(local, row, limits);
     this.outcomes.inc({ outcome: 'skipped' });
     return local;
