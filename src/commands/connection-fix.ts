@@ -17,7 +17,7 @@ interface ConnectionFix {
 
 const CLOSED = /ECONNRESET|EPIPE|Socket was closed|closed the connection/;
 
-/** The order matters: `connectionFix` returns the first entry that matches the error, or else the last entry. */
+/** The order matters: `connectionFix` returns the first entry that matches the error. */
 export const CONNECTION_FIXES: readonly ConnectionFix[] = [
   {
     code: 'unknown_datacenter',
@@ -109,17 +109,17 @@ export const CONNECTION_FIXES: readonly ConnectionFix[] = [
   },
   {
     code: 'no_answer',
-    reason: /\bconnect E[A-Z]+|timeout|did not reply|No connection|DOWN/,
+    reason: /\bconnect E[A-Z]+|Connection timeout|did not reply|No connection|DOWN/,
     example: 'connect ECONNREFUSED …, or no answer',
-    fix: 'start Cassandra there, or check cassandra.hosts, cassandra.port and firewalls',
+    // A node that is started after a long outage, or after its removal, can bring deleted sessions back.
+    fix: 'check the address, the port and firewalls; for a node that is down, see docs/run/backup-and-restore.md',
   },
-  { example: 'all others', fix: 'see nodetool status, and the logs of the nodes' },
 ];
 
-/** Returns the advice for an error of one node or of several. */
-export function connectionFix(error: unknown, { tls }: Pick<CassandraSettings, 'tls'>): string {
+/** Returns the advice for an error of one node or of several. An unknown error gets none. */
+export function connectionFix(error: unknown, { tls }: Pick<CassandraSettings, 'tls'>): string | undefined {
   const fixes = CONNECTION_FIXES.filter(({ isTls }) => isTls === undefined || isTls === Boolean(tls));
-  return (fixes.find((fix) => nodeErrors(error).some((each) => matches(fix, each))) ?? fixes.at(-1)!).fix;
+  return fixes.find((fix) => nodeErrors(error).some((each) => matches(fix, each)))?.fix;
 }
 
 function matches({ code, reason }: ConnectionFix, error: unknown): boolean {

@@ -13,6 +13,13 @@ it.each(CONNECTION_FIXES)('finds the fix for: $example', ({ code, example, isTls
   expect(connectionFix(error, { tls: isTls ? new CassandraTlsSettings() : undefined })).toBe(fix);
 });
 
+it.each(['Server timeout during read query at consistency ONE', 'unknown to Kask'])(
+  'has no fix for: %s',
+  (message) => {
+    expect(connectionFix(new Error(message), {})).toBeUndefined();
+  },
+);
+
 it.each([
   { lifetime: 1, left: 0.33, verdict: 'ok' },
   { lifetime: 1, left: 0.2, verdict: 'warn' },

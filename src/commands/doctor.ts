@@ -77,7 +77,5 @@ function start(settings: Settings): { name: string; results: Promise<CheckResult
 /** Turns an error of a check, and a check that does not end, into results. */
 async function complete(name: string, check: () => Promise<CheckResult[]>): Promise<CheckResult[]> {
   const late = `no result within ${TIMEOUT_MS / 1000} s`;
-  return withTimeout(check(), TIMEOUT_MS, late).catch((error: unknown) => [
-    fail(name, explain(error), 'correct the other faults first'),
-  ]);
+  return withTimeout(check(), TIMEOUT_MS, late).catch((error: unknown) => [fail(name, explain(error))]);
 }

@@ -19,17 +19,18 @@ export interface CheckResult {
   verdict: Verdict;
   what: string;
   found: string;
-  /** A shell command, a CQL statement or a sentence. */
+  /** A shell command, a CQL statement or a sentence. Missing if no advice is known to fit. */
   fix?: string;
   /** Identifies the results that a command treats differently from others. */
   code?: 'table_option';
 }
 
 export const ok = (what: string, found: string): CheckResult => ({ verdict: 'ok', what, found });
-export const warn = (...[what, found, fix]: string[]) =>
-  ({ verdict: 'warn', what, found, fix }) as CheckResult;
-export const fail = (...[what, found, fix]: string[]) =>
-  ({ verdict: 'fail', what, found, fix }) as CheckResult;
+const faultOf =
+  (verdict: Verdict) =>
+  (what: string, found: string, fix?: string): CheckResult => ({ verdict, what, found, fix });
+export const warn = faultOf('warn');
+export const fail = faultOf('fail');
 
 const COLOURS = { ok: 'green', warn: 'yellow', fail: 'red' } as const;
 const CLEAR_LINE = '\r\x1b[K';

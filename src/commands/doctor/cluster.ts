@@ -129,8 +129,7 @@ export async function schemaSummary(settings: Settings, cluster: Promise<Cluster
 export async function checkClock(_settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
   const { schema, offsetMs } = await cluster;
   if (!schema) return [];
-  if (offsetMs === undefined)
-    return [warn('clock', 'no node answered quickly enough to compare', 'try again')];
+  if (offsetMs === undefined) return [warn('clock', 'no node answered quickly enough to compare')];
   const found = describeOffset(offsetMs);
   const state = clockState(offsetMs);
   if (state === 'ok') return [ok('clock', found)];

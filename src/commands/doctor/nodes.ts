@@ -13,6 +13,7 @@ import { type NodeVisit, visitNode } from './test-connections.js';
 export const MAX_CONNECT_MS = 5_000;
 /** If more nodes than this are healthy, the output has their number for each datacenter instead of a line for each node. */
 const MAX_LISTED = 12;
+const NOT_A_NODE = 'correct cassandra.hosts; never start a removed node with its old data';
 
 /** Looks up each host with the resolver of this machine, as the service does. */
 export function checkDns({ cassandra }: Settings): Promise<CheckResult[]> {
@@ -79,11 +80,10 @@ async function connect(
   try {
     visit = await visitNode(cassandra, address, Math.min(cassandra.connect_timeout_ms, MAX_CONNECT_MS));
   } catch (error) {
+    if (isUnknown) return [warn(what, about + explain(error), NOT_A_NODE)];
     // The service needs the nodes of other datacenters only for its fallback.
     const isRemote = node && cassandra.local_dc && node.datacenter !== cassandra.local_dc;
-    return [
-      (isUnknown || isRemote ? warn : fail)(what, about + explain(error), connectionFix(error, cassandra)),
-    ];
+    return [(isRemote ? warn : fail)(what, about + explain(error), connectionFix(error, cassandra))];
   }
   const { tcpMs, tlsMs, names = 'no name', validity } = visit;
   const found = `${about}TCP in ${tcpMs.toFixed(1)} ms${tlsMs === undefined ? '' : `, TLS in ${tlsMs.toFixed(1)} ms`}`;

@@ -95,7 +95,7 @@ describe('kask doctor', () => {
     expect(failures).toEqual([
       expect.stringMatching(/^dns nowhere\.invalid: no address \(\w+\) -> correct cassandra\.hosts/),
       expect.stringMatching(
-        /^node 127\.0\.0\.1: .*connect ECONNREFUSED 127\.0\.0\.1:1 -> start Cassandra there/,
+        /^node 127\.0\.0\.1: .*connect ECONNREFUSED 127\.0\.0\.1:1 -> check the address, the port/,
       ),
       expect.stringMatching(/^cluster: .*ECONNREFUSED/),
     ]);

@@ -160,7 +160,7 @@ describe('kask schema', () => {
     const away = await schema(['check'], { hosts: ['127.0.0.1'], port: 1, connect_timeout_ms: 1000 });
     expect(away.status).toBe(69);
     expect(away.stdout).toMatch(
-      /^fail {2}cassandra: 127\.0\.0\.1:1: connect ECONNREFUSED .+ -> start Cassandra there/,
+      /^fail {2}cassandra: 127\.0\.0\.1:1: connect ECONNREFUSED .+ -> check the address, the port/,
     );
     expect(await schema(['check'], { port: 'none' })).toMatchObject({ status: 78, stdout: '' });
     expect(await schema(['check'], {}, { storage: 'embedded' })).toMatchObject({

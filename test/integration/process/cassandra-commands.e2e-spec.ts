@@ -95,6 +95,15 @@ it.each([
   expect(stdout.includes('warn  cassandra.hosts: all are in eqiad')).toBe(warns);
 });
 
+it('doctor does not advise to start a node that is down, or was removed', async () => {
+  node.peers = [{ address: '127.0.0.4', datacenter: 'codfw' }];
+  const { stdout } = await run('doctor', { hosts: [node.address, '127.0.0.5'] });
+  expect(stdout).toMatch(
+    /^warn {2}node 127.0.0.4: codfw, .* -> check .* see docs\/run\/backup-and-restore.md$/m,
+  );
+  expect(stdout).toMatch(/^warn {2}node 127.0.0.5: not a node .* -> correct cassandra.hosts; never start/m);
+});
+
 it('schema apply names the release of Cassandra that it needs, and creates nothing on an older one', async () => {
   node.release = '3.11.17';
   const { stdout } = await run('schema apply');
@@ -102,11 +111,11 @@ it('schema apply names the release of Cassandra that it needs, and creates nothi
   expect(changesAt(node)).toEqual([]);
 });
 
-it('a command does not advise to start a node that has refused its statement', async () => {
+it('a command gives no advice for an unknown error', async () => {
   const SYNTAX_ERROR = 0x2000;
   node.on(
     OPCODE.query,
     (message, from) => !String(message.body).includes('CREATE') || from.replyError(message, SYNTAX_ERROR),
   );
-  expect((await run('schema apply')).stdout).toContain('as the test wants it -> see nodetool status');
+  expect((await run('schema apply')).stdout).toMatch(/^fail .*as the test wants it$/m);
 });
