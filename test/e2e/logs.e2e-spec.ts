@@ -2,6 +2,9 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { types } from 'cassandra-driver';
+import { OPCODE } from '../harness/cassandra/frames.js';
+import { MisbehavingNode } from '../harness/cassandra/misbehaving-node.js';
 import { Application } from '../harness/service/application.js';
 import { eventually } from '../harness/poll.js';
 import { KaskProcess, type LogLine } from '../harness/service/kask.js';
@@ -156,6 +159,34 @@ it('logs an error if the storage is unavailable', async () => {
     msg: 'session request',
     status: 503,
   });
+});
+
+it('logs the reason of Cassandra without the key, and does not show it to the client', async () => {
+  const GUARDRAIL = 'Guardrail partition_size violated';
+  const node = await MisbehavingNode.start();
+  node.on(OPCODE.execute, (message, from) => {
+    const { key = '', value = '' } = message.execution ?? {};
+    const text = `${GUARDRAIL}: Partition ${key} has ${String(value)}`;
+    return !key.includes(MARK) || from.replyError(message, types.responseErrorCodes.invalid, text);
+  });
+  const cassandra = { hosts: [node.address], port: node.port };
+  const kask = await Application.start({ storage: 'cassandra', log_level: 'debug', cassandra });
+  try {
+    await eventually(() => kask.http.get('/healthz/ready').expect(200), 30_000);
+    const reason = `Cassandra does not accept the statement: ${GUARDRAIL}`;
+    expect((await logged(kask, 'PUT', MARK)).reason).toBe(
+      `The storage cannot serve this request now: ${reason}`,
+    );
+    await kask.http.delete(kask.path(MARK)).expect(503);
+    expect(await kask.waitForLog(({ msg }) => msg.startsWith('a delete is pending'))).toMatchObject({
+      reason,
+    });
+    expect((await kask.http.get(kask.path(MARK)).expect(503)).text).not.toContain('Guardrail');
+  } finally {
+    await kask.stop();
+    await node.stop();
+  }
+  expect(kask.stdout).not.toMatch(new RegExp(`${MARK}|${VALUE}`));
 });
 
 // A process, because a library could also write to its standard output or error.

@@ -13,7 +13,7 @@ import {
   type TableName,
   type TableStatements,
 } from '../../modules/storage/cassandra/statements.js';
-import { StorageError } from '../../modules/storage/storage-error.js';
+import { describeProbeError, StorageError } from '../../modules/storage/storage-error.js';
 import { storageTimeoutMs } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
 import { fail, type CheckResult, ok, warn } from '../terminal.js';
@@ -26,6 +26,7 @@ const KEY_BYTES = 1_025;
 const TTL_SECONDS = 60;
 /** How often each statement is executed. The median duration is reported, because the first attempt is slow. */
 const ATTEMPTS = 5;
+const SEE_REASONS = 'see docs/run/cassandra.md#what-failures-look-like';
 
 /** The statements of sessions, and durations above which users notice them. */
 const OPERATIONS = [
@@ -58,7 +59,7 @@ export async function checkSessions(settings: Settings, cluster: Promise<Cluster
       const results: CheckResult[] = [];
       for (const operation of OPERATIONS) results.push(...(await tryOperation(operation, tables, local)));
       const remotes = datacentersWithSessions(schema).filter((each) => each !== client.datacenter);
-      const fallbacks = remotes.map((datacenter) => tryFallback(datacenter, tables, trialIn(datacenter)));
+      const fallbacks = remotes.map((datacenter) => tryFallback(tables, trialIn(datacenter)));
       return [...results, ...(await Promise.all(fallbacks))];
     });
   } catch (error) {
@@ -67,6 +68,7 @@ export async function checkSessions(settings: Settings, cluster: Promise<Cluster
 }
 
 interface Trial {
+  datacenter: string;
   coordinators: Coordinators;
   key: string;
   settings: Settings;
@@ -83,20 +85,18 @@ function newTrial(
     isMember: (host) => client.isMember(host),
     convertError: toStorageError,
   });
-  return { coordinators, key, settings };
+  return { datacenter, coordinators, key, settings };
 }
 
 /** Reads from each table in a remote datacenter, as the service would while the local one is down. */
-async function tryFallback(datacenter: string, tables: readonly Table[], trial: Trial): Promise<CheckResult> {
-  const what = `fallback to ${datacenter}`;
+async function tryFallback(tables: readonly Table[], trial: Trial): Promise<CheckResult> {
+  const what = `fallback to ${trial.datacenter}`;
   if (!trial.settings.cassandra.remote_fallback) return ok(what, 'turned off by cassandra.remote_fallback');
   try {
     const durations = await Promise.all(tables.map((table) => measure({ statement: 'get' }, table, trial)));
     return ok(what, `a read at LOCAL_QUORUM takes ${Math.max(...durations).toFixed(1)} ms`);
   } catch (error) {
-    const fix =
-      'see the findings about its nodes and its replication, or set cassandra.remote_fallback: false';
-    return warn(what, `would not work: ${explainStatementError(error)}`, fix);
+    return warn(what, `would not work: ${describeError(error)}`, SEE_REASONS);
   }
 }
 
@@ -108,11 +108,12 @@ async function tryOperation(
 ): Promise<CheckResult[]> {
   const { what, slowMs } = operation;
   const outcomes = await Promise.allSettled(tables.map((table) => measure(operation, table, trial)));
-  const errors = outcomes.map((each): unknown => (each.status === 'rejected' ? each.reason : undefined));
-  const byReason = new Map(errors.filter(Boolean).map((error) => [explainStatementError(error), error]));
-  const results = [...byReason].map(([reason, error]) => {
-    const failed = tables.filter((_table, i) => errors[i] && explainStatementError(errors[i]) === reason);
-    const fix = fixOf(error, failed, { operation, settings: trial.settings });
+  const reasons = outcomes.map((each) =>
+    each.status === 'rejected' ? describeError(each.reason) : undefined,
+  );
+  const results = [...new Set(reasons.filter((each) => each !== undefined))].map((reason) => {
+    const failed = tables.filter((_table, i) => reasons[i] === reason);
+    const fix = fixOf(reason, failed, { operation, settings: trial.settings });
     return fail(what + describeTables(failed, tables), reason, fix);
   });
   const durations = outcomes.flatMap((each) => (each.status === 'fulfilled' ? each.value : []));
@@ -123,24 +124,23 @@ async function tryOperation(
   return [...results, slowest <= slowMs ? ok(what, found) : warn(what, found, fix)];
 }
 
-/**
- * If Cassandra does not accept a statement, the service only advises to run `kask doctor`, so this function returns the node's
- * own message. That is safe here, because the key of the test row belongs to no session.
- */
-function explainStatementError(error: unknown): string {
-  const isNotAccepted = error instanceof StorageError && error.code === 'invalid_statement';
-  return explain(isNotAccepted ? error.cause : error);
+/** Includes the whole message of Cassandra. That is safe, because the key of the test row belongs to no session. */
+function describeError(error: unknown): string {
+  return error instanceof StorageError ? describeProbeError(error) : explain(error);
 }
 
+/** The message of Cassandra decides, because its error codes each have several causes. */
 function fixOf(
-  error: unknown,
+  found: string,
   tables: readonly Table[],
   { operation, settings }: { operation: Operation; settings: Settings },
 ): string {
-  const code = error instanceof StorageError ? error.code : undefined;
-  if (code === 'forbidden_consistency')
-    return 'remove it from write_consistency_levels_disallowed or read_consistency_levels_disallowed in cassandra.yaml';
-  if (code !== 'missing_grant') return 'see the findings about nodes, and nodetool status in each datacenter';
+  const guardrail = /Guardrail (\w+) violated/.exec(found)?.[1];
+  if (guardrail === 'replica_disk_usage')
+    return 'free disk space on each node with DISK_USAGE FULL in nodetool gossipinfo; it may be in another datacenter';
+  if (guardrail?.endsWith('_consistency_levels'))
+    return `remove the level from ${guardrail}_disallowed in cassandra.yaml`;
+  if (!/has no \w+ permission/.test(found)) return SEE_REASONS;
   const role = settings.cassandra.authentication?.username ?? '…';
   return tables
     .map((table) => `GRANT ${operation.permission} ON TABLE ${qualified(table)} TO ${role};`)
@@ -151,8 +151,9 @@ function fixOf(
 async function measure(
   { statement }: Pick<Operation, 'statement'>,
   { statements }: Table,
-  { coordinators, key, settings }: Trial,
+  { datacenter, coordinators, key, settings }: Trial,
 ): Promise<number> {
+  if (coordinators.available().length === 0) throw new Error(`no node in ${datacenter} can be reached`);
   const values = statement === 'set' ? [key, Buffer.from('kask doctor'), TTL_SECONDS] : [key];
   const timeoutMs = storageTimeoutMs(settings);
   const durations: number[] = [];

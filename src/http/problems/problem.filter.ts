@@ -62,7 +62,9 @@ export class ProblemFilter implements ExceptionFilter {
       error,
       (message) => !request.is404 && !keys.some((key) => quotes(message, key)),
     );
-    if (error instanceof Problem || error instanceof StorageError) return { problem, reason: problem.detail };
+    if (error instanceof Problem) return { problem, reason: problem.detail };
+    if (error instanceof StorageError)
+      return { problem, reason: error.detail ? `${problem.detail}: ${error.detail}` : problem.detail };
     return {
       problem,
       reason: hasKey ? stackWithoutMessage(error) : (error instanceof Error && error.stack) || String(error),

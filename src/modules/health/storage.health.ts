@@ -5,7 +5,7 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { SessionStore } from '../storage/session.store.js';
-import { StorageError } from '../storage/storage-error.js';
+import { describeProbeError, StorageError } from '../storage/storage-error.js';
 
 const INTERVAL_MS = 1_000;
 /** How long the start waits for the first result. */
@@ -103,10 +103,4 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     else this.logger.error({ msg: 'storage does not serve', reason });
     this.logged = { reason, at: now, isStarting };
   }
-}
-
-/** Includes the cause, which cannot contain a session key here: a probe reads no session. */
-function describeProbeError(error: unknown): string {
-  if (!(error instanceof StorageError)) return 'internal error';
-  return error.cause instanceof Error ? `${error.reason}: ${error.cause.message}` : error.reason;
 }

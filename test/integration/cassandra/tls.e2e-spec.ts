@@ -153,7 +153,7 @@ describe('a cluster with passwords, and certificates that carry names', () => {
     expect(await service.waitForLog((line) => line.method === 'POST')).toMatchObject({
       level: 'ERROR',
       status: 503,
-      reason: detail,
+      reason: `${detail}: User reader has no MODIFY permission on <table sessions.values>`,
     });
     expect((await request(service.url('key')).delete('')).status).toBe(503);
     expect((await read(service)).status).toBe(200);

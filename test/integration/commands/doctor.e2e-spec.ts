@@ -19,6 +19,7 @@ import {
 } from '../../harness/http/certificates.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { untilReady } from '../../harness/service/readiness.js';
+import { patiently } from '../../harness/poll.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { send } from '../../harness/http/send.js';
 
@@ -242,25 +243,25 @@ describe('kask doctor and a cluster with passwords, and certificates that carry 
     expect(stdout).toMatch(/^warn {2}cassandra\.tls\.ca: CN=Kask test CA, until /m);
   });
 
+  const refusal = (role: string, permission: string, table = 'values') =>
+    'Cassandra does not permit this user to use the table: ' +
+    `User ${role} has no ${permission} permission on <table sessions.${table}> or any of its parents -> ` +
+    `GRANT ${permission} ON TABLE "sessions"."${table}" TO ${role};`;
+
   it('names the missing permission', async () => {
-    const grant = (permission: string, role: string) =>
-      `GRANT ${permission} ON TABLE "sessions"."values" TO ${role};`;
     expect(await failuresOf('reader')).toEqual([
-      `write at LOCAL_QUORUM: Cassandra does not permit this user to use the table -> ${grant('MODIFY', 'reader')}`,
-      `delete at EACH_QUORUM: Cassandra does not permit this user to use the table -> ${grant('MODIFY', 'reader')}`,
+      `write at LOCAL_QUORUM: ${refusal('reader', 'MODIFY')}`,
+      `delete at EACH_QUORUM: ${refusal('reader', 'MODIFY')}`,
     ]);
-    expect((await failuresOf('nobody'))[1]).toBe(
-      `read at LOCAL_QUORUM: Cassandra does not permit this user to use the table -> ${grant('SELECT', 'nobody')}`,
-    );
+    expect((await failuresOf('nobody'))[1]).toBe(`read at LOCAL_QUORUM: ${refusal('nobody', 'SELECT')}`);
   });
 
   it('names the tables for which permissions are missing', async () => {
     await cluster.execute('CREATE TABLE sessions.anonymous (key text PRIMARY KEY, value blob)');
     const namespaces = { anonymous: { keys: ['anonymous:*'], table: 'anonymous' } };
     const { failures } = await doctor({ ...settings('kask'), namespaces });
-    const reason = 'Cassandra does not permit this user to use the table';
     const failure = (what: string, permission: string) =>
-      `${what} for "sessions"."anonymous": ${reason} -> GRANT ${permission} ON TABLE "sessions"."anonymous" TO kask;`;
+      `${what} for "sessions"."anonymous": ${refusal('kask', permission, 'anonymous')}`;
     expect(failures).toEqual([
       failure('write at LOCAL_QUORUM', 'MODIFY'),
       failure('read at LOCAL_QUORUM', 'SELECT'),
@@ -343,7 +344,9 @@ describe('a cluster that forbids EACH_QUORUM', () => {
 
   it('is reported with the setting to change', async () => {
     expect((await doctor(settings)).failures).toEqual([
-      expect.stringMatching(`^delete at EACH_QUORUM: ${REASON} -> .*write_consistency_levels_disallowed`),
+      expect.stringMatching(
+        `^delete at EACH_QUORUM: ${REASON}: .*Guardrail .* -> .*write_consistency_levels_disallowed`,
+      ),
     ]);
   });
 
@@ -355,8 +358,39 @@ describe('a cluster that forbids EACH_QUORUM', () => {
       statuses.push((await send(kask.url('key'), request)).status);
     expect(statuses).toEqual([201, 202, 404]);
     expect(await kask.waitForLog(({ msg }) => /a delete is pending/.test(msg))).toMatchObject({
-      reason: REASON,
+      reason: `${REASON}: Guardrail write_consistency_levels violated`,
     });
     await kask.kill();
+  });
+});
+
+describe('a node above the guardrail for disk usage', () => {
+  const REASON =
+    'Guardrail replica_disk_usage violated: Write request failed because disk usage exceeds failure threshold';
+  let cluster: CassandraCluster;
+
+  beforeAll(async () => {
+    const yaml = { data_disk_usage_percentage_fail_threshold: 1, data_disk_usage_max_disk_size: '1KiB' };
+    const jvm = ['-Dcassandra.disk_usage.monitor_interval_ms=100'];
+    cluster = await CassandraCluster.start({ datacenters: { eqiad: 1 }, authentication: true, yaml, jvm });
+    await cluster.createSessionTables('kask');
+    await cluster.createServiceRole('kask', ['values']);
+  });
+  afterAll(() => cluster?.stop());
+
+  it('is named in the log and by doctor', async () => {
+    const settings = { cassandra: { hosts: cluster.contactPoints, authentication: SERVICE_ROLE } };
+    const kask = await KaskProcess.start(settings);
+    await patiently(async () => {
+      await send(kask.url('key'), { method: 'PUT', body: 'Ada' });
+      const reasons = kask.logs().flatMap(({ method, reason }) => (method === 'PUT' ? [reason] : []));
+      expect(reasons).toContainEqual(expect.stringContaining(REASON));
+    }, 60_000);
+    await kask.kill();
+    expect((await doctor(settings)).failures).toEqual(
+      ['write', 'delete'].map((what): unknown =>
+        expect.stringMatching(`^${what} at .*${REASON} -> free disk space`),
+      ),
+    );
   });
 });

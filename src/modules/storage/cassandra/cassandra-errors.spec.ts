@@ -5,7 +5,7 @@ import { explain, toStorageError } from './cassandra-errors.js';
 
 const code = types.responseErrorCodes;
 const KEY = 'enwiki:MWSession:secret';
-const TABLE = 'Cassandra does not accept the statement; run kask doctor';
+const TABLE = 'Cassandra does not accept the statement';
 const TOO_LARGE = 'Cassandra does not take a value of this size';
 const TTL = 'Cassandra does not accept a TTL of this length (default_ttl, or Kask-TTL)';
 const LOST = 'a connection to Cassandra was lost';
@@ -76,7 +76,7 @@ describe('an error of the cluster has a reason', () => {
     ],
     ['a dropped table', fromNodes({ a: response(code.unprepared) }), TABLE],
   ])('%s', (_, error, reason) => {
-    expect(toStorageError(error)).toMatchObject({ kind: 'unavailable', reason, message: reason });
+    expect(toStorageError(error)).toMatchObject({ kind: 'unavailable', reason });
   });
 
   it.each<[string, Error, string]>([
@@ -159,7 +159,55 @@ it('a reason contains no message of a server, and an error about a large value h
     expect((toStorageError(response(number)) as Partial<StorageError>).reason ?? '').not.toContain(KEY);
 });
 
+describe('the message for the log', () => {
+  const SECRETS = `${KEY} 0x${Buffer.from(KEY).toString('hex')}`;
+  const messagesOf = (error: Error) =>
+    [error, fromNodes({ a: error, b: refused })].map((each) => toStorageError(each).message);
+
+  it.each<[number, string]>([
+    [
+      code.invalid,
+      'Guardrail replica_disk_usage violated: Write request failed because disk usage exceeds failure threshold',
+    ],
+    [code.invalid, 'Guardrail partition_size violated'],
+    [code.invalid, 'table values does not exist'],
+    [code.invalid, 'Undefined column name value'],
+    [code.invalid, 'ttl is too large. requested (700000000) maximum (630720000)'],
+    [code.invalid, 'Rejected an oversized mutation (9437255/8388608)'],
+    [code.invalid, 'Request is too big: length 20971589 exceeds maximum allowed length 16777216'],
+    [code.unauthorized, 'User kask has no MODIFY permission on <table kask.values>'],
+    [code.unauthorized, 'You do not have access to this datacenter'],
+    [code.overloaded, 'Request breached global limit of 100 requests/second'],
+    [code.overloaded, 'Too many in flight hints: 2049'],
+    [code.overloaded, 'Server is shutting down'],
+    [code.serverError, 'java.lang.IllegalStateException'],
+    [
+      code.unavailableException,
+      'Not enough replicas available for query at consistency EACH_QUORUM (2 required but only 0 alive)',
+    ],
+    [code.writeTimeout, 'Server timeout during write query at consistency EACH_QUORUM'],
+    [code.readFailure, 'Server failure during read query at consistency LOCAL_QUORUM'],
+  ])('has the known beginning of the error %d "%s", and nothing after it', (number, known) => {
+    const error = response(number, `${known}: ${SECRETS}`);
+    const { reason } = toStorageError(error) as StorageError;
+    expect(reason).not.toContain(known);
+    expect(messagesOf(error)).toEqual([`${reason}: ${known}`, `${reason}: ${known}`]);
+  });
+
+  it.each([
+    `Invalid STRING constant (${SECRETS})`,
+    'Invalid key: Guardrail key_of_a_client violated',
+    'Invalid key:\nGuardrail key_of_a_client violated',
+  ])('has nothing of the unknown message %j', (message) => {
+    expect(messagesOf(response(code.invalid, message))).toEqual([TABLE, TABLE]);
+  });
+});
+
 describe('the explanation of an error', () => {
+  it('has a message once if several nodes have sent it', () => {
+    expect(explain(fromNodes({ c: 'full', b: 'down', a: 'full' }))).toBe('a, c: full; b: down');
+  });
+
   it('has the message of each node in order', () => {
     expect(
       explain(fromNodes({ 'b:9042': refused, 'a:9042': 'Host considered as DOWN', 'c:9042': null })),

@@ -1,6 +1,7 @@
 import { errors, types } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../config/sections/cassandra-settings.js';
 import { StorageError, type StorageErrorCode } from '../storage-error.js';
+import { safePartOf } from './safe-messages.js';
 
 const code = types.responseErrorCodes;
 const UNAUTHORIZED: number = code.unauthorized;
@@ -9,7 +10,7 @@ const OVERLOADED: number = code.overloaded;
 const NO_QUORUM: number = code.unavailableException;
 const WRONG_CREDENTIALS = 'Cassandra refuses the user name or password';
 const UNREADABLE_ROLES = 'a Cassandra node cannot read roles and permissions';
-const NOT_ACCEPTED = 'Cassandra does not accept the statement; run kask doctor';
+const NOT_ACCEPTED = 'Cassandra does not accept the statement';
 
 /** Errors of the cluster (native protocol v4, section 9). Other codes are faults of this program. */
 const UNAVAILABLE = new Map<number, string>([
@@ -24,11 +25,6 @@ const UNAVAILABLE = new Map<number, string>([
   [code.unauthorized, 'Cassandra does not permit this user to use the table'],
   [code.invalid, NOT_ACCEPTED],
   [code.unprepared, NOT_ACCEPTED], // preparing the statement again has failed, because the table was dropped
-]);
-const ERROR_CODES = new Map<number, StorageErrorCode>([
-  [code.unauthorized, 'missing_grant'],
-  [code.invalid, 'invalid_statement'],
-  [code.unprepared, 'invalid_statement'],
 ]);
 const TIMEOUT = new Map<number, string>([
   [code.readTimeout, 'replicas did not answer a read in time'],
@@ -88,8 +84,8 @@ export class MixedUpAnswer extends Error {
 
 /** The nodes of a datacenter answer Unavailable, or none is connected. Another datacenter may execute the statement. */
 export class DatacenterDownError extends StorageError {
-  constructor(reason: string, cause: unknown) {
-    super('unavailable', reason, { cause });
+  constructor(reason: string, cause: unknown, detail?: string) {
+    super('unavailable', reason, { cause, detail });
   }
 }
 
@@ -100,7 +96,7 @@ export function isConnectionLoss(error: unknown): boolean {
 
 /**
  * Converts an error of the driver into a StorageError. An error that is not the fault of the cluster is returned unchanged.
- * The message of a server may contain a session key, so reasons are texts of our own.
+ * The message of a server may contain a session key, so reasons are texts of our own, and details only its safe part.
  */
 export function toStorageError(error: Error): Error {
   if (error instanceof errors.NoHostAvailableError) return fromNodes(error);
@@ -122,7 +118,8 @@ function unavailable(error: Error, reason: string | undefined, code?: StorageErr
     error instanceof errors.BusyConnectionError ||
     (error instanceof errors.ResponseError && error.code === OVERLOADED) ||
     ROLES_TOO_SLOW.test(error.message);
-  return new StorageError('unavailable', reason, { cause: error, code, isTimeoutOrOverload });
+  const detail = safePartOf(error.message);
+  return new StorageError('unavailable', reason, { cause: error, code, detail, isTimeoutOrOverload });
 }
 
 /** Returns the messages of all nodes, for probes and logs. They may contain the key if a request for a session has failed. */
@@ -145,7 +142,10 @@ export function explainConnectError(error: unknown, { tls }: CassandraSettings):
 
 function messagesOf(error: unknown): string {
   if (!(error instanceof errors.NoHostAvailableError)) return messageOf(error);
-  const messages = Object.entries(innerErrors(error)).map(([node, each]) => `${node}: ${messageOf(each)}`);
+  const nodesByMessage = new Map<string, string[]>();
+  for (const [node, each] of Object.entries(innerErrors(error)))
+    nodesByMessage.set(messageOf(each), [...(nodesByMessage.get(messageOf(each)) ?? []), node]);
+  const messages = [...nodesByMessage].map(([message, nodes]) => `${nodes.sort().join(', ')}: ${message}`);
   return messages.length > 0 ? messages.sort().join('; ') : error.message;
 }
 
@@ -197,17 +197,18 @@ function fromNodes(error: errors.NoHostAvailableError): StorageError {
   const converted = inner.map(toStorageError).filter((each) => each instanceof StorageError);
   const isAnswer = ({ cause }: StorageError): boolean =>
     cause instanceof errors.ResponseError || cause instanceof errors.BusyConnectionError;
-  const { kind, reason, code } =
+  const { kind, reason, code, detail } =
     converted.find((each) => each.kind !== 'timeout' && isAnswer(each)) ??
     converted.find((each) => each.kind === 'timeout') ??
     converted[0] ??
     new StorageError('unavailable', 'no Cassandra node can be reached');
   const answers = converted.filter((each) => !isConnectionLoss(each));
   if (answers.length > 0 && answers.every(({ cause }) => lacksQuorum(cause)))
-    return new DatacenterDownError(reason, new Error(explain(error)));
+    return new DatacenterDownError(reason, new Error(explain(error)), detail);
   const mayNameKey = converted.some((each) => each.kind === 'too_large');
   return new StorageError(kind, reason, {
     code,
+    detail,
     ...(!mayNameKey && { cause: new Error(explain(error)) }),
     isTimeoutOrOverload: converted.some((each) => each.isTimeoutOrOverload),
   });
@@ -222,21 +223,18 @@ function lacksQuorum(error: unknown): boolean {
 }
 
 function fromResponse(error: errors.ResponseError): Error {
+  const detail = safePartOf(error.message);
   // Without a cause, because the message names the key.
-  if (isTooLarge(error)) return new StorageError('too_large', 'Cassandra does not take a value of this size');
+  if (isTooLarge(error))
+    return new StorageError('too_large', 'Cassandra does not take a value of this size', { detail });
   const timeout = TIMEOUT.get(error.code);
-  if (timeout !== undefined) return new StorageError('timeout', timeout, { cause: error });
+  if (timeout !== undefined) return new StorageError('timeout', timeout, { cause: error, detail });
   const level = error.code === INVALID && CONSISTENCY_LEVEL.exec(error.message)?.[1];
-  if (level)
-    return unavailable(
-      error,
-      `Cassandra does not allow the consistency level ${level}`,
-      'forbidden_consistency',
-    );
+  if (level) return unavailable(error, `Cassandra does not allow the consistency level ${level}`);
   if (isTtlTooLong(error))
     return unavailable(error, 'Cassandra does not accept a TTL of this length (default_ttl, or Kask-TTL)');
   if (cannotReadRoles(error)) return unavailable(error, UNREADABLE_ROLES);
-  return unavailable(error, UNAVAILABLE.get(error.code), ERROR_CODES.get(error.code));
+  return unavailable(error, UNAVAILABLE.get(error.code));
 }
 
 /** The driver has no class for errors of its sockets and pools. */

@@ -1,4 +1,4 @@
-import { StorageError } from '../storage-error.js';
+import { describeProbeError, StorageError } from '../storage-error.js';
 import { DatacenterDownError } from './cassandra-errors.js';
 
 /** The interval of the probes, and their time limit. The constants that count probes are therefore also times in seconds. */
@@ -114,7 +114,7 @@ export class Failover {
         resolve({ ...(await (next ??= this.askNext(executeIn, asked))), reason });
       const onError = (error: Error): void => {
         if (!this.isWorthAskingNext(asked, error)) return reject(error);
-        askNext(error.reason).catch((other: Error) =>
+        askNext(error.message).catch((other: Error) =>
           reject(other instanceof DatacenterDownError ? error : other),
         );
       };
@@ -156,20 +156,20 @@ export class Failover {
     if (!remotes) return;
     if (remotes.length === 0) return this.enter('local', 'there is no other datacenter');
     const deadline = performance.now() + PROBE_MS;
-    const [replicates, isLocalUp] = await Promise.all([
-      succeeds(options.probeReplication(deadline)),
-      remote !== undefined && succeeds(options.probeLocalNodes(deadline)),
+    const [failure, localFailure] = await Promise.all([
+      failureOf(options.probeReplication(deadline)),
+      remote && failureOf(options.probeLocalNodes(deadline)),
     ]);
     if (this.remote !== remote) return;
-    this.failedProbes = replicates ? 0 : this.failedProbes + 1;
-    if (remote) this.afterProbeInFallback(isLocalUp, replicates);
-    else this.afterProbe();
+    this.failedProbes = failure ? this.failedProbes + 1 : 0;
+    if (remote) this.afterProbeInFallback(!localFailure, !failure);
+    else this.afterProbe(failure);
   }
 
-  private afterProbe(): void {
+  private afterProbe(failure: string | undefined): void {
     if (this.failedProbes >= MAX_FAILED_PROBES) {
       this.growBacklog();
-      this.enter('isolated', 'writes at EACH_QUORUM fail');
+      this.enter('isolated', `writes at EACH_QUORUM fail: ${failure}`);
     } else {
       this.backlogSeconds = Math.max(this.backlogSeconds - 1, 0);
       if (this.state === 'isolated') this.startCatchUp('writes at EACH_QUORUM succeed again');
@@ -218,9 +218,7 @@ export class Failover {
   }
 }
 
-function succeeds(probe: Promise<unknown>): Promise<boolean> {
-  return probe.then(
-    () => true,
-    () => false,
-  );
+/** Resolves with the reason if the probe fails. */
+function failureOf(probe: Promise<unknown>): Promise<string | undefined> {
+  return probe.then(() => undefined, describeProbeError);
 }

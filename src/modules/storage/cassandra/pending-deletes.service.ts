@@ -150,7 +150,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
 
   /** A later delete of the same row replaces the earlier one, and keeps its age. */
   private add({ table, key }: Row, timestamp: number, error: StorageError): PendingDelete {
-    this.lastReason = error.reason;
+    this.lastReason = error.message;
     // Copies only the table and the key, because an EncryptedRow would also keep its session key in memory.
     const row = { table, key };
     const previous = this.pending.get(rowId(row));
@@ -239,7 +239,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
       else await this.cassandra.run({ statement: 'delete', ...this.stamp(row, timestamp) });
     } catch (error) {
       entry.failures[scope]++;
-      this.lastReason = error instanceof StorageError ? error.reason : stackWithoutMessage(error);
+      this.lastReason = error instanceof StorageError ? error.message : stackWithoutMessage(error);
       return false;
     }
     if (scope === 'everywhere') this.acknowledge(row, timestamp);

@@ -139,7 +139,7 @@ export class RequestExecution {
   private timeOut(): void {
     for (const attempt of this.attempts) {
       const { address } = attempt.node;
-      attempt.error ??= new errors.OperationTimedOutError(`${address} did not answer in time`, address);
+      attempt.error ??= new errors.OperationTimedOutError('no answer', address);
     }
     this.giveUp();
   }

@@ -1,0 +1,67 @@
+import { types } from 'cassandra-driver';
+import { OPCODE } from '../../../test/harness/cassandra/frames.js';
+import { MisbehavingNode } from '../../../test/harness/cassandra/misbehaving-node.js';
+import { Settings } from '../../config/settings.js';
+import { checkSessions } from './sessions.js';
+
+const code = types.responseErrorCodes;
+const SEE_REASONS = 'see docs/run/cassandra.md#what-failures-look-like';
+
+let node: MisbehavingNode;
+beforeEach(async () => {
+  node = await MisbehavingNode.start();
+  node.peers = [{ address: '127.0.0.2', datacenter: 'codfw' }];
+});
+afterEach(() => node.stop());
+
+/** Only the node in eqiad is up. */
+function check(local_dc = 'eqiad') {
+  const settings = new Settings();
+  Object.assign(settings.cassandra, { hosts: [node.address], port: node.port, local_dc });
+  const nodes = ['codfw', 'eqiad'].map((datacenter) => ({
+    address: '',
+    datacenter,
+    release: '',
+    isUp: true,
+  }));
+  const table = { columns: ['key text partition_key', 'value blob regular'], options: {} };
+  const tables = new Map([['"kask"."values"', table]]);
+  const schema = { nodes, keyspaces: new Map(), tables, hintWindowSeconds: 0 };
+  return checkSessions(settings, Promise.resolve({ schema }));
+}
+
+it.each([
+  [code.invalid, 'Guardrail replica_disk_usage violated: Write request failed', 'DISK_USAGE FULL'],
+  [
+    code.invalid,
+    'Guardrail write_consistency_levels violated: [LOCAL_QUORUM]',
+    'write_consistency_levels_disallowed',
+  ],
+  [code.invalid, 'LOCAL_QUORUM is not supported', SEE_REASONS],
+  [code.unauthorized, 'User kask has no MODIFY permission on <table kask.values>', 'GRANT MODIFY'],
+  [code.unauthorized, 'You do not have access to this datacenter (eqiad)', SEE_REASONS],
+  [code.serverError, 'java.io.IOError: unknown to Kask', SEE_REASONS],
+])('prints the error %d "%s", with advice that fits', async (number, message, fix) => {
+  node.on(OPCODE.execute, (request, from) => from.replyError(request, number, message));
+  const [write] = await check();
+  expect(write?.verdict).toBe('fail');
+  expect(write?.found).toContain(message);
+  expect(write?.fix).toContain(fix);
+});
+
+it('names the local datacenter if only its nodes are down', async () => {
+  const results = await check('codfw');
+  expect(results.map(({ verdict, found }) => (verdict === 'ok' ? 'ok' : found))).toEqual([
+    ...Array<string>(3).fill('no node in codfw can be reached'),
+    'ok',
+  ]);
+});
+
+it('does not advise to turn off the fallback to a datacenter that is down', async () => {
+  expect((await check()).at(-1)).toEqual({
+    verdict: 'warn',
+    what: 'fallback to codfw',
+    found: 'would not work: no node in codfw can be reached',
+    fix: SEE_REASONS,
+  });
+});
