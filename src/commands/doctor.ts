@@ -15,6 +15,7 @@ import { checkDisk } from './doctor/disk.js';
 import { checkDns, checkNodes } from './doctor/nodes.js';
 import { checkPrevious } from './doctor/previous.js';
 import { checkRoles } from './doctor/roles.js';
+import { checkService } from './doctor/service.js';
 import { checkSessions } from './doctor/sessions.js';
 import { checkVerification } from './doctor/verification.js';
 import { ExitCode, fail, type CheckResult, Terminal, warn } from './terminal.js';
@@ -32,6 +33,7 @@ interface Check {
 
 /** In the order of the output. */
 const CHECKS: readonly Check[] = [
+  { name: 'service', run: checkService },
   { name: 'certificates', run: checkCertificates },
   { name: 'previous', run: checkPrevious },
   { name: 'disk', storage: 'embedded', run: checkDisk },
@@ -46,7 +48,7 @@ const CHECKS: readonly Check[] = [
   { name: 'commit log', storage: 'cassandra', run: checkCommitLog },
 ];
 
-/** Checks the certificates and the storage of a service with these settings. Invalid settings throw. */
+/** Checks the running process, the certificates and the storage of a service with these settings. Invalid settings throw. */
 export async function run({ source }: CommandContext): Promise<number> {
   const { settings, warnings } = source.load();
   const terminal = new Terminal();

@@ -96,7 +96,7 @@ function addOperatorCommands(program: Command, run: Run): void {
     .action(() => run(async (context) => (await import('./top.js')).run(context)));
   program
     .command('doctor')
-    .description('check the certificates and the storage, and print how to correct faults')
+    .description('check the service, certificates and storage, and print how to correct faults')
     .action(() => run(async (context) => (await import('./doctor.js')).run(context)));
 }
 

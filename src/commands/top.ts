@@ -1,20 +1,19 @@
-import type { ManagementSettings } from '../config/settings.js';
 import type { Top } from '../modules/namespaces/recent-writes.service.js';
 import { type CommandContext, UsageError } from './command-line.js';
+import { originOf, requestPage } from './service-request.js';
 import { ExitCode, fail, Terminal } from './terminal.js';
 
 const MAX_ROWS = 20;
-const TIMEOUT_MS = 5_000;
 
 /** Lists the sessions that are written most, as the running service counted them. */
 export async function run({ source }: CommandContext): Promise<number> {
   const { management } = source.load().settings;
   if (!management?.listen_port)
     throw new UsageError("'top' needs the setting management with a listen_port other than 0");
-  const url = managementUrl(management, '/top');
+  const url = `${originOf('http', management)}/top`;
   const terminal = new Terminal();
   try {
-    print((await (await fetchPage(url)).json()) as Top, terminal);
+    print(JSON.parse(await requestPage(url)) as Top, terminal);
     return ExitCode.ok;
   } catch (error) {
     const reason = (error as Error).message;
@@ -42,28 +41,4 @@ function row(...[session = '', namespace = '', writes = '', share = '', bytes = 
 
 function formatted(number: number): string {
   return number.toLocaleString('en');
-}
-
-/** Returns a URL on the management port of the service that runs on this machine. */
-function managementUrl({ listen_address, listen_port }: ManagementSettings, path: string): string {
-  return `http://${hostOf(listen_address)}:${listen_port}${path}`;
-}
-
-/** Throws the reason if there is no answer or an error. */
-async function fetchPage(url: string): Promise<Response> {
-  try {
-    const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) });
-    if (response.ok) return response;
-    throw new Error(`status ${response.status}`);
-  } catch (error) {
-    // fetch throws "fetch failed", and the reason is its cause.
-    throw error instanceof Error && error.cause instanceof Error ? error.cause : error;
-  }
-}
-
-/** A service that listens on all addresses also listens on loopback. */
-function hostOf(address: string): string {
-  if (address === '0.0.0.0' || address === 'localhost') return '127.0.0.1';
-  if (address === '::') return '[::1]';
-  return address.includes(':') ? `[${address}]` : address;
 }

@@ -79,6 +79,7 @@ describe('kask doctor', () => {
     for (const what of ['write at LOCAL_QUORUM', 'read at LOCAL_QUORUM', 'delete at EACH_QUORUM', 'clock'])
       expect(stdout).toMatch(new RegExp(`^(ok|warn) +${what}: `, 'm'));
     expect(stdout).not.toContain('system_auth');
+    expect(stdout).toContain('warn  service: not asked: ');
     const { rows } = await withClient(
       hosts[0] as string,
       { authentication: false },

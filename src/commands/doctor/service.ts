@@ -1,0 +1,77 @@
+import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
+import type { FailoverState } from '../../modules/storage/cassandra/failover.js';
+import { originOf, requestPage } from '../service-request.js';
+import { type CheckResult, fail, ok, warn } from '../terminal.js';
+
+const SEE_OUTAGE = 'after an outage, follow docs/run/backup-and-restore.md#a-lost-datacenter';
+
+const FAILOVER: Record<FailoverState, CheckResult> = {
+  local: ok('failover', 'local: the local nodes serve'),
+  catching_up: ok(
+    'failover',
+    'catching_up: the local nodes serve, and reads are confirmed, as after each start or outage',
+  ),
+  isolated: warn(
+    'failover',
+    'isolated: writes do not reach every datacenter',
+    'see docs/run/cassandra.md#failover',
+  ),
+  remote: warn('failover', 'remote: a fallback to another datacenter is in use', SEE_OUTAGE),
+};
+
+/** The part of `/healthz/ready` that says why a process is not ready. */
+interface Readiness {
+  error: Partial<Record<'service' | 'storage', { reason: string }>>;
+}
+
+/**
+ * Reports the readiness, the failover state and the pending deletes of the process that runs on this machine. A process that
+ * cannot be asked is only a warning, because doctor also runs before the first start.
+ */
+export async function checkService(settings: Settings): Promise<CheckResult[]> {
+  const { management, tls } = settings;
+  // The process would count and log the request as that of a refused client.
+  if (!management && isAuthenticationRequired(settings))
+    return [
+      warn('service', 'not asked: its only port needs a client identity', 'set management to add a port'),
+    ];
+  const socketPath = management ? undefined : settings.listen_socket;
+  if (!socketPath && (management ?? settings).listen_port === 0)
+    return [warn('service', 'not asked: listen_port is 0, so its port is unknown')];
+  const origin = originOf(tls && !management ? 'https' : 'http', management ?? settings);
+  try {
+    const [readiness, metrics] = await Promise.all([
+      requestPage(`${origin}/healthz/ready`, { socketPath, statuses: [200, 503] }),
+      requestPage(`${origin}/metrics`, { socketPath }),
+    ]);
+    return [...checkReadiness(JSON.parse(readiness) as Readiness), ...checkMetrics(metrics)];
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException;
+    const found = `not asked: no answer of Kask at ${socketPath ?? origin} (${code ?? message})`;
+    return [warn('service', found, 'if Kask runs, run this on its machine, with its configuration')];
+  }
+}
+
+/** A depooled process is only a warning, because the steps after an outage run doctor before `kask pool`. */
+function checkReadiness({ error: { service, storage } }: Readiness): CheckResult[] {
+  const results: CheckResult[] = [];
+  const fix = service?.reason === 'depooled' ? 'run kask pool when it should get requests again' : undefined;
+  if (service) results.push(warn('service', `not ready: ${service.reason}`, fix));
+  if (storage) results.push(fail('service', `not ready: ${storage.reason}`));
+  return results.length > 0 ? results : [ok('service', 'ready')];
+}
+
+/** Only a process with `storage: cassandra` has these metrics. */
+function checkMetrics(metrics: string): CheckResult[] {
+  const state = /^kask_cassandra_failover_state{state="(\w+)"} 1$/m.exec(metrics)?.[1];
+  if (state === undefined) return [];
+  const valueOf = (name: string) => Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(metrics)?.[1]);
+  const count = valueOf('kask_pending_deletes');
+  const oldestSeconds = Math.round(valueOf('kask_pending_deletes_oldest_seconds'));
+  const found = `${count}, the oldest for ${oldestSeconds} s; the process forgets them if it stops`;
+  return [
+    // A process of another version may have other states.
+    FAILOVER[state as FailoverState] ?? warn('failover', state),
+    count === 0 ? ok('pending deletes', 'none') : warn('pending deletes', found),
+  ];
+}

@@ -1,0 +1,146 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { types } from 'cassandra-driver';
+import { checkService } from '../../src/commands/doctor/service.js';
+import { Settings } from '../../src/config/settings.js';
+import { OPCODE } from '../harness/cassandra/frames.js';
+import { MisbehavingNode } from '../harness/cassandra/misbehaving-node.js';
+import { int, short } from '../harness/cassandra/results.js';
+import { createCertificates } from '../harness/http/certificates.js';
+import { eventually } from '../harness/poll.js';
+import { Application } from '../harness/service/application.js';
+import { freePort } from '../harness/system/free-ports.js';
+
+const { eachQuorum, localQuorum } = types.consistencies;
+const NO_QUORUM = Buffer.concat([short(localQuorum), int(2), int(1)]);
+const READY = 'ok service: ready';
+
+const directory = mkdtempSync(path.join(tmpdir(), 'kask-doctor-'));
+const certificates = createCertificates();
+const tls = { cert: certificates.serverCertificate, key: certificates.serverKey };
+afterAll(() => [directory, certificates.directory].forEach((each) => rmSync(each, { recursive: true })));
+
+let settings: object;
+
+async function start(given: object): Promise<Application> {
+  settings = { listen_port: await freePort(), ...given };
+  return Application.start(settings);
+}
+
+async function report(given = settings): Promise<string[]> {
+  const results = await checkService(Object.assign(new Settings(), given));
+  return results.map(
+    ({ verdict, what, found, fix }) => `${verdict} ${what}: ${found}${fix ? ` -> ${fix}` : ''}`,
+  );
+}
+
+const untilReports = (line: RegExp) =>
+  eventually(async () => expect(await report()).toContainEqual(expect.stringMatching(line)), 30_000, 250);
+
+describe('doctor asks the running process', () => {
+  it.each([
+    ['on its port', {}],
+    ['on its port with TLS', { tls }],
+    ['on its socket', { listen_socket: path.join(directory, 'socket') }],
+  ])('%s', async (_, given) => {
+    await start(given);
+    expect(await report()).toEqual([READY]);
+  });
+
+  it('on its management port, if clients need a certificate', async () => {
+    const management = { listen_address: '0.0.0.0', listen_port: await freePort() };
+    await start({
+      listen_port: 0,
+      management,
+      tls: { ...tls, client_ca: certificates.ca, client_auth: 'required' },
+    });
+    expect(await report()).toEqual([READY]);
+  });
+
+  it('and only warns if it is depooled', async () => {
+    const depool_file = path.join(directory, 'depooled');
+    writeFileSync(depool_file, '');
+    await start({ depool_file });
+    expect(await report()).toEqual([
+      'warn service: not ready: depooled -> run kask pool when it should get requests again',
+    ]);
+  });
+
+  it('and fails if it cannot use its storage', async () => {
+    await start({ storage: 'cassandra', cassandra: { hosts: ['127.0.0.1'], port: 1 } });
+    await untilReports(/^fail service: not ready: not connected to Cassandra: 127\.0\.0\.1:1: /);
+  });
+});
+
+describe('doctor warns that it has not asked', () => {
+  it.each([
+    ['a process that does not run', 1, 'ECONNREFUSED'],
+    ['a process on a random port', 0, 'listen_port is 0'],
+  ])('%s', async (_, listen_port, reason) => {
+    expect(await report({ listen_port })).toEqual([
+      expect.stringMatching(`^warn service: not asked: .*${reason}`),
+    ]);
+  });
+
+  it('a process that would count it as a refused client', async () => {
+    const kask = await start({ authorization: {} });
+    expect(await report()).toEqual([expect.stringMatching(/^warn service: not asked: .* -> set management/)]);
+    expect(kask.stdout).not.toContain('client refused');
+  });
+});
+
+describe('doctor and a process with two datacenters', () => {
+  let nodes: MisbehavingNode[];
+  let local: MisbehavingNode;
+  let kask: Application;
+
+  const refuse = (consistency: number) =>
+    local.on(
+      OPCODE.execute,
+      (message, from) =>
+        message.execution?.consistency !== consistency ||
+        from.replyError(message, types.responseErrorCodes.unavailableException, '', NO_QUORUM),
+    );
+
+  beforeEach(async () => {
+    local = await MisbehavingNode.start();
+    const remote = await MisbehavingNode.start({
+      address: '127.0.0.2',
+      port: local.port,
+      datacenter: 'codfw',
+    });
+    nodes = [local, remote];
+    [local.peers, remote.peers] = [[remote], [local]];
+    const cassandra = { hosts: [local.address], port: local.port, local_dc: 'eqiad' };
+    kask = await start({ storage: 'cassandra', cassandra });
+    await untilReports(/^ok service/);
+  });
+  afterEach(async () => {
+    await kask.stop();
+    await Promise.all(nodes.map((node) => node.stop()));
+  });
+
+  it('reports no fault of a new process', async () => {
+    expect(await report()).toEqual([
+      READY,
+      expect.stringMatching(/^ok failover: catching_up: /),
+      'ok pending deletes: none',
+    ]);
+  });
+
+  it('warns of a fallback', async () => {
+    refuse(localQuorum);
+    await untilReports(/^warn failover: remote: a fallback/);
+  });
+
+  it('warns of pending deletes, and of replication that fails', async () => {
+    refuse(eachQuorum);
+    await kask.http.delete(kask.path('key')).set('Kask-Final', 'true').expect(202);
+    await untilReports(/^warn pending deletes: 1, the oldest for \d+ s/);
+    await untilReports(/^warn failover: isolated: /);
+    expect(await kask.waitForLog(({ state }) => state === 'isolated')).toMatchObject({
+      reason: expect.stringMatching(/^writes at EACH_QUORUM fail: .*2 required but only 1 alive/) as string,
+    });
+  });
+});
