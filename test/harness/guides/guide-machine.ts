@@ -34,6 +34,10 @@ const SCHEMA_WARNING = 'schema version mismatch detected';
 /** Printed because the `cqlsh` of the tests does not come with the node's release. */
 const VERSION_WARNING = 'cqlsh was built against';
 
+/** The shell variables that the manual tells the operator to set. */
+const VARIABLES =
+  'lost=codfw new=codfw namespace=other keyspace=sessions old_role=kask_a target=cassandra1.example.org';
+
 export type Datacenter = 'eqiad' | 'codfw';
 
 /** The server of a datacenter, which runs Kask and a Cassandra node. */
@@ -108,9 +112,8 @@ export class GuideMachine {
       'cassandra3.example.org': this.node(this.servers.has('codfw') ? 'codfw' : 'eqiad').address,
       'local_dc: eqiad': `local_dc: ${datacenter}`,
       // With more replicas, the only node of a datacenter would have no quorum.
-      "'eqiad': 2}": `${[...this.servers.keys()].map((name) => `'${name}': 1`).join(', ')}}`,
-      "'eqiad': 3": "'eqiad': 1",
-      "'codfw': 3": "'codfw': 1",
+      "'${new:?}': 3": "'${new:?}': 1",
+      OWN_ADDRESS: this.node(datacenter).address,
       'sessions.example:8080': `sessions.example:${ports.sessions}`,
       'listen_port: 8080': `listen_port: ${ports.sessions}`,
       'localhost:9090': `localhost:${ports.management}`,
@@ -119,10 +122,17 @@ export class GuideMachine {
     return Object.entries(names).reduce((replaced, [name, ours]) => replaced.replaceAll(name, ours), text);
   }
 
-  /** Runs a block of the manual, and expects success and the documented output. */
-  async follow({ script, output }: ManualBlock, datacenter: Datacenter = 'eqiad'): Promise<void> {
-    const found = await this.run(script, datacenter);
+  /** Runs a block of the manual with the operator's variables, expects success and the documented output, and returns the output. */
+  async follow({ script, output }: ManualBlock, datacenter: Datacenter = 'eqiad'): Promise<string> {
+    const replicas = [...this.servers.keys()].map((name) => `'${name}': 1`).join(', ');
+    const found = await this.run(`${VARIABLES} replicas="${replicas}"\n${script}`, datacenter);
     if (output !== undefined) expect(found.trimEnd()).toMatch(printed(this.here(output, datacenter)));
+    return found;
+  }
+
+  /** Pastes a block into an interactive shell without variables, which continues after a failure. Returns the output. */
+  paste({ script }: Pick<ManualBlock, 'script'>): Promise<string> {
+    return this.run(`HISTFILE= bash --norc --noediting -i <<'PASTED'\n${script}\nexit 0\nPASTED`);
   }
 
   /** Runs commands in bash, and returns their output. Rejects at the first failure. Background processes end with the machine. */

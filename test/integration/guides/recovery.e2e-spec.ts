@@ -1,6 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { parseDocument } from 'yaml';
 import { CheckedUsers } from '../../harness/guides/checked-users.js';
+import { destructiveCommands } from '../../harness/guides/destructive-commands.js';
 import { ADMIN_PASSWORD, type Datacenter, GuideMachine } from '../../harness/guides/guide-machine.js';
 import { blocksOf, installationBlocks, listingOf, MANUAL_PAGES } from '../../harness/guides/manual-blocks.js';
 import { eventually, patiently } from '../../harness/poll.js';
@@ -69,48 +70,61 @@ async function untilReports(datacenter: Datacenter, path: string, pattern = /^/)
   await eventually(attempt, WAIT_MS, 250);
 }
 
-/** Waits until `nodetool status` in codfw shows this state for the node in eqiad. */
-async function untilEqiadIs(state: 'UN' | 'DN'): Promise<void> {
-  const line = `${state}  ${machine.node('eqiad').address}`;
-  await patiently(async () => expect(await machine.run('nodetool status', 'codfw')).toContain(line), WAIT_MS);
+/** Waits until `nodetool status` in eqiad shows this state for the node in codfw. */
+async function untilCodfwIs(state: 'UN' | 'DN'): Promise<void> {
+  const line = `${state}  ${machine.node('codfw').address}`;
+  await patiently(async () => expect(await machine.run('nodetool status', 'eqiad')).toContain(line), WAIT_MS);
 }
 
-/** `terminate` saves the half minute that codfw needs to notice a crash. */
-async function loseEqiad(how: 'kill' | 'terminate'): Promise<void> {
-  await users.during('codfw', async () => {
-    await machine.cluster[how](machine.node('eqiad'));
-    await untilEqiadIs('DN');
+/** `terminate` saves the half minute that eqiad needs to notice a crash. */
+async function loseCodfw(how: 'kill' | 'terminate'): Promise<void> {
+  await users.during('eqiad', async () => {
+    await machine.cluster[how](machine.node('codfw'));
+    await untilCodfwIs('DN');
   });
-  await users.visit('codfw', 20);
-}
-
-async function startEqiad(): Promise<void> {
-  await machine.cluster.restart(machine.node('eqiad'));
-  await untilEqiadIs('UN');
-}
-
-async function eraseEqiad(): Promise<void> {
-  await machine.run('rm -r /var/lib/cassandra/{data,commitlog,hints,saved_caches}', 'eqiad');
-}
-
-/** Checks all sessions in eqiad through a process without a fallback, so that codfw cannot hide what eqiad lacks. */
-async function returnToEqiad(): Promise<void> {
-  await untilNoDeleteIsPending();
-  await restartKask('eqiad', { remote_fallback: false });
-  configure('eqiad', { remote_fallback: true });
-  await users.checkAll('eqiad');
   await users.visit('eqiad', 20);
 }
 
+async function startCodfw(): Promise<void> {
+  await machine.cluster.restart(machine.node('codfw'));
+  await untilCodfwIs('UN');
+}
+
+async function eraseCodfw(): Promise<void> {
+  await machine.run('rm -r /var/lib/cassandra/{data,commitlog,hints,saved_caches}', 'codfw');
+}
+
+/** Checks all sessions in codfw through a process without a fallback, so that eqiad cannot hide what codfw lacks. */
+async function returnToCodfw(): Promise<void> {
+  await untilNoDeleteIsPending();
+  await restartKask('codfw', { remote_fallback: false });
+  configure('codfw', { remote_fallback: true });
+  await users.checkAll('codfw');
+  await users.visit('codfw', 20);
+}
+
 function untilNoDeleteIsPending(): Promise<void> {
-  return untilReports('codfw', '/metrics', /^kask_pending_deletes(\{.*\})? 0$/m);
+  return untilReports('eqiad', '/metrics', /^kask_pending_deletes(\{.*\})? 0$/m);
+}
+
+/** Pastes each destructive block of the manual unchanged, and expects that it is refused. */
+async function expectPastingChangesNothing(): Promise<void> {
+  const state = () =>
+    machine.run(`cat /etc/kask/{config.yaml,cassandra-password,log-secret,keys}
+      cqlsh -u admin cassandra1.example.org -e 'SELECT * FROM system_schema.keyspaces; SELECT host_id FROM system.peers; SELECT role FROM system_auth.roles'`);
+  const before = await state();
+  const blocks = BLOCKS.filter(({ script }) => destructiveCommands(script).length > 0);
+  expect(blocks.map(({ heading }) => heading)).toContain(GONE);
+  for (const block of blocks)
+    expect(await machine.paste(block)).toMatch(/parameter null or not set|cannot overwrite existing file/);
+  expect(await state()).toBe(before);
 }
 
 /** Expects a clean `doctor` and no wrong answer, and prints the counts. */
 async function expectRecovered(datacenters: readonly Datacenter[] = BOTH): Promise<void> {
   const reports = await Promise.all(datacenters.map((each) => machine.run('kask doctor', each)));
   const warnings = reports.join('').match(/^warn.*/gm) ?? [];
-  await users.checkAll('codfw');
+  await users.checkAll('eqiad');
   const counts = users.takeCounts();
   const summary = Object.entries(counts).map(([name, count]) => `${count} ${name}`);
   process.stdout.write(`${expect.getState().currentTestName}: ${summary.join(', ')}\n`);
@@ -129,96 +143,109 @@ describe('an operator of two datacenters with passwords', () => {
 
   it('installs Kask', async () => {
     await install();
-    await users.visit('eqiad', 50);
+    await users.visit('codfw', 50);
+    await expectRecovered();
+  });
+
+  it('changes nothing by pasting destructive commands unchanged', async () => {
+    await users.during('eqiad', expectPastingChangesNothing);
     await expectRecovered();
   });
 
   it('restarts a node, and waits for its hints', async () => {
-    await users.during('codfw', () => follow('Restart the nodes', 'eqiad', 'drain'));
-    await loseEqiad('terminate');
-    await users.during('codfw', async () => {
-      await startEqiad();
-      await follow('Restart the nodes', 'eqiad', 'statusbinary');
-      await follow(WITH_DATA, 'codfw', 'throttle');
-      await patiently(() => follow(WITH_DATA, 'codfw', 'listpendinghints'), WAIT_MS);
+    await users.during('eqiad', () => follow('Restart the nodes', 'codfw', 'drain'));
+    await loseCodfw('terminate');
+    await users.during('eqiad', async () => {
+      await startCodfw();
+      await follow('Restart the nodes', 'codfw', 'statusbinary');
+      await follow(WITH_DATA, 'eqiad', 'throttle');
+      await patiently(() => follow(WITH_DATA, 'eqiad', 'listpendinghints'), WAIT_MS);
     });
-    await returnToEqiad();
+    await returnToCodfw();
     await expectRecovered();
   });
 
   it('ends all sessions while a datacenter has crashed, and repairs it', async () => {
     // From here on, outages leave no hints, as if they lasted longer than the hint window.
-    await machine.run('nodetool disablehandoff', 'codfw');
-    await loseEqiad('kill');
-    await expect(machine.run('cqlsh -u cassandra cassandra3.example.org -e "LIST ROLES"')).rejects.toThrow(
+    await machine.run('nodetool disablehandoff', 'eqiad');
+    await loseCodfw('kill');
+    await expect(machine.run('cqlsh -u cassandra cassandra1.example.org -e "LIST ROLES"')).rejects.toThrow(
       /consistency level QUORUM/,
     );
     // The chart's schema job runs this command.
     await machine.run(
       `unset KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE
       KASK_CASSANDRA_AUTHENTICATION_USERNAME=admin KASK_CASSANDRA_AUTHENTICATION_PASSWORD='${ADMIN_PASSWORD}' kask schema apply`,
-      'codfw',
+      'eqiad',
     );
     for (const datacenter of BOTH) configure(datacenter, { table: 'values2' });
-    await users.during('codfw', () => follow('A datacenter is down', 'codfw'));
-    await restartKask('codfw');
+    await users.during('eqiad', () => follow('A datacenter is down', 'eqiad'));
+    await restartKask('eqiad');
     users.markLoggedOut();
-    await users.checkAll('codfw');
-    await users.during('codfw', async () => {
-      await startEqiad();
-      await follow('Repairs', 'eqiad');
+    await users.checkAll('eqiad');
+    await users.during('eqiad', async () => {
+      await startCodfw();
+      await follow('Repairs', 'codfw');
     });
-    await returnToEqiad();
+    await returnToCodfw();
     await expectRecovered();
   });
 
   it('fills a datacenter that comes back empty', async () => {
-    await loseEqiad('terminate');
-    await eraseEqiad();
-    await restartKask('codfw', { remote_fallback: false });
-    const { jvmOptions } = machine.server('eqiad');
-    const documented = machine.here(listingOf('backup-and-restore.md', EMPTY, 'properties'));
+    await loseCodfw('terminate');
+    await eraseCodfw();
+    await restartKask('eqiad', { remote_fallback: false });
+    const { jvmOptions } = machine.server('codfw');
+    const documented = machine.here(listingOf('backup-and-restore.md', EMPTY, 'properties'), 'codfw');
     // An empty node chooses new tokens, but the harness would give it the old one.
     writeFileSync(jvmOptions, `${documented}\n-Dcassandra.initial_token=42\n`);
-    await users.during('codfw', async () => {
-      await startEqiad();
-      await expect(machine.run('kask doctor', 'eqiad')).rejects.toThrow(
+    await users.during('eqiad', async () => {
+      await startCodfw();
+      await expect(machine.run('kask doctor', 'codfw')).rejects.toThrow(
         /^fail +node .*password are incorrect -> .*#repairs/m,
       );
-      await follow('Repairs', 'eqiad');
+      await follow('Repairs', 'codfw');
     });
     writeFileSync(jvmOptions, '');
-    await restartKask('codfw', { remote_fallback: true });
-    await returnToEqiad();
+    await restartKask('eqiad', { remote_fallback: true });
+    await returnToCodfw();
     await expectRecovered();
   });
 
   it('removes a datacenter that does not come back', async () => {
-    await loseEqiad('terminate');
-    await users.during('codfw', () => follow(GONE, 'codfw'));
+    await loseCodfw('terminate');
+    await users.during('eqiad', async () => {
+      await expectPastingChangesNothing();
+      // With the name of the surviving datacenter, the commands change nothing either.
+      const scripts = BLOCKS.filter(({ heading }) => heading === GONE).map(({ script }) => script);
+      const output = await machine.paste({ script: ['lost=eqiad', ...scripts].join('\n') });
+      expect(output).toContain('Datacenter: eqiad');
+      await users.checkAll('eqiad');
+      await follow(GONE, 'eqiad');
+    });
     await untilNoDeleteIsPending();
-    configure('codfw', { hosts: [machine.node('codfw').address] });
-    // The built-in role needs a quorum of all replicas, so it fails if system_auth still has eqiad.
-    await machine.run('cqlsh -u cassandra cassandra3.example.org -e "CREATE ROLE another"');
-    await expectRecovered(['codfw']);
+    configure('eqiad', { hosts: [machine.node('eqiad').address] });
+    // The built-in role needs a quorum of all replicas, so it fails if system_auth still has codfw.
+    await machine.run('cqlsh -u cassandra cassandra1.example.org -e "CREATE ROLE another"');
+    await expectRecovered(['eqiad']);
   });
 
   it('adds a datacenter', async () => {
-    await eraseEqiad();
-    await restartKask('codfw', { remote_fallback: false });
-    await users.during('codfw', async () => {
+    await eraseCodfw();
+    await restartKask('eqiad', { remote_fallback: false });
+    await users.during('eqiad', async () => {
       // Gossip ignores the address of a removed node for minutes.
-      await machine.cluster.restartElsewhere(machine.node('eqiad'));
-      await untilEqiadIs('UN');
-      const report = await machine.run('KASK_CASSANDRA_REMOTE_FALLBACK=true kask doctor', 'codfw');
-      expect(report).toContain('replication in eqiad: no replicas');
-      expect(report).not.toMatch(/append a node|fallback to eqiad/);
-      await follow('Add a datacenter', 'codfw');
-      await follow('Repairs', 'eqiad');
+      await machine.cluster.restartElsewhere(machine.node('codfw'));
+      await untilCodfwIs('UN');
+      const report = await machine.run('KASK_CASSANDRA_REMOTE_FALLBACK=true kask doctor', 'eqiad');
+      expect(report).toContain('replication in codfw: no replicas');
+      expect(report).not.toMatch(/append a node|fallback to codfw/);
+      await follow('Add a datacenter', 'eqiad');
+      await follow('Repairs', 'codfw');
     });
     for (const datacenter of BOTH) configure(datacenter, { hosts: machine.cluster.contactPoints });
-    await restartKask('codfw', { remote_fallback: true });
-    await returnToEqiad();
+    await restartKask('eqiad', { remote_fallback: true });
+    await returnToCodfw();
     await expectRecovered();
   });
 

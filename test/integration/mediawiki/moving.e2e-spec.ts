@@ -208,10 +208,12 @@ describe.each(['redis', 'database'] as const)('moving from the %s', (from) => {
   });
 
   async function emptyOldStore(): Promise<void> {
-    if (from === 'database') return wiki.runOnCache(/`(DELETE FROM .*?)`/.exec(PAGE)?.[1] ?? '');
+    const statement = /`(DELETE FROM .*?)`/.exec(PAGE)?.[1] ?? '';
+    if (from === 'database') return wiki.runOnCache(statement.replace('CACHE_TABLE', 'objectcache'));
     expect(redis.keys()).not.toEqual([]);
     const port = { '-p 6379': `-p ${redis.port}` };
-    execFileSync('bash', ['-euo', 'pipefail', '-c', placed(documented('3. Use Kask alone', 'sh'), port)]);
+    const script = placed(documented('3. Use Kask alone', 'sh'), port);
+    execFileSync('bash', ['-euo', 'pipefail', '-c', `old_redis=127.0.0.1\n${script}`]);
     expect(redis.keys()).toEqual([]);
   }
 });
