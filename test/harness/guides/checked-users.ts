@@ -61,6 +61,11 @@ export class CheckedUsers {
     }
   }
 
+  /** Logs in new users, each with a session of 1 KiB. */
+  async logIn(datacenter: Datacenter, count: number): Promise<void> {
+    for (let i = 0; i < count; i++) await this.change(datacenter, this.sessions.length, 'x'.repeat(1024));
+  }
+
   /** Reads every session that has ever existed. */
   async checkAll(datacenter: Datacenter): Promise<void> {
     for (const user of this.sessions.keys()) await this.check(datacenter, user);

@@ -8,9 +8,11 @@ import { eventually, patiently } from '../../harness/poll.js';
 
 const BOTH = ['eqiad', 'codfw'] as const;
 const BLOCKS = MANUAL_PAGES.flatMap(blocksOf);
+const OUTAGE = 'A lost datacenter';
 const WITH_DATA = 'The datacenter comes back with its data';
 const EMPTY = 'The datacenter comes back empty';
 const GONE = 'The datacenter does not come back';
+const RETURN = 'Let the clients return';
 const WAIT_MS = 120_000;
 const EXPECTED_WARNINGS = [
   // The configuration and the role of install.md.
@@ -27,14 +29,16 @@ let machine: GuideMachine;
 let users: CheckedUsers;
 const followed = new Set<string>();
 
-/** Runs the blocks below a heading of the manual: all, or those that contain `command`. */
-async function follow(heading: string, datacenter: Datacenter, command = ''): Promise<void> {
+/** Runs the blocks below a heading of the manual: all, or those that contain `command`. Returns their output. */
+async function follow(heading: string, datacenter: Datacenter, command = ''): Promise<string> {
   const blocks = BLOCKS.filter((block) => block.heading === heading && block.script.includes(command));
   expect(blocks).not.toEqual([]);
+  let output = '';
   for (const block of blocks) {
-    await machine.follow(block, datacenter);
+    output += await machine.follow(block, datacenter);
     followed.add(block.place);
   }
+  return output;
 }
 
 async function install(): Promise<void> {
@@ -81,8 +85,23 @@ async function loseCodfw(how: 'kill' | 'terminate'): Promise<void> {
   await users.during('eqiad', async () => {
     await machine.cluster[how](machine.node('codfw'));
     await untilCodfwIs('DN');
+    await machine.run('kask depool', 'codfw');
+    await follow(OUTAGE, 'eqiad');
   });
   await users.visit('eqiad', 20);
+}
+
+/** Leaves more hints than eqiad can deliver in five minutes at its present rate. */
+async function loseCodfwWithSlowHints(): Promise<void> {
+  await machine.run('nodetool sethintedhandoffthrottlekb 2', 'eqiad');
+  await loseCodfw('terminate');
+  await users.logIn('eqiad', 600);
+}
+
+/** Waits as the guide says, and then stops the delivery, so that later hints cannot hide a check that passes too early. */
+async function untilHintsAreDelivered(): Promise<void> {
+  await patiently(async () => expect(await follow(WITH_DATA, 'eqiad', 'find')).toBe(''), WAIT_MS);
+  await machine.run('nodetool pausehandoff', 'eqiad');
 }
 
 async function startCodfw(): Promise<void> {
@@ -97,10 +116,12 @@ async function eraseCodfw(): Promise<void> {
 /** Checks all sessions in codfw through a process without a fallback, so that eqiad cannot hide what codfw lacks. */
 async function returnToCodfw(): Promise<void> {
   await untilNoDeleteIsPending();
+  await follow(RETURN, 'codfw', 'kask pool');
   await restartKask('codfw', { remote_fallback: false });
   configure('codfw', { remote_fallback: true });
   await users.checkAll('codfw');
   await users.visit('codfw', 20);
+  await follow(RETURN, 'eqiad', 'nodetool');
 }
 
 function untilNoDeleteIsPending(): Promise<void> {
@@ -152,16 +173,33 @@ describe('an operator of two datacenters with passwords', () => {
     await expectRecovered();
   });
 
-  it('restarts a node, and waits for its hints', async () => {
+  it('restarts a node, and waits for hints that arrive slowly', async () => {
     await users.during('eqiad', () => follow('Restart the nodes', 'codfw', 'drain'));
-    await loseCodfw('terminate');
+    await loseCodfwWithSlowHints();
     await users.during('eqiad', async () => {
       await startCodfw();
       await follow('Restart the nodes', 'codfw', 'statusbinary');
+      const delivering = async () =>
+        expect(await machine.run('nodetool tpstats', 'eqiad')).toMatch(/^HintsDispatcher +1 /m);
+      await patiently(delivering, WAIT_MS);
+      expect(await follow(WITH_DATA, 'eqiad', 'find')).toMatch(/\.hints$/m);
       await follow(WITH_DATA, 'eqiad', 'throttle');
-      await patiently(() => follow(WITH_DATA, 'eqiad', 'listpendinghints'), WAIT_MS);
+      await untilHintsAreDelivered();
     });
     await returnToCodfw();
+    await machine.run('nodetool resumehandoff', 'eqiad');
+    await expectRecovered();
+  });
+
+  it('brings back a datacenter with its data', async () => {
+    await loseCodfwWithSlowHints();
+    await users.during('eqiad', async () => {
+      await follow(WITH_DATA, 'eqiad', 'throttle');
+      await startCodfw();
+      await untilHintsAreDelivered();
+    });
+    await returnToCodfw();
+    await machine.run('nodetool resumehandoff', 'eqiad');
     await expectRecovered();
   });
 
@@ -185,7 +223,7 @@ describe('an operator of two datacenters with passwords', () => {
     await users.checkAll('eqiad');
     await users.during('eqiad', async () => {
       await startCodfw();
-      await follow('Repairs', 'codfw');
+      await follow(WITH_DATA, 'codfw', 'repair');
     });
     await returnToCodfw();
     await expectRecovered();
@@ -204,7 +242,7 @@ describe('an operator of two datacenters with passwords', () => {
       await expect(machine.run('kask doctor', 'codfw')).rejects.toThrow(
         /^fail +node .*password are incorrect -> .*#repairs/m,
       );
-      await follow('Repairs', 'codfw');
+      await follow(EMPTY, 'codfw');
     });
     writeFileSync(jvmOptions, '');
     await restartKask('eqiad', { remote_fallback: true });
