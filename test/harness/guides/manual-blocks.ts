@@ -30,7 +30,7 @@ export const MANUAL_PAGES = [
   'move-sessions.md',
 ];
 
-function fencesOfPage(page: string): Fence[] {
+export function fencesOfPage(page: string): Fence[] {
   return fencesOf(readFileSync(path.join(REPOSITORY, 'docs/run', page), 'utf8'));
 }
 

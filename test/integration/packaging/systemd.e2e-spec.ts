@@ -4,16 +4,16 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { parse } from 'yaml';
 import { createLogger } from '../../../src/logging/logger.js';
-import { listingOf } from '../../harness/guides/manual-blocks.js';
+import { fencesOfPage, listingOf } from '../../harness/guides/manual-blocks.js';
 import { REPOSITORY } from '../../harness/repository.js';
 
 const UNIT = readFileSync(path.join(REPOSITORY, 'ops/systemd/kask.service'), 'utf8');
 
-function analyze(args: string[], unit = UNIT) {
+function analyze(args: string[], unit = UNIT, name = 'kask.service') {
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-unit-'));
-  const file = path.join(directory, 'kask.service');
+  const file = path.join(directory, name);
   // systemd-analyze requires that the program exists.
-  writeFileSync(file, unit.replace('/usr/local/bin/kask', process.execPath));
+  writeFileSync(file, unit.replaceAll(/(?<=^ExecStart=)\S+/gm, process.execPath));
   const { error, status, stdout, stderr } = spawnSync('systemd-analyze', [...args, file], {
     encoding: 'utf8',
   });
@@ -49,6 +49,24 @@ describe('the systemd unit', () => {
   it('lets the service create the socket for the sidecar of security.md', () => {
     const { listen_socket } = parse(listingOf('security.md', 'Sidecar', 'yaml')) as { listen_socket: string };
     expect(UNIT).toContain(`\nRuntimeDirectory=${path.relative('/run', path.dirname(listen_socket))}\n`);
+  });
+});
+
+describe('the units for repairs in cassandra.md', () => {
+  const fences = fencesOfPage('cassandra.md');
+  const unit = (name: string) => fences.find(({ text }) => text.startsWith(`# ${name}\n`))?.text ?? '';
+
+  it.each(['cassandra-repair.service', 'cassandra-repair.timer'])(
+    'have no line that systemd refuses or ignores in %s',
+    (name) => {
+      const result = analyze(['verify', '--recursive-errors=no'], unit(name), name);
+      expect(result).toEqual({ status: 0, stdout: '', stderr: '' });
+    },
+  );
+
+  it('run the commands of a repair by hand', () => {
+    const commands = unit('cassandra-repair.service').match(/(?<=^ExecStart=\/usr\/bin\/).*/gm);
+    expect(commands).toEqual(listingOf('cassandra.md', 'Repairs', 'sh').split('\n'));
   });
 });
 
