@@ -119,11 +119,6 @@ async function scrapeAfterRequests(settings: object): Promise<string> {
 describe('requests', () => {
   it('under base_uri are counted with the status that the client saw, and so are their storage operations', async () => {
     const kask = await Application.start(EMBEDDED);
-    // Samples of 0 let `rate` see the first failure.
-    const failures = samplesIn(await scrape(kask), /^http_requests_total$/);
-    expect(failures).toHaveLength(15);
-    expect(failures.every(({ labels, value }) => Number(labels.code) >= 500 && value === 0)).toBe(true);
-
     const seen: string[] = [];
     for (const request of COUNTED)
       seen.push(`${request.method} ${(await exchange(kask.origin, request)).status}`);
@@ -166,6 +161,28 @@ describe('requests', () => {
     });
     expect(text).toMatch(/^kask_storage_up 0$/m);
   });
+});
+
+// `rate` misses the events of a series that begins above 0.
+it.each([
+  ['answers', EMBEDDED],
+  ['fails', DISCONNECTED],
+])('a service that %s requests starts the series of the alerts and panels at 0', async (_, settings) => {
+  const kask = await Application.start(settings);
+  // No alert or panel needs the methods that Kask refuses, or the durations of other requests than successful reads.
+  const isNeeded = ({ name, labels: { code = '', method = '' } }: Sample): boolean =>
+    name.startsWith('http_request_duration')
+      ? /^(GET|HEAD) (200|404)$/.test(`${method} ${code}`)
+      : code !== '405';
+  const series = async (): Promise<string[]> =>
+    samplesIn(await scrape(kask), /^(http|kask)_/)
+      .filter(isNeeded)
+      .map(({ name, labels }) => name + JSON.stringify(labels));
+  const first = await series();
+  for (const request of COUNTED) await exchange(kask.origin, request);
+  expect((await series()).filter((each) => !first.includes(each))).toEqual([]);
+  expect(first).toContain('kask_storage_operations_total{"operation":"get","result":"rejected"}');
+  expect(first).toContain('http_requests_total{"code":"499","method":"DELETE"}');
 });
 
 it('histograms have the buckets that dashboards expect', async () => {

@@ -7,6 +7,17 @@ import {
 } from '@willsoto/nestjs-prometheus';
 import type { Counter, Gauge, Histogram } from 'prom-client';
 
+/** The statuses of each method, besides those of all methods. */
+const STATUSES = {
+  GET: [200, 404],
+  HEAD: [200, 404],
+  POST: [201, 408, 413, 415],
+  PUT: [201, 408, 413, 415],
+  PATCH: [204, 404, 415],
+  DELETE: [202, 204],
+};
+const COMMON_STATUSES = [400, 401, 403, 429, 499, 500, 503, 504];
+
 /** The first two metrics have the names, labels and buckets of the Go service, which existing dashboards expect. */
 export const requestMetrics = [
   makeCounterProvider({
@@ -34,9 +45,14 @@ export class RequestMetrics {
     @InjectMetric('http_request_duration_seconds') private readonly durations: Histogram,
     @InjectMetric('kask_http_requests_in_flight') private readonly inFlight: Gauge,
   ) {
-    // Without a sample of 0 before the first failure, `rate` would miss that failure.
-    for (const method of ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'])
-      for (const code of [500, 503, 504]) requests.inc({ code, method }, 0);
+    // Without a sample of 0 before the first request of a kind, `rate` would miss the requests before the next scrape.
+    for (const [method, codes] of Object.entries(STATUSES)) {
+      for (const code of [...codes, ...COMMON_STATUSES]) requests.inc({ code, method }, 0);
+      durations.zero({ code: 499, method });
+    }
+    // Each histogram has 13 series, so only those that the objectives read start at 0.
+    for (const method of ['GET', 'HEAD'] as const)
+      for (const code of STATUSES[method]) durations.zero({ code, method });
   }
 
   begin(): void {

@@ -13,7 +13,7 @@ import {
   type SetOptions,
 } from './session.store.js';
 import { StorageError } from './storage-error.js';
-import { type Operation, OPERATIONS, type Outcome, resultOf } from './storage.metrics.js';
+import { type Operation, OPERATIONS, type Outcome, resultOf, RESULTS } from './storage.metrics.js';
 
 /** Injection token of the store that the setting `storage` selects: CassandraSessionStore or EmbeddedSessionStore. */
 export const BACKING_STORE = Symbol('BACKING_STORE');
@@ -35,7 +35,10 @@ export class LimitedSessionStore extends SessionStore {
     @InjectMetric('kask_storage_operation_duration_seconds') private readonly durations: Histogram,
   ) {
     super();
-    for (const operation of OPERATIONS) durations.zero({ operation });
+    for (const operation of OPERATIONS) {
+      durations.zero({ operation });
+      for (const result of RESULTS) results.inc({ operation, result }, 0);
+    }
   }
 
   get(row: Row, options?: ReadOptions): Promise<Session | undefined> {

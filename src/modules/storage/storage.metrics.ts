@@ -4,6 +4,7 @@ import { ConcurrencyLimitService } from './concurrency-limit.service.js';
 import type { DeleteOutcome, Session } from './session.store.js';
 
 export const OPERATIONS = ['get', 'set', 'renew', 'delete'] as const;
+export const RESULTS = ['ok', 'pending', 'miss', 'unavailable', 'timeout', 'too_large', 'error', 'rejected'];
 export type Operation = (typeof OPERATIONS)[number];
 export type Outcome = Session | DeleteOutcome | void;
 

@@ -6,11 +6,11 @@ export async function scrape({ management, origin }: Service): Promise<string> {
   return (await fetch(`${management || origin}/metrics`, { headers: { connection: 'close' } })).text();
 }
 
-/** Returns the value of a metric without labels. */
+/** Returns the sum of the series of a metric. */
 export async function metric(kask: Service, name: string): Promise<number> {
-  const [, value] = new RegExp(`^${name} (.*)$`, 'm').exec(await scrape(kask)) ?? [];
-  if (value === undefined) throw new Error(`There is no metric ${name}`);
-  return Number(value);
+  const samples = [...(await scrape(kask)).matchAll(new RegExp(`^${name}(?:\\{.*\\})? (.*)$`, 'gm'))];
+  if (samples.length === 0) throw new Error(`There is no metric ${name}`);
+  return samples.reduce((sum, [, value]) => sum + Number(value), 0);
 }
 
 /** Resolves when this number of session requests is in flight. */

@@ -32,16 +32,11 @@ export const cassandraMetrics: Provider[] = [
     help: 'Pending deletes by event',
     labelNames: ['event'],
   }),
-  gaugeOf(CassandraService, {
-    name: 'kask_cassandra_hosts',
-    help: 'Cassandra nodes that the driver knows',
-    read: (cassandra) => cassandra.counts().hosts,
-  }),
-  gaugeOf(CassandraService, {
-    name: 'kask_cassandra_hosts_up',
-    help: 'Cassandra nodes that the driver considers up',
-    read: (cassandra) => cassandra.counts().hostsUp,
-  }),
+  nodeGauge({ name: 'kask_cassandra_hosts', help: 'Cassandra nodes that the driver knows' }, () => true),
+  nodeGauge(
+    { name: 'kask_cassandra_hosts_up', help: 'Cassandra nodes that the driver considers up' },
+    ({ isUp }) => isUp,
+  ),
   gaugeOf(CassandraService, {
     name: 'kask_cassandra_nodes_deprioritized',
     help: 'Cassandra nodes that are deprioritized after repeated failures',
@@ -87,6 +82,24 @@ export const cassandraMetrics: Provider[] = [
     read: (clock) => clock.offsetSeconds,
   }),
 ];
+
+/** Provides a gauge that counts nodes by their datacenter. The label `datacenter` is left to Prometheus, for that of the process. */
+function nodeGauge(
+  options: { name: string; help: string },
+  counts: (node: { isUp: boolean }) => boolean,
+): Provider {
+  return makeGaugeProvider({
+    ...options,
+    labelNames: ['cassandra_datacenter'],
+    inject: [CassandraService],
+    collect(cassandra: CassandraService) {
+      const nodes = cassandra.nodes();
+      this.reset();
+      if (nodes.length === 0) this.set({ cassandra_datacenter: '' }, 0);
+      for (const node of nodes) this.inc({ cassandra_datacenter: node.datacenter }, Number(counts(node)));
+    },
+  });
+}
 
 /** Provides a gauge that is read from another provider at each scrape. */
 function gaugeOf<T>(

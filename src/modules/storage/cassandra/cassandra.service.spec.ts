@@ -342,7 +342,7 @@ describe('after the loss of all connections', () => {
     join(node, peer);
     await start();
     shutOut(node);
-    await eventually(() => expect(cassandra.counts().hostsUp).toBe(1));
+    await eventually(() => expect(cassandra.nodes().filter(({ isUp }) => isUp)).toHaveLength(1));
     disturb(peer);
     await read().catch(() => undefined);
     await eventually(read, 20_000);
@@ -477,7 +477,7 @@ describe('a node of another cluster or datacenter', () => {
     await eventually(() => expect(refusals()).toMatchObject(refusalOf(foreign, reason)), 20_000);
     for (let i = 0; i < 4; i++) await write();
     expect(foreign.executions().filter(({ statement }) => statement === 'set')).toEqual([]);
-    expect(cassandra.counts().hostsUp).toBe(1);
+    expect(cassandra.nodes().filter(({ isUp }) => isUp)).toHaveLength(1);
   }
 
   it.each([

@@ -131,19 +131,27 @@ export class CassandraService implements OnApplicationShutdown {
     return (this.coordinatorsInUse()?.available() ?? []).map(({ host }) => host);
   }
 
-  counts(): Record<'hosts' | 'hostsUp' | 'deprioritized' | 'connections' | 'inFlight', number> {
+  counts(): Record<'deprioritized' | 'connections' | 'inFlight', number> {
     const { client } = this.connection;
-    if (!client?.members().length)
-      return { hosts: 0, hostsUp: 0, deprioritized: 0, connections: 0, inFlight: 0 };
+    if (!client?.members().length) return { deprioritized: 0, connections: 0, inFlight: 0 };
     const hosts = client.nodes();
     const state = client.getState();
     return {
-      hosts: hosts.length,
-      hostsUp: hosts.filter((host) => client.isUp(host)).length,
       deprioritized: this.coordinatorsInUse()?.deprioritizedNodes ?? 0,
       connections: hosts.reduce((sum, host) => sum + state.getOpenConnections(host), 0),
       inFlight: hosts.reduce((sum, host) => sum + state.getInFlightQueries(host), 0),
     };
+  }
+
+  /** Returns the nodes of all datacenters, or none before the first connection. */
+  nodes(): { datacenter: string; isUp: boolean }[] {
+    const { client } = this.connection;
+    const isConnected = Boolean(client?.members().length);
+    return (
+      client
+        ?.nodes()
+        .map((host) => ({ datacenter: host.datacenter, isUp: isConnected && client.isUp(host) })) ?? []
+    );
   }
 
   /** Executes a query on one node of `connectedHosts`, without trying another node, and returns the first row. */
