@@ -191,11 +191,11 @@ monitoring:
     # Targets that the rules apply to, for example `job="k8s-pods", kubernetes_namespace="sessionstore"`. Empty: those of
     # the ServiceMonitor.
     selector: ''
-    # URL of docs/run/runbook.md, or of your own copy. Alerts link to its headings.
+    # URL of docs/run/runbook.md, or of your own copy. The alerts and the dashboard link to its headings.
     runbook: ''
     # Namespaces of Kask in which many reads normally find nothing. KaskSessionsMissing does not page for them.
     ignoreMissesIn: []
-    # Alerts to turn off, by name, for example `KaskNodeFlaps: true`.
+    # Alerts to turn off, by name, for example `KaskRestarts: true`.
     disabled: {}
   # ConfigMap with the dashboard, for the sidecar of the Grafana chart.
   dashboard:

@@ -1,60 +1,51 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { parse } from 'yaml';
+import { FIRST_ROW, OPEN_PANELS, PANELS } from '../../test/harness/monitoring/dashboard.js';
 import { undocumentedMetrics } from '../../test/harness/monitoring/documented-metrics.js';
 import { REPOSITORY } from '../../test/harness/repository.js';
 
-interface Panel {
-  id: number;
-  type: string;
-  title: string;
-  description: string;
-  datasource: object;
-  targets?: { expr: string }[];
-  links?: { url: string }[];
-  fieldConfig?: { defaults: { unit?: string; thresholds?: object } };
-  options?: { colorMode?: string };
-}
+/** 900 pixels, without Grafana's menus, in units of its grid. */
+const SCREEN_HEIGHT = 20;
 
-const read = (file: string): string => readFileSync(path.join(REPOSITORY, file), 'utf8');
-const { panels } = JSON.parse(read('charts/kask/files/dashboard.json')) as { panels: Panel[] };
-const { groups } = parse(read('charts/kask/files/rules.yml')) as {
-  groups: { rules: { alert?: string; record?: string }[] }[];
-};
-const recorded = groups.flatMap(({ rules }) => rules.flatMap(({ record }) => record ?? []));
-const alerts = groups.flatMap(({ rules }) => rules.flatMap(({ alert }) => alert ?? []));
+const runbook = readFileSync(path.join(REPOSITORY, 'docs/run/runbook.md'), 'utf8');
+const anchors = [...runbook.matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
+  heading.toLowerCase().replaceAll(' ', '-'),
+);
 
 it('the panels of the dashboard have unique ids', () => {
-  expect(new Set(panels.map(({ id }) => id)).size).toBe(panels.length);
+  expect(new Set(PANELS.map(({ id }) => id)).size).toBe(PANELS.length);
 });
 
-const graphs = panels.filter(({ type }) => type !== 'row').map((panel) => [panel.title, panel] as const);
-
-it('shows operators that the local nodes are behind, which no alert does', () => {
-  expect(JSON.stringify(graphs)).toContain('kask_cassandra_second_reads_total');
+it('the open panels fit one screen', () => {
+  expect(OPEN_PANELS.length).toBeLessThanOrEqual(20);
+  expect(Math.max(...OPEN_PANELS.map(({ gridPos: { y, h } }) => y + h))).toBeLessThanOrEqual(SCREEN_HEIGHT);
 });
 
-it.each(graphs)(
-  'the panel "%s" has a description, a unit, documented metrics and a link to an alert in the runbook',
-  (_, panel) => {
-    expect(panel.description).toBeTruthy();
-    expect(panel.fieldConfig?.defaults.unit).toBeDefined();
-    expect(panel.datasource).toEqual({ type: 'prometheus', uid: '${datasource}' });
-    expect(panel.targets).not.toEqual([]);
-    for (const { expr } of panel.targets ?? []) {
-      expect(undocumentedMetrics(expr, recorded)).toEqual([]);
-      expect(expr).toContain('job="$job", kubernetes_namespace="$namespace", datacenter=~"$datacenter"');
-    }
-    for (const { url } of panel.links ?? [])
-      expect(alerts.map((name = '') => `\${runbook}#${name.toLowerCase()}`)).toContain(url);
-  },
-);
+it('the runbook uses every panel, and names no other', () => {
+  const prose = runbook.replaceAll(/```.*?```|`.*?`/gs, '');
+  const named = [...prose.matchAll(/"([A-Z][^"]*)"/g)].map(([, title]) => title);
+  expect(new Set(named)).toEqual(new Set(PANELS.map(({ title }) => title)));
+});
 
-describe.each(graphs.filter(([, { type }]) => type === 'stat'))(
-  'the stat panel "%s"',
-  (_, { fieldConfig, options }) => {
-    it('has a colour only if it has thresholds of its own', () => {
-      expect(options?.colorMode).toBe(fieldConfig?.defaults.thresholds ? 'value' : 'none');
-    });
-  },
-);
+it('the runbook explains every state of the storage', () => {
+  const [states] = FIRST_ROW.find(({ title }) => title === 'Storage')!.fieldConfig.defaults.mappings!;
+  for (const { text } of Object.values(states.options)) expect(runbook).toContain(`\`${text}\``);
+});
+
+it.each(PANELS)('the panel $title has a description, a unit, documented metrics and valid links', (panel) => {
+  expect(panel.description).toBeTruthy();
+  expect(panel.fieldConfig.defaults.unit).toBeDefined();
+  expect(panel.datasource).toEqual({ type: 'prometheus', uid: '${datasource}' });
+  expect(panel.targets).not.toEqual([]);
+  for (const { expr } of panel.targets) {
+    expect(undocumentedMetrics(expr, [])).toEqual([]);
+    expect(expr).toContain('job="$job", kubernetes_namespace="$namespace"');
+  }
+  for (const { url } of panel.links ?? [])
+    expect(anchors.map((anchor) => `docs/run/runbook.md#${anchor}`)).toContain(url);
+});
+
+// For other queries, Grafana shows the last value of the time range, however old it is.
+it.each(FIRST_ROW)('the panel $title asks for the present', ({ targets }) => {
+  expect(targets).toMatchObject([{ instant: true }]);
+});

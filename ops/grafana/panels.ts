@@ -1,137 +1,148 @@
 // The kinds of panels that the dashboard has.
 import * as common from '@grafana/grafana-foundation-sdk/common';
 import * as dashboard from '@grafana/grafana-foundation-sdk/dashboard';
-import * as heatmaps from '@grafana/grafana-foundation-sdk/heatmap';
-import { DataqueryBuilder, PromQueryFormat } from '@grafana/grafana-foundation-sdk/prometheus';
+import { DataqueryBuilder } from '@grafana/grafana-foundation-sdk/prometheus';
 import * as stats from '@grafana/grafana-foundation-sdk/stat';
-import * as tables from '@grafana/grafana-foundation-sdk/table';
 import * as timeseries from '@grafana/grafana-foundation-sdk/timeseries';
 
 export const DATASOURCE = { type: 'prometheus', uid: '${datasource}' };
-export const DEPLOYMENT = 'job="$job", kubernetes_namespace="$namespace", datacenter=~"$datacenter"';
+const DEPLOYMENT = 'job="$job", kubernetes_namespace="$namespace"';
+/** Includes a datacenter whose targets have disappeared. Its value is 0. */
+const DATACENTERS = '0 * group by (datacenter) (last_over_time(up[1d]))';
 
-export type Panel =
-  stats.PanelBuilder | timeseries.PanelBuilder | heatmaps.PanelBuilder | tables.PanelBuilder;
-
-/** Yellow starts at `warning`, and red at `critical`. If `critical` is the lower one, low values are bad. */
-type Limits = [warning: number, critical: number];
+export type Panel = stats.PanelBuilder | timeseries.PanelBuilder;
+/** Green is healthy, blue is intended, yellow and orange need attention, and red hurts users. Grey is unknown. */
+export type Colour = 'green' | 'blue' | 'yellow' | 'orange' | 'red' | 'dark-red' | 'purple' | typeof GREY;
+export const GREY = '#595959';
 
 interface Options {
   description: string;
-  unit: 'none' | 'percentunit' | 's' | 'dtdurations' | 'bytes' | 'Bps' | 'reqps' | 'ops' | 'cps';
-  /** The panel links to this section of the runbook. */
-  alert?: string;
+  unit: 'none' | 'percentunit' | 's' | 'bytes' | 'Bps' | 'reqps' | 'ops';
+  /** The panel links to this anchor of the runbook. */
+  runbook?: string;
+  /** In 24ths of the screen. */
+  width?: number;
 }
 
-/** The current value. A range query would keep showing the last value of a process that has died. */
-export function stat(title: string, options: Options & { query: string; limits?: Limits }): Panel {
-  const panel = described(new stats.PanelBuilder(), title, options)
-    .span(3)
+interface StatOptions extends Options {
+  /** Has the label `datacenter`. */
+  query: string;
+  /** The colour of the lowest values, and the colours that begin at higher ones. */
+  colours: [Colour, ...[from: number, Colour][]];
+  /** Replaces some values with words. */
+  words?: Record<number, readonly [string, Colour]>;
+  /** Shown for a datacenter for which the query has no number. */
+  missing: [string, Colour];
+}
+
+interface GraphOptions extends Options {
+  /** The query for each legend. */
+  series: Record<string, string>;
+  /** By a pattern for the legend. */
+  colours?: Record<string, Colour>;
+  /** For all other series. The default palette begins with green. */
+  shadesOf?: Colour;
+  /** The axis reaches at least this value, so that noise does not look like an incident. */
+  softMax?: number;
+  /** Shown if there are no series. */
+  empty?: string;
+}
+
+/** The present value for each datacenter. A range query would keep showing the last value of a process that has died. */
+export function stat(title: string, options: StatOptions): Panel {
+  const { query, colours, words = {}, missing } = options;
+  const [base, ...steps] = colours;
+  // Results have the order of the left operand, so the datacenters have the same order in all panels.
+  const ordered = `(${DATACENTERS} + (${query})) or (${DATACENTERS} + NaN) or (${query})`;
+  return described(new stats.PanelBuilder(), title, options)
+    .span(options.width ?? 4)
     .height(4)
-    .withTarget(target(options.query).instant())
+    .withTarget(target(ordered, '{{datacenter}}').instant())
+    .decimals(options.unit === 'percentunit' ? 1 : 0)
     .reduceOptions(new common.ReduceDataOptionsBuilder().calcs(['last']))
+    .orientation(common.VizOrientation.Horizontal)
+    .textMode(common.BigValueTextMode.ValueAndName)
+    .colorMode(common.BigValueColorMode.BackgroundSolid)
     .graphMode(common.BigValueGraphMode.None)
-    // Grafana would show a missing value in the colour of the lowest values, which is usually green.
+    .thresholds(
+      new dashboard.ThresholdsConfigBuilder()
+        .mode(dashboard.ThresholdsMode.Absolute)
+        .steps([{ value: null, color: base }, ...steps.map(([value, color]) => ({ value, color }))]),
+    )
     .mappings([
+      {
+        type: dashboard.MappingType.ValueToText,
+        options: Object.fromEntries(
+          Object.entries(words).map(([value, [text, color]]) => [value, { text, color }]),
+        ),
+      },
       {
         type: dashboard.MappingType.SpecialValue,
         options: {
           match: dashboard.SpecialValueMatch.NullAndNan,
-          result: { text: 'No data', color: 'text' },
+          result: { text: missing[0], color: missing[1] },
         },
       },
     ]);
-  // Without thresholds, Grafana would use its own: red from 80.
-  return options.limits
-    ? panel.thresholds(thresholds(options.limits))
-    : panel.colorMode(common.BigValueColorMode.None);
 }
 
-/** Values over time. `series` has the query for each legend. */
-export function graph(
-  title: string,
-  options: Options & { series: Record<string, string>; limits?: Limits },
-): Panel {
+/** Values over time. */
+export function graph(title: string, options: GraphOptions): Panel {
+  const { series, colours = {}, shadesOf, softMax = 1, empty } = options;
   const panel = described(new timeseries.PanelBuilder(), title, options)
-    .span(8)
-    .height(8)
+    .span(options.width ?? 8)
+    .height(6)
     .targets(
-      Object.entries(options.series).map(([legend, query], i) =>
-        target(query, i).legendFormat(legend).range(),
+      Object.entries(series).map(([legend, query], i) =>
+        target(query, legend)
+          .refId(String.fromCharCode(65 + i))
+          .range(),
       ),
     )
+    .lineWidth(2)
     .axisSoftMin(0)
+    .axisSoftMax(softMax)
     .legend(new common.VizLegendOptionsBuilder().showLegend(true))
     .tooltip(
       new common.VizTooltipOptionsBuilder()
         .mode(common.TooltipDisplayMode.Multi)
         .sort(common.SortOrder.Descending),
     );
-  if (!options.limits) return panel;
-  return panel
-    .thresholds(thresholds(options.limits))
-    .thresholdsStyle(
-      new common.GraphThresholdsStyleConfigBuilder().mode(common.GraphThresholdsStyleMode.Line),
+  if (shadesOf)
+    panel.colorScheme(
+      new dashboard.FieldColorBuilder().mode(dashboard.FieldColorModeId.Shades).fixedColor(shadesOf),
     );
-}
-
-/** The buckets of a histogram over time. */
-export function heatmap(title: string, options: Options & { query: string }): Panel {
-  return described(new heatmaps.PanelBuilder(), title, options)
-    .span(12)
-    .height(9)
-    .withTarget(target(options.query).format(PromQueryFormat.Heatmap).legendFormat('{{le}}').range())
-    .yAxis(new heatmaps.YAxisConfigBuilder().unit(options.unit))
-    .cellValues(new heatmaps.CellValuesBuilder().unit('reqps'))
-    .tooltip(new heatmaps.HeatmapTooltipBuilder().mode(common.TooltipDisplayMode.Single).yHistogram(true));
-}
-
-/** The labels of the current series. */
-export function table(title: string, options: Options & { query: string }): Panel {
-  return described(new tables.PanelBuilder(), title, options)
-    .span(16)
-    .height(8)
-    .withTarget(target(options.query).format(PromQueryFormat.Table).instant())
-    .withTransformation({
-      id: 'organize',
-      options: { excludeByName: { Time: true, __name__: true, Value: true, job: true } },
-    });
-}
-
-/** Drops the series whose process or datacenter is down. A rate outlasts its process by the length of its window. */
-export function whileUp(label: 'instance' | 'datacenter', query: string): string {
-  return `${query} and on (${label}) kask_build_info`;
-}
-
-export function runbook(title: string, anchor = ''): dashboard.DashboardLinkBuilder {
-  return new dashboard.DashboardLinkBuilder(title).url(`\${runbook}${anchor}`).targetBlank(true);
-}
-
-function described<T extends Panel>(panel: T, title: string, { description, unit, alert }: Options): T {
-  panel.title(title).description(description).unit(unit).datasource(DATASOURCE);
-  if (alert) panel.links([runbook('What to do', `#${alert.toLowerCase()}`)]);
+  if (empty) panel.noValue(empty);
+  for (const [pattern, fixedColor] of Object.entries(colours))
+    panel.overrideByRegexp(`/${pattern}/`, [{ id: 'color', value: { mode: 'fixed', fixedColor } }]);
   return panel;
 }
 
-/** Adds Grafana's interval to each `rate`, and the variables of the dashboard to each metric. */
-function target(query: string, index = 0): DataqueryBuilder {
-  const expression = query
-    .replace(/\brate\(([^()[]+)\)/g, 'rate($1[$$__rate_interval])')
-    .replace(
-      /\b((?:datacenter\w*:)?(?:kask|http|nodejs|process)_[\w:]+)(?:\{(.+?)\})?/g,
-      (_, metric: string, labels?: string) => {
-        const isRecorded = metric.includes(':');
-        return `${metric}{${[DEPLOYMENT, !isRecorded && 'instance=~"$instance"', labels].filter(Boolean).join(', ')}}`;
-      },
-    );
-  return new DataqueryBuilder().refId(String.fromCharCode(65 + index)).expr(expression);
+/** The chart replaces the path with `monitoring.prometheusRule.runbook`, as in the rules. */
+export function runbook(title: string, anchor: string): dashboard.DashboardLinkBuilder {
+  return new dashboard.DashboardLinkBuilder(title).url(`docs/run/runbook.md#${anchor}`).targetBlank(true);
 }
 
-function thresholds([warning, critical]: Limits): dashboard.ThresholdsConfigBuilder {
-  const [low, high] = warning < critical ? (['green', 'red'] as const) : (['red', 'green'] as const);
-  return new dashboard.ThresholdsConfigBuilder().mode(dashboard.ThresholdsMode.Absolute).steps([
-    { value: null, color: low },
-    { value: Math.min(warning, critical), color: 'yellow' },
-    { value: Math.max(warning, critical), color: high },
-  ]);
+function described<T extends Panel>(panel: T, title: string, options: Options): T {
+  panel.title(title).description(options.description).unit(options.unit).datasource(DATASOURCE);
+  if (options.runbook) panel.links([runbook('What to do', options.runbook)]);
+  return panel;
+}
+
+/** Adds Grafana's interval to each `rate` without one, and the variables of the dashboard to each metric. */
+function target(query: string, legend: string): DataqueryBuilder {
+  let expression = query
+    .replace(/\brate\(([^()[]+)\)/g, 'rate($1[$$__rate_interval])')
+    .replace(
+      /\b(up|(?:kask|http|nodejs|process)_\w+)\b(?:\{(.+?)\})?/g,
+      (_, metric: string, labels?: string) => `${metric}{${[DEPLOYMENT, labels].filter(Boolean).join(', ')}}`,
+    );
+  // Targets need no label `datacenter` if their Prometheus scrapes only one.
+  if (legend.includes('{{datacenter}}'))
+    expression = `label_replace(${expression}, "datacenter", "this site", "datacenter", "")`;
+  // In Kubernetes, `instance` is usually an address, and one of these labels has the name of the pod.
+  if (legend.includes('{{instance}}'))
+    for (const label of ['pod', 'kubernetes_pod_name'])
+      expression = `label_replace(${expression}, "instance", "$1", "${label}", "(.+)")`;
+  return new DataqueryBuilder().expr(expression).legendFormat(legend);
 }

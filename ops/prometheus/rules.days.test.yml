@@ -24,8 +24,7 @@ tests:
       - eval_time: 5h
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskErrorBudgetBurns", severity="ticket"}', value: 1 }
-          - { labels: '{alertname="KaskErrorBudgetBurnsFast", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskRequestsFail", severity="page"}', value: 1 }
 
   - name: a datacenter is depooled for hours
     interval: 1m

@@ -23,8 +23,14 @@ tests:
         }
       - { series: 'kask_pooled{job="kask", datacenter="eqiad", instance="a"}', values: '1x180' }
       - { series: 'kask_storage_up{job="kask", datacenter="eqiad", instance="a"}', values: '1x180' }
-      - { series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a"}', values: '6x180' }
-      - { series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a"}', values: '6x180' }
+      - {
+          series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="eqiad"}',
+          values: '6x180',
+        }
+      - {
+          series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="eqiad"}',
+          values: '6x180',
+        }
       - {
           series: 'kask_cassandra_nodes_deprioritized{job="kask", datacenter="eqiad", instance="a"}',
           values: '0x180',
@@ -192,20 +198,20 @@ tests:
           - { labels: '{job="kask", datacenter="codfw"}', value: 0 }
     alert_rule_test:
       - eval_time: 80m
-        alertname: KaskErrorBudgetBurnsFast
+        alertname: KaskRequestsFail
         exp_alerts:
           - exp_labels: { job: kask, datacenter: eqiad, severity: page }
             exp_annotations:
-              summary: Requests fail, and users are logged out
-              description: '0.4428% of the requests failed in the last hours; 0.05 % are allowed.'
-              runbook_url: docs/run/runbook.md#kaskerrorbudgetburnsfast
-              dashboard: /d/kask?var-job=kask&var-namespace=&var-datacenter=eqiad
+              summary: Requests fail, and users get errors or are logged out
+              description: Many requests or logouts fail in eqiad, or most processes cannot read from the storage.
+              runbook_url: docs/run/runbook.md#kaskrequestsfail
+              dashboard: /d/kask?var-job=kask&var-namespace=
       - eval_time: 62m
-        alertname: KaskErrorBudgetBurnsFast
+        alertname: KaskRequestsFail
         exp_alerts: []
       # Half an hour after the last failure, although the rate over one hour is still too high.
       - eval_time: 115m
-        alertname: KaskErrorBudgetBurnsFast
+        alertname: KaskRequestsFail
         exp_alerts: []
 
   - name: five of six requests fail within an hour, too few for an alert
@@ -331,12 +337,10 @@ tests:
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskGone", severity="page"}', value: 1 }
-          - { labels: '{alertname="KaskInstanceDown", severity="ticket"}', value: 2 }
       - eval_time: 90m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskGone", severity="page"}', value: 1 }
-          - { labels: '{alertname="KaskInstanceDown", severity="ticket"}', value: 1 }
 
   - name: one process restarts every ten minutes, another restarts once
     interval: 1m
@@ -458,25 +462,14 @@ tests:
           expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
           exp_samples: [],
         }
-      - eval_time: 12m
+      - eval_time: 13m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskStorageDown", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskRequestsFail", severity="page"}', value: 1 }
       - eval_time: 25m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskStorageDown", severity="page"}', value: 1 }
-          - { labels: '{alertname="KaskInstanceWithoutStorage", severity="ticket"}', value: 2 }
-    alert_rule_test:
-      - eval_time: 12m
-        alertname: KaskStorageDown
-        exp_alerts:
-          - exp_labels: { job: kask, datacenter: eqiad, severity: page }
-            exp_annotations:
-              summary: Most processes cannot read from the storage
-              description: Only 33.33% of the processes can read from the storage.
-              runbook_url: docs/run/runbook.md#kaskstoragedown
-              dashboard: /d/kask?var-job=kask&var-namespace=&var-datacenter=eqiad
+          - { labels: '{alertname="KaskRequestsFail", severity="page"}', value: 1 }
 
   - name: one process of three loses the storage
     interval: 1m
@@ -494,30 +487,7 @@ tests:
       - eval_time: 25m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskInstanceWithoutStorage", severity="ticket"}', value: 1 }
-
-  - name: one operation in a hundred is rejected
-    interval: 1m
-    input_series:
-      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
-      - {
-          series: 'kask_storage_operations_total{job="kask", datacenter="eqiad", instance="a", operation="get", result="ok"}',
-          values: '0+6000x60',
-        }
-      - {
-          series: 'kask_storage_operations_total{job="kask", datacenter="eqiad", instance="a", operation="get", result="rejected"}',
-          values: '0x9 0+60x50',
-        }
-    promql_expr_test:
-      - {
-          eval_time: 12m,
-          expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
-          exp_samples: [],
-        }
-      - eval_time: 20m
-        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
-        exp_samples:
-          - { labels: '{alertname="KaskOverloaded", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskInstanceUnhealthy", severity="ticket"}', value: 1 }
 
   - name: a node is deprioritized
     interval: 1m
@@ -540,7 +510,7 @@ tests:
       - eval_time: 20m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskNodeDeprioritized", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskNodeUnhealthy", severity="ticket"}', value: 1 }
       - {
           eval_time: 35m,
           expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
@@ -568,48 +538,176 @@ tests:
       - eval_time: 30m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskNodeFlaps", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskNodeUnhealthy", severity="ticket"}', value: 1 }
       - {
           eval_time: 95m,
           expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
           exp_samples: [],
         }
 
-  - name: a process uses another datacenter after two pauses in a row, and later for long
+  - name: the processes fall back after two pauses in a row, and later for long
     interval: 1m
     input_series:
-      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
-      - {
-          series: 'kask_cassandra_failover_state{job="kask", state="remote", datacenter="eqiad", instance="a"}',
-          values: '0x9 1 1 1 0x6 1x40',
-        }
+      - series: 'up{job="kask", datacenter="eqiad", instance="a"}'
+        values: '1x60'
+      - series: 'kask_cassandra_failover_state{job="kask", datacenter="eqiad", instance="a", state="remote"}'
+        values: '0x9 1 1 0x6 1x40'
     promql_expr_test:
-      - {
-          eval_time: 12m,
-          expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
-          exp_samples: [],
-        }
+      - eval_time: 12m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples: []
       - eval_time: 23m
-        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskUsesRemoteDatacenter", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskDatacenterLost"}', value: 1 }
 
-  - name: replication fails for ten minutes, and later for long
+  - name: one process of two falls back
     interval: 1m
     input_series:
-      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x60' }
-      - {
-          series: 'kask_cassandra_failover_state{job="kask", state="isolated", datacenter="eqiad", instance="a"}',
-          values: '1x10 0x9 1x39',
-        }
+      - series: 'up{job="kask", datacenter="eqiad", instance="a"}'
+        values: '1x60'
+      - series: 'kask_cassandra_failover_state{job="kask", datacenter="eqiad", instance="a", state="remote"}'
+        values: '1x60'
+      - series: 'kask_cassandra_failover_state{job="kask", datacenter="eqiad", instance="c", state="local"}'
+        values: '1x60'
+    promql_expr_test:
+      - eval_time: 9m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 11m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskInstanceUnhealthy", datacenter="eqiad"}', value: 1 }
+
+  - name: a site is lost, and then the processes of the other one
+    interval: 1m
+    input_series:
+      - series: 'up{job="kask", datacenter="eqiad", instance="a"}'
+        values: '1x30 0x30'
+      - series: 'up{job="kask", datacenter="codfw", instance="b"}'
+        values: '1x9 0x50'
+      - series: 'kask_cassandra_failover_state{job="kask", datacenter="eqiad", instance="a", state="isolated"}'
+        values: '0x9 1x20 stale'
+      - series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x120'
+      - series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x9 0x20 stale'
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskDatacenterLost"}', value: 1 }
+      - eval_time: 35m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskGone", datacenter="eqiad"}', value: 1 }
+          - { labels: '{alertname="KaskGone", datacenter="codfw"}', value: 1 }
+
+  - name: a site is lost with its targets, and then a node and the pool of the other one
+    interval: 1m
+    input_series:
+      - series: 'up{job="kask", datacenter="eqiad", instance="a"}'
+        values: '1x60'
+      - series: 'up{job="kask", datacenter="codfw", instance="b"}'
+        values: '1x9 stale'
+      - series: 'kask_pooled{job="kask", datacenter="eqiad", instance="a"}'
+        values: '1x20 0x40'
+      - series: 'kask_cassandra_failover_state{job="kask", datacenter="eqiad", instance="a", state="isolated"}'
+        values: '0x9 1x20 stale'
+      - series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x120'
+      - series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x9 0x20 stale'
+      - series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="eqiad"}'
+        values: '3x120'
+      - series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="eqiad"}'
+        values: '3x20 2x40'
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskDatacenterLost"}', value: 1 }
+      - eval_time: 28m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskDatacenterLost"}', value: 1 }
+          - { labels: '{alertname="KaskDepooledEverywhere"}', value: 1 }
+          - { labels: '{alertname="KaskNodeUnhealthy", datacenter="eqiad"}', value: 1 }
+
+  - name: the processes of a site stay down after its nodes have returned
+    interval: 1m
+    input_series:
+      - series: 'up{job="kask", datacenter="eqiad", instance="a"}'
+        values: '1x120'
+      - series: 'up{job="kask", datacenter="codfw", instance="b"}'
+        values: '1x9 0x110'
+      - series: 'kask_cassandra_failover_state{job="kask", datacenter="eqiad", instance="a", state="isolated"}'
+        values: '0x9 1x20 0x90'
+      - series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x120'
+      - series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x9 0x20 3x90'
+    promql_expr_test:
+      - eval_time: 80m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 95m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskGone", datacenter="codfw"}', value: 1 }
+
+  - name: a firewall keeps the processes from the remote nodes
+    interval: 1m
+    input_series:
+      - series: 'up{job="kask", datacenter="eqiad", instance="a"}'
+        values: '1x60'
+      - series: 'kask_cassandra_failover_state{job="kask", datacenter="eqiad", instance="a", state="local"}'
+        values: '1x60'
+      - series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x120'
+      - series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '0x60'
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskNodeUnhealthy", datacenter="codfw"}', value: 1 }
+
+  - name: the only datacenter that this Prometheus scrapes is depooled, and there is another one
+    interval: 1m
+    input_series:
+      - series: 'up{job="kask", datacenter="eqiad", instance="a"}'
+        values: '1x60'
+      - series: 'kask_pooled{job="kask", datacenter="eqiad", instance="a"}'
+        values: '0x60'
+      - series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="eqiad"}'
+        values: '3x120'
+      - series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="eqiad"}'
+        values: '3x60'
+      - series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x120'
+      - series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x60'
     promql_expr_test:
       - eval_time: 30m
-        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
         exp_samples: []
-      - eval_time: 40m
-        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
-        exp_samples:
-          - { labels: '{alertname="KaskReplicationFails", severity="ticket"}', value: 1 }
+
+  - name: two new processes of a quiet site confirm their first reads
+    interval: 1m
+    input_series:
+      - series: 'up{job="kask", datacenter="eqiad", instance="a"}'
+        values: '1x120'
+      - series: 'http_request_duration_seconds_count{job="kask", datacenter="eqiad", instance="a", code="200", method="GET"}'
+        values: '0+10x120'
+      - series: 'http_request_duration_seconds_bucket{job="kask", datacenter="eqiad", instance="a", code="200", method="GET", le="0.01"}'
+        values: '0+10x60 600x15 610+10x45'
+      - series: 'http_request_duration_seconds_bucket{job="kask", datacenter="eqiad", instance="a", code="200", method="GET", le="0.025"}'
+        values: '0+10x60 600x15 610+10x45'
+    promql_expr_test:
+      - eval_time: 77m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples: []
 
   - name: one process has another row secret for a small namespace
     interval: 1m
@@ -775,9 +873,12 @@ tests:
     interval: 1m
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
-      - { series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a"}', values: '6x60' }
       - {
-          series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a"}',
+          series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="eqiad"}',
+          values: '6x60',
+        }
+      - {
+          series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="eqiad"}',
           values: '6x9 5x50',
         }
     promql_expr_test:
@@ -789,7 +890,7 @@ tests:
       - eval_time: 20m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskNodeDown", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskNodeUnhealthy", severity="ticket"}', value: 1 }
 
   - name: one clock is 0.3 s slow, another 0.8 s fast
     interval: 1m
@@ -825,9 +926,10 @@ tests:
           - { labels: '{alertname="KaskClockFarOff", severity="page"}', value: 1 }
 
   # `sum(rate(…{code=~"5.."}[5m])) > 5` is the paging alert that operators of the Go service have.
-  - name: logouts are pending for hours because the other datacenter is unreachable
+  - name: logouts are pending for hours because the other datacenter is unreachable, with `remote_fallback` off
     interval: 1m
     input_series:
+      - { series: 'kask_storage_up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
       - {
           series: 'http_requests_total{job="kask", datacenter="eqiad", instance="a", code="202", method="DELETE"}',
@@ -849,12 +951,12 @@ tests:
       - eval_time: 30m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskLogoutsPending", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskDatacenterLost", severity="page"}', value: 1 }
       - eval_time: 150m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskLogoutsPending", severity="ticket"}', value: 1 }
-          - { labels: '{alertname="KaskLogoutsPendingLong", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskDatacenterLost", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskLogoutsAtRisk", severity="ticket"}', value: 1 }
       - {
           eval_time: 150m,
           expr: 'sum(rate(http_request_duration_seconds_count{code=~"5.."}[5m])) > 5',
@@ -882,7 +984,7 @@ tests:
       - eval_time: 16m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskLogoutsFail", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskRequestsFail", severity="page"}', value: 1 }
       - eval_time: 16m
         expr: sum(rate(http_request_duration_seconds_count{code=~"5.."}[5m])) > 5
         exp_samples: [{ labels: '{}', value: 10 }]
@@ -904,7 +1006,7 @@ tests:
       - eval_time: 30m
         expr: ALERTS{alertstate="firing"}
         exp_samples:
-          - labels: 'ALERTS{alertname="KaskErrorBudgetBurnsFast", alertstate="firing", job="kask", kubernetes_namespace="echostore", severity="page"}'
+          - labels: 'ALERTS{alertname="KaskRequestsFail", alertstate="firing", job="kask", kubernetes_namespace="echostore", severity="page"}'
             value: 1
 
   - name: too many logouts are pending
@@ -924,7 +1026,7 @@ tests:
       - eval_time: 12m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskLogoutsGivenUp", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskLogoutsAtRisk", severity="ticket"}', value: 1 }
       - {
           eval_time: 40m,
           expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
@@ -1116,7 +1218,7 @@ tests:
               summary: A certificate is about to expire, and then no client can connect
               description: tls.client_crl expires in 5h 40m 0s.
               runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
-              dashboard: /d/kask?var-job=kask&var-namespace=&var-datacenter=eqiad
+              dashboard: /d/kask?var-job=kask&var-namespace=
 
   - name: a certificate and a revocation list of 24 hours are renewed when a third is left
     interval: 1m

@@ -1,6 +1,8 @@
 # Recording rules and alerts of Kask. docs/run/monitoring.md describes how to load them, and docs/run/runbook.md how to respond to alerts.
 # `job="kask"` selects the targets. Replace it in the whole file by your own selector of the labels `job`, `kubernetes_namespace`
-# and `datacenter`. The rules keep these labels, so each deployment has its own alerts in each datacenter.
+# and `datacenter`. The rules keep these labels, so each deployment has its own alerts.
+# One cause should give one page. An alert that only follows from another one therefore has a clause `unless` with `ALERTS`, which
+# also covers the time of the recovery (ADR 0027).
 groups:
   # Objectives over 30 days: at most 0.05 % of requests fail, and 99 % of reads take at most 20 ms.
   - name: kask-objectives
@@ -66,7 +68,8 @@ groups:
       # A burn rate of 14.4 uses 2 % of the 30-day error budget in one hour, and a burn rate of 6 uses 5 % in six hours. The short
       # window ends the alert soon after the last failure. The alert needs more than ten failures, because a high share of few
       # requests is not significant. Each recorded rate counts for 30 s, the evaluation interval.
-      - alert: KaskErrorBudgetBurnsFast
+      # The budget misses two cases: processes without storage may get no requests, and logouts are too few to use it up.
+      - alert: KaskRequestsFail
         expr: |
           (
             datacenter:kask_requests_failed:ratio_rate1h{job="kask"} > 14.4 * 0.0005
@@ -76,19 +79,25 @@ groups:
             datacenter:kask_requests_failed:ratio_rate6h{job="kask"} > 6 * 0.0005
             and datacenter:kask_requests_failed:ratio_rate30m{job="kask"} > 6 * 0.0005
             and sum_over_time(datacenter:kask_requests_failed:rate5m{job="kask"}[6h]) * 30 > 10
+          ) or (
+            avg by (job, kubernetes_namespace, datacenter) (kask_storage_up{job="kask"}) < 0.5
+          ) or (
+            sum by (job, kubernetes_namespace, datacenter) (increase(http_requests_total{job="kask", method="DELETE", code=~"499|5.."}[5m])) > 5
+            > 0.1 * sum by (job, kubernetes_namespace, datacenter) (increase(http_requests_total{job="kask", method="DELETE"}[5m]))
           )
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: Requests fail, and users are logged out
-          description: '{{ $value | humanizePercentage }} of the requests failed in the last hours; 0.05 % are allowed.'
-          runbook_url: docs/run/runbook.md#kaskerrorbudgetburnsfast
-          dashboard: &dashboard /d/kask?var-job={{ $labels.job }}&var-namespace={{ $labels.kubernetes_namespace }}{{ with $labels.datacenter }}&var-datacenter={{ . }}{{ end }}
+          summary: Requests fail, and users get errors or are logged out
+          description: 'Many requests or logouts fail{{ with $labels.datacenter }} in {{ . }}{{ end }}, or most processes cannot read from the storage.'
+          runbook_url: docs/run/runbook.md#kaskrequestsfail
+          dashboard: &dashboard /d/kask?var-job={{ $labels.job }}&var-namespace={{ $labels.kubernetes_namespace }}
       - alert: KaskErrorBudgetBurns
         expr: |
           datacenter:kask_requests_failed:ratio_rate3d{job="kask"} > 0.0005
           and datacenter:kask_requests_failed:ratio_rate6h{job="kask"} > 0.0005
           and sum_over_time(datacenter:kask_requests_failed:rate5m{job="kask"}[3d]) * 30 > 10
+          unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname=~"KaskRequestsFail|KaskDatacenterLost"}[6h])
         for: 1h
         labels: { severity: ticket }
         annotations:
@@ -96,18 +105,21 @@ groups:
           description: '{{ $value | humanizePercentage }} of the requests failed in three days; 0.05 % are allowed.'
           runbook_url: docs/run/runbook.md#kaskerrorbudgetburns
           dashboard: *dashboard
+      # The alerts on slow reads need more than 1,000 of them, because each new process confirms its first 80 reads in all datacenters.
       - alert: KaskReadBudgetBurnsFast
         expr: |
           (
-            datacenter:kask_reads_slow:ratio_rate1h{job="kask"} > 14.4 * 0.01
-            and datacenter:kask_reads_slow:ratio_rate5m{job="kask"} > 14.4 * 0.01
-            and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[1h]) * 30 > 10
-          ) or (
-            datacenter:kask_reads_slow:ratio_rate6h{job="kask"} > 6 * 0.01
-            and datacenter:kask_reads_slow:ratio_rate30m{job="kask"} > 6 * 0.01
-            and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[6h]) * 30 > 10
-          )
-        for: 2m
+            (
+              datacenter:kask_reads_slow:ratio_rate1h{job="kask"} > 14.4 * 0.01
+              and datacenter:kask_reads_slow:ratio_rate5m{job="kask"} > 14.4 * 0.01
+              and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[1h]) * 30 > 1000
+            ) or (
+              datacenter:kask_reads_slow:ratio_rate6h{job="kask"} > 6 * 0.01
+              and datacenter:kask_reads_slow:ratio_rate30m{job="kask"} > 6 * 0.01
+              and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[6h]) * 30 > 1000
+            )
+          ) unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname=~"KaskRequestsFail|KaskDatacenterLost"}[1h])
+        for: 5m
         labels: { severity: page }
         annotations:
           summary: Reads are slow
@@ -118,7 +130,8 @@ groups:
         expr: |
           datacenter:kask_reads_slow:ratio_rate3d{job="kask"} > 0.01
           and datacenter:kask_reads_slow:ratio_rate6h{job="kask"} > 0.01
-          and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[3d]) * 30 > 10
+          and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[3d]) * 30 > 1000
+          unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname=~"KaskRequestsFail|KaskDatacenterLost|KaskReadBudgetBurnsFast"}[6h])
         for: 1h
         labels: { severity: ticket }
         annotations:
@@ -127,15 +140,72 @@ groups:
           runbook_url: docs/run/runbook.md#kaskreadbudgetburns
           dashboard: *dashboard
 
+  - name: kask-cluster
+    rules:
+      # Has no label `datacenter`, because both sides notice the same cause. With `remote_fallback: false`, only pending deletes show it.
+      - alert: KaskDatacenterLost
+        expr: |
+          count by (job, kubernetes_namespace) (
+            sum by (job, kubernetes_namespace, datacenter) (kask_cassandra_failover_state{job="kask", state=~"remote|isolated"})
+            > 0.5 * sum by (job, kubernetes_namespace, datacenter) (kask_cassandra_failover_state{job="kask"})
+            or kask_pending_deletes_oldest_seconds{job="kask"} > 120 and kask_storage_up{job="kask"} == 1
+          )
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: A datacenter is lost or cut off
+          description: 'Writes and logouts do not reach the Cassandra nodes of every datacenter. Keep clients in one datacenter that works.'
+          runbook_url: docs/run/runbook.md#kaskdatacenterlost
+          dashboard: *dashboard
+      # Cassandra keeps hints for max_hint_window, by default three hours. One hour is left when this alert fires.
+      - alert: KaskLogoutsAtRisk
+        expr: |
+          max by (job, kubernetes_namespace) (kask_pending_deletes_oldest_seconds{job="kask"}) > 7200
+          or sum by (job, kubernetes_namespace) (increase(kask_pending_deletes_total{job="kask", event="dropped"}[15m])) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: Logouts may never reach a lost datacenter
+          description: 'Logouts have been pending for two hours, or are too many to repeat. Cassandra keeps hints for three hours.'
+          runbook_url: docs/run/runbook.md#kasklogoutsatrisk
+          dashboard: *dashboard
+      # By the datacenter of the nodes, according to the process that reaches the fewest.
+      - record: datacenter:kask_nodes_down:ratio
+        expr: |
+          max by (job, kubernetes_namespace, datacenter) (
+            label_replace(
+              max by (job, kubernetes_namespace, cassandra_datacenter) (1 - kask_cassandra_hosts_up{job="kask"} / (kask_cassandra_hosts{job="kask"} > 0)),
+              "datacenter", "$1", "cassandra_datacenter", "(.*)"
+            )
+          )
+      # The datacenters that KaskDatacenterLost has reported in the last hour.
+      - record: datacenter:kask_lost:max1h
+        expr: |
+          max_over_time(datacenter:kask_nodes_down:ratio{job="kask"}[1h]) > 0.5
+          and on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertname="KaskDatacenterLost"}[1h])
+      - alert: KaskNodeUnhealthy
+        expr: |
+          (
+            datacenter:kask_nodes_down:ratio{job="kask"} > 0
+            or max by (job, kubernetes_namespace, datacenter) (kask_cassandra_nodes_deprioritized{job="kask"}) > 0
+            or max by (job, kubernetes_namespace, datacenter) (increase(kask_cassandra_deprioritizations_total{job="kask"}[1h])) > 4
+          ) unless datacenter:kask_lost:max1h{job="kask"}
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: A Cassandra node is down or fails repeatedly
+          description: 'Requests succeed on the other nodes{{ with $labels.datacenter }} of {{ . }}{{ end }}, until a second node fails.'
+          runbook_url: docs/run/runbook.md#kasknodeunhealthy
+          dashboard: *dashboard
+
   - name: kask-processes
     rules:
-      # A datacenter without targets has no `up` series, so the rule compares with an hour ago.
+      # A datacenter without targets has no `up` series, so the rule looks back. It always fires if no process at all is left.
       - alert: KaskGone
         expr: |
           absent(up{job="kask"})
-          or sum by (job, kubernetes_namespace, datacenter) (up{job="kask"}) == 0
-          or count by (job, kubernetes_namespace, datacenter) (up{job="kask"} offset 1h)
-          unless count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
+          or count by (job, kubernetes_namespace, datacenter) (last_over_time(up{job="kask"}[1h]))
+          unless sum by (job, kubernetes_namespace, datacenter) (up{job="kask"}) > 0
+          unless (datacenter:kask_lost:max1h{job="kask"} and on (job, kubernetes_namespace) up{job="kask"} == 1)
         for: 2m
         labels: { severity: page }
         annotations:
@@ -143,14 +213,19 @@ groups:
           description: 'No process is running, or Prometheus has the wrong targets or rules.'
           runbook_url: docs/run/runbook.md#kaskgone
           dashboard: *dashboard
-      - alert: KaskInstanceDown
-        expr: up{job="kask"} == 0
+      - alert: KaskInstanceUnhealthy
+        expr: |
+          (
+            up{job="kask"} == 0
+            or kask_storage_up{job="kask"} == 0
+            or sum without (state) (kask_cassandra_failover_state{job="kask", state=~"remote|isolated"}) > 0
+          ) unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname=~"KaskRequestsFail|KaskDatacenterLost|KaskGone"}[1h])
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: A process of Kask cannot be scraped
-          description: '{{ $labels.instance }} has not answered Prometheus for ten minutes.'
-          runbook_url: docs/run/runbook.md#kaskinstancedown
+          summary: A process of Kask is down, or cannot use its Cassandra nodes
+          description: '{{ $labels.instance }} has been affected for ten minutes. Most other processes are healthy.'
+          runbook_url: docs/run/runbook.md#kaskinstanceunhealthy
           dashboard: *dashboard
       - alert: KaskRestarts
         expr: changes(process_start_time_seconds{job="kask"}[1h]) > 2
@@ -170,8 +245,14 @@ groups:
           description: 'Every process of the datacenter has been depooled for four hours.'
           runbook_url: docs/run/runbook.md#kaskdepooledlong
           dashboard: *dashboard
+      # A Prometheus that scrapes one of several datacenters cannot tell whether another one serves.
       - alert: KaskDepooledEverywhere
-        expr: max by (job, kubernetes_namespace) (kask_pooled{job="kask"}) == 0
+        expr: |
+          max by (job, kubernetes_namespace) (kask_pooled{job="kask"}) == 0
+          unless (
+            count by (job, kubernetes_namespace) (count by (job, kubernetes_namespace, datacenter) (last_over_time(up{job="kask"}[1d]))) == 1
+            and count by (job, kubernetes_namespace) (datacenter:kask_nodes_down:ratio{job="kask"}) > 1
+          )
         for: 2m
         labels: { severity: page }
         annotations:
@@ -183,14 +264,15 @@ groups:
       # Without this correction, a pod with the chart's memory limit would reach 90 % under production load.
       - alert: KaskMemoryNearLimit
         expr: |
-          (process_resident_memory_bytes{job="kask"} - 50 * 1024 * 1024)
-          / kask_memory_limit_bytes{job="kask"} > 0.9
-          unless kask_embedded_sessions{job="kask"}
+          max by (job, kubernetes_namespace, datacenter) (
+            (process_resident_memory_bytes{job="kask"} - 50 * 1024 * 1024) / kask_memory_limit_bytes{job="kask"}
+            unless kask_embedded_sessions{job="kask"}
+          ) > 0.9
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: A process is near its memory limit
-          description: '{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit. The kernel kills a process that exceeds the limit.'
+          description: 'A process uses {{ $value | humanizePercentage }} of its memory limit. The kernel kills a process that exceeds the limit.'
           runbook_url: docs/run/runbook.md#kaskmemorynearlimit
           dashboard: *dashboard
       - alert: KaskLogLinesDropped
@@ -202,82 +284,8 @@ groups:
           runbook_url: docs/run/runbook.md#kaskloglinesdropped
           dashboard: *dashboard
 
-  - name: kask-storage
+  - name: kask-clocks
     rules:
-      - alert: KaskStorageDown
-        expr: avg by (job, kubernetes_namespace, datacenter) (kask_storage_up{job="kask"}) < 0.5
-        for: 1m
-        labels: { severity: page }
-        annotations:
-          summary: Most processes cannot read from the storage
-          description: 'Only {{ $value | humanizePercentage }} of the processes can read from the storage.'
-          runbook_url: docs/run/runbook.md#kaskstoragedown
-          dashboard: *dashboard
-      # A pause of the local nodes causes a fallback of a few seconds, which ends before this alert fires.
-      - alert: KaskUsesRemoteDatacenter
-        expr: sum by (job, kubernetes_namespace, datacenter) (kask_cassandra_failover_state{job="kask", state="remote"}) > 0
-        for: 3m
-        labels: { severity: page }
-        annotations:
-          summary: Processes use the Cassandra nodes of another datacenter
-          description: 'Processes whose local Cassandra nodes are down or catching up: {{ $value }}. Requests succeed, but take longer.'
-          runbook_url: docs/run/runbook.md#kaskusesremotedatacenter
-          dashboard: *dashboard
-      - alert: KaskReplicationFails
-        expr: sum by (job, kubernetes_namespace, datacenter) (kask_cassandra_failover_state{job="kask", state="isolated"}) > 0
-        for: 15m
-        labels: { severity: ticket }
-        annotations:
-          summary: Writes do not reach every datacenter
-          description: 'Processes whose writes at EACH_QUORUM fail: {{ $value }}. Users who change their datacenter can be logged out.'
-          runbook_url: docs/run/runbook.md#kaskreplicationfails
-          dashboard: *dashboard
-      - alert: KaskInstanceWithoutStorage
-        expr: kask_storage_up{job="kask"} == 0
-        for: 10m
-        labels: { severity: ticket }
-        annotations:
-          summary: One process cannot read from the storage
-          description: '{{ $labels.instance }} has not been able to read from the storage for ten minutes.'
-          runbook_url: docs/run/runbook.md#kaskinstancewithoutstorage
-          dashboard: *dashboard
-      - alert: KaskOverloaded
-        expr: |
-          sum by (job, kubernetes_namespace, datacenter) (rate(kask_storage_operations_total{job="kask", result="rejected"}[5m]))
-          / sum by (job, kubernetes_namespace, datacenter) (rate(kask_storage_operations_total{job="kask"}[5m])) > 0.001
-        for: 5m
-        labels: { severity: ticket }
-        annotations:
-          summary: The storage is overloaded
-          description: '{{ $value | humanizePercentage }} of the operations are rejected with 503 because the storage is overloaded.'
-          runbook_url: docs/run/runbook.md#kaskoverloaded
-          dashboard: *dashboard
-      - alert: KaskNodeDeprioritized
-        expr: max by (job, kubernetes_namespace, datacenter) (kask_cassandra_nodes_deprioritized{job="kask"}) > 0
-        for: 5m
-        labels: { severity: ticket }
-        annotations:
-          summary: A Cassandra node is deprioritized
-          description: 'Cassandra nodes that a process has deprioritized: {{ $value }}. Requests succeed on other nodes.'
-          runbook_url: docs/run/runbook.md#kasknodedeprioritized
-          dashboard: *dashboard
-      - alert: KaskNodeFlaps
-        expr: max by (job, kubernetes_namespace, datacenter) (increase(kask_cassandra_deprioritizations_total{job="kask"}[1h])) > 4
-        labels: { severity: ticket }
-        annotations:
-          summary: A Cassandra node is deprioritized repeatedly
-          description: 'A process deprioritized Cassandra nodes {{ $value | humanize }} times within an hour.'
-          runbook_url: docs/run/runbook.md#kasknodeflaps
-          dashboard: *dashboard
-      - alert: KaskNodeDown
-        expr: max by (job, kubernetes_namespace, datacenter) (kask_cassandra_hosts{job="kask"} - kask_cassandra_hosts_up{job="kask"}) > 0
-        for: 5m
-        labels: { severity: ticket }
-        annotations:
-          summary: A Cassandra node is down
-          description: 'Cassandra nodes that are down according to a process: {{ $value }}, including other datacenters.'
-          runbook_url: docs/run/runbook.md#kasknodedown
-          dashboard: *dashboard
       # The process keeps serving: an offset of all processes means that the clocks of the nodes are wrong.
       - alert: KaskClockOff
         expr: abs(kask_clock_offset_seconds{job="kask"}) > 0.1
@@ -296,48 +304,6 @@ groups:
           summary: A clock differs so much that writes may be lost
           description: 'The clock of {{ $labels.instance }} differs by {{ $value | humanizeDuration }} from the clocks of the Cassandra nodes.'
           runbook_url: docs/run/runbook.md#kaskclockfaroff
-          dashboard: *dashboard
-
-  - name: kask-logouts
-    rules:
-      # Without our extension, MediaWiki ignores failed logouts, so only this alert reports them. Pending logouts get 202 and have their own alerts.
-      - alert: KaskLogoutsFail
-        expr: |
-          sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", method="DELETE", code=~"499|5.."}[10m]))
-          / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", method="DELETE"}[10m])) > 0.01
-          and sum by (job, kubernetes_namespace, datacenter) (increase(http_requests_total{job="kask", method="DELETE", code=~"499|5.."}[10m])) > 5
-        for: 2m
-        labels: { severity: page }
-        annotations:
-          summary: Logouts fail
-          description: '{{ $value | humanizePercentage }} of the logouts failed. The sessions may still exist.'
-          runbook_url: docs/run/runbook.md#kasklogoutsfail
-          dashboard: *dashboard
-      - alert: KaskLogoutsPending
-        expr: sum by (job, kubernetes_namespace, datacenter) (kask_pending_deletes{job="kask"}) > 0
-        for: 10m
-        labels: { severity: ticket }
-        annotations:
-          summary: Logouts are pending
-          description: 'Logouts that not every datacenter has acknowledged: {{ $value }}.'
-          runbook_url: docs/run/runbook.md#kasklogoutspending
-          dashboard: *dashboard
-      # Cassandra keeps hints for max_hint_window, by default three hours. One hour is left when this alert fires.
-      - alert: KaskLogoutsPendingLong
-        expr: max by (job, kubernetes_namespace, datacenter) (kask_pending_deletes_oldest_seconds{job="kask"}) > 7200
-        labels: { severity: ticket }
-        annotations:
-          summary: Logouts have been pending for two hours
-          description: 'The oldest pending logout is {{ $value | humanizeDuration }} old. Cassandra keeps hints for three hours.'
-          runbook_url: docs/run/runbook.md#kasklogoutspendinglong
-          dashboard: *dashboard
-      - alert: KaskLogoutsGivenUp
-        expr: sum by (job, kubernetes_namespace, datacenter) (increase(kask_pending_deletes_total{job="kask", event="dropped"}[15m])) > 0
-        labels: { severity: ticket }
-        annotations:
-          summary: Pending logouts are dropped
-          description: '{{ $value | humanize }} logouts were dropped because too many are pending. Kask does not repeat them.'
-          runbook_url: docs/run/runbook.md#kasklogoutsgivenup
           dashboard: *dashboard
 
   # A wrong row secret, table or pattern of keys makes sessions look absent, and causes no error.
@@ -398,12 +364,12 @@ groups:
           runbook_url: docs/run/runbook.md#kaskhandshakesfail
           dashboard: *dashboard
       - alert: KaskConnectionsNearLimit
-        expr: kask_http_connections{job="kask"} / kask_http_connections_limit{job="kask"} > 0.8
+        expr: max by (job, kubernetes_namespace, datacenter) (kask_http_connections{job="kask"} / kask_http_connections_limit{job="kask"}) > 0.8
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: Client connections are near their limit
-          description: '{{ $labels.instance }} uses {{ $value | humanizePercentage }} of limits.connections. At the limit, Kask closes idle connections to accept new ones.'
+          description: 'A process uses {{ $value | humanizePercentage }} of limits.connections. At the limit, Kask closes idle connections to accept new ones.'
           runbook_url: docs/run/runbook.md#kaskconnectionsnearlimit
           dashboard: *dashboard
       # Issuers commonly renew a certificate when a third of its lifetime is left, so both alerts wait for a smaller share. The

@@ -1,6 +1,7 @@
 {{- include "kask.defaults" . }}
 {{- $management := include "kask.managementPort" . }}
 {{- $job := printf "kask-%s-%s" .Release.Namespace .Release.Name }}
+{{- $runbook := .Values.monitoring.prometheusRule.runbook | default "docs/run/runbook.md" }}
 {{- with .Values.monitoring.serviceMonitor }}
 {{- if .enabled }}
 apiVersion: v1
@@ -75,8 +76,7 @@ metadata:
     {{- end }}
 spec:
   {{- $selector := .selector | default (printf "job=%q" $job) }}
-  {{- $runbook := printf "runbook_url: %s" (.runbook | default "docs/run/runbook.md") }}
-  {{- $rules := $.Files.Get "files/rules.yml" | replace "job=\"kask\"" $selector | replace "runbook_url: docs/run/runbook.md" $runbook }}
+  {{- $rules := $.Files.Get "files/rules.yml" | replace "job=\"kask\"" $selector | replace "docs/run/runbook.md" $runbook }}
   {{- $rules = replace "namespace!~\"\"" (printf "namespace!~%q" (join "|" .ignoreMissesIn)) $rules }}
   {{- $disabled := .disabled | default dict }}
   {{- $unknown := keys $disabled }}
@@ -108,6 +108,6 @@ metadata:
     {{- . | nindent 4 }}
     {{- end }}
 data:
-  kask.json: {{ $.Files.Get "files/dashboard.json" | fromJson | toJson | quote }}
+  kask.json: {{ $.Files.Get "files/dashboard.json" | replace "docs/run/runbook.md" $runbook | fromJson | toJson | quote }}
 {{- end }}
 {{- end }}

@@ -66,16 +66,6 @@ export class Prometheus {
     return result;
   }
 
-  /** The values of each series in the last minutes, one a second. */
-  async history(expression: string, minutes: number): Promise<string[][]> {
-    const end = Date.now() / 1000;
-    const range = `start=${end - minutes * 60}&end=${end}&step=1`;
-    const { result } = await this.ask<{ result: { values: Sample['value'][] }[] }>(
-      `query_range?${range}&query=${encodeURIComponent(expression)}`,
-    );
-    return result.map(({ values }) => values.map(([, value]) => value));
-  }
-
   metricNames(): Promise<string[]> {
     return this.ask('label/__name__/values');
   }

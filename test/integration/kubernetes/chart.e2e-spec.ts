@@ -643,8 +643,8 @@ describe('alerts', () => {
   it('can be turned off by name, and on again with false or null', () => {
     const others = groups()
       .flat()
-      .filter(({ alert }) => alert !== 'KaskNodeFlaps');
-    expect(groups({ KaskNodeFlaps: true, KaskGone: false, KaskRestarts: null }).flat()).toEqual(others);
+      .filter(({ alert }) => alert !== 'KaskClockOff');
+    expect(groups({ KaskClockOff: true, KaskGone: false, KaskRestarts: null }).flat()).toEqual(others);
   });
 
   it('can all be turned off, which leaves the recording rules and no empty group', () => {
@@ -654,7 +654,7 @@ describe('alerts', () => {
     expect(left).not.toContainEqual([]);
   });
 
-  it.each(['KaskNodeFlap', 'datacenter:kask_reads:rate5m'])(
+  it.each(['KaskClockOf', 'datacenter:kask_reads:rate5m'])(
     'have no name %s, so the chart refuses it',
     (name) => {
       expect(() => groups({ [name]: true })).toThrow(`no alert named ${name}`);
@@ -674,6 +674,14 @@ describe('the dashboard', () => {
     expect(metadata.labels).toMatchObject({ grafana_dashboard: '1' });
     const dashboard = readFileSync(path.join(REPOSITORY, 'charts/kask/files/dashboard.json'), 'utf8');
     expect(JSON.parse(data?.['kask.json'] ?? '')).toEqual(JSON.parse(dashboard));
+  });
+
+  it('links to the same runbook as the alerts', () => {
+    const runbook = 'https://example.org/wiki?title=Kask&action=view';
+    const monitoring = { dashboard: { enabled: true }, prometheusRule: { runbook } };
+    const { data } = chart({ monitoring }).one('ConfigMap', 'kask-production-dashboard');
+    const pages = JSON.stringify(JSON.parse(data?.['kask.json'] ?? '')).match(/(?<="url":")[^#]*/g);
+    expect(new Set(pages)).toEqual(new Set([runbook]));
   });
 });
 

@@ -10,6 +10,8 @@ import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { createCertificates } from '../../harness/http/certificates.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { Prometheus, type Sample } from '../../harness/monitoring/prometheus.js';
+import { FIRST_ROW, PANELS, tilesOf, withVariables } from '../../harness/monitoring/dashboard.js';
+import { TILES } from '../../harness/monitoring/expected-tiles.js';
 import { metricsIn } from '../../harness/monitoring/documented-metrics.js';
 import { exchange } from '../../harness/http/raw-http.js';
 import { REPOSITORY } from '../../harness/repository.js';
@@ -22,12 +24,6 @@ const RULES = path.join(REPOSITORY, 'charts/kask/files/rules.yml');
 const BASE = '/sessions/v1/';
 const PATIENCE_MS = 120_000;
 const TRAFFIC_MS = 5_000;
-/** Values of the dashboard variables. */
-const CHOSEN = { job: 'kask', namespace: '', datacenter: '.*', instance: '.*' };
-/** Panels that may have no data in a test. */
-const MAY_BE_SILENT = ['Compared with last week', 'Errors by operation', 'Rejected for overload', 'Memory'];
-/** Graphs of the last hour or week, which outlast the processes. */
-const LOOK_BACK = ['Deprioritizations', 'Reloads', 'Forecast for 30 days', 'Restarts'];
 /** Warnings about metrics of prom-client. */
 const LINT = [
   'nodejs_active_handles_total',
@@ -39,27 +35,18 @@ interface Rules {
   groups: { interval: string; rules: { alert?: string; record?: string; expr: string }[] }[];
 }
 
-interface Panel {
-  type: string;
-  title: string;
-  targets?: { expr: string; instant?: boolean }[];
-}
-
 interface Asked {
   by: string;
   expression: string;
 }
 
 const rules = parse(readFileSync(RULES, 'utf8')) as Rules;
-const { panels } = JSON.parse(
-  readFileSync(path.join(REPOSITORY, 'charts/kask/files/dashboard.json'), 'utf8'),
-) as { panels: Panel[] };
 const asked: Asked[] = [
   ...rules.groups.flatMap((group) =>
     group.rules.map(({ alert, record, expr }) => ({ by: alert ?? `${record}`, expression: expr })),
   ),
-  ...panels.flatMap(({ title, targets = [] }) =>
-    targets.map(({ expr }) => ({ by: `panel "${title}"`, expression: chosen(expr) })),
+  ...PANELS.flatMap(({ title, targets }) =>
+    targets.map(({ expr }) => ({ by: `panel "${title}"`, expression: withVariables(expr) })),
   ),
 ];
 
@@ -170,13 +157,17 @@ describe('a Prometheus that scrapes the service', () => {
     expect(evaluated).toHaveLength(rules.groups.flatMap((group) => group.rules).length);
   });
 
-  it('returns data for every panel', async () => {
-    const answers: [Asked, Sample[]][] = [];
-    for (const each of asked) answers.push([each, await prometheus.query(each.expression)]);
-    expect(answers.length).toBeGreaterThan(100);
-    const silent = answers.filter(([{ by }, samples]) => by.startsWith('panel') && !samples.some(isNumber));
-    const titles = silent.map(([{ by }]) => by);
-    expect(titles.filter((by) => !MAY_BE_SILENT.some((title) => by.includes(title)))).toEqual([]);
+  it('returns data for every panel, except for failures', async () => {
+    const silent: string[] = [];
+    for (const { by, expression } of asked.filter(({ by }) => by.startsWith('panel')))
+      if (!(await prometheus.query(expression)).some(isNumber)) silent.push(by);
+    expect(silent).toEqual(['panel "Failures by process"']);
+  });
+
+  it('names processes after their pods, if the targets have that label', async () => {
+    const { expr } = PANELS.find(({ title }) => title === 'CPU')!.targets[0]!;
+    const instances = (await prometheus.query(withVariables(expr))).map(({ metric }) => metric.instance);
+    expect(instances.sort()).toEqual([new URL(embedded.origin).host, 'kask-1']);
   });
 
   it('accepts the names of our metrics', async () => {
@@ -190,9 +181,8 @@ describe('a Prometheus that scrapes the service', () => {
   describe('after every process is killed', () => {
     beforeAll(async () => {
       await eventually(async () => {
-        const shown = await stats(prometheus);
-        expect(shown['Serving processes']).toEqual([2]);
-        expect(Object.keys(shown).filter((title) => shown[title]?.length !== 1)).toEqual([]);
+        const healthy = { 'Processes serving': 'green: all', Storage: 'green: Normal' };
+        expect(await firstRow(prometheus)).toMatchObject({ eqiad: healthy, 'this site': healthy });
       }, PATIENCE_MS);
       await Promise.all([kask.kill(), embedded.kill()]);
       // One failed scrape is not enough: on a busy machine, it may have timed out before the kill.
@@ -202,34 +192,28 @@ describe('a Prometheus that scrapes the service', () => {
       );
     });
 
-    it('the stat panels show no serving process, and no other value', async () => {
-      const shown = Object.entries(await stats(prometheus)).filter(([, values]) => values.length > 0);
-      expect(Object.fromEntries(shown)).toEqual({ 'Serving processes': [0] });
+    it('the first row shows that no process answers, and no old value', async () => {
+      const gone = { ...TILES.site.codfw, 'Cassandra nodes down': 'grey: unknown' };
+      expect(await firstRow(prometheus)).toEqual({ eqiad: gone, 'this site': gone });
     });
 
-    it('the other panels end, except those that look back', async () => {
+    it('the graphs end', async () => {
       await eventually(async () => {
         const continuing = new Set<string>();
-        for (const { title, targets = [] } of panels.filter(({ type }) => type !== 'stat'))
+        for (const { title, targets } of PANELS.filter(({ type }) => type !== 'stat'))
           for (const { expr } of targets)
-            if ((await prometheus.query(chosen(expr, '4s'))).some(isNumber)) continuing.add(title);
-        expect([...continuing].filter((title) => !LOOK_BACK.includes(title))).toEqual([]);
+            if ((await prometheus.query(withVariables(expr, { rateInterval: '4s' }))).some(isNumber))
+              continuing.add(title);
+        expect([...continuing]).toEqual([]);
       }, 30_000);
     });
   });
 });
 
-/** The numbers in each stat panel. Grafana asks for the whole time range unless a query is instant, and shows the last value. */
-async function stats(prometheus: Prometheus): Promise<Record<string, number[]>> {
-  const shown: Record<string, number[]> = {};
-  for (const { title, targets = [] } of panels.filter(({ type }) => type === 'stat'))
-    for (const { expr, instant } of targets) {
-      const series = instant
-        ? (await prometheus.query(chosen(expr))).map(({ value: [, value] }) => [value])
-        : await prometheus.history(chosen(expr), 10);
-      shown[title] = series.flatMap((values) => values.map(Number).findLast(Number.isFinite) ?? []);
-    }
-  return shown;
+async function firstRow(prometheus: Prometheus): Promise<object> {
+  return tilesOf(
+    await Promise.all(FIRST_ROW.map(({ targets }) => prometheus.query(withVariables(targets[0]!.expr)))),
+  );
 }
 
 /** Sends requests with all kinds of results. */
@@ -256,13 +240,6 @@ async function ask(kask: KaskProcess, forMs: number, ca: Buffer): Promise<void> 
 /** A ratio without requests is NaN. */
 function isNumber({ value: [, value] }: Sample): boolean {
   return value !== 'NaN';
-}
-
-function chosen(expression: string, rateInterval = '1m'): string {
-  return Object.entries({ ...CHOSEN, __rate_interval: rateInterval }).reduce(
-    (text, [name, value]) => text.replaceAll(`$${name}`, value),
-    expression,
-  );
 }
 
 /** Evaluates all rules every second. */

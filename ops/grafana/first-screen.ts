@@ -1,0 +1,182 @@
+// The open rows. Together they fit a screen of 1440 × 900 pixels.
+import { graph, GREY, type Panel, stat } from './panels.js';
+
+/** The shortest window that has two samples if Prometheus scrapes once a minute. */
+const NOW = '[2m]';
+const READS = 'method=~"GET|HEAD", code=~"200|404"';
+const DEPOOLED = -1;
+
+/** What a datacenter shows in the panel "Storage": the last of these states that applies. */
+const STATES = [
+  { text: 'Normal', colour: 'green', when: 'kask_storage_up' },
+  { text: 'Confirming reads', colour: 'green', when: inState('catching_up') },
+  {
+    text: 'Nodes are behind',
+    colour: 'yellow',
+    when: `rate(kask_cassandra_second_reads_total{outcome="missed_write"}${NOW}) > 0`,
+  },
+  { text: 'Replication fails', colour: 'orange', when: inState('isolated') },
+  { text: 'Using remote nodes', colour: 'red', when: inState('remote') },
+  { text: 'Unavailable', colour: 'red', when: 'avg by (datacenter) (kask_storage_up) < 0.5' },
+  {
+    text: 'Overloaded',
+    colour: 'red',
+    when: `rate(kask_storage_operations_total{result="rejected"}${NOW}) > 0`,
+  },
+] as const;
+
+export const FIRST_SCREEN: Record<string, Panel[]> = {
+  'Now: are users hurt, and in which datacenter?': [
+    stat('Failed requests', {
+      description:
+        'Share of the requests of the last two minutes that got 5xx, or no response in time. The objective is 0.05 %.',
+      unit: 'percentunit',
+      query: whileUp(
+        `(${failures('datacenter', NOW)}) / sum by (datacenter) (rate(http_requests_total${NOW}))`,
+      ),
+      colours: ['green', [0.0005, 'yellow'], [0.0072, 'red']],
+      missing: ['no requests', GREY],
+      runbook: 'kaskrequestsfail',
+    }),
+    stat('Slow reads', {
+      description:
+        'Share of the reads of the last two minutes that took more than 20 ms. The objective is 1 %.',
+      unit: 'percentunit',
+      // The same estimate as in rules.yml, because the histogram has no bucket for 20 ms.
+      query: whileUp(
+        `1 - (${reads('bucket', ', le="0.01"')} + 2 * ${reads('bucket', ', le="0.025"')}) / 3 / ${reads('count')}`,
+      ),
+      // Two minutes often exceed the objective of a month, so the colours begin where the alerts page.
+      colours: ['green', [0.06, 'yellow'], [0.144, 'orange']],
+      missing: ['no reads', GREY],
+      runbook: 'kaskreadbudgetburnsfast',
+    }),
+    stat('Processes serving', {
+      description:
+        "Share of Kask's processes that answer Prometheus, are pooled, and have read from the storage in the last two minutes.",
+      unit: 'percentunit',
+      query:
+        `(max by (datacenter) (kask_pooled) == 0) + ${DEPOOLED}` +
+        // Single probes of the storage also fail in an overload, while the process keeps serving.
+        ` or sum by (datacenter) (kask_pooled * max_over_time(kask_storage_up${NOW})) / count by (datacenter) (up)`,
+      colours: ['red', [0.5, 'yellow'], [1, 'green']],
+      words: { [DEPOOLED]: ['depooled', 'blue'], 1: ['all', 'green'], 0: ['none', 'red'] },
+      missing: ['none', 'red'],
+      runbook: 'find-the-cause',
+    }),
+    stat('Cassandra nodes down', {
+      description: 'Cassandra nodes that no scraped process can reach, by the datacenter of the nodes.',
+      unit: 'none',
+      width: 5,
+      query:
+        'sum by (datacenter) (label_replace(min by (cassandra_datacenter) ((kask_cassandra_hosts > 0) - kask_cassandra_hosts_up),' +
+        ' "datacenter", "$1", "cassandra_datacenter", "(.*)"))',
+      colours: ['green', [1, 'yellow'], [2, 'red']],
+      missing: ['unknown', GREY],
+      runbook: 'find-the-cause',
+    }),
+    stat('Storage', {
+      description:
+        'The worst state of the processes in each datacenter. The runbook has the steps for each state.',
+      unit: 'none',
+      width: 7,
+      query: whileUp(
+        STATES.map(({ when }, i) => `${i} * group by (datacenter) (${when})`)
+          .reverse()
+          .join(' or '),
+      ),
+      colours: [GREY],
+      words: Object.fromEntries(STATES.map(({ text, colour }, i) => [i, [text, colour]])),
+      missing: ['No process answers', 'red'],
+      runbook: 'find-the-cause',
+    }),
+  ],
+  'Since when, and which requests?': [
+    graph('Requests by datacenter', {
+      description: 'Session requests per second, including rejected ones.',
+      unit: 'reqps',
+      series: { '{{datacenter}}': 'sum by (datacenter) (rate(http_requests_total))' },
+    }),
+    graph('Requests by status', {
+      description:
+        '202 is a pending logout, and 404 an absent session. 499 means that the client closed the connection before the response.',
+      unit: 'reqps',
+      series: { '{{code}}': 'sum by (code) (rate(http_requests_total)) > 0' },
+      colours: {
+        '^20[014]$': 'green',
+        '^202$': 'yellow',
+        '^4..$': 'orange',
+        '^404$': 'blue',
+        '^499$': 'purple',
+        '^5..$': 'dark-red',
+        '^503$': 'red',
+      },
+      empty: 'No requests',
+      runbook: 'kaskrequestsfail',
+    }),
+    graph('Failures by process', {
+      description: 'Failed requests per second. Processes without failures are not listed.',
+      unit: 'reqps',
+      series: { '{{instance}}': `${failures('instance, pod, kubernetes_pod_name')} > 0` },
+      shadesOf: 'red',
+      empty: 'No failures',
+      runbook: 'kaskrequestsfail',
+    }),
+  ],
+  'What else do users notice?': [
+    graph('Latency of reads', {
+      description:
+        '99th percentile of successful reads. The objective is 20 ms. The histogram ends at one second.',
+      unit: 's',
+      softMax: 0.05,
+      series: {
+        '{{datacenter}}': `histogram_quantile(0.99, sum by (datacenter, le) (rate(http_request_duration_seconds_bucket{${READS}})))`,
+      },
+      runbook: 'kaskreadbudgetburnsfast',
+    }),
+    graph('Misses by namespace', {
+      description: 'Share of the reads that found no session. A sudden rise means that users are logged out.',
+      unit: 'percentunit',
+      softMax: 0.5,
+      series: {
+        '{{namespace}}':
+          'sum by (namespace) (rate(kask_namespace_operations_total{operation="get", result="miss"}))' +
+          ' / (sum by (namespace) (rate(kask_namespace_operations_total{operation="get", result=~"ok|miss"})) > 0)',
+      },
+      shadesOf: 'blue',
+      empty: 'No reads',
+      runbook: 'kasksessionsmissing',
+    }),
+    graph('Pending logouts', {
+      description:
+        'Logouts that not every datacenter has acknowledged. A process repeats them, but forgets them when it stops.',
+      unit: 'none',
+      softMax: 10,
+      series: { '{{datacenter}}': 'sum by (datacenter) (kask_pending_deletes)' },
+      empty: 'Only with Cassandra',
+      runbook: 'kaskdatacenterlost',
+    }),
+  ],
+};
+
+/** Failures are 5xx, and 499 after more than a second, as in rules.yml. */
+function failures(by: string, window = ''): string {
+  const rate = (series: string): string => `sum by (${by}) (rate(${series}${window}))`;
+  return (
+    `${rate('http_requests_total{code=~"5.."}')} + ${rate('http_request_duration_seconds_count{code="499"}')}` +
+    ` - ${rate('http_request_duration_seconds_bucket{code="499", le=~"1|1.0"}')}`
+  );
+}
+
+function reads(series: 'bucket' | 'count', labels = ''): string {
+  return `sum by (datacenter) (rate(http_request_duration_seconds_${series}{${READS}${labels}}${NOW}))`;
+}
+
+function inState(state: string): string {
+  return `kask_cassandra_failover_state{state="${state}"} == 1`;
+}
+
+/** A rate outlasts its process by the length of its window. */
+function whileUp(query: string): string {
+  return `(${query}) and on (datacenter) up == 1`;
+}
