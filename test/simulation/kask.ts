@@ -26,30 +26,53 @@ const RIGHT_CLOCK = { readOffset: () => Promise.resolve(0) } as ClusterClockServ
 /** A process of Kask with its real storage classes and readiness. Only the driver, the log and the metrics are replaced. */
 export class Kask implements Service {
   readonly closesKeys = true;
-  private readonly cassandra: CassandraService;
-  private readonly pendingDeletes: PendingDeletesService;
+  protected readonly cassandra: CassandraService;
+  protected readonly pendingDeletes: PendingDeletesService;
   private readonly store: LimitedSessionStore;
   private readonly health: StorageHealthIndicator;
 
-  constructor(options: ServiceOptions) {
+  constructor(options: ServiceOptions, metric: (name: string) => never = () => METRIC) {
     const settings = new Settings();
     settings.cassandra.local_dc = options.endpoint.datacenter;
     const logger = loggerFor(options.log);
     const driver = new Driver(options);
     const connection = connectionWith(driver, settings, logger);
     const timestamps = new TimestampsService();
-    const cassandra = new CassandraService(connection, settings, logger, METRIC, METRIC, METRIC);
+    const cassandra = new CassandraService(
+      connection,
+      settings,
+      logger,
+      METRIC,
+      METRIC,
+      metric('kask_cassandra_deprioritizations_total'),
+    );
     this.cassandra = cassandra;
-    this.pendingDeletes = new PendingDeletesService(cassandra, timestamps, settings, METRIC, logger);
+    this.pendingDeletes = new PendingDeletesService(
+      cassandra,
+      timestamps,
+      settings,
+      metric('kask_pending_deletes_total'),
+      logger,
+    );
     const store = new CassandraSessionStore(
       cassandra,
-      new ReadConfirmationService(cassandra, METRIC),
+      new ReadConfirmationService(cassandra, metric('kask_cassandra_second_reads_total')),
       this.pendingDeletes,
       timestamps,
       new CassandraProbeService(cassandra, RIGHT_CLOCK, settings),
     );
-    this.store = new LimitedSessionStore(store, new ConcurrencyLimitService(settings), METRIC, METRIC);
-    this.health = new StorageHealthIndicator(this.store, METRIC, logger, undefined as never);
+    this.store = new LimitedSessionStore(
+      store,
+      new ConcurrencyLimitService(settings),
+      metric('kask_storage_operations_total'),
+      METRIC,
+    );
+    this.health = new StorageHealthIndicator(
+      this.store,
+      metric('kask_storage_up'),
+      logger,
+      undefined as never,
+    );
     void connection.onModuleInit().then(() => this.health.onApplicationBootstrap());
   }
 

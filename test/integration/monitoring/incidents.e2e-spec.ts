@@ -1,0 +1,130 @@
+// Simulates incidents with the real storage classes and metrics, and evaluates the rules and the dashboard with the engine of Prometheus.
+// The scenario `first-row` of test/faults shows the same tiles on real nodes.
+import path from 'node:path';
+import { FIRST_ROW, tilesOf, withVariables } from '../../harness/monitoring/dashboard.js';
+import { HEALTHY, TILES } from '../../harness/monitoring/expected-tiles.js';
+import type { Sample } from '../../harness/monitoring/prometheus.js';
+import { evaluate } from '../../harness/monitoring/promtool.js';
+import { REPOSITORY } from '../../harness/repository.js';
+import { type Incident, MINUTES, recordIncident } from '../../simulation/incidents.js';
+import { SCRAPE_SECONDS, type Series } from '../../simulation/recording.js';
+
+jest.setTimeout(600_000);
+
+/** One Prometheus that scrapes both datacenters, and one in each. The label `kubernetes_namespace` keeps their series apart. */
+const SERVERS = ['shared', 'eqiad', 'codfw'] as const;
+type Server = (typeof SERVERS)[number];
+
+const LOST = ['page KaskDatacenterLost', 'ticket KaskLogoutsAtRisk'];
+const NODE = ['ticket KaskNodeUnhealthy codfw'];
+const FAILURES = ['page KaskRequestsFail eqiad'];
+const ALERTS: Record<Incident, Record<Server, string[]>> = {
+  'a deployment': { shared: [], eqiad: [], codfw: [] },
+  'a lost node': { shared: NODE, eqiad: NODE, codfw: NODE },
+  'lost Cassandra': { shared: LOST, eqiad: LOST, codfw: LOST },
+  'lost Cassandra whose clients stay': { shared: LOST, eqiad: LOST, codfw: LOST },
+  // The Prometheus of codfw is probably lost too.
+  'a lost site': { shared: LOST, eqiad: LOST, codfw: ['page KaskGone codfw'] },
+  'a cut link': { shared: LOST, eqiad: LOST, codfw: LOST },
+  'an overload': { shared: FAILURES, eqiad: FAILURES, codfw: [] },
+};
+const DURING: Record<Incident, object> = {
+  'a deployment': HEALTHY,
+  'a lost node': TILES.node,
+  'lost Cassandra': TILES.cassandra,
+  'lost Cassandra whose clients stay': TILES.cassandra,
+  'a lost site': TILES.site,
+  'a cut link': TILES.link,
+  'an overload': TILES.overload,
+};
+
+/** In minutes. */
+const MOMENTS = {
+  before: MINUTES.start - 1,
+  during: MINUTES.start + 3,
+  late: MINUTES.start + 140,
+  after: MINUTES.start + 180,
+};
+const FIRING = 'ALERTS{alertstate="firing"}';
+/** Counts how often each alert begins. */
+const STARTS = `count_over_time((${FIRING} unless ${FIRING} offset ${SCRAPE_SECONDS}s)[${MINUTES.end}m:${SCRAPE_SECONDS}s])`;
+
+const SCREENS = SERVERS.flatMap((server) => Object.values(MOMENTS).map((minute) => ({ server, minute })));
+
+describe.each(Object.keys(ALERTS) as Incident[])('%s', (incident) => {
+  let starts: Sample[];
+  let results: Sample[][];
+
+  const tiles = (server: Server, minute: number) => {
+    const screen = SCREENS.findIndex((each) => each.server === server && each.minute === minute);
+    return tilesOf(results.slice(screen * FIRST_ROW.length));
+  };
+
+  beforeAll(async () => {
+    const queries = SCREENS.flatMap(({ server: namespace, minute }) =>
+      FIRST_ROW.map(({ targets }) => ({
+        expression: withVariables(targets[0]!.expr, { namespace }),
+        minute,
+      })),
+    );
+    [starts = [], ...results] = await evaluate({
+      rules: path.join(REPOSITORY, 'charts/kask/files/rules.yml'),
+      intervalSeconds: SCRAPE_SECONDS,
+      series: asScraped(await recordIncident(incident)),
+      queries: [{ expression: STARTS, minute: MINUTES.end }, ...queries],
+    });
+  });
+
+  it.each(SERVERS)('fires at most one page and two tickets in the Prometheus "%s"', (server) => {
+    const fired = starts
+      .filter(({ metric }) => metric.kubernetes_namespace === server)
+      .flatMap(({ metric: { severity, alertname, datacenter = '' }, value }) =>
+        Array<string>(Number(value[1])).fill(`${severity} ${alertname} ${datacenter}`.trim()),
+      );
+    expect(fired.sort()).toEqual(ALERTS[incident][server]);
+  });
+
+  it('has a green first row before, and ten minutes after the clients have returned', () => {
+    expect([tiles('shared', MOMENTS.before), tiles('shared', MOMENTS.after)]).toEqual([HEALTHY, HEALTHY]);
+  });
+
+  it('is plain in the first row after three minutes', () => {
+    expect(tiles('shared', MOMENTS.during)).toMatchObject(DURING[incident]);
+  });
+
+  if (ALERTS[incident].eqiad === LOST)
+    it('shows the lost nodes to a Prometheus that scrapes only the other datacenter', () => {
+      expect(tiles('eqiad', MOMENTS.late)).toMatchObject({
+        eqiad: { 'Failed requests': 'green', Storage: 'orange: Replication fails' },
+        codfw: { 'Cassandra nodes down': 'red: 3' },
+      });
+    });
+
+  if (['lost Cassandra', 'a cut link'].includes(incident))
+    it('shows that the clients were sent away', () => {
+      expect(tiles('shared', MOMENTS.late).codfw).toMatchObject({
+        'Failed requests': 'grey: no requests',
+        'Processes serving': 'blue: depooled',
+      });
+    });
+});
+
+/** Adds the labels of the targets. Leaves out most series that stay 0 and the buckets that no rule reads, which would take minutes. */
+function asScraped(recorded: Series[]): Map<string, Series['values']> {
+  const needed = recorded.filter(({ name, values }) => {
+    if (/_sum\{|le="(?!(0.01|0.025|1)")/.test(name)) return false;
+    // Of the durations, the rules read only those of reads and of 499.
+    if (/^http_request_duration/.test(name) && !/code="499"|method="GET"/.test(name)) return false;
+    return (
+      values.some(Boolean) || !/method=|operation=/.test(name) || /code="(499|503)",method="GET"/.test(name)
+    );
+  });
+  return new Map(
+    needed.flatMap(({ name, datacenter, values }) =>
+      ['shared', datacenter].map((server) => {
+        const labels = `job="kask",kubernetes_namespace="${server}",datacenter="${datacenter}"`;
+        return [name.replace('{', `{${labels},`), values] as const;
+      }),
+    ),
+  );
+}
