@@ -16,7 +16,7 @@ const STATES = [
     when: `rate(kask_cassandra_second_reads_total{outcome="missed_write"}${NOW}) > 0`,
   },
   { text: 'Replication fails', colour: 'orange', when: inState('isolated') },
-  { text: 'Using remote nodes', colour: 'red', when: inState('remote') },
+  { text: 'Using remote nodes', colour: 'orange', when: inState('remote') },
   { text: 'Unavailable', colour: 'red', when: 'avg by (datacenter) (kask_storage_up) < 0.5' },
   {
     text: 'Overloaded',
@@ -119,6 +119,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       unit: 'reqps',
       series: { '{{instance}}': `${failures('instance, pod, kubernetes_pod_name')} > 0` },
       shadesOf: 'red',
+      showsLastValue: true,
       empty: 'No failures',
       runbook: 'kaskrequestsfail',
     }),
@@ -130,7 +131,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       unit: 's',
       softMax: 0.05,
       series: {
-        '{{datacenter}}': `histogram_quantile(0.99, sum by (datacenter, le) (rate(http_request_duration_seconds_bucket{${READS}})))`,
+        '{{datacenter}}, 99th percentile': `histogram_quantile(0.99, sum by (datacenter, le) (rate(http_request_duration_seconds_bucket{${READS}})))`,
       },
       runbook: 'kaskreadbudgetburnsfast',
     }),

@@ -42,6 +42,8 @@ interface GraphOptions extends Options {
   colours?: Record<string, Colour>;
   /** For all other series. The default palette begins with green. */
   shadesOf?: Colour;
+  /** Adds the last value of each series to the legend. */
+  showsLastValue?: boolean;
   /** The axis reaches at least this value, so that noise does not look like an incident. */
   softMax?: number;
   /** Shown if there are no series. */
@@ -53,7 +55,7 @@ export function stat(title: string, options: StatOptions): Panel {
   const { query, colours, words = {}, missing } = options;
   const [base, ...steps] = colours;
   // Results have the order of the left operand, so the datacenters have the same order in all panels.
-  const ordered = `(${DATACENTERS} + (${query})) or (${DATACENTERS} + NaN) or (${query})`;
+  const ordered = `(${DATACENTERS} + ((${query}) or ${DATACENTERS} + NaN)) or (${query})`;
   return described(new stats.PanelBuilder(), title, options)
     .span(options.width ?? 4)
     .height(4)
@@ -62,6 +64,7 @@ export function stat(title: string, options: StatOptions): Panel {
     .reduceOptions(new common.ReduceDataOptionsBuilder().calcs(['last']))
     .orientation(common.VizOrientation.Horizontal)
     .textMode(common.BigValueTextMode.ValueAndName)
+    .text(new common.VizTextDisplayOptionsBuilder().titleSize(16).valueSize(22))
     .colorMode(common.BigValueColorMode.BackgroundSolid)
     .graphMode(common.BigValueGraphMode.None)
     .thresholds(
@@ -102,7 +105,7 @@ export function graph(title: string, options: GraphOptions): Panel {
     .lineWidth(2)
     .axisSoftMin(0)
     .axisSoftMax(softMax)
-    .legend(new common.VizLegendOptionsBuilder().showLegend(true))
+    .legend(new common.VizLegendOptionsBuilder().showLegend(true).calcs(options.showsLastValue ? ['last'] : []))
     .tooltip(
       new common.VizTooltipOptionsBuilder()
         .mode(common.TooltipDisplayMode.Multi)

@@ -18,7 +18,7 @@ export const TILES = {
       ...NORMAL,
       'Slow reads': 'orange',
       'Cassandra nodes down': 'red: 3',
-      Storage: 'red: Using remote nodes',
+      Storage: 'orange: Using remote nodes',
     },
   },
   site: {

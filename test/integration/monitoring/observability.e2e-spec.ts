@@ -170,6 +170,14 @@ describe('a Prometheus that scrapes the service', () => {
     expect(instances.sort()).toEqual([new URL(embedded.origin).host, 'kask-1']);
   });
 
+  // The embedded store has no nodes, so its tile has no number.
+  it('lists the datacenters in the same order in each panel of the first row', async () => {
+    const orders = new Set<string>();
+    for (const { targets } of FIRST_ROW)
+      orders.add((await prometheus.query(withVariables(targets[0]!.expr))).map(({ metric }) => metric.datacenter).slice(0, 2).join());
+    expect(orders.size).toBe(1);
+  });
+
   it('accepts the names of our metrics', async () => {
     const exposition = await (await fetch(`${kask.management}/metrics`)).text();
     const linted = promisify(execFile)('promtool', ['check', 'metrics']);
