@@ -6,6 +6,9 @@ import type { ManagementSettings } from '../config/settings.js';
 
 const TIMEOUT_MS = 5_000;
 
+/** The port has neither refused the request nor answered it. */
+export class NoAnswerError extends Error {}
+
 /** Returns the origin of a port of the service that runs on this machine. */
 export function originOf(
   scheme: 'http' | 'https',
@@ -31,7 +34,7 @@ export async function requestPage(
     if (statuses.includes(response.statusCode!)) return body;
     throw new Error(`status ${response.statusCode}`);
   } catch (error) {
-    throw signal.aborted ? new Error(`timeout after ${TIMEOUT_MS / 1000} s`) : error;
+    throw signal.aborted ? new NoAnswerError(`timeout after ${TIMEOUT_MS / 1000} s`) : error;
   }
 }
 

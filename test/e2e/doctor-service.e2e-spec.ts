@@ -1,4 +1,6 @@
+import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { types } from 'cassandra-driver';
@@ -65,6 +67,14 @@ describe('doctor asks the running process', () => {
     expect(await report()).toEqual([
       'warn service: not ready: depooled -> run kask pool when it should get requests again',
     ]);
+  });
+
+  it('and fails if it hangs', async () => {
+    const listen_port = await freePort();
+    const server = createServer((socket) => socket.resume()).listen(listen_port, '127.0.0.1');
+    await once(server, 'listening');
+    const lines = await report({ listen_port }).finally(() => server.close());
+    expect(lines).toEqual([expect.stringMatching(/^fail service: no answer at .*: timeout after 5 s$/)]);
   });
 
   it('and fails if it cannot use its storage', async () => {

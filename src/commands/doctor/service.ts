@@ -1,6 +1,6 @@
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
 import type { FailoverState } from '../../modules/storage/cassandra/failover.js';
-import { originOf, requestPage } from '../service-request.js';
+import { NoAnswerError, originOf, requestPage } from '../service-request.js';
 import { type CheckResult, fail, ok, warn } from '../terminal.js';
 
 const SEE_OUTAGE = 'after an outage, follow docs/run/backup-and-restore.md#a-lost-datacenter';
@@ -26,7 +26,7 @@ interface Readiness {
 
 /**
  * Reports the readiness, the failover state and the pending deletes of the process that runs on this machine. A process that
- * cannot be asked is only a warning, because doctor also runs before the first start.
+ * does not listen is only a warning, because doctor also runs before the first start.
  */
 export async function checkService(settings: Settings): Promise<CheckResult[]> {
   const { management, tls } = settings;
@@ -47,6 +47,8 @@ export async function checkService(settings: Settings): Promise<CheckResult[]> {
     return [...checkReadiness(JSON.parse(readiness) as Readiness), ...checkMetrics(metrics)];
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
+    if (error instanceof NoAnswerError)
+      return [fail('service', `no answer at ${socketPath ?? origin}: ${message}`)];
     const found = `not asked: no answer of Kask at ${socketPath ?? origin} (${code ?? message})`;
     return [warn('service', found, 'if Kask runs, run this on its machine, with its configuration')];
   }
