@@ -258,6 +258,8 @@ describe('an operator of two datacenters with passwords', () => {
       const scripts = BLOCKS.filter(({ heading }) => heading === GONE).map(({ script }) => script);
       const output = await machine.paste({ script: ['lost=eqiad', ...scripts].join('\n') });
       expect(output).toContain('Datacenter: eqiad');
+      // Nor do they if nodetool fails.
+      await machine.paste({ script: ['lost=eqiad', 'nodetool() { return 1; }', ...scripts].join('\n') });
       await users.checkAll('eqiad');
       await follow(GONE, 'eqiad');
     });
