@@ -15,7 +15,12 @@ const STATES = [
     colour: 'yellow',
     when: `rate(kask_cassandra_second_reads_total{outcome="missed_write"}${NOW}) > 0`,
   },
-  { text: 'Replication fails', colour: 'orange', when: inState('isolated') },
+  // With `remote_fallback: false`, only pending deletes show it.
+  {
+    text: 'Replication fails',
+    colour: 'orange',
+    when: `${inState('isolated')} or kask_pending_deletes_oldest_seconds > 120`,
+  },
   { text: 'Using remote nodes', colour: 'orange', when: inState('remote') },
   { text: 'Unavailable', colour: 'red', when: 'avg by (datacenter) (kask_storage_up) < 0.5' },
   {

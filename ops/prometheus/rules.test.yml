@@ -601,7 +601,65 @@ tests:
         expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskGone", datacenter="eqiad"}', value: 1 }
-          - { labels: '{alertname="KaskGone", datacenter="codfw"}', value: 1 }
+
+  - name: the link is cut for a minute, and then the targets of one datacenter disappear
+    interval: 1m
+    input_series:
+      - series: 'up{job="kask", datacenter="eqiad", instance="a"}'
+        values: '1x12 stale'
+      - series: 'kask_cassandra_failover_state{job="kask", datacenter="eqiad", instance="a", state="isolated"}'
+        values: '0x9 1 0 0 stale'
+      - series: 'kask_cassandra_failover_state{job="kask", datacenter="codfw", instance="b", state="isolated"}'
+        values: '0x9 1 0x110'
+      - series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x120'
+      - series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x9 0 3 3 stale'
+      - series: 'kask_cassandra_hosts{job="kask", datacenter="codfw", instance="b", cassandra_datacenter="eqiad"}'
+        values: '3x120'
+      - series: 'kask_cassandra_hosts_up{job="kask", datacenter="codfw", instance="b", cassandra_datacenter="eqiad"}'
+        values: '3x9 0 3x110'
+      - series: 'up{job="kask", datacenter="codfw", instance="b"}'
+        values: '1x120'
+    promql_expr_test:
+      - eval_time: 17m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskGone", datacenter="eqiad"}', value: 1 }
+      - eval_time: 110m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskGone", datacenter="eqiad"}', value: 1 }
+
+  - name: the targets of one datacenter disappear while the link is cut
+    interval: 1m
+    input_series:
+      - series: 'up{job="kask", datacenter="eqiad", instance="a"}'
+        values: '1x30 stale'
+      - series: 'kask_cassandra_failover_state{job="kask", datacenter="eqiad", instance="a", state="isolated"}'
+        values: '0x9 1x20 stale'
+      - series: 'kask_cassandra_failover_state{job="kask", datacenter="codfw", instance="b", state="isolated"}'
+        values: '0x9 1x110'
+      - series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x120'
+      - series: 'kask_cassandra_hosts_up{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'
+        values: '3x9 0x20 stale'
+      - series: 'kask_cassandra_hosts{job="kask", datacenter="codfw", instance="b", cassandra_datacenter="eqiad"}'
+        values: '3x120'
+      - series: 'kask_cassandra_hosts_up{job="kask", datacenter="codfw", instance="b", cassandra_datacenter="eqiad"}'
+        values: '3x9 0x110'
+      - series: 'up{job="kask", datacenter="codfw", instance="b"}'
+        values: '1x120'
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskDatacenterLost"}', value: 1 }
+      - eval_time: 35m
+        expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskDatacenterLost"}', value: 1 }
+          - { labels: '{alertname="KaskGone", datacenter="eqiad"}', value: 1 }
 
   - name: a site is lost with its targets, and then a node and the pool of the other one
     interval: 1m
@@ -640,7 +698,7 @@ tests:
       - series: 'up{job="kask", datacenter="eqiad", instance="a"}'
         values: '1x120'
       - series: 'up{job="kask", datacenter="codfw", instance="b"}'
-        values: '1x9 0x110'
+        values: '1x9 stale'
       - series: 'kask_cassandra_failover_state{job="kask", datacenter="eqiad", instance="a", state="isolated"}'
         values: '0x9 1x20 0x90'
       - series: 'kask_cassandra_hosts{job="kask", datacenter="eqiad", instance="a", cassandra_datacenter="codfw"}'

@@ -1,6 +1,6 @@
 # Recording rules and alerts of Kask. docs/run/monitoring.md describes how to load them, and docs/run/runbook.md how to respond to alerts.
-# `job="kask"` selects the targets. Replace it in the whole file by your own selector of the labels `job`, `kubernetes_namespace`
-# and `datacenter`. The rules keep these labels, so each deployment has its own alerts.
+# `job="kask"` selects the targets. Replace it in the whole file by your own selector of the labels `job` and
+# `kubernetes_namespace`. The rules keep these labels and `datacenter`, so each deployment has its own alerts.
 # One cause should give one page. An alert that only follows from another one therefore has a clause `unless` with `ALERTS`, which
 # also covers the time of the recovery (ADR 0027).
 groups:
@@ -177,11 +177,19 @@ groups:
               "datacenter", "$1", "cassandra_datacenter", "(.*)"
             )
           )
-      # The datacenters that KaskDatacenterLost has reported in the last hour.
+      # The datacenters that KaskDatacenterLost is about to report, or has reported in the last hour.
       - record: datacenter:kask_lost:max1h
         expr: |
           max_over_time(datacenter:kask_nodes_down:ratio{job="kask"}[1h]) > 0.5
-          and on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertname="KaskDatacenterLost"}[1h])
+          and on (job, kubernetes_namespace) (
+            ALERTS{job="kask", alertname="KaskDatacenterLost"}
+            or max_over_time(ALERTS{job="kask", alertname="KaskDatacenterLost", alertstate="firing"}[1h])
+          )
+      # The processes that are left while KaskDatacenterLost fires. Their loss is a second fault.
+      - record: datacenter:kask_survivors:count
+        expr: |
+          sum by (job, kubernetes_namespace, datacenter) (up{job="kask"}) > 0
+          and on (job, kubernetes_namespace) ALERTS{job="kask", alertname="KaskDatacenterLost", alertstate="firing"}
       - alert: KaskNodeUnhealthy
         expr: |
           (
@@ -199,13 +207,13 @@ groups:
 
   - name: kask-processes
     rules:
-      # A datacenter without targets has no `up` series, so the rule looks back. It always fires if no process at all is left.
+      # A datacenter without targets has no `up` series, so the rule looks back. KaskDatacenterLost reports the loss of a whole site.
       - alert: KaskGone
         expr: |
           absent(up{job="kask"})
-          or count by (job, kubernetes_namespace, datacenter) (last_over_time(up{job="kask"}[1h]))
+          or count by (job, kubernetes_namespace, datacenter) (last_over_time(up{job="kask"}[1d]))
           unless sum by (job, kubernetes_namespace, datacenter) (up{job="kask"}) > 0
-          unless (datacenter:kask_lost:max1h{job="kask"} and on (job, kubernetes_namespace) up{job="kask"} == 1)
+          unless (datacenter:kask_lost:max1h{job="kask"} unless last_over_time(datacenter:kask_survivors:count{job="kask"}[1d]))
         for: 2m
         labels: { severity: page }
         annotations:

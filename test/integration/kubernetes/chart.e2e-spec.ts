@@ -623,6 +623,7 @@ describe('monitoring', () => {
     expect(rendered({ selector })).toEqual(rules(selector));
     // The recorded series do not have this label.
     expect(() => rendered({ selector: 'app="kask"' })).toThrow(Refused);
+    expect(() => rendered({ selector: 'job="kask", datacenter="eqiad"' })).toThrow(Refused);
     const runbook = 'https://example.org/runbook';
     const pages = JSON.stringify(rendered({ runbook })).match(/(?<="runbook_url":").*?(?=#kask[a-z]+")/g);
     expect(new Set(pages)).toEqual(new Set([runbook]));
