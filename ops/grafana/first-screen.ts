@@ -124,7 +124,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       unit: 'reqps',
       series: { '{{instance}}': `${failures('instance, pod, kubernetes_pod_name')} > 0` },
       shadesOf: 'red',
-      showsLastValue: true,
+      showsMax: true,
       empty: 'No failures',
       runbook: 'kaskrequestsfail',
     }),

@@ -42,8 +42,8 @@ interface GraphOptions extends Options {
   colours?: Record<string, Colour>;
   /** For all other series. The default palette begins with green. */
   shadesOf?: Colour;
-  /** Adds the last value of each series to the legend. */
-  showsLastValue?: boolean;
+  /** Adds the highest value of each series to the legend. */
+  showsMax?: boolean;
   /** The axis reaches at least this value, so that noise does not look like an incident. */
   softMax?: number;
   /** Shown if there are no series. */
@@ -105,7 +105,7 @@ export function graph(title: string, options: GraphOptions): Panel {
     .lineWidth(2)
     .axisSoftMin(0)
     .axisSoftMax(softMax)
-    .legend(new common.VizLegendOptionsBuilder().showLegend(true).calcs(options.showsLastValue ? ['last'] : []))
+    .legend(new common.VizLegendOptionsBuilder().showLegend(true).calcs(options.showsMax ? ['max'] : []))
     .tooltip(
       new common.VizTooltipOptionsBuilder()
         .mode(common.TooltipDisplayMode.Multi)

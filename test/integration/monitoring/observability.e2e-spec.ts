@@ -174,7 +174,12 @@ describe('a Prometheus that scrapes the service', () => {
   it('lists the datacenters in the same order in each panel of the first row', async () => {
     const orders = new Set<string>();
     for (const { targets } of FIRST_ROW)
-      orders.add((await prometheus.query(withVariables(targets[0]!.expr))).map(({ metric }) => metric.datacenter).slice(0, 2).join());
+      orders.add(
+        (await prometheus.query(withVariables(targets[0]!.expr)))
+          .map(({ metric }) => metric.datacenter)
+          .slice(0, 2)
+          .join(),
+      );
     expect(orders.size).toBe(1);
   });
 
