@@ -19,6 +19,7 @@ const BLOCKS = [
   'push',
   'saveValues',
   'newValues',
+  'shareOfMisses',
   'startCanary',
   'doctor',
   'routeToCanary',
