@@ -260,9 +260,10 @@ describe('an operator of two datacenters with passwords', () => {
       expect(output).toContain('Datacenter: eqiad');
       // Nor do they if nodetool fails.
       await machine.paste({ script: ['lost=eqiad', 'nodetool() { return 1; }', ...scripts].join('\n') });
-      await users.checkAll('eqiad');
-      await follow(GONE, 'eqiad');
     });
+    // Without other users, because a read that overlaps a write could get either value.
+    await users.checkAll('eqiad');
+    await users.during('eqiad', () => follow(GONE, 'eqiad'));
     await untilNoDeleteIsPending();
     configure('eqiad', { hosts: [machine.node('eqiad').address] });
     // The built-in role needs a quorum of all replicas, so it fails if system_auth still has codfw.

@@ -24,6 +24,8 @@ const RULES = path.join(REPOSITORY, 'charts/kask/files/rules.yml');
 const BASE = '/sessions/v1/';
 const PATIENCE_MS = 120_000;
 const TRAFFIC_MS = 5_000;
+/** Recorded only while a datacenter is lost. rules.test.yml has cases that need them. */
+const ONLY_IN_OUTAGES = ['datacenter:kask_lost:max1h', 'datacenter:kask_survivors:count'];
 /** Warnings about metrics of prom-client. */
 const LINT = [
   'nodejs_active_handles_total',
@@ -139,7 +141,7 @@ describe('a Prometheus that scrapes the service', () => {
   });
 
   const unknownMetrics = async (): Promise<string[]> => {
-    const known = new Set(await prometheus.metricNames());
+    const known = new Set([...(await prometheus.metricNames()), ...ONLY_IN_OUTAGES]);
     return asked.flatMap(({ by, expression }) =>
       metricsIn(expression)
         .filter((metric) => !known.has(metric))
