@@ -40,6 +40,16 @@ it('the runbook has a heading for each alert, and none without an alert', () => 
   expect(headings.sort()).toEqual(alerts.map(([name]) => name).sort());
 });
 
+it.each([
+  ['KaskDatacenterLost', 'a-lost-datacenter'],
+  ['KaskLogoutsAtRisk', 'a-lost-datacenter'],
+  ['KaskGone', 'a-lost-datacenter'],
+  ['KaskNodeUnhealthy', 'a-lost-node'],
+])('the runbook leads from %s to the procedure %s first', (name, anchor) => {
+  const [, entry = ''] = read('docs/run/runbook.md').split(`### ${name}\n`);
+  expect(/\(backup-and-restore\.md#(.*?)\)/.exec(entry.split('\n##')[0]!)?.[1]).toBe(anchor);
+});
+
 const recorded = rules.flatMap(({ record }) => record ?? []);
 
 it('all rules use documented metrics', () => {

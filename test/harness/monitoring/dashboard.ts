@@ -20,9 +20,10 @@ export interface Panel {
   /** Of a collapsed row. */
   panels?: Panel[];
   fieldConfig: {
+    overrides: { matcher: { options: string }; properties: [{ value: { fixedColor: string } }] }[];
     defaults: {
       unit?: string;
-      noValue?: string;
+      custom?: { axisSoftMax?: number };
       thresholds?: { steps: { value: number | null; color: string }[] };
       mappings?: [{ options: Record<string, Shown> }, { options: { result: Shown } }];
     };

@@ -109,6 +109,32 @@ describe.each(Object.keys(ALERTS) as Incident[])('%s', (incident) => {
     });
 });
 
+it.each([
+  [
+    'nodes that are behind',
+    'kask_cassandra_second_reads_total{outcome="missed_write",',
+    'yellow: Nodes are behind',
+  ],
+  [
+    'deletes that stay pending without a failover',
+    'kask_pending_deletes_oldest_seconds{',
+    'orange: Replication fails',
+  ],
+])('the first row names %s', async (_, rising, shown) => {
+  const labels = 'job="kask",datacenter="eqiad"}';
+  const results = await evaluate({
+    rules: path.join(REPOSITORY, 'charts/kask/files/rules.yml'),
+    intervalSeconds: 60,
+    series: new Map([
+      [`up{${labels}`, [1, 1, 1, 1]],
+      [`kask_storage_up{${labels}`, [1, 1, 1, 1]],
+      [rising + labels, [0, 60, 120, 180]],
+    ]),
+    queries: FIRST_ROW.map(({ targets }) => ({ expression: withVariables(targets[0]!.expr), minute: 3 })),
+  });
+  expect(tilesOf(results).eqiad?.Storage).toBe(shown);
+});
+
 /** Adds the labels of the targets. Leaves out most series that stay 0 and the buckets that no rule reads, which would take minutes. */
 function asScraped(recorded: Series[]): Map<string, Series['values']> {
   const needed = recorded.filter(({ name, values }) => {
