@@ -28,11 +28,10 @@ class FailureBudget {
 		}
 	}
 
-	/** Returns whether the page is over its budget, or would be after it has lost this much more time. */
-	public function isExceeded( float $moreSeconds = 0 ): bool {
+	public function isExceeded(): bool {
 		// Scripts and job runners can outlast an outage.
 		$isPage = PHP_SAPI !== 'cli' && !defined( 'MEDIAWIKI_JOB_RUNNER' );
-		$lostSeconds = $this->lostReadSeconds + $this->lostWriteSeconds + $moreSeconds;
+		$lostSeconds = $this->lostReadSeconds + $this->lostWriteSeconds;
 		return $isPage && $lostSeconds > self::TIMEOUTS * $this->timeoutSeconds;
 	}
 }

@@ -183,9 +183,8 @@ class KaskHttpClient extends MultiHttpClient {
 		$isBroken = $response->status === 0 && curl_errno( $this->curl ) !== CURLE_OPERATION_TIMEDOUT;
 		$isRepeated = match ( $request['method'] ) {
 			'GET' => $isBroken,
-			// A logout is worth a second timeout. Another delete is repeated if both attempts fit in the budget.
-			'DELETE' => $response->isUnavailable() &&
-				( $this->isFinal || !$this->failureBudget->isExceeded( 2 * $this->lastRequestSeconds() ) ),
+			// Any delete may revoke a session, for example the one that a change of the password replaces.
+			'DELETE' => $response->isUnavailable(),
 			default => false,
 		};
 		// A new connection may reach another process of Kask.
@@ -194,12 +193,9 @@ class KaskHttpClient extends MultiHttpClient {
 
 	private function attempt( array $request, array $options = [] ): KaskResponse {
 		$response = $this->exchange( $request, $options );
-		$this->failureBudget->record( $request['method'], $response->isUnavailable(), $this->lastRequestSeconds() );
+		$seconds = curl_getinfo( $this->curl, CURLINFO_TOTAL_TIME );
+		$this->failureBudget->record( $request['method'], $response->isUnavailable(), $seconds );
 		return $response;
-	}
-
-	private function lastRequestSeconds(): float {
-		return curl_getinfo( $this->curl, CURLINFO_TOTAL_TIME );
 	}
 
 	private function exchange( array $request, array $options = [] ): KaskResponse {

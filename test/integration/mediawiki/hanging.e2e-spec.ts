@@ -9,8 +9,8 @@ import { KaskProcess } from '../../harness/service/kask.js';
 jest.setTimeout(120_000);
 
 /** A cookie shortens the timeout, so that only the page under test has the short one. */
-const SETTINGS = `require '${path.join(REPOSITORY, 'test/harness/mediawiki/central-auth.php')}';
-$wgObjectCaches['sessions']['reqTimeout'] = (int)( $_COOKIE['timeout'] ?? 30 );`;
+const SHORT_TIMEOUT = `$wgObjectCaches['sessions']['reqTimeout'] = (int)( $_COOKIE['timeout'] ?? 30 );`;
+const SETTINGS = `require '${path.join(REPOSITORY, 'test/harness/mediawiki/central-auth.php')}';\n${SHORT_TIMEOUT}`;
 
 /** An extension stores the session three times before a logout. */
 const WRITES_BEFORE_LOGOUT = `$wgHooks['UserLogout'][] = static function ( $user ) {
@@ -79,9 +79,9 @@ async function openLoginForm() {
 }
 
 describe.each([
-  { name: 'the extension', client: kaskExtension, timeouts: 3 },
-  { name: "core's class", client: coreClient, timeouts: 7 },
-])('a wiki with CentralAuth and $name', ({ client, timeouts }) => {
+  { name: 'the extension', client: kaskExtension, timeouts: 4, deletes: 2 },
+  { name: "core's class", client: coreClient, timeouts: 7, deletes: 1 },
+])('a wiki with CentralAuth and $name', ({ client, timeouts, deletes }) => {
   beforeAll(() => serve(client));
 
   it(`waits for ${timeouts} timeouts to replace an expired session while writes hang`, async () => {
@@ -91,8 +91,8 @@ describe.each([
     expect(await nameOf(user)).toBe('Ada');
   });
 
-  it('completes a login after one timeout while only deletes hang', async () => {
-    expect(await whileHanging(/DELETE/, await openLoginForm())).toHaveProperty('timeouts', 1);
+  it('completes a login while only deletes hang', async () => {
+    expect(await whileHanging(/DELETE/, await openLoginForm())).toHaveProperty('timeouts', deletes);
     expect(await nameOf(user)).toBe('Ada');
   });
 
@@ -112,10 +112,10 @@ describe('while Kask hangs, the extension', () => {
     expect(await nameOf(user)).toBe('Ada');
   });
 
-  it('gives the reason for a failed login after three timeouts', async () => {
+  it('gives the reason for a failed login after four timeouts', async () => {
     expect(await whileHanging(/POST|DELETE/, await openLoginForm())).toMatchObject({
       result: { status: 503, text: expect.stringContaining('You cannot log in') },
-      timeouts: 3,
+      timeouts: 4,
     });
   });
 
@@ -126,5 +126,48 @@ describe('while Kask hangs, the extension', () => {
     const logout = await whileHanging(/POST/, () => user.callApi({ action: 'logout', token }));
     expect(logout).toEqual({ result: {}, timeouts: 2 });
     expect((await fetch(kask.url(key))).status).toBe(404);
+  });
+});
+
+describe('a copy of the cookies', () => {
+  /** Changes the password to itself, which replaces the session all the same. */
+  async function openPasswordForm() {
+    const form = await user.read('Special:ChangeCredentials/MediaWiki\\Auth\\PasswordAuthenticationRequest');
+    const { password } = wiki.admin;
+    return () => user.submit(form, 'wpAuthToken', { password, retype: password });
+  }
+
+  async function openSecondLoginForm() {
+    const form = await user.read('Special:UserLogin', { force: 'ChangeCredentials' });
+    return () => user.submit(form, 'wpLoginToken', { wpName: 'Ada', wpPassword: wiki.admin.password });
+  }
+
+  describe.each([
+    { outcome: 'is logged out by the extension', client: kaskExtension, copyName: undefined },
+    { outcome: "stays logged in with core's class", client: coreClient, copyName: 'Ada' },
+  ])('$outcome', ({ client, copyName }) => {
+    beforeAll(() => wiki.serve(`${client({ url: proxy.origin + kask.path('') })}\n${SHORT_TIMEOUT}`));
+
+    it.each([
+      ['a change of the password', openPasswordForm],
+      ['a second login', openSecondLoginForm],
+    ])('after %s whose first delete hangs', async (_, openForm) => {
+      await user.logIn('Ada', wiki.admin.password);
+      const copy = user.twin();
+      expect(await whileHanging(/DELETE/, await openForm(), 1)).toHaveProperty('timeouts', 1);
+      expect([await nameOf(user), await nameOf(copy)]).toEqual(['Ada', copyName]);
+    });
+  });
+
+  it('outlasts a change of the password if both deletes hang, but not a second change', async () => {
+    await wiki.serve(`${kaskExtension({ url: proxy.origin + kask.path('') })}\n${SHORT_TIMEOUT}`);
+    await user.logIn('Ada', wiki.admin.password);
+    const copy = user.twin();
+    expect(await whileHanging(/DELETE/, await openPasswordForm())).toHaveProperty('timeouts', 2);
+    expect(await nameOf(copy)).toBe('Ada');
+    await (
+      await openPasswordForm()
+    )();
+    expect([await nameOf(user), await nameOf(copy)]).toEqual(['Ada', undefined]);
   });
 });
