@@ -342,6 +342,26 @@ describe('KaskClient with a failing server', () => {
     if (!socket.closed) await once(socket, 'close');
   });
 
+  it.each([
+    ['drops', silence, 'rejected'],
+    ['resets', reset, 'fulfilled'],
+  ])('gives up all idle connections after a firewall %s one', async (_title, forgotten, outcome) => {
+    const used = new Set<net.Socket>();
+    const firewall: RequestListener = (request, response) => {
+      (used.has(request.socket) ? forgotten : success)(request, response);
+      used.add(request.socket);
+    };
+    const client = clientOf(await serve([firewall]));
+    await Promise.all(Array.from({ length: 5 }, () => client.get(KEY)));
+    expect(connections).toBe(5);
+    const [first] = await Promise.allSettled([
+      client.get(KEY, forgotten === silence ? { timeoutMs: 500 } : {}),
+    ]);
+    used.clear();
+    await client.get(KEY);
+    expect([first.status, connections]).toEqual([outcome, 6]);
+  });
+
   it('ends every call after its timeout', async () => {
     const client = clientOf(await serve([silence]), { timeoutMs: 1_000 });
     const errors = await Promise.all(ALL.map((call) => errorOf(CALLS[call](client))));

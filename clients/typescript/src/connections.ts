@@ -43,6 +43,7 @@ export class Connections {
       const chunks = (await response.toArray()) as Buffer[];
       return { status: response.statusCode ?? 0, headers: response.headers, body: Buffer.concat(chunks) };
     } catch (error) {
+      this.#closeIdle();
       const isOutcomeUnknown = method !== 'GET' && isConnected();
       const hint = request.reusedSocket || signal.aborted ? '' : this.#certificateHint(error);
       throw new KaskUnavailable(`${method} failed: ${reason(error, signal)}${hint}`, isOutcomeUnknown);
@@ -51,6 +52,11 @@ export class Connections {
 
   close(): void {
     this.#options.agent.destroy();
+  }
+
+  /** A firewall that has forgotten one connection has usually forgotten the other idle ones, and each would fail one more call. */
+  #closeIdle(): void {
+    for (const socket of Object.values(this.#options.agent.freeSockets).flat()) socket?.destroy();
   }
 
   /** Returns a sentence to append to the error of a new connection, or ''. The service sends no reason when it refuses a certificate. */
