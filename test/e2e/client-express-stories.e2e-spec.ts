@@ -12,6 +12,7 @@ import {
   type SiteOptions,
   type View,
 } from '../harness/clients/express-site.js';
+import { fencesOf } from '../harness/guides/manual-blocks.js';
 import { CookieJar } from '../harness/http/cookie-jar.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { Application } from '../harness/service/application.js';
@@ -21,6 +22,9 @@ const MINUTE = 60 * SECOND;
 const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
 const MAX_TTL_MS = 10 * DAY;
+
+const README = readFileSync(path.join(REPOSITORY, 'clients/typescript/README.md'), 'utf8');
+const NEW_SECRET_RECIPE = fencesOf(README).find(({ heading }) => heading === 'Change the secret')?.text;
 
 const ADA = { user: 'ada' };
 const ADA_WITH_CART = { user: 'ada', cart: 'book' };
@@ -251,12 +255,13 @@ describe('a website on KaskStore and on MemoryStore', () => {
         await site.visit(logIn);
         const other = new CookieJar();
         await site.visit(logIn, other);
-        site.restart({ kask: { secret: ['new', old] } });
+        site.restart({ kask: { secret: ['new', old] }, recipe: NEW_SECRET_RECIPE });
         site.advance(HOUR / 2);
-        await site.overlap(read, () => site.visit(addToCart));
-        await site.visit(change({ secretVersion: 2 }), other);
+        await site.visit(() => site.visit(addToCart));
+        await site.overlap(read, () => site.visit(change({ flash: 'saved' })));
+        await site.visit(read, other);
         site.restart({ kask: { secret: 'new' } });
-        expect(await site.visit()).toEqual(ADA_WITH_CART);
+        expect(await site.visit()).toEqual({ ...ADA_WITH_CART, flash: 'saved' });
         expect(await site.visit(read, other)).toEqual(ADA);
       },
     );
@@ -357,8 +362,7 @@ describe('deliberate differences from MemoryStore', () => {
   });
 
   it('are the list in the README', () => {
-    const readme = readFileSync(path.join(REPOSITORY, 'clients/typescript/README.md'), 'utf8');
-    const section = readme.split('### ').find((text) => text.startsWith('Differences from MemoryStore'));
+    const section = README.split('### ').find((text) => text.startsWith('Differences from MemoryStore'));
     expect(section?.match(/(?<=^- \*\*)[^.*]+/gm)).toEqual(DIFFERENCES.map(({ title }) => title));
   });
 });

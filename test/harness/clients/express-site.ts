@@ -2,7 +2,8 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { promisify } from 'node:util';
-import express, { type Request, type RequestHandler } from 'express';
+import { runInNewContext } from 'node:vm';
+import express, { type Request, type Router } from 'express';
 import session, { MemoryStore, type SessionOptions, type Store } from 'express-session';
 import { KaskClient } from '../../../clients/typescript/src/kask-client.js';
 import { KaskStore, type KaskStoreOptions } from '../../../clients/typescript/src/kask-store.js';
@@ -15,7 +16,6 @@ declare module 'express-session' {
     cart?: string;
     flash?: string;
     endsAt?: number;
-    secretVersion?: number;
   }
 }
 
@@ -23,7 +23,11 @@ declare module 'express-session' {
 export type Page = (request: Request) => unknown;
 /** The response of each route: the session as the request has found it. */
 export type View = Pick<Request['session'], 'user' | 'cart' | 'flash'>;
-export type SiteOptions = Partial<SessionOptions> & { kask?: Partial<KaskStoreOptions> };
+export type SiteOptions = Partial<SessionOptions> & {
+  kask?: Partial<KaskStoreOptions>;
+  /** Source code that adds middleware to `app`, before the routes. */
+  recipe?: string;
+};
 type Action = () => unknown;
 
 /** The storage of a site, which outlasts its restarts. It awaits `beforeWrite` before each write or renewal. */
@@ -72,7 +76,7 @@ export class ExpressSite {
   private readonly pages: Page[] = [];
   private readonly server = createServer(this.application());
   private readonly backend: ReturnType<Backend>;
-  private sessions!: RequestHandler;
+  private sessions!: Router;
   private delayed?: Action;
 
   private constructor(
@@ -90,9 +94,11 @@ export class ExpressSite {
   }
 
   restart(changes: SiteOptions): void {
-    const { kask, ...options } = { ...this.options, ...changes };
+    const { kask, recipe = '', ...options } = { ...this.options, ...changes };
     const store = this.backend.store(kask);
-    this.sessions = session({ store, secret: 'old', resave: false, saveUninitialized: false, ...options });
+    this.sessions = express.Router();
+    this.sessions.use(session({ store, secret: 'old', resave: false, saveUninitialized: false, ...options }));
+    runInNewContext(recipe, { app: this.sessions });
   }
 
   stop(): void {
