@@ -162,6 +162,14 @@ describe('a write budget', () => {
     expect([...statuses]).toEqual([429, 201]);
   });
 
+  it('counts a refused renewal, and logs no warning for it', async () => {
+    expect((await fetch(budgeted.url(`${ALICE}:lock`), { method: 'PATCH' })).status).toBe(429);
+    expect(await scrape(budgeted)).toContain(
+      '{namespace="locks",operation="renew",result="over_budget"} 1\n',
+    );
+    expect(budgeted.logs().filter(({ method }) => method === 'PATCH')).toEqual([]);
+  });
+
   it('logs refused writes without the key', () => {
     expect(budgeted.logs().filter(({ status }) => status === 429)).not.toHaveLength(0);
     expect(budgeted.stdout).not.toContain('bob');

@@ -23,6 +23,8 @@ final class KaskSessionHandler implements
     private const SIGN_AGAIN_BELOW = 0.9;
     /** An empty session, as written by `php` and `php_binary`, and by `php_serialize`. */
     private const EMPTY = ['', 'a:0:{}'];
+    /** Kask's metrics count these refusals. If no data is lost, the handler does not log them: there could be one for each page. */
+    private const OVER_BUDGET = 'over_budget';
 
     private readonly Signer $signer;
 
@@ -125,9 +127,9 @@ final class KaskSessionHandler implements
         try {
             $this->renew($id);
             return true;
-        } catch (KaskException) {
-            // The session has not expired yet. PHP logs a warning.
-            return false;
+        } catch (KaskException $failure) {
+            // The session has not expired yet. After `false`, PHP logs a warning.
+            return $failure->problem === self::OVER_BUDGET;
         }
     }
 
@@ -213,7 +215,9 @@ final class KaskSessionHandler implements
             }
         } catch (KaskException $failure) {
             // No data is lost, so the page goes on. After `false`, session_regenerate_id() would drop a login.
-            error_log("Failed to store or renew an empty session: {$failure->getMessage()}");
+            if ($failure->problem !== self::OVER_BUDGET) {
+                error_log("Failed to store or renew an empty session: {$failure->getMessage()}");
+            }
         }
     }
 

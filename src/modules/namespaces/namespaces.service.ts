@@ -12,12 +12,15 @@ import { NamespaceMetrics } from './namespaces.metrics.js';
 import { OperationLimit } from './operation-limit.js';
 import { WriteBudget } from './write-budget.js';
 
+/** Writes take from both budgets, and renewals only from their own. So renewals get what writes leave, and never delay a write. */
+type Budgets = Record<'writes' | 'renewals', WriteBudget>;
+
 /** Finds the namespace of a session, and applies the limits of each namespace. An exceeded limit is a Problem (429). */
 @Injectable()
 export class NamespacesService {
   private readonly find: NamespaceFinder;
   /** By the name of the namespace. In both maps, a namespace without the limit has no entry. */
-  private readonly budgets = new Map<string, WriteBudget>();
+  private readonly budgets = new Map<string, Budgets>();
   private readonly limits = new Map<string, OperationLimit>();
 
   constructor(
@@ -27,9 +30,10 @@ export class NamespacesService {
     const namespaces = namespacesOf(settings);
     this.find = namespaceFinder(namespaces);
     for (const namespace of namespaces) {
-      const { name, write_bytes_per_second, max_concurrent } = namespace;
+      const { name, write_bytes_per_second: rate, max_concurrent } = namespace;
       metrics.initialize(namespace);
-      if (write_bytes_per_second > 0) this.budgets.set(name, new WriteBudget(write_bytes_per_second));
+      if (rate > 0)
+        this.budgets.set(name, { writes: new WriteBudget(rate), renewals: new WriteBudget(rate) });
       if (max_concurrent > 0) this.limits.set(name, new OperationLimit(max_concurrent));
     }
   }
@@ -47,15 +51,14 @@ export class NamespacesService {
   ): Promise<T> {
     // Deletes have no limit: they are few and small, and clients do not repeat a logout.
     const limit = operation === 'delete' ? undefined : this.limits.get(name);
-    let result = 'over_budget';
-    const start = (): Promise<T> => {
-      result = 'error';
-      return execute();
-    };
+    let result = 'error';
     try {
-      const outcome = await (limit ? limit.run(start) : start());
+      const outcome = await (limit ? limit.run(execute) : execute());
       result = resultOf(operation, outcome);
       return outcome;
+    } catch (error) {
+      if (error instanceof Problem && error.problem === 'over_budget') result = 'over_budget';
+      throw error;
     } finally {
       this.metrics.operations.inc({ namespace: name, operation, result });
     }
@@ -65,32 +68,42 @@ export class NamespacesService {
   async runWrite(namespace: NamespaceConfig, bytes: number, write: () => Promise<void>): Promise<void> {
     // Checks again: the length may have been unknown before the body, and other writes may have used the budget.
     this.requireBudget(namespace, bytes);
-    const budget = this.budgets.get(namespace.name);
-    budget?.take(bytes);
+    const budgets = this.budgets.get(namespace.name);
+    budgets?.writes.take(bytes);
     try {
       await this.run(namespace, 'set', write);
     } catch (error) {
-      budget?.take(-bytes);
+      budgets?.writes.take(-bytes);
       throw error;
     }
-    if (budget) this.metrics.budgetUsed.inc({ namespace: namespace.name }, bytes);
+    this.chargeRenewals(namespace, bytes);
   }
 
   /** Throws the 429 if the budget does not allow a write of this size now. */
-  requireBudget({ name }: NamespaceConfig, bytes: number, operation: 'set' | 'renew' = 'set'): void {
-    const seconds = this.budgets.get(name)?.secondsUntil(bytes) ?? 0;
-    if (seconds === 0) return;
-    this.metrics.operations.inc({ namespace: name, operation, result: 'over_budget' });
-    throw new Problem('over_budget', `The write budget of the namespace ${name} is used up`, {
-      'retry-after': String(Math.ceil(seconds)),
-    });
+  requireBudget({ name }: NamespaceConfig, bytes: number): void {
+    const seconds = this.budgets.get(name)?.writes.secondsUntil(bytes);
+    if (!seconds) return;
+    this.metrics.operations.inc({ namespace: name, operation: 'set', result: 'over_budget' });
+    throw overBudget(name, seconds);
   }
 
-  /** Takes bytes that are already written from the budget, even if they exceed it. */
-  chargeBudget({ name }: NamespaceConfig, bytes: number): void {
-    const budget = this.budgets.get(name);
-    if (!budget) return;
-    budget.take(bytes);
+  /** Returns the 429 for a renewal that can wait, or undefined while the budget allows renewals. */
+  refusalOfRenewals({ name }: NamespaceConfig): Problem | undefined {
+    const seconds = this.budgets.get(name)?.renewals.secondsUntil(0);
+    return seconds ? overBudget(name, seconds) : undefined;
+  }
+
+  /** Takes bytes that are already written from the budget for renewals, even if they exceed it. */
+  chargeRenewals({ name }: NamespaceConfig, bytes: number): void {
+    const budgets = this.budgets.get(name);
+    if (!budgets) return;
+    budgets.renewals.take(bytes);
     this.metrics.budgetUsed.inc({ namespace: name }, bytes);
   }
+}
+
+function overBudget(namespace: string, waitSeconds: number): Problem {
+  return new Problem('over_budget', `The write budget of the namespace ${namespace} is used up`, {
+    'retry-after': String(Math.ceil(waitSeconds)),
+  });
 }

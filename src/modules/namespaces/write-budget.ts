@@ -23,15 +23,20 @@ export class WriteBudget {
 
   /** How long a value of this size has to wait. A value larger than the burst waits for a full budget. */
   secondsUntil(bytes: number): number {
-    const now = performance.now();
-    const gained = ((now - this.filledAt) / 1_000) * this.bytesPerSecond;
-    this.available = Math.min(this.burst, this.available + gained);
-    this.filledAt = now;
+    this.refill();
     return Math.max(0, Math.min(bytes, this.burst) - this.available) / this.bytesPerSecond;
   }
 
   /** @param bytes a negative number gives the bytes of a failed write back to the budget */
   take(bytes: number): void {
+    this.refill();
     this.available -= bytes;
+  }
+
+  private refill(): void {
+    const now = performance.now();
+    const gained = ((now - this.filledAt) / 1_000) * this.bytesPerSecond;
+    this.available = Math.min(this.burst, this.available + gained);
+    this.filledAt = now;
   }
 }

@@ -88,10 +88,14 @@ function isDisconnected({ raw, failure }: FastifyReply): boolean {
   return isCutOff || !raw.writableFinished || failure?.problem === DISCONNECTED;
 }
 
-/** Expected outcomes have level `debug`: success, and a missing session. AccessGuard logs what it refuses. */
+/**
+ * Expected outcomes have level `debug`: success, a missing session, and a renewal over the budget, which a later page repeats.
+ * AccessGuard logs what it refuses.
+ */
 function levelOf({ request, failure }: FastifyReply, status: number): 'debug' | 'warn' | 'error' {
   if (status >= 500) return 'error';
   if (status === CLIENT_DISCONNECTED) return 'warn';
   const isMiss = failure?.problem.problem === 'not_found' && request.session !== undefined;
-  return status < 400 || isMiss || isAccessDenied(failure?.problem) ? 'debug' : 'warn';
+  const isPostponed = failure?.problem.problem === 'over_budget' && request.method === 'PATCH';
+  return status < 400 || isMiss || isPostponed || isAccessDenied(failure?.problem) ? 'debug' : 'warn';
 }

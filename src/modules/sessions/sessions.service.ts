@@ -52,15 +52,21 @@ export class SessionsService {
     this.recentWrites.record(key, value.length, namespace.name);
   }
 
-  /** Gives a session a new TTL (ADR 0013). The storage writes the session again, so a renewal uses the write budget. */
+  /**
+   * Gives a session a new TTL (ADR 0013). The storage writes the session again, so a renewal uses the write budget. While that is
+   * used up, only sessions that would soon expire are renewed.
+   */
   async renew(address: SessionAddress, { ttlSeconds }: Renewal): Promise<Session> {
     const { namespace, key } = address;
-    this.namespaces.requireBudget(namespace, 0, 'renew');
-    const session = await this.namespaces.run(namespace, 'renew', () =>
-      this.repository.renew(address, ttlSeconds),
-    );
+    const refusal = this.namespaces.refusalOfRenewals(namespace);
+    const session = await this.namespaces.run(namespace, 'renew', () => {
+      if (!refusal) return this.repository.renew(address, ttlSeconds);
+      return this.repository.checkAndRenew(address, ttlSeconds, (stored) => {
+        if (!isDue(stored, ttlSeconds)) throw refusal;
+      });
+    });
     if (!session) throw NOT_FOUND;
-    this.namespaces.chargeBudget(namespace, storedBytes(key, session.value));
+    if (!refusal) this.namespaces.chargeRenewals(namespace, storedBytes(key, session.value));
     return session;
   }
 
@@ -68,4 +74,9 @@ export class SessionsService {
   delete(address: SessionAddress, deletion: Deletion): Promise<DeleteOutcome> {
     return this.namespaces.run(address.namespace, 'delete', () => this.repository.delete(address, deletion));
   }
+}
+
+/** Whether at most half of the requested TTL is left. A TTL of 0 means no expiry. */
+function isDue(stored: Session, ttlSeconds: number): boolean {
+  return stored.ttlSeconds > 0 && stored.ttlSeconds <= (ttlSeconds || Infinity) / 2;
 }

@@ -106,6 +106,20 @@ export class SessionRepository {
     });
   }
 
+  /** Reads a session, and renews it unless `check` throws. One time limit covers both steps. */
+  checkAndRenew(
+    address: SessionAddress,
+    ttlSeconds: number,
+    check: (stored: Session) => void,
+  ): Promise<Session | undefined> {
+    const renewal = this.get(address).then((stored) => {
+      if (!stored) return undefined;
+      check(stored);
+      return this.renew(address, ttlSeconds);
+    });
+    return withTimeout(renewal, this.timeoutMs, 'the storage was too slow to read and renew the session');
+  }
+
   delete({ key, namespace, trace }: SessionAddress, { isFinal = false } = {}): Promise<DeleteOutcome> {
     const [newest, ...older] = rowsOf(key, this.locationOf(namespace).places);
     // No time limit here: it would turn a pending delete into a timeout.

@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync } from 'node:fs';
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -438,6 +438,27 @@ describe('KaskSessionHandler', () => {
   });
 });
 
+it('pages log nothing if the write budget refuses a renewal and an empty session', async () => {
+  const kask = await KaskProcess.start({
+    storage: 'embedded',
+    namespaces: { other: { write_bytes_per_second: 1 } },
+  });
+  const page = (code: string) => {
+    const handler = `new Kask\\KaskSessionHandler(new Kask\\KaskClient('${kask.url('')}'), 'app:', '${SECRET}')`;
+    const script = `require '${CLIENT}/autoload.php'; (${handler})->register(); ${code}`;
+    return runPhp(['-d', 'log_errors=1', '-d', `error_log=${log}`, '-r', script]);
+  };
+  const log = path.join(path.dirname(kask.configFile), 'php.log');
+  writeFileSync(log, '');
+  const id = await page("session_start(); $_SESSION['user'] = 'Ada'; echo session_id();");
+  expect(await page(`session_id('${id}'); session_start(); echo $_SESSION['user'];`)).toBe('Ada');
+  await page('session_start();');
+  const metrics = await (await fetch(`${kask.origin}/metrics`)).text();
+  expect(metrics.match(/\w+(?=",result="over_budget"\} 1$)/gm)).toEqual(['set', 'renew']);
+  expect(readFileSync(log, 'utf8')).toBe('');
+  await kask.stop();
+});
+
 describe('KaskSessionHandler with a failing server', () => {
   interface Reply {
     status: number;
@@ -453,6 +474,7 @@ describe('KaskSessionHandler with a failing server', () => {
 
   const unavailable: Reply = { status: 503, problem: 'unavailable' };
   const timeout: Reply = { status: 504, problem: 'timeout' };
+  const overBudget: Reply = { status: 429, problem: 'over_budget' };
   const absent: Reply = {
     status: 404,
     problem: 'not_found',
@@ -504,7 +526,7 @@ describe('KaskSessionHandler with a failing server', () => {
     [
       'deletes an emptied session if its write is refused',
       ['write', ID, ''],
-      [{ status: 429, problem: 'over_budget' }, done],
+      [overBudget, done],
       true,
       'PUT DELETE',
     ],
@@ -538,7 +560,7 @@ describe('KaskSessionHandler with a failing server', () => {
     [
       'reports when a write budget allows the next write',
       write,
-      [retryAfter(7, { status: 429, problem: 'over_budget' })],
+      [retryAfter(7, overBudget)],
       thrown('KaskRefused', { retryAfterMs: 7_000 }),
       'PUT',
     ],
