@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { get as getHttp, type IncomingMessage } from 'node:http';
 import { get as getHttps } from 'node:https';
 import { text } from 'node:stream/consumers';
+import { isEveryAddress } from '../config/addresses.js';
 import type { ManagementSettings } from '../config/settings.js';
 
 const TIMEOUT_MS = 5_000;
@@ -40,7 +41,6 @@ export async function requestPage(
 
 /** A service that listens on all addresses also listens on loopback. */
 function hostOf(address: string): string {
-  if (address === '0.0.0.0' || address === 'localhost') return '127.0.0.1';
-  if (address === '::') return '[::1]';
+  if (isEveryAddress(address) || address === 'localhost') return '127.0.0.1';
   return address.includes(':') ? `[${address}]` : address;
 }

@@ -1,5 +1,4 @@
 import { isIP } from 'node:net';
-import { networkInterfaces } from 'node:os';
 
 export type SyslogAddress =
   { transport: 'unix'; path: string } | { transport: 'udp' | 'tcp' | 'tls'; host: string; port: number };
@@ -57,10 +56,12 @@ export function isLocalHost(host: string): boolean {
 
 /** Returns an address as Node.js expects it: an IPv6 address without brackets, and every address for an empty text. */
 export function listenAddress(text: string): string {
-  if (text !== '') return text.replace(/^\[(.*:.*)\]$/, '$1');
-  // Listening on `::` fails on a machine without IPv6.
-  const interfaces = Object.values(networkInterfaces()).flat();
-  return interfaces.some((each) => each?.family === 'IPv6') ? '::' : '0.0.0.0';
+  return text.replace(/^\[(.*:.*)\]$/, '$1') || '0.0.0.0';
+}
+
+/** Whether a `listen_address` stands for all addresses. As in the Go service, either spelling covers both IPv4 and IPv6. */
+export function isEveryAddress(address: string): boolean {
+  return address === '0.0.0.0' || address === '::';
 }
 
 /** Refuses the separators of `x-forwarded-client-cert`, with which one name could contain another. */

@@ -9,11 +9,11 @@ const milliseconds = { max: 600000, unit: 'milliseconds' };
 
 export class TlsSettings {
   /** Certificate of the service, followed by the certificates of its authorities. */
-  @Text({ expected: 'the path of a PEM file', required: true })
+  @Text({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
   cert!: string;
 
   /** Private key of `tls.cert`, not encrypted. */
-  @Text({ expected: 'the path of a PEM file', required: true })
+  @Text({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
   key!: string;
 
   /** Authorities that sign the certificates of clients, including their roots. */
@@ -91,7 +91,7 @@ export class SyslogSettings {
   address!: string;
 
   /** Authorities that sign the certificate of the syslog server. Default: those that come with Node.js. */
-  @Text({ expected: 'the path of a PEM file' })
+  @Text({ expected: 'the path of a PEM file', refusesEmpty: true })
   ca?: string;
 
   /** Syslog facility. Default: daemon. */
@@ -135,7 +135,7 @@ export class Settings {
   @Text(basePath)
   base_uri = '/v1/';
 
-  /** Address to listen on; `0.0.0.0` means every IPv4 address. */
+  /** Address to listen on. Both `0.0.0.0` and `::` mean every address of IPv4 and IPv6. */
   @Text({
     expected: 'a host name or IP address without a port, or an empty string for every address',
     accepts: isHost,

@@ -1,9 +1,11 @@
+import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { lstatSync, unlinkSync } from 'node:fs';
 import { createServer as createHttpServer, type Server, type ServerOptions } from 'node:http';
 import { createServer as createHttpsServer } from 'node:https';
 import { type AddressInfo, connect } from 'node:net';
 import type { TlsOptions } from 'node:tls';
+import { isEveryAddress } from '../config/addresses.js';
 import { errorCode } from '../config/files/files.js';
 import type { Settings } from '../config/settings.js';
 import { StartError } from '../config/start-error.js';
@@ -57,10 +59,9 @@ type Address = Partial<Pick<Settings, 'listen_address' | 'listen_port' | 'listen
 
 /** Resolves with the origin that the server listens on. */
 export async function listenOn(server: Server, address: Address): Promise<string> {
-  const { listen_address: host, listen_port: port, listen_socket: path } = address;
+  const { listen_address: host = 'localhost', listen_port: port, listen_socket: path } = address;
   if (path === undefined) {
-    // For `localhost`, Node could choose IPv6, which clients may not expect.
-    server.listen({ port, host: host === 'localhost' ? '127.0.0.1' : host, backlog: BACKLOG });
+    server.listen({ port, host: await hostToBind(host), backlog: BACKLOG });
   } else {
     await removeStaleSocket(path);
     // Node creates the socket at once. A later chmod would leave it open to others for a moment.
@@ -70,6 +71,13 @@ export async function listenOn(server: Server, address: Address): Promise<string
   }
   await once(server, 'listening');
   return originOf(server);
+}
+
+/** Chooses the address as the Go service does: an IPv4 address of a name, if it has one. */
+async function hostToBind(host: string): Promise<string | undefined> {
+  // Without a host, Node.js listens on IPv4 and IPv6, and on IPv4 alone if the system lacks IPv6.
+  if (isEveryAddress(host)) return undefined;
+  return host === 'localhost' ? '127.0.0.1' : (await lookup(host, { order: 'ipv4first' })).address;
 }
 
 /** Removes the socket of a killed process. Throws EADDRINUSE if another process listens there, and ENOTSOCK for another file. */

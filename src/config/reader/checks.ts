@@ -1,6 +1,6 @@
 import { accessSync, constants, statfsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { isLoopback, normalizeIdentity, parseHostAndPort } from '../addresses.js';
+import { isEveryAddress, isLoopback, normalizeIdentity, parseHostAndPort } from '../addresses.js';
 import { errorCode, nearestExisting, processLimit, readText, Unreadable } from '../files/files.js';
 import { type ValidationReport, quote } from './validation-report.js';
 import { type KeyFile, readEncryptionKeys, readLogSecret } from '../files/key-files.js';
@@ -76,7 +76,7 @@ function checkAccess(settings: Settings, report: ValidationReport): void {
   if (!authorization?.clients)
     report.warn('authorization.clients', 'has no client: every request for a session will be refused');
   checkClientNames(Object.keys(authorization?.clients ?? {}), report);
-  const isLocal = isLoopback(listen_address) || ['0.0.0.0', '::'].includes(listen_address);
+  const isLocal = isLoopback(listen_address) || isEveryAddress(listen_address);
   if (!listen_socket && !isLocal && clientAuth === 'none') report.warnings.push(NO_IDENTITY);
 }
 

@@ -99,9 +99,7 @@ service_name: sessions
     '{}',
     'null',
     'cassandra:\nembedded: ~\ntls: {}\n',
-    'tls: {cert: null, key: null}',
-    'tls: {cert: "", key: ""}',
-    'cassandra: {authentication: {username: "", password: ""}, tls: {ca: "", cert: ~, key: "", server_names: []}}',
+    'cassandra: {authentication: {username: "", password: ""}, tls: {cert: ~, key: "", server_names: []}}',
     'cassandra: {local_dc: ""}\nopenapi_spec: ""',
     'cassandra: {tls: {enable_host_verification: false}}',
   ])('without values gives the defaults: %j', (yaml) => {
@@ -203,7 +201,7 @@ describe('settings', () => {
     ['base_uri', '/v1/metrics', '/v1/metrics/'],
     ['listen_address', '"[::1]"', '::1'],
     ['listen_address', 'kask.example.org', 'kask.example.org'],
-    ['listen_address', '""', expect.stringMatching(/^(::|0\.0\.0\.0)$/)],
+    ['listen_address', '""', '0.0.0.0'],
     [
       'cassandra.hosts',
       '[a, b-1.example.org., 10.0.0.1, "::1"]',
@@ -277,7 +275,7 @@ describe('settings', () => {
   it.each([
     ['log: {syslog: {facility: local3}}', 'log.syslog.address'],
     ['tracing: {sample_ratio: 1}', 'tracing.endpoint'],
-    ['tls: {cert: /c, key: ""}', 'tls.key'],
+    ['tls: {cert: /c}', 'tls.key'],
     ['tls: {key: /k}', 'tls.cert'],
     ['management: {listen_port: 1}', 'management.listen_address'],
     ['cassandra: {authentication: {username: kask}}', 'cassandra.authentication.password'],
@@ -445,20 +443,31 @@ describe.each([
   'previous.until',
   'authentication',
   'listen_socket',
+  'tls.cert',
+  'tls.key',
   'tls.client_ca',
   'tls.client_crl',
   'tls.client_auth',
   'tls.min_version',
   'cassandra.cluster_name',
+  'cassandra.tls.ca',
+  'log.syslog.ca',
 ])('an empty %s is refused', (path) => {
   it.each(['""', ''])('in the file: %j', (empty) => {
     expect(faults(yamlOf(path, empty))).toContainEqual(expect.stringContaining(`${path} is empty; expected`));
   });
 
   it('in the environment', () => {
-    const variable = `KASK_${path.replace('.', '_').toUpperCase()}`;
+    const variable = `KASK_${path.replaceAll('.', '_').toUpperCase()}`;
     expect(faults('', { [variable]: '' })).toContainEqual(expect.stringContaining(`${variable} is empty`));
   });
+});
+
+it('an empty certificate with an empty key is refused, and does not turn TLS off', () => {
+  expect(faults('tls: {cert: "", key: ""}')).toEqual([
+    'tls.cert is empty; expected the path of a PEM file',
+    'tls.key is empty; expected the path of a PEM file',
+  ]);
 });
 
 describe('empty permissions', () => {
@@ -559,7 +568,7 @@ describe('the environment', () => {
       KASK_CASSANDRA_AUTHENTICATION_USERNAME: 'kask',
       [PASSWORD]: '007',
       KASK_STORAGE: 'Embedded',
-      KASK_TLS_CERT: '',
+      KASK_OPENAPI_SPEC: '',
       KASK_NONSENSE: '',
       PATH: '/bin',
     });

@@ -21,7 +21,7 @@ export class CassandraTlsSettings {
    * Authorities that sign the certificates of the nodes. Enables TLS. The Kask image contains those of Debian in
    * `/etc/ssl/certs/ca-certificates.crt`.
    */
-  @Text({ expected: 'the path of a PEM file', required: true })
+  @Text({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
   ca!: string;
 
   /** Certificate that Kask presents to the nodes. Requires `cassandra.tls.key`. */
