@@ -226,11 +226,16 @@ export class CassandraCluster {
     watch();
   }
 
-  /** Waits until clients can log in. The superuser is created some time after the port opens. */
+  /** Waits until clients can log in, or are refused because a test has closed SUPERUSER. It is created some time after the port opens. */
   private async untilServing(node: CassandraNode): Promise<void> {
     await eventually(async () => {
       await node.connect();
-      await withClient(node.address, this.access, (client) => client.execute('SELECT key FROM system.local'));
+      const login = withClient(node.address, this.access, (client) =>
+        client.execute('SELECT key FROM system.local'),
+      );
+      await login.catch((error: Error) => {
+        if (!error.message.includes('is not permitted to log in')) throw error;
+      });
     });
   }
 

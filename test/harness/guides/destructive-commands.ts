@@ -3,7 +3,7 @@ import { fencesOf } from './manual-blocks.js';
 /** Commands that can destroy data, replicas or access. Each pattern ends before the command's target. */
 const DESTRUCTIVE = new RegExp(
   [
-    /\b(?:ALTER KEYSPACE|TRUNCATE|DROP [A-Z]+|DELETE FROM|REVOKE)\b/,
+    /\b(?:ALTER KEYSPACE|ALTER ROLE|TRUNCATE|DROP [A-Z]+|DELETE FROM|REVOKE)\b/,
     /\bnodetool (?:removenode|assassinate|decommission|clearsnapshot|cleanup|truncatehints)\b/,
     /\breplace_address\w*=/,
     /\bnamespace empty\b/,

@@ -36,7 +36,7 @@ const VERSION_WARNING = 'cqlsh was built against';
 
 /** The shell variables that the manual tells the operator to set. */
 const VARIABLES =
-  'lost=codfw new=codfw namespace=other keyspace=sessions old_role=kask_a target=cassandra1.example.org';
+  'lost=codfw new=codfw namespace=other keyspace=sessions old_role=kask_a unused_role=cassandra target=cassandra1.example.org';
 
 export type Datacenter = 'eqiad' | 'codfw';
 

@@ -141,10 +141,17 @@ async function expectPastingChangesNothing(): Promise<void> {
   expect(await state()).toBe(before);
 }
 
+/** A node that starts empty can create the built-in superuser again. The first login can find the role in the node's cache. */
+function expectSuperuserClosed(datacenter: Datacenter): Promise<void> {
+  const logIn = () => machine.run('cqlsh -u cassandra OWN_ADDRESS -e "LIST ROLES"', datacenter);
+  return eventually(() => expect(logIn()).rejects.toThrow('cassandra is not permitted to log in'));
+}
+
 /** Expects a clean `doctor` and no wrong answer, and prints the counts. */
 async function expectRecovered(datacenters: readonly Datacenter[] = BOTH): Promise<void> {
   const reports = await Promise.all(datacenters.map((each) => machine.run('kask doctor', each)));
   const warnings = reports.join('').match(/^warn.*/gm) ?? [];
+  await Promise.all(datacenters.map(expectSuperuserClosed));
   await users.checkAll('eqiad');
   const counts = users.takeCounts();
   const summary = Object.entries(counts).map(([name, count]) => `${count} ${name}`);
@@ -266,8 +273,8 @@ describe('an operator of two datacenters with passwords', () => {
     await users.during('eqiad', () => follow(GONE, 'eqiad'));
     await untilNoDeleteIsPending();
     configure('eqiad', { hosts: [machine.node('eqiad').address] });
-    // The built-in role needs a quorum of all replicas, so it fails if system_auth still has codfw.
-    await machine.run('cqlsh -u cassandra cassandra1.example.org -e "CREATE ROLE another"');
+    const keyspaces = 'cqlsh -u admin cassandra1.example.org -e "SELECT * FROM system_schema.keyspaces"';
+    expect(await machine.run(keyspaces)).not.toContain('codfw');
     await expectRecovered(['eqiad']);
   });
 
