@@ -21,12 +21,12 @@ app:
 
 main_app:
   image: kask
-  # Image tag; empty for the appVersion of the chart. Quote a tag such as 1.10 or 0123, which YAML reads as another number.
+  # Image tag; empty for the appVersion of the chart. Quote it: YAML reads 1.10 as 1.1, and 2.0 as 2.
   version: ''
   base_uri: kask/v1
   # Seconds. Must match the session expiry of the clients.
   default_ttl: 86400
-  # Empty: 127.0.0.1 behind a sidecar if there is a management port, otherwise 0.0.0.0.
+  # Empty: 127.0.0.1 behind a sidecar if there is a management port, otherwise 0.0.0.0, which includes IPv6.
   listen_address: ''
   service_name: kask
   log_level: info
@@ -49,7 +49,7 @@ main_app:
   limits:
     cpu: '1'
     memory: 256Mi
-  # Additional environment variables.
+  # Environment variables. They replace those of the chart, except that NODE_OPTIONS is appended to the chart's heap limits.
   env: []
   # Additional volumes and their mounts, for example for the socket in log.syslog.
   volumes: []
@@ -108,6 +108,8 @@ service:
   # `production` and `minikube` create a NodePort, as in the Go service's chart. Empty: `type` is used.
   deployment: ''
   type: ClusterIP
+  # PreferDualStack gives the Service an IPv4 and an IPv6 address. Empty: one address, of the cluster's first family.
+  ipFamilyPolicy: ''
   # Port on the nodes; null for any free port.
   port: null
   # Overrides `port`; false creates no port on the nodes.
@@ -238,8 +240,11 @@ persistence:
 mesh:
   enabled: false
   image_name: envoy
+  # Quote a tag that looks like a number.
   image_version: v1.40.0
   public_port: 4101
+  # Whether the sidecar also listens on IPv6. Set false if the kernel of the nodes has no IPv6, or the sidecar does not start.
+  ipv6: true
   # `required`: clients need a certificate from the CA in ca.crt, and permissions in config.authorization.clients.
   client_auth: none
   upstream_timeout: 60s

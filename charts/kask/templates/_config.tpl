@@ -47,6 +47,12 @@
 {{- if dig "cassandra" "authentication" "password" "" $config }}
   {{- fail "config.cassandra.authentication.password would be readable in a ConfigMap: it belongs in secrets.cassandra" }}
 {{- end }}
+{{- /* An earlier values file may have had the path of the authority. TLS stays on only if the authority is also in a Secret. */}}
+{{- if not ($config.cassandra.tls).ca }}
+  {{- range include "kask.nullPaths" (list "main_app.cassandra." $app.cassandra) | splitList "\n" }}
+    {{- if regexMatch `\.tls(\.ca)?$` . }}{{ include "kask.refuseNull" . }}{{ end }}
+  {{- end }}
+{{- end }}
 {{- $isOpen := ne (toString $config.authentication | lower) "required" }}
 {{- if and $isOpen (include "kask.sidecarPort" .) (eq .Values.mesh.client_auth "required") (ne $config.listen_address "127.0.0.1") }}
   {{- fail "clients could bypass the sidecar: mesh.client_auth: required with config.authentication: none needs management.enabled, and no listen_address" }}

@@ -85,6 +85,7 @@ mesh:
   image_name: envoy
   image_version: v1.40.0
   public_port: 4101
+  ipv6: true
   client_auth: none
   upstream_timeout: 60s
   idle_timeout: 4.5s

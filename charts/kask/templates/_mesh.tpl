@@ -14,7 +14,7 @@ so it can forward the last requests. In older versions the preStop hook keeps it
 {{- define "kask.mesh.container" -}}
 {{- $mesh := .Values.mesh }}
 - name: {{ include "kask.name" . }}-tls-proxy
-  image: "{{ with .Values.docker.registry }}{{ . }}/{{ end }}{{ $mesh.image_name }}:{{ include "kask.text" $mesh.image_version }}"
+  image: "{{ with .Values.docker.registry }}{{ . }}/{{ end }}{{ $mesh.image_name }}:{{ include "kask.tag" (list "mesh.image_version" $mesh.image_version) }}"
   imagePullPolicy: {{ .Values.docker.pull_policy }}
   {{- if eq (include "kask.mesh.kind" .) "native" }}
   restartPolicy: Always
@@ -104,6 +104,15 @@ envoyproxy.io/port: {{ int .Values.mesh.telemetry.port | quote }}
 {{- end }}
 {{- end }}
 
+{{/* The addresses of a listener, from (mesh, port). The first one is a label of the listener's metrics, as in the Go service's chart. */}}
+{{- define "kask.mesh.addresses" -}}
+address: {socket_address: {address: 0.0.0.0, port_value: {{ int (last .) }}}}
+{{- if (first .).ipv6 }}
+additional_addresses:
+  - address: {socket_address: {address: '::', port_value: {{ int (last .) }}}}
+{{- end }}
+{{- end }}
+
 {{/*
 The Envoy configuration. Envoy terminates TLS and forwards requests over HTTP/1.1 without TLS. Paths contain session keys:
 Envoy forwards them unchanged, and the log format omits them, unlike the default format.
@@ -145,7 +154,7 @@ static_resources:
               - endpoint: {address: {socket_address: {address: 127.0.0.1, port_value: {{ int $mesh.admin.port }}}}}
   listeners:
     - name: telemetry
-      address: {socket_address: {address: 0.0.0.0, port_value: {{ int $mesh.telemetry.port }}}}
+      {{- include "kask.mesh.addresses" (list $mesh $mesh.telemetry.port) | nindent 6 }}
       filter_chains:
         - filters:
             - name: envoy.filters.network.http_connection_manager
@@ -168,7 +177,7 @@ static_resources:
                         {{- end }}
     {{- if $mesh.public_port }}
     - name: sessions
-      address: {socket_address: {address: 0.0.0.0, port_value: {{ int $mesh.public_port }}}}
+      {{- include "kask.mesh.addresses" (list $mesh $mesh.public_port) | nindent 6 }}
       filter_chains:
         - transport_socket:
             name: envoy.transport_sockets.tls

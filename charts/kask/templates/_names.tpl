@@ -45,7 +45,19 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 {{- end }}
 
 {{- define "kask.image" -}}
-{{ with .Values.docker.registry }}{{ . }}/{{ end }}{{ .Values.main_app.image }}:{{ .Values.main_app.version | default .Chart.AppVersion | include "kask.text" }}
+{{ with .Values.docker.registry }}{{ . }}/{{ end }}{{ .Values.main_app.image }}:{{ include "kask.tag" (list "main_app.version" (.Values.main_app.version | default .Chart.AppVersion)) }}
+{{- end }}
+
+{{/*
+The tag of an image, from (name of the value, tag). Without quotes, 1.10 has already become 1.1, and 2.0 has become 2. Longer whole
+numbers, such as dates, are accepted.
+*/}}
+{{- define "kask.tag" -}}
+{{- $tag := include "kask.text" (last .) }}
+{{- if and (kindIs "float64" (last .)) (not (regexMatch "^[0-9]{4,15}$" $tag)) }}
+  {{- fail (printf "%s is the number %s, which may have lost digits: put the tag in quotes" (first .) $tag) }}
+{{- end }}
+{{- $tag }}
 {{- end }}
 
 {{/* Labels that identify a hook, from (root, hook). Every selector for the pods of Kask has another `app`. */}}

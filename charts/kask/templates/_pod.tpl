@@ -11,14 +11,13 @@ priorityClassName: {{ toYaml . }}
 {{- end }}
 {{- with .Values.docker.pull_secrets }}
 imagePullSecrets:
-  {{- range . }}
+  {{- range uniq . }}
   - name: {{ toYaml . }}
   {{- end }}
 {{- end }}
 terminationGracePeriodSeconds: {{ include "kask.gracePeriod" . }}
 securityContext:
   {{- toYaml .Values.podSecurityContext | nindent 2 }}
-{{- include "kask.scheduling" . }}
 {{- if eq (include "kask.mesh.kind" .) "native" }}
 initContainers:
   {{- include "kask.mesh.container" . | nindent 2 }}
@@ -30,19 +29,7 @@ containers:
     command: [./kask]
     args: [--config, /etc/kask/config.yaml]
     env:
-      - name: SERVICE_IDENTIFIER
-        value: {{ include "kask.name" . }}
-      {{- with include "kask.heap" . }}
-      - name: NODE_OPTIONS
-        {{- /* This variable replaces that of the image, so it repeats its first flag. */}}
-        value: --max-semi-space-size=4 --max-old-space-size={{ . }}
-      {{- end }}
-      {{- with include "kask.credentialsEnv" . }}
-      {{- . | trim | nindent 6 }}
-      {{- end }}
-      {{- with .Values.main_app.env }}
-      {{- toYaml . | nindent 6 }}
-      {{- end }}
+      {{- include "kask.env" . | nindent 6 }}
     ports:
       - name: sessions
         containerPort: {{ int .Values.app.port }}
@@ -118,6 +105,55 @@ volumes:
   {{- end }}
 {{- end }}
 
+{{/* The variables of the service. One in `main_app.env` replaces the chart's, except that NODE_OPTIONS is appended to the chart's. */}}
+{{- define "kask.env" -}}
+{{- $heap := include "kask.heap" . }}
+{{- /* This variable replaces that of the image, so it repeats its flags. */}}
+{{- $flags := printf "--max-semi-space-size=4 --max-old-space-size=%s" ($heap | default "256") }}
+{{- $ours := list (dict "name" "SERVICE_IDENTIFIER" "value" (include "kask.name" .)) }}
+{{- if $heap }}{{ $ours = append $ours (dict "name" "NODE_OPTIONS" "value" $flags) }}{{ end }}
+{{- $ours = concat $ours (include "kask.credentialsEnv" . | fromYamlArray) }}
+{{- $given := deepCopy (.Values.main_app.env | default list) }}
+{{- range $variable := $given }}
+  {{- if eq .name "NODE_OPTIONS" }}
+    {{- if .valueFrom }}{{ fail "main_app.env: NODE_OPTIONS needs a value instead of valueFrom, because the chart adds its heap limits" }}{{ end }}
+    {{- $_ := set . "value" (printf "%s %s" $flags (.value | default "") | trim) }}
+  {{- end }}
+  {{- range $ours }}{{ if eq .name $variable.name }}{{ $ours = without $ours . }}{{ end }}{{ end }}
+{{- end }}
+{{- toYaml (concat $ours $given) }}
+{{- end }}
+
+{{/*
+Fails if a value gives the pod an entry twice. Helm 4 would fail without naming the value, and Helm 3 would use one of the entries,
+or start a pod whose port is in use.
+*/}}
+{{- define "kask.refuseDuplicates" -}}
+{{- $pod := include "kask.pod" . | fromYaml }}
+{{- $service := first $pod.containers }}
+{{- include "kask.refuseTwice" (list "main_app.env" "name" $service.env) }}
+{{- include "kask.refuseTwice" (list "main_app.volume_mounts" "mountPath" $service.volumeMounts) }}
+{{- include "kask.refuseTwice" (list "main_app.volumes" "name" $pod.volumes) }}
+{{- range $pod.volumes }}{{ include "kask.refuseTwice" (list "secrets.encryption.files" "path" (.secret).items) }}{{ end }}
+{{- $ports := list }}
+{{- range concat $pod.containers ($pod.initContainers | default list) }}{{ $ports = concat $ports .ports }}{{ end }}
+{{- if .Values.mesh.enabled }}{{ $ports = append $ports (dict "containerPort" .Values.mesh.admin.port) }}{{ end }}
+{{- include "kask.refuseTwice" (list "app.port, management.port and the ports in mesh" "containerPort" $ports) }}
+{{- range $field, $_ := include "kask.scheduling" . | fromYaml }}
+  {{- if hasKey $pod $field }}{{ fail (printf "affinity.%s cannot be set: the chart sets this field of the pod itself" $field) }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* Fails if two entries have the same key, from (the value that the message names, key, entries). */}}
+{{- define "kask.refuseTwice" -}}
+{{- $seen := dict }}
+{{- range index . 2 }}
+  {{- $id := get . (index $ 1) | toString }}
+  {{- if hasKey $seen $id }}{{ fail (printf "%s: the pod would have the %s %s twice" (first $) (index $ 1) $id) }}{{ end }}
+  {{- $_ := set $seen $id true }}
+{{- end }}
+{{- end }}
+
 {{/* In seconds: the shutdown time of the service, plus 5. The service keeps serving after SIGTERM, so it needs no preStop hook. */}}
 {{- define "kask.gracePeriod" -}}
 {{- add (include "kask.leaving" .) 5 }}
@@ -131,7 +167,7 @@ volumes:
 {{- div (add $delay $timeout 999) 1000 }}
 {{- end }}
 
-{{/* `affinity` is an affinity, or a fragment of the pod spec as in the Go service's chart. A fragment overrides the chart's fields. */}}
+{{/* `affinity` is an affinity, or a fragment of the pod spec as in the Go service's chart. A fragment overrides these three values. */}}
 {{- define "kask.scheduling" -}}
 {{- $fragment := deepCopy (.Values.affinity | default dict) }}
 {{- if or $fragment.nodeAffinity $fragment.podAffinity $fragment.podAntiAffinity }}{{ $fragment = dict "affinity" $fragment }}{{ end }}
@@ -190,7 +226,7 @@ serviceAccountName: {{ toYaml . }}
 {{- end }}
 {{- with $values.docker.pull_secrets }}
 imagePullSecrets:
-  {{- range . }}
+  {{- range uniq . }}
   - name: {{ toYaml . }}
   {{- end }}
 {{- end }}

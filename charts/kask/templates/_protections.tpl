@@ -3,7 +3,7 @@
 {{- /* Helm removes a null value that has a default in values.yaml, so such a value is null if it is missing. */}}
 {{- if .valuesFileLoaded }}
   {{- range $path := list
-    "config" "main_app.listen_address" "management.enabled" "mesh.enabled" "mesh.client_auth"
+    "config" "main_app.cassandra" "main_app.listen_address" "management.enabled" "mesh.enabled" "mesh.client_auth"
     "secrets.encryption.keys" "secrets.encryption.existingSecret" "secrets.cassandraTls.existingSecret"
     "secrets.tls.existingSecret" "secrets.tls.clientCaKey" "secrets.tls.clientCrlKey" "persistence.existingClaim"
     "networkpolicy.ingress.clients" "networkpolicy.ingress.scrapers" "networkpolicy.egress.dns" }}

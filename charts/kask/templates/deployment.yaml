@@ -1,4 +1,5 @@
 {{- include "kask.defaults" . }}
+{{- include "kask.refuseDuplicates" . }}
 {{- $config := include "kask.config" . | fromYaml }}
 {{- $management := include "kask.managementPort" . }}
 {{- $isEmbedded := eq ($config.storage | default "cassandra") "embedded" }}
@@ -49,18 +50,15 @@ spec:
         {{- $labels := list (include "kask.podLabels" . | fromYaml) .Values.podLabels (include "kask.selector" . | fromYaml) }}
         {{- include "kask.textMap" $labels | nindent 8 }}
       annotations:
-        kubectl.kubernetes.io/default-container: {{ include "kask.name" . }}
-        checksum/config: {{ include "kask.restartChecksum" . }}
+        {{- $annotations := dict "kubectl.kubernetes.io/default-container" (include "kask.name" .) "checksum/config" (include "kask.restartChecksum" .) }}
         {{- if .Values.monitoring.annotations }}
-        prometheus.io/scrape: "true"
-        prometheus.io/port: {{ $management | default .Values.app.port | int | quote }}
-        prometheus.io/scheme: {{ if or $management (not $config.tls) }}http{{ else }}https{{ end }}
+          {{- $_ := set $annotations "prometheus.io/scrape" true }}
+          {{- $_ := set $annotations "prometheus.io/port" ($management | default .Values.app.port) }}
+          {{- $_ := set $annotations "prometheus.io/scheme" (ternary "http" "https" (or (ne $management "") (not $config.tls))) }}
         {{- end }}
-        {{- with include "kask.mesh.annotations" . }}
-        {{- . | trim | nindent 8 }}
-        {{- end }}
-        {{- with include "kask.textMap" (list .Values.podAnnotations) }}
-        {{- . | nindent 8 }}
-        {{- end }}
+        {{- include "kask.textMap" (list $annotations (include "kask.mesh.annotations" . | fromYaml) .Values.podAnnotations) | nindent 8 }}
     spec:
       {{- include "kask.pod" . | trim | nindent 6 }}
+      {{- with include "kask.scheduling" . }}
+      {{- . | trim | nindent 6 }}
+      {{- end }}

@@ -28,10 +28,7 @@ kind: ServiceMonitor
 metadata:
   name: {{ include "kask.name" $ }}
   labels:
-    {{- include "kask.labels" $ | nindent 4 }}
-    {{- with include "kask.textMap" (list .labels) }}
-    {{- . | nindent 4 }}
-    {{- end }}
+    {{- include "kask.textMap" (list (include "kask.labels" $ | fromYaml) .labels) | nindent 4 }}
 spec:
   selector:
     matchLabels:
@@ -70,10 +67,7 @@ kind: PrometheusRule
 metadata:
   name: {{ include "kask.name" $ }}
   labels:
-    {{- include "kask.labels" $ | nindent 4 }}
-    {{- with include "kask.textMap" (list .labels) }}
-    {{- . | nindent 4 }}
-    {{- end }}
+    {{- include "kask.textMap" (list (include "kask.labels" $ | fromYaml) .labels) | nindent 4 }}
 spec:
   {{- $selector := .selector | default (printf "job=%q" $job) }}
   {{- $rules := $.Files.Get "files/rules.yml" | replace "job=\"kask\"" $selector | replace "docs/run/runbook.md" $runbook }}
@@ -103,10 +97,7 @@ kind: ConfigMap
 metadata:
   name: {{ include "kask.name" $ }}-dashboard
   labels:
-    {{- include "kask.labels" $ | nindent 4 }}
-    {{- with include "kask.textMap" (list .labels) }}
-    {{- . | nindent 4 }}
-    {{- end }}
+    {{- include "kask.textMap" (list (include "kask.labels" $ | fromYaml) .labels) | nindent 4 }}
 data:
   kask.json: {{ $.Files.Get "files/dashboard.json" | replace "docs/run/runbook.md" $runbook | fromJson | toJson | quote }}
 {{- end }}

@@ -17,6 +17,9 @@ metadata:
   {{- end }}
 spec:
   type: {{ $type }}
+  {{- with $service.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
   selector:
     app: {{ include "kask.chart" . }}
     routed_via: {{ toYaml .Release.Name }}

@@ -52,7 +52,11 @@ export function render(
   const version = kubernetes ? ['--kube-version', kubernetes] : [];
   const text = helm(['template', release, chart, '--namespace', 'sessions', ...version], values, files);
   // Kubernetes reads YAML 1.1, in which 0440 is an octal number.
-  return parseAllDocuments(text, { version: '1.1' })
+  const documents = parseAllDocuments(text, { version: '1.1' });
+  // Helm accepts a key twice, but strict tools that apply its output do not.
+  const [error] = documents.flatMap(({ errors }) => errors);
+  if (error) throw error;
+  return documents
     .map((document) => document.toJS() as Manifest | null)
     .filter((manifest) => manifest !== null);
 }

@@ -35,7 +35,9 @@ export class Pod {
     const { config, env } = release.mount(directory, secrets);
     release.mount(directory, secrets, release.sidecar);
     const proxy = path.join(directory, 'etc/envoy/envoy.yaml');
-    writeFileSync(proxy, readFileSync(proxy, 'utf8').replaceAll(/\b(0\.0\.0\.0|127\.0\.0\.1)\b/g, address));
+    // The pods of a test share the only IPv6 loopback address. ip-families.e2e-spec.ts gives a pod a network of its own.
+    const ipv4Only = readFileSync(proxy, 'utf8').replaceAll(/^ *additional_addresses:\n.*\n/gm, '');
+    writeFileSync(proxy, ipv4Only.replaceAll(/\b(0\.0\.0\.0|127\.0\.0\.1)\b/g, address));
     const place = { KASK_LISTEN_ADDRESS: address, KASK_CASSANDRA_HOSTS: cassandra.join(',') };
     const kask = await KaskProcess.start(
       {},

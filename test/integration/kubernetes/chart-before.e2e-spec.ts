@@ -266,7 +266,10 @@ describe('null', () => {
     'config',
     'main_app',
     'main_app.listen_address',
+    'main_app.cassandra',
     'main_app.cassandra.cluster_name',
+    'main_app.cassandra.tls',
+    'main_app.cassandra.tls.ca',
     'main_app.certs.kask.client_ca',
     'main_app.certs.kask.client_crl',
     'secrets',
@@ -295,13 +298,20 @@ describe('null', () => {
 
     it.each([
       ['TLS for clients', nullAt('mesh.public_port')],
-      ['TLS to Cassandra', { main_app: { certs: null, cassandra: { tls: null } } }],
       ['networkpolicy.egress.dst_nets', nullAt('networkpolicy.egress.dst_nets')],
       ['securityContext.capabilities', nullAt('securityContext.capabilities.drop')],
       ['podSecurityContext.runAsNonRoot', nullAt('podSecurityContext.runAsNonRoot')],
     ])('makes the notes report that %s is off', (name, given) => {
       expect(off({})).toEqual(['cassandra.cluster_name', 'encryption.key_file']);
       expect(off(given)).toContain(name);
+    });
+
+    it('makes the notes report that TLS to Cassandra is off', () => {
+      expect(notes(nullAt('main_app.certs'))).toMatch(/^Protections that are off: .*TLS to Cassandra/m);
+    });
+
+    it('keeps TLS to Cassandra if the authority is in a Secret', () => {
+      expect(off(nullAt('main_app.cassandra.tls'))).not.toContain('TLS to Cassandra');
     });
   });
 

@@ -106,10 +106,21 @@ describe.each(HELM_VERSIONS)('with Helm %d', (helm) => {
       expect(output).toContain(`/containerLogs/logs-${helm}/kask-production-test/test`);
   });
 
+  it("installs a release with variables that have the names of the chart's", async () => {
+    const operator = await operatorIn(`variables-${helm}`, helm);
+    const env = ['NODE_OPTIONS', 'SERVICE_IDENTIFIER'].map((name) => ({ name, value: '--disable-sigusr1' }));
+    const values = { main_app: { env }, service: { ipFamilyPolicy: 'PreferDualStack' } };
+    operator.write('own.yaml', JSON.stringify(values));
+    expect(await operator.run(`${UPGRADE} --values own.yaml`)).not.toMatch(/hides previous definition/);
+    const services = await cluster.api.list(`/api/v1/namespaces/${operator.namespace}/services`);
+    expect(services).toMatchObject([{ spec: values.service }]);
+  });
+
   it.each([
     'secrets.encryption.existingSecret',
     'config.encryption.key_file',
     'main_app.cassandra.cluster_name',
+    'main_app.cassandra.tls.ca',
   ])('null cannot override %s', async (name) => {
     const operator = cluster.operator({ helm, namespace: 'default', user: 'admin' });
     await expect(operator.run(`${UPGRADE} --set ${name}=a --set ${name}=null`)).rejects.toThrow(

@@ -435,6 +435,55 @@ describe('the chart', () => {
   });
 });
 
+describe('an entry that the pod already has', () => {
+  const secrets = { cassandra: { existingSecret: 'kask-cassandra', usernameKey: 'username' } };
+  const nodeOptions = (main_app: object) =>
+    chart({ main_app }).container.env.filter(({ name }) => name === 'NODE_OPTIONS');
+
+  it.each([
+    ['the chart', {}, 112],
+    ['the image, without a memory limit', { limits: null }, 256],
+  ])('NODE_OPTIONS is appended to the heap limits of %s', (_, main_app, heap) => {
+    const env = [{ name: 'NODE_OPTIONS', value: '--disable-sigusr1' }];
+    const value = `--max-semi-space-size=4 --max-old-space-size=${heap} --disable-sigusr1`;
+    expect(nodeOptions({ ...main_app, env })).toEqual([{ name: 'NODE_OPTIONS', value }]);
+  });
+
+  it('replaces any other variable', () => {
+    const names = chart({ secrets }).container.env.map(({ name }) => name);
+    const env = names.filter((name) => name !== 'NODE_OPTIONS').map((name) => ({ name, value: 'mine' }));
+    expect(env).toHaveLength(3);
+    expect(chart({ secrets, main_app: { env } }).container.env).toEqual([...nodeOptions({}), ...env]);
+  });
+
+  it('replaces an annotation or label, and is used once as a pull secret', () => {
+    const labels = { release: 'prometheus' };
+    const own = { enabled: true, labels };
+    const release = chart({
+      docker: { pull_secrets: ['registry', 'registry'] },
+      podAnnotations: { 'prometheus.io/port': '1' },
+      monitoring: { serviceMonitor: own, prometheusRule: own, dashboard: own },
+    });
+    expect(release.annotations).toMatchObject({ 'prometheus.io/port': '1' });
+    expect(release.one('ServiceMonitor').metadata.labels).toMatchObject(labels);
+    expect(release.pod.imagePullSecrets).toEqual([{ name: 'registry' }]);
+  });
+
+  it.each([
+    ['NODE_OPTIONS needs a value', { main_app: { env: [{ name: 'NODE_OPTIONS', valueFrom: { a: 1 } }] } }],
+    ['main_app.env: the pod would have the name TZ', { main_app: { env: [{ name: 'TZ' }, { name: 'TZ' }] } }],
+    ['main_app.volumes: the pod would have the name run', { main_app: { volumes: [{ name: 'run' }] } }],
+    ['mountPath /etc/kask twice', { main_app: { volume_mounts: [{ name: 'a', mountPath: '/etc/kask' }] } }],
+    ['the path keys twice', { secrets: { encryption: { keys: 'a', files: { keys: 'b' } } } }],
+    ['containerPort 8081 twice', { management: { enabled: true, port: 8081 } }],
+    ['containerPort 9361 twice', { mesh: { enabled: true, public_port: 9361 } }],
+    ['containerPort 1666 twice', { app: { port: 1666 }, mesh: { enabled: true } }],
+    ['affinity.volumes cannot be set', { affinity: { volumes: [{ name: 'a' }] } }],
+  ])('is refused: %s', (message, values) => {
+    expect(() => chart(values)).toThrow(message);
+  });
+});
+
 describe('the network policy', () => {
   const policy = (values: object) =>
     chart(values).one('NetworkPolicy').spec as {
@@ -833,6 +882,18 @@ describe('a number', () => {
     });
     expect([container.image, sidecar.image]).toEqual(['kask:20261231', 'envoy:20261231']);
     expect(JSON.stringify(manifests)).not.toMatch(/2\.0261231|":20261231/);
+  });
+
+  it.each(['1.10', '2.0', '0123', '1234e56'])('is refused as the unquoted tag %s', (tag) => {
+    const render = (yaml: string) => {
+      writeFileSync(path.join(directory, 'tag.yaml'), yaml);
+      return new ChartRelease({}, { files: [path.join(directory, 'tag.yaml')] });
+    };
+    expect(() => render(`main_app: {version: ${tag}}`)).toThrow(
+      /main_app.version is the number .* in quotes/,
+    );
+    expect(() => render(`mesh: {enabled: true, image_version: ${tag}}`)).toThrow('mesh.image_version is');
+    expect(render(`main_app: {version: '${tag}'}`).container.image).toBe(`kask:${tag}`);
   });
 
   it('stays a string in the names of the release, of Secrets and of their keys', () => {
