@@ -25,7 +25,7 @@ RUN npm run build && node scripts/release-checks.js dist/sbom.cdx.json 'bill of 
 # authorities of the distribution, and the package versions for vulnerability scanners.
 WORKDIR /image
 RUN mkdir -p srv/kask var/lib/dpkg/status.d; \
-    npm --prefix /build prune --omit dev --ignore-scripts; \
+    npm --prefix /build prune --omit dev --include prod --ignore-scripts; \
     find /build/node_modules -type d -empty -delete; \
     cp -r /build/dist /build/node_modules /build/package.json /build/package-lock.json srv/kask; \
     find srv/kask/node_modules -name '*.glibc.node' -exec ldd "$(command -v node)" /usr/bin/env {} + \

@@ -1,3 +1,4 @@
+import { execSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
@@ -68,6 +69,14 @@ describe('dependencies', () => {
       'msgpackr-extract',
       'unrs-resolver (dev)',
     ]);
+  });
+
+  it('include those of the build, also with NODE_ENV=production', () => {
+    // `npm test` passes its own settings on in the environment.
+    const env = { PATH: process.env.PATH, NODE_ENV: 'production' };
+    expect(execSync('npm ls --package-lock-only', { cwd: root, env, encoding: 'utf8' })).toContain(
+      '@nestjs/cli',
+    );
   });
 
   it('have licences that are compatible with Apache-2.0', () => {
