@@ -123,6 +123,13 @@ it('links lead from the README to every document', () => {
   expect(documents.filter((document) => !reached.has(document))).toEqual([]);
 });
 
+it('a page that suggests a path for anonymous sessions warns that traces may keep its keys', () => {
+  // move-sessions.md shows a path that is in use already.
+  const pages = documents.filter((page) => read(page).includes('/anonymous/v1/') && !page.includes('move-'));
+  expect(pages).not.toEqual([]);
+  expect(pages.filter((page) => !/collector.*only.*`\/sessions\/v1\/`/.test(read(page)))).toEqual([]);
+});
+
 describe('the settings on a page', () => {
   const pages = ['docs/run/namespaces.md', 'docs/run/move-sessions.md'];
   const examples = pages.flatMap((page) =>
