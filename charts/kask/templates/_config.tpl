@@ -25,7 +25,9 @@
   {{- if and (eq .name "encryption") $settings }}{{ $_ := set $config "encryption" $settings }}{{ end }}
   {{- if eq .name "log" }}{{ $_ := set $config "log_key_file" $settings.log_key_file }}{{ end }}
   {{- if eq .name "cassandra-tls" }}
-    {{- $_ := set $config.cassandra "tls" (mustMergeOverwrite $settings ($config.cassandra.tls | default dict)) }}
+    {{- $given := $config.cassandra.tls | default dict }}
+    {{- if not $given.ca }}{{ $given = omit $given "ca" }}{{ end }}
+    {{- $_ := set $config.cassandra "tls" (mustMergeOverwrite $settings $given) }}
   {{- end }}
 {{- end }}
 {{- /* The defaults of 4,000 connections and values of 8 MiB need more memory than a small pod has. */}}
@@ -52,6 +54,7 @@
   {{- range include "kask.nullPaths" (list "main_app.cassandra." $app.cassandra) | splitList "\n" }}
     {{- if regexMatch `\.tls(\.ca)?$` . }}{{ include "kask.refuseNull" . }}{{ end }}
   {{- end }}
+  {{- if hasKey ($config.cassandra.tls | default dict) "ca" }}{{ fail "cassandra.tls.ca is empty: to connect without TLS, remove it from all values files" }}{{ end }}
 {{- end }}
 {{- $isOpen := ne (toString $config.authentication | lower) "required" }}
 {{- if and $isOpen (include "kask.sidecarPort" .) (eq .Values.mesh.client_auth "required") (ne $config.listen_address "127.0.0.1") }}

@@ -117,7 +117,7 @@ volumes:
 {{- range $variable := $given }}
   {{- if eq .name "NODE_OPTIONS" }}
     {{- if .valueFrom }}{{ fail "main_app.env: NODE_OPTIONS needs a value instead of valueFrom, because the chart adds its heap limits" }}{{ end }}
-    {{- $_ := set . "value" (printf "%s %s" $flags (.value | default "") | trim) }}
+    {{- $_ := set . "value" (printf "%s %v" $flags (.value | default "") | trim) }}
   {{- end }}
   {{- range $ours }}{{ if eq .name $variable.name }}{{ $ours = without $ours . }}{{ end }}{{ end }}
 {{- end }}
@@ -139,7 +139,10 @@ or start a pod whose port is in use.
 {{- range concat $pod.containers ($pod.initContainers | default list) }}{{ $ports = concat $ports .ports }}{{ end }}
 {{- if .Values.mesh.enabled }}{{ $ports = append $ports (dict "containerPort" .Values.mesh.admin.port) }}{{ end }}
 {{- include "kask.refuseTwice" (list "app.port, management.port and the ports in mesh" "containerPort" $ports) }}
-{{- range $field, $_ := include "kask.scheduling" . | fromYaml }}
+{{- $scheduling := include "kask.scheduling" . | fromYaml }}
+{{- range $scheduling.topologySpreadConstraints }}{{ $_ := set . "constraint" (printf "%v/%v" .topologyKey .whenUnsatisfiable) }}{{ end }}
+{{- include "kask.refuseTwice" (list "topologySpreadConstraints" "constraint" $scheduling.topologySpreadConstraints) }}
+{{- range $field, $_ := $scheduling }}
   {{- if hasKey $pod $field }}{{ fail (printf "affinity.%s cannot be set: the chart sets this field of the pod itself" $field) }}{{ end }}
 {{- end }}
 {{- end }}

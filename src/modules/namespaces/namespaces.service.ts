@@ -12,7 +12,7 @@ import { NamespaceMetrics } from './namespaces.metrics.js';
 import { OperationLimit } from './operation-limit.js';
 import { WriteBudget } from './write-budget.js';
 
-/** Writes take from both budgets, and renewals only from their own. So renewals get what writes leave, and never delay a write. */
+/** Writes take from both budgets, and renewals only from their own. So renewals get what writes leave, and take nothing from them. */
 type Budgets = Record<'writes' | 'renewals', WriteBudget>;
 
 /** Finds the namespace of a session, and applies the limits of each namespace. An exceeded limit is a Problem (429). */

@@ -310,8 +310,8 @@ describe('null', () => {
       expect(notes(nullAt('main_app.certs'))).toMatch(/^Protections that are off: .*TLS to Cassandra/m);
     });
 
-    it('keeps TLS to Cassandra if the authority is in a Secret', () => {
-      expect(off(nullAt('main_app.cassandra.tls'))).not.toContain('TLS to Cassandra');
+    it.each(['tls', 'tls.ca'])('keeps TLS to Cassandra in %s if the authority is in a Secret', (name) => {
+      expect(off(nullAt(`main_app.cassandra.${name}`))).not.toContain('TLS to Cassandra');
     });
   });
 

@@ -478,6 +478,10 @@ describe('an entry that the pod already has', () => {
     ['containerPort 8081 twice', { management: { enabled: true, port: 8081 } }],
     ['containerPort 9361 twice', { mesh: { enabled: true, public_port: 9361 } }],
     ['containerPort 1666 twice', { app: { port: 1666 }, mesh: { enabled: true } }],
+    [
+      'topologySpreadConstraints: the pod',
+      { topologySpreadConstraints: [1, 2].map((maxSkew) => ({ maxSkew, topologyKey: 'zone' })) },
+    ],
     ['affinity.volumes cannot be set', { affinity: { volumes: [{ name: 'a' }] } }],
   ])('is refused: %s', (message, values) => {
     expect(() => chart(values)).toThrow(message);
@@ -1217,6 +1221,7 @@ describe('invalid values', () => {
     [{ networkpolicy: { egress: { dst_nets: [{ cird: '10.0.0.0/8' }] } } }, 'cird'],
     [{ secrets: { cassandra: { pasword: 'a' } } }, 'pasword'],
     [{ main_app: { readiness_probe: { periodSecond: 1 } } }, 'periodSecond'],
+    [{ main_app: { cassandra: { tls: { ca: '' } } } }, 'cassandra.tls.ca is empty'],
     [{ config: { storage: 'embedded', embedded: { path: '/data' } } }, 'resources.replicas: 1'],
   ])('%j are rejected', (values, message) => {
     expect(() => chart(values)).toThrow(message);
