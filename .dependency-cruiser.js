@@ -13,6 +13,7 @@ const FOLDERS = [
   'modules/storage/session([.]repository|-rows)[.]ts',
   'modules/storage/storage[.]module[.]ts',
   'modules/namespaces/',
+  'modules/requests/',
   'modules/sessions/',
   'modules/(health|docs)/',
   '(app[.]module|application)[.]ts',

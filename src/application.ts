@@ -30,9 +30,8 @@ export async function start(options: AppOptions): Promise<INestApplication> {
 export async function configure(app: INestApplication): Promise<void> {
   app.useLogger(new FrameworkLogger(await app.resolve(PinoLogger), app.get(PARAMS_PROVIDER_TOKEN)));
   app.flushLogs();
-  // No `whitelist`: it would silently drop properties without a rule. `forbidNonWhitelisted` answers with names from the body,
-  // which may be session keys.
-  app.useGlobalPipes(new ValidationPipe({ transform: true }));
+  // Not `forbidNonWhitelisted`: it answers with names from the body, which may be session keys.
+  app.useGlobalPipes(new ValidationPipe({ transform: true, whitelist: true }));
 }
 
 /** Replaces `app.listen`, which knows neither the management port nor the mode of a Unix socket. Resolves with the origins. */

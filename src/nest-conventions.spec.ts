@@ -48,8 +48,9 @@ import { eventually } from '../test/harness/poll.js';
 import { exchange, RawConnection } from '../test/harness/http/raw-http.js';
 import { AppModule } from './app.module.js';
 import { stop } from './application.js';
+import { MANAGEMENT_PATHS } from './http/base-uris.service.js';
 import { Problem, PROBLEM_TYPES, type ProblemName, PROBLEMS } from './http/problems/problem.js';
-import { RequestRecorderService } from './modules/sessions/request-recorder.service.js';
+import { RequestRecorderService } from './modules/requests/request-recorder.service.js';
 import { Requires } from './modules/access/access.decorators.js';
 import { HealthModule } from './modules/health/health.module.js';
 import { MetricsModule } from './modules/metrics/metrics.module.js';
@@ -463,6 +464,7 @@ describe('pipes', () => {
     @IsString()
     name!: string;
 
+    @IsString()
     colour = 'red';
   }
 
@@ -507,10 +509,14 @@ describe('pipes', () => {
     expect(received.mock.calls).toEqual([[{ dryRun: true }]]);
   });
 
-  it('a body has the defaults of its class, and keeps the properties without a rule', async () => {
+  it('a body has the defaults of its class, and loses the properties without a rule', async () => {
     const create = (body: object) => kask.http.post('/widgets/1').send(body);
     await create({ name: 'a' }).expect(201, { id: '1', name: 'a', colour: 'red' });
-    await create({ name: 'a', colour: 'blue' }).expect(201, { id: '1', name: 'a', colour: 'blue' });
+    await create({ name: 'a', colour: 'blue', id: 2, isAdmin: true }).expect(201, {
+      id: '1',
+      name: 'a',
+      colour: 'blue',
+    });
   });
 
   it.each([undefined, '{}', '{"name":1}', `{"name":["${KEY}"]}`, `{"${KEY}":1}`, `"${KEY}"`, `[${SECRET}`])(
@@ -580,6 +586,62 @@ describe('pipes', () => {
   it('the value of a session stays as it is, whatever its type', async () => {
     await kask.http.put(kask.path(KEY)).type('json').send('{ no JSON').expect(201);
     await ask('get').expect(200, Buffer.from('{ no JSON'));
+  });
+});
+
+describe('metrics and logs', () => {
+  @Controller('widgets')
+  class Widgets {
+    @Get(':key')
+    find(@Query('status', ParseIntPipe) status: number): string {
+      if (status !== 200) throw new HttpException('The reason', status);
+      return 'widget';
+    }
+  }
+
+  const samples = async (name: string) =>
+    (await register.metrics()).match(new RegExp(`(?<=^${name}).* [1-9]\\d*$`, 'gm')) ?? [];
+  const requestLines = () => kask.logs().filter(({ status }) => status !== undefined);
+
+  beforeEach(() => add({ controllers: [Widgets] }, { management, log_level: 'debug' }));
+
+  it.each([
+    [`/widgets/${KEY}?status=200`, '/widgets/:key', 200, 'DEBUG'],
+    [`/widgets/${KEY}?status=404`, '/widgets/:key', 404, 'DEBUG'],
+    [`/widgets/${KEY}?status=409`, '/widgets/:key', 409, 'WARNING'],
+    [`/widgets/${KEY}?status=500`, '/widgets/:key', 500, 'ERROR'],
+    [`/wrong/v1/${KEY}`, 'unmatched', 404, 'WARNING'],
+    [`/wrong/%zz${KEY}`, 'unmatched', 400, 'WARNING'],
+    ['/metrics', 'unmatched', 404, 'WARNING'],
+  ])('%s is recorded once, as %s with %i, but not as a session', async (target, route, status, level) => {
+    await exchange(kask.origin, { target });
+    await kask.waitForLog((line) => line.status === status);
+    expect(requestLines()).toMatchObject([{ level, route, status, method: 'GET' }]);
+    expect(await samples('kask_http_route_requests_total')).toEqual([
+      `{route="${route}",code="${status}",method="GET"} 1`,
+    ]);
+    expect(await samples('http_request')).toEqual([]);
+    expect(kask.stdout + (await register.metrics())).not.toContain(SECRET);
+  });
+
+  it('probes and scrapes are counted but not logged, even if the process is not ready', async () => {
+    kask = await Application.start({ management, log_level: 'debug', depool_file: __filename });
+    for (const target of MANAGEMENT_PATHS) await exchange(kask.management, { target });
+    await eventually(async () =>
+      expect(await samples('kask_http_route_requests_total')).toHaveLength(MANAGEMENT_PATHS.length),
+    );
+    expect(await register.metrics()).toContain('route="/healthz/ready",code="503"');
+    expect(requestLines()).toEqual([]);
+  });
+
+  it('a flood of failed requests is logged within the rate limit', async () => {
+    const connection = await RawConnection.open(kask.origin);
+    // The limit begins anew each second, so the flood lasts until a second has had too many lines.
+    while (!kask.stdout.includes('similar lines suppressed')) {
+      connection.send('GET /widgets/1?status=409 HTTP/1.1\r\nHost: a\r\n\r\n');
+      await connection.answer();
+    }
+    connection.destroy();
   });
 });
 

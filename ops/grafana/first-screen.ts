@@ -104,13 +104,16 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
     }),
     graph('Requests by status', {
       description:
-        '202 is a pending logout, and 404 an absent session. 499 means that the client closed the connection before the response.',
+        '202 is a pending logout, and 404 an absent session. 499 means that the client closed the connection before the response. Wrong path: no route matches, as with a wrong base_uri.',
       unit: 'reqps',
-      series: { '{{code}}': 'sum by (code) (rate(http_requests_total)) > 0' },
+      series: {
+        '{{code}}': 'sum by (code) (rate(http_requests_total)) > 0',
+        'wrong path': 'sum(rate(kask_http_route_requests_total{route="unmatched", code="404"})) > 0',
+      },
       colours: {
         '^20[014]$': 'green',
         '^202$': 'yellow',
-        '^4..$': 'orange',
+        '^4..$|^wrong path$': 'orange',
         '^404$': 'blue',
         '^499$': 'purple',
         '^5..$': 'dark-red',

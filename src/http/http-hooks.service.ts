@@ -4,7 +4,6 @@ import type { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../config/settings.js';
-import { RateLimitedLogger } from '../logging/rate-limited-logger.js';
 import { requestIdOf } from '../logging/request-id.js';
 import { BaseUrisService, ENDPOINTS, HEALTH_PATHS, MANAGEMENT_PATHS, pathOf } from './base-uris.service.js';
 import { configureParsers, prepareBody } from './body-parsing.js';
@@ -21,10 +20,14 @@ const MALFORMED_URL = new Problem('bad_request');
 const HAS_PATH = /^(\/|https?:\/\/[^/?]+\/)/i;
 const NO_MEMORY = new Problem('unavailable', 'Too many large headers are in transit');
 
-/** The steps that SessionsModule adds for requests below a base URI. */
-export interface SessionSteps {
+/** The step that RequestsModule adds for all requests. */
+export interface RequestRecorder {
   /** Runs first, before any middleware. */
   begin(request: FastifyRequest, reply: FastifyReply): void;
+}
+
+/** The steps that SessionsModule adds for requests below a base URI. */
+export interface SessionSteps {
   /** Runs before the body is read and before the guards. Throws a Problem unless the request has a route and a valid key. */
   accept(request: FastifyRequest, baseUri: string): void;
 }
@@ -33,7 +36,7 @@ export interface SessionSteps {
 @Injectable()
 export class HttpHooksService implements OnModuleInit {
   private sessionSteps: SessionSteps | undefined;
-  private readonly notFoundLines: RateLimitedLogger;
+  private recorder: RequestRecorder | undefined;
 
   constructor(
     private readonly adapterHost: HttpAdapterHost<FastifyAdapter>,
@@ -42,8 +45,10 @@ export class HttpHooksService implements OnModuleInit {
     private readonly problems: ProblemFilter,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
-  ) {
-    this.notFoundLines = new RateLimitedLogger(logger.logger);
+  ) {}
+
+  useRecorder(recorder: RequestRecorder): void {
+    this.recorder = recorder;
   }
 
   useForSessions(steps: SessionSteps): void {
@@ -93,14 +98,16 @@ export class HttpHooksService implements OnModuleInit {
       throw new Error(
         `These routes are missing; exclude them from any prefix or version: ${missing.join(', ')}`,
       );
-    if (!this.sessionSteps)
-      throw new Error('SessionHooksService has not started; it must not depend on a request-scoped provider');
+    if (!this.sessionSteps || !this.recorder)
+      throw new Error(
+        'SessionHooksService and RequestRecorderService must not depend on a request-scoped provider',
+      );
   }
 
   private begin(request: FastifyRequest, reply: FastifyReply, next: () => void): void {
     reply.headers(HEADERS);
     request.sessionBaseUri = this.baseUris.ofSessionRequest(request);
-    if (request.sessionBaseUri) this.sessionSteps?.begin(request, reply);
+    this.recorder?.begin(request, reply);
     const request_id = requestIdOf(request.headers);
     if (request_id === undefined) next();
     else this.logger.runInContext(next, { bindings: { request_id } });
@@ -112,7 +119,7 @@ export class HttpHooksService implements OnModuleInit {
       closeAfter(reply.raw);
       throw NO_MEMORY;
     }
-    if (!request.sessionBaseUri) return this.requireRoute(request, reply);
+    if (!request.sessionBaseUri) return this.requireRoute(request);
     // The router's 404 would look like an absent session.
     if (!this.sessionSteps) throw new Error('The application has no routes for sessions');
     this.sessionSteps.accept(request, request.sessionBaseUri);
@@ -130,7 +137,7 @@ export class HttpHooksService implements OnModuleInit {
   }
 
   /** Throws the 400, 404 or 405 of a request that is not for a session. */
-  private requireRoute(request: FastifyRequest, reply: FastifyReply): void {
+  private requireRoute(request: FastifyRequest): void {
     const route = request.routeOptions.url;
     const hasRoute = route !== undefined && !this.baseUris.isSessionRoute(route);
     const path = hasRoute ? route : decoded(pathOf(request.url));
@@ -140,25 +147,12 @@ export class HttpHooksService implements OnModuleInit {
       if (ENDPOINTS.includes(path)) refuseMethod(request, path);
       else if (path.startsWith('/') && !this.baseUris.of(path)) refuseMethod(request);
     }
-    this.logNotFound(request, reply);
     throw NOT_FOUND;
   }
 
   private isServedOnPort({ raw }: FastifyRequest, path: string): boolean {
     if (isOnManagementPort(raw)) return MANAGEMENT_PATHS.includes(path);
     return !this.settings.management || path !== '/metrics';
-  }
-
-  /** The line omits the path: if a client has a wrong base URI, the path contains a session key. */
-  private logNotFound({ method }: FastifyRequest, reply: FastifyReply): void {
-    if (!this.notFoundLines.mayLog()) return;
-    this.logger.warn({
-      msg: 'request outside base_uri',
-      method,
-      status: NOT_FOUND.getStatus(),
-      duration_ms: Math.round(reply.elapsedTime * 10) / 10,
-      reason: NOTHING_AT_PATH,
-    });
   }
 }
 

@@ -170,10 +170,13 @@ it.each([
 ])('a service that %s requests starts the series of the alerts and panels at 0', async (_, settings) => {
   const kask = await Application.start(settings);
   // No alert or panel needs the methods that Kask refuses, or the durations of other requests than successful reads.
-  const isNeeded = ({ name, labels: { code = '', method = '' } }: Sample): boolean =>
-    name.startsWith('http_request_duration')
+  const isNeeded = ({ name, labels: { code = '', method = '', route } }: Sample): boolean => {
+    // Of the requests by route, the dashboard shows those with a wrong path.
+    if (route !== undefined) return route === 'unmatched' && code === '404';
+    return name.startsWith('http_request_duration')
       ? /^(GET|HEAD) (200|404)$/.test(`${method} ${code}`)
       : code !== '405';
+  };
   const series = async (): Promise<string[]> =>
     samplesIn(await scrape(kask), /^(http|kask)_/)
       .filter(isNeeded)
@@ -182,6 +185,7 @@ it.each([
   for (const request of COUNTED) await exchange(kask.origin, request);
   expect((await series()).filter((each) => !first.includes(each))).toEqual([]);
   expect(first).toContain('kask_storage_operations_total{"operation":"get","result":"rejected"}');
+  expect(first).toContain('kask_http_route_requests_total{"route":"unmatched","code":"404","method":"GET"}');
   expect(first).toContain('http_requests_total{"code":"499","method":"DELETE"}');
 });
 
@@ -225,6 +229,8 @@ describe('labels', () => {
       expect(text).not.toContain(MARK);
       return samplesIn(text, /^(http|kask)_/);
     };
+    // A scrape is counted too.
+    await scrape(kask);
     const first = await attack('a');
     expect(await attack('b')).toHaveLength(first.length);
   });

@@ -34,6 +34,7 @@ export class ScrapedKask extends Kask {
       create('http_requests_total', registry),
       create('http_request_duration_seconds', registry),
       create('kask_http_requests_in_flight', registry),
+      create('kask_http_route_requests_total', registry),
     );
     const sources = new Map<unknown, unknown>([
       [CassandraService, this.cassandra],

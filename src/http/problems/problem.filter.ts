@@ -1,10 +1,8 @@
 import { ServerResponse } from 'node:http';
 import { type ArgumentsHost, Catch, type ExceptionFilter } from '@nestjs/common';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { PinoLogger } from 'nestjs-pino';
 import { stackWithoutMessage } from '../../logging/error-stack.js';
 import { StorageError } from '../../modules/storage/storage-error.js';
-import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { Problem, PROBLEM_CONTENT_TYPE, toProblem } from './problem.js';
 import { BaseUrisService } from '../base-uris.service.js';
 
@@ -22,14 +20,7 @@ declare module 'fastify' {
  */
 @Catch()
 export class ProblemFilter implements ExceptionFilter {
-  private readonly lines: RateLimitedLogger;
-
-  constructor(
-    private readonly baseUris: BaseUrisService,
-    private readonly logger: PinoLogger,
-  ) {
-    this.lines = new RateLimitedLogger(logger.logger);
-  }
+  constructor(private readonly baseUris: BaseUrisService) {}
 
   catch(error: unknown, host: ArgumentsHost): void {
     const http = host.switchToHttp();
@@ -41,10 +32,7 @@ export class ProblemFilter implements ExceptionFilter {
 
   send(error: unknown, reply: FastifyReply): void {
     const { request } = reply;
-    const { problem, reason } = (reply.failure = this.failureOf(error, request));
-    // A request for a session has its own log line.
-    if (problem.getStatus() >= 500 && !request.sessionBaseUri && this.lines.mayLog())
-      this.logger.error({ msg: 'request failed', route: request.routeOptions.url, reason });
+    const { problem } = (reply.failure = this.failureOf(error, request));
     // The client must not take the first part of a response for all of it.
     if (reply.raw.headersSent) return void reply.raw.destroy();
     void reply
@@ -62,7 +50,9 @@ export class ProblemFilter implements ExceptionFilter {
       error,
       (message) => !request.is404 && !keys.some((key) => quotes(message, key)),
     );
-    if (error instanceof Problem) return { problem, reason: problem.detail };
+    // A client's mistake needs no stack trace.
+    if (error instanceof Problem || (!hasKey && problem.getStatus() < 500))
+      return { problem, reason: problem.detail };
     if (error instanceof StorageError)
       return { problem, reason: error.detail ? `${problem.detail}: ${error.detail}` : problem.detail };
     return {

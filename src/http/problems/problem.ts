@@ -91,6 +91,8 @@ export class Problem extends HttpException {
   }
 }
 
+export const DISCONNECTED = new Problem('bad_request', 'The client disconnected within the request body');
+
 /**
  * Maps any error to the response that the client gets. An HttpException keeps its status, and its message if `mayShow` allows it.
  */

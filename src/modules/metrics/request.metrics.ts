@@ -18,6 +18,9 @@ const STATUSES = {
 };
 const COMMON_STATUSES = [400, 401, 403, 429, 499, 500, 503, 504];
 
+/** The label `route` of a request that matches no route. */
+export const UNMATCHED = 'unmatched';
+
 /** The first two metrics have the names, labels and buckets of the Go service, which existing dashboards expect. */
 export const requestMetrics = [
   makeCounterProvider({
@@ -35,26 +38,38 @@ export const requestMetrics = [
     name: 'kask_http_requests_in_flight',
     help: 'Requests under base_uri without a complete response',
   }),
+  makeCounterProvider({
+    name: 'kask_http_route_requests_total',
+    help: 'All requests, by the pattern of their route',
+    labelNames: ['route', 'code', 'method'],
+  }),
 ];
 
-/** Counts and times the requests for sessions. */
+/** Counts all requests by their route. The other metrics, which the objectives use, cover only sessions. */
 @Injectable()
 export class RequestMetrics {
   constructor(
     @InjectMetric('http_requests_total') private readonly requests: Counter,
     @InjectMetric('http_request_duration_seconds') private readonly durations: Histogram,
     @InjectMetric('kask_http_requests_in_flight') private readonly inFlight: Gauge,
+    @InjectMetric('kask_http_route_requests_total') private readonly routes: Counter,
   ) {
     // Without a sample of 0 before the first request of a kind, `rate` would miss the requests before the next scrape.
     for (const [method, codes] of Object.entries(STATUSES)) {
       for (const code of [...codes, ...COMMON_STATUSES]) requests.inc({ code, method }, 0);
       durations.zero({ code: 499, method });
+      routes.inc({ route: UNMATCHED, code: 404, method }, 0);
     }
     // Each histogram has 13 series, so only those that the objectives read start at 0.
     for (const method of ['GET', 'HEAD'] as const)
       for (const code of STATUSES[method]) durations.zero({ code, method });
   }
 
+  count(labels: { route: string; code: number; method: string }): void {
+    this.routes.inc(labels);
+  }
+
+  /** Begins a request for a session. */
   begin(): void {
     this.inFlight.inc();
   }

@@ -2,7 +2,7 @@ import { Injectable } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
 import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
 import { ConnectionsService } from '../../http/connections/connections.service.js';
-import { Problem } from '../../http/problems/problem.js';
+import { DISCONNECTED, Problem } from '../../http/problems/problem.js';
 import { sendContinue } from '../../http/request-rules.js';
 import { hasBody } from '../../http/connections/unread-body.js';
 import { NamespacesService } from '../namespaces/namespaces.service.js';
@@ -10,7 +10,6 @@ import { BufferBudgetService, TOO_MANY_VALUES } from './buffer-budget.service.js
 
 const EMPTY = Buffer.alloc(0);
 const MIN_UNREAD_BYTES = 16 * 1024 * 1024;
-export const DISCONNECTED = new Problem('bad_request', 'The client disconnected within the request body');
 
 /** Reads request bodies as bytes, whatever their Content-Type. */
 @Injectable()

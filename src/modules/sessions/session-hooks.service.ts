@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { Injectable, type OnModuleInit } from '@nestjs/common';
-import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyRequest } from 'fastify';
 import { isLocalHost } from '../../config/addresses.js';
 import { Settings } from '../../config/settings.js';
 import { pathOf } from '../../http/base-uris.service.js';
@@ -8,7 +8,6 @@ import { HttpHooksService, type SessionSteps } from '../../http/http-hooks.servi
 import { Problem } from '../../http/problems/problem.js';
 import { refuseMethod } from '../../http/request-rules.js';
 import { NamespacesService } from '../namespaces/namespaces.service.js';
-import { RequestRecorderService } from './request-recorder.service.js';
 import { problemOfUnroutedKey, refuseQuery, validateKey } from './session-key.js';
 
 const OTHER_SITE = new Problem('forbidden', 'Pages of other sites have no access to sessions');
@@ -21,17 +20,12 @@ const OTHER_SITE = new Problem('forbidden', 'Pages of other sites have no access
 export class SessionHooksService implements SessionSteps, OnModuleInit {
   constructor(
     private readonly httpHooks: HttpHooksService,
-    private readonly recorder: RequestRecorderService,
     private readonly namespaces: NamespacesService,
     private readonly settings: Settings,
   ) {}
 
   onModuleInit(): void {
     this.httpHooks.useForSessions(this);
-  }
-
-  begin(request: FastifyRequest, reply: FastifyReply): void {
-    this.recorder.begin(request, reply);
   }
 
   accept(request: FastifyRequest, baseUri: string): void {

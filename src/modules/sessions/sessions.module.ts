@@ -4,27 +4,19 @@ import { RouteConfig } from '@nestjs/platform-fastify';
 import { BaseUrisService } from '../../http/base-uris.service.js';
 import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessModule } from '../access/access.module.js';
-import { MetricsModule } from '../metrics/metrics.module.js';
 import { NamespacesModule } from '../namespaces/namespaces.module.js';
+import { RequestsModule } from '../requests/requests.module.js';
 import { StorageModule } from '../storage/storage.module.js';
-import { TracingModule } from '../tracing/tracing.module.js';
 import { BufferBudgetService } from './buffer-budget.service.js';
 import { RequestBodiesService } from './request-bodies.service.js';
-import { RequestRecorderService } from './request-recorder.service.js';
 import { SessionHooksService } from './session-hooks.service.js';
 import { SessionsController } from './sessions.controller.js';
 import { SessionsService } from './sessions.service.js';
 
 @Module({
-  imports: [HttpServerModule, AccessModule, NamespacesModule, StorageModule, MetricsModule, TracingModule],
+  imports: [HttpServerModule, AccessModule, NamespacesModule, StorageModule, RequestsModule],
   controllers: [SessionsController],
-  providers: [
-    SessionsService,
-    SessionHooksService,
-    RequestRecorderService,
-    RequestBodiesService,
-    BufferBudgetService,
-  ],
+  providers: [SessionsService, SessionHooksService, RequestBodiesService, BufferBudgetService],
   exports: [SessionsService],
 })
 export class SessionsModule {

@@ -248,6 +248,7 @@ async function ask(kask: KaskProcess, forMs: number, ca: Buffer): Promise<void> 
       ['DELETE', 'a'],
     ] as const)
       await exchange(kask.origin, { method, target: BASE + key, body }, ca);
+    await exchange(kask.origin, { target: '/wrong/v1/a' }, ca);
     await sleep(100);
   }
 }
