@@ -1,4 +1,4 @@
-# A Go template, as in the Go service. `/openapi` serves it with the configured base_uri as .BaseURI.
+# `/openapi` serves this document with the configured base_uri in place of /v1/, and with only the paths of its port.
 # test/e2e/openapi.e2e-spec.ts checks that this document and the running service agree.
 openapi: 3.0.3
 info:
@@ -7,7 +7,8 @@ info:
   description: >-
     Session storage. Kask stores a value of opaque bytes for each key until its TTL expires. Every path that supports GET
     also supports HEAD, which returns no body. Namespaces with their own path have the same operations there. Any other path
-    that is not in this document returns a 404 problem.
+    that is not in this document returns a 404 problem. Every response has the headers `Cache-Control: no-store` and
+    `X-Content-Type-Options: nosniff`. Errors are problem documents (RFC 9457), with the schema Problem.
   license:
     name: Apache-2.0
     url: https://www.apache.org/licenses/LICENSE-2.0
@@ -29,10 +30,6 @@ paths:
         description: >-
           The path does not support this method.
         headers:
-          Cache-Control:
-            $ref: '#/components/headers/CacheControl'
-          X-Content-Type-Options:
-            $ref: '#/components/headers/ContentTypeOptions'
           Allow:
             description: Supported methods
             required: true
@@ -50,7 +47,7 @@ paths:
                     title:
                       enum: ['Method not allowed']
 
-  '{{- .BaseURI -}}{key}':
+  /v1/{key}:
     parameters:
       - $ref: '#/components/parameters/Key'
       - $ref: '#/components/parameters/RequestId'
@@ -161,7 +158,7 @@ paths:
         '403':
           $ref: '#/components/responses/Forbidden'
         '404':
-          $ref: '#/components/responses/NotFound'
+          $ref: '#/components/responses/WrongPath'
         '408':
           $ref: '#/components/responses/RequestTimeout'
         '413':
@@ -202,7 +199,7 @@ paths:
         '403':
           $ref: '#/components/responses/Forbidden'
         '404':
-          $ref: '#/components/responses/NotFound'
+          $ref: '#/components/responses/WrongPath'
         '408':
           $ref: '#/components/responses/RequestTimeout'
         '413':
@@ -271,7 +268,7 @@ paths:
         '403':
           $ref: '#/components/responses/Forbidden'
         '404':
-          $ref: '#/components/responses/NotFound'
+          $ref: '#/components/responses/WrongPath'
         '408':
           $ref: '#/components/responses/RequestTimeout'
         '413':
@@ -347,7 +344,7 @@ paths:
   /metrics:
     get:
       operationId: readMetrics
-      summary: Returns metrics in the Prometheus text format
+      summary: Returns metrics in the Prometheus text format; only on the management port if there is one
       tags: [operation]
       x-monitor: false
       responses:
@@ -450,18 +447,6 @@ components:
       schema:
         type: string
         pattern: ^\d+$
-    CacheControl:
-      description: Responses must not be cached
-      required: true
-      schema:
-        type: string
-        pattern: no-store
-    ContentTypeOptions:
-      description: Browsers must not interpret a value as a page or a script
-      required: true
-      schema:
-        type: string
-        enum: [nosniff]
     RetryAfter:
       description: Seconds to wait before the next attempt
       required: true
@@ -473,10 +458,6 @@ components:
     Value:
       description: The value
       headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
         Kask-TTL:
           $ref: '#/components/headers/KaskTtl'
       content:
@@ -485,36 +466,17 @@ components:
             $ref: '#/components/schemas/Value'
     Stored:
       description: The value is stored durably, unless a DELETE with `Kask-Final` has closed the key
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
     Renewed:
       description: The expiry of the value is renewed
       headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
         Kask-TTL:
           $ref: '#/components/headers/KaskTtl'
     Deleted:
       description: The key has no value in any datacenter
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
     DeletePending:
       description: >-
         The session is deleted in one datacenter. Kask repeats the delete until every other datacenter has acknowledged it, so
         the client has nothing to do.
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/json:
           schema:
@@ -527,77 +489,42 @@ components:
                     enum: ['Delete pending']
     About:
       description: Version and state of the storage
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/json:
           schema:
             $ref: '#/components/schemas/About'
     Live:
       description: The process is running
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/json:
           schema:
             $ref: '#/components/schemas/HealthReport'
     Ready:
       description: The process can serve requests
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/json:
           schema:
             $ref: '#/components/schemas/HealthReport'
     NotReady:
       description: The process should not receive requests; the report contains the reason
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/json:
           schema:
             $ref: '#/components/schemas/HealthReport'
     Metrics:
       description: The metrics, which docs/run/metrics.md describes
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         text/plain:
           schema:
             type: string
     Top:
       description: Writes of the last 10 to 20 minutes in this process
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/json:
           schema:
             $ref: '#/components/schemas/Top'
     Openapi:
       description: An OpenAPI document
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/x-yaml:
           schema:
@@ -605,11 +532,6 @@ components:
     BadRequest:
       description: >-
         The request is invalid; `detail` contains the reason. The same request will fail again.
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/problem+json:
           schema:
@@ -625,10 +547,6 @@ components:
         The request is invalid; `detail` contains the reason. Writes are not conditional, so `If-Match` and `If-None-Match`
         are refused.
       headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
         Kask-Max-TTL:
           description: The longest TTL that the service accepts, in seconds; only if `Kask-TTL` is invalid
           required: false
@@ -650,10 +568,6 @@ components:
         The service requires a client identity, but the client has sent no certificate that contains an identity. The response is the same whether
         or not the key exists.
       headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
         WWW-Authenticate:
           description: Required credentials
           required: true
@@ -674,11 +588,6 @@ components:
       description: >-
         The client has no permission for this operation or for this key in `authorization.clients` of the configuration. The
         response is the same whether or not the key exists.
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/problem+json:
           schema:
@@ -693,11 +602,18 @@ components:
       description: >-
         The key has no value: it was never written, was deleted, or has expired. Also returned if the path does not contain
         exactly one key.
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Problem'
+              - properties:
+                  type:
+                    enum: ['https://www.mediawiki.org/wiki/Kask/errors/not_found']
+                  title:
+                    enum: ['Not found']
+    WrongPath:
+      description: The path does not contain exactly one key. Check the URL of the client.
       content:
         application/problem+json:
           schema:
@@ -711,11 +627,6 @@ components:
     RequestTimeout:
       description: >-
         The complete request did not arrive within 30 s, or its headers within 10 s. Kask closes the connection.
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/problem+json:
           schema:
@@ -729,11 +640,6 @@ components:
     TooLarge:
       description: >-
         The value is larger than `max_value_bytes` in the configuration, or than the limit of Cassandra.
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/problem+json:
           schema:
@@ -747,11 +653,6 @@ components:
     UnsupportedMediaType:
       description: >-
         The request has a body, but this operation accepts none.
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/problem+json:
           schema:
@@ -766,10 +667,6 @@ components:
       description: >-
         The requests for the key's namespace exceed a limit in the configuration. Each Kask process counts separately.
       headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
         Retry-After:
           $ref: '#/components/headers/RetryAfter'
       content:
@@ -785,11 +682,6 @@ components:
     HeadersTooLarge:
       description: >-
         The request line and headers are larger than 16 KiB, or there are more than 100 fields. Kask closes the connection.
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/problem+json:
           schema:
@@ -803,11 +695,6 @@ components:
     ServerError:
       description: >-
         An internal error, or a session whose encryption key is missing. The log contains the details.
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/problem+json:
           schema:
@@ -823,10 +710,6 @@ components:
         The storage cannot serve the request now, for example because too few replicas are available. The session may still
         exist, so the user must stay logged in. A write may still have taken effect.
       headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
         Retry-After:
           $ref: '#/components/headers/RetryAfter'
       content:
@@ -842,11 +725,6 @@ components:
     GatewayTimeout:
       description: >-
         The storage did not respond in time. A write or delete may still have taken effect. The client can repeat the request.
-      headers:
-        Cache-Control:
-          $ref: '#/components/headers/CacheControl'
-        X-Content-Type-Options:
-          $ref: '#/components/headers/ContentTypeOptions'
       content:
         application/problem+json:
           schema:

@@ -29,15 +29,16 @@ const operations = Object.entries(api.paths).flatMap(([path, item]) =>
     ...item[method]!,
     parameters: [...(item.parameters ?? []), ...(item[method]!.parameters ?? [])],
     method: method.toUpperCase(),
-    path: path.replace('{{- .BaseURI -}}', '/v1/'),
+    path,
   })),
 );
 const onSessions = operations.filter(({ path }) => path.endsWith('{key}'));
 
-export function requests(): string[] {
-  const rows = operations.map(({ method, path, summary, responses }) => {
+/** With a base URI, lists only the requests for sessions, below that URI. */
+export function requests(baseUri?: string): string[] {
+  const rows = (baseUri ? onSessions : operations).map(({ method, path, summary, responses }) => {
     const successes = Object.keys(responses).filter((status) => status < '300');
-    return `| \`${method} ${path}\` | ${summary} | ${successes.join(', ')} |`;
+    return `| \`${method} ${path.replace('/v1/', baseUri ?? '/v1/')}\` | ${summary} | ${successes.join(', ')} |`;
   });
   return ['| Request | Result | Status |', '| --- | --- | --- |', ...rows];
 }
@@ -62,8 +63,8 @@ export function responseHeaders(): string[] {
 }
 
 export function problems(): string[] {
-  // Sessions come last, so that the page has their descriptions.
-  return problemsOf([...operations, api.paths['x-other-methods'] as unknown as Operation, ...onSessions]);
+  // The read of a session comes last, so that the page has its descriptions.
+  return problemsOf([...operations, api.paths['x-other-methods'] as unknown as Operation, onSessions[0]!]);
 }
 
 /** Lists the responses that have a problem type, by status. If responses have the same types, the last one is listed. */

@@ -14,6 +14,11 @@ const KEY_PATH = `${BASE}{key}`;
 const OTHER_METHODS = 'x-other-methods';
 const METHODS = ['get', 'head', 'post', 'put', 'delete', 'options', 'patch', 'trace'];
 
+/** The description of the document names these headers once. */
+const COMMON_HEADERS = {
+  'cache-control': expect.stringContaining('no-store') as string,
+  'x-content-type-options': 'nosniff',
+};
 /** Headers of the connection, and those that the document describes by other means. */
 const UNDOCUMENTED_HEADERS = ['content-type', 'content-length', 'date', 'connection', 'keep-alive'];
 
@@ -23,6 +28,7 @@ const NOT_PRODUCED = / (202|408|500|504)$|^(get|head) .* 429$/i;
 type Schema = Record<string, unknown>;
 
 interface DocumentedResponse {
+  description: string;
   headers?: Record<string, { required: boolean; schema: Schema }>;
   content?: Record<string, { schema: Schema }>;
 }
@@ -145,16 +151,30 @@ const SERVICES = {
 };
 
 const ajv = new Ajv({ strict: false, validateFormats: false, allErrors: true });
-const source = SOURCE.replaceAll('{{- .BaseURI -}}', BASE);
+const source = SOURCE.replace('  /v1/{key}:', `  ${KEY_PATH}:`);
 const document = resolved(parse(source)) as OpenapiDocument;
 let kask: Application;
 
 describe('the document', () => {
   beforeAll(async () => (kask = await Application.start(SERVICES.managed)));
 
-  it('is served with the base URI filled in', async () => {
-    await kask.http.get('/openapi').buffer().expect('content-type', 'application/x-yaml').expect(200, source);
-    expect(source).not.toMatch(/\{\{|\}\}/);
+  it('is served with the base URI, and with only the paths that the port serves', async () => {
+    await kask.http.get('/openapi').expect('content-type', 'application/x-yaml');
+    expect(await servedAt(kask.origin)).toEqual(documentWithout('/metrics', '/top'));
+    expect(await servedAt(kask.management)).toEqual(documentWithout(KEY_PATH));
+  });
+
+  it('has only paths that begin with a slash, and no template', () => {
+    const { paths } = parse(SOURCE) as OpenapiDocument;
+    expect(Object.keys(paths).filter((name) => !/^(\/|x-)/.test(name))).toEqual([]);
+    expect(SOURCE).not.toMatch(/\{\{|\}\}/);
+  });
+
+  it('describes a 404 as an absent session only where it can be one', () => {
+    const absent = documentedResponses().filter(([, , { description }]) =>
+      description.includes('never written'),
+    );
+    expect(absent.map(([operation]) => operation.split(' ')[0])).toEqual(['GET', 'HEAD', 'PATCH']);
   });
 
   it('has the version of the service', async () => {
@@ -286,7 +306,7 @@ describe('openapi_spec', () => {
 
   it('is ignored if the file is missing', async () => {
     const own = await Application.start({ openapi_spec: '/nowhere/openapi.yaml' });
-    expect((await exchange(own.origin, { target: '/openapi' })).body.toString()).toBe(source);
+    expect(await servedAt(own.origin)).toEqual(documentWithout('/top'));
   });
 });
 
@@ -322,6 +342,15 @@ async function perform({ service, stored, ...request }: Case): Promise<RawAnswer
   return exchange(service === 'managed' ? management : origin, request);
 }
 
+async function servedAt(origin: string): Promise<unknown> {
+  return resolved(parse((await exchange(origin, { target: '/openapi' })).body.toString()));
+}
+
+function documentWithout(...routes: string[]): OpenapiDocument {
+  const paths = Object.entries(document.paths).filter(([route]) => !routes.includes(route));
+  return { ...document, paths: Object.fromEntries(paths) };
+}
+
 /** The key of an operation in the document: methods that a path does not have are in `x-other-methods`. */
 function operationOf(method: string, route: string): string {
   return document.paths[route]?.[method.toLowerCase()] ? `${method.toUpperCase()} ${route}` : OTHER_METHODS;
@@ -350,7 +379,10 @@ function documentedResponse({ method, path: route, status }: Case): DocumentedRe
 
 function expectHeaders(answer: RawAnswer, { headers = {} }: DocumentedResponse): void {
   const documented = Object.entries(headers).map(([name, header]) => [name.toLowerCase(), header] as const);
-  const shown = Object.keys(answer.headers).filter((name) => !UNDOCUMENTED_HEADERS.includes(name));
+  const shown = Object.keys(answer.headers).filter(
+    (name) => !UNDOCUMENTED_HEADERS.includes(name) && !(name in COMMON_HEADERS),
+  );
+  expect(answer.headers).toMatchObject(COMMON_HEADERS);
   expect(documented.map(([name]) => name)).toEqual(expect.arrayContaining(shown));
   for (const [name, { required, schema }] of documented) {
     if (required || name in answer.headers)

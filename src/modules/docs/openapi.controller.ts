@@ -1,7 +1,10 @@
 import { readFileSync } from 'node:fs';
-import { Controller, Get, Header } from '@nestjs/common';
+import { Controller, Get, Header, Req } from '@nestjs/common';
+import type { FastifyRequest } from 'fastify';
 import { installedFile } from '../../config/build-info.js';
+import { readText } from '../../config/files/files.js';
 import { Settings } from '../../config/settings.js';
+import { isOnManagementPort } from '../../http/connections/connections.service.js';
 import { Public } from '../access/access.decorators.js';
 
 /** test/e2e/openapi.e2e-spec.ts compares this document with the running service. */
@@ -11,29 +14,42 @@ const OWN_DOCUMENT = installedFile('openapi/kask.yaml');
 @Controller('openapi')
 @Public()
 export class OpenapiController {
-  private readonly document: string;
+  private readonly documents: Record<'main' | 'management', string>;
 
-  constructor({ openapi_spec, base_uri }: Settings) {
-    this.document = withBaseUri(read(openapi_spec), base_uri);
+  constructor({ openapi_spec, base_uri, management }: Settings) {
+    const given = openapi_spec && readText(openapi_spec);
+    // Our own document replaces a file that cannot be read. The settings have warned about that file.
+    const documentWithout = (paths: string[]): string =>
+      withBaseUri(
+        typeof given === 'string' ? given : withoutPaths(readFileSync(OWN_DOCUMENT, 'utf8'), paths),
+        base_uri,
+      );
+    this.documents = {
+      main: documentWithout(management ? ['/metrics', '/top'] : ['/top']),
+      management: documentWithout(['/v1/{key}']),
+    };
   }
 
   @Get()
   @Header('Content-Type', 'application/x-yaml')
-  serve(): string {
-    return this.document;
+  serve(@Req() { raw }: FastifyRequest): string {
+    return this.documents[isOnManagementPort(raw) ? 'management' : 'main'];
   }
 }
 
-/** Our own document replaces a file that cannot be read. The settings have warned about that file. */
-function read(file: string | undefined): string {
-  try {
-    return readFileSync(file ?? OWN_DOCUMENT, 'utf8');
-  } catch {
-    return readFileSync(OWN_DOCUMENT, 'utf8');
-  }
+/** Removes each path with the lines that are indented below it. Parsing the YAML would slow down the start. */
+function withoutPaths(document: string, paths: string[]): string {
+  return document.replace(/^ {2}(\/\S*):\n(?: {4}.*\n|\n)*/gm, (item, path: string) =>
+    paths.includes(path) ? '' : item,
+  );
 }
 
-/** Replaces `{{- .BaseURI -}}`, in any spacing that Go templates allow. A dash removes the white space on its side. */
+/**
+ * Replaces `/v1/` in the path `/v1/{key}` of our document. In a template for the Go service, replaces `{{- .BaseURI -}}`, in any spacing
+ * that Go allows: a dash removes the white space on its side.
+ */
 export function withBaseUri(document: string, baseUri: string): string {
-  return document.replace(/(?:\s*\{\{- |\{\{)\s*\.BaseURI\s*(?: -\}\}\s*|\}\})/g, () => baseUri);
+  return document
+    .replace(/(?<=^ {2})\/v1\/(?=\{key\}:$)/m, () => baseUri)
+    .replace(/(?:\s*\{\{- |\{\{)\s*\.BaseURI\s*(?: -\}\}\s*|\}\})/g, () => baseUri);
 }

@@ -3,7 +3,7 @@ SwaggerUIBundle({
   url: '/openapi',
   dom_id: 'main',
   tryItOutEnabled: true,
-  plugins: [{ wrapComponents: { responseBody: showValueAsText } }],
+  plugins: [{ wrapComponents: { responseBody: showValueAsText, response: omitProblemExample } }],
 });
 
 // Browsers may save the content of a field in the history of the tab, unless `autocomplete` is off.
@@ -16,5 +16,13 @@ function showValueAsText(Body, { React: { createElement } }) {
     const text = createElement(Body, { ...props, contentType: '' });
     const download = createElement(Body, { ...props, url: 'session' });
     return createElement('div', null, text, download);
+  };
+}
+
+/** All problem documents have the same members, which the schema Problem shows once. */
+function omitProblemExample(Response, { React: { createElement } }) {
+  return (props) => {
+    const response = props.response.deleteIn(['content', 'application/problem+json']);
+    return createElement(Response, { ...props, response });
   };
 }

@@ -55,6 +55,14 @@ describe('the page', () => {
     expect((await fetch(kask.url(key))).status).toBe(404);
   });
 
+  it('shows an opened POST on two screens', async () => {
+    const operation = tab.page.locator('#operations-sessions-writeSession');
+    await operation.locator('.opblock-summary-control').click();
+    await operation.getByText('The storage did not respond in time').waitFor();
+    await tab.screenshot('docs-post');
+    expect((await operation.boundingBox())?.height).toBeLessThan(2 * 1_080);
+  });
+
   it('offers the bytes of a value for download, without the key in the file name', async () => {
     const bytes = Buffer.from([0x00, 0xff, 0xc3]);
     await fetch(kask.url('secret-bytes'), { method: 'PUT', body: bytes });
