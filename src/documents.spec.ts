@@ -130,6 +130,23 @@ it('a page that suggests a path for anonymous sessions warns that traces may kee
   expect(pages.filter((page) => !/collector.*only.*`\/sessions\/v1\/`/.test(read(page)))).toEqual([]);
 });
 
+it('each failure in docs/guarantees.md names a test that exists', () => {
+  const rows = read('docs/guarantees.md').match(/^\| \*\*.*/gm) ?? [];
+  expect(rows).not.toEqual([]);
+  for (const row of rows) {
+    const [, title = '', file = ''] = /\[`?([^\]`]+)`?\]\(\.\.\/(test\/[^)]+)\) *\|$/.exec(row) ?? [];
+    expect(read(file)).toContain(title);
+  }
+});
+
+it('the code links to existing headings only', () => {
+  const files = readdirSync(path.join(root, 'src'), { recursive: true, encoding: 'utf8' });
+  const code = files.filter((file) => file.endsWith('.ts')).map((file) => read(`src/${file}`));
+  const links = code.join().match(/docs\/[\w/-]+\.md#[\w-]+/g) ?? [];
+  expect(links).not.toEqual([]);
+  expect(links.filter((link) => !anchorsOf(link.split('#')[0] as string).includes(link))).toEqual([]);
+});
+
 describe('the settings on a page', () => {
   const pages = ['docs/run/namespaces.md', 'docs/run/move-sessions.md'];
   const examples = pages.flatMap((page) =>

@@ -30,7 +30,10 @@ function describe(path: string): string {
   const key = keys.pop()!;
   const section = keys.reduce<SectionClass>((type, each) => settingsOf(type).get(each)!.section!, Settings);
   const value: unknown = Reflect.get(new section(), key);
-  const type = names ? `sections, each named by ${names.expected}` : expected;
+  // The error for a number names its range.
+  const type = names
+    ? `sections, each named by ${names.expected}`
+    : expected.replace(/^a whole number (?:of (\w+) )?from .*/, (_, unit?: string) => unit ?? 'a number');
   const initial = Array.isArray(value) ? `[${value.join(', ')}]` : String(value);
   const presence = required ? '; required' : value === undefined ? '' : `; default \`${initial}\``;
   const comment = comments.get(`${section.name}.${key}`);

@@ -8,7 +8,7 @@ interface ConnectionFix {
   code?: ConnectionError['code'];
   /** Matches a message of Cassandra, the driver or Node.js. */
   reason?: RegExp;
-  /** A reason as docs/run/operations.md shows it. */
+  /** A reason that matches, for the test of this entry. */
   example: string;
   /** Limits the fix to services with or without cassandra.tls. */
   isTls?: boolean;

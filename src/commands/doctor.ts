@@ -24,7 +24,6 @@ import { ExitCode, fail, type CheckResult, Terminal, warn } from './terminal.js'
 const TIMEOUT_MS = 25_000;
 
 interface Check {
-  /** The same name as in docs/run/operations.md. */
   name: string;
   /** The check runs only with this storage. If this is undefined, the check runs with every storage. */
   storage?: Settings['storage'];

@@ -112,6 +112,12 @@ describe('Kask', () => {
     expect(slow).toBeLessThanOrEqual(2 * 100);
   });
 
+  it('loses no session in an overload, and does not fall back', async () => {
+    const { failed, wrong, fallbacks } = await run(testbed([eqiad('surge', [12, 15], { load: 1.5 })]));
+    expect(failed).toBeGreaterThan(0);
+    expect({ wrong, fallbacks }).toEqual({ wrong: 0, fallbacks: 0 });
+  });
+
   it('sustains 80 % of the capacity while it is catching up', async () => {
     const faults = [eqiad('link cut', [12, 5]), eqiad('surge', [20, 15], { load: 0.74 })];
     expect(await run(testbed(faults, { processes: 2 }))).toMatchObject({ failed: 0 });

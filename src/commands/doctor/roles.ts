@@ -5,7 +5,7 @@ import { type CheckResult, ok, warn } from '../terminal.js';
 import type { Cluster } from './cluster.js';
 
 /** Contains no statement to copy, because a new replica denies every role until it is repaired. */
-const FIX = 'follow docs/run/cassandra.md#replicate-the-roles; ALTER KEYSPACE alone can lock out all roles';
+const FIX = 'follow docs/run/install.md#replicate-the-roles; ALTER KEYSPACE alone can lock out all roles';
 const REMOVE = 'follow docs/run/backup-and-restore.md#the-datacenter-does-not-come-back';
 
 /** Checks that Cassandra can verify the password and the permissions of Kask while a node or a datacenter is down. */

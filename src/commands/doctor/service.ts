@@ -14,7 +14,7 @@ const FAILOVER: Record<FailoverState, CheckResult> = {
   isolated: warn(
     'failover',
     'isolated: writes do not reach every datacenter',
-    'see docs/run/cassandra.md#failover',
+    'see docs/run/runbook.md#kaskdatacenterlost',
   ),
   remote: warn('failover', 'remote: a fallback to another datacenter is in use', SEE_OUTAGE),
 };

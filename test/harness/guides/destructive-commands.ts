@@ -21,7 +21,6 @@ const OVERWRITE = /(?<!>)> *\/etc\/kask\/(?:keys|config\.yaml|cassandra-password
 
 /** Commands that remove only what their own guide has created. */
 const HARMLESS = [
-  'nodetool clearsnapshot -t move -- sessions',
   'helm uninstall canary --namespace sessions',
   'helm uninstall canary --namespace sessions --ignore-not-found',
   'docker compose down --volumes',

@@ -36,7 +36,7 @@ const VERSION_WARNING = 'cqlsh was built against';
 
 /** The shell variables that the manual tells the operator to set. */
 const VARIABLES =
-  'lost=codfw new=codfw namespace=other keyspace=sessions old_role=kask_a unused_role=cassandra target=cassandra1.example.org';
+  'lost=codfw new=codfw namespace=other keyspace=sessions old_role=kask_a unused_role=cassandra';
 
 export type Datacenter = 'eqiad' | 'codfw';
 
@@ -50,7 +50,7 @@ interface Server {
 
 /**
  * The environment for the commands of the manual. Each datacenter has `kask`, `nodetool`, `cqlsh`, a replacement for `systemctl`,
- * and a Cassandra node with passwords and the settings of cassandra.md.
+ * and a Cassandra node with passwords and the settings of install.md.
  */
 export class GuideMachine {
   private readonly groups: number[] = [];
@@ -73,7 +73,7 @@ export class GuideMachine {
     const cluster = await CassandraCluster.start({
       datacenters: Object.fromEntries(datacenters.map((name) => [name, 1])),
       authentication: true,
-      yaml: parse(listingOf('cassandra.md', 'Role and permissions', 'yaml')) as Record<string, unknown>,
+      yaml: parse(listingOf('install.md', 'Settings for roles', 'yaml')) as Record<string, unknown>,
       jvmIn: (name) => {
         const { ports, jvmOptions } = servers.get(name) as Server;
         return [`-Dcassandra.jmx.local.port=${ports.jmx}`, `@${jvmOptions}`];

@@ -53,13 +53,8 @@ export function blocksOf(page: string): ManualBlock[] {
   });
 }
 
-/** Returns the blocks of install.md, with those of the sections of cassandra.md that its step 4 links to. */
 export function installationBlocks(): ManualBlock[] {
-  const blocks = blocksOf('install.md').filter(({ isRun }) => isRun);
-  const sections = ['Replicate the roles', 'Create an administrator', 'Close the built-in superuser'];
-  const linked = blocksOf('cassandra.md').filter(({ heading }) => sections.includes(heading));
-  const step5 = blocks.findIndex(({ script }) => script.includes('cqlsh'));
-  return [...blocks.slice(0, step5), ...linked, ...blocks.slice(step5)];
+  return blocksOf('install.md').filter(({ isRun }) => isRun);
 }
 
 /** A fenced code block in Markdown. */

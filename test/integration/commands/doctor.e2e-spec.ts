@@ -379,7 +379,7 @@ describe('a node above the guardrail for disk usage', () => {
   });
   afterAll(() => cluster?.stop());
 
-  it('is named in the log and by doctor', async () => {
+  it('refuses writes and logouts but no reads, and is named in the log and by doctor', async () => {
     const settings = { cassandra: { hosts: cluster.contactPoints, authentication: SERVICE_ROLE } };
     const kask = await KaskProcess.start(settings);
     await patiently(async () => {
@@ -387,6 +387,9 @@ describe('a node above the guardrail for disk usage', () => {
       const reasons = kask.logs().flatMap(({ method, reason }) => (method === 'PUT' ? [reason] : []));
       expect(reasons).toContainEqual(expect.stringContaining(REASON));
     }, 60_000);
+    await kask.http.put(kask.path('key')).send('Ada').expect(503);
+    await kask.http.delete(kask.path('key')).expect(503);
+    await kask.http.get(kask.path('absent')).expect(404);
     await kask.kill();
     expect((await doctor(settings)).failures).toEqual(
       ['write', 'delete'].map((what): unknown =>

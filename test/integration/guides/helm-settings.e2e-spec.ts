@@ -7,8 +7,8 @@ import { REPOSITORY } from '../../harness/repository.js';
 // Downloads Helm the first time.
 beforeAll(fetchHelm, 300_000);
 
-it.each(['backup-and-restore.md', 'cassandra.md'])('the Helm value in %s turns off the fallback', (page) => {
-  const text = readFileSync(path.join(REPOSITORY, 'docs/run', page), 'utf8');
+it('the Helm value in backup-and-restore.md turns off the fallback', () => {
+  const text = readFileSync(path.join(REPOSITORY, 'docs/run/backup-and-restore.md'), 'utf8');
   const [, name = ''] = /remote_fallback: false` \(Helm: `([\w.]+)`\)/.exec(text) ?? [];
   const values = name.split('.').reduceRight<unknown>((value, key) => ({ [key]: value }), false);
   const { config } = new ChartRelease(values as object, { files: productionValues('sessionstore', 'eqiad') });

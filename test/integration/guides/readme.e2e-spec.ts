@@ -1,6 +1,8 @@
 import { mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { stripVTControlCharacters } from 'node:util';
+import { readable } from '../../../scripts/readable-log.js';
 import { sharedCassandra, uniqueKeyspace } from '../../harness/cassandra/shared-cluster.js';
 import { createFreshClone, runInClone } from '../../harness/guides/fresh-clone.js';
 import { ProcessReaper } from '../../harness/system/process-reaper.js';
@@ -46,8 +48,13 @@ describe('README.md', () => {
   it('starts the service and stores a session in the quick start', async () => {
     const [first = '', ...requests] = commandsOf('Quick start');
     const kask = await start(first.replace('npm ci && ', ''));
-    const output =
-      blocks.find(({ heading, info }) => heading === 'Quick start' && info === 'text')?.text ?? '';
+    const [started = '', output = ''] = blocks.flatMap(({ heading, info, text }) =>
+      heading === 'Quick start' && info === 'text' ? [text] : [],
+    );
+    const shown = kask.stdout.trim().split('\n').map(readable).join('').trimEnd();
+    expect(stripVTControlCharacters(shown)).toMatch(
+      printed(started.replace('12:00:00', '…').replaceAll('http://127.0.0.1:8080', kask.origin)),
+    );
     const script = requests.join('\n').replace('http://127.0.0.1:8080', kask.origin);
     expect(run(script).trimEnd()).toMatch(printed(output));
     expect((await fetch(`${kask.origin}/docs`)).status).toBe(200);

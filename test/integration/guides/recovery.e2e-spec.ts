@@ -288,8 +288,8 @@ describe('an operator of two datacenters with passwords', () => {
       const report = await machine.run('KASK_CASSANDRA_REMOTE_FALLBACK=true kask doctor', 'eqiad');
       expect(report).toContain('replication in codfw: no replicas');
       expect(report).not.toMatch(/append a node|fallback to codfw/);
-      await follow('Add a datacenter', 'eqiad');
-      await follow('Repairs', 'codfw');
+      await follow('Add a datacenter', 'eqiad', 'ALTER');
+      await follow('Add a datacenter', 'codfw', 'repair');
     });
     for (const datacenter of BOTH) configure(datacenter, { hosts: machine.cluster.contactPoints });
     await restartKask('eqiad', { remote_fallback: true });

@@ -15,9 +15,10 @@ describe("the manual's changes of the replication, beside a datacenter without r
   }, BOOT_MS);
   afterAll(() => cluster.stop());
 
-  /** Executes the page's statement for the sessions, and returns their replication. */
-  async function alter(page: string, variable: string): Promise<unknown> {
-    const lines = blocksOf(page).flatMap(({ script }) => script.split('\n'));
+  /** Executes the statement for the sessions below a heading, and returns their replication. */
+  async function alter(section: string, variable: string): Promise<unknown> {
+    const blocks = blocksOf('backup-and-restore.md').filter(({ heading }) => heading === section);
+    const lines = blocks.flatMap(({ script }) => script.split('\n'));
     const statement = lines.find((line) => line.startsWith('ALTER KEYSPACE sessions'));
     const script = `${variable}; cat <<EOF\n${statement}\nEOF`;
     await cluster.execute(execFileSync('bash', ['-c', script], { encoding: 'utf8' }));
@@ -28,10 +29,13 @@ describe("the manual's changes of the replication, beside a datacenter without r
   }
 
   it('remove only the replicas of the lost datacenter', async () => {
-    expect(await alter('backup-and-restore.md', 'lost=codfw')).toEqual({ class: STRATEGY, eqiad: '5' });
+    expect(await alter('The datacenter does not come back', 'lost=codfw')).toEqual({
+      class: STRATEGY,
+      eqiad: '5',
+    });
   });
 
   it('add replicas only to the new datacenter', async () => {
-    expect(await alter('cassandra.md', 'new=codfw')).toEqual({ class: STRATEGY, eqiad: '5', codfw: '3' });
+    expect(await alter('Add a datacenter', 'new=codfw')).toEqual({ class: STRATEGY, eqiad: '5', codfw: '3' });
   });
 });

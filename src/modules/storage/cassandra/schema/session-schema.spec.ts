@@ -1,5 +1,3 @@
-import { readFileSync } from 'node:fs';
-import path from 'node:path';
 import { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../../config/settings.js';
 import { factsOf } from './live-schema.js';
@@ -20,9 +18,10 @@ const withoutComments = (cql: string): string =>
     .replaceAll(/\s+/g, ' ')
     .trim();
 
-it('docs/run/cassandra.md contains the printed schema with the reasons', () => {
-  const document = readFileSync(path.resolve(__dirname, '../../../../../docs/run/cassandra.md'), 'utf8');
-  expect(document).toContain(`\n\`\`\`sql\n${describeSchemas(schemasOf())}\`\`\`\n`);
+it('prints the reason above each option', () => {
+  const lines = describeSchemas(schemasOf()).split('\n');
+  const above = lines.flatMap((line, i) => (/^ +(WITH|AND) /.test(line) ? [lines[i - 1]] : []));
+  expect(above).toEqual(schemasOf()[0]!.options.map((): unknown => expect.stringMatching(/^ +-- /)));
 });
 
 it('deletes are kept at least as long as the sessions of each table', () => {

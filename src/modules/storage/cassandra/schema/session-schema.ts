@@ -7,7 +7,7 @@ export type OptionValue = number | string | Readonly<Record<string, string>>;
 export interface TableOption {
   name: string;
   value: OptionValue;
-  /** Printed as a comment, also in docs/run/cassandra.md. */
+  /** Printed as a comment. */
   reason: string;
 }
 
