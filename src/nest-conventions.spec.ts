@@ -391,6 +391,13 @@ describe('exception filters', () => {
     },
   );
 
+  it('the message of a 4xx is not logged, because it may quote a key from a header or the body', async () => {
+    thrown = new UnauthorizedException(`Unknown session ${KEY}`);
+    await kask.http.get('/widgets').set('cookie', `session=${KEY}`).expect(401);
+    expect(await kask.waitForLog(({ status }) => status === 401)).toMatchObject({ reason: 'Unauthorized' });
+    expect(kask.stdout).not.toContain(SECRET);
+  });
+
   it('the message of an unexpected error is logged only if the route has no key, and never answered', async () => {
     thrown = new TypeError('The reason');
     for (const path of ['/widgets?id=1', `/widgets?id=${KEY}`, `${kask.path(KEY)}/widgets`])

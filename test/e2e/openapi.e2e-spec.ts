@@ -151,7 +151,7 @@ const SERVICES = {
 };
 
 const ajv = new Ajv({ strict: false, validateFormats: false, allErrors: true });
-const source = SOURCE.replace('  /v1/{key}:', `  ${KEY_PATH}:`);
+const source = SOURCE.replaceAll('  /v1/{key}', `  ${KEY_PATH}`);
 const document = resolved(parse(source)) as OpenapiDocument;
 let kask: Application;
 
@@ -161,7 +161,10 @@ describe('the document', () => {
   it('is served with the base URI, and with only the paths that the port serves', async () => {
     await kask.http.get('/openapi').expect('content-type', 'application/x-yaml');
     expect(await servedAt(kask.origin)).toEqual(documentWithout('/metrics', '/top'));
-    expect(await servedAt(kask.management)).toEqual(documentWithout(KEY_PATH));
+    const others = Object.keys(document.paths).filter(
+      (name) => !/^(\/(healthz|metrics|top|openapi)|x-)/.test(name),
+    );
+    expect(await servedAt(kask.management)).toEqual(documentWithout(...others));
   });
 
   it('has only paths that begin with a slash, and no template', () => {

@@ -1,4 +1,4 @@
-import { ServerResponse } from 'node:http';
+import { ServerResponse, STATUS_CODES } from 'node:http';
 import { type ArgumentsHost, Catch, type ExceptionFilter } from '@nestjs/common';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { stackWithoutMessage } from '../../logging/error-stack.js';
@@ -50,11 +50,11 @@ export class ProblemFilter implements ExceptionFilter {
       error,
       (message) => !request.is404 && !keys.some((key) => quotes(message, key)),
     );
-    // A client's mistake needs no stack trace.
-    if (error instanceof Problem || (!hasKey && problem.getStatus() < 500))
-      return { problem, reason: problem.detail };
+    if (error instanceof Problem) return { problem, reason: problem.detail };
     if (error instanceof StorageError)
       return { problem, reason: error.detail ? `${problem.detail}: ${error.detail}` : problem.detail };
+    // The message about a client's mistake often quotes the client, and a header or a body may contain a key.
+    if (problem.getStatus() < 500) return { problem, reason: String(STATUS_CODES[problem.getStatus()]) };
     return {
       problem,
       reason: hasKey ? stackWithoutMessage(error) : (error instanceof Error && error.stack) || String(error),

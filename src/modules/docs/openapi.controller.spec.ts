@@ -17,3 +17,8 @@ describe('withBaseUri', () => {
     expect(withBaseUri('{{.BaseURI}}', '/$&/')).toBe('/$&/');
   });
 });
+
+it('replaces the default base URI in each path of a session, and nowhere else', () => {
+  const paths = (baseUri: string) => `  ${baseUri}{key}:\n  ${baseUri}{key}/ttl:\n  /v1/notes:\n`;
+  expect(withBaseUri(paths('/v1/'), '/sessions/v1/')).toBe(paths('/sessions/v1/'));
+});

@@ -4,6 +4,7 @@ import type { FastifyRequest } from 'fastify';
 import { installedFile } from '../../config/build-info.js';
 import { readText } from '../../config/files/files.js';
 import { Settings } from '../../config/settings.js';
+import { MANAGEMENT_PATHS } from '../../http/base-uris.service.js';
 import { isOnManagementPort } from '../../http/connections/connections.service.js';
 import { Public } from '../access/access.decorators.js';
 
@@ -19,14 +20,14 @@ export class OpenapiController {
   constructor({ openapi_spec, base_uri, management }: Settings) {
     const given = openapi_spec && readText(openapi_spec);
     // Our own document replaces a file that cannot be read. The settings have warned about that file.
-    const documentWithout = (paths: string[]): string =>
+    const documentWith = (isServed: (path: string) => boolean): string =>
       withBaseUri(
-        typeof given === 'string' ? given : withoutPaths(readFileSync(OWN_DOCUMENT, 'utf8'), paths),
+        typeof given === 'string' ? given : filterPaths(readFileSync(OWN_DOCUMENT, 'utf8'), isServed),
         base_uri,
       );
     this.documents = {
-      main: documentWithout(management ? ['/metrics', '/top'] : ['/top']),
-      management: documentWithout(['/v1/{key}']),
+      main: documentWith((path) => path !== '/top' && !(management && path === '/metrics')),
+      management: documentWith((path) => MANAGEMENT_PATHS.includes(path)),
     };
   }
 
@@ -37,19 +38,19 @@ export class OpenapiController {
   }
 }
 
-/** Removes each path with the lines that are indented below it. Parsing the YAML would slow down the start. */
-function withoutPaths(document: string, paths: string[]): string {
+/** Removes other paths, with the lines that are indented below them. Parsing the YAML would slow down the start. */
+function filterPaths(document: string, isKept: (path: string) => boolean): string {
   return document.replace(/^ {2}(\/\S*):\n(?: {4}.*\n|\n)*/gm, (item, path: string) =>
-    paths.includes(path) ? '' : item,
+    isKept(path) ? item : '',
   );
 }
 
 /**
- * Replaces `/v1/` in the path `/v1/{key}` of our document. In a template for the Go service, replaces `{{- .BaseURI -}}`, in any spacing
+ * Replaces `/v1/` in the paths of our document that begin with `/v1/{key}`. In a template for the Go service, replaces `{{- .BaseURI -}}`, in any spacing
  * that Go allows: a dash removes the white space on its side.
  */
 export function withBaseUri(document: string, baseUri: string): string {
   return document
-    .replace(/(?<=^ {2})\/v1\/(?=\{key\}:$)/m, () => baseUri)
+    .replace(/(?<=^ {2})\/v1\/(?=\{key\})/gm, () => baseUri)
     .replace(/(?:\s*\{\{- |\{\{)\s*\.BaseURI\s*(?: -\}\}\s*|\}\})/g, () => baseUri);
 }

@@ -22,7 +22,10 @@ function showValueAsText(Body, { React: { createElement } }) {
 /** All problem documents have the same members, which the schema Problem shows once. */
 function omitProblemExample(Response, { React: { createElement } }) {
   return (props) => {
-    const response = props.response.deleteIn(['content', 'application/problem+json']);
-    return createElement(Response, { ...props, response });
+    const isProblem = props.response.hasIn(['content', 'application/problem+json']);
+    return createElement(Response, {
+      ...props,
+      response: isProblem ? props.response.delete('content') : props.response,
+    });
   };
 }

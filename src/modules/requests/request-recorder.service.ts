@@ -90,7 +90,7 @@ export class RequestRecorderService implements RequestRecorder, OnModuleInit {
   private log(reply: FastifyReply, outcome: Outcome): void {
     const { route, status, durationMs } = outcome;
     // Probes and scrapes repeat every few seconds, and ReadinessService logs why a process is not ready.
-    if (MANAGEMENT_PATHS.includes(route) && status !== 500) return;
+    if (MANAGEMENT_PATHS.includes(route) && !(status >= 500 && reply.failure)) return;
     const level = levelOf(reply, outcome);
     if (!this.logger.isLevelEnabled(level)) return;
     const { method, trace, session, sessionBaseUri, headers } = reply.request;

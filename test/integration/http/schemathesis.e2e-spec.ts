@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
@@ -31,8 +31,7 @@ afterAll(() => rmSync(directory, { recursive: true, force: true }));
 async function runSchemathesis(kask: KaskProcess): Promise<{ status: number; summary: string }> {
   const args = ['--config-file', path.join(HOOKS, 'schemathesis.toml'), 'run', `${kask.origin}/openapi`];
   const checks = ['--checks', 'all', '--exclude-checks', 'unsupported_method', '--max-failures', '1'];
-  // `/top` is on the management port, where sessions are not.
-  const how = [...checks, '--exclude-path', '/top', '--seed', '1', '--max-examples', String(EXAMPLES)];
+  const how = [...checks, '--seed', '1', '--max-examples', String(EXAMPLES)];
   const env = {
     ...process.env,
     PYTHONPATH: HOOKS,
@@ -69,7 +68,9 @@ describe('schemathesis', () => {
   });
 
   it('finds an undocumented status', async () => {
-    const document = readFileSync(path.join(REPOSITORY, 'openapi/kask.yaml'), 'utf8');
+    const plain = await KaskProcess.start(SETTINGS);
+    const document = await (await fetch(`${plain.origin}/openapi`)).text();
+    await plain.stop();
     const file = path.join(directory, 'openapi.yaml');
     writeFileSync(file, document.replaceAll(/ +'404':\n +\$ref: .*\n/g, ''));
     const kask = await KaskProcess.start({ ...SETTINGS, openapi_spec: file });

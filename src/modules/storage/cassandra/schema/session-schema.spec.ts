@@ -21,7 +21,7 @@ const withoutComments = (cql: string): string =>
 it('prints the reason above each option', () => {
   const lines = describeSchemas(schemasOf()).split('\n');
   const above = lines.flatMap((line, i) => (/^ +(WITH|AND) /.test(line) ? [lines[i - 1]] : []));
-  expect(above).toEqual(schemasOf()[0]!.options.map((): unknown => expect.stringMatching(/^ +-- /)));
+  expect(above).toEqual(schemasOf()[0].options.map((): unknown => expect.stringMatching(/^ +-- /)));
 });
 
 it('deletes are kept at least as long as the sessions of each table', () => {
