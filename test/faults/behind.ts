@@ -49,7 +49,9 @@ export const BEHIND_SCENARIOS: Scenario[] = [
       await references?.eqiad.crash();
       await forAll(eqiad, (node) => cluster.kill(node));
       users.moveTo('codfw');
-      await users.visit(OUTAGE, 'codfw, in the outage');
+      const failures = failuresIn(await users.visit(OUTAGE, 'codfw, in the outage'));
+      // Only logouts need the lost datacenter.
+      expect(failures.filter((failure) => !/^DELETE 50[34]/.test(failure))).toEqual([]);
       // Only the hints have the logouts now.
       await services.codfw.startAnew();
       await testbed.restart(eqiad);

@@ -78,6 +78,19 @@ describe('Kask', () => {
     expect(await run(light(faults))).toMatchObject({ wrong: 0, fallbacks: 0 });
   });
 
+  it('fails requests for less than 35 s if the local nodes go dark before the other datacenter has caught up', async () => {
+    const faults = [
+      codfw('nodes killed', [5, 60]),
+      codfw('hints late', [5, 180]),
+      eqiad('nodes dark', [75, 90]),
+    ];
+    const { failed, fallbacks } = await run(light(faults));
+    const seconds = failed / light(faults).perSecond[0]!;
+    expect(seconds).toBeGreaterThan(5);
+    expect(seconds).toBeLessThan(35);
+    expect(fallbacks).toBe(1);
+  });
+
   it('falls back once if some rows of six nodes lack a quorum', async () => {
     const faults = [eqiad('nodes killed', [5, 70], { nodes: [4, 6] })];
     expect(await run(light(faults, { nodesPerDatacenter: 6 }))).toMatchObject({ fallbacks: 1 });
@@ -113,7 +126,7 @@ describe('Kask', () => {
   });
 
   it('loses no session in an overload, and does not fall back', async () => {
-    const { failed, wrong, fallbacks } = await run(testbed([eqiad('surge', [12, 15], { load: 1.5 })]));
+    const { failed, wrong, fallbacks } = await run(testbed([eqiad('surge', [12, 15], { load: 3 })]));
     expect(failed).toBeGreaterThan(0);
     expect({ wrong, fallbacks }).toEqual({ wrong: 0, fallbacks: 0 });
   });

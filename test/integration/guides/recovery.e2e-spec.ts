@@ -224,7 +224,7 @@ describe('an operator of two datacenters with passwords', () => {
       'eqiad',
     );
     for (const datacenter of BOTH) configure(datacenter, { table: 'values2' });
-    await users.during('eqiad', () => follow('A datacenter is down', 'eqiad'));
+    await users.during('eqiad', () => follow('Switch to a new table', 'eqiad'));
     await restartKask('eqiad');
     users.markLoggedOut();
     await users.checkAll('eqiad');
