@@ -209,10 +209,10 @@ describe('the MediaWiki extension with a failing service', () => {
         'POST GET POST',
       ],
       [
-        'sends a delete once after two timeouts',
+        'still sends and repeats a delete after two timeouts',
         'set set delete',
-        ['silence', 'silence', unavailable],
-        'POST POST DELETE',
+        ['silence', 'silence', unavailable, deleted],
+        'POST POST DELETE DELETE',
       ],
       [
         'uses another store after two timeouts',
@@ -229,8 +229,8 @@ describe('the MediaWiki extension with a failing service', () => {
       [
         'goes on after deletes that hang',
         'delete delete set',
-        ['silence', 'silence', created],
-        'DELETE DELETE POST',
+        ['silence', 'silence', 'silence', 'silence', created],
+        'DELETE DELETE DELETE DELETE POST',
       ],
       ['goes on after quick failures', 'set set set', [unavailable, unavailable, created], 'POST POST POST'],
     ])('%s', async (_title, calls, given, sent) => {
