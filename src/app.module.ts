@@ -1,13 +1,16 @@
 import { type DynamicModule, Module } from '@nestjs/common';
+import { baseUrisOf } from './config/namespaces/namespaces.js';
 import { APP_OPTIONS, SettingsModule } from './config/settings.module.js';
 import type { Settings } from './config/settings.js';
 import type { SettingsSource } from './config/reader/settings-source.js';
 import { TlsModule } from './http/tls/tls.module.js';
 import { type Log, LoggingModule } from './logging/logging.module.js';
+import { AccessModule } from './modules/access/access.module.js';
 import { DocsModule, DocsPageModule } from './modules/docs/docs.module.js';
 import { HealthModule } from './modules/health/health.module.js';
 import { MetricsModule } from './modules/metrics/metrics.module.js';
 import { TopModule } from './modules/namespaces/namespaces.module.js';
+import { RequestsModule } from './modules/requests/requests.module.js';
 import { SessionsModule } from './modules/sessions/sessions.module.js';
 import { StorageModule } from './modules/storage/storage.module.js';
 
@@ -22,6 +25,8 @@ export interface AppOptions {
   imports: [
     SettingsModule,
     LoggingModule,
+    RequestsModule,
+    AccessModule,
     SessionsModule,
     StorageModule,
     HealthModule,
@@ -30,7 +35,7 @@ export interface AppOptions {
   ],
 })
 export class AppModule {
-  /** Adds what depends on the settings. Without this, a test has the default settings and no store. */
+  /** Adds the store, the routes of sessions, and the other modules that depend on the settings. */
   static register(options: AppOptions): DynamicModule {
     const { storage, tls, management, docs_page } = options.settings;
     return {
@@ -38,6 +43,7 @@ export class AppModule {
       global: true,
       imports: [
         StorageModule.forRoot(storage),
+        ...baseUrisOf(options.settings).map((path) => SessionsModule.forBaseUri(path)),
         ...(tls ? [TlsModule] : []),
         ...(management ? [TopModule] : []),
         ...(docs_page ? [DocsPageModule] : []),

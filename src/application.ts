@@ -5,13 +5,12 @@ import { PARAMS_PROVIDER_TOKEN, PinoLogger } from 'nestjs-pino';
 import { AppModule, type AppOptions } from './app.module.js';
 import { Settings } from './config/settings.js';
 import { createFastifyAdapter } from './http/fastify-adapter.js';
-import { HttpHooksService } from './http/http-hooks.service.js';
 import { ServersService } from './http/servers.service.js';
 import { FrameworkLogger } from './logging/logger.js';
 import { GracefulShutdownService } from './modules/health/graceful-shutdown.service.js';
 
 /** Creates the application, and resolves when it listens. */
-export async function start(options: AppOptions): Promise<INestApplication> {
+export async function bootstrap(options: AppOptions): Promise<INestApplication> {
   const { settings, log } = options;
   const app = await NestFactory.create(
     AppModule.register(options),
@@ -37,7 +36,6 @@ export async function configure(app: INestApplication): Promise<void> {
 /** Replaces `app.listen`, which knows neither the management port nor the mode of a Unix socket. Resolves with the origins. */
 export async function listen(app: INestApplication): ReturnType<ServersService['listen']> {
   await app.init();
-  app.get(HttpHooksService).requireContract();
   return app.get(ServersService).listen();
 }
 

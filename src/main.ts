@@ -1,5 +1,37 @@
 #!/usr/bin/env node
 import 'reflect-metadata';
+import { isatty } from 'node:tty';
+import type { CommandContext } from './commands/command-line.js';
+import { ExitCode } from './commands/terminal.js';
+import { stackWithoutMessage } from './logging/error-stack.js';
+
+/** Runs the service until a signal stops it. Resolves with the exit code. */
+async function serve({ source, signals }: CommandContext): Promise<number> {
+  const { settings, warnings } = source.load();
+  const { LogOutputs } = await import('./logging/logger.js');
+  const log = new LogOutputs(settings);
+  for (const warning of warnings) log.logger.warn(warning);
+  process.on('uncaughtException', (error) => {
+    log.logger.fatal({ reason: stackWithoutMessage(error) }, 'uncaught exception');
+    void log.end().finally(() => process.exit(ExitCode.internalError));
+  });
+  // Renewal hooks and log rotation send SIGHUP to ask for a reload. In a terminal, the signal means that the terminal has
+  // closed, and the process has to end.
+  if (![0, 1, 2].some(isatty))
+    process.on('SIGHUP', () => log.logger.info('SIGHUP ignored: reloads need no signal'));
+
+  try {
+    // `bootstrap` calls NestFactory. It has a file of its own, so that the other commands start without loading Nest.
+    const { bootstrap, stop } = await import('./application.js');
+    const starting = bootstrap({ settings, source, log });
+    const early = await Promise.race([signals.first, starting.then(() => undefined)]);
+    if (!early) return await stop(await starting, { signal: await signals.first, second: signals.second });
+    log.logger.info({ signal: early }, 'stopped before listening');
+    return ExitCode.ok;
+  } finally {
+    await log.end();
+  }
+}
 
 // Without a listener, SIGUSR1 opens the debugger of Node.js, through which every local user can read the sessions.
 // Node.js 20 lacks --disable-sigusr1. The option --inspect still works.
@@ -10,4 +42,4 @@ process.setSourceMapsEnabled(true);
 const { runCommandLine } = await import('./commands/run-command-line.js');
 
 // Connections and timers that are still open must not keep the process running.
-process.exit(await runCommandLine(process.argv.slice(2)));
+process.exit(await runCommandLine(process.argv.slice(2), serve));

@@ -7,6 +7,9 @@ export interface CommandContext {
   signals: StopSignals;
 }
 
+/** The work of a command. Resolves with the exit code. */
+export type Task = (context: CommandContext) => Promise<number>;
+
 /** The command line is wrong, or lacks a setting that the command needs. */
 export class UsageError extends Error {
   override readonly name = 'UsageError';

@@ -5,7 +5,7 @@ const DEFAULT = '/etc/kask/config.yaml';
 
 /** Parses a command line without running its command. */
 async function parse(line: string): Promise<{ command?: string; args?: string[]; output: string }> {
-  const program = createProgram(() => Promise.resolve());
+  const program = createProgram(jest.fn(), jest.fn());
   let output = '';
   const write = (text: string) => (output += text);
   const capture = (command: Command): void => {

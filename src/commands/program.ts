@@ -2,24 +2,21 @@ import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { buildInfo } from '../config/build-info.js';
 import { likelySpelling } from '../config/reader/unknown-names.js';
-import type { CommandContext } from './command-line.js';
+import type { Task } from './command-line.js';
 import type { Replicas } from './schema.js';
 
 /** The default configuration file is the first of these that exists. The image of the Go service uses the second path. */
 const CONFIG_FILES = ['/etc/kask/config.yaml', '/etc/mediawiki-services-kask/config.yaml'];
 
 /**
- * Runs the task of a command, which resolves with the exit code. Each task imports its module, because most commands start
+ * Runs the task of a command. Each task imports its module, because most commands start
  * faster without Nest and the driver of Cassandra.
  * @param options.handlesSignals whether the task ends by itself at a signal. By default, the first signal ends the process.
  */
-export type Run = (
-  task: (context: CommandContext) => Promise<number>,
-  options?: { handlesSignals: boolean },
-) => Promise<void>;
+export type Run = (task: Task, options?: { handlesSignals: boolean }) => Promise<void>;
 
 /** Defines all commands and options. Parsing throws a CommanderError instead of ending the process. */
-export function createProgram(run: Run): Command {
+export function createProgram(run: Run, serve: Task): Command {
   const config = new Option('--config <file>', 'the settings; KASK_CONFIG changes the default')
     .default(process.env.KASK_CONFIG || (CONFIG_FILES.find((file) => existsSync(file)) ?? CONFIG_FILES[0]))
     .argParser(parsePath);
@@ -39,7 +36,7 @@ export function createProgram(run: Run): Command {
   addOperatorCommands(program, run);
   addSchemaCommands(program, run);
   addNamespaceCommands(program, run);
-  addService(program, run);
+  addService(program, run, serve);
   return program;
 }
 
@@ -53,7 +50,7 @@ export function normalizeArguments(given: string[]): string[] {
 }
 
 /** Has to be called last, because commands inherit `allowExcessArguments` when they are added. */
-function addService(program: Command, run: Run): void {
+function addService(program: Command, run: Run, serve: Task): void {
   program
     .helpCommand(true)
     .allowExcessArguments()
@@ -61,7 +58,7 @@ function addService(program: Command, run: Run): void {
     .action(({ checkConfig, hashKey }: { checkConfig?: true; hashKey?: true }) => {
       if (checkConfig) return run(async (context) => (await import('./check-config.js')).run(context));
       if (hashKey) return run(async (context) => (await import('./hash-key.js')).run(context));
-      return run(async (context) => (await import('./serve.js')).run(context), { handlesSignals: true });
+      return run(serve, { handlesSignals: true });
     });
 }
 

@@ -3,13 +3,13 @@ import { CommanderError } from 'commander';
 import { InvalidSettings, SettingsSource } from '../config/reader/settings-source.js';
 import { StartError } from '../config/start-error.js';
 import { StorageError } from '../modules/storage/storage-error.js';
-import { UsageError } from './command-line.js';
+import { type Task, UsageError } from './command-line.js';
 import { createProgram, normalizeArguments } from './program.js';
 import { StopSignals } from './stop-signals.js';
 import { ExitCode } from './terminal.js';
 
-/** Runs the command that the arguments name. Resolves with the exit code. */
-export async function runCommandLine(args: string[]): Promise<number> {
+/** Runs the command that the arguments name, or `serve` if they name none. Resolves with the exit code. */
+export async function runCommandLine(args: string[], serve: Task): Promise<number> {
   const signals = new StopSignals();
   let exitCode: number = ExitCode.ok;
   const program = createProgram(async (task, options) => {
@@ -17,7 +17,7 @@ export async function runCommandLine(args: string[]): Promise<number> {
     const run = () => task({ source, signals });
     if (options?.handlesSignals) exitCode = await run();
     else exitCode = await Promise.race([printAll(run), signals.first.then(exitCodeOf)]);
-  });
+  }, serve);
   return program.parseAsync(normalizeArguments(args), { from: 'user' }).then(() => exitCode, reportError);
 }
 

@@ -1,17 +1,13 @@
 import { Injectable } from '@nestjs/common';
 import type { FastifyRequest } from 'fastify';
-import { namespacesOf } from '../config/namespaces/namespaces.js';
+import { baseUrisOf } from '../config/namespaces/namespaces.js';
 import { Settings } from '../config/settings.js';
 import { isOnManagementPort } from './connections/connections.service.js';
 
 declare module 'fastify' {
   interface FastifyRequest {
-    /** Set by HttpHooksService if the request is for a session, even an invalid one. */
+    /** Set by RequestHooksService if the request is for a session, even an invalid one. */
     sessionBaseUri?: string;
-  }
-  interface FastifyContextConfig {
-    /** Set by SessionsModule on each route of SessionsController. */
-    isForSession?: boolean;
   }
 }
 
@@ -24,11 +20,11 @@ export const MANAGEMENT_PATHS = [...ENDPOINTS, '/top'];
 /** The base URIs of all namespaces. SessionsController is mounted at each of them. */
 @Injectable()
 export class BaseUrisService {
-  readonly all: readonly string[];
+  private readonly all: readonly string[];
   private readonly showsPaths: boolean;
 
   constructor(settings: Settings) {
-    this.all = [...new Set(namespacesOf(settings).map(({ base_uri }) => base_uri))];
+    this.all = baseUrisOf(settings);
     this.showsPaths = settings.problem_instance === 'path';
   }
 

@@ -1,7 +1,7 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { HEALTH_PATHS } from './base-uris.service.js';
 import type { HttpConnection } from './connections/connection.js';
-import { Problem } from './problems/problem.js';
+import { ProblemException } from './problems/problem.exception.js';
 import { sendContinue } from './request-rules.js';
 import { discardBody, hasBody } from './connections/unread-body.js';
 
@@ -9,7 +9,7 @@ import { discardBody, hasBody } from './connections/unread-body.js';
 export const MAX_BODY_BYTES = 64 * 1024;
 export const METHODS_WITH_BODY = ['POST', 'PUT', 'PATCH', 'DELETE'];
 
-const NOT_JSON = new Problem('unsupported_media_type', 'The body has to be application/json');
+const NOT_JSON = new ProblemException('unsupported_media_type', 'The body has to be application/json');
 
 /**
  * Lets Fastify parse JSON for `@Body()`. Fastify parses before the guards run, so the value of a session is left to a pipe, which

@@ -1,8 +1,7 @@
 import { type IncomingMessage, maxHeaderSize, METHODS } from 'node:http';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
-import type { FastifyReply, FastifyRequest, FastifyServerOptions, RouteOptions } from 'fastify';
+import type { FastifyReply, FastifyRequest, FastifyServerOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
-import { BaseUrisService } from './base-uris.service.js';
 import { MAX_BODY_BYTES, METHODS_WITH_BODY } from './body-parsing.js';
 import { portOf } from './connections/connections.service.js';
 import { createServer } from './server.js';
@@ -10,7 +9,7 @@ import { serverTlsOptions } from './tls/server-tls.service.js';
 
 declare module 'fastify' {
   interface FastifyInstance {
-    /** Answers a request whose target the router cannot decode. HttpHooksService adds this method. */
+    /** Answers a request whose target the router cannot decode. RequestHooksService adds this method. */
     refuseMalformedUrl(request: FastifyRequest, reply: FastifyReply): void;
   }
 }
@@ -43,26 +42,5 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
   // Health checks answer every method.
   for (const method of METHODS)
     fastify.addHttpMethod(method, { hasBody: METHODS_WITH_BODY.includes(method), overrideExisting: true });
-  const baseUris = new BaseUrisService(settings);
-  fastify.addHook('onRoute', (route) => {
-    const fault = faultOfRoute(route, baseUris);
-    if (fault) throw new Error(`The route ${route.url} ${fault}`);
-  });
   return adapter;
-}
-
-/** Returns why a route would skip the checks of sessions, or hide a session. */
-function faultOfRoute(
-  { url, config, constraints }: RouteOptions,
-  baseUris: BaseUrisService,
-): string | undefined {
-  if (constraints?.port === 'management' || baseUris.isSessionRoute(url)) return undefined;
-  if (config?.isForSession)
-    return 'of SessionsController has to begin with a base URI and :key, without a prefix or version';
-  const baseUri = baseUris.of(url);
-  // Every route is below the base URI `/`. A new route takes precedence over a key there, as `/metrics` does.
-  if (baseUri === '/' && !url.startsWith('/:')) return undefined;
-  // The router prefers `notes` to `:key`, which hides the session `notes`. `:id/echo` gets keys that no hook has checked.
-  const collides = baseUri !== undefined && /^(:|[^/*][^/]*$)/.test(url.slice(baseUri.length));
-  return collides ? `collides with the keys of sessions, ${baseUri}:key` : undefined;
 }

@@ -3,24 +3,22 @@ import { APP_FILTER } from '@nestjs/core';
 import { SettingsModule } from '../config/settings.module.js';
 import { LoggingModule } from '../logging/logging.module.js';
 import { ConnectionsService } from './connections/connections.service.js';
-import { HttpHooksService } from './http-hooks.service.js';
 import { httpMetrics } from './http.metrics.js';
 import { ProblemFilter } from './problems/problem.filter.js';
 import { BaseUrisService } from './base-uris.service.js';
 import { ServersService } from './servers.service.js';
 
-/** The servers and their connections, the rules of HTTP, and error responses. */
+/** The servers and their connections, and error responses. */
 @Module({
   imports: [SettingsModule, LoggingModule],
   providers: [
     BaseUrisService,
     ConnectionsService,
-    HttpHooksService,
     ServersService,
     ProblemFilter,
     { provide: APP_FILTER, useExisting: ProblemFilter },
     ...httpMetrics,
   ],
-  exports: [BaseUrisService, ConnectionsService, HttpHooksService, ServersService],
+  exports: [BaseUrisService, ConnectionsService, ProblemFilter, ServersService],
 })
 export class HttpServerModule {}

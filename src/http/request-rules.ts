@@ -2,19 +2,19 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { portOf } from './connections/connections.service.js';
 import { closeAfter } from './headers.js';
-import { Problem } from './problems/problem.js';
+import { ProblemException } from './problems/problem.exception.js';
 
 /** The default of Envoy and Apache. Each field costs much more memory than its bytes. */
 export const MAX_HEADER_FIELDS = 100;
 
 /** In the order of the header `Allow`. */
-export const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'];
+const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'];
 
 /** A name, an address or an address in brackets, and a port (RFC 9110 section 4.2.3). */
 const HOST = /^[\w.~!$&'()*+,;=%:[\]-]*$/;
 
 /**
- * Checks the rules of HTTP that Node leaves to the application, and throws a Problem if the request breaks one. Such a
+ * Checks the rules of HTTP that Node leaves to the application, and throws a ProblemException if the request breaks one. Such a
  * request closes its connection: a proxy may have read it in another way, and request smuggling would follow.
  */
 export function validateRequest(
@@ -22,10 +22,12 @@ export function validateRequest(
   { raw: response }: FastifyReply,
 ): void {
   const hasTooManyFields = request.rawHeaders.length > 2 * MAX_HEADER_FIELDS;
-  const fault = faultOf(request, url) ?? hostFault(request);
-  if (hasTooManyFields || fault !== undefined) {
+  const violation = framingViolation(request, url) ?? hostViolation(request);
+  if (hasTooManyFields || violation !== undefined) {
     closeAfter(response);
-    throw hasTooManyFields ? new Problem('headers_too_large') : new Problem('bad_request', fault);
+    throw hasTooManyFields
+      ? new ProblemException('headers_too_large')
+      : new ProblemException('bad_request', violation);
   }
   // Node drops data that arrives together with an upgrade request, because it expects another protocol.
   if (request.headers.upgrade !== undefined) closeAfter(response);
@@ -41,7 +43,7 @@ export function refuseMethod({ server, method, url, raw }: FastifyRequest, route
   );
   if (allowed.length === 0 || allowed.includes(method)) return;
   const allow = allowed.join(', ');
-  throw new Problem('method_not_allowed', `${method} is not allowed; ${allow} are`, { allow });
+  throw new ProblemException('method_not_allowed', `${method} is not allowed; ${allow} are`, { allow });
 }
 
 /** Asks for the body if the client waits for that. A client of HTTP/1.0 would take the 100 for the response (RFC 9110 section 10.1.1). */
@@ -50,7 +52,7 @@ export function sendContinue(response: ServerResponse): void {
   if (headers.expect?.toLowerCase() === '100-continue' && httpVersion !== '1.0') response.writeContinue();
 }
 
-function faultOf({ httpVersion, headers }: IncomingMessage, target: string): string | undefined {
+function framingViolation({ httpVersion, headers }: IncomingMessage, target: string): string | undefined {
   // Node also accepts `HTTP/2.0`, and a request line without a version as in HTTP/0.9.
   if (httpVersion !== '1.1' && httpVersion !== '1.0') return 'The request is neither HTTP/1.1 nor HTTP/1.0';
   // RFC 9112 section 3.2 allows no fragment. A proxy may remove the fragment, and so ask for another key than its client did.
@@ -63,7 +65,7 @@ function faultOf({ httpVersion, headers }: IncomingMessage, target: string): str
 }
 
 /** HTTP/1.1 requires one Host, and no version allows more (RFC 9112 section 3.2). `headers` has only the first of several. */
-function hostFault({ httpVersion, rawHeaders, headers }: IncomingMessage): string | undefined {
+function hostViolation({ httpVersion, rawHeaders, headers }: IncomingMessage): string | undefined {
   const hosts = rawHeaders.filter((name, i) => i % 2 === 0 && name.toLowerCase() === 'host').length;
   if (hosts > 1) return 'The request has more than one Host header';
   if (hosts === 0) return httpVersion === '1.1' ? 'The request has no Host header' : undefined;

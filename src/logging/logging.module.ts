@@ -3,8 +3,10 @@ import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
 import { LoggerModule, type Params } from 'nestjs-pino';
 import { type Logger, pino } from 'pino';
-import { APP_OPTIONS } from '../config/settings.module.js';
+import { reloadRefusedMetric } from '../config/files/reload.metrics.js';
+import { APP_OPTIONS, SettingsModule } from '../config/settings.module.js';
 import { requestIdOf } from './request-id.js';
+import { SessionHashService } from './session-hash.service.js';
 
 export interface Log {
   readonly logger: Logger;
@@ -19,7 +21,7 @@ function paramsOf(options?: { log: Log }): Params {
   // The URL of a request to a wrong path contains its session key.
   const serializers = { req: ({ method }: { method: string }) => ({ method }) };
   const customProps = ({ headers }: IncomingMessage) => ({ request_id: requestIdOf(headers) });
-  // The middleware of nestjs-pino is off, because it costs CPU time: RequestRecorderService logs requests, and HttpHooksService adds
+  // The middleware of nestjs-pino is off, because it costs CPU time: RequestRecorderService logs requests, and RequestHooksService adds
   // `request_id` to other lines. To turn it on, put `{*all}` in `forRoutes`: on Fastify, the default route of nestjs-pino matches
   // nothing.
   return { pinoHttp: { logger, serializers, customProps }, forRoutes: [] };
@@ -27,8 +29,10 @@ function paramsOf(options?: { log: Log }): Params {
 
 /** Provides PinoLogger to all modules. Without `AppModule.register`, it prints only errors. */
 @Module({
-  imports: [LoggerModule.forRootAsync({ inject, useFactory: paramsOf })],
+  imports: [SettingsModule, LoggerModule.forRootAsync({ inject, useFactory: paramsOf })],
   providers: [
+    SessionHashService,
+    reloadRefusedMetric,
     makeCounterProvider({
       name: 'kask_log_lines_dropped_total',
       help: 'Lost log lines, by output',
@@ -40,5 +44,6 @@ function paramsOf(options?: { log: Log }): Params {
       },
     }),
   ],
+  exports: [SessionHashService],
 })
 export class LoggingModule {}

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
-import { PROBLEM_CONTENT_TYPE, PROBLEMS } from '../../src/http/problems/problem.js';
+import { PROBLEM_CONTENT_TYPE, PROBLEMS } from '../../src/http/problems/problem.exception.js';
 import { Application } from '../harness/service/application.js';
 import { exchange, type RawAnswer, type RawRequest } from '../harness/http/raw-http.js';
 

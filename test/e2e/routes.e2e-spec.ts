@@ -1,4 +1,5 @@
 import fc from 'fast-check';
+import type { FastifyInstance, RouteOptions } from 'fastify';
 import { Application } from '../harness/service/application.js';
 import { scrape } from '../harness/monitoring/metrics.js';
 import { exchange } from '../harness/http/raw-http.js';
@@ -144,4 +145,40 @@ it('a base URI with percent-encoded letters reaches no session', async () => {
       status: 404,
       text: expect.stringContaining('nothing at this path') as string,
     });
+});
+
+describe('every route of the application', () => {
+  const BASE_URIS = ['/sessions/v1/', '/anonymous/v1/'];
+  /** Add a route here if it has `@Public`. */
+  const PUBLIC = ['/healthz', '/healthz/live', '/healthz/ready', '/openapi'];
+  const routes: RouteOptions[] = [];
+
+  beforeAll(async () => {
+    const namespaces = { anonymous: { base_uri: BASE_URIS[1], table: 'anonymous' } };
+    const clients = { 'spiffe://a/b': { may: ['read', 'write', 'delete'], keys: ['own:*'] } };
+    const record = (fastify: FastifyInstance) =>
+      fastify.addHook('onRoute', (route) => void routes.push(route));
+    kask = await Application.start(
+      { namespaces, authorization: { clients } },
+      { use: (app) => record(app.getHttpAdapter().getInstance()) },
+    );
+  });
+
+  it.each([
+    ['a stranger', {}, 401],
+    ['a client that may use only other keys', { 'x-forwarded-client-cert': 'URI=spiffe://a/b' }, 403],
+  ])('refuses %s, unless it is public', async (_, headers, status) => {
+    const open = new Set<string>();
+    for (const { method: methods, url: target } of routes)
+      for (const method of [methods].flat().filter((each) => each !== 'CONNECT'))
+        if ((await exchange(kask.origin, { method, target, headers })).status !== status) open.add(target);
+    expect([...open].sort()).toEqual(PUBLIC);
+  });
+
+  // The router prefers `notes` to `:key`, which hides the session `notes`. `:id/echo` gets keys that no hook has checked.
+  it.each(BASE_URIS)('that contains %s continues with :key', (baseUri) => {
+    const urls = routes.map(({ url }) => url).filter((url) => url.includes(baseUri));
+    expect(urls).toContain(`${baseUri}:key`);
+    expect(urls.filter((url) => !`${url}/`.startsWith(`${baseUri}:key/`))).toEqual([]);
+  });
 });

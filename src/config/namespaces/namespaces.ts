@@ -100,3 +100,8 @@ export function longestTtl(settings: Settings, tables: readonly string[]): numbe
     ? 0
     : Math.max(0, ...users.map(({ max_ttl }) => max_ttl));
 }
+
+/** Returns each base URI once, although several namespaces can share one. */
+export function baseUrisOf(settings: Settings): string[] {
+  return [...new Set(namespacesOf(settings).map(({ base_uri }) => base_uri))];
+}

@@ -6,7 +6,7 @@ import type { CloseReason } from './close-reasons.js';
 import type { LimitedConnection } from './connection-limits.js';
 import { closeAfter } from '../headers.js';
 import { afterHandler, isInProgress, type MemoryBudget } from './memory-budget.js';
-import { Problem } from '../problems/problem.js';
+import { ProblemException } from '../problems/problem.exception.js';
 import { discardBody } from './unread-body.js';
 
 /** How long a client may take to read a response, in milliseconds, from the first check that finds it written and unread. */
@@ -22,7 +22,7 @@ const BYTES_PER_CHARACTER = 3;
  */
 const MAX_DROPPED_BYTES = 64 * 1024;
 
-const TOO_SLOW = new Problem('request_timeout');
+const TOO_SLOW = new ProblemException('request_timeout');
 
 export interface ConnectionOptions {
   isTls: boolean;
@@ -56,8 +56,8 @@ export class HttpConnection implements LimitedConnection {
   private bytesRead = -1;
   private reservedBytes = 0;
   /** Why the body of the current request will not arrive, and the callback that reports this to the reader of the body. */
-  private bodyFault: Problem | undefined;
-  private abortBody: ((problem: Problem) => void) | undefined;
+  private bodyFault: ProblemException | undefined;
+  private abortBody: ((problem: ProblemException) => void) | undefined;
   /** When a check first found that the client has not read a response. */
   private unreadSince: number | undefined;
 
@@ -129,13 +129,13 @@ export class HttpConnection implements LimitedConnection {
   }
 
   /** Calls back if the body of the request is malformed or too slow, even if that was found before this call. */
-  onBodyFault(abort: (problem: Problem) => void): void {
+  onBodyFault(abort: (problem: ProblemException) => void): void {
     if (this.bodyFault) abort(this.bodyFault);
     else this.abortBody = abort;
   }
 
   /** Reports a fault to the reader of the body. Returns false unless a request with an incomplete body awaits its response. */
-  failBody(problem: Problem): boolean {
+  failBody(problem: ProblemException): boolean {
     const { response } = this;
     if (!response || response.req.complete || response.headersSent) return false;
     closeAfter(response);

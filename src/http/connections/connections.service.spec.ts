@@ -16,7 +16,7 @@ import { clientHello } from '../../../test/harness/http/tls-records.js';
 import type { HttpConnection } from './connection.js';
 import { ConnectionLimits } from './connection-limits.js';
 import { ConnectionsService } from './connections.service.js';
-import { Problem } from '../problems/problem.js';
+import { ProblemException } from '../problems/problem.exception.js';
 import { createServer } from '../server.js';
 import { clientErrorHandler } from './unparsable-requests.js';
 
@@ -379,7 +379,7 @@ it('forgets a closed connection', () => {
 });
 
 describe('a fault in a body', () => {
-  const problem = new Problem('request_timeout');
+  const problem = new ProblemException('request_timeout');
 
   it.each(['before', 'after'])('reaches a reader that starts %s it', (order) => {
     const { connection, send } = fakeConnection();

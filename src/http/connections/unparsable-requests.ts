@@ -5,22 +5,24 @@ import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import type { CloseReason } from './close-reasons.js';
 import type { ConnectionsService } from './connections.service.js';
 import { HEADERS } from '../headers.js';
-import { Problem, PROBLEM_CONTENT_TYPE } from '../problems/problem.js';
+import { ProblemException, PROBLEM_CONTENT_TYPE } from '../problems/problem.exception.js';
 
 const TIMEOUT = 'ERR_HTTP_REQUEST_TIMEOUT';
 
 interface Fault {
-  problem: Problem;
+  problem: ProblemException;
   reason?: CloseReason;
 }
 
 /** By the error codes of Node's HTTP parser. */
 const FAULTS: Record<string, Fault> = {
-  HPE_INVALID_EOF_STATE: { problem: new Problem('bad_request', 'The request body ended early') },
-  HPE_HEADER_OVERFLOW: { problem: new Problem('headers_too_large'), reason: 'headers_too_large' },
-  [TIMEOUT]: { problem: new Problem('request_timeout'), reason: 'slow_request' },
+  HPE_INVALID_EOF_STATE: { problem: new ProblemException('bad_request', 'The request body ended early') },
+  HPE_HEADER_OVERFLOW: { problem: new ProblemException('headers_too_large'), reason: 'headers_too_large' },
+  [TIMEOUT]: { problem: new ProblemException('request_timeout'), reason: 'slow_request' },
 };
-const OTHER_FAULT: Fault = { problem: new Problem('bad_request', 'The request could not be read as HTTP') };
+const OTHER_FAULT: Fault = {
+  problem: new ProblemException('bad_request', 'The request could not be read as HTTP'),
+};
 
 /** Handles the event `clientError` of a server: failed TLS handshakes, and bytes that Node cannot parse as HTTP. */
 export function clientErrorHandler(connections: ConnectionsService, logger: Logger) {
@@ -66,7 +68,7 @@ function certificateFault(socket: Socket): string | undefined {
     : undefined;
 }
 
-function responseText(problem: Problem): string {
+function responseText(problem: ProblemException): string {
   const document = problem.document('/');
   const head = [
     `HTTP/1.1 ${problem.getStatus()} ${STATUS_CODES[problem.getStatus()]}`,

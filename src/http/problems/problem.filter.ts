@@ -3,20 +3,20 @@ import { type ArgumentsHost, Catch, type ExceptionFilter } from '@nestjs/common'
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { stackWithoutMessage } from '../../logging/error-stack.js';
 import { StorageError } from '../../modules/storage/storage-error.js';
-import { Problem, PROBLEM_CONTENT_TYPE, toProblem } from './problem.js';
+import { ProblemException, PROBLEM_CONTENT_TYPE, toProblem } from './problem.exception.js';
 import { BaseUrisService } from '../base-uris.service.js';
 
 declare module 'fastify' {
   interface FastifyReply {
     /** Set if the response is an error. The reason is for the log, and contains no session key. */
-    failure?: { problem: Problem; reason: string };
+    failure?: { problem: ProblemException; reason: string };
   }
 }
 
 /**
  * Answers every error with a problem document. If a request may have a session key, the message of its error is not logged.
  * Another global filter would replace this one for the errors that it catches. A filter for HttpException would also catch every
- * Problem.
+ * ProblemException.
  */
 @Catch()
 export class ProblemFilter implements ExceptionFilter {
@@ -50,7 +50,7 @@ export class ProblemFilter implements ExceptionFilter {
       error,
       (message) => !request.is404 && !keys.some((key) => quotes(message, key)),
     );
-    if (error instanceof Problem) return { problem, reason: problem.detail };
+    if (error instanceof ProblemException) return { problem, reason: problem.detail };
     if (error instanceof StorageError)
       return { problem, reason: error.detail ? `${problem.detail}: ${error.detail}` : problem.detail };
     // The message about a client's mistake often quotes the client, and a header or a body may contain a key.

@@ -7,7 +7,7 @@ import type { Counter } from 'prom-client';
 import type { Permission } from '../../config/sections/authorization-settings.js';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
 import { isOnManagementPort } from '../../http/connections/connections.service.js';
-import { Problem } from '../../http/problems/problem.js';
+import { ProblemException } from '../../http/problems/problem.exception.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { Public, Requires } from './access.decorators.js';
 import { type Client, ClientIdentification } from './client-identity.js';
@@ -16,14 +16,11 @@ import type { RequestedSession } from './permissions.js';
 /** Maximum characters of a refused identity in the log: a forwarded header may contain thousands. */
 const MAX_LOGGED_IDENTITY = 512;
 
-// RFC 9110 section 15.5.2 requires a challenge in each 401. No registered scheme describes client certificates.
-const NOT_AUTHORIZED = new Problem('not_authorized', undefined, { 'www-authenticate': 'Client-Certificate' });
-const FORBIDDEN = new Problem('forbidden');
+/** RFC 9110 section 15.5.2 requires a challenge in each 401. No registered scheme describes client certificates. */
+const CHALLENGE = { 'www-authenticate': 'Client-Certificate' };
 
-/** Whether a problem is one of AccessGuard, which logs its refusals itself. */
-export function isAccessDenied(problem: Problem | undefined): boolean {
-  return problem === NOT_AUTHORIZED || problem === FORBIDDEN;
-}
+/** A refusal that AccessGuard has already counted and logged. */
+export class AccessDeniedException extends ProblemException {}
 
 /** Checks the identity of the client and the permission that a route requires, before the request body is read. */
 @Injectable()
@@ -40,7 +37,7 @@ export class AccessGuard implements CanActivate {
   ) {
     if (isAuthenticationRequired(settings)) this.clients = new ClientIdentification(settings);
     this.lines = new RateLimitedLogger(logger.logger);
-    for (const { problem } of [NOT_AUTHORIZED, FORBIDDEN]) refused.inc({ problem }, 0);
+    for (const problem of ['not_authorized', 'forbidden']) refused.inc({ problem }, 0);
   }
 
   /** Throws the 401 of an unknown client, and the 403 of a client without the permission, or without access to the session. */
@@ -56,8 +53,9 @@ export class AccessGuard implements CanActivate {
     if (permission === 'metrics' && isOnManagementPort(raw)) return true;
 
     const client = this.clients.clientOf(raw);
-    if (client.identity === '') throw this.refuse(client, NOT_AUTHORIZED);
-    if (!permission || !client.permissions?.allows(permission, session)) throw this.refuse(client, FORBIDDEN);
+    if (client.identity === '') throw this.refuse(client, 'not_authorized');
+    if (!permission || !client.permissions?.allows(permission, session))
+      throw this.refuse(client, 'forbidden');
     return true;
   }
 
@@ -66,8 +64,9 @@ export class AccessGuard implements CanActivate {
   }
 
   /** Counts each refusal, and logs the first one of a client on a connection. */
-  private refuse(client: Client, refusal: Problem): Problem {
-    this.refused.inc({ problem: refusal.problem });
+  private refuse(client: Client, problem: 'not_authorized' | 'forbidden'): AccessDeniedException {
+    const refusal = new AccessDeniedException(problem, undefined, problem === 'forbidden' ? {} : CHALLENGE);
+    this.refused.inc({ problem });
     if (!client.isRefusalLogged) {
       client.isRefusalLogged = true;
       const identity = client.identity.slice(0, MAX_LOGGED_IDENTITY) || 'none';

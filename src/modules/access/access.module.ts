@@ -6,6 +6,7 @@ import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessGuard } from './access.guard.js';
 import { AuthorizationReloadService } from './authorization-reload.service.js';
 
+/** Guards all routes of the application. */
 @Module({
   imports: [HttpServerModule],
   providers: [

@@ -19,7 +19,7 @@ function showValueAsText(Body, { React: { createElement } }) {
   };
 }
 
-/** All problem documents have the same members, which the schema Problem shows once. */
+/** All problem documents have the same members, which the schema ProblemException shows once. */
 function omitProblemExample(Response, { React: { createElement } }) {
   return (props) => {
     const isProblem = props.response.hasIn(['content', 'application/problem+json']);

@@ -1,8 +1,6 @@
 import { Module } from '@nestjs/common';
-import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
 import { SettingsModule } from '../../config/settings.module.js';
 import { LoggingModule } from '../../logging/logging.module.js';
-import { SessionHashService } from '../../logging/session-hash.service.js';
 import { NamespacesService } from './namespaces.service.js';
 import { NamespaceMetrics, namespacesMetrics } from './namespaces.metrics.js';
 import { RecentWritesService } from './recent-writes.service.js';
@@ -10,14 +8,8 @@ import { TopController } from './top.controller.js';
 
 @Module({
   imports: [SettingsModule, LoggingModule],
-  providers: [
-    SessionHashService,
-    RecentWritesService,
-    NamespacesService,
-    reloadRefusedMetric,
-    ...namespacesMetrics,
-  ],
-  exports: [SessionHashService, RecentWritesService, NamespacesService, NamespaceMetrics],
+  providers: [RecentWritesService, NamespacesService, ...namespacesMetrics],
+  exports: [RecentWritesService, NamespacesService, NamespaceMetrics],
 })
 export class NamespacesModule {}
 

@@ -2,7 +2,7 @@ import { register } from 'prom-client';
 import { storageTestingModule } from '../../../test/harness/storage/storage-module.js';
 import { NamespaceSettings } from '../../config/sections/namespace-settings.js';
 import { Settings } from '../../config/settings.js';
-import type { Problem } from '../../http/problems/problem.js';
+import type { ProblemException } from '../../http/problems/problem.exception.js';
 import { SessionsService } from '../sessions/sessions.service.js';
 import { type Row, SessionStore } from '../storage/session.store.js';
 import { StorageModule } from '../storage/storage.module.js';
@@ -53,14 +53,14 @@ it.each([
 it('the budget counts the key and the row of a renewal', async () => {
   await start({ write_bytes_per_second: 1 }, { get: found, renew: found });
   await sessions.renew(at('one', 'k'.repeat(919)), SECOND);
-  await expect(sessions.renew(at('one'), SECOND)).rejects.toMatchObject({ problem: 'over_budget' });
+  await expect(sessions.renew(at('one'), SECOND)).rejects.toMatchObject({ type: 'over_budget' });
   expect(await budgetUsed()).toContain('{namespace="one"} 1000\n');
 });
 
 it('a renewal that the budget refuses is not counted as a write', async () => {
   await start({ write_bytes_per_second: 10 }, { get: found, set: () => Promise.resolve() });
   await write('one', Buffer.alloc(1_000));
-  await expect(sessions.renew(at('one'), SECOND)).rejects.toMatchObject({ problem: 'over_budget' });
+  await expect(sessions.renew(at('one'), SECOND)).rejects.toMatchObject({ type: 'over_budget' });
   expect(await operations()).toContain('{namespace="one",operation="set",result="over_budget"} 0');
   expect(await operations()).toContain('{namespace="one",operation="renew",result="over_budget"} 1');
 });
@@ -101,7 +101,7 @@ describe('a budget of 3,000 bytes a second', () => {
   const outcomeOf = (operation: Promise<unknown>): Promise<unknown> =>
     operation.then(
       () => 'ok',
-      ({ problem }: Problem) => problem,
+      ({ type }: ProblemException) => type,
     );
   const logIn = (key: string, bytes = 2_000) =>
     outcomeOf(sessions.write(at('one', key), { value: Buffer.alloc(bytes), ...LIFETIME }));
@@ -161,9 +161,9 @@ it('a namespace with max_concurrent refuses further reads, but no deletes and no
     },
   );
   for (let i = 0; i < 17; i++) sessions.read(at('one')).catch(() => undefined);
-  await expect(sessions.read(at('one'))).rejects.toMatchObject({ problem: 'over_budget' });
+  await expect(sessions.read(at('one'))).rejects.toMatchObject({ type: 'over_budget' });
   expect(await sessions.delete(at('one'), { isFinal: false })).toEqual('ok');
-  await expect(sessions.read(at('two'))).rejects.toMatchObject({ problem: 'not_found' });
+  await expect(sessions.read(at('two'))).rejects.toMatchObject({ type: 'not_found' });
   expect(await operations()).toContain('{namespace="one",operation="get",result="over_budget"} 1\n');
   expect(await operations()).toContain('{namespace="two",operation="get",result="over_budget"} 0');
 });

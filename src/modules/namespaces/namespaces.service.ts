@@ -6,22 +6,22 @@ import {
   namespacesOf,
 } from '../../config/namespaces/namespaces.js';
 import { Settings } from '../../config/settings.js';
-import { Problem } from '../../http/problems/problem.js';
+import { ProblemException } from '../../http/problems/problem.exception.js';
 import { type Operation, type Outcome, resultOf } from '../storage/storage.metrics.js';
 import { NamespaceMetrics } from './namespaces.metrics.js';
-import { OperationLimit } from './operation-limit.js';
-import { WriteBudget } from './write-budget.js';
+import { Bulkhead } from './bulkhead.js';
+import { TokenBucket } from './token-bucket.js';
 
 /** Writes take from both budgets, and renewals only from their own. So renewals get what writes leave, and take nothing from them. */
-type Budgets = Record<'writes' | 'renewals', WriteBudget>;
+type Budgets = Record<'writes' | 'renewals', TokenBucket>;
 
-/** Finds the namespace of a session, and applies the limits of each namespace. An exceeded limit is a Problem (429). */
+/** Finds the namespace of a session, and applies the limits of each namespace. An exceeded limit is a ProblemException (429). */
 @Injectable()
 export class NamespacesService {
   private readonly find: NamespaceFinder;
   /** By the name of the namespace. In both maps, a namespace without the limit has no entry. */
   private readonly budgets = new Map<string, Budgets>();
-  private readonly limits = new Map<string, OperationLimit>();
+  private readonly bulkheads = new Map<string, Bulkhead>();
 
   constructor(
     settings: Settings,
@@ -33,8 +33,8 @@ export class NamespacesService {
       const { name, write_bytes_per_second: rate, max_concurrent } = namespace;
       metrics.initialize(namespace);
       if (rate > 0)
-        this.budgets.set(name, { writes: new WriteBudget(rate), renewals: new WriteBudget(rate) });
-      if (max_concurrent > 0) this.limits.set(name, new OperationLimit(max_concurrent));
+        this.budgets.set(name, { writes: new TokenBucket(rate), renewals: new TokenBucket(rate) });
+      if (max_concurrent > 0) this.bulkheads.set(name, new Bulkhead(max_concurrent));
     }
   }
 
@@ -50,14 +50,14 @@ export class NamespacesService {
     execute: () => Promise<T>,
   ): Promise<T> {
     // Deletes have no limit: they are few and small, and clients do not repeat a logout.
-    const limit = operation === 'delete' ? undefined : this.limits.get(name);
+    const bulkhead = operation === 'delete' ? undefined : this.bulkheads.get(name);
     let result = 'error';
     try {
-      const outcome = await (limit ? limit.run(execute) : execute());
+      const outcome = await (bulkhead ? bulkhead.run(execute) : execute());
       result = resultOf(operation, outcome);
       return outcome;
     } catch (error) {
-      if (error instanceof Problem && error.problem === 'over_budget') result = 'over_budget';
+      if (error instanceof ProblemException && error.type === 'over_budget') result = 'over_budget';
       throw error;
     } finally {
       this.metrics.operations.inc({ namespace: name, operation, result });
@@ -88,7 +88,7 @@ export class NamespacesService {
   }
 
   /** Returns the 429 for a renewal that can wait, or undefined while the budget allows renewals. */
-  refusalOfRenewals({ name }: NamespaceConfig): Problem | undefined {
+  refusalOfRenewals({ name }: NamespaceConfig): ProblemException | undefined {
     const seconds = this.budgets.get(name)?.renewals.secondsUntil(0);
     return seconds ? overBudget(name, seconds) : undefined;
   }
@@ -102,8 +102,8 @@ export class NamespacesService {
   }
 }
 
-function overBudget(namespace: string, waitSeconds: number): Problem {
-  return new Problem('over_budget', `The write budget of the namespace ${namespace} is used up`, {
+function overBudget(namespace: string, waitSeconds: number): ProblemException {
+  return new ProblemException('over_budget', `The write budget of the namespace ${namespace} is used up`, {
     'retry-after': String(Math.ceil(waitSeconds)),
   });
 }

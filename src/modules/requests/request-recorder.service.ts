@@ -1,14 +1,16 @@
-import { Injectable, type OnModuleInit } from '@nestjs/common';
+import { Injectable } from '@nestjs/common';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
 import { MANAGEMENT_PATHS } from '../../http/base-uris.service.js';
-import { HttpHooksService, type RequestRecorder } from '../../http/http-hooks.service.js';
-import { DISCONNECTED, NOTHING_AT_PATH } from '../../http/problems/problem.js';
+import {
+  ClientDisconnectedException,
+  RouteNotFoundException,
+} from '../../http/problems/problem.exception.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { requestIdOf } from '../../logging/request-id.js';
 import { SessionHashService } from '../../logging/session-hash.service.js';
-import { isAccessDenied } from '../access/access.guard.js';
+import { AccessDeniedException } from '../access/access.guard.js';
 import { RequestMetrics, UNMATCHED } from '../metrics/request.metrics.js';
 import type { RequestTrace } from '../tracing/request-trace.js';
 import { TracerService } from '../tracing/tracer.service.js';
@@ -35,13 +37,12 @@ interface Outcome {
  * key, so none is recorded. Requests for sessions are also timed and traced.
  */
 @Injectable()
-export class RequestRecorderService implements RequestRecorder, OnModuleInit {
+export class RequestRecorderService {
   private readonly logger: Logger;
   /** One limit for each message and level, so that errors of clients do not suppress errors of the service. */
   private readonly lines = new Map<string, RateLimitedLogger>();
 
   constructor(
-    private readonly httpHooks: HttpHooksService,
     private readonly metrics: RequestMetrics,
     private readonly sessionHash: SessionHashService,
     private readonly tracer: TracerService,
@@ -50,10 +51,7 @@ export class RequestRecorderService implements RequestRecorder, OnModuleInit {
     this.logger = logger;
   }
 
-  onModuleInit(): void {
-    this.httpHooks.useRecorder(this);
-  }
-
+  /** Has to be called first for each request, before any middleware. */
   begin(request: FastifyRequest, reply: FastifyReply): void {
     const startedAt = performance.now();
     if (request.sessionBaseUri) {
@@ -82,7 +80,7 @@ export class RequestRecorderService implements RequestRecorder, OnModuleInit {
       status,
       version: raw.httpVersion,
       scheme: 'encrypted' in raw.socket ? 'https' : 'http',
-      problem: reply.failure?.problem.problem,
+      problem: reply.failure?.problem.type,
       session: session && this.sessionHash.of(session.key),
     });
   }
@@ -119,14 +117,16 @@ export class RequestRecorderService implements RequestRecorder, OnModuleInit {
 
 /** The router also finds routes that the port of the request does not serve. */
 function routeOf({ request, failure }: FastifyReply): string {
-  return failure?.problem.detail === NOTHING_AT_PATH ? UNMATCHED : (request.routeOptions.url ?? UNMATCHED);
+  return failure?.problem instanceof RouteNotFoundException
+    ? UNMATCHED
+    : (request.routeOptions.url ?? UNMATCHED);
 }
 
 function isDisconnected({ raw, failure }: FastifyReply): boolean {
   const { socket } = raw.req;
   // Node.js 20 reports a cut-off response as finished. A socket error proves nothing: it may follow the last byte.
   const isCutOff = socket.destroyed && !socket.errored;
-  return isCutOff || !raw.writableFinished || failure?.problem === DISCONNECTED;
+  return isCutOff || !raw.writableFinished || failure?.problem instanceof ClientDisconnectedException;
 }
 
 /**
@@ -137,7 +137,8 @@ function levelOf({ request, failure }: FastifyReply, { route, status }: Outcome)
   if (status >= 500) return 'error';
   if (status === CLIENT_DISCONNECTED) return 'warn';
   const isValid = request.sessionBaseUri ? request.session !== undefined : route !== UNMATCHED;
-  const isMiss = isValid && failure?.problem.problem === 'not_found';
-  const isPostponed = failure?.problem.problem === 'over_budget' && request.method === 'PATCH';
-  return status < 400 || isMiss || isPostponed || isAccessDenied(failure?.problem) ? 'debug' : 'warn';
+  const isMiss = isValid && failure?.problem.type === 'not_found';
+  const isPostponed = failure?.problem.type === 'over_budget' && request.method === 'PATCH';
+  const isDenied = failure?.problem instanceof AccessDeniedException;
+  return status < 400 || isMiss || isPostponed || isDenied ? 'debug' : 'warn';
 }

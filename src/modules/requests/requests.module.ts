@@ -1,13 +1,15 @@
 import { Module } from '@nestjs/common';
 import { HttpServerModule } from '../../http/http-server.module.js';
+import { LoggingModule } from '../../logging/logging.module.js';
 import { MetricsModule } from '../metrics/metrics.module.js';
-import { NamespacesModule } from '../namespaces/namespaces.module.js';
+import { SessionsModule } from '../sessions/sessions.module.js';
 import { TracingModule } from '../tracing/tracing.module.js';
+import { RequestHooksService } from './request-hooks.service.js';
 import { RequestRecorderService } from './request-recorder.service.js';
 
-/** Records the requests of all routes, including those of modules that do not import this one. */
+/** Checks, counts and logs the requests of all routes. */
 @Module({
-  imports: [HttpServerModule, MetricsModule, NamespacesModule, TracingModule],
-  providers: [RequestRecorderService],
+  imports: [HttpServerModule, LoggingModule, MetricsModule, SessionsModule, TracingModule],
+  providers: [RequestHooksService, RequestRecorderService],
 })
 export class RequestsModule {}

@@ -5,7 +5,7 @@ import { namespacesOf } from '../../config/namespaces/namespaces.js';
 import { Settings } from '../../config/settings.js';
 import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { MemoryBudget } from '../../http/connections/memory-budget.js';
-import { Problem } from '../../http/problems/problem.js';
+import { ProblemException } from '../../http/problems/problem.exception.js';
 
 /** Values up to this size have a budget of their own, so that they never wait for large ones. */
 const SMALL_BYTES = 64 * 1024;
@@ -13,7 +13,7 @@ const SMALL = { freeBytes: 8 * 1024, maxBytes: 16 * 1024 * 1024, graceMs: 0 };
 /** The budget for larger values has room for four values of the maximum size, and is never smaller than this `maxBytes`. */
 const LARGE = { freeBytes: 0, maxBytes: 8 * 1024 * 1024, graceMs: 5_000 };
 
-export const TOO_MANY_VALUES = new Problem('unavailable', 'Too many large values are in transit');
+export const TOO_MANY_VALUES = new ProblemException('unavailable', 'Too many large values are in transit');
 
 /** Limits the memory for values in transit: request bodies that are not stored yet, and responses that are not read yet. */
 @Injectable()

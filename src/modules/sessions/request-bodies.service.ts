@@ -2,7 +2,7 @@ import { Injectable } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
 import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
 import { ConnectionsService } from '../../http/connections/connections.service.js';
-import { DISCONNECTED, Problem } from '../../http/problems/problem.js';
+import { ClientDisconnectedException, ProblemException } from '../../http/problems/problem.exception.js';
 import { sendContinue } from '../../http/request-rules.js';
 import { hasBody } from '../../http/connections/unread-body.js';
 import { NamespacesService } from '../namespaces/namespaces.service.js';
@@ -20,7 +20,7 @@ export class RequestBodiesService {
     private readonly namespaces: NamespacesService,
   ) {}
 
-  /** Resolves with the complete body. Rejects with a Problem if it is too large, or if it is a value and exceeds the write budget. */
+  /** Resolves with the complete body. Rejects with a ProblemException if it is too large, or if it is a value and exceeds the write budget. */
   async read(reply: FastifyReply, namespace: NamespaceConfig, { isValue = false } = {}): Promise<Buffer> {
     const { headers, errored, readableEnded } = reply.raw.req;
     const { max_value_bytes } = namespace;
@@ -31,7 +31,7 @@ export class RequestBodiesService {
     if (!hasBody(reply.raw.req)) return EMPTY;
     if (readableEnded) throw new Error('The body has been read: see src/http/body-parsing.ts');
     // Node.js drops the body if the client disconnects while a guard or an interceptor waits.
-    if (errored) throw DISCONNECTED;
+    if (errored) throw new ClientDisconnectedException();
     sendContinue(reply.raw);
     return this.receive(reply, length || max_value_bytes);
   }
@@ -47,7 +47,7 @@ export class RequestBodiesService {
       // The chunks are copied into one buffer. A list would need 200 bytes for each chunk, and a chunk may be a single byte.
       let body: Buffer = EMPTY;
       let size = 0;
-      const stop = (problem: Problem): void => {
+      const stop = (problem: ProblemException): void => {
         req.removeAllListeners('data');
         body = EMPTY;
         reject(problem);
@@ -63,12 +63,12 @@ export class RequestBodiesService {
         chunk.copy(body, offset);
       });
       req.on('end', () => resolve(body.subarray(0, size)));
-      req.on('error', () => stop(DISCONNECTED));
+      req.on('error', () => stop(new ClientDisconnectedException()));
       this.connections.of(req).onBodyFault(stop);
     });
   }
 }
 
-function tooLarge(maxBytes: number): Problem {
-  return new Problem('too_large', `The value is larger than ${maxBytes} bytes`);
+function tooLarge(maxBytes: number): ProblemException {
+  return new ProblemException('too_large', `The value is larger than ${maxBytes} bytes`);
 }

@@ -1,15 +1,21 @@
-import { Problem } from '../../http/problems/problem.js';
+import { ProblemException } from '../../http/problems/problem.exception.js';
 
 /** Below the limits of the stores: 65,535 bytes in Cassandra, 1,978 in LMDB. */
 const MAX_KEY_BYTES = 1024;
 
-const QUERY = new Problem('bad_request', 'A query string is not allowed here');
-const NO_KEY = new Problem('not_found', 'There is no key in the path');
-const SEVERAL_SEGMENTS = new Problem('not_found', 'A key is one path segment; write a slash in it as %2F');
-const BAD_ESCAPE = new Problem('bad_request', 'The key has a percent sign without two hexadecimal digits');
-const BAD_UTF8 = new Problem('bad_request', 'The key is not valid UTF-8');
-const NUL = new Problem('bad_request', 'The key contains a NUL character');
-const TOO_LONG = new Problem('bad_request', `The key is longer than ${MAX_KEY_BYTES} bytes`);
+const QUERY = new ProblemException('bad_request', 'A query string is not allowed here');
+const NO_KEY = new ProblemException('not_found', 'There is no key in the path');
+const SEVERAL_SEGMENTS = new ProblemException(
+  'not_found',
+  'A key is one path segment; write a slash in it as %2F',
+);
+const BAD_ESCAPE = new ProblemException(
+  'bad_request',
+  'The key has a percent sign without two hexadecimal digits',
+);
+const BAD_UTF8 = new ProblemException('bad_request', 'The key is not valid UTF-8');
+const NUL = new ProblemException('bad_request', 'The key contains a NUL character');
+const TOO_LONG = new ProblemException('bad_request', `The key is longer than ${MAX_KEY_BYTES} bytes`);
 
 /** Checks a key that the router has decoded. Like all problems in this file, the one that it throws does not contain the key. */
 export function validateKey(key: string): void {

@@ -4,7 +4,7 @@ import type { SessionAddress } from '../storage/session.repository.js';
 
 declare module 'fastify' {
   interface FastifyRequest {
-    /** The session that the path names. SessionHooksService sets it before the guards run, because permissions depend on it. */
+    /** The session that the path names. RequestHooksService sets it before the guards run, because permissions depend on it. */
     session?: SessionAddress;
   }
 }

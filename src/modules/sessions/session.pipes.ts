@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { createParamDecorator, type ExecutionContext, Injectable, type PipeTransform } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
 import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
-import { Problem } from '../../http/problems/problem.js';
+import { ProblemException } from '../../http/problems/problem.exception.js';
 import { RequestBodiesService } from './request-bodies.service.js';
 import { sessionOf } from './session-param.decorator.js';
 import type { Deletion, Renewal, Write } from './sessions.service.js';
@@ -13,10 +13,13 @@ export const TTL_HEADER = 'kask-ttl';
 const MAX_TTL_HEADER = 'kask-max-ttl';
 const FINAL_HEADER = 'kask-final';
 
-const NOT_BOOLEAN = new Problem('bad_request', 'Kask-Final must be true or false');
-const CONDITIONAL = new Problem('bad_request', 'If-Match and If-None-Match are not supported');
-const EMPTY_BODY = new Problem('bad_request', 'The request body is empty');
-const PATCH_WITH_BODY = new Problem('unsupported_media_type', 'PATCH renews the expiry and takes no body');
+const NOT_BOOLEAN = new ProblemException('bad_request', 'Kask-Final must be true or false');
+const CONDITIONAL = new ProblemException('bad_request', 'If-Match and If-None-Match are not supported');
+const EMPTY_BODY = new ProblemException('bad_request', 'The request body is empty');
+const PATCH_WITH_BODY = new ProblemException(
+  'unsupported_media_type',
+  'PATCH renews the expiry and takes no body',
+);
 
 /**
  * Passes the request to one of the pipes below. One pipe parses both the headers and the body,
@@ -25,7 +28,7 @@ const PATCH_WITH_BODY = new Problem('unsupported_media_type', 'PATCH renews the 
 export const Parsed = createParamDecorator((_: unknown, context: ExecutionContext) => context);
 
 /**
- * Parses the value and `Kask-TTL` of a POST or PUT. Rejects with a Problem for an invalid TTL, a precondition or an empty body
+ * Parses the value and `Kask-TTL` of a POST or PUT. Rejects with a ProblemException for an invalid TTL, a precondition or an empty body
  * (400), and for a value that exceeds `max_value_bytes` (413), the write budget (429) or the buffer budget (503).
  */
 @Injectable()
@@ -45,7 +48,7 @@ export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>
   }
 }
 
-/** Parses `Kask-TTL` of a PATCH. Rejects with a Problem for an invalid TTL or a precondition (400), and for a body (413, 415). */
+/** Parses `Kask-TTL` of a PATCH. Rejects with a ProblemException for an invalid TTL or a precondition (400), and for a body (413, 415). */
 @Injectable()
 export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Renewal>> {
   constructor(private readonly bodies: RequestBodiesService) {}
@@ -61,7 +64,7 @@ export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Rene
   }
 }
 
-/** Parses `Kask-Final` of a DELETE. Rejects with a Problem for an invalid header or a precondition (400), or too large a body (413). */
+/** Parses `Kask-Final` of a DELETE. Rejects with a ProblemException for an invalid header or a precondition (400), or too large a body (413). */
 @Injectable()
 export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Deletion>> {
   constructor(private readonly bodies: RequestBodiesService) {}
@@ -95,5 +98,5 @@ function ttlOf(headers: IncomingHttpHeaders, { default_ttl, max_ttl }: Namespace
   const seconds = /^\d{1,9}$/.test(String(text)) ? Number(text) : NaN;
   if (seconds >= min && seconds <= max_ttl) return seconds;
   const detail = `Kask-TTL must be a whole number of seconds from ${min} to ${max_ttl} (max_ttl)`;
-  throw new Problem('bad_request', detail, { [MAX_TTL_HEADER]: String(max_ttl) });
+  throw new ProblemException('bad_request', detail, { [MAX_TTL_HEADER]: String(max_ttl) });
 }

@@ -1,6 +1,6 @@
 import { Controller, Delete, Get, HttpCode, HttpStatus, Patch, Post, Put, Res } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
-import { PROBLEM_TYPES } from '../../http/problems/problem.js';
+import { PROBLEM_TYPES } from '../../http/problems/problem.exception.js';
 import { BaseUrisService } from '../../http/base-uris.service.js';
 import { Requires } from '../access/access.decorators.js';
 import type { SessionAddress } from '../storage/session.repository.js';

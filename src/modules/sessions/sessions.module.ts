@@ -1,32 +1,27 @@
-import { Controller, Module } from '@nestjs/common';
-import { MetadataScanner, Reflector } from '@nestjs/core';
-import { RouteConfig } from '@nestjs/platform-fastify';
-import { BaseUrisService } from '../../http/base-uris.service.js';
+import { type DynamicModule, Module } from '@nestjs/common';
+import { RouterModule } from '@nestjs/core';
 import { HttpServerModule } from '../../http/http-server.module.js';
-import { AccessModule } from '../access/access.module.js';
 import { NamespacesModule } from '../namespaces/namespaces.module.js';
-import { RequestsModule } from '../requests/requests.module.js';
 import { StorageModule } from '../storage/storage.module.js';
 import { BufferBudgetService } from './buffer-budget.service.js';
 import { RequestBodiesService } from './request-bodies.service.js';
-import { SessionHooksService } from './session-hooks.service.js';
+import { SessionAddressService } from './session-address.service.js';
 import { SessionsController } from './sessions.controller.js';
 import { SessionsService } from './sessions.service.js';
 
-@Module({
-  imports: [HttpServerModule, AccessModule, NamespacesModule, StorageModule, RequestsModule],
-  controllers: [SessionsController],
-  providers: [SessionsService, SessionHooksService, RequestBodiesService, BufferBudgetService],
-  exports: [SessionsService],
-})
+const imports = [HttpServerModule, NamespacesModule, StorageModule];
+const providers = [SessionsService, SessionAddressService, RequestBodiesService, BufferBudgetService];
+
+@Module({ imports, providers, exports: providers })
 export class SessionsModule {
-  /** The paths come from the settings, so the decorator is applied here. Nest reads it later, in `app.init()`. */
-  constructor(baseUris: BaseUrisService, reflector: Reflector) {
-    Controller([...baseUris.all])(SessionsController);
-    // The adapter refuses the start if a route with this mark would skip SessionHooksService.
-    for (const name of new MetadataScanner().getAllMethodNames(SessionsController.prototype)) {
-      const handler = Reflect.get(SessionsController.prototype, name) as () => unknown;
-      RouteConfig({ ...reflector.get<object>(RouteConfig({}).KEY, handler), isForSession: true })(handler);
-    }
+  /** Serves SessionsController below a base URI. */
+  static forBaseUri(path: string): DynamicModule {
+    // RouterModule gives each class one path, so each base URI needs a class.
+    class SessionRoutesModule {}
+    return {
+      module: SessionRoutesModule,
+      imports: [...imports, SessionsModule, RouterModule.register([{ path, module: SessionRoutesModule }])],
+      controllers: [SessionsController],
+    };
   }
 }

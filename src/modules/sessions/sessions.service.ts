@@ -1,13 +1,15 @@
 import { Injectable } from '@nestjs/common';
-import { Problem } from '../../http/problems/problem.js';
+import { ProblemException } from '../../http/problems/problem.exception.js';
 import { NamespacesService } from '../namespaces/namespaces.service.js';
 import { NamespaceMetrics } from '../namespaces/namespaces.metrics.js';
 import { RecentWritesService } from '../namespaces/recent-writes.service.js';
-import { storedBytes } from '../namespaces/write-budget.js';
 import { type SessionAddress, SessionRepository } from '../storage/session.repository.js';
 import type { DeleteOutcome, Session } from '../storage/session.store.js';
 
-const NOT_FOUND = new Problem('not_found');
+const NOT_FOUND = new ProblemException('not_found');
+
+/** The disk space of a row in Cassandra beside its key and value, roughly. */
+const ROW_BYTES = 80;
 
 export interface Deletion {
   /** Whether the delete closes the key, so that writes to it have no effect for some hours (ADR 0023). */
@@ -24,7 +26,7 @@ export interface Write extends Renewal {
 }
 
 /**
- * Reads and writes sessions, with the limits, encryption and table of their namespace. Rejects with a Problem for an absent
+ * Reads and writes sessions, with the limits, encryption and table of their namespace. Rejects with a ProblemException for an absent
  * session (404) or an exceeded limit (429), and with a StorageError if the storage fails.
  */
 @Injectable()
@@ -74,6 +76,11 @@ export class SessionsService {
   delete(address: SessionAddress, deletion: Deletion): Promise<DeleteOutcome> {
     return this.namespaces.run(address.namespace, 'delete', () => this.repository.delete(address, deletion));
   }
+}
+
+/** Returns how much of the write budget a session uses. */
+function storedBytes(key: string, value: Buffer): number {
+  return ROW_BYTES + Buffer.byteLength(key) + value.length;
 }
 
 /** Whether at most half of the requested TTL is left. A TTL of 0 means no expiry. */

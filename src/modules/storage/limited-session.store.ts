@@ -1,4 +1,4 @@
-import { Inject, Injectable, Optional } from '@nestjs/common';
+import { Inject, Injectable } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { Counter, Histogram } from 'prom-client';
 import { ConcurrencyLimitService } from './concurrency-limit.service.js';
@@ -18,18 +18,11 @@ import { type Operation, OPERATIONS, type Outcome, resultOf, RESULTS } from './s
 /** Injection token of the store that the setting `storage` selects: CassandraSessionStore or EmbeddedSessionStore. */
 export const BACKING_STORE = Symbol('BACKING_STORE');
 
-const refuse = (): Promise<never> =>
-  Promise.reject(
-    new StorageError('unavailable', 'no store: override SessionStore, or use AppModule.register'),
-  );
-/** For a testing module without `StorageModule.forRoot`. */
-const NO_STORE: SessionStore = { get: refuse, set: refuse, renew: refuse, delete: refuse, probe: refuse };
-
 /** Counts and times the operations of the storage. Rejects operations above the concurrency limit with a StorageError. */
 @Injectable()
 export class LimitedSessionStore extends SessionStore {
   constructor(
-    @Optional() @Inject(BACKING_STORE) private readonly store: SessionStore = NO_STORE,
+    @Inject(BACKING_STORE) private readonly store: SessionStore,
     private readonly limit: ConcurrencyLimitService,
     @InjectMetric('kask_storage_operations_total') private readonly results: Counter,
     @InjectMetric('kask_storage_operation_duration_seconds') private readonly durations: Histogram,

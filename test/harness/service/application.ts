@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { INestApplication, ModuleMetadata } from '@nestjs/common';
 import { Test, type TestingModuleBuilder } from '@nestjs/testing';
-import type { DestinationStream } from 'pino';
+import { PinoLogger } from 'nestjs-pino';
 import { register } from 'prom-client';
 import { AppModule } from '../../../src/app.module.js';
 import { configure, listen } from '../../../src/application.js';
@@ -13,6 +13,9 @@ import { createFastifyAdapter } from '../../../src/http/fastify-adapter.js';
 import { ServersService } from '../../../src/http/servers.service.js';
 import { createLogger } from '../../../src/logging/logger.js';
 import { Service, writeConfig } from './service.js';
+
+/** nestjs-pino keeps the first logger of a test file, with its `service_name`. A later application changes its output and level. */
+let writeLog: (line: string) => void;
 
 /** Modules, controllers and providers beside those of AppModule, and providers to replace. */
 export interface Changes extends ModuleMetadata {
@@ -43,11 +46,10 @@ export class Application extends Service {
   static async start(settings: object = {}, { use, ...changes }: Changes = {}): Promise<Application> {
     await Application.stopRunning();
     resetMetrics();
-    resetRootLogger();
     const kask = new Application(mkdtempSync(path.join(tmpdir(), 'kask-')), settings);
     Application.running = kask;
-    const output = { write: (line: string) => (kask.stdout += line) };
-    kask.app = await create(new SettingsSource(kask.configFile, {}), output, changes);
+    writeLog = (line) => (kask.stdout += line);
+    kask.app = await create(new SettingsSource(kask.configFile, {}), changes);
     use?.(kask.app);
     const { origin, management = '' } = await listen(kask.app);
     return Object.assign(kask, { origin, management });
@@ -75,11 +77,14 @@ afterAll(() => Application.stopRunning());
 
 async function create(
   source: SettingsSource,
-  output: DestinationStream,
   { override = (builder) => builder, imports = [], ...added }: Changes,
 ): Promise<INestApplication<Server>> {
   const { settings } = source.load();
-  const log = { logger: createLogger(settings, output), dropped: { stdout: 0, syslog: 0 } };
+  const log = {
+    logger: createLogger(settings, { write: (line) => writeLog(line) }),
+    dropped: { stdout: 0, syslog: 0 },
+  };
+  if (PinoLogger.root) PinoLogger.root.level = log.logger.level;
   const root = AppModule.register({ settings, source, log });
   const module = await override(
     Test.createTestingModule({ ...added, imports: [root, ...imports] }),
@@ -103,10 +108,4 @@ const processMetrics = new Set(register.getMetricsAsArray());
 function resetMetrics(): void {
   for (const metric of register.getMetricsAsArray())
     if (!processMetrics.has(metric)) register.removeSingleMetric(metric.name);
-}
-
-/** nestjs-pino has this function for tests, but does not export it. */
-function resetRootLogger(): void {
-  const file = path.join(path.dirname(require.resolve('nestjs-pino')), 'PinoLogger.js');
-  jest.requireActual<{ __resetOutOfContextForTests(): void }>(file).__resetOutOfContextForTests();
 }

@@ -5,7 +5,7 @@ import { Client } from 'cassandra-driver';
 import { register } from 'prom-client';
 import request from 'supertest';
 import { parse, stringify } from 'yaml';
-import { start } from '../../../src/application.js';
+import { bootstrap } from '../../../src/application.js';
 import { SettingsSource } from '../../../src/config/reader/settings-source.js';
 import { ServersService } from '../../../src/http/servers.service.js';
 import { createLogger } from '../../../src/logging/logger.js';
@@ -153,7 +153,7 @@ async function startService(yaml: string, until = SOON): Promise<Service> {
   const { settings } = source.load();
   register.clear();
   const logger = createLogger(settings, { write: () => undefined });
-  const app = await start({ settings, source, log: { logger } });
+  const app = await bootstrap({ settings, source, log: { logger } });
   stops.push(async () => {
     await app.get(ServersService).drain(0);
     await app.close();

@@ -58,7 +58,7 @@ describe('the service', () => {
     const NODE_OPTIONS = importOf(script);
     const kask = await KaskProcess.start(embedded(), { env: { NODE_OPTIONS } });
     await kask.stop();
-    expect(kask.stderr).toMatch(/src\/commands\/serve\.ts:\d+/);
+    expect(kask.stderr).toMatch(/src\/application\.ts:\d+/);
   });
 
   it('keeps serving after SIGHUP', async () => {

@@ -2,11 +2,11 @@ import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { connect } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { Application } from '../test/harness/service/application.js';
-import { HttpConnection } from './http/connections/connection.js';
-import { ConnectionsService } from './http/connections/connections.service.js';
-import { SessionStore } from './modules/storage/session.store.js';
-import { StorageError } from './modules/storage/storage-error.js';
+import { Application } from '../harness/service/application.js';
+import { HttpConnection } from '../../src/http/connections/connection.js';
+import { ConnectionsService } from '../../src/http/connections/connections.service.js';
+import { SessionStore } from '../../src/modules/storage/session.store.js';
+import { StorageError } from '../../src/modules/storage/storage-error.js';
 
 const MARK = 'MARKEDSESSIONKEY';
 
@@ -56,7 +56,11 @@ describe('a store that fails', () => {
   }
 
   it.each([
-    ['an unexpected error', new TypeError(`what is ${MARK}?`), /^TypeError\n {4}at .*application\.spec\.ts/],
+    [
+      'an unexpected error',
+      new TypeError(`what is ${MARK}?`),
+      /^TypeError\n {4}at .*application\.e2e-spec\.ts/,
+    ],
     ['a string', MARK, /./],
     ['undefined', undefined, /./],
     ['an error with a status', Object.assign(new Error(MARK), { statusCode: 502 }), /^Error\n {4}at/],

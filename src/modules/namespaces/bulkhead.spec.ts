@@ -1,18 +1,18 @@
-import { OperationLimit } from './operation-limit.js';
+import { Bulkhead } from './bulkhead.js';
 
-describe('OperationLimit', () => {
+describe('Bulkhead', () => {
   const ends: (() => void)[] = [];
   const operation = (): Promise<string> => new Promise((resolve) => ends.push(() => resolve('done')));
   const endNext = (): Promise<void> => {
     ends.shift()?.();
     return jest.advanceTimersByTimeAsync(0);
   };
-  let limit: OperationLimit;
+  let limit: Bulkhead;
 
   beforeEach(() => {
     jest.useFakeTimers();
     ends.length = 0;
-    limit = new OperationLimit(2);
+    limit = new Bulkhead(2);
   });
   afterEach(() => jest.useRealTimers());
 

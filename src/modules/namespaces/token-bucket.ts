@@ -1,16 +1,8 @@
 /** After a pause, writes may use the budget of this many seconds at once. */
 const BURST_SECONDS = 10;
 
-/** The disk space of a row in Cassandra beside its key and value, roughly. */
-const ROW_BYTES = 80;
-
-/** Returns how much of the budget a session uses. */
-export function storedBytes(key: string, value: Buffer): number {
-  return ROW_BYTES + Buffer.byteLength(key) + value.length;
-}
-
-/** Limits the bytes written per second, on average. */
-export class WriteBudget {
+/** Limits the bytes written per second, on average. A token is a byte. */
+export class TokenBucket {
   private readonly burst: number;
   /** Negative after a value that is larger than the burst. */
   private available: number;

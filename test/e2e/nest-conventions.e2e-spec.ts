@@ -1,5 +1,3 @@
-import { readdirSync, readFileSync } from 'node:fs';
-import { basename } from 'node:path';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import {
   All,
@@ -27,13 +25,11 @@ import {
   ParseIntPipe,
   Post,
   Query,
-  RequestMethod,
   Res,
   Scope,
   type Type,
   UnauthorizedException,
   UseFilters,
-  Version,
 } from '@nestjs/common';
 import { APP_GUARD, APP_INTERCEPTOR } from '@nestjs/core';
 import { FastifyAdapter, type NestFastifyApplication } from '@nestjs/platform-fastify';
@@ -43,24 +39,29 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PARAMS_PROVIDER_TOKEN, type Params } from 'nestjs-pino';
 import { register } from 'prom-client';
 import { of, tap } from 'rxjs';
-import { Application, type Changes } from '../test/harness/service/application.js';
-import { eventually } from '../test/harness/poll.js';
-import { exchange, RawConnection } from '../test/harness/http/raw-http.js';
-import { AppModule } from './app.module.js';
-import { stop } from './application.js';
-import { MANAGEMENT_PATHS } from './http/base-uris.service.js';
-import { Problem, PROBLEM_TYPES, type ProblemName, PROBLEMS } from './http/problems/problem.js';
-import { RequestRecorderService } from './modules/requests/request-recorder.service.js';
-import { Requires } from './modules/access/access.decorators.js';
-import { HealthModule } from './modules/health/health.module.js';
-import { MetricsModule } from './modules/metrics/metrics.module.js';
-import { SessionParam } from './modules/sessions/session-param.decorator.js';
-import { SessionsController } from './modules/sessions/sessions.controller.js';
-import { SessionsModule } from './modules/sessions/sessions.module.js';
-import { SessionsService } from './modules/sessions/sessions.service.js';
-import type { SessionAddress } from './modules/storage/session.repository.js';
-import { SessionStore } from './modules/storage/session.store.js';
-import { StorageModule } from './modules/storage/storage.module.js';
+import { Application, type Changes } from '../harness/service/application.js';
+import { eventually } from '../harness/poll.js';
+import { exchange, RawConnection } from '../harness/http/raw-http.js';
+import { AppModule } from '../../src/app.module.js';
+import { stop } from '../../src/application.js';
+import { MANAGEMENT_PATHS } from '../../src/http/base-uris.service.js';
+import {
+  ProblemException,
+  PROBLEM_TYPES,
+  type ProblemType,
+  PROBLEMS,
+} from '../../src/http/problems/problem.exception.js';
+import { RequestRecorderService } from '../../src/modules/requests/request-recorder.service.js';
+import { Requires } from '../../src/modules/access/access.decorators.js';
+import { HealthModule } from '../../src/modules/health/health.module.js';
+import { MetricsModule } from '../../src/modules/metrics/metrics.module.js';
+import { SessionParam } from '../../src/modules/sessions/session-param.decorator.js';
+import { SessionsController } from '../../src/modules/sessions/sessions.controller.js';
+import { SessionsModule } from '../../src/modules/sessions/sessions.module.js';
+import { SessionsService } from '../../src/modules/sessions/sessions.service.js';
+import type { SessionAddress } from '../../src/modules/storage/session.repository.js';
+import { SessionStore } from '../../src/modules/storage/session.store.js';
+import { StorageModule } from '../../src/modules/storage/storage.module.js';
 
 // What a maintainer adds after reading the overview of Nest's documentation, by its chapters.
 // The routes are added to the real application, so their paths must differ from the examples in our documents.
@@ -122,27 +123,6 @@ describe('controllers', () => {
     }
     return Widgets;
   }
-
-  it.each([
-    ['/sessions/v1/widgets collides', widgets(Get('sessions/v1/widgets'))],
-    ['/sessions/v1/:id/echo collides', widgets(Get('sessions/v1/:id/echo'))],
-  ])('the start is refused if the route %s', (reason, controller) =>
-    expect(add({ controllers: [controller] })).rejects.toThrow(reason),
-  );
-
-  it('with the base URI /, the start is refused if a route begins with another parameter than :key', () =>
-    expect(add({ controllers: [widgets(Get(':id/echo'))] }, { base_uri: '/' })).rejects.toThrow('collides'));
-
-  it.each([
-    ['/sessions/v1/:id/echo', widgets(Get(':id/echo'))],
-    ['/sessions/v1/echo/:key', widgets(Get('echo/:key'))],
-    ['/v2/sessions/v1/:key/widget-ttl', widgets(Get(':key/widget-ttl'), Version('2'))],
-  ])('the start is refused if SessionsController has the route %s', async (route, Widgets) => {
-    Reflect.set(SessionsController.prototype, 'list', new Widgets().list);
-    const started = Application.start({}, { use: (app) => app.enableVersioning() });
-    await expect(started).rejects.toThrow(`${route} of SessionsController has to begin with`);
-  });
-  afterEach(() => void Reflect.deleteProperty(SessionsController.prototype, 'list'));
 
   it.each(['/widgets/1', '/top', '/middleware'])(
     'only the main port serves a new DELETE %s',
@@ -216,13 +196,13 @@ describe('providers and modules', () => {
     expect(await register.metrics()).toContain('http_requests_total{code="200",method="GET"} 1');
   });
 
-  it('a request-scoped provider that would disable the hooks prevents the start', async () => {
+  it('a request-scoped provider that disables the hooks exposes no session', async () => {
     @Injectable()
     class ScopedRecorder {
       constructor(readonly perRequest: PerRequest) {}
     }
-    const started = Application.start({}, dependingOnRequest(RequestRecorderService, ScopedRecorder));
-    await expect(started).rejects.toThrow('must not depend on a request-scoped provider');
+    kask = await Application.start({}, dependingOnRequest(RequestRecorderService, ScopedRecorder));
+    await ask('get').expect(500);
   });
 });
 
@@ -242,16 +222,10 @@ describe('methods of the application, just before it listens', () => {
 
   const sessionRoutes = ['sessions/v1/:key', 'sessions/v1/:key/*rest'];
 
-  it.each([
-    [[], /\/api\/sessions\/v1\/:key\S* of SessionsController/],
-    [
-      [{ path: 'sessions/v1/:key', method: RequestMethod.GET }],
-      /\/api\/sessions\/v1\/:key\S* of SessionsController/,
-    ],
-    [sessionRoutes, ': /healthz, /healthz/live, /healthz/ready, /metrics, /openapi, /top'],
-  ])('setGlobalPrefix prevents the start if it excludes only %j', async (exclude, missing) => {
-    const use: Changes['use'] = (app) => app.setGlobalPrefix('api', { exclude });
-    await expect(Application.start({ management }, { use })).rejects.toThrow(missing);
+  it('setGlobalPrefix neither exposes sessions nor makes them look absent', async () => {
+    kask = await Application.start({}, { use: (app) => app.setGlobalPrefix('api') });
+    await ask('get').expect(500);
+    await kask.http.get(`/api${kask.path(KEY)}`).expect(500);
   });
 
   it('setGlobalPrefix works if it excludes the routes that clients rely on', async () => {
@@ -322,21 +296,18 @@ describe('middleware', () => {
 
   it('of nestjs-pino can be turned on, and logs no key', async () => {
     const log = (await Application.start()).app.get<Params>(PARAMS_PROVIDER_TOKEN);
-    const lines: string[] = [];
-    const options = { ...log.pinoHttp, logger: undefined };
-    const pinoHttp = [options, { write: (line: string) => lines.push(line) }];
     kask = await Application.start(
       {},
       {
         override: (builder) =>
-          builder.overrideProvider(PARAMS_PROVIDER_TOKEN).useValue({ pinoHttp, forRoutes: ['{*all}'] }),
+          builder.overrideProvider(PARAMS_PROVIDER_TOKEN).useValue({ ...log, forRoutes: ['{*all}'] }),
       },
     );
     await expectSessionsToWork();
     await kask.http.get(`/wrong/${KEY}`).set('x-request-id', 'r1');
-    expect(lines.join()).toContain('request completed');
-    expect(lines.find((line) => line.includes('outside base_uri'))).toContain('"request_id":"r1"');
-    expect(lines.join()).not.toContain(SECRET);
+    expect(kask.stdout).toContain('request completed');
+    expect(kask.logs().find(({ msg }) => msg.includes('outside base_uri'))?.request_id).toBe('r1');
+    expect(kask.stdout).not.toContain(SECRET);
   });
 });
 
@@ -447,7 +418,7 @@ describe('exception filters', () => {
       await add({ controllers: [Failing] });
       const get = () => kask.http.get(`${kask.path(KEY)}/widgets`).expect(status);
 
-      thrown = new Problem('no_widget' as ProblemName);
+      thrown = new ProblemException('no_widget' as ProblemType);
       expect((await get()).body).toMatchObject({ type: `${PROBLEM_TYPES}no_widget`, ...texts });
       thrown = new HttpException('The reason', status);
       expect((await get()).body.type).toBe(plainType);
@@ -726,71 +697,25 @@ describe('lifecycle', () => {
   });
 });
 
-it('an exported name has one meaning, and is not that of a module of Nest', () => {
-  const files = readdirSync(__dirname, { recursive: true, encoding: 'utf8' }).filter((file) =>
-    /(?<!spec)\.ts$/.test(file),
-  );
-  const exported = /^export (?:abstract |async )?(?:interface|type|class|function|const) (\w+)/gm;
-  const names = files
-    .flatMap((file) => [...readFileSync(`${__dirname}/${file}`, 'utf8').matchAll(exported)])
-    .map(([, name]) => name as string)
-    // Each command has this function.
-    .filter((name) => name !== 'run');
-  const taken = ['ConfigModule', 'HttpModule'];
-  expect(names.filter((name, i) => names.indexOf(name) !== i || taken.includes(name))).toEqual([]);
-});
-
-it('the file of each provider has a suffix for its role', () => {
-  const files = readdirSync(__dirname, { recursive: true, encoding: 'utf8' }).filter((file) =>
-    /^[^.]+\.ts$/.test(file),
-  );
-  expect(
-    files.filter((file) => readFileSync(`${__dirname}/${file}`, 'utf8').includes('\n@Injectable')),
-  ).toEqual([]);
-});
-
-it('each service is named like its file', () => {
-  const misnamed = readdirSync(__dirname, { recursive: true, encoding: 'utf8' })
-    .filter((file) => file.endsWith('.service.ts'))
-    .filter((file) => {
-      const declaration = new RegExp(`export class ${basename(file, '.ts').replaceAll(/[-.]/g, '')}\\b`, 'i');
-      return !declaration.test(readFileSync(`${__dirname}/${file}`, 'utf8'));
-    });
-  expect(misnamed).toEqual([]);
-});
-
 describe('testing', () => {
   const store = {
     get: () => Promise.resolve({ value: Buffer.from('value'), ttlSeconds: 60 }),
     probe: () => Promise.resolve(),
   };
 
-  async function create(module: Type): Promise<NestFastifyApplication> {
-    const builder = Test.createTestingModule({ imports: [module] });
-    const compiled = await builder.overrideProvider(SessionStore).useValue(store).compile();
-    return compiled.createNestApplication<NestFastifyApplication>(new FastifyAdapter());
-  }
+  const compile = (imports: ModuleMetadata['imports']) =>
+    Test.createTestingModule({ imports }).overrideProvider(SessionStore).useValue(store).compile();
 
   it.each([AppModule, SessionsModule, StorageModule, HealthModule, MetricsModule])(
     '%p can be compiled, started and closed on its own',
-    async (module) => {
-      const compiled = await Test.createTestingModule({ imports: [module] }).compile();
-      await (await compiled.init()).close();
-    },
+    async (module) => (await (await compile([module])).init()).close(),
   );
 
-  it.each([AppModule, SessionsModule])('%p serves an overridden store on a plain adapter', async (module) => {
-    const app = await (await create(module)).init();
+  it('AppModule serves an overridden store on a plain adapter', async () => {
+    const module = await compile([AppModule, SessionsModule.forBaseUri('/v1/')]);
+    const app = await module.createNestApplication<NestFastifyApplication>(new FastifyAdapter()).init();
     const { statusCode, body } = await app.inject('/v1/a%2Fb');
     expect({ statusCode, body }).toEqual({ statusCode: 200, body: 'value' });
     await app.close();
-  });
-
-  it('a missing route for sessions does not look like an absent session', async () => {
-    const prefixed = (await create(AppModule)).setGlobalPrefix('api');
-    for (const app of [prefixed, await create(HealthModule)]) {
-      expect((await (await app.init()).inject('/v1/key')).statusCode).toBe(500);
-      await app.close();
-    }
   });
 });

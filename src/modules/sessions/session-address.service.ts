@@ -1,34 +1,27 @@
 import type { IncomingHttpHeaders } from 'node:http';
-import { Injectable, type OnModuleInit } from '@nestjs/common';
+import { Injectable } from '@nestjs/common';
 import type { FastifyRequest } from 'fastify';
 import { isLocalHost } from '../../config/addresses.js';
 import { Settings } from '../../config/settings.js';
 import { pathOf } from '../../http/base-uris.service.js';
-import { HttpHooksService, type SessionSteps } from '../../http/http-hooks.service.js';
-import { Problem } from '../../http/problems/problem.js';
+import { ProblemException } from '../../http/problems/problem.exception.js';
 import { refuseMethod } from '../../http/request-rules.js';
 import { NamespacesService } from '../namespaces/namespaces.service.js';
+import type { SessionAddress } from '../storage/session.repository.js';
 import { problemOfUnroutedKey, refuseQuery, validateKey } from './session-key.js';
 
-const OTHER_SITE = new Problem('forbidden', 'Pages of other sites have no access to sessions');
+const OTHER_SITE = new ProblemException('forbidden', 'Pages of other sites have no access to sessions');
 
-/**
- * The first steps of a request below a base URI. They run before the guards, and also for requests without a route. Nest calls
- * no lifecycle hooks of a request-scoped provider, so this class must not depend on one.
- */
+/** Finds the session that a request names. This is no pipe, because AccessGuard needs the result, and guards run before pipes. */
 @Injectable()
-export class SessionHooksService implements SessionSteps, OnModuleInit {
+export class SessionAddressService {
   constructor(
-    private readonly httpHooks: HttpHooksService,
     private readonly namespaces: NamespacesService,
     private readonly settings: Settings,
   ) {}
 
-  onModuleInit(): void {
-    this.httpHooks.useForSessions(this);
-  }
-
-  accept(request: FastifyRequest, baseUri: string): void {
+  /** Throws a ProblemException unless the request has an allowed origin, a route and a valid key. */
+  of(request: FastifyRequest, baseUri: string): SessionAddress {
     if (this.isFromOtherSite(request.headers)) throw OTHER_SITE;
     if (request.is404) {
       refuseMethod(request);
@@ -39,7 +32,7 @@ export class SessionHooksService implements SessionSteps, OnModuleInit {
     if (request.routeOptions.url === `${baseUri}:key`) refuseQuery(request.url);
     const { key } = request.params as { key: string };
     validateKey(key);
-    request.session = { key, namespace: this.namespaces.of(baseUri, key), trace: request.trace };
+    return { key, namespace: this.namespaces.of(baseUri, key), trace: request.trace };
   }
 
   /**

@@ -1,4 +1,4 @@
-import { Problem } from '../../http/problems/problem.js';
+import { ProblemException } from '../../http/problems/problem.exception.js';
 
 /** How long an operation may wait for its turn. It is short, because the request still needs its whole time limit for the storage. */
 const MAX_WAIT_MS = 50;
@@ -6,7 +6,7 @@ const MAX_WAIT_MS = 50;
 const MAX_WAITING = 16;
 
 /** Limits the number of concurrent operations. Further ones wait for a short time, or are refused if too many wait. */
-export class OperationLimit {
+export class Bulkhead {
   private running = 0;
   private readonly waiting: ((mayStart: boolean) => void)[] = [];
 
@@ -16,7 +16,7 @@ export class OperationLimit {
   async run<T>(operation: () => Promise<T>): Promise<T> {
     if (this.running < this.max) this.running++;
     else if (!(await this.waitForTurn()))
-      throw new Problem('over_budget', 'The namespace has too many operations in progress', {
+      throw new ProblemException('over_budget', 'The namespace has too many operations in progress', {
         'retry-after': '1',
       });
     try {

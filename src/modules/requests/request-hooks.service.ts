@@ -3,57 +3,46 @@ import { HttpAdapterHost } from '@nestjs/core';
 import type { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
-import { Settings } from '../config/settings.js';
-import { requestIdOf } from '../logging/request-id.js';
-import { BaseUrisService, ENDPOINTS, HEALTH_PATHS, MANAGEMENT_PATHS, pathOf } from './base-uris.service.js';
-import { configureParsers, prepareBody } from './body-parsing.js';
-import { ConnectionsService, isOnManagementPort } from './connections/connections.service.js';
-import { discardRestOfBody } from './connections/unread-body.js';
-import { closeAfter, HEADERS } from './headers.js';
-import { ProblemFilter } from './problems/problem.filter.js';
-import { NOTHING_AT_PATH, Problem } from './problems/problem.js';
-import { METHODS, refuseMethod, validateRequest } from './request-rules.js';
+import { Settings } from '../../config/settings.js';
+import { requestIdOf } from '../../logging/request-id.js';
+import {
+  BaseUrisService,
+  ENDPOINTS,
+  HEALTH_PATHS,
+  MANAGEMENT_PATHS,
+  pathOf,
+} from '../../http/base-uris.service.js';
+import { configureParsers, prepareBody } from '../../http/body-parsing.js';
+import { ConnectionsService, isOnManagementPort } from '../../http/connections/connections.service.js';
+import { discardRestOfBody } from '../../http/connections/unread-body.js';
+import { closeAfter, HEADERS } from '../../http/headers.js';
+import { ProblemFilter } from '../../http/problems/problem.filter.js';
+import { ProblemException, RouteNotFoundException } from '../../http/problems/problem.exception.js';
+import { refuseMethod, validateRequest } from '../../http/request-rules.js';
+import { SessionAddressService } from '../sessions/session-address.service.js';
+import { RequestRecorderService } from './request-recorder.service.js';
 
-const NOT_FOUND = new Problem('not_found', NOTHING_AT_PATH);
-const MALFORMED_URL = new Problem('bad_request');
+const MALFORMED_URL = new ProblemException('bad_request');
 /** The router also matches other targets, such as `*healthz`. Nest would then answer 404, and skip our checks. */
 const HAS_PATH = /^(\/|https?:\/\/[^/?]+\/)/i;
-const NO_MEMORY = new Problem('unavailable', 'Too many large headers are in transit');
+const NO_MEMORY = new ProblemException('unavailable', 'Too many large headers are in transit');
 
-/** The step that RequestsModule adds for all requests. */
-export interface RequestRecorder {
-  /** Runs first, before any middleware. */
-  begin(request: FastifyRequest, reply: FastifyReply): void;
-}
-
-/** The steps that SessionsModule adds for requests below a base URI. */
-export interface SessionSteps {
-  /** Runs before the body is read and before the guards. Throws a Problem unless the request has a route and a valid key. */
-  accept(request: FastifyRequest, baseUri: string): void;
-}
-
-/** Hooks of Fastify for all requests. Unlike guards and interceptors, hooks also run for requests without a route. */
+/**
+ * Hooks of Fastify for all requests. Unlike guards and interceptors, hooks also run for requests without a route. Nest calls no
+ * lifecycle hooks of a request-scoped provider, so this class must not depend on one.
+ */
 @Injectable()
-export class HttpHooksService implements OnModuleInit {
-  private sessionSteps: SessionSteps | undefined;
-  private recorder: RequestRecorder | undefined;
-
+export class RequestHooksService implements OnModuleInit {
   constructor(
     private readonly adapterHost: HttpAdapterHost<FastifyAdapter>,
     private readonly baseUris: BaseUrisService,
     private readonly connections: ConnectionsService,
+    private readonly recorder: RequestRecorderService,
+    private readonly sessionAddresses: SessionAddressService,
     private readonly problems: ProblemFilter,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
   ) {}
-
-  useRecorder(recorder: RequestRecorder): void {
-    this.recorder = recorder;
-  }
-
-  useForSessions(steps: SessionSteps): void {
-    this.sessionSteps = steps;
-  }
 
   onModuleInit(): void {
     const adapter = this.adapterHost.httpAdapter;
@@ -83,31 +72,10 @@ export class HttpHooksService implements OnModuleInit {
     });
   }
 
-  /** Throws if a change to the application has moved a route that clients rely on, or has disabled the steps for sessions. */
-  requireContract(): void {
-    const fastify = this.adapterHost.httpAdapter.getInstance();
-    const routes = [
-      ...this.baseUris.all.flatMap((baseUri) => METHODS.map((method) => ({ method, url: `${baseUri}:key` }))),
-      ...ENDPOINTS.map((url) => ({ method: 'GET', url })),
-      ...(this.settings.management
-        ? [{ method: 'GET', url: '/top', constraints: { port: 'management' } }]
-        : []),
-    ];
-    const missing = [...new Set(routes.filter((route) => !fastify.hasRoute(route)).map(({ url }) => url))];
-    if (missing.length > 0)
-      throw new Error(
-        `These routes are missing; exclude them from any prefix or version: ${missing.join(', ')}`,
-      );
-    if (!this.sessionSteps || !this.recorder)
-      throw new Error(
-        'SessionHooksService and RequestRecorderService must not depend on a request-scoped provider',
-      );
-  }
-
   private begin(request: FastifyRequest, reply: FastifyReply, next: () => void): void {
     reply.headers(HEADERS);
     request.sessionBaseUri = this.baseUris.ofSessionRequest(request);
-    this.recorder?.begin(request, reply);
+    this.recorder.begin(request, reply);
     const request_id = requestIdOf(request.headers);
     if (request_id === undefined) next();
     else this.logger.runInContext(next, { bindings: { request_id } });
@@ -119,10 +87,8 @@ export class HttpHooksService implements OnModuleInit {
       closeAfter(reply.raw);
       throw NO_MEMORY;
     }
-    if (!request.sessionBaseUri) return this.requireRoute(request);
-    // The router's 404 would look like an absent session.
-    if (!this.sessionSteps) throw new Error('The application has no routes for sessions');
-    this.sessionSteps.accept(request, request.sessionBaseUri);
+    if (request.sessionBaseUri) request.session = this.sessionAddresses.of(request, request.sessionBaseUri);
+    else this.requireRoute(request);
   }
 
   /** Checks and refuses a request without middleware or further hooks. Fastify runs none if it cannot decode the URL. */
@@ -131,7 +97,7 @@ export class HttpHooksService implements OnModuleInit {
     try {
       this.check(request, reply);
     } catch (thrown) {
-      if (thrown instanceof Problem) error = thrown;
+      if (thrown instanceof ProblemException) error = thrown;
     }
     discardRestOfBody(reply, this.connections.of(request.raw), () => this.problems.send(error, reply));
   }
@@ -147,7 +113,7 @@ export class HttpHooksService implements OnModuleInit {
       if (ENDPOINTS.includes(path)) refuseMethod(request, path);
       else if (path.startsWith('/') && !this.baseUris.of(path)) refuseMethod(request);
     }
-    throw NOT_FOUND;
+    throw new RouteNotFoundException();
   }
 
   private isServedOnPort({ raw }: FastifyRequest, path: string): boolean {

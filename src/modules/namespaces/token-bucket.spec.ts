@@ -1,12 +1,12 @@
-import { WriteBudget } from './write-budget.js';
+import { TokenBucket } from './token-bucket.js';
 
 let now: number;
-let budget: WriteBudget;
+let budget: TokenBucket;
 
 beforeEach(() => {
   now = 0;
   jest.spyOn(performance, 'now').mockImplementation(() => now);
-  budget = new WriteBudget(1_000);
+  budget = new TokenBucket(1_000);
 });
 
 afterEach(() => jest.restoreAllMocks());
@@ -18,7 +18,7 @@ function writeAll(): number {
   return written;
 }
 
-describe('WriteBudget', () => {
+describe('TokenBucket', () => {
   it('allows a burst of ten seconds, and then the rate', () => {
     expect(writeAll()).toBe(100);
     expect(budget.secondsUntil(100)).toBeCloseTo(0.1);

@@ -37,10 +37,10 @@ export const PROBLEMS = {
   timeout: { status: 504, title: 'Gateway timeout', detail: 'The storage did not answer in time' },
 } as const satisfies Record<string, { status: number; title: string; detail: string }>;
 
-export type ProblemName = keyof typeof PROBLEMS;
+export type ProblemType = keyof typeof PROBLEMS;
 
 /** The problems of exceptions that have only a status, such as NotFoundException. A new problem does not need to be here. */
-const GENERAL_PROBLEMS: readonly ProblemName[] = [
+const GENERAL_PROBLEMS: readonly ProblemType[] = [
   'bad_request',
   'not_authorized',
   'forbidden',
@@ -58,52 +58,60 @@ const GENERAL_PROBLEMS: readonly ProblemName[] = [
 
 export const PROBLEM_CONTENT_TYPE = 'application/problem+json';
 
-export const NOTHING_AT_PATH = 'There is nothing at this path';
-
 /** An error response (RFC 9457). Clients see its detail and headers, so they must not contain a session key. A 503 has `Retry-After`. */
-export class Problem extends HttpException {
+export class ProblemException extends HttpException {
   /** Undefined for a status without a general problem. */
-  readonly problem: ProblemName | undefined;
+  readonly type: ProblemType | undefined;
   readonly detail: string;
 
   constructor(
-    nameOrStatus: ProblemName | number,
+    typeOrStatus: ProblemType | number,
     detail?: string,
     readonly headers: Readonly<Record<string, string>> = {},
   ) {
-    const status = typeof nameOrStatus === 'number' ? nameOrStatus : PROBLEMS[nameOrStatus].status;
-    const problem =
-      typeof nameOrStatus === 'number'
+    const status = typeof typeOrStatus === 'number' ? typeOrStatus : PROBLEMS[typeOrStatus].status;
+    const type =
+      typeof typeOrStatus === 'number'
         ? GENERAL_PROBLEMS.find((name) => PROBLEMS[name].status === status)
-        : nameOrStatus;
-    super(detail ?? (problem ? PROBLEMS[problem].detail : (STATUS_CODES[status] ?? 'Error')), status);
-    this.problem = problem;
+        : typeOrStatus;
+    super(detail ?? (type ? PROBLEMS[type].detail : (STATUS_CODES[status] ?? 'Error')), status);
+    this.type = type;
     this.detail = this.message;
     if (status === 503) this.headers = { 'retry-after': '1', ...headers };
   }
 
   /** The JSON document; `instance` is a URI reference. */
   document(instance: string): string {
-    const { problem, detail } = this;
-    const type = problem ? PROBLEM_TYPES + problem : 'about:blank';
-    const title = problem ? PROBLEMS[problem].title : STATUS_CODES[this.getStatus()];
-    return `${JSON.stringify({ type, title, detail, instance })}\n`;
+    const type = this.type ? PROBLEM_TYPES + this.type : 'about:blank';
+    const title = this.type ? PROBLEMS[this.type].title : STATUS_CODES[this.getStatus()];
+    return `${JSON.stringify({ type, title, detail: this.detail, instance })}\n`;
   }
 }
 
-export const DISCONNECTED = new Problem('bad_request', 'The client disconnected within the request body');
+/** The port of the request has no route for its path. */
+export class RouteNotFoundException extends ProblemException {
+  constructor() {
+    super('not_found', 'There is nothing at this path');
+  }
+}
+
+export class ClientDisconnectedException extends ProblemException {
+  constructor() {
+    super('bad_request', 'The client disconnected within the request body');
+  }
+}
 
 /**
  * Maps any error to the response that the client gets. An HttpException keeps its status, and its message if `mayShow` allows it.
  */
-export function toProblem(error: unknown, mayShow: (message: string) => boolean): Problem {
-  if (error instanceof Problem) return error;
+export function toProblem(error: unknown, mayShow: (message: string) => boolean): ProblemException {
+  if (error instanceof ProblemException) return error;
   if (error instanceof StorageError)
-    return new Problem(error.kind, `${PROBLEMS[error.kind].detail}: ${error.reason}`);
-  if (!(error instanceof HttpException)) return new Problem('server_error');
+    return new ProblemException(error.kind, `${PROBLEMS[error.kind].detail}: ${error.reason}`);
+  if (!(error instanceof HttpException)) return new ProblemException('server_error');
   const status = error.getStatus();
   // ValidationPipe has a list of messages.
   const body = Object(error.getResponse()) as { message?: string | string[]; error?: string };
   const detail = [body.message ?? body.error ?? error.message].flat().join('; ');
-  return new Problem(status, mayShow(detail) ? detail : STATUS_CODES[status]);
+  return new ProblemException(status, mayShow(detail) ? detail : STATUS_CODES[status]);
 }
