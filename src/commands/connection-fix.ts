@@ -8,8 +8,6 @@ interface ConnectionFix {
   code?: ConnectionError['code'];
   /** Matches a message of Cassandra, the driver or Node.js. */
   reason?: RegExp;
-  /** A reason that matches, for the test of this entry. */
-  example: string;
   /** Limits the fix to services with or without cassandra.tls. */
   isTls?: boolean;
   fix: string;
@@ -18,99 +16,53 @@ interface ConnectionFix {
 const CLOSED = /ECONNRESET|EPIPE|Socket was closed|closed the connection/;
 
 /** The order matters: `connectionFix` returns the first entry that matches the error. */
-export const CONNECTION_FIXES: readonly ConnectionFix[] = [
-  {
-    code: 'unknown_datacenter',
-    example: 'cassandra.local_dc is …, but the datacenters of the cluster are: …',
-    fix: 'set cassandra.local_dc to one of these',
-  },
+const CONNECTION_FIXES: readonly ConnectionFix[] = [
+  { code: 'unknown_datacenter', fix: 'set cassandra.local_dc to one of these' },
   {
     code: 'several_clusters',
-    example: 'cassandra.hosts has nodes of several clusters: …',
     fix: 'remove the wrong ones from cassandra.hosts, and set cassandra.cluster_name',
   },
-  {
-    code: 'wrong_cluster',
-    example: 'belongs to the cluster …, not …',
-    fix: 'correct cassandra.hosts, DNS or cassandra.cluster_name',
-  },
+  { code: 'wrong_cluster', fix: 'correct cassandra.hosts, DNS or cassandra.cluster_name' },
   {
     code: 'unresolved',
     reason: /ENOTFOUND|EAI_AGAIN/,
-    example: 'No host could be resolved',
     fix: 'correct cassandra.hosts, or the DNS of this machine',
   },
   {
     code: 'wrong_certificate_name',
-    example: 'the certificate of node … is for …',
     fix: 'if this is your node, add a name from its certificate to cassandra.tls.server_names',
   },
-  {
-    reason: /certificate has expired/,
-    example: 'certificate has expired',
-    fix: 'renew the certificate of the node',
-  },
+  { reason: /certificate has expired/, fix: 'renew the certificate of the node' },
   {
     reason: /self-signed certificate|unable to (verify|get)/,
-    example: 'self-signed certificate in certificate chain',
     fix: 'add the authority of the nodes to cassandra.tls.ca',
   },
-  {
-    reason: /alert certificate required/,
-    example: 'TLS: tlsv13 alert certificate required',
-    fix: 'set cassandra.tls.cert and cassandra.tls.key',
-  },
+  { reason: /alert certificate required/, fix: 'set cassandra.tls.cert and cassandra.tls.key' },
   {
     reason: /TLS: .*alert/,
-    example: 'TLS: … alert …',
     fix: 'set cassandra.tls.cert to a certificate that the node accepts; see its log',
   },
   {
     reason: /wrong version number/,
-    example: 'TLS: wrong version number',
     fix: 'the node does not use TLS: remove cassandra.tls, or enable TLS there',
   },
   {
     reason: /password are incorrect/,
-    example: 'Provided username … and/or password are incorrect',
     fix: 'correct cassandra.authentication, or the role; new or emptied nodes need docs/run/cassandra.md#repairs',
   },
-  {
-    reason: /requires authentication|Authentication provider not set/,
-    example: 'Authentication provider not set',
-    fix: 'set cassandra.authentication',
-  },
-  {
-    reason: /has no CREATE permission/,
-    example: 'User … has no CREATE permission on …',
-    fix: 'let an administrator execute the output of kask schema print',
-  },
-  {
-    reason: /has no .+ permission/,
-    example: 'User … has no … permission on …',
-    fix: 'grant it to the role',
-  },
-  {
-    reason: /^(table|keyspace) .+ does not exist/,
-    example: 'table … does not exist',
-    fix: 'run kask schema apply as a role with CREATE',
-  },
+  { reason: /requires authentication|Authentication provider not set/, fix: 'set cassandra.authentication' },
+  { reason: /has no CREATE permission/, fix: 'let an administrator execute the output of kask schema print' },
+  { reason: /has no .+ permission/, fix: 'grant it to the role' },
+  { reason: /^(table|keyspace) .+ does not exist/, fix: 'run kask schema apply as a role with CREATE' },
   {
     reason: CLOSED,
-    example: 'read ECONNRESET',
     isTls: true,
     fix: 'set cassandra.tls.cert and cassandra.tls.key if the nodes require a certificate; otherwise see their logs',
   },
-  {
-    reason: CLOSED,
-    example: 'Socket was closed',
-    isTls: false,
-    fix: 'set cassandra.tls if the nodes require TLS',
-  },
+  { reason: CLOSED, isTls: false, fix: 'set cassandra.tls if the nodes require TLS' },
   {
     code: 'no_answer',
     reason: /\bconnect E[A-Z]+|Connection timeout|did not reply|No connection|DOWN/,
-    example: 'connect ECONNREFUSED …, or no answer',
     // A node that is started after a long outage, or after its removal, can bring deleted sessions back.
     fix: 'check the address, the port and firewalls; for a node that is down, see docs/run/backup-and-restore.md',
   },

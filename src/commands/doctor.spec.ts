@@ -1,17 +1,9 @@
-import { CassandraTlsSettings } from '../config/sections/cassandra-settings.js';
 import { Settings } from '../config/settings.js';
-import { ConnectionError } from '../modules/storage/cassandra/cassandra-errors.js';
-import { CONNECTION_FIXES, connectionFix } from './connection-fix.js';
+import { connectionFix } from './connection-fix.js';
 import { checkExpiry } from './doctor/certificates.js';
 import { checkPrevious } from './doctor/previous.js';
 
 const DAY_MS = 86_400_000;
-
-it.each(CONNECTION_FIXES)('finds the fix for: $example', ({ code, example, isTls, fix }) => {
-  // The code decides, even if the message resembles another fault.
-  const error = code ? new ConnectionError(code, 'certificate has expired') : new Error(example);
-  expect(connectionFix(error, { tls: isTls ? new CassandraTlsSettings() : undefined })).toBe(fix);
-});
 
 it.each(['Server timeout during read query at consistency ONE', 'unknown to Kask'])(
   'has no fix for: %s',

@@ -1,0 +1,19 @@
+export type Verdict = 'ok' | 'warn' | 'fail';
+
+/** The result of a check of the settings, or of the files and the cluster that they name, and what to do about it. */
+export interface CheckResult {
+  verdict: Verdict;
+  what: string;
+  found: string;
+  /** A shell command, a CQL statement or a sentence. Missing if no advice is known to fit. */
+  fix?: string;
+  /** Identifies the results that a command treats differently from others. */
+  code?: 'table_option';
+}
+
+export const ok = (what: string, found: string): CheckResult => ({ verdict: 'ok', what, found });
+const resultWith =
+  (verdict: Verdict) =>
+  (what: string, found: string, fix?: string): CheckResult => ({ verdict, what, found, fix });
+export const warn = resultWith('warn');
+export const fail = resultWith('fail');
