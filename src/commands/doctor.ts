@@ -1,3 +1,4 @@
+import { type CheckResult, fail, warn } from '../config/check-result.js';
 import type { Settings } from '../config/settings.js';
 import { explain } from '../modules/storage/cassandra/cassandra-errors.js';
 import { withTimeout } from '../modules/storage/storage-timeout.js';
@@ -18,7 +19,7 @@ import { checkRoles } from './doctor/roles.js';
 import { checkService } from './doctor/service.js';
 import { checkSessions } from './doctor/sessions.js';
 import { checkVerification } from './doctor/verification.js';
-import { ExitCode, fail, type CheckResult, Terminal, warn } from './terminal.js';
+import { ExitCode, Terminal } from './terminal.js';
 
 /** The time limit of each check. The checks run at the same time, so it is also the time limit of the whole command. */
 const TIMEOUT_MS = 25_000;

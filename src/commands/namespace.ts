@@ -1,10 +1,11 @@
+import { fail } from '../config/check-result.js';
 import { namespacesOf } from '../config/namespaces/namespaces.js';
 import { StorageError } from '../modules/storage/storage-error.js';
 import { reportCassandraError } from './cassandra-error.js';
 import { type CommandContext, UsageError } from './command-line.js';
 import { emptyNamespaces } from './namespace/empty.js';
 import { listNamespaces } from './namespace/list.js';
-import { ExitCode, fail, Terminal } from './terminal.js';
+import { ExitCode, Terminal } from './terminal.js';
 
 /** Shows the path, table and TTL of each namespace. */
 export function list({ source }: CommandContext): number {

@@ -1,9 +1,11 @@
+import { fail, ok } from '../config/check-result.js';
 import type { Settings } from '../config/settings.js';
 import {
   type OperatorCluster,
   withOperatorClient,
 } from '../modules/storage/cassandra/connection/operator-client.js';
 import { factsOf, nodesOf, readLiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
+import { checkSchema } from '../modules/storage/cassandra/schema/schema-checks.js';
 import {
   creationOf,
   describeSchemas,
@@ -15,9 +17,8 @@ import {
 import { qualified, quoted } from '../modules/storage/cassandra/statements.js';
 import { ConnectionError } from '../modules/storage/cassandra/cassandra-errors.js';
 import type { CommandContext } from './command-line.js';
-import { reportCassandraError } from './cassandra-error.js';
-import { ignoredAddressWarning, checkSchema } from './schema-checks.js';
-import { ExitCode, fail, ok, Terminal } from './terminal.js';
+import { ignoredAddressWarning, reportCassandraError } from './cassandra-error.js';
+import { ExitCode, Terminal } from './terminal.js';
 
 /** The number of replicas, by datacenter. */
 export type Replicas = Record<string, number>;

@@ -1,4 +1,5 @@
-import { fail, ok, Terminal } from './terminal.js';
+import { fail, ok } from '../config/check-result.js';
+import { Terminal } from './terminal.js';
 
 function printed(
   output: Partial<NodeJS.WriteStream>,

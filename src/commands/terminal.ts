@@ -1,4 +1,5 @@
 import { styleText } from 'node:util';
+import type { CheckResult, Verdict } from '../config/check-result.js';
 
 /** The codes above 1 have the values of sysexits.h. */
 export const ExitCode = {
@@ -11,26 +12,6 @@ export const ExitCode = {
   noPermission: 77,
   configuration: 78,
 } as const;
-
-export type Verdict = 'ok' | 'warn' | 'fail';
-
-/** A result of a check, and what to do about it. */
-export interface CheckResult {
-  verdict: Verdict;
-  what: string;
-  found: string;
-  /** A shell command, a CQL statement or a sentence. Missing if no advice is known to fit. */
-  fix?: string;
-  /** Identifies the results that a command treats differently from others. */
-  code?: 'table_option';
-}
-
-export const ok = (what: string, found: string): CheckResult => ({ verdict: 'ok', what, found });
-const faultOf =
-  (verdict: Verdict) =>
-  (what: string, found: string, fix?: string): CheckResult => ({ verdict, what, found, fix });
-export const warn = faultOf('warn');
-export const fail = faultOf('fail');
 
 const COLOURS = { ok: 'green', warn: 'yellow', fail: 'red' } as const;
 const CLEAR_LINE = '\r\x1b[K';

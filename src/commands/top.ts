@@ -1,7 +1,8 @@
+import { fail } from '../config/check-result.js';
 import type { Top } from '../modules/namespaces/recent-writes.service.js';
 import { type CommandContext, UsageError } from './command-line.js';
 import { originOf, requestPage } from './service-request.js';
-import { ExitCode, fail, Terminal } from './terminal.js';
+import { ExitCode, Terminal } from './terminal.js';
 
 const MAX_ROWS = 20;
 

@@ -1,9 +1,9 @@
 import type { X509Certificate } from 'node:crypto';
+import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { readText } from '../../config/files/files.js';
 import type { Settings } from '../../config/settings.js';
 import { certificatesIn, isBundle, type Validity, validityOf } from '../../config/tls/tls-files.js';
 import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
-import { fail, type CheckResult, ok, warn } from '../terminal.js';
 
 const DAY_MS = 86_400_000;
 const WARNING_MS = 9 * DAY_MS;

@@ -1,4 +1,5 @@
 import type { Client, Host } from 'cassandra-driver';
+import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { tablesOf } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
@@ -21,12 +22,12 @@ import {
   readKeyspace,
   readLiveSchema,
 } from '../../modules/storage/cassandra/schema/live-schema.js';
+import { checkSchema } from '../../modules/storage/cassandra/schema/schema-checks.js';
 import { sessionSchemas } from '../../modules/storage/cassandra/schema/session-schema.js';
 import { parseTable } from '../../modules/storage/cassandra/statements.js';
 import { withTimeout } from '../../modules/storage/storage-timeout.js';
+import { ignoredAddressWarning } from '../cassandra-error.js';
 import { connectionFix } from '../connection-fix.js';
-import { ignoredAddressWarning, checkSchema } from '../schema-checks.js';
-import { fail, type CheckResult, ok, warn } from '../terminal.js';
 
 const READ_TIMEOUT_MS = 10_000;
 const NODE_TIMEOUT_MS = 2_000;

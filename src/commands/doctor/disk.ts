@@ -1,8 +1,8 @@
 import { statfsSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { nearestExisting } from '../../config/files/files.js';
 import type { Settings } from '../../config/settings.js';
-import { fail, type CheckResult, ok, warn } from '../terminal.js';
 
 const MIB = 1024 ** 2;
 /** The embedded store refuses new sessions with less free space. */

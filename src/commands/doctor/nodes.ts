@@ -1,3 +1,4 @@
+import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { errorCode } from '../../config/files/files.js';
 import type { CassandraSettings } from '../../config/sections/cassandra-settings.js';
 import type { Settings } from '../../config/settings.js';
@@ -5,7 +6,6 @@ import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import { addressesOf, addressOf } from '../../modules/storage/cassandra/connection/contact-points.js';
 import type { LiveNode } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { connectionFix } from '../connection-fix.js';
-import { fail, type CheckResult, ok, warn } from '../terminal.js';
 import { checkExpiry } from './certificates.js';
 import type { Cluster } from './cluster.js';
 import { type NodeVisit, visitNode } from './test-connections.js';

@@ -1,7 +1,7 @@
+import { type CheckResult, ok, warn } from '../../config/check-result.js';
 import { RENEWALS_STAY_MS } from '../../config/sections/namespace-settings.js';
 import { longestTtl, namespacesOf } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { type CheckResult, ok, warn } from '../terminal.js';
 
 /** Reports when each `previous` can be removed: when all sessions that were written or renewed there have expired. */
 export function checkPrevious(settings: Settings): CheckResult[] {

@@ -1,7 +1,7 @@
+import { type CheckResult, ok, warn } from '../../config/check-result.js';
 import type { Settings } from '../../config/settings.js';
 import { datacentersOf } from '../../modules/storage/cassandra/connection/local-datacenter.js';
-import { RECOMMENDED_REPLICAS } from '../schema-checks.js';
-import { type CheckResult, ok, warn } from '../terminal.js';
+import { RECOMMENDED_REPLICAS } from '../../modules/storage/cassandra/schema/schema-checks.js';
 import type { Cluster } from './cluster.js';
 
 /** Contains no statement to copy, because a new replica denies every role until it is repaired. */

@@ -1,7 +1,7 @@
+import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
 import type { FailoverState } from '../../modules/storage/cassandra/failover.js';
 import { NoAnswerError, originOf, requestPage } from '../service-request.js';
-import { type CheckResult, fail, ok, warn } from '../terminal.js';
 
 const SEE_OUTAGE = 'after an outage, follow docs/run/backup-and-restore.md#a-lost-datacenter';
 

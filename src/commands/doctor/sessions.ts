@@ -1,10 +1,12 @@
 import { randomUUID } from 'node:crypto';
+import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { tablesOf } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { explain, toStorageError } from '../../modules/storage/cassandra/cassandra-errors.js';
 import type { ClusterClient } from '../../modules/storage/cassandra/connection/cluster-client.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { Coordinators } from '../../modules/storage/cassandra/coordinators/coordinators.js';
+import { describeTables } from '../../modules/storage/cassandra/schema/schema-checks.js';
 import { isSessionTable } from '../../modules/storage/cassandra/session-table.js';
 import {
   parseTable,
@@ -16,8 +18,6 @@ import {
 import { describeProbeError, StorageError } from '../../modules/storage/storage-error.js';
 import { storageTimeoutMs } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
-import { fail, type CheckResult, ok, warn } from '../terminal.js';
-import { describeTables } from '../schema-checks.js';
 import { type Cluster, datacentersWithSessions } from './cluster.js';
 
 /** The key of the test row is one byte longer than a session key can be, so that no client can access that row. */

@@ -1,7 +1,7 @@
+import { type CheckResult, warn } from '../../config/check-result.js';
 import { isCertificateName } from '../../config/addresses.js';
 import type { Settings } from '../../config/settings.js';
 import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
-import { type CheckResult, warn } from '../terminal.js';
 import type { Cluster } from './cluster.js';
 import { MAX_CONNECT_MS, nodeAddresses } from './nodes.js';
 import { type NodeCertificate, readNodeCertificate } from './test-connections.js';

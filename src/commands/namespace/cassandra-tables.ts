@@ -1,11 +1,11 @@
 import { errors, types } from 'cassandra-driver';
+import { type CheckResult, fail } from '../../config/check-result.js';
 import type { CassandraSettings } from '../../config/sections/cassandra-settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import type { OperatorCluster } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { nodesOf } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { estimateSize } from '../../modules/storage/cassandra/schema/table-size.js';
 import { parseTable, qualified } from '../../modules/storage/cassandra/statements.js';
-import { fail, type CheckResult } from '../terminal.js';
 
 /** Longer than `truncate_request_timeout` of Cassandra, which is a minute by default. */
 const TRUNCATE_MS = 600_000;

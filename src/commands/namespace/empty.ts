@@ -1,11 +1,12 @@
 import { createInterface } from 'node:readline';
+import { type CheckResult, ok } from '../../config/check-result.js';
 import { type NamespaceConfig, namespacesOf } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { EmbeddedTables } from '../../modules/storage/embedded/embedded-tables.js';
 import { unknownStore, UsageError } from '../command-line.js';
-import { ignoredAddressWarning } from '../schema-checks.js';
-import { ExitCode, type CheckResult, ok, type Terminal } from '../terminal.js';
+import { ignoredAddressWarning } from '../cassandra-error.js';
+import { ExitCode, type Terminal } from '../terminal.js';
 import { CassandraTables } from './cassandra-tables.js';
 import { sharedTable, tablesToEmpty } from './tables-to-empty.js';
 

@@ -1,6 +1,6 @@
+import { type CheckResult, fail } from '../../config/check-result.js';
 import { settingOf } from '../../config/namespaces/namespace-checks.js';
 import { type NamespaceConfig, OTHER_NAMESPACE } from '../../config/namespaces/namespaces.js';
-import { fail, type CheckResult } from '../terminal.js';
 
 type Location = Pick<NamespaceConfig, 'name' | 'table'> & { previous?: Pick<NamespaceConfig, 'table'> };
 

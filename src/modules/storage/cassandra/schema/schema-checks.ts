@@ -1,17 +1,16 @@
-import { datacentersOf } from '../modules/storage/cassandra/connection/local-datacenter.js';
-import type { IgnoredAddress } from '../modules/storage/cassandra/connection/operator-client.js';
-import type { LiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
+import { type CheckResult, fail, ok, warn } from '../../../../config/check-result.js';
+import { datacentersOf } from '../connection/local-datacenter.js';
+import type { LiveSchema } from './live-schema.js';
 import {
   alterTable,
   LEVELED,
   type OptionValue,
   type SessionSchema,
   type TableOption,
-} from '../modules/storage/cassandra/schema/session-schema.js';
-import { isSessionTable } from '../modules/storage/cassandra/session-table.js';
-import { literal, qualified, quoted, type TableName } from '../modules/storage/cassandra/statements.js';
-import { MIN_CLOSED_SECONDS } from '../modules/storage/session.store.js';
-import { fail, type CheckResult, ok, warn } from './terminal.js';
+} from './session-schema.js';
+import { isSessionTable } from '../session-table.js';
+import { literal, qualified, quoted, type TableName } from '../statements.js';
+import { MIN_CLOSED_SECONDS } from '../../session.store.js';
 
 const APPLY = 'run kask schema apply as a role with CREATE';
 export const RECOMMENDED_REPLICAS = 3;
@@ -38,14 +37,6 @@ export function checkSchema(
     ...schemas.flatMap((schema) => checkTable(live, schema)),
     ...checkTtl(schemas.filter(({ isPrevious }) => !isPrevious)),
   ];
-}
-
-export function ignoredAddressWarning({ address, mismatch }: IgnoredAddress): CheckResult {
-  if (mismatch !== undefined)
-    return warn(`node ${address}`, `refused: ${mismatch}`, 'correct cassandra.hosts, or see nodetool status');
-  const fix =
-    'if nodetool status does not list it, delete it from system.peers and system.peers_v2 on each node';
-  return warn('system.peers', `the row for ${address} has no datacenter, and is ignored`, fix);
 }
 
 function checkDatacenter({ nodes }: LiveSchema, name: string | undefined): CheckResult {
@@ -78,8 +69,8 @@ function checkKeyspace(
       const size = nodes.filter((node) => node.datacenter === datacenter).length;
       const count = Number.parseInt(replicas[datacenter] ?? '0');
       const what = `replication${of} in ${datacenter}`;
-      const fault = faultOf(count, size, datacenter === localDatacenter);
-      const weakness = weaknessOf(count, size, schema.replicas[datacenter] ?? 0);
+      const fault = replicationFault(count, size, datacenter === localDatacenter);
+      const weakness = replicationWeakness(count, size, schema.replicas[datacenter] ?? 0);
       if (fault) results.push(fail(what, fault, fix));
       else if (weakness)
         results.push(warn(what, weakness, size < RECOMMENDED_REPLICAS ? 'add nodes: at least three' : fix));
@@ -92,7 +83,7 @@ function checkKeyspace(
   return results;
 }
 
-function faultOf(replicas: number, nodes: number, isLocal: boolean): string | undefined {
+function replicationFault(replicas: number, nodes: number, isLocal: boolean): string | undefined {
   if (nodes === 0) return 'the cluster has no such datacenter: no delete is acknowledged';
   if (replicas === 0)
     return isLocal ? 'no replicas: only a fallback to another datacenter can serve sessions' : undefined;
@@ -100,7 +91,7 @@ function faultOf(replicas: number, nodes: number, isLocal: boolean): string | un
   return quorum > nodes ? `${replicas} replicas but ${nodes} nodes: there is never a quorum` : undefined;
 }
 
-function weaknessOf(replicas: number, nodes: number, recommended: number): string | undefined {
+function replicationWeakness(replicas: number, nodes: number, recommended: number): string | undefined {
   if (replicas === 0)
     return 'no replicas: deletes do not wait for this datacenter, and its nodes cannot serve sessions';
   if (replicas > nodes) return `${replicas} replicas but ${nodes} nodes`;

@@ -1,8 +1,8 @@
-import type { NamespaceSettings } from '../config/sections/namespace-settings.js';
-import { Settings } from '../config/settings.js';
-import type { LiveKeyspace, LiveSchema, LiveTable } from '../modules/storage/cassandra/schema/live-schema.js';
-import { sessionSchemas } from '../modules/storage/cassandra/schema/session-schema.js';
-import { qualified } from '../modules/storage/cassandra/statements.js';
+import type { NamespaceSettings } from '../../../../config/sections/namespace-settings.js';
+import { Settings } from '../../../../config/settings.js';
+import type { LiveKeyspace, LiveSchema, LiveTable } from './live-schema.js';
+import { sessionSchemas } from './session-schema.js';
+import { qualified } from '../statements.js';
 import { checkSchema } from './schema-checks.js';
 
 const DAY = 86_400;
