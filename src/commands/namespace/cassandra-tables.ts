@@ -1,10 +1,8 @@
 import { errors, types } from 'cassandra-driver';
 import { type CheckResult, fail } from '../../config/check-result.js';
-import type { CassandraSettings } from '../../config/sections/cassandra-settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import type { OperatorCluster } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { nodesOf } from '../../modules/storage/cassandra/schema/live-schema.js';
-import { estimateSize } from '../../modules/storage/cassandra/schema/table-size.js';
 import { parseTable, qualified } from '../../modules/storage/cassandra/statements.js';
 
 /** Longer than `truncate_request_timeout` of Cassandra, which is a minute by default. */
@@ -13,20 +11,13 @@ const TRUNCATE_ERROR: number = types.responseErrorCodes.truncateError;
 
 /** The tables of a cluster. */
 export class CassandraTables {
-  constructor(
-    private readonly cluster: OperatorCluster,
-    private readonly settings: CassandraSettings,
-  ) {}
+  constructor(private readonly cluster: OperatorCluster) {}
 
-  async describe(table: string): Promise<string> {
+  describe(): string {
     const { client, name } = this.cluster;
-    const size = await estimateSize(client, table, this.settings.local_dc);
     const nodes = nodesOf(client);
     const datacenters = [...new Set(nodes.map(({ datacenter }) => datacenter))].sort();
-    const sessions = size
-      ? `about ${size.sessions.toLocaleString('en')} sessions, ${Math.ceil(size.bytes / 1e6).toLocaleString('en')} MB`
-      : 'an unknown number of sessions';
-    return `${sessions}, on ${nodes.length} nodes of the cluster "${name}" in ${new Intl.ListFormat('en').format(datacenters)}`;
+    return `on ${nodes.length} nodes of the cluster "${name}" in ${new Intl.ListFormat('en').format(datacenters)}`;
   }
 
   /** Cassandra refuses this while a node is down, because that node would keep its sessions. */

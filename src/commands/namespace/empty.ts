@@ -18,8 +18,8 @@ interface Context {
 
 /** Where the sessions are. */
 interface Tables {
-  /** Says how many sessions a table has, and where it is. */
-  describe(table: string): Promise<string> | string;
+  /** Says where a table is, so that the operator can recognize the wrong store. */
+  describe(table: string): string;
   /** Deletes all sessions of a table. Returns a result with the reason if the table could not be emptied. */
   empty(table: string): Promise<CheckResult | void>;
 }
@@ -44,7 +44,7 @@ export async function emptyNamespaces(names: readonly string[], context: Context
   return withTables(context, async (tables) => {
     const emptied = tablesToEmpty(chosen);
     terminal.print(`This ends all sessions of ${listed(chosen)}:`);
-    for (const table of emptied) terminal.print(`  ${table}: ${await tables.describe(table)}`);
+    for (const table of emptied) terminal.print(`  ${table}: ${tables.describe(table)}`);
     if (!isConfirmed && !(await confirm())) return ExitCode.faults;
     for (const table of emptied) {
       terminal.showProgress(`emptying ${table} …`);
@@ -68,7 +68,7 @@ async function withTables(
   if (storage === 'cassandra')
     return withOperatorClient(cassandra, 'changing', (cluster) => {
       for (const each of cluster.ignored) terminal.report(ignoredAddressWarning(each));
-      return use(new CassandraTables(cluster, cassandra));
+      return use(new CassandraTables(cluster));
     });
   if (storage !== 'embedded') throw unknownStore('namespace empty', storage);
   const tables = new EmbeddedTables(settings);

@@ -1,9 +1,4 @@
-import { concurrent } from 'cassandra-driver';
-import { CassandraSettings } from '../../../src/config/sections/cassandra-settings.js';
-import { withOperatorClient } from '../../../src/modules/storage/cassandra/connection/operator-client.js';
-import { estimateSize } from '../../../src/modules/storage/cassandra/schema/table-size.js';
 import { CassandraCluster } from '../../harness/cassandra/cluster.js';
-import { withClient } from '../../harness/cassandra/node-client.js';
 import { eventually } from '../../harness/poll.js';
 import {
   sharedCassandra,
@@ -82,37 +77,18 @@ describe('kask namespace in two datacenters', () => {
   let cluster: CassandraCluster;
   let settings: Record<string, unknown>;
   beforeAll(async () => {
-    const jvm = ['-Dcassandra.size_recorder_interval=1'];
-    cluster = await CassandraCluster.start({ datacenters: { eqiad: 2, codfw: 1 }, jvm });
+    cluster = await CassandraCluster.start({ datacenters: { eqiad: 1, codfw: 1 } });
     await cluster.createSessionTables('kask');
     settings = { cassandra: { hosts: cluster.contactPoints, local_dc: 'eqiad' } };
   });
   afterAll(() => cluster?.stop());
-
-  it('estimates the number of sessions', async () => {
-    const rows = Array.from({ length: 5_000 }, (_, i) => [`key${i}`, Buffer.alloc(1_000)]);
-    const insert = 'INSERT INTO kask."values" (key, value) VALUES (?, ?)';
-    await withClient(cluster.contactPoints[0]!, { authentication: false }, (client) =>
-      concurrent.executeConcurrent(client, insert, rows),
-    );
-    // The estimates are made from files, and start 30 s after the node.
-    await cluster.execute('ALTER TABLE kask."values" WITH memtable_flush_period_in_ms = 1000');
-    const cassandra = Object.assign(new CassandraSettings(), settings.cassandra);
-    await withOperatorClient(cassandra, 'reading', ({ client }) =>
-      eventually(async () => {
-        const found = await estimateSize(client, 'kask.values', 'eqiad');
-        expect(Math.abs(Number(found?.sessions) - 5_000)).toBeLessThan(1_500);
-        expect([5, 6, 7]).toContain(Math.ceil(Number(found?.bytes) / 1e6));
-      }, 90_000),
-    );
-  });
 
   it('names the node that is down, because Cassandra empties a table on all nodes', async () => {
     const node = cluster.nodes.at(-1)!;
     await cluster.terminate(node);
     const { status, output } = await run(settings, 'empty', 'other', '--yes');
     expect(status).toBe(69);
-    expect(output).toContain('on 3 nodes of the cluster "kask-test" in codfw and eqiad');
+    expect(output).toContain('on 2 nodes of the cluster "kask-test" in codfw and eqiad');
     expect(output).toMatch(
       new RegExp(
         `^fail  kask.values: .* -> start ${node.address}:9042 in codfw, .* run the same command again$`,
