@@ -25,17 +25,18 @@ const CONNECTION_FIXES: readonly ConnectionFix[] = [
   { code: 'wrong_cluster', fix: 'correct cassandra.hosts, DNS or cassandra.cluster_name' },
   {
     code: 'unresolved',
-    reason: /ENOTFOUND|EAI_AGAIN/,
+    reason: /^getaddrinfo /,
     fix: 'correct cassandra.hosts, or the DNS of this machine',
   },
   {
     code: 'wrong_certificate_name',
-    fix: 'if this is your node, add a name from its certificate to cassandra.tls.server_names',
+    fix: 'if this is your node, add a name from its certificate to cassandra.tls.server_names, or renew the certificate with its host name',
   },
-  { reason: /certificate has expired/, fix: 'renew the certificate of the node' },
+  { reason: /certificate (has expired|purpose)|too weak/, fix: 'renew the certificate of the node' },
+  { reason: /certificate is not yet valid/, fix: 'wait, or correct the clock of this machine' },
   {
     reason: /self-signed certificate|unable to (verify|get)/,
-    fix: 'add the authority of the nodes to cassandra.tls.ca',
+    fix: 'add the authority of the nodes to cassandra.tls.ca; openssl s_client -connect NODE:PORT shows its name',
   },
   { reason: /alert certificate required/, fix: 'set cassandra.tls.cert and cassandra.tls.key' },
   {

@@ -2,6 +2,7 @@ import { Settings } from '../config/settings.js';
 import { connectionFix } from './connection-fix.js';
 import { checkExpiry } from './doctor/certificates.js';
 import { checkPrevious } from './doctor/previous.js';
+import { checkVerification } from './doctor/verification.js';
 
 const DAY_MS = 86_400_000;
 
@@ -17,9 +18,17 @@ it.each([
   { lifetime: 1, left: 0.2, verdict: 'warn' },
   { lifetime: 365, left: 10, verdict: 'ok' },
   { lifetime: 365, left: 8, verdict: 'warn' },
+  { lifetime: 365, left: 366, verdict: 'fail' },
 ])('says $verdict for a certificate with $left of $lifetime days left', ({ lifetime, left, verdict }) => {
   const to = Date.now() + left * DAY_MS;
   expect(checkExpiry('tls.cert', 'kask', { from: to - lifetime * DAY_MS, to })).toMatchObject({ verdict });
+});
+
+it('does not advise to verify nodes while the nodes of the cluster are unknown', async () => {
+  const settings = new Settings();
+  Object.assign(settings.cassandra, { hosts: [], tls: { enable_host_verification: false } });
+  const [result] = await checkVerification(settings, Promise.resolve({ error: new Error('no answer') }));
+  expect(result?.fix).toMatch(/^keep this line/);
 });
 
 describe('says when sessions have moved', () => {

@@ -12,8 +12,7 @@ import {
   readCluster,
   schemaSummary,
 } from './doctor/cluster.js';
-import { checkDisk } from './doctor/disk.js';
-import { checkDns, checkNodes } from './doctor/nodes.js';
+import { checkNodes } from './doctor/nodes.js';
 import { checkPrevious } from './doctor/previous.js';
 import { checkRoles } from './doctor/roles.js';
 import { checkService } from './doctor/service.js';
@@ -36,8 +35,6 @@ const CHECKS: readonly Check[] = [
   { name: 'service', run: checkService },
   { name: 'certificates', run: checkCertificates },
   { name: 'previous', run: checkPrevious },
-  { name: 'disk', storage: 'embedded', run: checkDisk },
-  { name: 'dns', storage: 'cassandra', run: checkDns },
   { name: 'nodes', storage: 'cassandra', run: checkNodes },
   { name: 'verification', storage: 'cassandra', run: checkVerification },
   { name: 'cluster', storage: 'cassandra', run: checkCluster },

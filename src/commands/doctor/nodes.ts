@@ -1,99 +1,106 @@
+import type { PeerCertificate } from 'node:tls';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
-import { errorCode } from '../../config/files/files.js';
 import type { CassandraSettings } from '../../config/sections/cassandra-settings.js';
 import type { Settings } from '../../config/settings.js';
-import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
-import { addressesOf, addressOf } from '../../modules/storage/cassandra/connection/contact-points.js';
-import type { LiveNode } from '../../modules/storage/cassandra/schema/live-schema.js';
+import { messageOf, nodeErrors } from '../../modules/storage/cassandra/cassandra-errors.js';
+import { connectionOptions } from '../../modules/storage/cassandra/connection/client-options.js';
+import {
+  addressesOf,
+  addressOf,
+  probeContactPoint,
+} from '../../modules/storage/cassandra/connection/contact-points.js';
+import { withTimeout } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
 import { checkExpiry } from './certificates.js';
 import type { Cluster } from './cluster.js';
-import { type NodeVisit, visitNode } from './test-connections.js';
 
-export const MAX_CONNECT_MS = 5_000;
-/** If more nodes than this are healthy, the output has their number for each datacenter instead of a line for each node. */
-const MAX_LISTED = 12;
+const LOGIN_MS = 5_000;
 const NOT_A_NODE = 'correct cassandra.hosts; never start a removed node with its old data';
 
-/** Looks up each host with the resolver of this machine, as the service does. */
-export function checkDns({ cassandra }: Settings): Promise<CheckResult[]> {
-  return Promise.all(
-    cassandra.hosts.map(async (host) => {
-      const startedAt = performance.now();
-      try {
-        const addresses = await addressesOf(host);
-        const durationMs = (performance.now() - startedAt).toFixed(1);
-        return ok(`dns ${host}`, `${addresses.join(', ')} in ${durationMs} ms`);
-      } catch (error) {
-        const fix = 'correct cassandra.hosts, or the DNS of this machine';
-        return fail(`dns ${host}`, `no address (${errorCode(error)})`, fix);
-      }
-    }),
-  );
+/** The result of connecting to one node. */
+export interface Login {
+  address: string;
+  error?: unknown;
+  /** Node.js hands over the certificate of the node only if `cassandra.tls.ca` confirms it. */
+  certificate?: PeerCertificate;
 }
 
-/** Returns the addresses of `cassandra.hosts` and of all other nodes that the cluster has, except ignored ones. */
-export async function nodeAddresses(
-  cassandra: CassandraSettings,
-  { schema, ignored = [] }: Cluster,
-): Promise<string[]> {
-  const contacts = await Promise.all(cassandra.hosts.map((host) => addressesOf(host).catch(() => [])));
-  const nodes = schema?.nodes.map((node) => addressOf(node)) ?? [];
-  return [...new Set([...contacts.flat(), ...nodes])].filter(
-    (each) => !ignored.some(({ address }) => address === each),
-  );
+/** Logs in to the nodes in `cassandra.hosts` and to all other nodes of the cluster, as the service does. */
+export async function checkNodes({ cassandra }: Settings, reading: Promise<Cluster>): Promise<CheckResult[]> {
+  const cluster = await reading;
+  const { addresses, unresolved } = await findNodes(cassandra, cluster);
+  const logins = await Promise.all(addresses.map((address) => logIn(address, cassandra)));
+  return [
+    ...unresolved,
+    ...logins.map((each) => checkLogin(each, cassandra, cluster)),
+    ...logins.flatMap(checkCertificate),
+  ];
 }
 
-/** Connects to the nodes in `cassandra.hosts` and to all other nodes of the cluster, in the same way as the service. */
-export async function checkNodes({ cassandra }: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
-  const { schema } = await cluster;
-  const nodes = new Map(schema?.nodes.map((node) => [addressOf(node), node]));
-  const checked = await Promise.all(
-    (await nodeAddresses(cassandra, await cluster)).map(async (address) => {
-      const node = nodes.get(address);
-      const results = await connect(address, cassandra, { node, isUnknown: schema !== undefined && !node });
-      return { datacenter: node?.datacenter ?? 'unknown datacenters', results };
-    }),
-  );
-  const healthy = checked.filter(({ results }) => results.every(({ verdict }) => verdict === 'ok'));
-  if (healthy.length <= MAX_LISTED) return checked.flatMap(({ results }) => results);
-  const counts = [...new Set(healthy.map(({ datacenter }) => datacenter))].map((name) => {
-    const { length } = healthy.filter(({ datacenter }) => datacenter === name);
-    return ok(`nodes in ${name}`, `${length} accept connections`);
-  });
-  return [...checked.filter((each) => !healthy.includes(each)).flatMap(({ results }) => results), ...counts];
+/** Returns the addresses of all nodes that the service would use, and a failure for each host without an address. */
+export async function findNodes(cassandra: CassandraSettings, { schema, ignored = [] }: Cluster) {
+  const unresolved: CheckResult[] = [];
+  const resolve = (host: string) =>
+    addressesOf(host).catch((error: unknown) => {
+      unresolved.push(fail(`host ${host}`, messageOf(error), connectionFix(error, cassandra)));
+      return [];
+    });
+  const contacts = await Promise.all(cassandra.hosts.map(resolve));
+  const addresses = new Set([...contacts.flat(), ...(schema?.nodes.map(addressOf) ?? [])]);
+  for (const { address } of ignored) addresses.delete(address);
+  return { addresses: [...addresses], unresolved };
 }
 
-/** @param isUnknown whether the cluster has no node with this address */
-async function connect(
+/** Connects to a node, and disconnects again. `mustVerify` overrides `enable_host_verification: false`. */
+export async function logIn(
   address: string,
   cassandra: CassandraSettings,
-  { node, isUnknown }: { node?: LiveNode; isUnknown: boolean },
-): Promise<CheckResult[]> {
-  const what = `node ${address}`;
-  const about = isUnknown
-    ? 'not a node of the cluster, '
-    : node
-      ? `${node.datacenter}, ${node.release ?? 'unknown release'}, `
-      : '';
-  let visit: NodeVisit;
+  { mustVerify = false } = {},
+): Promise<Login> {
+  const login: Login = { address };
+  const options = connectionOptions(cassandra);
+  const tls = options.sslOptions;
+  options.sslOptions = tls && {
+    ...tls,
+    rejectUnauthorized: mustVerify || tls.rejectUnauthorized,
+    checkServerIdentity: (host, certificate) => {
+      login.certificate = certificate;
+      return tls.checkServerIdentity?.(host, certificate);
+    },
+  };
   try {
-    visit = await visitNode(cassandra, address, Math.min(cassandra.connect_timeout_ms, MAX_CONNECT_MS));
+    await withTimeout(probeContactPoint(address, options), LOGIN_MS, `no answer within ${LOGIN_MS / 1000} s`);
   } catch (error) {
-    if (isUnknown) return [warn(what, about + explain(error), NOT_A_NODE)];
-    // The service needs the nodes of other datacenters only for its fallback.
-    const isRemote = node && cassandra.local_dc && node.datacenter !== cassandra.local_dc;
-    return [(isRemote ? warn : fail)(what, about + explain(error), connectionFix(error, cassandra))];
+    login.error = nodeErrors(error)[0] ?? error;
   }
-  const { tcpMs, tlsMs, names = 'no name', validity } = visit;
-  const found = `${about}TCP in ${tcpMs.toFixed(1)} ms${tlsMs === undefined ? '' : `, TLS in ${tlsMs.toFixed(1)} ms`}`;
-  const isDown = node && !node.isUp;
-  const results = [
-    isDown
-      ? warn(what, `${found}, but other nodes report that it is down`, 'see nodetool status')
-      : ok(what, found),
-  ];
-  if (!validity) return results;
-  const expiry = checkExpiry(`certificate of ${address}`, names, validity);
-  return expiry.verdict === 'ok' ? results : [...results, expiry];
+  return login;
+}
+
+function checkLogin(
+  { address, error }: Login,
+  cassandra: CassandraSettings,
+  { schema }: Cluster,
+): CheckResult {
+  const what = `node ${address}`;
+  const node = schema?.nodes.find((each) => addressOf(each) === address);
+  const outcome = error ? messageOf(error) : 'accepts connections';
+  if (schema && !node) {
+    const found = `not a node of the cluster, ${outcome}`;
+    return error ? warn(what, found, NOT_A_NODE) : ok(what, found);
+  }
+  if (!node) return error ? fail(what, outcome, connectionFix(error, cassandra)) : ok(what, outcome);
+  const found = `${node.datacenter}, ${node.release ?? 'unknown release'}, ${outcome}`;
+  // The service needs the nodes of other datacenters only for its fallback.
+  const isRemote = cassandra.local_dc && node.datacenter !== cassandra.local_dc;
+  if (error) return (isRemote ? warn : fail)(what, found, connectionFix(error, cassandra));
+  if (node.isUp) return ok(what, found);
+  return warn(what, `${found}, but other nodes report that it is down`, 'see nodetool status');
+}
+
+function checkCertificate({ address, certificate }: Login): CheckResult[] {
+  if (!certificate) return [];
+  const { subjectaltname = 'no name', valid_from, valid_to } = certificate;
+  const validity = { from: Date.parse(valid_from), to: Date.parse(valid_to) };
+  const result = checkExpiry(`certificate of ${address}`, subjectaltname, validity);
+  return result.verdict === 'ok' ? [] : [result];
 }

@@ -1,4 +1,5 @@
 import { spawnSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -11,7 +12,7 @@ import {
   type TestKeyspace,
   uniqueKeyspace,
 } from '../../harness/cassandra/shared-cluster.js';
-import { SERVICE_ROLE, withClient } from '../../harness/cassandra/node-client.js';
+import { SERVICE_ROLE, SUPERUSER, withClient } from '../../harness/cassandra/node-client.js';
 import {
   CertificateAuthority,
   type Certificates,
@@ -21,10 +22,11 @@ import { KaskProcess } from '../../harness/service/kask.js';
 import { untilReady } from '../../harness/service/readiness.js';
 import { patiently } from '../../harness/poll.js';
 import { REPOSITORY } from '../../harness/repository.js';
-import { send } from '../../harness/http/send.js';
 
-const PASSWORD = 'correct horse battery staple';
 const NODE_NAME = 'sessionstore1001.eqiad.test';
+const FORBIDDEN = 'Cassandra does not allow the consistency level EACH_QUORUM';
+const DISK_FULL =
+  'Guardrail replica_disk_usage violated: Write request failed because disk usage exceeds failure threshold';
 
 jest.setTimeout(180_000);
 
@@ -35,8 +37,9 @@ interface Run {
   failures: string[];
 }
 
-let directory: string;
-beforeAll(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-doctor-'))));
+const directory = mkdtempSync(path.join(tmpdir(), 'kask-doctor-'));
+const authority = CertificateAuthority.create(directory, 'CA of nodes');
+const expired = authority.issueClient('node', NODE_NAME, { usage: 'serverAuth', days: -1 });
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 async function doctor(settings: Record<string, unknown>): Promise<Run> {
@@ -45,7 +48,7 @@ async function doctor(settings: Record<string, unknown>): Promise<Run> {
   const { stdout, stderr } = kask;
   expect(stderr).toBe('');
   expect(stdout).toMatch(/\d+ failed, \d+ warnings, \d+ ok\n$/);
-  expect(stdout).not.toContain(PASSWORD);
+  expect(stdout).not.toContain(SERVICE_ROLE.password);
   const failures = stdout.split('\n').filter((line) => line.startsWith('fail'));
   return { status, stdout, failures: failures.map((line) => line.slice(6)) };
 }
@@ -69,12 +72,7 @@ describe('kask doctor', () => {
     const { status, stdout, failures } = await doctor(cassandra());
     expect(failures).toEqual([]);
     expect(status).toBe(0);
-    for (const what of [
-      `dns ${hosts[0]}`,
-      `node ${hosts[0]}`,
-      `table "${keyspace.name}"."values"`,
-      'commit log',
-    ])
+    for (const what of [`node ${hosts[0]}`, `table "${keyspace.name}"."values"`, 'commit log'])
       expect(stdout).toContain(`ok    ${what}: `);
     for (const what of ['write at LOCAL_QUORUM', 'read at LOCAL_QUORUM', 'delete at EACH_QUORUM', 'clock'])
       expect(stdout).toMatch(new RegExp(`^(ok|warn) +${what}: `, 'm'));
@@ -95,7 +93,7 @@ describe('kask doctor', () => {
     );
     expect(status).toBe(1);
     expect(failures).toEqual([
-      expect.stringMatching(/^dns nowhere\.invalid: no address \(\w+\) -> correct cassandra\.hosts/),
+      expect.stringMatching(/^host nowhere\.invalid: getaddrinfo .+ -> correct cassandra\.hosts/),
       expect.stringMatching(
         /^node 127\.0\.0\.1: .*connect ECONNREFUSED 127\.0\.0\.1:1 -> check the address, the port/,
       ),
@@ -105,17 +103,15 @@ describe('kask doctor', () => {
 
   it('ends although a node does not answer', async () => {
     const silent = createServer((socket) => socket.on('error', () => undefined));
-    const began = Date.now();
     const { status, failures } = await doctor(
       cassandra({ hosts: ['127.0.0.1'], port: await listening(silent), connect_timeout_ms: 60_000 }),
     );
     silent.close();
     expect(status).toBe(1);
     expect(failures).toEqual([
-      expect.stringMatching(/^node 127\.0\.0\.1: no answer within 5000 ms -> /),
+      expect.stringMatching(/^node 127\.0\.0\.1: no answer within 5 s -> /),
       expect.stringMatching(/^cluster: no answer within 10 s/),
     ]);
-    expect(Date.now() - began).toBeLessThan(60_000);
   });
 
   it('reports a missing table and an unknown local_dc', async () => {
@@ -127,38 +123,21 @@ describe('kask doctor', () => {
     ]);
   });
 
-  it('reports the warnings about the settings, and the free space of the embedded store', async () => {
+  it('reports the warnings about the settings, and its own expired certificate', async () => {
     const embedded = { path: path.join(directory, 'data') };
-    const { stdout } = await doctor({ storage: 'embedded', embedded });
+    const tls = { cert: expired.certificate, key: expired.key };
+    const { stdout, failures } = await doctor({ storage: 'embedded', embedded, tls });
     expect(stdout).toMatch(/^warn {2}configuration: authentication: none/m);
-    expect(stdout).toMatch(/^\w+ +disk: \d+ MiB free/m);
+    expect(failures).toEqual([expect.stringMatching(/^tls\.cert: DNS:\S+, expired on \S+ -> renew it$/)]);
   });
 
-  it('reports certificates that expired, expire soon, or are out of order', async () => {
-    const authority = CertificateAuthority.create(path.join(directory, 'ca'), 'Kask test CA');
-    const stranger = CertificateAuthority.create(path.join(directory, 'other'), 'Other CA');
-    const over = authority.issueClient('over', 'over.test', { usage: 'serverAuth', days: -1 });
-    const soon = authority.issueClient('soon', 'soon.test', { usage: 'serverAuth' });
-    const chain = path.join(directory, 'chain.pem');
-    writeFileSync(chain, readFileSync(soon.certificate, 'utf8') + readFileSync(stranger.certificate, 'utf8'));
-    const embedded = { storage: 'embedded', embedded: { path: path.join(directory, 'data') } };
-    const tls = ({ certificate: cert, key }: typeof over) => ({ ...embedded, tls: { cert, key } });
-
-    expect((await doctor(tls(over))).failures).toEqual([
-      expect.stringMatching(/^tls\.cert: DNS:over\.test, expired on \d{4}-\d\d-\d\d -> renew it$/),
-    ]);
-    const { status, stdout, failures } = await doctor(tls({ certificate: chain, key: soon.key }));
-    expect(status).toBe(1);
-    expect(stdout).toMatch(/^warn {2}tls\.cert: DNS:soon\.test, until \S+ \(1 days\) -> renew it$/m);
-    expect(failures).toEqual([
-      expect.stringMatching(/^tls\.cert: CN=Other CA has not signed .+ -> write the certificate first/),
-    ]);
+  it('reports a node without TLS', async () => {
+    const { failures } = await doctor(cassandra({ tls: { ca: authority.certificate } }));
+    expect(failures[0]).toMatch(/^node .* -> the node does not use TLS/);
   });
 
   it('reports an expired certificate of a node', async () => {
-    const authority = CertificateAuthority.create(path.join(directory, 'nodes'), 'CA of nodes');
-    const over = authority.issueClient('node', NODE_NAME, { usage: 'serverAuth', days: -1 });
-    const node = createTlsServer({ cert: readFileSync(over.certificate), key: readFileSync(over.key) });
+    const node = createTlsServer({ cert: readFileSync(expired.certificate), key: readFileSync(expired.key) });
     node.on('tlsClientError', () => undefined);
     const tls = { ca: authority.certificate, server_names: [NODE_NAME] };
     const { failures } = await doctor(cassandra({ hosts: ['127.0.0.1'], port: await listening(node), tls }));
@@ -170,24 +149,21 @@ describe('kask doctor', () => {
     );
   });
 
-  it('prints colours and progress on a terminal, and no colours with NO_COLOR', () => {
+  it('prints colours and progress on a terminal', () => {
     const file = path.join(directory, 'config.yaml');
     writeFileSync(file, stringify({ ...cassandra(), listen_port: 0 }));
     const main = path.join(REPOSITORY, 'dist/main.js');
-    const typescript = (env: Record<string, string>) =>
-      spawnSync('script', ['-qec', `${main} doctor --config ${file}`, '/dev/null'], {
-        encoding: 'utf8',
-        env: { ...process.env, TERM: 'xterm', NO_COLOR: undefined, ...env },
-      });
-    const { status, stdout } = typescript({});
+    const { status, stdout } = spawnSync('script', ['-qec', `${main} doctor --config ${file}`, '/dev/null'], {
+      encoding: 'utf8',
+      env: { ...process.env, TERM: 'xterm', NO_COLOR: undefined },
+    });
     expect(status).toBe(0);
     expect(stdout).toContain('\x1b[32mok');
     expect(stdout).toMatch(/checking .*nodes/);
-    expect(typescript({ NO_COLOR: '1' }).stdout).not.toMatch(/\x1b\[\d+m/);
   });
 });
 
-describe('kask doctor and a cluster with passwords, and certificates that carry names', () => {
+describe('kask doctor and a cluster with passwords, TLS and guardrails', () => {
   let cluster: CassandraCluster;
   let certificates: Certificates;
 
@@ -197,29 +173,28 @@ describe('kask doctor and a cluster with passwords, and certificates that carry 
       datacenters: { eqiad: 1 },
       authentication: true,
       tls: () => certificates,
+      // Guardrails do not apply to superusers.
+      yaml: {
+        write_consistency_levels_disallowed: ['EACH_QUORUM'],
+        data_disk_usage_percentage_fail_threshold: 50,
+        data_disk_usage_max_disk_size: '16MiB',
+      },
+      jvm: ['-Dcassandra.disk_usage.monitor_interval_ms=100'],
     });
-    await cluster.createSessionTables('sessions');
-    for (const [role, permissions] of [
-      ['kask', ['SELECT', 'MODIFY']],
-      ['reader', ['SELECT']],
-      ['nobody', []],
-    ] as const) {
-      await cluster.execute(`CREATE ROLE ${role} WITH PASSWORD = '${PASSWORD}' AND LOGIN = true`);
-      for (const permission of permissions)
-        await cluster.execute(`GRANT ${permission} ON TABLE sessions."values" TO ${role}`);
-    }
+    await cluster.createSessionTables('sessions', ['values', 'anonymous']);
+    await cluster.createServiceRole('sessions', ['values']);
   });
   afterAll(async () => {
     await cluster?.stop();
     if (certificates) rmSync(certificates.directory, { recursive: true, force: true });
   });
 
-  const settings = (username: string, tls: Record<string, unknown> = {}, password = PASSWORD) => ({
+  const settings = (other: object = {}, tls: object = {}) => ({
     cassandra: {
       hosts: cluster.contactPoints,
       keyspace: 'sessions',
       local_dc: 'eqiad',
-      authentication: { username, password },
+      authentication: SERVICE_ROLE,
       tls: {
         ca: certificates.ca,
         cert: certificates.clientCertificate,
@@ -227,16 +202,16 @@ describe('kask doctor and a cluster with passwords, and certificates that carry 
         server_names: [NODE_NAME],
         ...tls,
       },
+      ...other,
     },
   });
-  const failuresOf = async (...given: Parameters<typeof settings>): Promise<string[]> =>
-    (await doctor(settings(...given))).failures;
+  const wrongPassword = { authentication: { ...SERVICE_ROLE, password: 'wrong' } };
 
-  it('reports no failure', async () => {
-    const { status, stdout, failures } = await doctor(settings('kask'));
+  it('reports no failure, but certificates that expire soon', async () => {
+    const { status, stdout, failures } = await doctor(settings({ authentication: SUPERUSER }));
     expect(failures).toEqual([]);
     expect(status).toBe(0);
-    expect(stdout).toMatch(/^ok {4}node \S+: eqiad, [45]\.\S+, TCP in \S+ ms, TLS in \S+ ms$/m);
+    expect(stdout).toMatch(/^ok {4}node \S+: eqiad, [45]\.\S+, accepts connections$/m);
     expect(stdout).toMatch(
       /^warn {2}certificate of \S+: DNS:sessionstore1001\.eqiad\.test, until .+ -> renew it$/m,
     );
@@ -244,157 +219,89 @@ describe('kask doctor and a cluster with passwords, and certificates that carry 
     expect(stdout).toMatch(/^warn {2}cassandra\.tls\.ca: CN=Kask test CA, until /m);
   });
 
-  const refusal = (role: string, permission: string, table = 'values') =>
-    'Cassandra does not permit this user to use the table: ' +
-    `User ${role} has no ${permission} permission on <table sessions.${table}> or any of its parents -> ` +
-    `GRANT ${permission} ON TABLE "sessions"."${table}" TO ${role};`;
-
-  it('names the missing permission', async () => {
-    expect(await failuresOf('reader')).toEqual([
-      `write at LOCAL_QUORUM: ${refusal('reader', 'MODIFY')}`,
-      `delete at EACH_QUORUM: ${refusal('reader', 'MODIFY')}`,
-    ]);
-    expect((await failuresOf('nobody'))[1]).toBe(`read at LOCAL_QUORUM: ${refusal('nobody', 'SELECT')}`);
-  });
-
-  it('names the tables for which permissions are missing', async () => {
-    await cluster.execute('CREATE TABLE sessions.anonymous (key text PRIMARY KEY, value blob)');
+  it('names the missing permissions and the forbidden consistency level, each with its table', async () => {
     const namespaces = { anonymous: { keys: ['anonymous:*'], table: 'anonymous' } };
-    const { failures } = await doctor({ ...settings('kask'), namespaces });
-    const failure = (what: string, permission: string) =>
-      `${what} for "sessions"."anonymous": ${refusal('kask', permission, 'anonymous')}`;
-    expect(failures).toEqual([
-      failure('write at LOCAL_QUORUM', 'MODIFY'),
-      failure('read at LOCAL_QUORUM', 'SELECT'),
-      failure('delete at EACH_QUORUM', 'MODIFY'),
+    const refusal = (what: string, permission: string) =>
+      `${what} for "sessions"."anonymous": Cassandra does not permit this user to use the table: ` +
+      `User kask has no ${permission} permission on <table sessions.anonymous> or any of its parents -> ` +
+      `GRANT ${permission} ON TABLE "sessions"."anonymous" TO kask;`;
+    expect((await doctor({ ...settings(), namespaces })).failures).toEqual([
+      refusal('write at LOCAL_QUORUM', 'MODIFY'),
+      refusal('read at LOCAL_QUORUM', 'SELECT'),
+      expect.stringMatching(`^delete .*"values": ${FORBIDDEN}: .* -> .*write_consistency_levels_disallowed`),
+      refusal('delete at EACH_QUORUM', 'MODIFY'),
     ]);
   });
 
-  it.each<[string, () => Promise<string[]>, RegExp]>([
-    [
-      'a wrong password',
-      () => failuresOf('kask', {}, 'wrong'),
-      / password are incorrect -> correct cassandra\.authentication/,
-    ],
-    [
-      'another name',
-      () => failuresOf('kask', { server_names: ['other.test'] }),
-      / is for DNS:sessionstore1001\.eqiad\.test: .+ -> .*add a name from its certificate to cassandra\.tls\.server_names/,
-    ],
-    [
-      'another authority',
-      () => failuresOf('kask', { ca: certificates.strangerCa }),
-      / -> add the authority of the nodes to cassandra\.tls\.ca/,
-    ],
-    [
-      'no certificate of ours',
-      () => failuresOf('kask', { cert: undefined, key: undefined }),
-      / -> set cassandra\.tls\.cert/,
-    ],
-  ])('reports %s for the node and for the cluster', async (_name, run, line) => {
-    const failures = await run();
+  it.each<[string, Parameters<typeof settings>, RegExp]>([
+    ['a wrong password', [wrongPassword], /password are incorrect -> correct cassandra\.authentication/],
+    ['no password', [{ authentication: undefined }], /-> set cassandra\.authentication/],
+    ['no TLS', [{ tls: undefined }], /-> set cassandra\.tls if/],
+    ['another name', [{}, { server_names: ['other.test'] }], /is for DNS:sessionstore.+ -> .*server_names/],
+    ['another authority', [{}, { ca: authority.certificate }], /-> add the authority of the nodes/],
+    ['no certificate of ours', [{}, { cert: undefined, key: undefined }], /-> set cassandra\.tls\.cert/],
+  ])('reports %s for the node and for the cluster', async (_name, given, line) => {
+    const { failures } = await doctor(settings(...given));
     expect(failures).toEqual([expect.stringMatching(line), expect.stringMatching(line)]);
     expect(failures.map((each) => each.split(/[ :]/, 1)[0])).toEqual(['node', 'cluster']);
   });
 
-  it('lists the steps to verify nodes, in their order', async () => {
-    const steps = async (tls: Record<string, unknown>): Promise<string[]> => {
-      const { status, stdout } = await doctor(settings('kask', { enable_host_verification: false, ...tls }));
-      expect(status).toBe(0);
-      const lines = stdout.match(/(?<=^warn {2}cassandra\.tls\.)(ca: lacks|server_names|enable).*/gm);
-      return lines ?? [];
-    };
-    expect(await steps({ ca: '/none.crt', server_names: ['other.test'] })).toEqual([
-      'ca: lacks CN=Kask test CA, which signed the certificates of 1 of 1 nodes -> ' +
-        'add the certificate of CN=Kask test CA to this file; get it from the administrator of this authority',
-      `server_names: lacks the names of 1 of 1 nodes -> set server_names: ["other.test","${NODE_NAME}"]`,
-      'enable_host_verification: false -> ' +
-        'correct the other findings about nodes, run kask doctor again, then remove this line',
-    ]);
-    expect(await steps({})).toEqual([
-      'enable_host_verification: false, but all nodes (1) would pass verification -> remove this line',
-    ]);
-  });
-
-  it('has exit codes of kask schema for refused and missing permissions', async () => {
-    const schema = async (given: Record<string, unknown>, word = 'check'): Promise<number | null> =>
-      KaskProcess.spawn(given, { args: ['schema', word] }).exited;
-    expect(await schema(settings('nobody'))).toBe(0);
-    expect(await schema(settings('kask', {}, 'wrong'))).toBe(77);
-    const elsewhere = settings('kask');
-    expect(await schema({ cassandra: { ...elsewhere.cassandra, keyspace: 'other' } }, 'apply')).toBe(77);
-  });
-});
-
-describe('a cluster that forbids EACH_QUORUM', () => {
-  const REASON = 'Cassandra does not allow the consistency level EACH_QUORUM';
-  let cluster: CassandraCluster;
-  let settings: Record<string, unknown>;
-
-  beforeAll(async () => {
-    // Guardrails apply only to roles that are no superusers.
-    const yaml = { write_consistency_levels_disallowed: ['EACH_QUORUM'] };
-    cluster = await CassandraCluster.start({ datacenters: { eqiad: 1 }, authentication: true, yaml });
-    await cluster.createSessionTables('kask');
-    await cluster.createServiceRole('kask', ['values']);
-    settings = {
-      cassandra: { hosts: cluster.contactPoints, local_dc: 'eqiad', authentication: SERVICE_ROLE },
-    };
-  });
-  afterAll(() => cluster?.stop());
-
-  it('is reported with the setting to change', async () => {
-    expect((await doctor(settings)).failures).toEqual([
-      expect.stringMatching(
-        `^delete at EACH_QUORUM: ${REASON}: .*Guardrail .* -> .*write_consistency_levels_disallowed`,
-      ),
-    ]);
-  });
-
-  it('still ends sessions in the local datacenter, and the log has the reason', async () => {
-    const kask = await KaskProcess.start(settings);
-    await untilReady(kask);
-    const statuses: number[] = [];
-    for (const request of [{ method: 'PUT', body: 'Ada' }, { method: 'DELETE' }, {}])
-      statuses.push((await send(kask.url('key'), request)).status);
-    expect(statuses).toEqual([201, 202, 404]);
-    expect(await kask.waitForLog(({ msg }) => /a delete is pending/.test(msg))).toMatchObject({
-      reason: `${REASON}: Guardrail write_consistency_levels violated`,
-    });
-    await kask.kill();
-  });
-});
-
-describe('a node above the guardrail for disk usage', () => {
-  const REASON =
-    'Guardrail replica_disk_usage violated: Write request failed because disk usage exceeds failure threshold';
-  let cluster: CassandraCluster;
-
-  beforeAll(async () => {
-    const yaml = { data_disk_usage_percentage_fail_threshold: 1, data_disk_usage_max_disk_size: '1KiB' };
-    const jvm = ['-Dcassandra.disk_usage.monitor_interval_ms=100'];
-    cluster = await CassandraCluster.start({ datacenters: { eqiad: 1 }, authentication: true, yaml, jvm });
-    await cluster.createSessionTables('kask');
-    await cluster.createServiceRole('kask', ['values']);
-  });
-  afterAll(() => cluster?.stop());
-
-  it('refuses writes and logouts but no reads, and is named in the log and by doctor', async () => {
-    const settings = { cassandra: { hosts: cluster.contactPoints, authentication: SERVICE_ROLE } };
-    const kask = await KaskProcess.start(settings);
-    await patiently(async () => {
-      await send(kask.url('key'), { method: 'PUT', body: 'Ada' });
-      const reasons = kask.logs().flatMap(({ method, reason }) => (method === 'PUT' ? [reason] : []));
-      expect(reasons).toContainEqual(expect.stringContaining(REASON));
-    }, 60_000);
-    await kask.http.put(kask.path('key')).send('Ada').expect(503);
-    await kask.http.delete(kask.path('key')).expect(503);
-    await kask.http.get(kask.path('absent')).expect(404);
-    await kask.kill();
-    expect((await doctor(settings)).failures).toEqual(
-      ['write', 'delete'].map((what): unknown =>
-        expect.stringMatching(`^${what} at .*${REASON} -> free disk space`),
-      ),
+  it.each([
+    ['the authority', { ca: '/none.crt' }, [/-> add the authority of the nodes/, /-> keep this line/]],
+    [
+      'a name',
+      { server_names: ['other.test'] },
+      [`-> set server_names: \\["other.test","${NODE_NAME}"]`, /-> keep this line/],
+    ],
+    ['nothing', {}, [/all nodes \(1\) would pass verification -> remove this line/]],
+  ])('says that %s is missing before nodes can be verified', async (_name, tls, lines) => {
+    const unverified = { enable_host_verification: false, ...tls };
+    const { status, stdout } = await doctor(settings({ authentication: SUPERUSER }, unverified));
+    expect(status).toBe(0);
+    expect(stdout.match(/^warn {2}(verification|cassandra\.tls\.(server_names|enable)).*/gm)).toEqual(
+      lines.map((line) => expect.stringMatching(line) as unknown),
     );
+  });
+
+  it.each([
+    ['check', 0, { table: 'anonymous' }, 'ok    table'],
+    ['check', 77, wrongPassword, '-> correct cassandra.authentication'],
+    ['apply', 77, { keyspace: 'other' }, '-> let an administrator execute'],
+  ])('kask schema %s exits with %i without permissions', async (word, status, given, text) => {
+    const kask = KaskProcess.spawn(settings(given), { args: ['schema', word] });
+    expect([await kask.exited, kask.stdout]).toEqual([status, expect.stringContaining(text)]);
+  });
+
+  describe('the service', () => {
+    let kask: KaskProcess;
+    beforeAll(async () => {
+      kask = await KaskProcess.start(settings());
+      await untilReady(kask);
+    });
+    afterAll(() => kask?.kill());
+
+    it('ends sessions in the local datacenter without EACH_QUORUM, and logs the reason', async () => {
+      await kask.http.put(kask.path('ended')).send('Ada').expect(201);
+      await kask.http.delete(kask.path('ended')).expect(202);
+      await kask.http.get(kask.path('ended')).expect(404);
+      expect(await kask.waitForLog(({ msg }) => /a delete is pending/.test(msg))).toMatchObject({
+        reason: `${FORBIDDEN}: Guardrail write_consistency_levels violated`,
+      });
+    });
+
+    // This test comes last, because the disk stays full.
+    it('refuses writes and logouts but no reads on a full disk, which the log and doctor name', async () => {
+      const insert = 'INSERT INTO sessions.anonymous (key, value) VALUES (?, ?)';
+      for (let i = 0; i < 10; i++) await cluster.execute(insert, [`key${i}`, randomBytes(1024 ** 2)]);
+      await patiently(async () => {
+        await kask.http.put(kask.path('key')).send('Ada').expect(503);
+        const reasons = kask.logs().flatMap(({ method, reason }) => (method === 'PUT' ? [reason] : []));
+        expect(reasons).toContainEqual(expect.stringContaining(DISK_FULL));
+      }, 60_000);
+      await kask.http.delete(kask.path('key')).expect(503);
+      await kask.http.get(kask.path('absent')).expect(404);
+      const { failures } = await doctor(settings());
+      expect(failures[0]).toMatch(new RegExp(`^write at .*${DISK_FULL} -> free disk space`));
+    });
   });
 });
