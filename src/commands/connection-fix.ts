@@ -47,6 +47,7 @@ const CONNECTION_FIXES: readonly ConnectionFix[] = [
     reason: /wrong version number/,
     fix: 'the node does not use TLS: remove cassandra.tls, or enable TLS there',
   },
+  { reason: /before secure TLS connection/, fix: 'check cassandra.port, and that the node uses TLS on it' },
   {
     reason: /password are incorrect/,
     fix: 'correct cassandra.authentication, or the role; new or emptied nodes need docs/run/cassandra.md#repairs',
@@ -58,9 +59,13 @@ const CONNECTION_FIXES: readonly ConnectionFix[] = [
   {
     reason: CLOSED,
     isTls: true,
-    fix: 'set cassandra.tls.cert and cassandra.tls.key if the nodes require a certificate; otherwise see their logs',
+    fix: 'set cassandra.tls.cert and cassandra.tls.key if the nodes require a certificate; otherwise check cassandra.port, and see their logs',
   },
-  { reason: CLOSED, isTls: false, fix: 'set cassandra.tls if the nodes require TLS' },
+  {
+    reason: CLOSED,
+    isTls: false,
+    fix: 'set cassandra.tls if the nodes require TLS; otherwise check cassandra.port',
+  },
   {
     code: 'no_answer',
     reason: /\bconnect E[A-Z]+|Connection timeout|did not reply|No connection|DOWN/,

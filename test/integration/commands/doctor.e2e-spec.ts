@@ -236,6 +236,7 @@ describe('kask doctor and a cluster with passwords, TLS and guardrails', () => {
   it.each<[string, Parameters<typeof settings>, RegExp]>([
     ['a wrong password', [wrongPassword], /password are incorrect -> correct cassandra\.authentication/],
     ['no password', [{ authentication: undefined }], /-> set cassandra\.authentication/],
+    ['the port for other nodes', [{ port: 7000 }], /-> .*cassandra\.port/],
     ['no TLS', [{ tls: undefined }], /-> set cassandra\.tls if/],
     ['another name', [{}, { server_names: ['other.test'] }], /is for DNS:sessionstore.+ -> .*server_names/],
     ['another authority', [{}, { ca: authority.certificate }], /-> add the authority of the nodes/],
