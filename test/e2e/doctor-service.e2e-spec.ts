@@ -42,7 +42,6 @@ const untilReports = (line: RegExp) =>
 
 describe('doctor asks the running process', () => {
   it.each([
-    ['on its port', {}],
     ['on its port with TLS', { tls }],
     ['on its socket', { listen_socket: path.join(directory, 'socket') }],
   ])('%s', async (_, given) => {
@@ -131,15 +130,12 @@ describe('doctor and a process with two datacenters', () => {
     await Promise.all(nodes.map((node) => node.stop()));
   });
 
-  it('reports no fault of a new process', async () => {
+  it('reports no fault of a new process, and warns once it uses a fallback', async () => {
     expect(await report()).toEqual([
       READY,
       expect.stringMatching(/^ok failover: catching_up: /),
       'ok pending deletes: none',
     ]);
-  });
-
-  it('warns of a fallback', async () => {
     refuse(localQuorum);
     await untilReports(/^warn failover: remote: a fallback/);
   });

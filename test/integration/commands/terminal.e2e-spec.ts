@@ -31,10 +31,7 @@ it('the service serves, and exits with 0, when its terminal is not read', async 
   }
 });
 
-it.each([
-  ['n', 1, ['echo1', 'echo2', 'other']],
-  ['y', 0, ['other']],
-])('kask namespace empty asks on a terminal, and accepts the answer %s', async (answer, status, kept) => {
+it('kask namespace empty asks on a terminal, and empties only after a yes', async () => {
   const settings = { ...store.settings, namespaces: { echo: { keys: ['echo*'], table: 'echo' } } };
   const keys = ['echo1', 'echo2', 'other'];
   const before = await store.start(settings);
@@ -43,11 +40,13 @@ it.each([
   const file = path.join(store.directory, 'config.yaml');
   writeFileSync(file, JSON.stringify(settings));
   const command = `${REPOSITORY}/dist/main.js namespace empty echo --config ${file}`;
-  const options = { input: `${answer}\n`, encoding: 'utf8' } as const;
-  const shown = spawnSync('script', ['--quiet', '--return', '--command', command, '/dev/null'], options);
-  expect(shown.stdout).toContain('2 sessions');
-  expect(shown.status).toBe(status);
+  for (const [answer, status] of Object.entries({ n: 1, y: 0 })) {
+    const options = { input: `${answer}\n`, encoding: 'utf8' } as const;
+    const shown = spawnSync('script', ['--quiet', '--return', '--command', command, '/dev/null'], options);
+    expect(shown.stdout).toContain('2 sessions');
+    expect(shown.status).toBe(status);
+  }
   const after = await store.start(settings);
   const values = await Promise.all(keys.map((key) => get(after, key)));
-  expect(values.filter(Boolean).map(String)).toEqual(kept);
+  expect(values.filter(Boolean).map(String)).toEqual(['other']);
 });

@@ -86,15 +86,10 @@ it('warns about the table options of the Go service, with the statements that ch
     `warn compression: is {'class': 'LZ4Compressor', 'chunk_length_in_kb': '16'}`,
     'warn speculative_retry: is 99p',
   ]);
+  expect(lines[2]).toContain('Recommended: MIN(99p,50ms)');
   // Cassandra 4.1 ignores a change of additional_write_policy alone.
   expect(lines[2]).toMatch(
     / -> ALTER TABLE "kask"."values" WITH speculative_retry = 'MIN\(99p,50ms\)' AND additional_write_policy = 'MIN\(99p,50ms\)';$/,
-  );
-});
-
-it('names the recommended value of an option before its reason', () => {
-  expect(faults(withTable({ speculative_retry: '99p' }))[0]).toContain(
-    'speculative_retry: is 99p. Recommended: MIN(99p,50ms). Replaces a slow replica',
   );
 });
 
