@@ -1,11 +1,12 @@
 /** The folders of `src`, lowest first: each imports only from itself and from those above it in this list. */
 const FOLDERS = [
   'config/',
+  'modules/metrics/reload[.]metrics[.]ts',
   'logging/',
   'modules/storage/storage-error[.]ts',
   'http/',
   'modules/access/',
-  'modules/metrics/',
+  'modules/metrics/(?!reload[.]metrics)',
   'modules/tracing/',
   // The contract of a store, which all stores share.
   'modules/storage/(?!storage[.]module|storage-error|session[.]repository|session-rows)[^/]+[.]ts',

@@ -3,7 +3,7 @@ import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
 import { LoggerModule, type Params } from 'nestjs-pino';
 import { type Logger, pino } from 'pino';
-import { reloadRefusedMetric } from '../config/files/reload.metrics.js';
+import { reloadRefusedMetric } from '../modules/metrics/reload.metrics.js';
 import { APP_OPTIONS, SettingsModule } from '../config/settings.module.js';
 import { requestIdOf } from './request-id.js';
 import { SessionHashService } from './session-hash.service.js';

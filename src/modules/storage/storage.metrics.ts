@@ -1,5 +1,5 @@
 import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
-import { reloadRefusedMetric } from '../../config/files/reload.metrics.js';
+import { reloadRefusedMetric } from '../metrics/reload.metrics.js';
 import { ConcurrencyLimitService } from './concurrency-limit.service.js';
 import type { DeleteOutcome, Session } from './session.store.js';
 
