@@ -98,7 +98,7 @@ it('generated parts are up to date', () => {
 it('the description of a setting is found in any file but a test', () => {
   const folder = mkdtempSync(path.join(tmpdir(), 'kask-documents-'));
   mkdirSync(path.join(folder, 'new'));
-  writeFileSync(path.join(folder, 'new/a.ts'), 'class A {\n/** The text. */\n@Flag() on = true }');
+  writeFileSync(path.join(folder, 'new/a.ts'), 'class A {\n/** The text. */\n@IsFlag() on = true }');
   writeFileSync(path.join(folder, 'new/b.spec.ts'), 'class A { on = true }');
   const descriptions = descriptionsIn(folder);
   rmSync(folder, { recursive: true });

@@ -13,7 +13,7 @@ export function settings(names: string): string[] {
     const paths = [...remaining.keys()].filter((path) => path === name || path.startsWith(`${name}.`));
     if (paths.length === 0)
       throw new Error(
-        `${name} is not a property with a decorator such as @Flag(), or is on the page already`,
+        `${name} is not a property with a decorator such as @IsFlag(), or is on the page already`,
       );
     return paths.map(describe);
   });

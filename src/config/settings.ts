@@ -2,40 +2,48 @@ import { isHost, isTracingEndpoint, listenAddress, parseSyslogAddress } from './
 import { AuthorizationSettings } from './sections/authorization-settings.js';
 import { CassandraSettings } from './sections/cassandra-settings.js';
 import { basePath, NamespaceSettings, PreviousSettings } from './sections/namespace-settings.js';
-import { Flag, Fraction, NamedSections, OneOf, Section, Text, WholeNumber } from './reader/schema.js';
+import {
+  IsFlag,
+  IsFraction,
+  IsNamedSections,
+  IsOneOf,
+  IsSection,
+  IsText,
+  IsWholeNumber,
+} from './reader/schema.js';
 
 const FACILITIES = ['user', 'daemon', ...[0, 1, 2, 3, 4, 5, 6, 7].map((n) => `local${n}`)];
 const milliseconds = { max: 600000, unit: 'milliseconds' };
 
 export class TlsSettings {
   /** Certificate of the service, followed by the certificates of its authorities. */
-  @Text({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
+  @IsText({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
   cert!: string;
 
   /** Private key of `tls.cert`, not encrypted. */
-  @Text({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
+  @IsText({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
   key!: string;
 
   /** Authorities that sign the certificates of clients, including their roots. */
-  @Text({ expected: 'the path of a PEM file', refusesEmpty: true })
+  @IsText({ expected: 'the path of a PEM file', refusesEmpty: true })
   client_ca?: string;
 
   /**
    * Certificate revocation lists, one for each authority in `tls.client_ca`, including intermediate ones. When a list has
    * expired, Kask refuses all clients of its authority.
    */
-  @Text({ expected: 'the path of a PEM file', refusesEmpty: true })
+  @IsText({ expected: 'the path of a PEM file', refusesEmpty: true })
   client_crl?: string;
 
   /**
    * Whether clients need a certificate from an authority in `tls.client_ca`. With `required`, the TLS handshake fails without
    * a valid one. With `optional`, such a client is accepted, but has no identity. Default: none.
    */
-  @OneOf(['none', 'optional', 'required'], { refusesEmpty: true })
+  @IsOneOf(['none', 'optional', 'required'], { refusesEmpty: true })
   client_auth?: 'none' | 'optional' | 'required';
 
   /** Oldest TLS version to accept. Default: 1.2. */
-  @OneOf(['1.2', '1.3'], { refusesEmpty: true })
+  @IsOneOf(['1.2', '1.3'], { refusesEmpty: true })
   min_version?: '1.2' | '1.3';
 }
 
@@ -44,7 +52,7 @@ export class ManagementSettings {
    * Address of a second port without TLS, which serves `/metrics`, `/healthz`, `/openapi` and `/top`. The first port then has
    * no `/metrics`.
    */
-  @Text({
+  @IsText({
     expected: 'a host name or IP address without a port',
     accepts: isHost,
     convert: listenAddress,
@@ -53,7 +61,7 @@ export class ManagementSettings {
   listen_address!: string;
 
   /** Number of the second port; `0` means any free port. */
-  @WholeNumber({ min: 0, max: 65535, required: true })
+  @IsWholeNumber({ min: 0, max: 65535, required: true })
   listen_port!: number;
 }
 
@@ -62,7 +70,7 @@ export class LimitsSettings {
    * Maximum number of open client connections. Each one takes 15 KiB of memory, or 70 KiB with TLS. At the limit, a new
    * connection replaces one of the least recently used.
    */
-  @WholeNumber({ min: 1, max: 1000000 })
+  @IsWholeNumber({ min: 1, max: 1000000 })
   connections = 4000;
 }
 
@@ -71,19 +79,19 @@ export class EmbeddedSettings {
    * Directory of the embedded store, on a local disk. Kask creates it if it is missing. `cassandra.keyspace` and `cassandra.table`
    * also name the table in this store. If you change either, Kask no longer finds the existing sessions.
    */
-  @Text({ expected: 'the path of a directory' })
+  @IsText({ expected: 'the path of a directory' })
   path = './data';
 }
 
 export class EncryptionSettings {
   /** Keys that encrypt sessions and hash session keys. Without it, both are stored as they are. */
-  @Text({ expected: 'the path of a key file', required: true, refusesEmpty: true })
+  @IsText({ expected: 'the path of a key file', required: true, refusesEmpty: true })
   key_file!: string;
 }
 
 export class SyslogSettings {
   /** Syslog server that receives every log line in addition to standard output. */
-  @Text({
+  @IsText({
     expected: '`unix:/path`, `udp://host:port`, `tcp://host:port` or `tls://host:port`',
     accepts: (address) => parseSyslogAddress(address) !== undefined,
     required: true,
@@ -91,22 +99,22 @@ export class SyslogSettings {
   address!: string;
 
   /** Authorities that sign the certificate of the syslog server. Default: those that come with Node.js. */
-  @Text({ expected: 'the path of a PEM file', refusesEmpty: true })
+  @IsText({ expected: 'the path of a PEM file', refusesEmpty: true })
   ca?: string;
 
   /** Syslog facility. Default: daemon. */
-  @OneOf(FACILITIES)
+  @IsOneOf(FACILITIES)
   facility?: string;
 }
 
 export class LogSettings {
-  @Section(SyslogSettings)
+  @IsSection(SyslogSettings)
   syslog?: SyslogSettings;
 }
 
 export class TracingSettings {
   /** Collector that receives traces by OTLP over HTTP. Replaces `OTEL_EXPORTER_OTLP_ENDPOINT`. */
-  @Text({
+  @IsText({
     expected: 'an `http` or `https` URL without credentials, query and fragment',
     accepts: isTracingEndpoint,
     required: true,
@@ -114,7 +122,7 @@ export class TracingSettings {
   endpoint!: string;
 
   /** Share of requests to trace. If a request has a `traceparent` header, that header decides instead. Default: 0.01. */
-  @Fraction()
+  @IsFraction()
   sample_ratio?: number;
 }
 
@@ -125,18 +133,18 @@ export class TracingSettings {
  */
 export class Settings {
   /** Value of `appname` in every log line. */
-  @Text({ expected: 'a string' })
+  @IsText({ expected: 'a string' })
   service_name = 'kask';
 
   /**
    * Path that precedes every session key. A missing `/` at either end is added. With `/`, the keys `healthz`, `metrics` and
    * `openapi` cannot be used.
    */
-  @Text(basePath)
+  @IsText(basePath)
   base_uri = '/v1/';
 
   /** Address to listen on. Both `0.0.0.0` and `::` mean every address of IPv4 and IPv6. */
-  @Text({
+  @IsText({
     expected: 'a host name or IP address without a port, or an empty string for every address',
     accepts: isHost,
     convert: listenAddress,
@@ -144,124 +152,124 @@ export class Settings {
   listen_address = 'localhost';
 
   /** Port to listen on; `0` means any free port. */
-  @WholeNumber({ min: 0, max: 65535 })
+  @IsWholeNumber({ min: 0, max: 65535 })
   listen_port = 8080;
 
   /**
    * Unix socket to listen on instead of `listen_address`, without TLS. Its owner and group can connect (mode 0660).
    */
-  @Text({ expected: 'the path of a Unix socket', refusesEmpty: true })
+  @IsText({ expected: 'the path of a Unix socket', refusesEmpty: true })
   listen_socket?: string;
 
-  @Section(ManagementSettings)
+  @IsSection(ManagementSettings)
   management?: ManagementSettings;
 
   /** TTL of sessions whose client does not set one; `0` means no expiry. */
-  @WholeNumber({ min: 0, max: 630720000, unit: 'seconds' })
+  @IsWholeNumber({ min: 0, max: 630720000, unit: 'seconds' })
   default_ttl = 86400;
 
   /**
    * Longest TTL that a client may set. If this is not set and `default_ttl` is longer, `default_ttl` is the limit. Keep the limit
    * within `gc_grace_seconds` of the table.
    */
-  @WholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
+  @IsWholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
   max_ttl = 864000;
 
   /** Least severe level to log. */
-  @OneOf(['debug', 'info', 'warning', 'error', 'fatal'])
+  @IsOneOf(['debug', 'info', 'warning', 'error', 'fatal'])
   log_level: 'debug' | 'info' | 'warning' | 'error' | 'fatal' = 'info';
 
-  @Section(LogSettings)
+  @IsSection(LogSettings)
   log?: LogSettings;
 
-  @Section(TracingSettings)
+  @IsSection(TracingSettings)
   tracing?: TracingSettings;
 
   /** OpenAPI document to serve at `/openapi` instead of the built-in one. */
-  @Text({ expected: 'the path of a file' })
+  @IsText({ expected: 'the path of a file' })
   openapi_spec?: string;
 
   /** Whether to serve Swagger UI at `/docs`. For development only, because it allows requests from a browser. */
-  @Flag()
+  @IsFlag()
   docs_page = false;
 
-  @Section(TlsSettings)
+  @IsSection(TlsSettings)
   tls?: TlsSettings;
 
   /**
    * Whether clients must identify themselves. Default: required if there is `tls.client_ca` or a section `authorization`, even an
    * empty one, else none.
    */
-  @OneOf(['none', 'required'], { refusesEmpty: true })
+  @IsOneOf(['none', 'required'], { refusesEmpty: true })
   authentication?: 'none' | 'required';
 
-  @Section(AuthorizationSettings, { canBeEmpty: true })
+  @IsSection(AuthorizationSettings, { canBeEmpty: true })
   authorization?: AuthorizationSettings;
 
   /** Content of `instance` in error responses: the route, or the path, which contains the session key. */
-  @OneOf(['route', 'path'])
+  @IsOneOf(['route', 'path'])
   problem_instance: 'route' | 'path' = 'route';
 
   /** Where sessions are stored. */
-  @OneOf(['cassandra', 'embedded'])
+  @IsOneOf(['cassandra', 'embedded'])
   storage: 'cassandra' | 'embedded' = 'cassandra';
 
-  @Section(EmbeddedSettings)
+  @IsSection(EmbeddedSettings)
   embedded = new EmbeddedSettings();
 
-  @Section(EncryptionSettings)
+  @IsSection(EncryptionSettings)
   encryption?: EncryptionSettings;
 
   /** Where all sessions were before they moved. */
-  @Section(PreviousSettings)
+  @IsSection(PreviousSettings)
   previous?: PreviousSettings;
 
   /** Secret for the hashes by which log lines identify sessions. Without this secret, log lines do not identify sessions. */
-  @Text({ expected: 'the path of a file with a secret of at least 32 bytes' })
+  @IsText({ expected: 'the path of a file with a secret of at least 32 bytes' })
   log_key_file?: string;
 
-  @Section(CassandraSettings)
+  @IsSection(CassandraSettings)
   cassandra = new CassandraSettings();
 
   /** Maximum size of a session. By default, Cassandra refuses more than 16 MiB. A higher limit needs more memory. */
-  @WholeNumber({ min: 1, max: 104857600, unit: 'bytes' })
+  @IsWholeNumber({ min: 1, max: 104857600, unit: 'bytes' })
   max_value_bytes = 8388608;
 
   /**
    * Time to respond to a request after it has arrived completely. It should be shorter than the timeout of the clients, which is
    * 3 seconds in MediaWiki.
    */
-  @WholeNumber({ ...milliseconds, min: 100 })
+  @IsWholeNumber({ ...milliseconds, min: 100 })
   request_timeout_ms = 2500;
 
-  @Section(LimitsSettings)
+  @IsSection(LimitsSettings)
   limits = new LimitsSettings();
 
   /**
    * Groups of sessions, at most 32. The namespace `other` has all other sessions; only its TTLs and limits can be set.
    */
-  @NamedSections(NamespaceSettings, {
+  @IsNamedSections(NamespaceSettings, {
     expected: 'a letter and up to 63 letters, digits, `_` and `-`',
     accepts: (name) => /^[a-z][\w-]{0,63}$/i.test(name),
   })
   namespaces?: Record<string, NamespaceSettings>;
 
   /** The process is not ready while this file exists. `kask depool` creates it, and `kask pool` removes it. */
-  @Text({ expected: 'the path of a file that need not exist' })
+  @IsText({ expected: 'the path of a file that need not exist' })
   depool_file?: string;
 
   /**
    * How long to keep serving after the signal to stop. `/healthz/ready` fails during this time, so that load balancers stop
    * sending requests.
    */
-  @WholeNumber({ ...milliseconds, min: 0 })
+  @IsWholeNumber({ ...milliseconds, min: 0 })
   shutdown_delay_ms = 5000;
 
   /**
    * How long the shutdown may take after `shutdown_delay_ms`. Running requests get 70 % of this time. In Kubernetes,
    * `terminationGracePeriodSeconds` must be longer than both settings together.
    */
-  @WholeNumber({ ...milliseconds, min: 0 })
+  @IsWholeNumber({ ...milliseconds, min: 0 })
   shutdown_timeout_ms = 20000;
 }
 

@@ -79,51 +79,51 @@ export function allSettings(section: SectionClass, prefix = ''): [path: string, 
 }
 
 /** Declares a string that passes `accepts` after `convert`. By default, only the empty string is invalid. */
-export function Text({ accepts = Boolean, ...setting }: TextOptions & Pick<Setting, 'convert'>) {
-  return declare(setting, TextRule(accepts));
+export function IsText({ accepts = Boolean, ...setting }: TextOptions & Pick<Setting, 'convert'>) {
+  return declare(setting, IsAcceptedText(accepts));
 }
 
 /** Declares a date, or a date and time, of RFC 3339. The value stays a string. */
-export function Timestamp(options: Options = {}) {
+export function IsTimestamp(options: Options = {}) {
   const expected = 'a date, or date and time, of RFC 3339, such as `2027-01-31T12:00:00Z`';
-  return declare({ ...options, expected }, TextRule(isTimestamp));
+  return declare({ ...options, expected }, IsAcceptedText(isTimestamp));
 }
 
 /** Declares a list of strings that each pass `accepts`. An environment variable separates them with commas. */
-export function TextList({ accepts = Boolean, ...setting }: TextOptions) {
+export function IsTextList({ accepts = Boolean, ...setting }: TextOptions) {
   const rules = setting.canBeEmpty ? [] : [ArrayNotEmpty()];
-  return declare({ ...setting, isList: true }, IsArray(), TextRule(accepts, { each: true }), ...rules);
+  return declare({ ...setting, isList: true }, IsArray(), IsAcceptedText(accepts, { each: true }), ...rules);
 }
 
 /** Declares an integer from `min` to `max`, both included. `unit` is a plural for messages, such as `seconds`. */
-export function WholeNumber({ min, max, unit, ...options }: NumberOptions) {
+export function IsWholeNumber({ min, max, unit, ...options }: NumberOptions) {
   const expected = `a whole number${unit ? ` of ${unit}` : ''} from ${min} to ${max}`;
   return declare({ ...options, expected, convert: toNumber }, IsInt(), Min(min), Max(max));
 }
 
 /** Declares a number from 0 to 1, both included. */
-export function Fraction() {
+export function IsFraction() {
   return declare({ expected: 'a number from 0 to 1', convert: toNumber }, Min(0), Max(1));
 }
 
 /** Declares a choice among `values`, which have to be in lower case. The operator may write any case. */
-export function OneOf(values: readonly string[], options: Options = {}) {
+export function IsOneOf(values: readonly string[], options: Options = {}) {
   const convert = (text: string) => text.toLowerCase();
   return declare({ ...options, expected: `one of ${values.join(', ')}`, convert }, IsIn(values));
 }
 
 /** Declares a boolean, which may also be written as in YAML 1.1, such as `yes` or `off`. */
-export function Flag() {
+export function IsFlag() {
   return declare({ expected: 'true or false', convert: toFlag }, IsIn([true, false]));
 }
 
 /** Declares nested settings. Without a default or `canBeEmpty`, a section that is empty or has only flags stays undefined. */
-export function Section(section: SectionClass, options: Options = {}) {
+export function IsSection(section: SectionClass, options: Options = {}) {
   return declare({ ...options, expected: `a section with ${keysOf(section)}`, section });
 }
 
 /** Declares sections of one type whose names the operator chooses. */
-export function NamedSections(section: SectionClass, names: Format) {
+export function IsNamedSections(section: SectionClass, names: Format) {
   const expected = `sections with ${keysOf(section)}, each named by ${names.expected}`;
   return declare({ expected, section, names });
 }
@@ -136,7 +136,7 @@ function declare(setting: Setting, ...rules: PropertyDecorator[]): PropertyDecor
   };
 }
 
-function TextRule(accepts: (text: string) => boolean, options?: { each: true }): PropertyDecorator {
+function IsAcceptedText(accepts: (text: string) => boolean, options?: { each: true }): PropertyDecorator {
   const validate = (value: unknown) => typeof value === 'string' && accepts(value);
   return ValidateBy({ name: 'text', validator: { validate } }, options);
 }

@@ -1,13 +1,13 @@
 import { isIdentity, isIdentityPattern } from '../addresses.js';
 import { keyPatterns } from '../namespaces/key-pattern.js';
-import { NamedSections, TextList } from '../reader/schema.js';
+import { IsNamedSections, IsTextList } from '../reader/schema.js';
 
 const PERMISSIONS = ['read', 'write', 'delete', 'metrics'] as const;
 export type Permission = (typeof PERMISSIONS)[number];
 
 export class ClientSettings {
   /** Permissions of this client. */
-  @TextList({
+  @IsTextList({
     expected: `a list of ${PERMISSIONS.join(', ')}`,
     accepts: (text) => PERMISSIONS.some((permission) => permission === text),
     canBeEmpty: true,
@@ -15,23 +15,23 @@ export class ClientSettings {
   may: Permission[] = [];
 
   /** Namespaces that this client may access. Default: every namespace. */
-  @TextList({ expected: 'a list of names in `namespaces`, and `other`', canBeEmpty: true })
+  @IsTextList({ expected: 'a list of names in `namespaces`, and `other`', canBeEmpty: true })
   namespaces?: string[];
 
   /** Session keys that this client may access. Default: every key. */
-  @TextList({ ...keyPatterns, canBeEmpty: true })
+  @IsTextList({ ...keyPatterns, canBeEmpty: true })
   keys?: string[];
 }
 
 export class AuthorizationSettings {
   /** Clients by identity, with their permissions. */
-  @NamedSections(ClientSettings, {
+  @IsNamedSections(ClientSettings, {
     expected: 'a DNS name or a URI, which may end in `*`',
     accepts: isIdentityPattern,
   })
   clients?: Record<string, ClientSettings>;
 
   /** Proxies whose `x-forwarded-client-cert` is trusted, besides those on loopback and on a Unix socket. */
-  @TextList({ expected: 'a list of DNS names and URIs', accepts: isIdentity })
+  @IsTextList({ expected: 'a list of DNS names and URIs', accepts: isIdentity })
   proxies?: string[];
 }

@@ -1,5 +1,5 @@
 import { isCertificateName, parseHostAndPort } from '../addresses.js';
-import { Flag, Section, Text, TextList, WholeNumber } from '../reader/schema.js';
+import { IsFlag, IsSection, IsText, IsTextList, IsWholeNumber } from '../reader/schema.js';
 
 const cqlName = {
   expected: '1 to 48 letters, digits and underscores; case matters',
@@ -8,11 +8,11 @@ const cqlName = {
 
 export class AuthenticationSettings {
   /** Role to log in with. */
-  @Text({ expected: 'a string', required: true })
+  @IsText({ expected: 'a string', required: true })
   username!: string;
 
   /** Password of the role. `KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE` can name a file with it. */
-  @Text({ expected: 'a string', required: true, secret: true })
+  @IsText({ expected: 'a string', required: true, secret: true })
   password!: string;
 }
 
@@ -21,22 +21,22 @@ export class CassandraTlsSettings {
    * Authorities that sign the certificates of the nodes. Enables TLS. The Kask image contains those of Debian in
    * `/etc/ssl/certs/ca-certificates.crt`.
    */
-  @Text({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
+  @IsText({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
   ca!: string;
 
   /** Certificate that Kask presents to the nodes. Requires `cassandra.tls.key`. */
-  @Text({ expected: 'the path of a PEM file' })
+  @IsText({ expected: 'the path of a PEM file' })
   cert?: string;
 
   /** Private key of `cassandra.tls.cert`, not encrypted. */
-  @Text({ expected: 'the path of a PEM file' })
+  @IsText({ expected: 'the path of a PEM file' })
   key?: string;
 
   /**
    * Names to accept in the certificate of a node, besides its address and `cassandra.hosts`. `*.example.org` accepts one label
    * before `.example.org`.
    */
-  @TextList({
+  @IsTextList({
     expected: 'a list of host names, whose leftmost label may be `*`',
     accepts: isCertificateName,
   })
@@ -46,53 +46,53 @@ export class CassandraTlsSettings {
    * Whether the certificates of nodes are verified. With `false`, an attacker in the network can read and change every session.
    * Default: true. The Go service has the default false.
    */
-  @Flag()
+  @IsFlag()
   enable_host_verification?: boolean;
 }
 
 export class CassandraSettings {
   /** Nodes to connect to first; Kask finds the other nodes through them. */
-  @TextList({
+  @IsTextList({
     expected: 'a list of host names or IP addresses, with or without a port',
     accepts: (host) => parseHostAndPort(host) !== undefined,
   })
   hosts = ['localhost'];
 
   /** CQL port of every node. If the entries of `cassandra.hosts` have a port, that port applies instead. */
-  @WholeNumber({ min: 1, max: 65535 })
+  @IsWholeNumber({ min: 1, max: 65535 })
   port = 9042;
 
   /** Keyspace of the table. */
-  @Text(cqlName)
+  @IsText(cqlName)
   keyspace = 'kask';
 
   /** Table with the sessions. */
-  @Text(cqlName)
+  @IsText(cqlName)
   table = 'values';
 
   /** The `cluster_name` in `cassandra.yaml` of the nodes. Nodes with another name are refused. Default: any cluster is accepted. */
-  @Text({ expected: 'the name of a cluster', refusesEmpty: true })
+  @IsText({ expected: 'the name of a cluster', refusesEmpty: true })
   cluster_name?: string;
 
   /** Datacenter whose nodes coordinate requests. Default: that of `cassandra.hosts`. */
-  @Text({ expected: 'the name of a datacenter' })
+  @IsText({ expected: 'the name of a datacenter' })
   local_dc?: string;
 
   /** Whether another datacenter serves the sessions while `cassandra.local_dc` is down. With `false`, Kask connects only to local nodes, and confirms no reads in other datacenters. */
-  @Flag()
+  @IsFlag()
   remote_fallback = true;
 
   /** How long a request may wait for Cassandra. The shorter of this and `request_timeout_ms` applies. */
-  @WholeNumber({ min: 1, max: 600000, unit: 'milliseconds' })
+  @IsWholeNumber({ min: 1, max: 600000, unit: 'milliseconds' })
   query_timeout_ms = 12000;
 
   /** How long connecting to a node may take. */
-  @WholeNumber({ min: 1, max: 600000, unit: 'milliseconds' })
+  @IsWholeNumber({ min: 1, max: 600000, unit: 'milliseconds' })
   connect_timeout_ms = 5000;
 
-  @Section(AuthenticationSettings)
+  @IsSection(AuthenticationSettings)
   authentication?: AuthenticationSettings;
 
-  @Section(CassandraTlsSettings)
+  @IsSection(CassandraTlsSettings)
   tls?: CassandraTlsSettings;
 }

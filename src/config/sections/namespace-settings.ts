@@ -1,6 +1,6 @@
 import { isBasePath } from '../addresses.js';
 import { keyPatterns } from '../namespaces/key-pattern.js';
-import { Section, Text, TextList, Timestamp, WholeNumber } from '../reader/schema.js';
+import { IsSection, IsText, IsTextList, IsTimestamp, IsWholeNumber } from '../reader/schema.js';
 
 export const basePath = {
   expected: 'a path of `A-Z a-z 0-9 . _ ~ - /`, not below `/healthz`, `/metrics` or `/openapi`',
@@ -25,56 +25,56 @@ export const RENEWALS_STAY_MS = 60_000;
 
 export class PreviousSettings {
   /** Table that held the sessions before the move. Default: the current table. */
-  @Text({ ...tableName, refusesEmpty: true })
+  @IsText({ ...tableName, refusesEmpty: true })
   table?: string;
 
   /** Key file that encrypted the sessions before the move, or `none`. Default: the current key file. */
-  @Text({ ...keyFile, refusesEmpty: true })
+  @IsText({ ...keyFile, refusesEmpty: true })
   key_file?: string;
 
   /** Time at which Kask switches its writes to the new table or key file. Restart every process with this setting before then. */
-  @Timestamp({ required: true, refusesEmpty: true })
+  @IsTimestamp({ required: true, refusesEmpty: true })
   until!: string;
 }
 
 export class NamespaceSettings {
   /** Session keys in this namespace. Default: all keys below its `base_uri` that are in no other namespace. */
-  @TextList(keyPatterns)
+  @IsTextList(keyPatterns)
   keys?: string[];
 
   /** Path that precedes its session keys. Default: `base_uri` of the service. */
-  @Text(basePath)
+  @IsText(basePath)
   base_uri?: string;
 
   /** Table with its sessions. Default: `cassandra.table` in `cassandra.keyspace`. */
-  @Text(tableName)
+  @IsText(tableName)
   table?: string;
 
   /** Key file that encrypts its sessions, or `none`. Default: `encryption.key_file`. */
-  @Text(keyFile)
+  @IsText(keyFile)
   key_file?: string;
 
   /** Where the sessions of all its keys were before they moved. */
-  @Section(PreviousSettings)
+  @IsSection(PreviousSettings)
   previous?: PreviousSettings;
 
   /** TTL of its sessions whose client does not set one. Default: `default_ttl` of the service. */
-  @WholeNumber({ min: 0, max: 630720000, unit: 'seconds' })
+  @IsWholeNumber({ min: 0, max: 630720000, unit: 'seconds' })
   default_ttl?: number;
 
   /** Longest TTL that a client may set. Default: `max_ttl` of the service, or `default_ttl` if that is longer. */
-  @WholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
+  @IsWholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
   max_ttl?: number;
 
   /** Maximum size of a session. Default: `max_value_bytes` of the service. */
-  @WholeNumber({ min: 1, max: 104857600, unit: 'bytes' })
+  @IsWholeNumber({ min: 1, max: 104857600, unit: 'bytes' })
   max_value_bytes?: number;
 
   /** How much this process may write per second, on average, including keys; `0` means no limit. */
-  @WholeNumber({ min: 0, max: 1000000000000, unit: 'bytes' })
+  @IsWholeNumber({ min: 0, max: 1000000000000, unit: 'bytes' })
   write_bytes_per_second = 0;
 
   /** Maximum number of concurrent reads and writes in this process; `0` means no limit. */
-  @WholeNumber({ min: 0, max: 2048 })
+  @IsWholeNumber({ min: 0, max: 2048 })
   max_concurrent = 0;
 }
