@@ -37,6 +37,23 @@ describe('the embedded store and its disk', () => {
       expect(steps.filter((step) => step === 'root').length).toBeLessThan(writes / 4);
     }, 60_000);
 
+    it('answers 503 for a commit that fails, keeps the earlier value, and continues', async () => {
+      // strace counts the calls of each thread.
+      const env = { UV_THREADPOOL_SIZE: '1' };
+      const strace = tracing(['fdatasync'], path.join(store.directory, 'system-calls'));
+      const kask = await store.start(
+        {},
+        { env, under: [...strace, '-e', 'inject=fdatasync:error=EIO:when=3'] },
+      );
+      const answers = [];
+      for (const value of ['a', 'b', 'c', 'd'])
+        answers.push(`${await put(kask, 'key', value)} ${String(await get(kask, 'key'))}`);
+      process.kill(childOf(kask), 'SIGTERM');
+      await kask.exited;
+      expect(answers).toEqual(['201 a', '201 b', '503 b', '201 d']);
+      expect(kask.stdout).toContain('the embedded store cannot write: Input/output error');
+    }, 60_000);
+
     /** Sends all writes while the service is stopped, so that it receives them at once. */
     async function putAtOnce(kask: KaskProcess, writes: number): Promise<number[]> {
       const connections = await Promise.all(

@@ -11,10 +11,10 @@ const KEPT_FREE_SHARE = 1 / 8;
 const TAIL_BYTES = 2 * MEBIBYTE;
 /** No value may use this part of the tail. */
 const DELETES_ONLY_BYTES = TAIL_BYTES / 2;
-/** Closing the key of a session adds a record and an index entry, and deleting a small session may not free a page. */
+/** Closing the key of a session adds a row, and deleting a small session may not free a page. */
 const CLOSING_BYTES = 256;
 /** About 500 small values, which take a few milliseconds of the event loop, or four of 8 MiB. */
-const MAX_GROUP_BYTES = 32 * MEBIBYTE;
+const MAX_TRANSACTION_BYTES = 32 * MEBIBYTE;
 
 interface TreeStats {
   treeDepth: number;
@@ -46,7 +46,7 @@ interface Usage {
 }
 
 /**
- * Reserves disk space for one group of writes. LMDB can crash the process when a write fails for lack of space, so each write has
+ * Reserves disk space for one transaction. LMDB can crash the process when a write fails for lack of space, so each write has
  * to fit even if LMDB reuses no page. The file never shrinks, but LMDB usually does reuse its free pages: deletes and expiry make
  * room for new sessions on a full disk.
  */
@@ -56,10 +56,12 @@ export class DiskSpace {
 
   constructor(private readonly environment: Environment) {}
 
-  /** Whether further writes have to wait for the next group. A delete must not fail because of the other writes in its group. */
-  get isGroupFull(): boolean {
+  /** Whether further writes have to wait for the next transaction. A delete must not fail because of other writes. */
+  get isTransactionFull(): boolean {
     if (this.reservedBytes === 0) return false;
-    return this.reservedBytes >= MAX_GROUP_BYTES || this.usage.room - this.reservedBytes < DELETES_ONLY_BYTES;
+    return (
+      this.reservedBytes >= MAX_TRANSACTION_BYTES || this.usage.room - this.reservedBytes < DELETES_ONLY_BYTES
+    );
   }
 
   /** Reserves space for a value and for the deletes that go with it. Throws a StorageError if the disk is full. */
@@ -76,21 +78,13 @@ export class DiskSpace {
     this.reservedBytes = bytes;
   }
 
-  /** Reserves space for deleting as many of the keys as fit, at least one, and returns these keys. */
-  reserveForSome<Key>(keys: Key[]): Key[] {
-    const { room, perWrite } = this.usage;
-    const some = keys.slice(0, Math.max(1, (room - this.reservedBytes - DELETES_ONLY_BYTES) / perWrite));
-    this.reserveForDeletes(some.length);
-    return some;
-  }
-
   /** Restores the tail of the file as far as the disk allows. No commit may run meanwhile, because LMDB writes to the tail. */
   restoreTail(): void {
     try {
       const missing = TAIL_BYTES - this.tailBytes(this.environment.sessions.getStats() as FileStats);
       if (missing > 0) appendFileSync(this.file, Buffer.alloc(missing));
     } catch {
-      // The commit has succeeded, and the next group measures the tail that is there.
+      // The commit has succeeded, and the next transaction measures the tail that is there.
     }
   }
 
@@ -112,19 +106,18 @@ export class DiskSpace {
   }
 
   private measure(): Usage {
-    const { directory, sessions, expiries } = this.environment;
+    const { directory, sessions } = this.environment;
     const { bavail, blocks, bsize } = statfsSync(directory);
     const file = sessions.getStats() as FileStats;
-    const index = expiries.getStats() as TreeStats;
     const page = file.pageSize;
     let usedPages = 0;
-    for (const tree of [file, file.root, file.free, index])
+    for (const tree of [file, file.root, file.free])
       usedPages += page * (tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages);
     return {
       page,
-      // A write copies each page on its paths through the trees, may split or merge it, and changes the list of free pages. Long
-      // keys make the trees deep.
-      perWrite: page * Math.max(16, 8 + 2 * (file.treeDepth + index.treeDepth)),
+      // A write copies each page on its path through the tree, may split or merge it, and changes the list of free pages. Long
+      // keys make the tree deep.
+      perWrite: page * Math.max(16, 8 + 2 * file.treeDepth),
       room: bavail * bsize + Math.max(0, this.tailBytes(file)),
       keptFree: Math.min(KEPT_FREE_BYTES, blocks * bsize * KEPT_FREE_SHARE),
       usedPages,

@@ -5,10 +5,9 @@ import { register } from 'prom-client';
 import { eventually } from '../../../../test/harness/poll.js';
 import { openEmbeddedStore } from '../../../../test/harness/storage/storage-module.js';
 import { rowOf } from '../../../../test/harness/storage/stored-sessions.js';
-import { controlTimers } from '../../../../test/harness/jest/timers.js';
 import { StorageError } from '../storage-error.js';
 import type { EmbeddedSessionStore } from './embedded-session.store.js';
-import { type Environment, openEnvironment } from './environment.js';
+import type { Environment } from './environment.js';
 
 const DAY = { ttlSeconds: 86_400 };
 const SECOND = { ttlSeconds: 1 };
@@ -19,10 +18,10 @@ const MEBIBYTE = 1024 * 1024;
 describe('EmbeddedSessionStore', () => {
   let directory: string;
   let store: EmbeddedSessionStore;
-  controlTimers();
   beforeEach(async () => {
     directory = mkdtempSync(path.join(tmpdir(), 'kask-store-'));
-    store = await openEmbeddedStore(directory);
+    // Some tests queue thousands of writes at once.
+    store = await openEmbeddedStore(directory, { request_timeout_ms: 60_000 });
   });
   afterEach(async () => {
     jest.restoreAllMocks();
@@ -30,21 +29,9 @@ describe('EmbeddedSessionStore', () => {
     rmSync(directory, { recursive: true });
   });
 
-  /** Closes the store, opens its file, and opens the store again. */
-  async function inFile<T>(act: (environment: Environment) => T): Promise<T> {
-    await store.onApplicationShutdown();
-    const environment = openEnvironment(directory);
-    const result = await environment.root.transaction(() => act(environment));
-    await environment.root.close();
-    store = await openEmbeddedStore(directory);
-    return result;
-  }
-
-  const rows = (): Promise<{ sessions: string[]; expiries: number }> =>
-    inFile(({ sessions, expiries }) => ({
-      sessions: [...sessions.getKeys()].map((key) => String(key).replace(/^.*\0/, '')).sort(),
-      expiries: expiries.getKeysCount(),
-    }));
+  const environment = () => Reflect.get(store, 'environment') as Environment;
+  const valueOf = async (key: string) => (await store.get(rowOf(key)))?.value.toString();
+  const keys = (length: number) => Array.from({ length }, (_, i) => rowOf(`key${i}`));
 
   async function metric(name: string): Promise<number> {
     return Number(new RegExp(`^${name} (.*)$`, 'm').exec(await register.metrics())?.[1]);
@@ -57,6 +44,18 @@ describe('EmbeddedSessionStore', () => {
     store = await openEmbeddedStore(directory);
     expect(await metric('kask_embedded_sessions')).toBe(1_000);
     expect((await store.get(rowOf('key999')))?.value).toEqual(VALUE);
+  });
+
+  it('applies operations in the order of their calls, within and across transactions', async () => {
+    const row = rowOf('key');
+    const values = Array.from({ length: 1_500 }, (_, i) => (i % 3 ? String(i) : undefined));
+    const seen = [];
+    for (const [i, value] of values.entries()) {
+      void (value ? store.set(row, Buffer.from(value), DAY) : store.delete(row));
+      seen.push(store.renew(row, DAY).then((session) => session?.value.toString()));
+      if (i > 1_000) await new Promise(setImmediate);
+    }
+    expect(await Promise.all(seen)).toEqual(values);
   });
 
   it('finds sessions after another table has become the default one', async () => {
@@ -87,58 +86,41 @@ describe('EmbeddedSessionStore', () => {
     expect(await metric('kask_embedded_sessions')).toBe(0);
     expect(await writeAfter(301)).toEqual(VALUE);
     await eventually(async () => expect(await metric('kask_embedded_expired_total')).toBe(1), 10_000);
-    expect(await rows()).toEqual({ sessions: ['key'], expiries: 1 });
+    expect(await valueOf('key')).toBe('value');
   });
 
-  describe('the expiry index', () => {
-    /** Advances the clock, and begins a sweep. Closing the store waits for it. */
-    function sweepAfter(ms: number): void {
-      jest.spyOn(Date, 'now').mockReturnValue(Date.now() + ms);
-      jest.advanceTimersByTime(1_000);
-    }
+  it('drops a write that has timed out before its transaction', async () => {
+    await store.onApplicationShutdown();
+    store = await openEmbeddedStore(directory, { request_timeout_ms: 60 });
+    await environment().root.transaction(() =>
+      expect(store.set(rowOf('key'), VALUE, DAY)).rejects.toMatchObject({ kind: 'timeout' }),
+    );
+    await store.onApplicationShutdown();
+    store = await openEmbeddedStore(directory);
+    expect(await valueOf('key')).toBeUndefined();
+  });
 
-    it('has one entry for each session that expires', async () => {
-      for (const options of [DAY, { ttlSeconds: 100_000 }, DAY])
-        await store.set(rowOf('rewritten'), VALUE, options);
-      await store.set(rowOf('deleted'), VALUE, DAY);
-      await store.delete(rowOf('deleted'));
-      await store.set(rowOf('permanent'), VALUE, FOREVER);
-      expect(await rows()).toEqual({ sessions: ['permanent', 'rewritten'], expiries: 1 });
-    });
+  describe('the sweep', () => {
+    it('deletes and counts expired sessions, also behind many others', async () => {
+      await Promise.all(keys(3_000).map((row, i) => store.set(row, VALUE, i % 2 ? DAY : FOREVER)));
+      await store.set(rowOf('large'), Buffer.alloc(MEBIBYTE), DAY);
+      for (const key of ['a', 'key5', 'z']) await store.set(rowOf(key), VALUE, SECOND);
+      jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 2_000);
+      await eventually(async () => expect(await metric('kask_embedded_expired_total')).toBe(3), 60_000);
+      expect(await metric('kask_embedded_sessions')).toBe(3_000);
+    }, 70_000);
 
-    it('moves the entry of a renewed session when the sweep reaches it', async () => {
-      for (const key of ['renewed', 'rewritten', 'deleted', 'permanent']) {
-        await store.set(rowOf(key), VALUE, SECOND);
-        await store.set(rowOf(key), VALUE, key === 'permanent' ? FOREVER : { ttlSeconds: 4 });
-      }
-      expect((await rows()).expiries).toBe(4);
-      sweepAfter(2_100);
-      expect((await rows()).expiries).toBe(3);
-      await store.set(rowOf('rewritten'), VALUE, DAY);
-      await store.delete(rowOf('deleted'));
-      expect((await rows()).expiries).toBe(2);
-      sweepAfter(3_100);
-      expect(await rows()).toEqual({ sessions: ['permanent', 'rewritten'], expiries: 1 });
-    });
-
-    it('deletes expired sessions and counts them', async () => {
-      for (const key of ['a', 'b', 'c']) await store.set(rowOf(key), VALUE, SECOND);
-      await store.set(rowOf('other'), VALUE, DAY);
-      expect(await metric('kask_embedded_sessions')).toBe(4);
-      sweepAfter(2_100);
-      await eventually(async () => expect(await metric('kask_embedded_expired_total')).toBe(3), 10_000);
-      expect(await metric('kask_embedded_sessions')).toBe(1);
-      expect(await rows()).toEqual({ sessions: ['other'], expiries: 1 });
-    });
-
-    it('does not delete a session because of a stale entry', async () => {
+    it('keeps a session whose write is not yet committed during the scan', async () => {
       await store.set(rowOf('key'), VALUE, SECOND);
-      const [stale] = await inFile(({ expiries }) => [...expiries.getKeys()].map((key) => Buffer.from(key)));
-      await store.delete(rowOf('key'));
-      await store.set(rowOf('key'), VALUE, DAY);
-      await inFile(({ expiries }) => void expiries.put(stale!, Buffer.alloc(0)));
-      sweepAfter(2_100);
-      expect(await rows()).toEqual({ sessions: ['key'], expiries: 1 });
+      jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 2_000);
+      const { sessions } = environment();
+      await new Promise((resolve) => {
+        jest.spyOn(sessions, 'getKeys').mockImplementationOnce((range) => {
+          resolve(store.set(rowOf('key'), VALUE, DAY));
+          return sessions.getKeys(range);
+        });
+      });
+      expect(await valueOf('key')).toBe('value');
     });
   });
 
@@ -185,8 +167,14 @@ describe('EmbeddedSessionStore', () => {
       await Promise.all(Array.from({ length: 300 }, (_, i) => store.set(rowOf(`key${i}`), VALUE, SECOND)));
       disk(0);
       jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 2_000);
-      jest.advanceTimersByTime(1_000);
       await eventually(async () => expect(await metric('kask_embedded_sessions')).toBe(0), 10_000);
+    });
+
+    it('accepts more concurrent logouts than fit in a transaction', async () => {
+      await Promise.all(keys(200).map((row) => store.set(row, VALUE, DAY)));
+      disk(0);
+      await Promise.all(keys(200).map((row) => store.delete(row, { isFinal: true })));
+      expect(await metric('kask_embedded_sessions')).toBe(0);
     });
 
     it('keeps space for closing the key of each session', async () => {
@@ -216,8 +204,7 @@ describe('EmbeddedSessionStore', () => {
     ['MDB_PANIC: Update of meta page failed', 1_000_000, 'MDB_PANIC: Update of meta page failed'],
   ])('reports %s with %i free blocks as "%s"', async (message, bavail, reason) => {
     const exit = jest.spyOn(process, 'exit').mockReturnValue(undefined as never);
-    const { root } = Reflect.get(store, 'environment') as Environment;
-    jest.spyOn(root, 'batch').mockImplementation(() => {
+    jest.spyOn(environment().root, 'transaction').mockImplementationOnce(() => {
       jest.spyOn(fs, 'statfsSync').mockReturnValue({ bavail, bsize: 4096 } as fs.StatsFs);
       return Promise.reject(new Error(message));
     });

@@ -1,9 +1,11 @@
+import { hash } from 'node:crypto';
 import path from 'node:path';
 import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../config/settings.js';
+import { onceAMinute } from '../../../logging/once-a-minute.js';
 import {
   CLOSED_SECONDS,
   type DeleteOptions,
@@ -18,15 +20,16 @@ import {
 import { StorageError } from '../storage-error.js';
 import { withTimeout, storageTimeoutMs } from '../storage-timeout.js';
 import { freeBytesOf } from './disk-space.js';
-import { type Environment, openEnvironment } from './environment.js';
+import { type Environment, openEnvironment, rowKey, rowRange } from './environment.js';
 import { ExpirySweeper } from './expiry-sweeper.js';
-import { type Change, GroupCommit } from './group-commit.js';
-import { CLOSED_TABLE, closedKey, decodeRecord, rowKey, rowRange } from './record.js';
+import { type Change, WriteQueue } from './write-queue.js';
 
 /** EX_IOERR of sysexits.h. */
 const EXIT_IO_ERROR = 74;
 const MEBIBYTE = 1024 * 1024;
 const EMPTY = Buffer.alloc(0);
+/** Has an empty row, with a TTL, for each row that a final delete has closed. No other table has an empty name. */
+const CLOSED_TABLE = '';
 
 /**
  * Stores sessions in an LMDB file, for a single process: a laptop, a test, a small wiki. Reads take microseconds, from mapped
@@ -36,7 +39,7 @@ const EMPTY = Buffer.alloc(0);
 export class EmbeddedSessionStore extends SessionStore implements OnApplicationShutdown {
   private readonly timeoutMs: number;
   private readonly environment: Environment;
-  private readonly commits: GroupCommit;
+  private readonly writes: WriteQueue;
   private readonly sweeper: ExpirySweeper;
 
   constructor(
@@ -47,41 +50,39 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
     super();
     this.timeoutMs = storageTimeoutMs(settings);
     this.environment = openEnvironment(path.resolve(settings.embedded.path));
-    this.commits = new GroupCommit(this.environment);
-    const { expiries } = this.environment;
-    this.sweeper = new ExpirySweeper(expiries, (change) => this.write(change), expired, logger);
+    this.writes = new WriteQueue(this.environment);
+    const warn = onceAMinute((reason) => logger.warn({ msg: 'cannot delete expired sessions', reason }));
+    this.sweeper = new ExpirySweeper(this.environment.sessions, (change) => this.write(change), {
+      onDeleted: (rows) => expired.inc(rows),
+      onError: (error) => warn(this.storageErrorOf('read', error).reason),
+    });
   }
 
   // eslint-disable-next-line @typescript-eslint/require-await -- an exception has to become a rejection
   async get(row: Row): Promise<Session | undefined> {
-    const record = this.read(rowKey(row));
-    if (!record) return undefined;
-    const { value, expiresAt } = decodeRecord(record);
-    const ttlMs = expiresAt - Date.now();
-    if (ttlMs <= 0) return undefined;
-    return { value, ttlSeconds: expiresAt === Infinity ? 0 : Math.ceil(ttlMs / 1000) };
+    return this.read(rowKey(row));
   }
 
   set(row: Row, value: Buffer, { ttlSeconds, alsoDelete = [] }: SetOptions): Promise<void> {
-    return this.write((batch) => {
-      if (batch.get(closedKey(row))) return;
-      batch.space.reserveForValue(value.length, alsoDelete.length);
-      batch.set(rowKey(row), value, ttlSeconds);
-      for (const each of alsoDelete) batch.delete(rowKey(each));
+    return this.write((space) => {
+      if (this.read(closedKey(row))) return;
+      space.reserveForValue(value.length, alsoDelete.length);
+      this.put(rowKey(row), value, ttlSeconds);
+      for (const each of alsoDelete) this.environment.sessions.removeSync(rowKey(each));
     });
   }
 
   renew(row: Row, { ttlSeconds, rewrite }: RenewOptions): Promise<Session | undefined> {
     const key = rowKey(row);
-    return this.write((batch) => {
-      const value = batch.get(key);
+    return this.write((space) => {
+      const value = this.read(key)?.value;
       if (!value) return undefined;
       const target = rewrite?.(value) ?? { row, value };
       const targetKey = rowKey(target.row);
       // A write to the other row in the meantime is newer than this session, and so is a final delete.
-      if (targetKey === key || !(batch.get(targetKey) ?? batch.get(closedKey(target.row)))) {
-        batch.space.reserveForValue(target.value.length);
-        batch.set(targetKey, target.value, ttlSeconds);
+      if (targetKey.equals(key) || !(this.read(targetKey) ?? this.read(closedKey(target.row)))) {
+        space.reserveForValue(target.value.length);
+        this.put(targetKey, target.value, ttlSeconds);
       }
       return { value, ttlSeconds };
     });
@@ -89,16 +90,16 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
 
   delete(row: Row, { isFinal, alsoDelete = [] }: DeleteOptions = {}): Promise<DeleteOutcome> {
     const rows = [...alsoDelete, row];
-    return this.write((batch) => {
-      // The record of a closed key replaces that of its session. If there is no record to replace, the new one counts as a value,
+    return this.write((space) => {
+      // The row of a closed key replaces that of its session. If there is no row to replace, the new one counts as a value,
       // so that it cannot use up the disk space that is kept for logouts.
-      const hasRecord = (each: Row) => batch.get(rowKey(each)) ?? batch.get(closedKey(each));
+      const hasRow = (each: Row) => this.read(rowKey(each)) ?? this.read(closedKey(each));
       const writes = isFinal ? 2 * rows.length : rows.length;
-      if (isFinal && !rows.some(hasRecord)) batch.space.reserveForValue(0, writes - 1);
-      else batch.space.reserveForDeletes(writes);
+      if (isFinal && !rows.some(hasRow)) space.reserveForValue(0, writes - 1);
+      else space.reserveForDeletes(writes);
       for (const each of rows) {
-        batch.delete(rowKey(each));
-        if (isFinal) batch.set(closedKey(each), EMPTY, CLOSED_SECONDS);
+        this.environment.sessions.removeSync(rowKey(each));
+        if (isFinal) this.put(closedKey(each), EMPTY, CLOSED_SECONDS);
       }
       return 'ok';
     });
@@ -116,25 +117,37 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
   }
 
   async onApplicationShutdown(): Promise<void> {
-    await this.sweeper.stop();
-    await this.commits.idle();
+    this.sweeper.stop();
+    await Promise.allSettled([this.writes.write(() => undefined)]); // Waits for the earlier writes.
     await this.environment.root.close();
   }
 
-  private read(key: string): Buffer | undefined {
+  /** Inside a change, this also sees the earlier changes of the transaction. */
+  private read(key: Buffer): Session | undefined {
     try {
-      return this.environment.sessions.getBinary(Buffer.from(key));
+      const { value, version: expiresAt = 0 } = this.environment.sessions.getEntry(key) ?? {};
+      const ttlMs = expiresAt - Date.now();
+      if (!value || ttlMs <= 0) return undefined;
+      return { value, ttlSeconds: ttlMs === Infinity ? 0 : Math.ceil(ttlMs / 1000) };
     } catch (error) {
       throw this.storageErrorOf('read', error);
     }
   }
 
+  private put(key: Buffer, value: Buffer, ttlSeconds: number): void {
+    this.environment.sessions.putSync(
+      key,
+      value,
+      ttlSeconds === 0 ? Infinity : Date.now() + ttlSeconds * 1000,
+    );
+  }
+
   private async write<T>(change: Change<T>): Promise<T> {
     try {
       const reason = 'the disk of the embedded store is too slow; the write may still happen';
-      return await withTimeout(this.commits.write(change), this.timeoutMs, reason);
+      return await withTimeout(this.writes.write(change), this.timeoutMs, reason);
     } catch (error) {
-      this.commits.withdraw(change); // Otherwise the values of timed out writes would fill the memory.
+      this.writes.withdraw(change); // Otherwise the values of timed out writes would fill the memory.
       throw this.storageErrorOf('write', error);
     }
   }
@@ -152,4 +165,9 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
     }
     return new StorageError('unavailable', reason, { cause });
   }
+}
+
+/** Returns a key with 132 bits of a hash, so that a logout needs the same small space however long the key of its session is. */
+function closedKey(row: Row): Buffer {
+  return rowKey({ table: CLOSED_TABLE, key: hash('sha256', rowKey(row), 'base64url').slice(0, 22) });
 }

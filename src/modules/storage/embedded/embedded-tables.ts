@@ -1,21 +1,20 @@
 import path from 'node:path';
 import type { Settings } from '../../../config/settings.js';
-import { openEnvironment } from './environment.js';
-import { GroupCommit } from './group-commit.js';
-import { rowRange } from './record.js';
+import { openEnvironment, rowRange } from './environment.js';
+import { WriteQueue } from './write-queue.js';
 
-/** Sessions deleted by one commit. */
+/** Sessions deleted at once. */
 const MAX_SESSIONS = 250;
 
 /** The tables in the file of a stopped service. */
 export class EmbeddedTables {
   private readonly environment;
-  private readonly commits;
+  private readonly writes;
 
   /** Throws a StorageError if a process uses the file. */
   constructor(settings: Settings) {
     this.environment = openEnvironment(path.resolve(settings.embedded.path));
-    this.commits = new GroupCommit(this.environment);
+    this.writes = new WriteQueue(this.environment);
   }
 
   /** Expired sessions count until they are deleted. */
@@ -26,13 +25,16 @@ export class EmbeddedTables {
 
   /** Deletes all sessions of a table. */
   async empty(table: string): Promise<void> {
-    const range = { ...rowRange(table), limit: MAX_SESSIONS };
-    for (;;) {
-      const keys = [...this.environment.sessions.getKeys(range)].map(String);
-      if (keys.length === 0) return;
-      await this.commits.write((batch) => {
-        for (const key of batch.space.reserveForSome(keys)) batch.delete(key);
+    const { sessions } = this.environment;
+    const remove = (key: Buffer) =>
+      this.writes.write((space) => {
+        space.reserveForDeletes(1);
+        sessions.removeSync(key);
       });
+    for (;;) {
+      const keys = [...sessions.getKeys({ ...rowRange(table), limit: MAX_SESSIONS })];
+      if (keys.length === 0) return;
+      await Promise.all(keys.map(remove));
     }
   }
 

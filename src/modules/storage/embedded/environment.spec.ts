@@ -39,7 +39,7 @@ describe('openEnvironment', () => {
     expectRefusal('EISDIR');
   });
 
-  it.each(['3', '5'])('refuses a file with the format of another version: %s', async (format) => {
+  it.each(['4', '6'])('refuses a file with the format of another version: %s', async (format) => {
     const other = open<Buffer, Buffer>({
       path: directory,
       noSubdir: false,
@@ -48,6 +48,6 @@ describe('openEnvironment', () => {
     });
     await other.put(Buffer.from('format'), Buffer.from(format));
     await other.close();
-    expectRefusal(`has format ${format}, and this version of the service reads format 4`);
+    expectRefusal(`has format ${format}, and this version of the service reads format 5`);
   });
 });

@@ -1,10 +1,11 @@
 import { closeSync, existsSync, mkdirSync, openSync, readSync } from 'node:fs';
 import path from 'node:path';
 import { type Database, open, type RootDatabase, type RootDatabaseOptions } from 'lmdb';
+import type { Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 
 /** Format of the rows and their keys, stored in a row of its own. */
-const FORMAT = '4';
+const FORMAT = '5';
 const FORMAT_KEY = Buffer.from('format');
 
 /** The first page of an LMDB file has a magic number and the version of the file layout here. */
@@ -14,7 +15,7 @@ const MAGIC = Buffer.from(new Uint32Array([0xbeefc0de, 2]).buffer);
 const BINARY = { keyEncoding: 'binary', encoding: 'binary' } as const;
 const OPTIONS: RootDatabaseOptions & { permissionsMode: number } = {
   ...BINARY,
-  maxDbs: 2,
+  maxDbs: 1,
   // Address space, not disk or memory. A file that outgrows its map is mapped again, and the old map stays in memory.
   mapSize: 64 * 1024 ** 3,
   noSubdir: false, // By default, LMDB takes a directory with a dot in its name for a file.
@@ -26,13 +27,12 @@ const OPTIONS: RootDatabaseOptions & { permissionsMode: number } = {
   eventTurnBatching: false,
 };
 
-/** An open LMDB file, which LMDB calls an environment, with its databases. */
+/** An open LMDB file, which LMDB calls an environment, with its database. */
 export interface Environment {
   directory: string;
   root: RootDatabase<Buffer, Buffer>;
+  /** The rows of all tables. The version of an entry is its expiry, in milliseconds since the epoch, or Infinity. */
   sessions: Database<Buffer, Buffer>;
-  /** The expiry index. */
-  expiries: Database<Buffer, Buffer>;
 }
 
 /** Opens the file in a directory for this process only. Throws a StorageError that fits in one line. */
@@ -53,6 +53,15 @@ export function openEnvironment(directory: string): Environment {
       `the embedded store in ${directory} ${reason} (embedded.path has to name a directory on a local disk that this service may write to and no other uses)`,
     );
   }
+}
+
+export function rowKey({ table, key }: Row): Buffer {
+  return Buffer.from(`${table}\0${key}`);
+}
+
+/** Returns the range of the keys of a table. */
+export function rowRange(table: string): { start: Buffer; end: Buffer } {
+  return { start: Buffer.from(`${table}\0`), end: Buffer.from(`${table}\x01`) };
 }
 
 class Refusal extends Error {}
@@ -81,12 +90,11 @@ function lock(root: RootDatabase<Buffer, Buffer>, directory: string): Environmen
     if (pids.size > 0)
       throw new Refusal(`is in use by process ${[...pids].join(', ')}: one service at a time may use it`);
     checkFormat(root);
-    const sessions = root.openDB({ name: 'sessions', ...BINARY });
-    const expiries = root.openDB({ name: 'expiries', ...BINARY });
+    const sessions = root.openDB({ name: 'sessions', useVersions: true, ...BINARY });
     // Registers this process as a reader. This comes last, because opening a database would undo the registration. The
     // transaction ends at once, so that it keeps no old page in use.
     root.useReadTransaction().done();
-    return { directory, root, sessions, expiries };
+    return { directory, root, sessions };
   });
 }
 

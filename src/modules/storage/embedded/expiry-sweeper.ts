@@ -1,56 +1,67 @@
-import type { PinoLogger } from 'nestjs-pino';
-import type { Counter } from 'prom-client';
+import { getLastVersion } from 'lmdb';
 import type { Environment } from './environment.js';
-import type { Change } from './group-commit.js';
-import { indexKey } from './record.js';
+import type { Change } from './write-queue.js';
 
-const INTERVAL_MS = 1_000;
-/** Sessions deleted by one write. Preparing so many blocks the event loop for about 2 ms. */
-const MAX_SESSIONS = 250;
+/** How long a step may read. The limit is a time, because rows that are not in memory are slow to read. */
+const STEP_MS = 2;
+/** Writes of requests wait behind the deletes of a step. */
+const MAX_DELETES = 250;
+const PAUSE_MS = 200;
+/** The sweep does not pause after a step in which more than this share of the rows had expired. */
+const MAX_EXPIRED_SHARE = 0.05;
 
-/** Deletes expired sessions in the background, in small steps so that requests are served in between. */
+/** Reads all rows again and again, and deletes the expired ones. Requests are served between its steps. */
 export class ExpirySweeper {
-  private readonly timer = setInterval(() => void (this.running ??= this.sweep()), INTERVAL_MS).unref();
-  private running: Promise<void> | undefined;
+  private timer = setTimeout(() => void this.step(), PAUSE_MS).unref();
+  private nextKey: Buffer | undefined;
   private isStopped = false;
-  private isFailing = false;
 
   constructor(
-    private readonly expiries: Environment['expiries'],
-    private readonly write: (change: Change<number>) => Promise<number>,
-    private readonly expired: Counter,
-    private readonly logger: PinoLogger,
+    private readonly sessions: Environment['sessions'],
+    private readonly write: (change: Change<boolean>) => Promise<boolean>,
+    private readonly events: { onDeleted: (rows: number) => void; onError: (error: unknown) => void },
   ) {}
 
-  /** Resolves when the current step has ended. */
-  async stop(): Promise<void> {
-    clearInterval(this.timer);
+  stop(): void {
     this.isStopped = true;
-    await this.running;
+    clearTimeout(this.timer);
   }
 
-  private async sweep(): Promise<void> {
+  private async step(): Promise<void> {
+    let pauseMs = PAUSE_MS;
     try {
-      let isDone = false;
-      while (!isDone && !this.isStopped) isDone = await this.deleteSome();
-      this.isFailing = false;
+      const { expired, rows } = this.scan();
+      const deleted = await Promise.all(expired.map((key) => this.delete(key)));
+      this.events.onDeleted(deleted.filter(Boolean).length);
+      if (expired.length > rows * MAX_EXPIRED_SHARE) pauseMs = 0;
     } catch (error) {
-      const { message: reason } = error as Error;
-      if (!this.isFailing) this.logger.warn({ msg: 'cannot delete expired sessions', reason });
-      this.isFailing = true;
+      this.events.onError(error);
     }
-    this.running = undefined;
+    if (!this.isStopped) this.timer = setTimeout(() => void this.step(), pauseMs).unref();
   }
 
-  /** Returns whether nothing was left to do. */
-  private async deleteSome(): Promise<boolean> {
-    const keys = this.expiries.getKeys({ end: indexKey(Date.now(), ''), limit: MAX_SESSIONS });
-    const due = [...keys].map((key) => Buffer.from(key));
-    if (due.length === 0) return true;
-    const deleted = await this.write(
-      (batch) => batch.space.reserveForSome(due).filter((entry) => batch.expire(entry)).length,
-    );
-    this.expired.inc(deleted);
-    return false;
+  private scan(): { expired: Buffer[]; rows: number } {
+    const end = performance.now() + STEP_MS;
+    const found = { expired: [] as Buffer[], rows: 0 };
+    for (const key of this.sessions.getKeys({ start: this.nextKey })) {
+      this.nextKey = key;
+      if (found.rows++ > 0 && (performance.now() > end || found.expired.length === MAX_DELETES)) return found;
+      if (this.hasExpired(key)) found.expired.push(key);
+    }
+    this.nextKey = undefined;
+    return found;
+  }
+
+  private delete(key: Buffer): Promise<boolean> {
+    return this.write((space) => {
+      space.reserveForDeletes(1);
+      // A request may have written the row since the scan.
+      return this.hasExpired(key) && this.sessions.removeSync(key);
+    });
+  }
+
+  /** Avoids `getEntry`, which copies the value. */
+  private hasExpired(key: Buffer): boolean {
+    return this.sessions.doesExist(key) && getLastVersion() <= Date.now();
   }
 }

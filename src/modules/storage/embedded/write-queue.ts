@@ -1,0 +1,70 @@
+import { DiskSpace } from './disk-space.js';
+import type { Environment } from './environment.js';
+
+/** Reads and writes inside a transaction. Other changes share the transaction, so a change may throw only before it writes. */
+export type Change<T> = (space: DiskSpace) => T;
+
+interface Caller {
+  resolve: (result: unknown) => void;
+  reject: (error: unknown) => void;
+}
+
+/**
+ * Passes changes to LMDB in the order of the calls, as many in a transaction as the disk has room for. LMDB's own queue would
+ * put all of them into one transaction, and concurrent logouts would not fit on a full disk.
+ */
+export class WriteQueue {
+  private readonly waiting = new Map<Change<unknown>, Caller>();
+  private isCommitting = false;
+
+  constructor(private readonly environment: Environment) {}
+
+  /** Resolves with the result of the change when it is on disk. Each call needs a function of its own. */
+  write<T>(change: Change<T>): Promise<T> {
+    return new Promise<unknown>((resolve, reject) => {
+      this.waiting.set(change, { resolve, reject });
+      if (!this.isCommitting) void this.commitWaiting();
+    }) as Promise<T>;
+  }
+
+  /** Drops a change that no caller waits for any more, unless its transaction has started. */
+  withdraw(change: Change<unknown>): void {
+    this.waiting.delete(change);
+  }
+
+  private async commitWaiting(): Promise<void> {
+    this.isCommitting = true;
+    while (this.waiting.size > 0) {
+      const space = new DiskSpace(this.environment);
+      const results = new Map<Caller, unknown>();
+      try {
+        await this.environment.root.transaction(() => this.applyWaiting(space, results)).catch(rethrowCause);
+        space.restoreTail();
+        for (const [{ resolve }, result] of results) resolve(result);
+      } catch (error) {
+        // The waiting changes fail too, or a transaction that cannot start would be repeated forever.
+        for (const { reject } of [...results.keys(), ...this.waiting.values()]) reject(error);
+        this.waiting.clear();
+      }
+    }
+    this.isCommitting = false;
+  }
+
+  private applyWaiting(space: DiskSpace, results: Map<Caller, unknown>): void {
+    for (const [change, caller] of this.waiting) {
+      if (space.isTransactionFull) return;
+      this.waiting.delete(change);
+      try {
+        results.set(caller, change(space));
+      } catch (error) {
+        caller.reject(error);
+      }
+    }
+  }
+}
+
+/** The error of lmdb says only that the commit failed. Its cause is a promise that rejects. */
+async function rethrowCause(error: Error & { commitError?: Promise<never> }): Promise<never> {
+  await error.commitError;
+  throw error;
+}
