@@ -51,7 +51,7 @@ main_app:
     memory: 256Mi
   # Environment variables. They replace those of the chart, except that NODE_OPTIONS is appended to the chart's heap limits.
   env: []
-  # Additional volumes and their mounts, for example for the socket in log.syslog.
+  # Additional volumes and their mounts.
   volumes: []
   volume_mounts: []
   # Fields override those of the chart's probe. A probe with a handler replaces the chart's probe.

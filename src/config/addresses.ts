@@ -1,14 +1,9 @@
 import { isIP } from 'node:net';
 
-export type SyslogAddress =
-  { transport: 'unix'; path: string } | { transport: 'udp' | 'tcp' | 'tls'; host: string; port: number };
-
 // A label of a host name as in RFC 1123. Underscores are allowed too, because the names of containers contain them.
 const LABEL = '[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?';
 const NAME = new RegExp(`^(?=.{1,254}$)${LABEL}(?:\\.${LABEL})*\\.?$`);
 const MAX_PORT = 65_535;
-/** Size of `sun_path` without its final zero (unix(7)). */
-const MAX_SOCKET_PATH_BYTES = 107;
 
 /** Refuses names whose last label is a number: those are mistyped IPv4 addresses (RFC 1123 section 2.1). */
 export function isHostName(text: string): boolean {
@@ -28,14 +23,11 @@ export function parseHostAndPort(text: string): { host: string; port?: number } 
   return isHost(host) && port <= MAX_PORT ? { host, port } : undefined;
 }
 
-/** Parses `unix:/path` and `udp://host:port`, with `tcp` and `tls` alike. */
-export function parseSyslogAddress(text: string): SyslogAddress | undefined {
-  const [, path] = /^unix:(\/[^\0]+)$/.exec(text) ?? [];
-  if (path) return Buffer.byteLength(path) > MAX_SOCKET_PATH_BYTES ? undefined : { transport: 'unix', path };
-  const [, transport, receiver = ''] = /^(udp|tcp|tls):\/\/(.+)$/.exec(text) ?? [];
-  const { host, port } = parseHostAndPort(receiver) ?? {};
-  if (!host || !port) return undefined;
-  return { transport: transport as 'udp' | 'tcp' | 'tls', host, port };
+/** Parses `udp://host:port`. Refuses names other than `localhost`, because a connected socket would not follow a change in DNS. */
+export function parseSyslogAddress(text: string): { host: string; port: number } | undefined {
+  const [, daemon = ''] = /^udp:\/\/(.+)$/.exec(text) ?? [];
+  const { host = '', port } = parseHostAndPort(daemon.replace(/^localhost:/, '127.0.0.1:')) ?? {};
+  return isIP(host) && port ? { host, port } : undefined;
 }
 
 /** Accepts `*` as the leftmost label, as certificates do (RFC 6125 section 6.4.3), but only before at least two more labels. */

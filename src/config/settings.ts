@@ -90,17 +90,13 @@ export class EncryptionSettings {
 }
 
 export class SyslogSettings {
-  /** Syslog server that receives every log line in addition to standard output. */
+  /** Syslog daemon that receives every log line in addition to standard output. */
   @IsText({
-    expected: '`unix:/path`, `udp://host:port`, `tcp://host:port` or `tls://host:port`',
+    expected: '`udp://localhost:port` or `udp://IP:port`',
     accepts: (address) => parseSyslogAddress(address) !== undefined,
     required: true,
   })
   address!: string;
-
-  /** Authorities that sign the certificate of the syslog server. Default: those that come with Node.js. */
-  @IsText({ expected: 'the path of a PEM file', refusesEmpty: true })
-  ca?: string;
 
   /** Syslog facility. Default: daemon. */
   @IsOneOf(FACILITIES)

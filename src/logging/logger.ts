@@ -1,6 +1,7 @@
 import { Logger as NestLogger } from 'nestjs-pino';
 import { type DestinationStream, type Logger, pino, symbols } from 'pino';
 import type { Settings } from '../config/settings.js';
+import { onceAMinute } from './once-a-minute.js';
 import { StandardOutput } from './standard-output.js';
 import { SyslogOutput } from './syslog-output.js';
 
@@ -24,9 +25,11 @@ export class LogOutputs implements DestinationStream {
 
   constructor(settings: Settings) {
     const { log, service_name } = settings;
-    this.syslog = log?.syslog && new SyslogOutput(log.syslog, service_name);
+    const warn = onceAMinute(({ code, message }: NodeJS.ErrnoException) =>
+      this.logger.warn({ msg: 'syslog unavailable', address: log?.syslog?.address, reason: code ?? message }),
+    );
+    this.syslog = log?.syslog && new SyslogOutput(log.syslog, service_name, warn);
     this.logger = createLogger(settings, this);
-    if (this.syslog) this.syslog.logger = this.logger;
   }
 
   /** Number of lost lines, by output. */

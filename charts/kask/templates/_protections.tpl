@@ -18,7 +18,7 @@
 {{- end }}
 {{- $protections := list
   `config\.(encryption|previous|namespaces|tls)(\..*)?`
-  `config\.(authentication|listen_address|log\.syslog\.ca)`
+  `config\.(authentication|listen_address)`
   `config\.cassandra(\.cluster_name|\.tls|\.tls\.ca)?`
   `main_app\.(cassandra\.cluster_name|certs\.kask\.client_(ca|crl))` }}
 {{- range include "kask.nullPaths" (list "" (pick . "config" "main_app")) | splitList "\n" }}

@@ -254,7 +254,7 @@ describe('settings', () => {
     ]),
     ...['localhost:8080', '"[localhost]"', '300.1.1.1', 'a b'].map((text) => ['listen_address', text, '']),
     ...['[]', '[""]', '["a:0"]', '[~]', '[a, "b c"]'].map((text) => ['cassandra.hosts', text, '']),
-    ['log.syslog.address', '"tcp://localhost"', '"tcp://localhost"'],
+    ['log.syslog.address', '"tls://localhost:6514"', '"tls://localhost:6514"'],
     ['tracing.endpoint', '"collector:4318"', '"collector:4318"'],
     ...["''", 'a-b', 'a.b', 'x'.repeat(49), 'ä'].map((text) => ['cassandra.keyspace', text, '']),
   ])('%s may not be %s', (path, text, found) => {
@@ -265,7 +265,11 @@ describe('settings', () => {
 
   it.each([
     ['tracing: {endpoint: "http://user:password@collector"}', 'tracing.endpoint is a text that is not shown'],
-    ['log: {syslog: {address: "unix:/log", facility: kern}}', 'log.syslog.facility is "kern"; expected '],
+    ['log: {syslog: {address: "udp://localhost:514", ca: /ca}}', 'log.syslog.ca'],
+    [
+      'log: {syslog: {address: "udp://localhost:514", facility: kern}}',
+      'log.syslog.facility is "kern"; expected ',
+    ],
     [
       'tracing: {endpoint: "http://a", sample_ratio: 1.5}',
       'tracing.sample_ratio is 1.5; expected a number from 0 to 1',
@@ -451,7 +455,6 @@ describe.each([
   'tls.min_version',
   'cassandra.cluster_name',
   'cassandra.tls.ca',
-  'log.syslog.ca',
 ])('an empty %s is refused', (path) => {
   it.each(['""', ''])('in the file: %j', (empty) => {
     expect(faults(yamlOf(path, empty))).toContainEqual(expect.stringContaining(`${path} is empty; expected`));

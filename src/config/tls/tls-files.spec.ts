@@ -134,9 +134,6 @@ describe('the certificate of the service', () => {
   ])('may not be in %s', (cert, reason) => {
     const fault = `is "${file(cert)}", which ${reason}; expected the path of a PEM file with certificates`;
     expect(identity(cert, 'one.key').faults).toEqual([`tls.cert ${fault}`]);
-    expect(load(`log: {syslog: {address: "tls://a:6514", ca: DIR/${cert}}}`).faults).toEqual([
-      `log.syslog.ca ${fault}`,
-    ]);
     expect(nodes(`ca: DIR/${cert}`).faults).toEqual([
       `cassandra.tls.ca ${fault}, or enable_host_verification: false, the default of the Go service`,
     ]);

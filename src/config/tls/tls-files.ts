@@ -26,9 +26,8 @@ const PARSERS = {
 };
 
 /** Reads every TLS file at start, so that a wrong one does not fail the first connection. */
-export function checkTlsFiles({ tls, cassandra, storage, log }: Settings, report: ValidationReport): void {
+export function checkTlsFiles({ tls, cassandra, storage }: Settings, report: ValidationReport): void {
   if (tls) readTlsFiles(tls, report);
-  readCertificates('log.syslog.ca', log?.syslog?.ca, report);
   if (cassandra.tls && storage === 'cassandra') checkCassandraTls(cassandra.tls, report);
 }
 

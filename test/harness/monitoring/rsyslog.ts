@@ -1,64 +1,41 @@
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
-import { connect } from 'node:net';
+import { spawn } from 'node:child_process';
+import { createSocket } from 'node:dgram';
+import { existsSync, mkdtempSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { eventually } from '../poll.js';
-import type { KeyPair } from '../http/certificates.js';
 import { ProcessReaper } from '../system/process-reaper.js';
 
-const DEADLINE_MS = 20_000;
-
-export interface RsyslogOptions {
-  port: number;
-  tlsPort: number;
-  ca: string;
-  identity: KeyPair;
-}
-
-/** An rsyslog that writes every message to a file. */
+/** An rsyslog that listens for UDP. */
 export class Rsyslog {
-  private child: ChildProcess | undefined;
-  private readonly reaper: ProcessReaper;
   private readonly directory = mkdtempSync(path.join(tmpdir(), 'kask-rsyslog-'));
-  readonly socket = path.join(this.directory, 'socket');
+  private readonly reaper = new ProcessReaper(this.directory);
 
-  constructor(private readonly options: RsyslogOptions) {
-    this.reaper = new ProcessReaper(this.directory);
-    writeFileSync(this.file('conf'), this.configuration());
-  }
+  constructor(private readonly port: number) {}
 
   async start(): Promise<void> {
-    const files = ['-f', this.file('conf'), '-i', this.file('pid')];
-    this.child = spawn('rsyslogd', ['-n', ...files], { stdio: 'ignore' });
-    this.reaper.watch([this.child.pid as number]);
-    await eventually(() => answers(this.options.tlsPort), DEADLINE_MS);
-    await eventually(() => answers(this.socket), DEADLINE_MS);
-  }
-
-  async stop(): Promise<void> {
-    const { child } = this;
-    if (!child) return;
-    this.child = undefined;
-    child.kill('SIGTERM');
-    await once(child, 'exit');
-    this.reaper.watch([]);
+    const configuration = `
+      module(load="imudp")
+      input(type="imudp" address="127.0.0.1" port="${this.port}")
+      template(name="fields" type="string" string="%pri-text% %app-name% %procid% %msg%\\n")
+      local0.* action(type="omfile" file="${this.file('ready')}")
+      local3.* action(type="omfile" file="${this.file('log')}" template="fields")
+    `;
+    writeFileSync(this.file('conf'), configuration);
+    const child = spawn('rsyslogd', ['-n', '-f', this.file('conf'), '-i', 'NONE'], { stdio: 'ignore' });
+    this.reaper.watch([child.pid as number]);
+    const socket = createSocket('udp4');
+    await eventually(() => {
+      socket.send('<134>a message of local0', this.port, '127.0.0.1');
+      statSync(this.file('ready'));
+    }, 20_000).finally(() => socket.close());
   }
 
   async remove(): Promise<void> {
     await this.reaper.finish();
   }
 
-  freeze(): void {
-    this.child?.kill('SIGSTOP');
-  }
-
-  thaw(): void {
-    this.child?.kill('SIGCONT');
-  }
-
-  /** Received messages. */
+  /** Returns the messages of the facility local3, each after its priority, application and process id. */
   messages(): string[] {
     const file = this.file('log');
     return existsSync(file) ? readFileSync(file, 'utf8').split('\n').slice(0, -1) : [];
@@ -66,34 +43,5 @@ export class Rsyslog {
 
   private file(name: string): string {
     return path.join(this.directory, `rsyslog.${name}`);
-  }
-
-  private configuration(): string {
-    const { port, tlsPort, ca, identity } = this.options;
-    const driver = 'StreamDriver.Name="gtls" StreamDriver.Mode="1" StreamDriver.Authmode="anon"';
-    return `
-      global(workDirectory="${this.directory}" maxMessageSize="64k" net.enableDNS="off"
-        DefaultNetstreamDriverCAFile="${ca}"
-        DefaultNetstreamDriverCertFile="${identity.certificate}"
-        DefaultNetstreamDriverKeyFile="${identity.key}")
-      module(load="imptcp")
-      module(load="imudp")
-      module(load="imtcp" ${driver})
-      template(name="asItCame" type="string" string="%rawmsg%\\n")
-      input(type="imptcp" path="${this.socket}" unlink="on")
-      input(type="imptcp" address="127.0.0.1" port="${port}")
-      input(type="imudp" address="127.0.0.1" port="${port}")
-      input(type="imtcp" address="127.0.0.1" port="${tlsPort}")
-      action(type="omfile" file="${this.file('log')}" template="asItCame")
-    `;
-  }
-}
-
-async function answers(place: number | string): Promise<void> {
-  const socket = typeof place === 'number' ? connect(place, '127.0.0.1') : connect(place);
-  try {
-    await once(socket, 'connect');
-  } finally {
-    socket.destroy();
   }
 }

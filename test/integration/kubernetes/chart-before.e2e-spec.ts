@@ -246,9 +246,7 @@ describe('null', () => {
     .filter(
       ([name, { refusesEmpty }]) =>
         (refusesEmpty && name !== 'listen_socket') ||
-        /^(encryption|previous|namespaces|tls)\b|^(listen_address|log.syslog.ca|cassandra(.tls(.ca)?)?)$/.test(
-          name,
-        ),
+        /^(encryption|previous|namespaces|tls)\b|^(listen_address|cassandra(.tls(.ca)?)?)$/.test(name),
     )
     .map(([name]) => name);
   let defaults: Manifest[];
