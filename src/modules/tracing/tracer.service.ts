@@ -2,9 +2,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { type Attributes, SpanKind } from '@opentelemetry/api';
-import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
-import { Counter } from 'prom-client';
 import { Settings } from '../../config/settings.js';
 import { isAutomaticInstrumentationLoaded } from './automatic-instrumentation.js';
 import { RequestTrace } from './request-trace.js';
@@ -22,7 +20,6 @@ export class TracerService implements OnModuleInit, OnApplicationShutdown {
 
   constructor(
     private readonly settings: Settings,
-    @InjectMetric('kask_spans_dropped_total') private readonly dropped: Counter,
     private readonly logger: PinoLogger,
   ) {
     const { listen_socket, listen_address, listen_port } = settings;
@@ -41,7 +38,7 @@ export class TracerService implements OnModuleInit, OnApplicationShutdown {
     // Imported on demand, because the SDK costs memory and start time.
     const { TracingSdk } = await import('./tracing-sdk.js');
     // The root logger: an export must not have the `request_id` of the request that has started its timer.
-    this.sdk = new TracingSdk(this.settings, this.dropped, this.logger.logger);
+    this.sdk = new TracingSdk(this.settings, this.logger.logger);
   }
 
   /**

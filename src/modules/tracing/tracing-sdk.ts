@@ -1,7 +1,19 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { hostname } from 'node:os';
-import { type Context, defaultTextMapGetter, ROOT_CONTEXT, type Tracer } from '@opentelemetry/api';
-import { getStringFromEnv, W3CTraceContextPropagator } from '@opentelemetry/core';
+import {
+  type Context,
+  defaultTextMapGetter,
+  type Exception,
+  ROOT_CONTEXT,
+  type Tracer,
+} from '@opentelemetry/api';
+import {
+  getNumberFromEnv,
+  getStringFromEnv,
+  globalErrorHandler,
+  setGlobalErrorHandler,
+  W3CTraceContextPropagator,
+} from '@opentelemetry/core';
 import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-http';
 import {
   detectResources,
@@ -11,17 +23,20 @@ import {
 } from '@opentelemetry/resources';
 import {
   BasicTracerProvider,
+  BatchSpanProcessor,
   ParentBasedSampler,
   TraceIdRatioBasedSampler,
   type TracerConfig,
 } from '@opentelemetry/sdk-trace-base';
 import type { Logger } from 'pino';
-import type { Counter } from 'prom-client';
 import { buildInfo } from '../../config/build-info.js';
 import type { Settings } from '../../config/settings.js';
-import { MonitoredSpanProcessor } from './monitored-span-processor.js';
+import { onceAMinute } from '../../logging/once-a-minute.js';
 
 const DEFAULT_SAMPLE_RATIO = 0.01;
+/** Smaller than the default of the SDK, because requests wait while a batch is encoded. */
+const MAX_BATCH_SIZE = 128;
+const BATCH_DELAY_MS = 1_000;
 
 /**
  * The OpenTelemetry SDK, configured by `tracing` and otherwise by the `OTEL_*` variables. The provider is not registered globally,
@@ -32,11 +47,18 @@ export class TracingSdk {
   private readonly provider: BasicTracerProvider;
   private readonly propagator = new W3CTraceContextPropagator();
 
-  constructor({ tracing, service_name }: Settings, dropped: Counter, logger: Logger) {
+  constructor({ tracing, service_name }: Settings, logger: Logger) {
+    setGlobalErrorHandler(
+      onceAMinute((error) => logger.warn({ msg: 'traces cannot be exported', reason: reasonOf(error) })),
+    );
     const exporter = new OTLPTraceExporter({ url: tracing && tracesUrl(tracing.endpoint) });
+    const processor = new BatchSpanProcessor(exporter, {
+      maxExportBatchSize: getNumberFromEnv('OTEL_BSP_MAX_EXPORT_BATCH_SIZE') ?? MAX_BATCH_SIZE,
+      scheduledDelayMillis: getNumberFromEnv('OTEL_BSP_SCHEDULE_DELAY') ?? BATCH_DELAY_MS,
+    });
     this.provider = new BasicTracerProvider({
       resource: resourceOf(service_name),
-      spanProcessors: [new MonitoredSpanProcessor(exporter, dropped, logger)],
+      spanProcessors: [processor],
       ...sampling(tracing?.sample_ratio),
     });
     this.tracer = this.provider.getTracer('kask', buildInfo.version);
@@ -49,9 +71,14 @@ export class TracingSdk {
 
   /** Exports the remaining spans. */
   async shutDown(): Promise<void> {
-    // The processor has logged the failure.
-    await this.provider.shutdown().catch(() => undefined);
+    await this.provider.shutdown().catch(globalErrorHandler);
   }
+}
+
+/** The `code` of an export error is either the HTTP status of the collector's response, or the code of a system error. */
+function reasonOf(error: Exception): string | undefined {
+  if (typeof error === 'string') return error;
+  return typeof error.code === 'number' ? `status ${error.code}` : (error.code ?? error.message);
 }
 
 function tracesUrl(endpoint: string): string {

@@ -1,6 +1,5 @@
 import { Module } from '@nestjs/common';
 import { TracerService } from './tracer.service.js';
-import { tracingMetrics } from './tracing.metrics.js';
 
-@Module({ providers: [TracerService, ...tracingMetrics], exports: [TracerService] })
+@Module({ providers: [TracerService], exports: [TracerService] })
 export class TracingModule {}

@@ -9,10 +9,8 @@ import {
 } from '../../harness/cassandra/shared-cluster.js';
 import { eventually } from '../../harness/poll.js';
 import { KaskProcess } from '../../harness/service/kask.js';
-import { metric } from '../../harness/monitoring/metrics.js';
 import { OtlpReceiver } from '../../harness/monitoring/otlp-receiver.js';
 import { EmbeddedStore } from '../../harness/storage/embedded-store.js';
-import { freePort } from '../../harness/system/free-ports.js';
 
 jest.setTimeout(120_000);
 
@@ -211,53 +209,26 @@ describe('a collector', () => {
       expect(new Set(await Promise.all(Array.from({ length: 50 }, read)))).toEqual(new Set([404]));
   };
 
-  it('that does not respond delays neither requests nor the shutdown, and dropped spans are counted', async () => {
+  it('that does not respond delays neither requests nor the shutdown', async () => {
     const kask = await embedded({ sample_ratio: 1 }, { OTEL_EXPORTER_OTLP_TIMEOUT: '600000' });
     receiver.status = undefined;
     await burst(kask, 60);
-    expect(await metric(kask, 'kask_spans_dropped_total')).toBe(3_000 - 2_048);
     expect(await kask.stop()).toBe(0);
   });
 
-  it('receives the spans of a short outage afterwards', async () => {
-    const kask = await embedded({ sample_ratio: 1 });
+  it('that rejects several exports is logged once, and receives later spans', async () => {
+    const kask = await embedded({ sample_ratio: 1 }, { OTEL_BSP_MAX_EXPORT_BATCH_SIZE: '1' });
     const [requests, spans] = [receiver.requests.length, receiver.spans.length];
-    receiver.status = 503;
-    await burst(kask, 1);
-    await eventually(
-      () => Promise.resolve(expect(receiver.requests.length).toBeGreaterThan(requests)),
-      20_000,
-    );
-    receiver.status = 200;
-    await eventually(() => Promise.resolve(expect(receiver.spans).toHaveLength(spans + 50)), 30_000);
-    expect(await metric(kask, 'kask_spans_dropped_total')).toBe(0);
-    await kask.stop();
-  });
-
-  it('loses the spans of a long outage, which are counted, and the outage is logged once', async () => {
-    const port = await freePort();
-    const endpoint = `http://127.0.0.1:${port}`;
-    const kask = await embedded({ endpoint, sample_ratio: 1 }, { OTEL_EXPORTER_OTLP_TIMEOUT: '2000' });
-    await burst(kask, 4);
-    await kask.waitForLog(
-      ({ msg, reason }) => msg === 'traces cannot be exported' && reason === 'ECONNREFUSED',
-    );
-    await eventually(async () => expect(await metric(kask, 'kask_spans_dropped_total')).toBe(200), 30_000);
-    const back = await OtlpReceiver.start(port);
-    await burst(kask, 1);
-    await eventually(() => Promise.resolve(expect(back.spans).toHaveLength(50)), 30_000);
-    await kask.waitForLog(({ msg }) => msg === 'traces are exported again');
-    expect(kask.logs().filter(({ msg }) => msg.startsWith('traces'))).toHaveLength(2);
-    await kask.stop();
-    await back.stop();
-  });
-
-  it('that rejects spans does not receive them again', async () => {
-    const kask = await embedded({ sample_ratio: 1 });
     receiver.status = 400;
     await burst(kask, 1);
-    await eventually(async () => expect(await metric(kask, 'kask_spans_dropped_total')).toBe(50), 20_000);
+    await eventually(() => expect(receiver.requests).toHaveLength(requests + 50), 20_000);
+    receiver.status = 200;
+    await burst(kask, 1);
+    await eventually(() => expect(receiver.spans).toHaveLength(spans + 50), 20_000);
     await kask.stop();
+    expect(kask.logs().filter(({ msg }) => msg === 'traces cannot be exported')).toMatchObject([
+      { reason: 'status 400' },
+    ]);
   });
 });
 
