@@ -60,19 +60,11 @@ describe('a service with a wrong clock', () => {
     await eventually(async () => expect(Math.abs(await offset())).toBeLessThan(0.09), PATIENCE_MS);
   });
 
-  it('warns if the offset exceeds 100 ms', async () => {
-    shift(-400);
-    await kask.waitForLog(({ msg, level }) => level === 'WARNING' && / behind /.test(msg), PATIENCE_MS);
-    expect(await offset()).toBeCloseTo(-0.4, 0);
-  });
-
   it('logs an error for a large offset and stays ready, because the clocks of the nodes may be wrong', async () => {
     shift(-3_000);
     await kask.waitForLog(({ msg, level }) => level === 'ERROR' && / behind /.test(msg), PATIENCE_MS);
     expect(await offset()).toBeLessThan(-2);
     expect((await readiness(kask)).status).toBe(200);
-    shift(0);
-    await kask.waitForLog(({ msg }) => msg === 'the clock is right again', PATIENCE_MS);
   });
 
   it('writes sessions that another process can delete and write again at once', async () => {

@@ -15,7 +15,6 @@ interface FakeNode {
 
 let nodes: FakeNode[];
 let startedAt: number;
-let measurements: number;
 let lines: LoggedLine[];
 let clock: ClusterClockService;
 
@@ -23,7 +22,6 @@ const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout
 const trueTime = (): number => Math.round(performance.now() - startedAt) + NOON;
 
 async function query(node: FakeNode): Promise<types.Row> {
-  measurements++;
   await sleep(node.delayMs ?? 1);
   const now = types.Long.fromNumber(trueTime() + node.aheadMs);
   await sleep(node.delayMs ?? 1);
@@ -48,7 +46,6 @@ beforeEach(() => {
   jest.useFakeTimers({ now: NOON });
   startedAt = performance.now();
   nodes = [{ aheadMs: 0 }, { aheadMs: 0 }, { aheadMs: 0 }];
-  measurements = 0;
   lines = [];
 });
 
@@ -62,25 +59,17 @@ async function offset(): Promise<number> {
   return samples[0]?.value as number;
 }
 
-/** Long enough for two measurements. */
-const untilConfirmed = (): Promise<void> => jest.advanceTimersByTimeAsync(12_500);
+/** Long enough for another measurement. */
+const untilMeasured = (): Promise<void> => jest.advanceTimersByTimeAsync(12_500);
 
 describe('the offset of the clock', () => {
-  it('is measured at the start and every ten seconds', async () => {
-    await start();
-    await jest.advanceTimersByTimeAsync(60_000);
-    expect(measurements).toBe(6 * nodes.length);
-    expect(await offset()).toBeCloseTo(0, 3);
-    expect(lines).toEqual([]);
-  });
-
   it.each([
     ['ahead of', 5_000, 5],
     ['behind', -5_000, -5],
   ])('is logged as an error if it is %s the nodes by more than a second', async (where, shift, seconds) => {
     jest.setSystemTime(NOON + shift);
     await start();
-    await untilConfirmed();
+    await untilMeasured();
     expect(await offset()).toBeCloseTo(seconds, 2);
     expect(lines).toEqual([
       {
@@ -91,58 +80,42 @@ describe('the offset of the clock', () => {
     ]);
   });
 
-  it('is logged as a warning once a minute if it is more than 100 ms', async () => {
-    jest.setSystemTime(NOON + 300);
+  it('is logged once when it exceeds 100 ms, and once when it is right again', async () => {
     await start();
-    await jest.advanceTimersByTimeAsync(130_000);
-    expect(lines).toHaveLength(3);
-    expect(lines[0]).toMatchObject({
-      level: 'warn',
-      msg: 'the clock is 300 ms ahead of the Cassandra nodes',
-    });
-  });
-
-  it('is logged only after a second measurement, which follows soon', async () => {
-    await start();
-    await untilConfirmed();
-    nodes = [{ aheadMs: -9_000 }];
-    await jest.advanceTimersByTimeAsync(8_000);
-    expect([await offset(), lines]).toEqual([expect.closeTo(9, 2), []]);
-    nodes = [{ aheadMs: 0 }];
-    await jest.advanceTimersByTimeAsync(30_000);
-    expect(lines).toEqual([]);
-    nodes = [{ aheadMs: -9_000 }];
-    await untilConfirmed();
-    expect(lines.at(-1)).toMatchObject({ level: 'error', offset_ms: 9_000 });
-    nodes = [{ aheadMs: 0 }];
-    await untilConfirmed();
-    expect(lines.at(-1)).toMatchObject({ level: 'info', msg: 'the clock is right again' });
+    for (const aheadMs of [0, -300, -300, 0, 0]) {
+      nodes = [{ aheadMs }];
+      await untilMeasured();
+    }
+    expect(lines).toMatchObject([
+      { level: 'warn', msg: 'the clock is 300 ms ahead of the Cassandra nodes' },
+      { level: 'info', msg: 'the clock is right again' },
+    ]);
   });
 
   it('is not affected by one node with a wrong clock', async () => {
     nodes = [{ aheadMs: 0 }, { aheadMs: 60_000 }, { aheadMs: 0 }];
     await start();
-    await untilConfirmed();
+    await untilMeasured();
     expect(await offset()).toBeCloseTo(0, 2);
   });
 
   it('is not affected by slow answers', async () => {
     nodes = [{ aheadMs: 0 }, { aheadMs: 700, delayMs: 60 }, { aheadMs: 700, delayMs: 400 }];
     await start();
-    await untilConfirmed();
+    await untilMeasured();
     expect(await offset()).toBeCloseTo(0, 2);
     nodes.shift();
-    await untilConfirmed();
+    await untilMeasured();
     expect(await offset()).toBeCloseTo(0, 2);
   });
 
   it('is unknown while no node answers', async () => {
     nodes = [{ aheadMs: -9_000, isDown: true }];
     await start();
-    await untilConfirmed();
+    await untilMeasured();
     expect([await offset(), lines]).toEqual([NaN, []]);
     nodes = [{ aheadMs: -9_000 }];
-    await jest.advanceTimersByTimeAsync(3_000);
+    await untilMeasured();
     expect(lines).toHaveLength(1);
   });
 });

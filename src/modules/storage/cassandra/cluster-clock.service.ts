@@ -3,11 +3,8 @@ import type { types } from 'cassandra-driver';
 import { PinoLogger } from 'nestjs-pino';
 import { CassandraService } from './cassandra.service.js';
 
-/** The clocks are compared at every tenth tick, and at every tick while a change is not confirmed. */
-const TICK_MS = 1_000;
-const TICKS_PER_MEASUREMENT = 10;
+const INTERVAL_MS = 10_000;
 const READ_TIMEOUT_MS = 2_000;
-const REMIND_MS = 60_000;
 /** In a slower answer, the time at which the clock was read is uncertain. */
 const MAX_ROUND_TRIP_MS = 100;
 /** Offsets above these limits are logged as warnings or errors. */
@@ -26,31 +23,23 @@ export type ClockState = 'ok' | 'warning' | 'error';
  */
 @Injectable()
 export class ClusterClockService implements OnApplicationBootstrap, OnApplicationShutdown {
-  private offsetMs = NaN;
+  /** How far the system clock is ahead. NaN before the first measurement. */
+  offsetSeconds = NaN;
   private state: ClockState = 'ok';
-  private measuredState: ClockState = 'ok';
-  private loggedAt = 0;
-  private ticksLeft = 0;
   private timer: NodeJS.Timeout | undefined;
-  private isStopped = false;
 
   constructor(
     private readonly cassandra: CassandraService,
     private readonly logger: PinoLogger,
   ) {}
 
-  /** How far the system clock is ahead. NaN before the first measurement. */
-  get offsetSeconds(): number {
-    return this.offsetMs / 1000;
-  }
-
   onApplicationBootstrap(): void {
-    void this.tick();
+    void this.measure();
+    this.timer = setInterval(() => void this.measure(), INTERVAL_MS).unref();
   }
 
   onApplicationShutdown(): void {
-    this.isStopped = true;
-    clearTimeout(this.timer);
+    clearInterval(this.timer);
   }
 
   /** Returns how far the system clock is ahead, in milliseconds, or nothing if no node answers within `maxRoundTripMs`. */
@@ -62,35 +51,14 @@ export class ClusterClockService implements OnApplicationBootstrap, OnApplicatio
     return medianOffset(await Promise.all(readings));
   }
 
-  private async tick(): Promise<void> {
-    const isDue = --this.ticksLeft <= 0;
-    const isConfirmed = !Number.isNaN(this.offsetMs) && this.measuredState === this.state;
-    if (isDue || !isConfirmed) await this.measure();
-    if (!this.isStopped) this.timer = setTimeout(() => void this.tick(), TICK_MS).unref();
-  }
-
   private async measure(): Promise<void> {
-    this.ticksLeft = TICKS_PER_MEASUREMENT;
     const offsetMs = await this.readOffset();
-    if (offsetMs !== undefined) this.update(offsetMs);
-  }
-
-  /** A change needs two measurements, because a pause of the process during one looks like a wrong clock. */
-  private update(offsetMs: number): void {
-    this.offsetMs = offsetMs;
-    const previous = this.measuredState;
-    this.measuredState = clockState(offsetMs);
-    if (previous !== this.measuredState) return;
-    const hasChanged = this.state !== this.measuredState;
-    this.state = this.measuredState;
-    const isDue = this.state !== 'ok' && performance.now() - this.loggedAt >= REMIND_MS;
-    if (hasChanged || isDue) this.log();
-  }
-
-  private log(): void {
-    this.loggedAt = performance.now();
-    const offset_ms = Math.round(this.offsetMs);
-    const msg = `the clock is ${describeOffset(this.offsetMs)}`;
+    if (offsetMs === undefined) return;
+    this.offsetSeconds = offsetMs / 1000;
+    if (clockState(offsetMs) === this.state) return;
+    this.state = clockState(offsetMs);
+    const offset_ms = Math.round(offsetMs);
+    const msg = `the clock is ${describeOffset(offsetMs)}`;
     if (this.state === 'ok') this.logger.info({ msg: 'the clock is right again', offset_ms });
     else if (this.state === 'warning') this.logger.warn({ msg, offset_ms });
     else this.logger.error({ msg: `${msg}: writes may be lost`, offset_ms });
