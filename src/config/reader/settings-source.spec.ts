@@ -265,7 +265,10 @@ describe('settings', () => {
 
   it.each([
     ['tracing: {endpoint: "http://user:password@collector"}', 'tracing.endpoint is a text that is not shown'],
-    ['log: {syslog: {address: "udp://localhost:514", ca: /ca}}', 'log.syslog.ca'],
+    [
+      'log: {syslog: {address: "udp://localhost:514", ca: /ca}}',
+      'log.syslog.ca is not a setting; expected one of',
+    ],
     [
       'log: {syslog: {address: "udp://localhost:514", facility: kern}}',
       'log.syslog.facility is "kern"; expected ',

@@ -17,7 +17,9 @@ export function reportUnknownName(
   const keys = [...settingsOf(section.type).keys()];
   const key = likelySetting(name, keys) ?? keys.find((each) => name.length > 2 && each.startsWith(name));
   const own = key && (section.path ? `${section.path}.${key}` : key);
-  const likely = paths.find((known) => known === name) ?? own ?? likelySetting(name, paths);
+  // `ca` ends settings of several sections, and a wrong guess would make Kask trust the wrong authority.
+  const elsewhere = name === 'ca' ? undefined : likelySetting(name, paths);
+  const likely = paths.find((known) => known === name) ?? own ?? elsewhere;
   // `{password:hunter2}`, without a space, is a name. Next to a secret, only misspelt settings are shown.
   const isNextToSecret = [...settingsOf(section.type).values()].some(({ secret }) => secret);
   const isShown = /^[\w.-]{1,64}$/.test(name) && (own !== undefined || !isNextToSecret);
