@@ -54,6 +54,15 @@ describe('the embedded store and its disk', () => {
       expect(kask.stdout).toContain('the embedded store cannot write: Input/output error');
     }, 60_000);
 
+    it('exits with 74 if the root of a commit cannot be written', async () => {
+      await (await store.start()).stop();
+      const strace = tracing(['pwrite64'], path.join(store.directory, 'system-calls'));
+      const kask = await store.start({}, { under: [...strace, '-e', 'inject=pwrite64:error=EIO'] });
+      // LMDB writes adjacent pages with another call, so only the root fails.
+      await expect(put(kask, 'key', 'value')).rejects.toThrow();
+      expect(await kask.exited).toBe(74);
+    }, 60_000);
+
     /** Sends all writes while the service is stopped, so that it receives them at once. */
     async function putAtOnce(kask: KaskProcess, writes: number): Promise<number[]> {
       const connections = await Promise.all(

@@ -148,6 +148,9 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
       return await withTimeout(this.writes.write(change), this.timeoutMs, reason);
     } catch (error) {
       this.writes.withdraw(change); // Otherwise the values of timed out writes would fill the memory.
+      // After MDB_PANIC, writes never complete. Only a read in a new transaction reports the cause.
+      this.environment.root.resetReadTxn();
+      await this.probe();
       throw this.storageErrorOf('write', error);
     }
   }
