@@ -1,11 +1,15 @@
-import { writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { requireJava } from '../system/prerequisites.js';
-import { cassandraClassPath } from './jars.js';
+import { CASSANDRA_VERSION, cassandraClassPath } from './jars.js';
 import type { NodeFiles } from './node-files.js';
+import { REPOSITORY } from '../repository.js';
 
 /** Short start time and little memory. The fast compiler alone saves a third of the CPU time of a start. */
 const SMALL_AND_FAST = ['-Xms256m', '-Xmx256m', '-Xss256k', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1'];
+
+/** The directory of a class data archive, which saves another third. The JVM ignores an archive of another JDK. */
+export const CLASS_ARCHIVE = path.join(REPOSITORY, `.cache/classes-${CASSANDRA_VERSION}`);
 
 // Packages of the JDK that Cassandra needs to start.
 const EXPORTS = [
@@ -85,6 +89,9 @@ export function javaArguments(
     `-javaagent:${jars.find((jar) => path.basename(jar).startsWith('jamm-'))}`,
     ...MODULES,
     ...SMALL_AND_FAST,
+    '-XX:+UnlockDiagnosticVMOptions',
+    '-XX:+AllowArchivingWithJavaAgent',
+    ...(existsSync(CLASS_ARCHIVE) ? [`-XX:SharedArchiveFile=${CLASS_ARCHIVE}/node.jsa`] : []),
     ...Object.entries(properties).map(([name, value]) => `-D${name}=${value}`),
     ...more,
     '-cp',

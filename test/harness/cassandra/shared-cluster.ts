@@ -3,6 +3,8 @@ import { MissingPrerequisite } from '../system/prerequisites.js';
 import { CQL_PORT } from './addresses.js';
 import { CassandraCluster, createSessionTables } from './cluster.js';
 import { withClient } from './node-client.js';
+import { CLASS_ARCHIVE } from './jvm.js';
+import { installOnce } from '../system/install-once.js';
 
 const DATACENTER = 'eqiad';
 const NO_LOGIN = { authentication: false };
@@ -49,6 +51,8 @@ export async function provideCassandra(environment: NodeJS.ProcessEnv): Promise<
     environment.KASK_TEST_CASSANDRA_DATACENTER = await datacenterOf(environment);
     return;
   }
+  // Runs with another release start too few nodes to gain from an archive.
+  if (!environment.KASK_TEST_CASSANDRA_VERSION) await installOnce(CLASS_ARCHIVE, archiveClasses);
   started = await CassandraCluster.start({ datacenters: { [DATACENTER]: 1 } });
   environment.KASK_TEST_CASSANDRA = started.contactPoints.join(',');
   environment.KASK_TEST_CASSANDRA_DATACENTER = DATACENTER;
@@ -74,4 +78,11 @@ async function datacenterOf({ KASK_TEST_CASSANDRA, KASK_TEST_CASSANDRA_PORT }: N
     const [reason] = String(error).split('\n');
     throw new MissingPrerequisite(`Cannot connect to ${host}:${port} in KASK_TEST_CASSANDRA: ${reason}`);
   }
+}
+
+async function archiveClasses(directory: string): Promise<void> {
+  const jvm = [`-XX:ArchiveClassesAtExit=${directory}/node.jsa`];
+  const cluster = await CassandraCluster.start({ datacenters: { [DATACENTER]: 1 }, jvm });
+  await cluster.terminate(cluster.nodes[0]!);
+  await cluster.stop();
 }
