@@ -90,7 +90,8 @@ export class MediaWiki {
   /** Starts one more server and returns its origin. Each server handles one request at a time. */
   async addServer(): Promise<string> {
     // Worker processes would survive a killed server.
-    const server = spawn(this.release.php, ['-S', '127.0.0.1:0', '-t', this.release.directory], {
+    const args = [...this.phpOptions(), '-S', '127.0.0.1:0', '-t', this.release.directory];
+    const server = spawn(this.release.php, args, {
       env: { ...process.env, ...this.environment() },
       stdio: ['ignore', 'ignore', 'pipe'],
     });
@@ -131,7 +132,7 @@ export class MediaWiki {
 
   /** Runs shell commands in the directory of MediaWiki and returns their output. */
   async runCommands(script: string): Promise<string> {
-    const commands = `php() { command ${this.release.php} "$@"; }\n${script}`;
+    const commands = `php() { command ${this.release.php} ${this.phpOptions().join(' ')} "$@"; }\n${script}`;
     const options = { cwd: this.release.directory, env: { ...process.env, ...this.environment() } };
     return (await promisify(execFile)('bash', ['-euc', commands], options)).stdout;
   }
@@ -159,7 +160,17 @@ export class MediaWiki {
   }
 
   private php(args: string[], input?: string): Promise<string> {
-    return runPhp(args, { program: this.release.php, env: this.environment(), input });
+    return runPhp([...this.phpOptions(), ...args], {
+      program: this.release.php,
+      env: this.environment(),
+      input,
+    });
+  }
+
+  /** Keeps compiled code for the next process of PHP. Compiling MediaWiki takes most of the time of a first page. */
+  private phpOptions(): string[] {
+    const options = ['enable_cli=1', 'optimization_level=0', `file_cache=${this.directory}/cache`];
+    return options.map((option) => `-dopcache.${option}`);
   }
 
   private environment(): Record<string, string> {
