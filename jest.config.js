@@ -17,7 +17,7 @@ const esmPackages = Object.keys(readJson('package-lock.json').packages)
 const shared = {
   // Contains other copies of package.json.
   modulePathIgnorePatterns: ['<rootDir>/.cache/'],
-  testEnvironment: 'node',
+  testEnvironment: '<rootDir>/test/harness/jest/environment.js',
   transform: {
     '\\.(ts|js|mjs)$': [
       '@swc/jest',
@@ -41,6 +41,7 @@ export default {
   testTimeout: 60_000,
   // Suites mostly wait for the processes that they start: three at a time keep two cores busy.
   maxWorkers: Math.ceil(availableParallelism() * 1.5),
+  testSequencer: '<rootDir>/test/harness/jest/sequencer.js',
   reporters: ['default', '<rootDir>/test/harness/jest/summary-reporter.js'],
   // Only code that runs in the process of a test counts, not the processes of the service that tests start.
   collectCoverageFrom: ['src/**/*.ts', '!src/**/*.spec.ts'],
