@@ -49,9 +49,7 @@ export default {
     {
       ...shared,
       displayName: 'unit',
-      testMatch: ['src', 'bench', 'ops', 'test/contract', 'test/harness', 'test/simulation'].map(
-        (folder) => `<rootDir>/${folder}/**/*.spec.ts`,
-      ),
+      testMatch: ['src', 'bench', 'ops', 'test'].map((folder) => `<rootDir>/${folder}/**/*.spec.ts`),
     },
     // Tests of the built service that need only Node.js.
     { ...endToEnd, displayName: 'e2e', testMatch: ['<rootDir>/test/e2e/**/*.e2e-spec.ts'] },

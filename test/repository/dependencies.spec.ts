@@ -1,6 +1,7 @@
 import { execSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
+import { REPOSITORY } from '../harness/repository.js';
 
 interface Manifest {
   dependencies: Record<string, string>;
@@ -31,8 +32,7 @@ const LICENCES = [
 /** Licences of development tools, which are not part of a deployment. */
 const LICENCES_OF_TOOLS = { 'axe-core': 'MPL-2.0', 'caniuse-lite': 'CC-BY-4.0' };
 
-const root = path.resolve(__dirname, '..');
-const read = (file: string): string => readFileSync(path.join(root, file), 'utf8');
+const read = (file: string): string => readFileSync(path.join(REPOSITORY, file), 'utf8');
 const manifest = JSON.parse(read('package.json')) as Manifest;
 const { packages } = JSON.parse(read('package-lock.json')) as { packages: Record<string, LockedPackage> };
 const locked = Object.entries(packages).filter(([place]) => place !== '');
@@ -74,7 +74,7 @@ describe('dependencies', () => {
   it('include those of the build, also with NODE_ENV=production', () => {
     // `npm test` passes its own settings on in the environment.
     const env = { PATH: process.env.PATH, NODE_ENV: 'production' };
-    expect(execSync('npm ls --package-lock-only', { cwd: root, env, encoding: 'utf8' })).toContain(
+    expect(execSync('npm ls --package-lock-only', { cwd: REPOSITORY, env, encoding: 'utf8' })).toContain(
       '@nestjs/cli',
     );
   });

@@ -10,29 +10,29 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { descriptionsIn } from '../scripts/docs/settings.js';
-import { problemsOf } from '../scripts/docs/http.js';
-import { KeyFileWriter } from '../test/harness/storage/key-file-writer.js';
-import { fencesOf } from '../test/harness/guides/manual-blocks.js';
-import { SettingsSource } from './config/reader/settings-source.js';
+import { descriptionsIn } from '../../scripts/docs/settings.js';
+import { problemsOf } from '../../scripts/docs/http.js';
+import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
+import { fencesOf } from '../harness/guides/manual-blocks.js';
+import { SettingsSource } from '../../src/config/reader/settings-source.js';
+import { REPOSITORY } from '../harness/repository.js';
 
-const root = path.resolve(__dirname, '..');
 const documents = [
   'README.md',
   'SECURITY.md',
   'CONTRIBUTING.md',
   'CHANGELOG.md',
   'charts/kask/README.md',
-  ...readdirSync(path.join(root, 'docs'), { recursive: true, encoding: 'utf8' })
+  ...readdirSync(path.join(REPOSITORY, 'docs'), { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.md'))
     .map((file) => path.join('docs', file)),
-  ...readdirSync(path.join(root, 'clients'))
+  ...readdirSync(path.join(REPOSITORY, 'clients'))
     .map((client) => path.join('clients', client, 'README.md'))
-    .filter((file) => existsSync(path.join(root, file))),
+    .filter((file) => existsSync(path.join(REPOSITORY, file))),
 ];
 
 function read(file: string): string {
-  return readFileSync(path.join(root, file), 'utf8');
+  return readFileSync(path.join(REPOSITORY, file), 'utf8');
 }
 
 /** Returns the targets of links to files, relative to the root. */
@@ -71,7 +71,7 @@ describe.each(documents)('%s', (document) => {
 
   it('mentions and links to existing files only', () => {
     const files = [...linked(document, text), ...named(text)];
-    expect(files.filter((file) => !existsSync(path.join(root, file)))).toEqual([]);
+    expect(files.filter((file) => !existsSync(path.join(REPOSITORY, file)))).toEqual([]);
   });
 
   it('links to existing headings only', () => {
@@ -89,7 +89,7 @@ it('links and mentioned paths are found', () => {
 it('generated parts are up to date', () => {
   const check = () =>
     execFileSync(process.execPath, ['--import', 'tsx', 'scripts/docs.ts', '--check'], {
-      cwd: root,
+      cwd: REPOSITORY,
       stdio: 'pipe',
     });
   expect(check).not.toThrow();
@@ -162,7 +162,7 @@ it('each failure in docs/guarantees.md names a test that exists', () => {
 });
 
 it('the code links to existing headings only', () => {
-  const files = readdirSync(path.join(root, 'src'), { recursive: true, encoding: 'utf8' });
+  const files = readdirSync(path.join(REPOSITORY, 'src'), { recursive: true, encoding: 'utf8' });
   const code = files.filter((file) => file.endsWith('.ts')).map((file) => read(`src/${file}`));
   const links = code.join().match(/docs\/[\w/-]+\.md#[\w-]+/g) ?? [];
   expect(links).not.toEqual([]);
