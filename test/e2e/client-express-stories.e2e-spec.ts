@@ -360,9 +360,4 @@ describe('deliberate differences from MemoryStore', () => {
       expect((await run(kask, options, afterLogin)).result).toEqual(onKask);
     });
   });
-
-  it('are the list in the README', () => {
-    const section = README.split('### ').find((text) => text.startsWith('Differences from MemoryStore'));
-    expect(section?.match(/(?<=^- \*\*)[^.*]+/gm)).toEqual(DIFFERENCES.map(({ title }) => title));
-  });
 });

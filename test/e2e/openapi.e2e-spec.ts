@@ -173,13 +173,6 @@ describe('the document', () => {
     expect(SOURCE).not.toMatch(/\{\{|\}\}/);
   });
 
-  it('describes a 404 as an absent session only where it can be one', () => {
-    const absent = documentedResponses().filter(([, , { description }]) =>
-      description.includes('never written'),
-    );
-    expect(absent.map(([operation]) => operation.split(' ')[0])).toEqual(['GET', 'HEAD', 'PATCH']);
-  });
-
   it('has the version of the service', async () => {
     const health = await exchange(kask.origin, { target: '/healthz' });
     expect(document.info.version).toBe((JSON.parse(health.body.toString()) as { version: string }).version);

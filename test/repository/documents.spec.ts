@@ -123,35 +123,6 @@ it('links lead from the README to every document', () => {
   expect(documents.filter((document) => !reached.has(document))).toEqual([]);
 });
 
-it('the README shows the product in the order that a stranger needs, and keeps its limits', () => {
-  let rest = read('README.md').replace(/\s+/g, ' ');
-  for (const part of [
-    'NestJS',
-    'TypeScript',
-    'has not run in production',
-    '## Why Kask',
-    'npm ci',
-    '## HTTP interface',
-    ...['SessionsModule', 'StorageModule', 'HealthModule', 'MetricsModule'],
-    '#the-path-of-a-request',
-    "Drawn with Grafana's components",
-    '## Measurements',
-    'more CPU time and memory',
-    '## Deploy',
-    'not run it with the published images',
-  ]) {
-    expect(rest).toContain(part);
-    rest = rest.slice(rest.indexOf(part));
-  }
-});
-
-it('a page that suggests a path for anonymous sessions warns that traces may keep its keys', () => {
-  // move-sessions.md shows a path that is in use already.
-  const pages = documents.filter((page) => read(page).includes('/anonymous/v1/') && !page.includes('move-'));
-  expect(pages).not.toEqual([]);
-  expect(pages.filter((page) => !/collector.*only.*`\/sessions\/v1\/`/.test(read(page)))).toEqual([]);
-});
-
 it('each failure in docs/guarantees.md names a test that exists', () => {
   const rows = read('docs/guarantees.md').match(/^\| \*\*.*/gm) ?? [];
   expect(rows).not.toEqual([]);

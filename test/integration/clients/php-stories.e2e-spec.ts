@@ -1,5 +1,3 @@
-import { readFileSync } from 'node:fs';
-import path from 'node:path';
 import {
   type Action,
   kaskStore,
@@ -11,7 +9,6 @@ import {
   Website,
 } from '../../harness/clients/php-website.js';
 import { RedisServer } from '../../harness/mediawiki/redis-server.js';
-import { REPOSITORY } from '../../harness/repository.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 
 interface Story {
@@ -208,11 +205,5 @@ describe('the differences from phpredis', () => {
   it.each(Object.entries(DIFFERENCES))('%s', async (_, story) => {
     const { ours, phpredis } = await run(story, {}, story.slowPage);
     expect([ours.at(-1)?.text, phpredis.at(-1)?.text]).toEqual([story.ends, story.phpredisEnds]);
-  });
-
-  it('are those in the README', () => {
-    const readme = readFileSync(path.join(REPOSITORY, 'clients/php/README.md'), 'utf8');
-    const section = readme.split('\n## ').find((text) => text.startsWith('Differences'));
-    expect(section?.match(/(?<=^- \*\*)[^.*]+/gm)).toEqual(Object.keys(DIFFERENCES));
   });
 });

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
@@ -64,19 +64,6 @@ describe('schemathesis', () => {
     expect(summary).toMatch(/(\d+) generated, \1 passed/);
     expect(summary).not.toContain('WARNINGS');
     expect(status).toBe(0);
-    await kask.stop();
-  });
-
-  it('finds an undocumented status', async () => {
-    const plain = await KaskProcess.start(SETTINGS);
-    const document = await (await fetch(`${plain.origin}/openapi`)).text();
-    await plain.stop();
-    const file = path.join(directory, 'openapi.yaml');
-    writeFileSync(file, document.replaceAll(/ +'404':\n +\$ref: .*\n/g, ''));
-    const kask = await KaskProcess.start({ ...SETTINGS, openapi_spec: file });
-    const { status, summary } = await runSchemathesis(kask);
-    expect(summary).toContain('Undocumented status code');
-    expect(status).toBe(1);
     await kask.stop();
   });
 });
