@@ -329,17 +329,14 @@ describe('KaskClient with a failing server', () => {
   });
 
   it('closes an idle connection before the service does, after 72 s', async () => {
-    // eslint-disable-next-line @typescript-eslint/unbound-method -- it is called with its socket
-    const original = net.Socket.prototype.setTimeout;
-    jest.spyOn(net.Socket.prototype, 'setTimeout').mockImplementation(function (this: net.Socket, ms) {
-      return original.call(this, ms < 72_000 ? ms / 1_000 : 0);
-    });
+    const connect = jest.spyOn(net.Socket.prototype, 'connect');
     const client = clientOf(await serve([success]));
     Object.assign(server as Server, { keepAliveTimeout: 0 });
-    const connected = once(server as Server, 'connection') as Promise<[net.Socket]>;
     await client.get(KEY);
-    const [socket] = await connected;
-    if (!socket.closed) await once(socket, 'close');
+    const [socket] = connect.mock.contexts as [net.Socket];
+    expect(socket.timeout).toBeGreaterThan(0);
+    expect(socket.timeout).toBeLessThan(72_000);
+    await once(socket.setTimeout(1), 'close');
   });
 
   it.each([

@@ -1,5 +1,5 @@
 /** Lets the tests of a block advance `setTimeout` and `setInterval`, which also advance by themselves. Clocks and I/O stay real. */
-export function controlTimers(): void {
+export function controlTimers(except: FakeableAPI[] = []): void {
   beforeEach(() => {
     jest.useFakeTimers({
       advanceTimers: true,
@@ -11,6 +11,7 @@ export function controlTimers(): void {
         'queueMicrotask',
         'setImmediate',
         'clearImmediate',
+        ...except,
       ],
     });
   });

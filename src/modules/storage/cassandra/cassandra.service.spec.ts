@@ -35,12 +35,13 @@ import { CassandraProbeService } from './cassandra-probe.service.js';
 import { CassandraSessionStore } from './cassandra-session.store.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 import { ClusterClient } from './connection/cluster-client.js';
-import { ClusterConnectionService } from './connection/cluster-connection.service.js';
+import { ClusterConnectionService, KEYSPACES_MS } from './connection/cluster-connection.service.js';
 import { STRAGGLER_MS } from './connection/contact-points.js';
 import { Coordinators } from './coordinators/coordinators.js';
 import { HedgePolicy } from './coordinators/hedge-policy.js';
 import { FINAL, PendingDeletesService } from './pending-deletes.service.js';
 import { REPLICATION_PROBE_KEY, STATEMENT_NAMES } from './statements.js';
+import { controlTimers } from '../../../../test/harness/jest/timers.js';
 
 const KEY = 'MWSession:ada';
 const OTHER_KEY = 'MWSession:bob';
@@ -683,23 +684,30 @@ describe('a remote datacenter', () => {
     expect(app.get(ClusterConnectionService).remoteDatacenters()).toEqual(expected);
   });
 
-  it('is a candidate only while it has replicas', async () => {
-    const intervals = jest.spyOn(globalThis, 'setInterval');
-    const expectCandidates = (names: string[]) =>
-      eventually(() => expect(app.get(ClusterConnectionService).remoteDatacenters()).toEqual(names), 20_000);
-    const localOnly = { class: 'org.apache.cassandra.locator.NetworkTopologyStrategy', eqiad: '3' };
-    node.replication = localOnly;
-    await startWithRemote();
-    await expectCandidates([]);
-    for (const [replication, names] of [
-      [{ ...localOnly, codfw: '3' }, ['codfw']],
-      [{ ...localOnly, codfw: '0' }, []],
-      [{ class: 'org.apache.cassandra.locator.SimpleStrategy' }, ['codfw']],
-    ] as const) {
-      node.replication = replication;
-      for (const [callback, intervalMs] of intervals.mock.calls) if (intervalMs === 60_000) callback();
-      await expectCandidates([...names]);
-    }
+  describe('whose replication changes', () => {
+    // The timeouts of the driver stay real, so that its connections stay open.
+    controlTimers(['setTimeout', 'clearTimeout']);
+
+    it('is a candidate only while it has replicas', async () => {
+      const expectCandidates = (names: string[]) =>
+        eventually(
+          () => expect(app.get(ClusterConnectionService).remoteDatacenters()).toEqual(names),
+          20_000,
+        );
+      const localOnly = { class: 'org.apache.cassandra.locator.NetworkTopologyStrategy', eqiad: '3' };
+      node.replication = localOnly;
+      await startWithRemote();
+      await expectCandidates([]);
+      for (const [replication, names] of [
+        [{ ...localOnly, codfw: '3' }, ['codfw']],
+        [{ ...localOnly, codfw: '0' }, []],
+        [{ class: 'org.apache.cassandra.locator.SimpleStrategy' }, ['codfw']],
+      ] as const) {
+        node.replication = replication;
+        jest.advanceTimersByTime(KEYSPACES_MS);
+        await expectCandidates([...names]);
+      }
+    });
   });
 
   it.each([

@@ -31,7 +31,7 @@ const START_STOP_MS = 1_000;
 const RECONNECT_MS = { min: 50, max: 2_000 };
 const HEARTBEAT_MS = 5_000;
 /** How often the replication of the keyspaces is read again. */
-const KEYSPACES_MS = 60_000;
+export const KEYSPACES_MS = 60_000;
 /**
  * The driver closes a connection with more overdue answers than this, which is half of its streams. The driver's default of 64 is
  * too low for an overloaded node, which needs many seconds to accept a new connection (ADR 0021).
