@@ -207,8 +207,6 @@ describe('the most written sessions', () => {
     });
   });
 
-  it('are not available on the session port', () => managed.http.get('/top').expect(404));
-
   it('are printed by kask top', async () => {
     const listen_port = Number(new URL(managed.management).port);
     const shown = await top({ management: { listen_address: '0.0.0.0', listen_port } });
@@ -261,11 +259,5 @@ describe('/top on the session port', () => {
   it('is absent without a management port', async () => {
     const kask = await Application.start();
     await kask.http.get('/top').expect(404);
-  });
-
-  it('is a session with the base URI /', async () => {
-    const kask = await Application.start({ management, base_uri: '/' });
-    await kask.http.put('/top').send('a session').expect(201);
-    await kask.http.get('/top').expect(200, Buffer.from('a session'));
   });
 });

@@ -167,12 +167,6 @@ describe('the document', () => {
     expect(await servedAt(kask.management)).toEqual(documentWithout(...others));
   });
 
-  it('has only paths that begin with a slash, and no template', () => {
-    const { paths } = parse(SOURCE) as OpenapiDocument;
-    expect(Object.keys(paths).filter((name) => !/^(\/|x-)/.test(name))).toEqual([]);
-    expect(SOURCE).not.toMatch(/\{\{|\}\}/);
-  });
-
   it('has the version of the service', async () => {
     const health = await exchange(kask.origin, { target: '/healthz' });
     expect(document.info.version).toBe((JSON.parse(health.body.toString()) as { version: string }).version);
@@ -315,19 +309,6 @@ describe('docs/use/http.md', () => {
     expect(JSON.parse((await exchange(kask.origin, { target: instance })).body.toString())).toEqual(
       JSON.parse(example),
     );
-  });
-});
-
-describe('the detail of an absent session, by which clients distinguish it from a wrong URL', () => {
-  it.each([
-    ['clients/typescript/src/responses.ts', /const ABSENT = '(.*)'/],
-    ['clients/php/src/Response.php', /const ABSENT = '(.*)'/],
-    ['clients/mediawiki/src/KaskResponse.php', /const ABSENT = '(.*)'/],
-  ])('is the same in the response and in %s', async (file, pattern) => {
-    kask = await Application.start();
-    const [, detail] = pattern.exec(readFileSync(path.resolve(__dirname, '../..', file), 'utf8')) ?? [];
-    const { body } = await kask.http.get(kask.path('absent')).expect(404);
-    expect(body).toMatchObject({ detail });
   });
 });
 

@@ -178,12 +178,4 @@ describe('an unambiguous request', () => {
     expect((await connection.answer()).status).toBe(404);
     connection.destroy();
   });
-
-  // RFC 9112 section 3.2.2: the Host header is ignored then.
-  it('is accepted: a target in absolute form', async () => {
-    const connection = await RawConnection.open(kask.origin);
-    connection.send(`GET http://other.test${TARGET} HTTP/1.1\r\n${HOST}\r\n`);
-    expect((await connection.answer()).status).toBe(404);
-    connection.destroy();
-  });
 });

@@ -227,7 +227,7 @@ describe('client certificates', () => {
     expect(counted).toContain('kask_http_connections_closed_total{reason="client_certificate"} 3\n');
   });
 
-  it.each([['optional'], ['none']])('are not required with client_auth: %s', async (client_auth) => {
+  it.each(['optional', 'none'])('are not required with client_auth: %s', async (client_auth) => {
     await start({ client_ca: clients.certificate, client_auth });
     const served = Object.fromEntries(Object.keys(everybody).map((name) => [name, 'served']));
     expect(await answers({})).toEqual(served);

@@ -7,15 +7,13 @@ import { eventually } from '../../harness/poll.js';
 import { type Certificates, createCertificates } from '../../harness/http/certificates.js';
 import { ChartRelease } from '../../harness/kubernetes/chart-release.js';
 import { EnvoyProcess } from '../../harness/kubernetes/envoy.js';
-import { fetchHelm, productionValues } from '../../harness/kubernetes/helm.js';
+import { fetchHelm, productionValues, render } from '../../harness/kubernetes/helm.js';
 import { KubernetesSchemas } from '../../harness/kubernetes/schemas.js';
 import { Pod } from '../../harness/kubernetes/pod.js';
 import { Prometheus } from '../../harness/monitoring/prometheus.js';
 import { exchange } from '../../harness/http/raw-http.js';
 
 jest.setTimeout(300_000);
-
-const KUBERNETES = '1.31';
 /** The port that clients, the load balancer and the prober use, and the path of the sessions. */
 const DEPLOYMENTS = [
   ['sessionstore', 8081, '/sessions/v1/'],
@@ -30,14 +28,12 @@ const SIDECAR_SECRET = 'kask-production-tls-proxy-certs';
 let directory: string;
 let certificates: Certificates;
 let cluster: CassandraCluster;
-let schemas: KubernetesSchemas;
 const pods: Pod[] = [];
 
-// Downloads Helm, Envoy and the schemas the first time.
+// Downloads Helm and Envoy the first time.
 beforeAll(async () => {
   await fetchHelm();
   await EnvoyProcess.fetch();
-  schemas = await KubernetesSchemas.fetch();
   directory = mkdtempSync(path.join(tmpdir(), 'kask-production-'));
   cluster = await startCassandra();
   certificates = createCertificates({ addresses: CASES.map((_, i) => podAddress(i)) });
@@ -91,15 +87,18 @@ async function startPod(release: ChartRelease): Promise<Pod> {
   return pod;
 }
 
+it('the values render valid manifests', async () => {
+  const manifests = CASES.flatMap(([environment, deployment]) =>
+    render({}, { files: productionValues(deployment, environment) }),
+  );
+  expect((await KubernetesSchemas.fetch()).faults(manifests, '1.31')).toEqual([]);
+});
+
 describe.each(CASES)('in %s the values of %s', (environment, deployment, port, base) => {
-  const render = () => new ChartRelease({}, { files: productionValues(deployment, environment) });
-
-  it('render valid manifests', () => {
-    expect(schemas.faults(render().manifests, KUBERNETES)).toEqual([]);
-  });
-
   it(`start a pod that serves sessions, /healthz and /openapi on port ${port}`, async () => {
-    const { address } = await startPod(render());
+    const { address } = await startPod(
+      new ChartRelease({}, { files: productionValues(deployment, environment) }),
+    );
     const ca = readFileSync(certificates.ca);
     const ask = async (method: string, target: string, body?: string) => {
       const { status } = await exchange(`https://${address}:${port}`, { method, target, body }, ca);

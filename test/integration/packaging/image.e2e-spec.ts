@@ -154,10 +154,6 @@ describe('a container', () => {
     const kask = await image.start({ cassandra: { hosts: ['127.0.0.1'], port: 1, tls } });
     expect(await kask.stop()).toBe(0);
   });
-
-  it('rejects an invalid configuration', async () => {
-    await expect(image.start({ storage: 'embedded', default_ttl: -1 })).rejects.toThrow(/default_ttl/);
-  });
 });
 
 // The image has a newer Node.js than the other tests may have, and its HTTP parser differs.

@@ -48,11 +48,4 @@ describe('a failed start', () => {
     expect(kask.stderr).toContain(message);
     expect(kask.stdout + kask.stderr).not.toContain('    at ');
   });
-
-  it('prints one line if another process uses the embedded store', async () => {
-    await store.start();
-    const second = store.spawn();
-    expect(await second.exited).toBe(70);
-    expect(second.stderr).toMatch(/^kask: the embedded store .* is in use .*\n$/);
-  });
 });

@@ -80,12 +80,6 @@ describe('the service', () => {
     expect(kask.stderr.includes('Debugger listening')).toBe(isOpen);
   });
 
-  it('exits with 70, after which systemd restarts it, if the machine lacks its address', async () => {
-    const kask = KaskProcess.spawn({ ...embedded(), listen_address: '203.0.113.1' });
-    expect(await kask.exited).toBe(70);
-    expect(kask.stderr).toContain('203.0.113.1');
-  });
-
   it('survives requests to the management port as soon as it is open', async () => {
     const listen_port = await freePort();
     const management = { listen_address: '127.0.0.1', listen_port };

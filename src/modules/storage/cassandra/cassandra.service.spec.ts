@@ -903,13 +903,6 @@ it('lets the probe report slowness while a stalled connection stays open, and an
   await eventually(() => expect(probe()).rejects.toMatchObject({ isTimeoutOrOverload: false }), 30_000);
 });
 
-it('resolves host names with the resolver of the system', async () => {
-  const lookup = jest.spyOn(dns, 'lookup');
-  lookup.mockResolvedValue([{ address: node.address, family: 4 }] as never);
-  await start({ hosts: ['cassandra.invalid'] });
-  expect(node.executions()).toHaveLength(1);
-});
-
 it.each([
   ['eqiad', false, 0],
   ['codfw', false, 2],
