@@ -1,40 +1,24 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import request from 'supertest';
 import { eventually } from '../poll.js';
 
 const INTERVAL_MS = 25;
 
-/** A client that requests a URL again and again, and counts the statuses in each second. */
+/** A client that requests a URL again and again, and records the statuses. */
 export class StatusRecord {
-  private readonly began = Date.now();
-  private readonly events = new Map<number, string>();
-  private readonly seconds: Map<number, number>[] = [];
-  private stopped = false;
-  private latest = 0;
+  private readonly seen: number[] = [];
   private readonly finished: Promise<void>;
-  slowestMs = 0;
+  private stopped = false;
 
-  constructor(
-    private readonly url: string,
-    private readonly method: 'get' | 'post' = 'get',
-  ) {
-    this.finished = this.ask();
+  constructor(url: string, method: 'get' | 'post' = 'get') {
+    this.finished = this.ask(url, method);
     // A failed test does not call stop().
     this.finished.catch(() => undefined);
   }
 
-  /** Adds an event to the line of the current second. */
-  note(event: string): void {
-    const earlier = this.events.get(this.second());
-    this.events.set(this.second(), earlier ? `${earlier}, ${event}` : event);
-  }
-
   /** Resolves when the latest response has this status. */
   untilAnswered(status: number): Promise<void> {
-    return eventually(
-      () =>
-        this.latest === status ? Promise.resolve() : Promise.reject(new Error(`answered ${this.latest}`)),
-      30_000,
-    );
+    return eventually(() => expect(this.seen.at(-1)).toBe(status), 30_000);
   }
 
   async stop(): Promise<void> {
@@ -43,34 +27,14 @@ export class StatusRecord {
   }
 
   statuses(): number[] {
-    return [...new Set(this.seconds.flatMap((counts) => [...counts.keys()]))].sort();
+    return [...new Set(this.seen)].sort();
   }
 
-  /** One line per second: `3 s  200 × 12, 503 × 25  node killed`. */
-  lines(): string[] {
-    return Array.from(this.seconds, (counts = new Map<number, number>(), second) => {
-      const statuses = [...counts].sort().map(([status, count]) => `${status} × ${count}`);
-      return [`${String(second).padStart(3)} s  ${statuses.join(', ')}`, this.events.get(second) ?? '']
-        .join('  ')
-        .trimEnd();
-    });
-  }
-
-  private async ask(): Promise<void> {
+  private async ask(url: string, method: 'get' | 'post'): Promise<void> {
+    const body = method === 'post' ? 'Ada' : undefined;
     while (!this.stopped) {
-      const asked = Date.now();
-      const { status } = await request(this.url)
-        [this.method]('')
-        .send(this.method === 'post' ? 'Ada' : undefined);
-      this.slowestMs = Math.max(this.slowestMs, Date.now() - asked);
-      const counts = (this.seconds[this.second()] ??= new Map<number, number>());
-      this.latest = status;
-      counts.set(status, (counts.get(status) ?? 0) + 1);
-      await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));
+      this.seen.push((await request(url)[method]('').send(body)).status);
+      await sleep(INTERVAL_MS);
     }
-  }
-
-  private second(): number {
-    return Math.floor((Date.now() - this.began) / 1000);
   }
 }

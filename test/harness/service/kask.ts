@@ -8,8 +8,6 @@ import { REPOSITORY } from '../repository.js';
 import { type Config, Service, writeConfig } from './service.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
-/** Logged as `reason` if the service listens before its first attempt to connect has ended. */
-export const STILL_CONNECTING = 'not connected to Cassandra: no attempt has ended yet';
 
 export type { LogLine } from './service.js';
 
@@ -106,21 +104,10 @@ export class KaskProcess extends Service {
     await this.exited;
   }
 
-  /**
-   * Waits until the service listens, and then for the result of its first attempt to connect. The service logs a late failure
-   * only after ten seconds. Polling the readiness would be faster, but the log needs no TLS options and no socket path.
-   */
   private async untilStarted(timeoutMs: number): Promise<void> {
     const listening = await this.waitForLog(({ msg }) => msg === 'listening', timeoutMs);
     this.origin = listening.origin as string;
     this.management = (listening.management ?? '') as string;
-    // The service waits only one second for Cassandra before it listens. On a busy machine, connecting takes longer.
-    if (!this.logs().some(({ reason }) => reason === STILL_CONNECTING)) return;
-    await this.waitForLog(
-      ({ msg, reason }) =>
-        /^(storage (serves again|does not serve)|waiting for the storage)$/.test(msg) &&
-        reason !== STILL_CONNECTING,
-      timeoutMs,
-    );
+    await this.untilConnectionAttempted(timeoutMs);
   }
 }

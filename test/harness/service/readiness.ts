@@ -1,19 +1,19 @@
 import request from 'supertest';
 import { eventually } from '../poll.js';
-import type { KaskProcess } from './kask.js';
+import type { Service } from './service.js';
 
 export interface ReadinessAnswer {
   status: number;
   reason?: string;
 }
 
-export async function readiness(kask: KaskProcess): Promise<ReadinessAnswer> {
+export async function readiness(kask: Service): Promise<ReadinessAnswer> {
   const { status, body } = await request(kask.origin).get('/healthz/ready');
   const { details } = body as { details: { storage: { reason?: string } } };
   return { status, reason: details.storage.reason };
 }
 
-export function untilReady(kask: KaskProcess, timeoutMs = 30_000): Promise<void> {
+export function untilReady(kask: Service, timeoutMs = 30_000): Promise<void> {
   return eventually(async () => {
     const { status, reason } = await readiness(kask);
     if (status !== 200) throw new Error(`not ready: ${reason}`);
@@ -21,7 +21,7 @@ export function untilReady(kask: KaskProcess, timeoutMs = 30_000): Promise<void>
 }
 
 /** Resolves with the reason when it matches. */
-export function untilNotReady(kask: KaskProcess, expected: RegExp, timeoutMs = 30_000): Promise<string> {
+export function untilNotReady(kask: Service, expected: RegExp, timeoutMs = 30_000): Promise<string> {
   return eventually(async () => {
     const { status, reason = '' } = await readiness(kask);
     if (status !== 503 || !expected.test(reason)) throw new Error(`${status}, ${reason}`);

@@ -5,6 +5,9 @@ import request from 'supertest';
 import { stringify } from 'yaml';
 import { refuseEphemeralPort } from '../system/free-ports.js';
 
+/** Logged as `reason` if the service listens before its first attempt to connect has ended. */
+export const STILL_CONNECTING = 'not connected to Cassandra: no attempt has ended yet';
+
 export type LogLine = Record<string, unknown> & { msg: string; level: string };
 
 /** Kask as a test sees it, in a process of its own or in that of the test. It listens on a free port of 127.0.0.1. */
@@ -45,6 +48,16 @@ export abstract class Service {
   logs(): LogLine[] {
     const lines = this.stdout.split('\n').slice(0, -1);
     return lines.map((line) => JSON.parse(line) as LogLine);
+  }
+
+  /**
+   * Waits for the result of the first attempt to connect to Cassandra, which a service awaits for only a second before it listens.
+   * A late failure is logged only after ten seconds. Polling the readiness would be faster, but the log needs no TLS options.
+   */
+  async untilConnectionAttempted(timeoutMs = 60_000): Promise<void> {
+    if (!this.logs().some(({ reason }) => reason === STILL_CONNECTING)) return;
+    const result = /^(storage (serves again|does not serve)|waiting for the storage)$/;
+    await this.waitForLog(({ msg, reason }) => result.test(msg) && reason !== STILL_CONNECTING, timeoutMs);
   }
 
   async waitForLog(matches: (line: LogLine) => boolean, timeoutMs = 10_000): Promise<LogLine> {

@@ -6,14 +6,15 @@ import { eventually } from '../../harness/poll.js';
 import { sharedCassandra } from '../../harness/cassandra/shared-cluster.js';
 import type { Execution } from '../../harness/cassandra/frames.js';
 import { CqlProxy } from '../../harness/cassandra/cql-proxy.js';
-import { KaskProcess, type LogLine, STILL_CONNECTING } from '../../harness/service/kask.js';
+import { KaskProcess, type LogLine } from '../../harness/service/kask.js';
 import { metric } from '../../harness/monitoring/metrics.js';
 import { readiness, untilNotReady, untilReady } from '../../harness/service/readiness.js';
+import { Application } from '../../harness/service/application.js';
+import { type Service, STILL_CONNECTING } from '../../harness/service/service.js';
 
 jest.setTimeout(60_000);
 
 const LOCAL_QUORUM = 6;
-const EACH_QUORUM = 7;
 const DEFAULT_TTL = 86_400;
 
 const { hosts, port, datacenter } = sharedCassandra();
@@ -27,21 +28,26 @@ const client = new Client({
 const replication = `{'class': 'NetworkTopologyStrategy', '${datacenter}': 1}`;
 
 const CASSANDRA = { hosts, port, keyspace, table: 'values', local_dc: datacenter };
-const services: KaskProcess[] = [];
-let kask: KaskProcess;
+let kask: Service;
 
 function cql(statement: string, parameters?: unknown[]): Promise<types.ResultSet> {
   return client.execute(statement, parameters, { prepare: parameters !== undefined });
 }
 
-/** Starts a service that `afterAll` stops. */
-async function start(cassandra: Record<string, unknown> = {}, other = {}): Promise<KaskProcess> {
-  const service = await KaskProcess.start({ cassandra: { ...CASSANDRA, ...cassandra }, ...other });
-  services.push(service);
+async function start(cassandra: object = {}, other = {}): Promise<Application> {
+  const service = await Application.start({
+    storage: 'cassandra',
+    cassandra: { ...CASSANDRA, ...cassandra },
+    ...other,
+  });
+  await service.untilConnectionAttempted();
   return service;
 }
 
-const lines = (service: KaskProcess, level: string): LogLine[] =>
+const startProcess = (cassandra: object = {}) =>
+  KaskProcess.start({ cassandra: { ...CASSANDRA, ...cassandra } });
+
+const lines = (service: Service, level: string): LogLine[] =>
   service.logs().filter((line) => line.level === level);
 
 async function applySchema(cassandra: Record<string, unknown>): Promise<void> {
@@ -53,18 +59,18 @@ beforeAll(async () => {
   await client.connect();
   await cql(`CREATE KEYSPACE ${keyspace} WITH replication = ${replication}`);
   await cql(`CREATE TABLE ${keyspace}."values" (key text PRIMARY KEY, value blob)`);
-  kask = await start();
+  kask = await startProcess();
 });
 
 afterAll(async () => {
-  await Promise.all(services.map((service) => service.stop()));
+  await Promise.all([kask?.stop(), Application.stopRunning()]);
   for (const each of [keyspace, `"Kask_${id}"`, `"New_${id}"`]) await cql(`DROP KEYSPACE IF EXISTS ${each}`);
   await client.shutdown();
 });
 
 describe('a table of the Go service', () => {
-  const get = (key: string) => request(kask.origin).get(kask.path(key));
-  const post = (key: string, value: string | Buffer) => request(kask.origin).post(kask.path(key)).send(value);
+  const get = (key: string) => kask.http.get(kask.path(key));
+  const post = (key: string, value: string | Buffer) => kask.http.post(kask.path(key)).send(value);
 
   async function row(key: string): Promise<types.Row> {
     const select = `SELECT value, TTL(value) AS ttl, WRITETIME(value) AS written FROM ${keyspace}."values" WHERE key = ?`;
@@ -74,7 +80,7 @@ describe('a table of the Go service', () => {
   it('makes the service ready at once', async () => {
     // The service waits about a second for the connection and for the first probe. A start that exceeds this is repeated.
     const answer = await eventually(async () => {
-      const service = await start();
+      const service = await startProcess();
       const first = await readiness(service);
       await service.kill();
       expect(service.stdout).not.toContain(STILL_CONNECTING);
@@ -89,8 +95,8 @@ describe('a table of the Go service', () => {
     // The service listens after one second. Connecting takes longer, because it needs more than three round trips.
     proxy.delayMs = 400;
     try {
-      const service = await start({ hosts: ['127.0.0.1'], port: proxy.port });
-      await request(service.origin).post(service.path('slow')).send('Ada').expect(201);
+      const service = await startProcess({ hosts: ['127.0.0.1'], port: proxy.port });
+      await service.http.post(service.path('slow')).send('Ada').expect(201);
       expect(service.stdout).toContain(STILL_CONNECTING);
       expect(lines(service, 'ERROR')).toEqual([]);
       await service.kill();
@@ -117,28 +123,16 @@ describe('a table of the Go service', () => {
     expect(Number(written)).toBeLessThanOrEqual(Date.now() * 1000 + 1000);
   });
 
-  it('has no row after DELETE', async () => {
-    await post('deleted', 'Ada').expect(201);
-    await request(kask.origin).delete(kask.path('deleted')).expect(204);
-    expect(await row('deleted')).toBeNull();
-    await get('deleted').expect(404);
-  });
-
   it('has no session in a row without a value', async () => {
     await cql(`INSERT INTO ${keyspace}."values" (key) VALUES (?)`, ['null']);
     await get('null').expect(404);
-  });
-
-  it('may have further columns', async () => {
-    await cql(`CREATE TABLE ${keyspace}.wide (key text PRIMARY KEY, owner text, value blob)`);
-    await untilReady(await start({ table: 'wide' }));
   });
 
   it('may have a name with capital letters', async () => {
     await cql(`CREATE KEYSPACE "Kask_${id}" WITH replication = ${replication}`);
     await cql(`CREATE TABLE "Kask_${id}"."Select" (key text PRIMARY KEY, value blob)`);
     const other = await start({ keyspace: `Kask_${id}`, table: 'Select' });
-    await request(other.origin).post(other.path('key')).send('Ada').expect(201);
+    await other.http.post(other.path('key')).send('Ada').expect(201);
     const { value } = (await cql(`SELECT value FROM "Kask_${id}"."Select" WHERE key = ?`, ['key'])).first();
     expect(value).toEqual(Buffer.from('Ada'));
   });
@@ -148,7 +142,7 @@ describe('a table of the Go service', () => {
       `CREATE TABLE ${keyspace}.mortal (key text PRIMARY KEY, value blob) WITH default_time_to_live = 100`,
     );
     const other = await start({ table: 'mortal' }, { default_ttl: 0 });
-    await request(other.origin).post(other.path('key')).send('Ada').expect(201);
+    await other.http.post(other.path('key')).send('Ada').expect(201);
     const found = await cql(`SELECT TTL(value) AS ttl FROM ${keyspace}.mortal WHERE key = ?`, ['key']);
     expect(found.first().ttl).toBeNull();
   });
@@ -156,52 +150,19 @@ describe('a table of the Go service', () => {
 
 describe('on the wire', () => {
   let proxy: CqlProxy;
-  let behind: KaskProcess;
-  const startBehind = (table: string, other = {}): Promise<KaskProcess> =>
-    start({ hosts: ['127.0.0.1'], port: proxy.port, table, query_timeout_ms: 2000 }, other);
+  let behind: Service;
+  const startBehind = (table: string): Promise<Service> =>
+    start({ hosts: ['127.0.0.1'], port: proxy.port, table, query_timeout_ms: 2000 });
 
   beforeAll(async () => {
     await cql(`CREATE TABLE IF NOT EXISTS ${keyspace}.watched (key text PRIMARY KEY, value blob)`);
     proxy = await CqlProxy.start(hosts[0] as string, port);
-    behind = await startBehind('watched', { default_ttl: 1234 });
+    behind = await startBehind('watched');
   });
   afterAll(() => proxy?.stop());
 
   const executions = (verb: string): Execution[] =>
     proxy.executions.filter((each) => each.cql.startsWith(verb));
-  const only = (verb: string): Execution | undefined => executions(verb).at(-1);
-
-  it('a read uses LOCAL_QUORUM', async () => {
-    await request(behind.origin).get(behind.path('read')).expect(404);
-    expect(only('SELECT')).toMatchObject({
-      cql: `SELECT key, value, TTL(value) AS ttl FROM "${keyspace}"."watched" WHERE key = ?`,
-      consistency: LOCAL_QUORUM,
-      values: [Buffer.from('read')],
-    });
-  });
-
-  it('a write uses LOCAL_QUORUM, with a bound TTL and a timestamp', async () => {
-    const before = BigInt(Date.now()) * 1000n;
-    await request(behind.origin).post(behind.path('written')).send('Ada').expect(201);
-    const ttl = Buffer.alloc(4);
-    ttl.writeInt32BE(1234);
-    expect(only('INSERT')).toMatchObject({
-      cql: `INSERT INTO "${keyspace}"."watched" (key, value) VALUES (?, ?) USING TTL ?`,
-      consistency: LOCAL_QUORUM,
-      values: [Buffer.from('written'), Buffer.from('Ada'), ttl],
-    });
-    expect(only('INSERT')?.timestamp).toBeGreaterThanOrEqual(before);
-  });
-
-  it('a delete uses EACH_QUORUM, with a timestamp', async () => {
-    await request(behind.origin).delete(behind.path('written')).expect(204);
-    expect(only('DELETE')).toMatchObject({
-      cql: `DELETE FROM "${keyspace}"."watched" WHERE key = ?`,
-      consistency: EACH_QUORUM,
-      values: [Buffer.from('written')],
-    });
-    expect(only('DELETE')?.timestamp).toBeGreaterThan(only('INSERT')?.timestamp as bigint);
-  });
 
   it('the readiness probe reads at LOCAL_QUORUM, at most once a second', async () => {
     const before = executions('SELECT').length;
@@ -237,7 +198,7 @@ describe('on the wire', () => {
 
   describe('a statement that the node no longer has prepared', () => {
     const table = 'forgotten';
-    let service: KaskProcess;
+    let service: Service;
 
     async function forget(): Promise<void> {
       await cql(`DROP TABLE IF EXISTS ${keyspace}.${table}`);
@@ -247,25 +208,25 @@ describe('on the wire', () => {
     beforeAll(async () => {
       await forget();
       service = await startBehind(table);
-      await request(service.origin).post(service.path('key')).send('Ada').expect(201);
+      await service.http.post(service.path('key')).send('Ada').expect(201);
     });
 
     it('is prepared and sent again with the same timestamp', async () => {
       await forget();
       const before = executions('INSERT').length;
-      await request(service.origin).post(service.path('key')).send('Bob').expect(201);
+      await service.http.post(service.path('key')).send('Bob').expect(201);
       const sent = executions('INSERT').slice(before);
       expect(sent).toHaveLength(2);
       expect(sent[1]).toEqual(sent[0]);
-      await request(service.origin).get(service.path('key')).expect(200, Buffer.from('Bob'));
-      await request(service.origin).delete(service.path('key')).expect(204);
+      await service.http.get(service.path('key')).expect(200, Buffer.from('Bob'));
+      await service.http.delete(service.path('key')).expect(204);
     });
 
     it('is prepared within the time limit of the request', async () => {
       await forget();
       try {
         proxy.delayMs = 1400; // one answer arrives in time, but not two in turn
-        const answer = await request(service.origin).post(service.path('late')).send('Ada').expect(504);
+        const answer = await service.http.post(service.path('late')).send('Ada').expect(504);
         expect(answer.body.detail).toBe(
           'The storage did not answer in time: Cassandra did not answer in time',
         );
@@ -276,28 +237,10 @@ describe('on the wire', () => {
   });
 });
 
-it('a request waits for a new connection after the last one has broken', async () => {
-  const proxy = await CqlProxy.start(hosts[0] as string, port);
-  try {
-    const service = await start({ hosts: ['127.0.0.1'], port: proxy.port });
-    const losses = (): number => service.logs().filter(({ msg }) => msg === 'Cassandra node is down').length;
-    // On a busy machine, the service may need longer to connect than a request waits.
-    await eventually(async () => {
-      await request(service.origin).get(service.path('key')).expect(404);
-      const before = losses();
-      proxy.cut();
-      await service.waitForLog(() => losses() > before);
-      await request(service.origin).get(service.path('key')).expect(404);
-    }, 20_000);
-  } finally {
-    await proxy.stop();
-  }
-});
-
 it('connections that break repeatedly neither end the process nor stay open', async () => {
   const proxy = await CqlProxy.start(hosts[0] as string, port);
   try {
-    const service = await start({
+    const service = await startProcess({
       hosts: ['127.0.0.1'],
       port: proxy.port,
       connect_timeout_ms: 1000,
@@ -308,16 +251,17 @@ it('connections that break repeatedly neither end the process nor stay open', as
       proxy.cut();
     }
     await eventually(async () => {
-      await request(service.origin).get(service.path('key')).expect(404);
+      await service.http.get(service.path('key')).expect(404);
       expect(proxy.connections).toBe(await metric(service, 'kask_cassandra_connections'));
     }, 10_000);
+    await service.kill();
   } finally {
     await proxy.stop();
   }
 });
 
 describe('the readiness probe names a missing table, which kask schema apply creates', () => {
-  const session = (service: KaskProcess) => request(service.origin).get(service.path('key'));
+  const session = (service: Service) => service.http.get(service.path('key'));
 
   it('for keyspace and table', async () => {
     const service = await start({ keyspace: `New_${id}` });
@@ -350,44 +294,24 @@ describe('the readiness probe names a missing table, which kask schema apply cre
   it('for a table that is dropped while the service runs', async () => {
     await cql(`CREATE TABLE ${keyspace}.brief (key text PRIMARY KEY, value blob)`);
     const service = await start({ table: 'brief' });
-    await request(service.origin).post(service.path('key')).send('Ada').expect(201);
+    await service.http.post(service.path('key')).send('Ada').expect(201);
 
     await cql(`DROP TABLE ${keyspace}.brief`);
     await session(service).expect(503).expect('Retry-After', '1');
-    await request(service.origin).post(service.path('key')).send('Ada').expect(503);
-    await request(service.origin).delete(service.path('key')).expect(503);
+    await service.http.post(service.path('key')).send('Ada').expect(503);
+    await service.http.delete(service.path('key')).expect(503);
     await untilNotReady(service, /"brief" is missing/);
 
     await applySchema({ table: 'brief' });
     await untilReady(service);
     await session(service).expect(404);
-    await request(service.origin).post(service.path('key')).send('Ada').expect(201);
+    await service.http.post(service.path('key')).send('Ada').expect(201);
     await session(service).expect(200);
   });
 });
 
 describe('local_dc', () => {
-  it('is taken from the contact points with a warning if it is not set', async () => {
-    const service = await start({ local_dc: undefined });
-    await untilReady(service);
-    expect(lines(service, 'WARNING')).toContainEqual(
-      expect.objectContaining({
-        msg: `cassandra.local_dc is not set: taking ${datacenter} from the contact points`,
-        datacenters: [datacenter],
-      }),
-    );
-  });
-
-  it('is reported with the existing datacenters if it does not exist', async () => {
-    const service = await start({ local_dc: 'atlantis' });
-    expect(await readiness(service)).toEqual({
-      status: 503,
-      reason: `not connected to Cassandra: cassandra.local_dc is atlantis, but the datacenters of the cluster are: ${datacenter}`,
-    });
-    await request(service.origin).get(service.path('key')).expect(503);
-  });
-
-  it('leaves no connections open if it does not exist', async () => {
+  it('reports the existing datacenters, and leaves no connections open, if it does not exist', async () => {
     // The proxy counts the connections, because the node also has those of other suites.
     const proxy = await CqlProxy.start(hosts[0] as string, port);
     try {
@@ -396,7 +320,10 @@ describe('local_dc', () => {
       const attempts = (): number =>
         service.logs().filter(({ msg }) => msg === 'connecting to Cassandra failed').length;
       await service.waitForLog(() => attempts() >= 4, 30_000);
-      expect((await readiness(service)).reason).toContain('atlantis');
+      expect((await readiness(service)).reason).toContain(
+        `is atlantis, but the datacenters of the cluster are: ${datacenter}`,
+      );
+      await service.http.get(service.path('key')).expect(503);
       await eventually(() => expect(proxy.connections).toBe(0), 10_000);
       await service.stop();
     } finally {

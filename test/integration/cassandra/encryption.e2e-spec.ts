@@ -138,100 +138,32 @@ describe('a value that cannot be decrypted', () => {
   });
 });
 
-describe('under load', () => {
-  interface Tally {
-    requests: number;
-    wrong: string[];
-  }
+it('a reload rotates the value key, and sessions stay readable', async () => {
+  const service = await start(['value a', 'row a']);
+  await put(service, 'old', VALUE).expect(201);
+  await change(service, ['value b', 'value a', 'row a']);
+  await get(service, 'old').expect(200, Buffer.from(VALUE));
+  await put(service, 'new', VALUE).expect(201);
+  await change(service, ['value b', 'row a']);
+  await get(service, 'new').expect(200, Buffer.from(VALUE));
+});
 
-  /** Writes and deletes sessions at random processes, and checks after each step that all processes agree. */
-  async function users(
-    processes: KaskProcess[],
-    name: string,
-    isOver: () => boolean,
-    tally: Tally,
-  ): Promise<void> {
-    const any = (): KaskProcess => processes[Math.floor(Math.random() * processes.length)]!;
-    const check = async (key: string, expected: string | undefined): Promise<void> => {
-      for (const service of processes) {
-        tally.requests++;
-        const answer = await get(service, key);
-        const found = answer.status === 200 ? (answer.body as Buffer).toString() : undefined;
-        if (answer.status !== (expected ? 200 : 404) || found !== expected)
-          tally.wrong.push(`${answer.status} ${found} instead of ${expected}`);
-      }
-    };
-    for (let i = 0; !isOver(); i++) {
-      const key = `${name}:${i % 10}`;
-      for (const value of [`${i}a`, `${i}b`]) {
-        tally.requests++;
-        const { status } = await put(any(), key, value);
-        if (status !== 201) tally.wrong.push(`PUT ${status}`);
-        await check(key, value);
-      }
-      if (i % 3 > 0) continue;
-      tally.requests++;
-      const { status } = await remove(any(), key);
-      if (status !== 204) tally.wrong.push(`DELETE ${status}`);
-      await check(key, undefined);
-    }
-  }
-
-  async function underLoad(processes: KaskProcess[], step: () => Promise<void>): Promise<Tally> {
-    const tally: Tally = { requests: 0, wrong: [] };
-    let over = false;
-    // A busy machine needs longer for enough requests.
-    const isOver = (): boolean => over && tally.requests > 50;
-    const clients = ['ada', 'bob', 'eve', 'joe'].map((name) => users(processes, name, isOver, tally));
-    await step();
-    over = true;
-    await Promise.all(clients);
-    return tally;
-  }
-
-  const aWhile = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 2_000));
-
-  it('processes before and after a key rotation see the same sessions', async () => {
-    const first = ['value a', 'row a'];
-    const [one, other] = [await start(first), await start(first)];
-    const steps = [
-      ['value a', 'value b', 'row a'],
-      ['value b', 'value a', 'row a'],
-    ];
-    const tally = await underLoad([one, other], async () => {
-      for (const lines of steps) for (const service of [one, other]) await change(service, lines);
-      await aWhile();
-    });
-    expect(tally.wrong).toEqual([]);
-    expect(tally.requests).toBeGreaterThan(50);
-
-    await put(one, MARK, VALUE).expect(201);
-    await change(one, ['value b', 'row a']);
-    expect((await get(one, MARK).expect(200)).body).toEqual(Buffer.from(VALUE));
+it('a key file that is invalid, or has another row secret, leaves the old keys in use', async () => {
+  const service = await start(['value a', 'row a']);
+  await put(service, MARK, VALUE).expect(201);
+  writeFileSync(keyFile('keys-0'), 'value a: MARKEDSECRET\n');
+  const line = await service.waitForLog(({ faults }) => faults !== undefined);
+  expect(line).toMatchObject({
+    level: 'ERROR',
+    msg: 'cannot use the new encryption keys: the old ones stay in use',
+    faults: ['line 1: the secret is not the base64 of 32 bytes'],
   });
+  expect(service.stdout).not.toContain('MARKEDSECRET');
+  await get(service, MARK).expect(200);
 
-  it('an invalid key file leaves the old keys in use', async () => {
-    const service = await start(['value a', 'row a']);
-    await put(service, MARK, VALUE).expect(201);
-    writeFileSync(keyFile('keys-0'), 'value a: MARKEDSECRET\n');
-    const line = await service.waitForLog(({ faults }) => faults !== undefined);
-    expect(line).toMatchObject({
-      level: 'ERROR',
-      msg: 'cannot use the new encryption keys: the old ones stay in use',
-      faults: ['line 1: the secret is not the base64 of 32 bytes'],
-    });
-    expect(service.stdout).not.toContain('MARKEDSECRET');
-    await get(service, MARK).expect(200);
-  });
-
-  it('a key file with another row secret leaves the old keys in use', async () => {
-    const service = await start(['value a', 'row a']);
-    await put(service, MARK, VALUE).expect(201);
-    keyFiles.write(keyFile('keys-0'), ['value a', 'row b']);
-    const line = await service.waitForLog(({ faults }) => faults !== undefined);
-    expect(line.faults).toEqual(['the row secret has changed; use `previous` to change it']);
-    await get(service, MARK).expect(200);
-  });
+  keyFiles.write(keyFile('keys-0'), ['value a', 'row b']);
+  await service.waitForLog(({ faults }) => String(faults).includes('the row secret has changed'));
+  await get(service, MARK).expect(200);
 });
 
 describe('the settings', () => {

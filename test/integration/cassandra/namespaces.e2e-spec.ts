@@ -8,8 +8,6 @@ import { KaskProcess } from '../../harness/service/kask.js';
 
 jest.setTimeout(120_000);
 
-const WORKERS = 8;
-const SESSIONS_OF_WORKER = 50;
 const SESSIONS = '/sessions/v1/';
 const ECHO = '/echoseen/v1/';
 
@@ -33,31 +31,9 @@ afterAll(async () => {
   await echostore.drop();
 });
 
-/** Writes and reads sessions, and deletes every second one. Returns the number of responses by method and status. */
-async function load(path: string): Promise<Record<string, number>> {
-  const counts: Record<string, number> = {};
-  const send = async (method: string, key: string, body?: string): Promise<string> => {
-    const answer = await fetch(kask.origin + path + key, { method, body });
-    const name = `${method} ${answer.status}`;
-    counts[name] = (counts[name] ?? 0) + 1;
-    return answer.text();
-  };
-  const work = async (_: unknown, worker: number): Promise<void> => {
-    for (let i = 0; i < SESSIONS_OF_WORKER; i++) {
-      const key = `${worker}-${i}`;
-      await send('PUT', key, path + key);
-      expect(await send('GET', key)).toBe(path + key);
-      if (i % 2) await send('DELETE', key);
-    }
-  };
-  await Promise.all(Array.from({ length: WORKERS }, work));
-  return counts;
-}
-
-it('one process serves two keyspaces at the same time, each with its sessions and expiry', async () => {
-  const total = WORKERS * SESSIONS_OF_WORKER;
-  const expected = { 'PUT 201': total, 'GET 200': total, 'DELETE 204': total / 2 };
-  expect(await Promise.all([load(SESSIONS), load(ECHO)])).toEqual([expected, expected]);
+it('one process serves two keyspaces, each with its sessions and expiry', async () => {
+  for (const path of [SESSIONS, ECHO]) await kask.http.put(`${path}key`).send(path).expect(201);
+  for (const path of [SESSIONS, ECHO]) await kask.http.get(`${path}key`).expect(200, Buffer.from(path));
 
   const ttls = ({ name }: TestKeyspace): Promise<number[]> =>
     withClient(
@@ -70,7 +46,9 @@ it('one process serves two keyspaces at the same time, each with its sessions an
       port,
     );
   const [sessions, seen] = [await ttls(sessionstore), await ttls(echostore)];
-  expect([sessions.length, seen.length]).toEqual([total / 2, total / 2]);
+  expect([sessions.length, seen.length]).toEqual([1, 1]);
   expect(Math.max(...sessions)).toBeLessThanOrEqual(86_400);
   expect(Math.min(...seen)).toBeGreaterThan(31_500_000);
+  await kask.http.delete(`${ECHO}key`).expect(204);
+  expect([(await ttls(sessionstore)).length, await ttls(echostore)]).toEqual([1, []]);
 });

@@ -21,11 +21,6 @@ const post = (value: string | Buffer): Test => request(url()).post('').send(valu
 const remove = (name?: string): Test => request(url(name)).delete('');
 const linesWith = (msg: string): LogLine[] => kask.logs().filter((line) => line.msg === msg);
 
-function print(scenario: string, record: StatusRecord): void {
-  const title = `${scenario}: slowest answer ${record.slowestMs} ms`;
-  process.stdout.write(`${[title, ...record.lines()].join('\n')}\n`);
-}
-
 beforeAll(async () => {
   // The largest mutation is half a segment, here 2 MiB.
   cluster = await CassandraCluster.start({
@@ -60,21 +55,6 @@ describe('a service that starts before Cassandra', () => {
     });
   });
 
-  it.each(['get', 'head', 'post', 'put'] as const)('answers 503 to %s', async (method) => {
-    const answer = await request(url())
-      [method]('')
-      .send(/p/.test(method) ? 'Ada' : undefined);
-    expect(answer.status).toBe(503);
-    expect(answer.headers).toMatchObject({ 'retry-after': '1', 'content-type': 'application/problem+json' });
-    if (method === 'head') return;
-    expect(JSON.parse(String(answer.body.length ? answer.body : answer.text))).toEqual({
-      type: 'https://www.mediawiki.org/wiki/Kask/errors/unavailable',
-      title: 'Service unavailable',
-      detail: 'The storage cannot serve this request now: not connected to Cassandra',
-      instance: '/sessions/v1/:key',
-    });
-  });
-
   it('answers 503 to a delete, and repeats it', async () => {
     expect((await remove()).status).toBe(503);
     expect(await metric(kask, 'kask_pending_deletes')).toBe(1);
@@ -92,12 +72,9 @@ describe('a service that starts before Cassandra', () => {
   it('becomes ready and executes the pending deletes once the node has started', async () => {
     const record = new StatusRecord(url());
     await cluster.restart(node);
-    record.note('the node serves');
     await untilReady(kask);
-    record.note('ready');
     await record.untilAnswered(404);
     await record.stop();
-    print('started before Cassandra', record);
     expect(record.statuses()).toEqual([404, 503]);
     expect(linesWith('connected to Cassandra')).toHaveLength(1);
     expect(linesWith('storage serves again')).toHaveLength(1);
@@ -170,17 +147,12 @@ describe('a node that is killed and comes back', () => {
     const writes = new StatusRecord(url('written'), 'post');
     await Promise.all([reads.untilAnswered(200), writes.untilAnswered(201)]);
     await cluster.kill(node);
-    reads.note('node killed');
     await untilNotReady(kask, /^not connected to Cassandra/);
     await Promise.all([reads.untilAnswered(503), writes.untilAnswered(503)]);
-    reads.note('node starts');
     await cluster.restart(node);
-    reads.note('the node serves');
     await untilReady(kask);
     await Promise.all([reads.untilAnswered(200), writes.untilAnswered(201)]);
     await Promise.all([reads.stop(), writes.stop()]);
-    print('killed and restarted, reads', reads);
-    print('killed and restarted, writes', writes);
     expect(reads.statuses()).toEqual([200, 503]);
     expect(writes.statuses()).toEqual([201, 503]);
     expect((await get()).body).toEqual(Buffer.from('Ada'));

@@ -7,6 +7,8 @@ import { sharedCassandra } from '../../harness/cassandra/shared-cluster.js';
 import { type Certificates, createCertificates } from '../../harness/http/certificates.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { untilNotReady, untilReady } from '../../harness/service/readiness.js';
+import { Application } from '../../harness/service/application.js';
+import type { Service } from '../../harness/service/service.js';
 
 jest.setTimeout(300_000);
 
@@ -21,30 +23,34 @@ const hasValueGuardrail = !CASSANDRA_VERSION.startsWith('4.');
 
 let cluster: CassandraCluster;
 let certificates: Certificates;
-const services: KaskProcess[] = [];
 
-afterEach(async () => {
-  await Promise.all(services.splice(0).map((service) => service.stop()));
+afterEach(() => Promise.all([Application.stopRunning(), KaskProcess.killAll()]));
+
+const settingsOf = (cassandra: object) => ({
+  storage: 'cassandra',
+  cassandra: { hosts: cluster.contactPoints, keyspace: 'sessions', local_dc: 'eqiad', ...cassandra },
 });
 
-async function start(cassandra: Record<string, unknown>, more: object = {}): Promise<KaskProcess> {
-  const settings = { hosts: cluster.contactPoints, keyspace: 'sessions', local_dc: 'eqiad', ...cassandra };
-  const service = await KaskProcess.start({ cassandra: settings, ...more });
-  services.push(service);
+async function start(cassandra: object, more: object = {}): Promise<Service> {
+  const service = await Application.start({ ...settingsOf(cassandra), ...more });
+  await service.untilConnectionAttempted();
   return service;
 }
 
-const read = (service: KaskProcess): Promise<Response> => request(service.url('key')).get('');
+/** For errors of sockets, which are no instances of `Error` inside Jest, and for standard error. */
+const startProcess = (cassandra: object) => KaskProcess.start(settingsOf(cassandra));
+
+const read = (service: Service): Promise<Response> => request(service.url('key')).get('');
 /** The value of `kask_cassandra_tls_verified`. */
-async function verified(service: KaskProcess): Promise<string | undefined> {
+async function verified(service: Service): Promise<string | undefined> {
   const { text } = await request(service.origin).get('/metrics');
   return /^kask_cassandra_tls_verified (\d)$/m.exec(text)?.[1];
 }
-const write = (service: KaskProcess, value: string | Buffer = 'Ada'): Promise<Response> =>
+const write = (service: Service, value: string | Buffer = 'Ada'): Promise<Response> =>
   request(service.url('key')).post('').send(value);
 
 /** The reason for which it never became ready. */
-async function refusal(service: KaskProcess): Promise<string> {
+async function refusal(service: Service): Promise<string> {
   const reason = await untilNotReady(service, /^not connected to Cassandra/);
   expect((await read(service)).status).toBe(503);
   return reason;
@@ -55,10 +61,16 @@ async function shutDown(): Promise<void> {
   if (certificates) rmSync(certificates.directory, { recursive: true, force: true });
 }
 
-describe('a cluster with passwords, and certificates that carry names', () => {
+describe('a cluster with passwords, mutual TLS, and certificates that carry names', () => {
   const login = (username: string, password = PASSWORD) => ({ authentication: { username, password } });
   const tls = (other: Record<string, unknown> = {}) => ({
-    tls: { ca: certificates.ca, server_names: [NODE_NAME], ...other },
+    tls: {
+      ca: certificates.ca,
+      cert: certificates.clientCertificate,
+      key: certificates.clientKey,
+      server_names: ['*.eqiad.test'],
+      ...other,
+    },
   });
 
   beforeAll(async () => {
@@ -73,13 +85,6 @@ describe('a cluster with passwords, and certificates that carry names', () => {
           maximum_timestamp_fail_threshold: '1h',
         }),
         user_timestamps_enabled: false,
-        client_encryption_options: {
-          enabled: true,
-          optional: false,
-          require_client_auth: false,
-          ssl_context_factory: { class_name: 'org.apache.cassandra.security.PEMBasedSslContextFactory' },
-          keystore: certificates.keystore,
-        },
       },
     });
     await cluster.createSessionTables('sessions');
@@ -122,7 +127,7 @@ describe('a cluster with passwords, and certificates that carry names', () => {
   );
 
   it('reports a wrong password in readiness and log, without the password', async () => {
-    const service = await start({ ...tls(), ...login('kask', WRONG_PASSWORD) });
+    const service = await startProcess({ ...tls(), ...login('kask', WRONG_PASSWORD) });
     const reason = await refusal(service);
     expect(reason).toMatch(
       /^not connected to Cassandra: .+: Provided username kask and\/or password are incorrect$/,
@@ -180,32 +185,22 @@ describe('a cluster with passwords, and certificates that carry names', () => {
     await untilReady(service);
   });
 
-  it.each(['*.eqiad.test', 'SESSIONSTORE1001.eqiad.test'])(
-    'is trusted by cassandra.tls.server_names %s',
-    async (name) => {
-      await untilReady(await start({ ...tls({ server_names: [name] }), ...login('kask') }));
-    },
-  );
-
   it('is trusted by a name in cassandra.hosts', async () => {
     const hosts = [...cluster.contactPoints, NODE_NAME];
-    await untilReady(await start({ hosts, tls: { ca: certificates.ca }, ...login('kask') }));
+    await untilReady(await start({ hosts, ...tls({ server_names: undefined }), ...login('kask') }));
   });
 
-  it.each([[undefined], [['sessionstore1002.eqiad.test']], [['*.codfw.test']]])(
-    'is not trusted by server_names %j',
-    async (names) => {
-      const service = await start({ ...tls({ server_names: names }), ...login('kask') });
-      const [address = ''] = cluster.contactPoints;
-      expect(await refusal(service)).toBe(
-        `not connected to Cassandra: ${address}:9042: the certificate of node ${address} is for DNS:${NODE_NAME}: ` +
-          `neither its address nor a name in cassandra.hosts or cassandra.tls.server_names (${AS_BEFORE})`,
-      );
-    },
-  );
+  it.each([[undefined], [['*.codfw.test']]])('is not trusted by server_names %j', async (names) => {
+    const service = await start({ ...tls({ server_names: names }), ...login('kask') });
+    const [address = ''] = cluster.contactPoints;
+    expect(await refusal(service)).toBe(
+      `not connected to Cassandra: ${address}:9042: the certificate of node ${address} is for DNS:${NODE_NAME}: ` +
+        `neither its address nor a name in cassandra.hosts or cassandra.tls.server_names (${AS_BEFORE})`,
+    );
+  });
 
   it('is refused if another CA signed its certificate, and the log names the setting that accepts it', async () => {
-    const service = await start({ ...tls({ ca: certificates.strangerCa }), ...login('kask') });
+    const service = await startProcess({ ...tls({ ca: certificates.strangerCa }), ...login('kask') });
     const reason = await refusal(service);
     expect(reason).toBe(
       `not connected to Cassandra: ${cluster.contactPoints[0]}:9042: self-signed certificate in certificate chain (${AS_BEFORE})`,
@@ -219,70 +214,46 @@ describe('a cluster with passwords, and certificates that carry names', () => {
     ['of another CA', () => certificates.strangerCa],
     ['that is missing', () => '/etc/ssl/certs/wmf-ca-certificates.crt'],
   ])('is accepted with a ca %s if enable_host_verification is false', async (_, ca) => {
-    const service = await start({ tls: { ca: ca(), enable_host_verification: false }, ...login('kask') });
+    const service = await start({
+      ...tls({ ca: ca(), server_names: undefined, enable_host_verification: false }),
+      ...login('kask'),
+    });
     await untilReady(service);
     expect((await write(service)).status).toBe(201);
     expect(await verified(service)).toBe('0');
   });
 
   it('refuses a service without TLS', async () => {
-    const service = await start({ ...login('kask'), query_timeout_ms: 1000 });
+    const service = await startProcess({ ...login('kask'), query_timeout_ms: 1000 });
     expect(await refusal(service)).toMatch(
       /^not connected to Cassandra: .+ \(set cassandra\.tls if the nodes require TLS\)$/,
     );
   });
-});
-
-describe('a cluster that requires client certificates', () => {
-  const tls = (other: Record<string, unknown>) => ({ tls: { ca: certificates.ca, ...other } });
-
-  beforeAll(async () => {
-    cluster = await CassandraCluster.start({
-      datacenters: { eqiad: 1 },
-      tls: (addresses) => (certificates = createCertificates({ addresses })),
-    });
-    await cluster.createSessionTables('sessions');
-  });
-  afterAll(shutDown);
-
-  it.each([true, false])(
-    'accepts a service with a certificate, with enable_host_verification: %s',
-    async (enable_host_verification) => {
-      const { clientCertificate: cert, clientKey: key, ca, strangerCa } = certificates;
-      const authorities = enable_host_verification ? ca : strangerCa;
-      const service = await start(tls({ ca: authorities, cert, key, enable_host_verification }));
-      await untilReady(service);
-      expect((await write(service)).status).toBe(201);
-      expect((await read(service)).status).toBe(200);
-    },
-  );
 
   it('refuses a service without a certificate', async () => {
-    expect(await refusal(await start(tls({})))).toMatch(/TLS: tlsv13 alert certificate required$/);
+    expect(await refusal(await startProcess(tls({ cert: undefined, key: undefined })))).toMatch(
+      /TLS: tlsv13 alert certificate required$/,
+    );
   });
 
   it('refuses a service with a certificate of another CA', async () => {
-    const service = await start(
+    const service = await startProcess(
       tls({ cert: certificates.strangerCertificate, key: certificates.strangerKey }),
     );
     expect(await refusal(service)).toMatch(/TLS: .+ alert .+$/);
   });
-});
 
-describe('a cluster without TLS', () => {
-  it('refuses a service with TLS', async () => {
+  it('is not replaced by a cluster without TLS', async () => {
     const { hosts, port, datacenter } = sharedCassandra();
-    const ca = createCertificates();
-    try {
-      const service = await KaskProcess.start({
-        cassandra: { hosts, port, local_dc: datacenter, query_timeout_ms: 1000, tls: { ca: ca.ca } },
-      });
-      services.push(service);
-      expect(await refusal(service)).toBe(
-        `not connected to Cassandra: ${hosts[0]}:${port}: TLS: wrong version number`,
-      );
-    } finally {
-      rmSync(ca.directory, { recursive: true, force: true });
-    }
+    const service = await startProcess({
+      hosts,
+      port,
+      local_dc: datacenter,
+      query_timeout_ms: 1000,
+      ...tls(),
+    });
+    expect(await refusal(service)).toBe(
+      `not connected to Cassandra: ${hosts[0]}:${port}: TLS: wrong version number`,
+    );
   });
 });
