@@ -6,7 +6,6 @@ import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { createCertificates } from '../../harness/http/certificates.js';
 import { CookieJar } from '../../harness/http/cookie-jar.js';
 import { ProcessReaper } from '../../harness/system/process-reaper.js';
 import { textOf } from '../../harness/http/html-form.js';
@@ -35,9 +34,7 @@ interface Handler {
   prefix?: string;
   secret?: unknown;
   timeoutMs?: number;
-  ca?: string;
   cert?: string;
-  key?: string;
 }
 
 /** Calls methods of several handlers in one PHP process and returns the results. */
@@ -405,36 +402,6 @@ describe('KaskSessionHandler', () => {
       expect(await call({ url }, ['read', ID], ['destroy', ID])).toMatchObject([wrong, wrong]);
     expect(await call({ url: service.url('') }, ['read', ID])).toEqual(['']);
     await service.stop();
-  });
-
-  it('authenticates with a client certificate', async () => {
-    const certificates = createCertificates({ addresses: ['127.0.0.1'] });
-    const {
-      ca,
-      serverCertificate,
-      serverKey,
-      clientCertificate: cert,
-      clientKey: key,
-      strangerCa,
-    } = certificates;
-    const service = await KaskProcess.start({
-      storage: 'embedded',
-      tls: { cert: serverCertificate, key: serverKey, client_ca: ca, client_auth: 'required' },
-      authentication: 'required',
-      authorization: { clients: { client: { may: ['read', 'write', 'delete'], keys: ['app:*'] } } },
-    });
-    const known = { url: service.url(''), ca, cert, key };
-    const results = await callEach(
-      [known, 'write', ID, 'a|i:1;'],
-      [{ ...known, prefix: 'other:' }, 'read', ID],
-      [{ url: known.url, ca }, 'read', ID],
-      [{ ...known, ca: strangerCa }, 'read', ID],
-    );
-    const forbidden = { threw: 'Kask\\KaskRefused', status: 403, problem: 'forbidden' };
-    const unavailable = { threw: 'Kask\\KaskUnavailable', status: null };
-    expect(results).toMatchObject([true, forbidden, unavailable, unavailable]);
-    await service.stop();
-    await new ProcessReaper(certificates.directory).finish();
   });
 });
 

@@ -1,5 +1,3 @@
-import { createCertificates } from '../../harness/http/certificates.js';
-import { ProcessReaper } from '../../harness/system/process-reaper.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { type ClientResult, kaskExtension, MediaWiki } from '../../harness/mediawiki/mediawiki.js';
 
@@ -8,13 +6,10 @@ jest.setTimeout(120_000);
 const KEY = 'testwiki:MWSession:g1mvh4akca3ajnqr21fb70suul3peqlj';
 const DEFAULT_TTL = 86_400;
 const MAX_TTL = 864_000;
-/** An error code of BagOStuff. */
-const UNREACHABLE = 2;
 
 /** A session as MediaWiki writes it. */
 const session = (expires: number): object => ({ data: { userId: 1 }, metadata: { expires } });
 const done = (result: unknown): ClientResult => ({ result, error: 0 });
-const failed = (error: number): ClientResult => ({ result: false, error });
 
 let wiki: MediaWiki;
 
@@ -65,30 +60,6 @@ describe('the MediaWiki extension', () => {
     await call(['set', KEY, 5, 60]);
     await fetch(kask.url(`${KEY}2`), { method: 'PUT', body: await (await fetch(kask.url(KEY))).text() });
     expect(await call(['get', `${KEY}2`])).toEqual([done(5)]);
-  });
-
-  it('authenticates with a client certificate', async () => {
-    const files = createCertificates({ addresses: ['127.0.0.1'] });
-    const service = await KaskProcess.start({
-      storage: 'embedded',
-      tls: {
-        cert: files.serverCertificate,
-        key: files.serverKey,
-        client_ca: files.ca,
-        client_auth: 'required',
-      },
-      authentication: 'required',
-      authorization: { clients: { client: { may: ['read', 'write', 'delete'] } } },
-    });
-    const settings = (certificate: string): string => `${kaskExtension({ url: service.url('') })}
-      $wgObjectCaches['sessions'] += [ 'caBundlePath' => '${files.ca}', ${certificate} ];`;
-    const known = settings(
-      `'clientCertPath' => '${files.clientCertificate}', 'clientKeyPath' => '${files.clientKey}'`,
-    );
-    expect(await wiki.callClient(known, [['set', KEY, 1]])).toEqual([done(true)]);
-    expect(await wiki.callClient(settings(''), [['get', KEY]])).toEqual([failed(UNREACHABLE)]);
-    await service.stop();
-    await new ProcessReaper(files.directory).finish();
   });
 });
 

@@ -12,6 +12,7 @@ import { REPOSITORY } from '../../harness/repository.js';
 import { openBackend, type SessionBackend } from '../../harness/storage/session-backend.js';
 import { WikiUser } from '../../harness/mediawiki/wiki-user.js';
 import { freePort } from '../../harness/system/free-ports.js';
+import { Application } from '../../harness/service/application.js';
 
 jest.setTimeout(120_000);
 
@@ -224,7 +225,7 @@ it.each([
 ])('$settings the documented settings work', async ({ settings, tls, clientAuth }) => {
   const { ca, serverCertificate: cert, serverKey: key } = certificates;
   const server = { cert, key, client_ca: ca, client_auth: clientAuth };
-  const kask = await KaskProcess.start({ storage: 'embedded', tls: server, authentication: 'none' });
+  const kask = await Application.start({ storage: 'embedded', tls: server, authentication: 'none' });
   const trust = `$wgObjectCaches['sessions']['caBundlePath'] = '${ca}';`;
   const blocks = [documented(settings), tls ? documented(tls) : trust].join('\n');
   await wiki.serve(placed(blocks, { 'https://sessions.example:8081': kask.origin }));
@@ -237,7 +238,7 @@ it.each([
 it.each(['With the extension', 'Without the extension'])(
   '%s the documented settings keep a session of CentralAuth for a day',
   async (heading) => {
-    const kask = await KaskProcess.start({ storage: 'embedded' });
+    const kask = await Application.start({ storage: 'embedded' });
     const key = 'global:session:centralauth:1f';
     const settings = placed(documented(heading), { 'https://sessions.example:8081': kask.origin });
     await wiki.callClient(settings, [['set', key, 1, DAY]]);

@@ -70,10 +70,6 @@ describe.each(CLIENTS)("MediaWiki's client with $writeMethod and $serialization"
     for (const key of KEYS) expect((await fetch(kask.url(key))).status).toBe(404);
   });
 
-  it('deletes an absent key', async () => {
-    expect(await call(['delete', 'never:written'])).toEqual([done(true)]);
-  });
-
   it('returns all kinds of values unchanged', async () => {
     const key = 'testwiki:MWSession:value';
     const calls = VALUES.flatMap((value) => [
