@@ -7,6 +7,8 @@ import { KaskProcess } from '../../harness/service/kask.js';
 import { requestCounts } from '../../harness/monitoring/metrics.js';
 import { residentMib } from '../../harness/system/process-memory.js';
 import { exchange, RawConnection, requestBytes } from '../../harness/http/raw-http.js';
+import { Application } from '../../harness/service/application.js';
+import type { Service } from '../../harness/service/service.js';
 
 jest.setTimeout(120_000);
 
@@ -17,11 +19,11 @@ const get = (target = TARGET): Buffer => requestBytes({ target });
 const HALF_A_HEAD = get().subarray(0, 30);
 const HALF_A_BODY = requestBytes({ method: 'PUT', target: TARGET, body: '0123456789' }).subarray(0, -5);
 
-let kask: KaskProcess;
+let kask: Service;
 afterEach(() => kask?.stop());
 
-const start = (settings: Record<string, unknown>): Promise<KaskProcess> =>
-  KaskProcess.start({ storage: 'embedded', ...settings });
+/** Starts a process, whose memory can be measured. */
+const startProcess = async () => (kask = await KaskProcess.start({ storage: 'embedded' }));
 
 async function open(count: number, bytes: string | Buffer = ''): Promise<RawConnection[]> {
   const connections: RawConnection[] = [];
@@ -56,7 +58,7 @@ describe('connections above the limit', () => {
     ['with half a body', HALF_A_BODY],
     ['idle after a request', get()],
   ])('%s: the service closes the longest idle ones and serves other clients', async (_, bytes) => {
-    kask = await start({ limits: { connections: 20 } });
+    kask = await Application.start({ limits: { connections: 20 } });
     const crowd = await open(60, bytes);
     const kept = await RawConnection.open(kask.origin);
     for (let i = 0; i < 30; i++) {
@@ -80,7 +82,7 @@ describe('connections above the limit', () => {
     const certificates = createCertificates({ addresses: ['127.0.0.1'] });
     const tls = { cert: certificates.serverCertificate, key: certificates.serverKey };
     const ca = readFileSync(certificates.ca);
-    kask = await start({ limits: { connections: 20 }, tls });
+    kask = await Application.start({ limits: { connections: 20 }, tls });
     const { hostname, port } = new URL(kask.origin);
     const halfOpen: Socket[] = [];
     for (let i = 0; i < 60; i++) {
@@ -103,7 +105,7 @@ describe('connections above the limit', () => {
 
 describe('a slow client', () => {
   it('gets 408 or a closed connection after the timeout', async () => {
-    kask = await start({});
+    kask = await Application.start();
     await exchange(kask.origin, { method: 'PUT', target: TARGET, body: Buffer.alloc(8 * MEBIBYTE) });
     const [silent, head, body, reader] = [
       ...(await open(1)),
@@ -125,9 +127,9 @@ describe('a slow client', () => {
   });
 
   it('occupies memory for at most four of the largest responses', async () => {
-    kask = await start({});
+    const { pid } = await startProcess();
     await exchange(kask.origin, { method: 'PUT', target: TARGET, body: Buffer.alloc(8 * MEBIBYTE) });
-    const before = residentMib([kask.pid]);
+    const before = residentMib([pid]);
     const readers = await open(40);
     for (const each of readers) {
       each.pause();
@@ -148,26 +150,26 @@ describe('a slow client', () => {
     }, 60_000);
     expect(await closedFor('slow_reader')).toBe(replaced + 1);
     expect(await requestCounts(kask)).toMatchObject({ 'GET 499': replaced + 1 });
-    expect(residentMib([kask.pid]) - before).toBeLessThan(128);
+    expect(residentMib([pid]) - before).toBeLessThan(128);
     destroy(readers);
   });
 
   it('occupies a limited amount of memory with incomplete bodies', async () => {
-    kask = await start({});
-    const before = residentMib([kask.pid]);
+    const { pid } = await startProcess();
+    const before = residentMib([pid]);
     const part = requestBytes({ method: 'PUT', target: TARGET, body: Buffer.alloc(60_000) }).subarray(0, -1);
     const writers = await open(1_000, part);
     expect((await exchange(kask.origin, { method: 'PUT', target: TARGET, body: 'x' })).status).toBe(201);
     expect(openOf(writers)).toBeGreaterThan(200);
     expect(openOf(writers)).toBeLessThan(300);
     expect(await closedFor('slow_request')).toBeGreaterThan(700);
-    expect(residentMib([kask.pid]) - before).toBeLessThan(96);
+    expect(residentMib([pid]) - before).toBeLessThan(96);
     destroy(writers);
   });
 });
 
 it('requests that are not HTTP are counted, and logged up to a limit', async () => {
-  kask = await start({});
+  kask = await Application.start();
   const connections = await open(500);
   for (const each of connections) each.send('garbage\r\n\r\n');
   for (const each of connections) expect((await each.answer()).status).toBe(400);

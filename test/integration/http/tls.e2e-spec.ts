@@ -16,7 +16,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls';
 import { eventually } from '../../harness/poll.js';
 import { CertificateAuthority, type KeyPair } from '../../harness/http/certificates.js';
+import { Application } from '../../harness/service/application.js';
 import { KaskProcess, type LogLine } from '../../harness/service/kask.js';
+import type { Service } from '../../harness/service/service.js';
 
 jest.setTimeout(180_000);
 
@@ -32,18 +34,12 @@ const client = clients.issueClient('client');
 const other = others.issueClient('other');
 const ca = readFileSync(servers.certificate);
 
-let kask: KaskProcess;
-let storage = 0;
+let kask: Service;
+let mounts = 0;
 
-async function start(tls: Record<string, unknown> = {}): Promise<KaskProcess> {
+async function start(tls: Record<string, unknown> = {}): Promise<void> {
   const settings = { cert: server.certificate, key: server.key, ...tls };
-  const embedded = { path: path.join(directory, `data${storage++}`) };
-  return (kask = await KaskProcess.start({
-    storage: 'embedded',
-    embedded,
-    tls: settings,
-    authentication: 'none',
-  }));
+  kask = await Application.start({ tls: settings, authentication: 'none' });
 }
 
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -138,7 +134,6 @@ async function untilLogged(msg: string, count = 1): Promise<LogLine> {
 
 describe('TLS', () => {
   beforeAll(() => start());
-  afterAll(() => kask.stop());
 
   it('accepts only secure versions, cipher suites and curves', async () => {
     const negotiate = async (options: ConnectionOptions): Promise<string> => {
@@ -195,14 +190,12 @@ it('accepts only version 1.3 with min_version', async () => {
   await start({ min_version: '1.3' });
   expect(await visit({ maxVersion: 'TLSv1.2' })).toMatch(/^ERR_SSL/);
   expect(await visit()).toBe(200);
-  await kask.stop();
 });
 
 describe('client certificates', () => {
   const expired = clients.issueClient('expired', 'expired', { days: -1 });
   const forServers = clients.issueClient('for-servers', 'for-servers', { usage: 'serverAuth' });
   const everybody = { none: {}, client, other, expired, forServers };
-  afterEach(() => kask.stop());
 
   const answers = async (options: ConnectionOptions): Promise<Record<string, string>> => {
     const seen: Record<string, string> = {};
@@ -244,17 +237,23 @@ describe('client certificates', () => {
       /kask_tls_expiry_timestamp_seconds\{file="client_crl"\} 1\d{9}$/m,
     );
     expect(await metrics(shows(client))).toMatch(/kask_tls_lifetime_seconds\{file="client_crl"\} 276480\d$/m);
-    await kask.stop();
-    await start({ ...tls, client_crl: clients.revocationList('late', -1) });
+    const late = {
+      ...tls,
+      cert: server.certificate,
+      key: server.key,
+      client_crl: clients.revocationList('late', -1),
+    };
+    // Only a process logs the warnings about its settings.
+    kask = await KaskProcess.start({ storage: 'embedded', tls: late, authentication: 'none' });
     expect(await visit(shows(client))).not.toBe(200);
     expect(kask.stdout).toMatch(/an expired list of CN=Authority of clients/);
+    await kask.stop();
   });
 });
 
 describe.each([['TLSv1.2'], ['TLSv1.3']] as const)('a %s session', (maxVersion) => {
   const crl = path.join(directory, `${maxVersion}.crl`);
   const cas = path.join(directory, `${maxVersion}.pem`);
-  afterEach(() => kask.stop());
 
   const session = async (options: ConnectionOptions): Promise<Buffer> => {
     const visitor = await Client.open({ maxVersion, ...options });
@@ -273,7 +272,6 @@ describe.each([['TLSv1.2'], ['TLSv1.3']] as const)('a %s session', (maxVersion) 
   it('can be resumed, with and without a client certificate', async () => {
     await start();
     expect(await isResumed({ session: await session({}) })).toBe(true);
-    await kask.stop();
     await start({ client_ca: clients.certificate, client_auth: 'required' });
     const own = shows(client);
     expect(await isResumed({ ...own, session: await session(own) })).toBe(true);
@@ -386,7 +384,7 @@ describe('changed TLS files', () => {
     writeFileSync(bothLists, lists.map((list) => readFileSync(list, 'utf8')).join(''));
   });
   beforeEach(async () => {
-    mount = new Mount(path.join(directory, `mount${storage}`));
+    mount = new Mount(path.join(directory, `mount${mounts++}`));
     files = { cert: server.certificate, key: server.key, ca: both, crl: bothLists };
     mount.write(files);
     await start({
@@ -397,7 +395,6 @@ describe('changed TLS files', () => {
       client_auth: 'required',
     });
   });
-  afterEach(() => kask.stop());
 
   const change = (changed: Partial<typeof files>): void => mount.write((files = { ...files, ...changed }));
 

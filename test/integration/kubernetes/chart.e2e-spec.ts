@@ -1,4 +1,4 @@
-import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
@@ -29,11 +29,11 @@ import {
   Refused,
   type RenderOptions,
 } from '../../harness/kubernetes/helm.js';
-import { KaskProcess } from '../../harness/service/kask.js';
 import { KubernetesSchemas } from '../../harness/kubernetes/schemas.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { Application } from '../../harness/service/application.js';
+import { describeSettings, SettingsSource } from '../../../src/config/reader/settings-source.js';
 
-const MAIN = path.join(REPOSITORY, 'dist/main.js');
 const OPEN = expect.stringContaining('authentication: none: every client') as string;
 
 /** `production` are the values of a deployment of the Go service. */
@@ -90,16 +90,11 @@ function existingSecrets(): Secrets {
   };
 }
 
-/** Runs `--check-config` with the configuration of the pod. */
+/** Reads the configuration of the pod, as `--check-config` does. */
 function checkConfig(release: ChartRelease): { warnings: string[]; settings: Record<string, unknown> } {
   const { config, env } = release.mount(directory, existingSecrets());
-  const { status, stdout, stderr } = spawnSync(MAIN, ['--config', config, '--check-config'], {
-    encoding: 'utf8',
-    env: { ...process.env, ...env },
-  });
-  if (status !== 0) throw new Error(stderr);
-  const warnings = stdout.match(/(?<=^# warning: ).*/gm) ?? [];
-  return { warnings: [...warnings], settings: parse(stdout) as Record<string, unknown> };
+  const { settings, warnings } = new SettingsSource(config, env).load();
+  return { warnings, settings: parse(describeSettings(settings)) as Record<string, unknown> };
 }
 
 // The API server of chart-on-kubernetes.e2e-spec.ts accepts fields that this release does not have.
@@ -959,7 +954,7 @@ describe('the job for the schema', () => {
     expect(parse(text)).toMatchObject({ cassandra: { keyspace: 'sessions' }, namespaces: { echostore } });
     const config = path.join(directory, 'schema.yaml');
     writeFileSync(config, text);
-    expect(spawnSync(MAIN, ['--config', config, '--check-config']).status).toBe(0);
+    expect(() => new SettingsSource(config, {}).load()).not.toThrow();
   });
 
   it('uses the role of the service and existing Secrets by default', () => {
@@ -1021,22 +1016,22 @@ describe('helm test', () => {
     const client = { client_ca: certificates.ca, client_auth: 'required' };
     const settings =
       { TLS: { tls }, 'mutual TLS': { tls: { ...tls, ...client }, authentication: 'none' } }[kind] ?? {};
-    const embedded = { storage: 'embedded', embedded: { path: path.join(directory, 'data') } };
-    const kask = await KaskProcess.start({ ...embedded, ...settings });
+    const kask = await Application.start(settings);
     const env = {
       SERVER_NAME: 'sessionstore.example.org',
       CERTIFICATES: writeSecret('kask-cassandra-tls'),
     };
     expect(await runTest(`${kask.origin}/sessions/v1/`, kind === 'plain' ? {} : env)).toEqual(PASSED);
-    expect(await kask.stop()).toBe(0);
   });
 
   it('fails without a storage', async () => {
-    const kask = await KaskProcess.start({ cassandra: { hosts: ['cassandra.invalid'] } });
+    const kask = await Application.start({
+      storage: 'cassandra',
+      cassandra: { hosts: ['cassandra.invalid'] },
+    });
     const { code, stdout, stderr } = await runTest(`${kask.origin}/sessions/v1/`, {});
     expect({ code, stdout }).toEqual({ code: 1, stdout: 'POST: 503\n' });
     expect(stderr).toMatch(/^failed: POST: expected 201: \{/);
-    await kask.stop();
   });
 });
 
@@ -1099,8 +1094,7 @@ describe('the sidecar', () => {
       { code: 1, stdout: '' },
     ],
   ])('%s, and logs no session key', async (_, settings, values, client, expected) => {
-    const embedded = { storage: 'embedded', embedded: { path: path.join(directory, 'data') } };
-    const kask = await KaskProcess.start({ ...embedded, ...settings });
+    const kask = await Application.start(settings);
     const [publicPort, telemetry, admin] = await freePorts(3);
     const { release } = envoy({
       public_port: publicPort,
@@ -1125,13 +1119,12 @@ describe('the sidecar', () => {
     } finally {
       await envoyProcess.stop();
     }
-    await kask.stop();
   });
 
   it('lets no name in a certificate pass for another', async () => {
     const [web, host] = ['spiffe://prod.example/ns/mw/sa/web', 'web.example'];
     const clients = { [web]: { may: ['read'] }, [host]: { may: ['read'] } };
-    const kask = await KaskProcess.start({ storage: 'embedded', authorization: { clients } });
+    const kask = await Application.start({ authorization: { clients } });
     const [port, telemetry, admin] = await freePorts(3);
     const { release } = envoy({
       client_auth: 'required',
