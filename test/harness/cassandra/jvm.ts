@@ -63,6 +63,8 @@ const PROPERTIES = {
   'cassandra.gossip_quarantine_delay_ms': '120000',
   // Without this setting Cassandra measures it at each start, which takes 3 s of CPU time.
   'cassandra.memtable.row_overhead_size': '180',
+  // With the default of 2 ms, the updates of this clock take half of the CPU time of an idle node.
+  'cassandra.approximate_time_precision_ms': '10',
   // Creates the superuser half a second after the start, not ten seconds, with a cheap hash.
   'cassandra.superuser_setup_delay_ms': '500',
   'cassandra.auth_bcrypt_gensalt_log2_rounds': '4',
