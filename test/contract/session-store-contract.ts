@@ -275,6 +275,18 @@ export function rowsContract(name: string, open: () => Promise<OpenStore>): void
       await expect(store.probe()).resolves.toBeUndefined();
     });
 
+    it.each(['set', 'delete'] as const)(
+      'lets no write that has waited override a later %s',
+      async (operation) => {
+        const row = rowOf(`overtaken by ${operation}`);
+        const arrival = { timestamp: (Date.now() - 1) * 1_000, deadline: performance.now() + 2_400 };
+        const later = operation === 'set' ? store.set(row, LATER, DAY) : store.delete(row);
+        await store.set(row, FIRST, { ...DAY, ...arrival });
+        await later;
+        expect(await valueOf(row)).toEqual(operation === 'set' ? LATER : undefined);
+      },
+    );
+
     it('keeps sessions with the same key in two tables apart', async () => {
       const row = rowOf('same');
       const other = inOtherTable(row);

@@ -1,7 +1,12 @@
 import 'reflect-metadata';
 import type { PinoLogger } from 'nestjs-pino';
+import { namespacesOf } from '../../src/config/namespaces/namespaces.js';
 import { Settings } from '../../src/config/settings.js';
+import { ProblemException } from '../../src/http/problems/problem.exception.js';
 import { StorageHealthIndicator } from '../../src/modules/health/storage.health.js';
+import { NamespaceMetrics } from '../../src/modules/namespaces/namespaces.metrics.js';
+import { NamespacesService } from '../../src/modules/namespaces/namespaces.service.js';
+import { SessionsService } from '../../src/modules/sessions/sessions.service.js';
 import { CassandraProbeService } from '../../src/modules/storage/cassandra/cassandra-probe.service.js';
 import { CassandraSessionStore } from '../../src/modules/storage/cassandra/cassandra-session.store.js';
 import { CassandraService } from '../../src/modules/storage/cassandra/cassandra.service.js';
@@ -10,10 +15,11 @@ import type { ClusterClient } from '../../src/modules/storage/cassandra/connecti
 import { ClusterConnectionService } from '../../src/modules/storage/cassandra/connection/cluster-connection.service.js';
 import { PendingDeletesService } from '../../src/modules/storage/cassandra/pending-deletes.service.js';
 import { ReadConfirmationService } from '../../src/modules/storage/cassandra/read-confirmation.service.js';
-import { TimestampsService } from '../../src/modules/storage/cassandra/timestamps.service.js';
-import { ConcurrencyLimitService } from '../../src/modules/storage/concurrency-limit.service.js';
-import { LimitedSessionStore } from '../../src/modules/storage/limited-session.store.js';
-import type { Row } from '../../src/modules/storage/session.store.js';
+import { TimestampsService } from '../../src/modules/storage/timestamps.service.js';
+import { LoadSheddingService } from '../../src/modules/storage/load-shedding.service.js';
+import { InstrumentedSessionStore } from '../../src/modules/storage/instrumented-session.store.js';
+import { SessionRepository } from '../../src/modules/storage/session.repository.js';
+import type { Session } from '../../src/modules/storage/session.store.js';
 import { Driver } from './driver.js';
 import type { Service, ServiceOptions } from './service.js';
 
@@ -21,6 +27,8 @@ const DAY = { ttlSeconds: 86_400 };
 const ignore = (): void => undefined;
 /** Fits every counter, gauge and histogram. */
 const METRIC = { inc: ignore, set: ignore, observe: ignore, zero: ignore } as never;
+const NO_ENCRYPTION = { open: ignore, reads: METRIC } as never;
+const namespace = namespacesOf(new Settings())[0]!;
 const RIGHT_CLOCK = { readOffset: () => Promise.resolve(0) } as ClusterClockService;
 
 /** A process of Kask with its real storage classes and readiness. Only the driver, the log and the metrics are replaced. */
@@ -28,7 +36,7 @@ export class Kask implements Service {
   readonly closesKeys = true;
   protected readonly cassandra: CassandraService;
   protected readonly pendingDeletes: PendingDeletesService;
-  private readonly store: LimitedSessionStore;
+  private readonly sessions: SessionsService;
   private readonly health: StorageHealthIndicator;
 
   constructor(options: ServiceOptions, metric: (name: string) => never = () => METRIC) {
@@ -61,18 +69,18 @@ export class Kask implements Service {
       timestamps,
       new CassandraProbeService(cassandra, RIGHT_CLOCK, settings),
     );
-    this.store = new LimitedSessionStore(
-      store,
-      new ConcurrencyLimitService(settings),
-      metric('kask_storage_operations_total'),
-      METRIC,
+    const results = metric('kask_storage_operations_total');
+    const namespaceMetrics = new NamespaceMetrics(METRIC, METRIC, METRIC, METRIC);
+    this.sessions = new SessionsService(
+      new SessionRepository(new InstrumentedSessionStore(store, results, METRIC), NO_ENCRYPTION, settings),
+      new NamespacesService(settings, namespaceMetrics),
+      namespaceMetrics,
+      { record: ignore } as never,
+      new LoadSheddingService(settings, results, METRIC),
+      timestamps,
+      settings,
     );
-    this.health = new StorageHealthIndicator(
-      this.store,
-      metric('kask_storage_up'),
-      logger,
-      undefined as never,
-    );
+    this.health = new StorageHealthIndicator(store, metric('kask_storage_up'), logger, undefined as never);
     void connection.onModuleInit().then(() => this.health.onApplicationBootstrap());
   }
 
@@ -80,20 +88,20 @@ export class Kask implements Service {
     return this.health.state.up;
   }
 
-  async get(key: string): Promise<Buffer | undefined> {
-    return (await this.store.get(this.row(key)))?.value;
+  get(key: string): Promise<Buffer | undefined> {
+    return valueOf(this.sessions.read({ key, namespace }));
   }
 
-  async renew(key: string): Promise<Buffer | undefined> {
-    return (await this.store.renew(this.row(key), DAY))?.value;
+  renew(key: string): Promise<Buffer | undefined> {
+    return valueOf(this.sessions.renew({ key, namespace }, DAY));
   }
 
   set(key: string, value: Buffer): Promise<void> {
-    return this.store.set(this.row(key), value, DAY);
+    return this.sessions.write({ key, namespace }, { value, ...DAY });
   }
 
   async delete(key: string, isFinal: boolean): Promise<boolean> {
-    return (await this.store.delete(this.row(key), { isFinal })) === 'ok';
+    return (await this.sessions.delete({ key, namespace }, { isFinal })) === 'ok';
   }
 
   shutDown(): Promise<void> {
@@ -107,9 +115,14 @@ export class Kask implements Service {
     if (this.cassandra.counts().deprioritized > 0) return 'has a deprioritized node';
     return this.pendingDeletes.count > 0 ? 'has pending deletes' : undefined;
   }
+}
 
-  private row(key: string): Row {
-    return { table: this.cassandra.defaultTable, key };
+async function valueOf(session: Promise<Session>): Promise<Buffer | undefined> {
+  try {
+    return (await session).value;
+  } catch (error) {
+    if (error instanceof ProblemException && error.type === 'not_found') return undefined;
+    throw error;
   }
 }
 

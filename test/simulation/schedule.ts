@@ -51,7 +51,7 @@ export function scheduleOf(seed: number): Schedule {
     datacenters,
     nodesPerDatacenter,
     hintsPerSecond: random.pick([1, 5, 1_000]),
-    processes: random.pick([1, 2]),
+    processes: random.pick(faults.some(({ kind }) => kind === 'surge') ? [1, 2, 8] : [1, 2]),
     sessions: random.pick([20, 100, 400]),
     perSecond: datacenters.map(() => perSecond),
     clientTimeoutMs: MEDIAWIKI_TIMEOUT_MS,
@@ -64,7 +64,7 @@ function randomFault(random: Random, nodesPerDatacenter: number): Omit<Fault, 'd
   const [min, max] = random.next() < LONG.share ? LONG.seconds : random.pick(SECONDS);
   const lasts = Math.round(random.between(min, max));
   if (kind === 'surge')
-    return { kind, lasts: Math.min(lasts, MAX_SURGE_SECONDS), load: random.pick([0.5, 0.8, 1.5]) };
+    return { kind, lasts: Math.min(lasts, MAX_SURGE_SECONDS), load: random.pick([0.5, 0.8, 1.5, 3, 10]) };
   if (!kind.startsWith('nodes')) return { kind, lasts };
   const nodes = Array.from({ length: nodesPerDatacenter }, (_, i) => i + 1);
   for (const count = random.pick([1, 2, nodes.length]); nodes.length > count;)

@@ -52,6 +52,7 @@ describe('Kask', () => {
   it.each<[string, Schedule]>([
     ['one node is frozen', light([eqiad('nodes frozen', [5, 15], ONE)])],
     ['one node of an idle process is frozen', light([eqiad('nodes frozen', [5, 15], ONE)], IDLE)],
+    ['one node of six is frozen', light([eqiad('nodes frozen', [5, 15], ONE)], { nodesPerDatacenter: 6 })],
     ['one node flaps', light([eqiad('nodes flapping', [5, 40], ONE)])],
     ['one coordinator answers Unavailable', light([eqiad('nodes parted from their peers', [5, 45], ONE)])],
     ['the process pauses', light([eqiad('process paused', [5, 2])])],
@@ -123,12 +124,6 @@ describe('Kask', () => {
     const { slow, failed } = await run(testbed([eqiad('deployment', [12, 0])]));
     expect(failed).toBe(0);
     expect(slow).toBeLessThanOrEqual(2 * 100);
-  });
-
-  it('loses no session in an overload, and does not fall back', async () => {
-    const { failed, wrong, fallbacks } = await run(testbed([eqiad('surge', [12, 15], { load: 3 })]));
-    expect(failed).toBeGreaterThan(0);
-    expect({ wrong, fallbacks }).toEqual({ wrong: 0, fallbacks: 0 });
   });
 
   it('sustains 80 % of the capacity while it is catching up', async () => {

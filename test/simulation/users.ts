@@ -4,6 +4,8 @@ import type { Service } from './service.js';
 import type { Site } from './site.js';
 
 const RECENT_LOGOUTS = 60;
+/** Timestamps do not order writes that arrive closer together. */
+const CLOCK_RESOLUTION_MS = 3;
 
 /** `failed` includes a client's timeout. `alive` is a session after its logout, and `undone` one after a final logout with 204. */
 export type Outcome = 'ok' | 'failed' | 'absent' | 'outdated' | 'alive' | 'undone';
@@ -28,7 +30,7 @@ interface Session {
   readonly key: string;
   /** Values are numbers that increase with each write. This is the last one that was acknowledged. */
   version: number;
-  /** The writes and the logout of a session do not overlap, because either of them could be the last. */
+  /** Whether a write is on its way to a process. Once it has arrived, a further write or logout may overlap it, and has to win. */
   isBusy: boolean;
   logout?: 'sent' | 'acknowledged' | 'final';
 }
@@ -99,13 +101,17 @@ export class Users {
     const version = ++this.counter;
     if (session.isBusy) return this.read(session, 'get');
     session.isBusy = true;
+    let hasArrived = false;
     const onEnd = (outcome: Outcome): void => {
-      session.isBusy = false;
-      if (outcome === 'ok') session.version = version;
+      if (!hasArrived) session.isBusy = false;
+      if (outcome === 'ok') session.version = Math.max(session.version, version);
     };
-    this.send({ operation: 'write', onEnd }, (service) =>
-      service.set(session.key, encode(version)).then(() => 'ok'),
-    );
+    this.send({ operation: 'write', onEnd }, (service) => {
+      const { clock } = this.options;
+      hasArrived = true;
+      clock.after(CLOCK_RESOLUTION_MS, clock.world, () => (session.isBusy = false));
+      return service.set(session.key, encode(version)).then(() => 'ok');
+    });
   }
 
   /** Every second logout is final. */

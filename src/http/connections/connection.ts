@@ -34,6 +34,9 @@ export interface ConnectionOptions {
   budget: MemoryBudget;
 }
 
+/** The part of a connection that decides whether its request may wait for the storage. */
+export type ClientConnection = Pick<HttpConnection, 'socket' | 'budgetedBytes'>;
+
 /** The connection of a client, from before its TLS handshake until it is closed. It serves one request at a time. */
 export class HttpConnection implements LimitedConnection {
   /** Can be 2: with TLS, the next request may arrive before Node.js reports that the previous response is written. */
@@ -76,9 +79,9 @@ export class HttpConnection implements LimitedConnection {
     return this.response !== undefined && isInProgress(this.response);
   }
 
-  /** Whether the current request needs more memory than each connection may use. */
-  get hasLargeHead(): boolean {
-    return this.reservedBytes > this.options.budget.options.freeBytes;
+  /** The memory that the current request takes from the shared budget; 0 unless its head is large. */
+  get budgetedBytes(): number {
+    return this.reservedBytes > this.options.budget.options.freeBytes ? this.reservedBytes : 0;
   }
 
   /** Whether the client has shown a certificate, or may still do so in a handshake that has begun. */

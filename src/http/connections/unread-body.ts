@@ -20,7 +20,7 @@ declare module 'fastify' {
 }
 
 interface Connection {
-  readonly hasLargeHead: boolean;
+  readonly budgetedBytes: number;
   close(reason: 'unread_body'): void;
 }
 
@@ -65,7 +65,7 @@ function limitRestOfBody(reply: FastifyReply, connection: Connection): void {
   const { raw: request, maxUnreadBytes = MAX_UNREAD_BYTES } = reply.request;
   discardBody(request, connection, maxUnreadBytes);
   // Node.js keeps the head until the body has ended, but the memory budget counts it only until the response.
-  if (connection.hasLargeHead) closeAfter(reply.raw);
+  if (connection.budgetedBytes > 0) closeAfter(reply.raw);
   // A faulty request, for example, closes the connection at once.
   if (reply.raw.hasHeader('connection')) return;
   if (Number(request.headers['content-length'] ?? Infinity) > maxUnreadBytes) closeAfter(reply.raw);

@@ -10,7 +10,6 @@ import { storageTestingModule } from '../../../test/harness/storage/storage-modu
 import { SessionHashService } from '../../logging/session-hash.service.js';
 import { cassandraTlsOptions } from '../storage/cassandra/connection/client-options.js';
 import { CredentialFilesService } from '../storage/cassandra/connection/credential-files.service.js';
-import { ConcurrencyLimitService } from '../storage/concurrency-limit.service.js';
 import { EncryptionKeysService } from '../storage/encryption/encryption-keys.service.js';
 import { storageMetrics } from '../storage/storage.metrics.js';
 import { tlsValidityMetrics } from './reload.metrics.js';
@@ -31,7 +30,7 @@ afterEach(async () => {
 afterAll(() => rmSync(certificates.directory, { recursive: true }));
 
 async function start(provider: Provider, settings?: object): Promise<TestingModule> {
-  const providers = [provider, ...tlsValidityMetrics, ConcurrencyLimitService, ...storageMetrics];
+  const providers = [provider, ...tlsValidityMetrics, ...storageMetrics];
   return (started = await storageTestingModule({ providers }, settings).compile());
 }
 

@@ -64,14 +64,14 @@ export class NamespacesService {
     }
   }
 
-  /** Runs a write like `run`, and within the write budget. A write that fails does not use the budget. */
-  async runWrite(namespace: NamespaceConfig, bytes: number, write: () => Promise<void>): Promise<void> {
+  /** Runs a write within the write budget. A write that fails does not use the budget. */
+  async withBudget(namespace: NamespaceConfig, bytes: number, write: () => Promise<void>): Promise<void> {
     // Checks again: the length may have been unknown before the body, and other writes may have used the budget.
     this.requireBudget(namespace, bytes);
     const budgets = this.budgets.get(namespace.name);
     budgets?.writes.take(bytes);
     try {
-      await this.run(namespace, 'set', write);
+      await write();
     } catch (error) {
       budgets?.writes.take(-bytes);
       throw error;

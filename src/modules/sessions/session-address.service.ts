@@ -4,6 +4,7 @@ import type { FastifyRequest } from 'fastify';
 import { isLocalHost } from '../../config/addresses.js';
 import { Settings } from '../../config/settings.js';
 import { pathOf } from '../../http/base-uris.service.js';
+import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { ProblemException } from '../../http/problems/problem.exception.js';
 import { refuseMethod } from '../../http/request-rules.js';
 import { NamespacesService } from '../namespaces/namespaces.service.js';
@@ -17,6 +18,7 @@ const OTHER_SITE = new ProblemException('forbidden', 'Pages of other sites have 
 export class SessionAddressService {
   constructor(
     private readonly namespaces: NamespacesService,
+    private readonly connections: ConnectionsService,
     private readonly settings: Settings,
   ) {}
 
@@ -32,7 +34,8 @@ export class SessionAddressService {
     if (request.routeOptions.url === `${baseUri}:key`) refuseQuery(request.url);
     const { key } = request.params as { key: string };
     validateKey(key);
-    return { key, namespace: this.namespaces.of(baseUri, key), trace: request.trace };
+    const connection = this.connections.of(request.raw);
+    return { key, namespace: this.namespaces.of(baseUri, key), trace: request.trace, connection };
   }
 
   /**

@@ -1,10 +1,15 @@
 import { Injectable } from '@nestjs/common';
+import { Settings } from '../../config/settings.js';
 import { ProblemException } from '../../http/problems/problem.exception.js';
 import { NamespacesService } from '../namespaces/namespaces.service.js';
 import { NamespaceMetrics } from '../namespaces/namespaces.metrics.js';
 import { RecentWritesService } from '../namespaces/recent-writes.service.js';
+import { LoadSheddingService } from '../storage/load-shedding.service.js';
 import { type SessionAddress, SessionRepository } from '../storage/session.repository.js';
 import type { DeleteOutcome, Session } from '../storage/session.store.js';
+import { storageTimeoutMs } from '../storage/storage-timeout.js';
+import type { Operation, Outcome } from '../storage/storage.metrics.js';
+import { TimestampsService } from '../storage/timestamps.service.js';
 
 const NOT_FOUND = new ProblemException('not_found');
 
@@ -36,11 +41,14 @@ export class SessionsService {
     private readonly namespaces: NamespacesService,
     private readonly metrics: NamespaceMetrics,
     private readonly recentWrites: RecentWritesService,
+    private readonly shedding: LoadSheddingService,
+    private readonly timestamps: TimestampsService,
+    private readonly settings: Settings,
   ) {}
 
   async read(address: SessionAddress): Promise<Session> {
     const { namespace } = address;
-    const session = await this.namespaces.run(namespace, 'get', () => this.repository.get(address));
+    const session = await this.run(address, { operation: 'get' }, (timed) => this.repository.get(timed));
     if (!session) throw NOT_FOUND;
     this.metrics.valueBytes.observe({ namespace: namespace.name, direction: 'read' }, session.value.length);
     return session;
@@ -49,7 +57,10 @@ export class SessionsService {
   async write(address: SessionAddress, { value, ttlSeconds }: Write): Promise<void> {
     const { namespace, key } = address;
     const bytes = storedBytes(key, value);
-    await this.namespaces.runWrite(namespace, bytes, () => this.repository.set(address, value, ttlSeconds));
+    // Taken before any wait. Otherwise, this write could undo a logout that arrives meanwhile, at any process.
+    const timestamp = this.timestamps.next();
+    const write = (timed: SessionAddress) => this.repository.set(timed, value, { ttlSeconds, timestamp });
+    await this.namespaces.withBudget(namespace, bytes, () => this.run(address, { operation: 'set', valueBytes: value.length }, write));
     this.metrics.valueBytes.observe({ namespace: namespace.name, direction: 'written' }, value.length);
     this.recentWrites.record(key, value.length, namespace.name);
   }
@@ -61,20 +72,35 @@ export class SessionsService {
   async renew(address: SessionAddress, { ttlSeconds }: Renewal): Promise<Session> {
     const { namespace, key } = address;
     const refusal = this.namespaces.refusalOfRenewals(namespace);
-    const session = await this.namespaces.run(namespace, 'renew', () => {
-      if (!refusal) return this.repository.renew(address, ttlSeconds);
-      return this.repository.checkAndRenew(address, ttlSeconds, (stored) => {
+    const session = await this.run(address, { operation: 'renew' }, async (timed) => {
+      if (refusal) {
+        const stored = await this.repository.get(timed);
+        if (!stored) return undefined;
         if (!isDue(stored, ttlSeconds)) throw refusal;
-      });
+      }
+      return this.repository.renew(timed, ttlSeconds);
     });
     if (!session) throw NOT_FOUND;
     if (!refusal) this.namespaces.chargeRenewals(namespace, storedBytes(key, session.value));
     return session;
   }
 
-  /** Resolves for an absent session too. A delete is pending until every datacenter has acknowledged it. */
+  /** Resolves for an absent session too. A delete never waits, and is pending until every datacenter has acknowledged it. */
   delete(address: SessionAddress, deletion: Deletion): Promise<DeleteOutcome> {
     return this.namespaces.run(address.namespace, 'delete', () => this.repository.delete(address, deletion));
+  }
+
+  /** Runs a request within the limits of its namespace and of the storage. One deadline covers the wait and all its rows. */
+  private run<T extends Outcome>(
+    address: SessionAddress,
+    { operation, valueBytes }: { operation: Operation; valueBytes?: number },
+    execute: (timed: SessionAddress) => Promise<T>,
+  ): Promise<T> {
+    const deadline = performance.now() + storageTimeoutMs(this.settings);
+    const request = { operation, valueBytes, deadline, connection: address.connection };
+    return this.namespaces.run(address.namespace, operation, () =>
+      this.shedding.run(request, () => execute({ ...address, deadline })),
+    );
   }
 }
 

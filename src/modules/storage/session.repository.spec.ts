@@ -146,6 +146,17 @@ describe('SessionRepository', () => {
       expect(await get(late)).toBe('new');
     });
 
+    it('keeps the order of two writes if the first waits until writes go to the new place', async () => {
+      const now = Date.now();
+      const sessions = open({
+        ...places,
+        previous: { ...places.previous, until: new Date(now).toISOString() },
+      });
+      await openEarly(places).set(KEY, Buffer.from('second'), { ...DAY, timestamp: (now - 1) * 1_000 });
+      await sessions.set(KEY, Buffer.from('first'), { ...DAY, timestamp: (now - 2) * 1_000 });
+      expect(await get(sessions)).toBe('second');
+    });
+
     it('never undoes a delete by a renewal', async () => {
       const [early, sessions] = [openEarly(places), open(places)];
       const before = open(places.previous!);

@@ -2,7 +2,7 @@ import { Injectable } from '@nestjs/common';
 import { RENEWALS_STAY_MS } from '../../config/sections/namespace-settings.js';
 import { longestTtl, type NamespaceConfig, namespacesOf } from '../../config/namespaces/namespaces.js';
 import { Settings } from '../../config/settings.js';
-import type { RequestTrace } from '../tracing/request-trace.js';
+import type { ClientConnection } from '../../http/connections/connection.js';
 import { DecryptionError } from './encryption/encrypted-row.js';
 import { EncryptionKeysService } from './encryption/encryption-keys.service.js';
 import {
@@ -10,17 +10,16 @@ import {
   type ReadOptions,
   type Session,
   SessionStore,
-  type WriteOptions,
+  type SetOptions,
 } from './session.store.js';
-import { storageTimeoutMs, withTimeout } from './storage-timeout.js';
 import { type Place, rowsOf, type SessionRow } from './session-rows.js';
 
 /** The session of a request. */
-export interface SessionAddress {
+export interface SessionAddress extends ReadOptions {
   /** The decoded session key. It is a credential, so no log, metric, trace or error may contain it. */
   readonly key: string;
   readonly namespace: NamespaceConfig;
-  readonly trace?: RequestTrace;
+  readonly connection?: ClientConnection;
 }
 
 interface Location {
@@ -47,14 +46,12 @@ const EXPIRY_MARGIN_SECONDS = 5;
 export class SessionRepository {
   /** By the name of the namespace. */
   private readonly locations = new Map<string, Location>();
-  private readonly timeoutMs: number;
 
   constructor(
     private readonly store: SessionStore,
     private readonly keyFiles: EncryptionKeysService,
     settings: Settings,
   ) {
-    this.timeoutMs = storageTimeoutMs(settings);
     for (const { name, table, key_file, previous } of namespacesOf(settings)) {
       const writtenFrom = previous ? Date.parse(previous.until) : 0;
       const places = [{ table, keyFile: keyFiles.open(key_file), writtenFrom }];
@@ -65,90 +62,61 @@ export class SessionRepository {
     }
   }
 
-  get(address: SessionAddress): Promise<Session | undefined> {
-    return this.withRows(address, async (rows, options) => {
-      for (const row of rows) {
-        const stored = await this.store.get(row, options);
-        // The search ends here even if the value cannot be decrypted and counts as absent, because an older row has an outdated
-        // value.
-        if (stored) return this.decrypt(row, stored);
-      }
-      return undefined;
-    });
+  async get(address: SessionAddress): Promise<Session | undefined> {
+    for (const row of this.rowsOf(address)) {
+      const stored = await this.store.get(row, optionsOf(address));
+      // The search ends here even if the value cannot be decrypted and counts as absent, because an older row has an outdated
+      // value.
+      if (stored) return this.decrypt(row, stored);
+    }
+    return undefined;
   }
 
-  set(address: SessionAddress, value: Buffer, ttlSeconds: number): Promise<void> {
-    return this.withRows(address, async (rows, options) => {
-      const written = writtenIndex(rows);
-      const row = rows[written]!;
-      const alsoDelete = rows.slice(0, written).reverse();
-      await this.store.set(row, row.encrypt(value), { ttlSeconds, alsoDelete, ...options });
-      await this.limitTtl(address, rows.slice(written + 1), { ttlSeconds, ...options });
-    });
+  async set(address: SessionAddress, value: Buffer, { ttlSeconds, timestamp }: SetOptions): Promise<void> {
+    const rows = this.rowsOf(address);
+    // A write that has waited must not go to a newer place than the writes that arrived after it.
+    const written = writtenIndex(rows, timestamp && timestamp / 1_000);
+    const row = rows[written]!;
+    const alsoDelete = rows.slice(0, written).reverse();
+    await this.store.set(row, row.encrypt(value), { ttlSeconds, timestamp, alsoDelete, ...optionsOf(address) });
+    await this.limitTtl(address, rows.slice(written + 1), ttlSeconds);
   }
 
   /**
    * Encrypts the session again and moves it to the row for writes, unless it is in a newer one. Otherwise, a session that is renewed
    * but never written would stay in the previous place forever.
    */
-  renew(address: SessionAddress, ttlSeconds: number): Promise<Session | undefined> {
-    return this.withRows(address, async (rows, options) => {
-      const written = writtenIndex(rows, Date.now() - RENEWALS_STAY_MS);
-      for (const [i, row] of rows.entries()) {
-        const target = Math.min(i, written);
-        const rewrite = (stored: Buffer) => reencrypt(stored, row, rows[target]!);
-        const renewed = await this.store.renew(row, { ttlSeconds, rewrite, ...options });
-        if (!renewed) continue;
-        await this.limitTtl(address, rows.slice(target + 1), { ttlSeconds, ...options });
-        return this.decrypt(row, renewed);
-      }
-      return undefined;
-    });
+  async renew(address: SessionAddress, ttlSeconds: number): Promise<Session | undefined> {
+    const rows = this.rowsOf(address);
+    const written = writtenIndex(rows, Date.now() - RENEWALS_STAY_MS);
+    for (const [i, row] of rows.entries()) {
+      const target = Math.min(i, written);
+      const rewrite = (stored: Buffer) => reencrypt(stored, row, rows[target]!);
+      const renewed = await this.store.renew(row, { ttlSeconds, rewrite, ...optionsOf(address) });
+      if (!renewed) continue;
+      await this.limitTtl(address, rows.slice(target + 1), ttlSeconds);
+      return this.decrypt(row, renewed);
+    }
+    return undefined;
   }
 
-  /** Reads a session, and renews it unless `check` throws. One time limit covers both steps. */
-  checkAndRenew(
-    address: SessionAddress,
-    ttlSeconds: number,
-    check: (stored: Session) => void,
-  ): Promise<Session | undefined> {
-    const renewal = this.get(address).then((stored) => {
-      if (!stored) return undefined;
-      check(stored);
-      return this.renew(address, ttlSeconds);
-    });
-    return withTimeout(renewal, this.timeoutMs, 'the storage was too slow to read and renew the session');
+  delete(address: SessionAddress, { isFinal = false } = {}): Promise<DeleteOutcome> {
+    const [newest, ...older] = this.rowsOf(address);
+    return this.store.delete(newest!, { isFinal, alsoDelete: older.reverse(), trace: address.trace });
   }
 
-  delete({ key, namespace, trace }: SessionAddress, { isFinal = false } = {}): Promise<DeleteOutcome> {
-    const [newest, ...older] = rowsOf(key, this.locationOf(namespace).places);
-    // No time limit here: it would turn a pending delete into a timeout.
-    return this.store.delete(newest!, { isFinal, alsoDelete: older.reverse(), trace });
+  private locationOf({ namespace }: SessionAddress): Location {
+    return this.locations.get(namespace.name)!;
   }
 
-  private locationOf({ name }: NamespaceConfig): Location {
-    return this.locations.get(name)!;
-  }
-
-  /** Runs an operation on the rows of a session, with one time limit for all. For a single row, that of the store suffices. */
-  private withRows<T>(
-    { key, namespace, trace }: SessionAddress,
-    operation: (rows: SessionRow[], options: ReadOptions) => Promise<T>,
-  ): Promise<T> {
-    const rows = rowsOf(key, this.locationOf(namespace).places);
-    if (rows.length === 1) return operation(rows, { trace });
-    const requestDeadline = performance.now() + this.timeoutMs;
-    const reason = 'the storage was too slow for all rows that may contain the session';
-    return withTimeout(operation(rows, { requestDeadline, trace }), this.timeoutMs, reason);
+  private rowsOf(address: SessionAddress): SessionRow[] {
+    return rowsOf(address.key, this.locationOf(address).places);
   }
 
   /** Older rows must not outlive the newer one: the session would reappear with an old value. */
-  private async limitTtl(
-    { namespace }: SessionAddress,
-    rows: SessionRow[],
-    { ttlSeconds, ...options }: WriteOptions,
-  ): Promise<void> {
-    if (ttlSeconds === 0 || ttlSeconds >= this.locationOf(namespace).maxTtlSeconds) return;
+  private async limitTtl(address: SessionAddress, rows: SessionRow[], ttlSeconds: number): Promise<void> {
+    if (ttlSeconds === 0 || ttlSeconds >= this.locationOf(address).maxTtlSeconds) return;
+    const options = optionsOf(address);
     const longest = Math.max(1, ttlSeconds - EXPIRY_MARGIN_SECONDS);
     for (const row of rows) {
       const stored = await this.store.get(row, options);
@@ -172,6 +140,11 @@ export class SessionRepository {
       return undefined;
     }
   }
+}
+
+/** The store must not get the session key, which encryption hides from it. */
+function optionsOf({ deadline, trace }: SessionAddress): ReadOptions {
+  return { deadline, trace };
 }
 
 /** Returns the index of the row to which sessions are written at the given time. */

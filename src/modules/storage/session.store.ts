@@ -27,10 +27,8 @@ export interface Session {
 export interface ReadOptions {
   /** The trace of the request, which gets a span for each statement that is sent to Cassandra. */
   readonly trace?: RequestTrace;
-  /** When a request with several operations times out, by `performance.now()`. Optional statements have to end well before. */
-  readonly requestDeadline?: number;
-  /** Whether optional statements could cause other operations to be rejected. */
-  readonly isBusy?: boolean;
+  /** When the request times out, by `performance.now()`. By default, the operation has the whole time of a request. */
+  readonly deadline?: number;
 }
 
 export interface DeleteOptions extends Pick<ReadOptions, 'trace'> {
@@ -46,6 +44,8 @@ export interface WriteOptions extends ReadOptions {
 }
 
 export interface SetOptions extends WriteOptions {
+  /** When the write has arrived, from TimestampsService. The default is the present time. */
+  readonly timestamp?: number;
   /** Rows to delete, in this order, after the value is stored. Later writes to them are not affected. */
   readonly alsoDelete?: readonly Row[];
 }
@@ -59,7 +59,7 @@ export interface RenewOptions extends WriteOptions {
 export type DeleteOutcome = 'ok' | 'pending';
 
 /**
- * Stores sessions in rows. StorageModule provides LimitedSessionStore for this class.
+ * Stores sessions in rows. StorageModule provides InstrumentedSessionStore for this class.
  * `test/contract` tests every implementation against these rules:
  * - A key is 1 to 1,024 bytes of UTF-8. A value is any sequence of bytes.
  * - A write resolves when it is durable. Every read that starts later sees it, unless the row is closed.
@@ -70,7 +70,7 @@ export type DeleteOutcome = 'ok' | 'pending';
 export abstract class SessionStore {
   abstract get(row: Row, options?: ReadOptions): Promise<Session | undefined>;
 
-  /** Stores a session, whether it exists or not. The last write wins. */
+  /** Stores a session, whether it exists or not. Of all writes and deletes, the one that has arrived last wins. */
   abstract set(row: Row, value: Buffer, options: SetOptions): Promise<void>;
 
   /**

@@ -1,6 +1,5 @@
 import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric } from '../metrics/reload.metrics.js';
-import { ConcurrencyLimitService } from './concurrency-limit.service.js';
 import type { DeleteOutcome, Session } from './session.store.js';
 
 export const OPERATIONS = ['get', 'set', 'renew', 'delete'] as const;
@@ -29,11 +28,7 @@ export const storageMetrics = [
   }),
   makeGaugeProvider({
     name: 'kask_storage_operations_limit',
-    help: 'Concurrent reads and writes allowed; more are rejected. Adapts to the latency of the storage',
-    inject: [ConcurrencyLimitService],
-    collect(limit: ConcurrencyLimitService) {
-      this.set(limit.max);
-    },
+    help: 'Concurrent reads and writes allowed; more wait, or are rejected',
   }),
   // EncryptionKeysService registers these two if there is a key file.
   makeCounterProvider({

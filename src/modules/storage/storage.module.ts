@@ -2,12 +2,13 @@ import { type DynamicModule, Module, type Provider, type Type } from '@nestjs/co
 import { SettingsModule } from '../../config/settings.module.js';
 import type { Settings } from '../../config/settings.js';
 import { LoggingModule } from '../../logging/logging.module.js';
-import { ConcurrencyLimitService } from './concurrency-limit.service.js';
+import { LoadSheddingService } from './load-shedding.service.js';
 import { EncryptionKeysService } from './encryption/encryption-keys.service.js';
-import { BACKING_STORE, LimitedSessionStore } from './limited-session.store.js';
+import { BACKING_STORE, InstrumentedSessionStore } from './instrumented-session.store.js';
 import { SessionRepository } from './session.repository.js';
 import { SessionStore } from './session.store.js';
 import { storageMetrics } from './storage.metrics.js';
+import { TimestampsService } from './timestamps.service.js';
 
 @Module({})
 class BackingStoreModule {}
@@ -17,19 +18,20 @@ class BackingStoreModule {}
   imports: [SettingsModule, LoggingModule],
   providers: [
     SessionRepository,
-    { provide: SessionStore, useClass: LimitedSessionStore },
-    ConcurrencyLimitService,
+    { provide: SessionStore, useClass: InstrumentedSessionStore },
+    LoadSheddingService,
+    TimestampsService,
     EncryptionKeysService,
     ...storageMetrics,
   ],
-  exports: [SessionRepository, SessionStore],
+  exports: [SessionRepository, SessionStore, LoadSheddingService, TimestampsService],
 })
 export class StorageModule {
   /** Opens the store that the setting `storage` selects, and makes its providers global. Only AppModule calls this. */
   static async forRoot(storage: Settings['storage']): Promise<DynamicModule> {
     const [Store, ...dependencies] = await STORES[storage]();
     const providers = [{ provide: BACKING_STORE, useExisting: Store }, Store, ...dependencies];
-    return { module: BackingStoreModule, global: true, providers, exports: providers };
+    return { module: BackingStoreModule, global: true, imports: [StorageModule], providers, exports: providers };
   }
 }
 

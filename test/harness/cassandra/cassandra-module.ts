@@ -4,6 +4,7 @@ import { PinoLogger } from 'nestjs-pino';
 import { register } from 'prom-client';
 import { Settings } from '../../../src/config/settings.js';
 import { cassandraProviders } from '../../../src/modules/storage/cassandra/cassandra.providers.js';
+import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';
 
 export interface LoggedLine {
   level: string;
@@ -17,6 +18,7 @@ export function cassandraModule(settings = new Settings(), lines: LoggedLine[] =
   const logger = { debug: log('debug'), info: log('info'), warn: log('warn'), error: log('error') };
   const providers: Provider[] = [
     ...cassandraProviders,
+    TimestampsService,
     { provide: Settings, useValue: settings },
     { provide: PinoLogger, useValue: { ...logger, logger, runInContext: (run: () => unknown) => run() } },
   ];

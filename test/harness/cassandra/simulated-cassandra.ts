@@ -8,7 +8,7 @@ import { PendingDeletesService } from '../../../src/modules/storage/cassandra/pe
 import { ReadConfirmationService } from '../../../src/modules/storage/cassandra/read-confirmation.service.js';
 import type { SelectedColumns, StatementRequest } from '../../../src/modules/storage/cassandra/statements.js';
 import { rowId } from '../../../src/modules/storage/session.store.js';
-import { TimestampsService } from '../../../src/modules/storage/cassandra/timestamps.service.js';
+import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';
 import { TABLES } from '../storage/stored-sessions.js';
 
 const TTL_SECONDS = 86_400;

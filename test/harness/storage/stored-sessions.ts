@@ -3,10 +3,15 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { namespacesOf } from '../../../src/config/namespaces/namespaces.js';
 import { Settings } from '../../../src/config/settings.js';
-import { ConcurrencyLimitService } from '../../../src/modules/storage/concurrency-limit.service.js';
 import { EncryptionKeysService } from '../../../src/modules/storage/encryption/encryption-keys.service.js';
 import { SessionRepository } from '../../../src/modules/storage/session.repository.js';
-import type { Row, SessionStore, WriteOptions } from '../../../src/modules/storage/session.store.js';
+import type {
+  Row,
+  SessionStore,
+  SetOptions,
+  WriteOptions,
+} from '../../../src/modules/storage/session.store.js';
+import { storageTimeoutMs } from '../../../src/modules/storage/storage-timeout.js';
 import { storageMetrics } from '../../../src/modules/storage/storage.metrics.js';
 import { KeyFileWriter } from './key-file-writer.js';
 import { storageTestingModule } from './storage-module.js';
@@ -45,7 +50,7 @@ export class SessionProcesses {
     store: SessionStore,
     tables: readonly [string, string] = TABLES,
   ): Promise<SessionProcesses> {
-    const providers = [EncryptionKeysService, ConcurrencyLimitService, ...storageMetrics];
+    const providers = [EncryptionKeysService, ...storageMetrics];
     const module = await storageTestingModule({ providers }).compile();
     return new SessionProcesses(store, tables, module.get(EncryptionKeysService));
   }
@@ -56,12 +61,16 @@ export class SessionProcesses {
     const settings = Object.assign(new Settings(), changes, { namespaces: { own, ...changes.namespaces } });
     const repository = new SessionRepository(this.store, this.keyFiles, settings);
     const namespace = namespacesOf(settings)[0]!;
+    const at = (key: string) => ({
+      key,
+      namespace,
+      deadline: changes.request_timeout_ms && performance.now() + storageTimeoutMs(settings),
+    });
     return {
-      get: (key: string) => repository.get({ key, namespace }),
-      set: (key: string, value: Buffer, { ttlSeconds }: WriteOptions) =>
-        repository.set({ key, namespace }, value, ttlSeconds),
-      renew: (key: string, { ttlSeconds }: WriteOptions) => repository.renew({ key, namespace }, ttlSeconds),
-      delete: (key: string, options?: { isFinal: boolean }) => repository.delete({ key, namespace }, options),
+      get: (key: string) => repository.get(at(key)),
+      set: (key: string, value: Buffer, options: SetOptions) => repository.set(at(key), value, options),
+      renew: (key: string, { ttlSeconds }: WriteOptions) => repository.renew(at(key), ttlSeconds),
+      delete: (key: string, options?: { isFinal: boolean }) => repository.delete(at(key), options),
     };
   }
 

@@ -14,7 +14,7 @@ import { CassandraProbeService } from './cassandra-probe.service.js';
 import { CassandraService, type Limits } from './cassandra.service.js';
 import { FINAL, PendingDeletesService } from './pending-deletes.service.js';
 import { ReadConfirmationService } from './read-confirmation.service.js';
-import { TimestampsService } from './timestamps.service.js';
+import { TimestampsService } from '../timestamps.service.js';
 
 /**
  * Share of the time limit of a delete for reading the write times of its rows. With the default limit, this leaves the read
@@ -36,7 +36,7 @@ const DELETE_INTERVAL_MS = 100;
  * levels: reads and writes wait for a quorum of the local datacenter, deletes for one of every datacenter.
  *
  * Cassandra keeps the write with the latest timestamp, in whatever order writes arrive. This class sets the timestamps
- * (ADR 0023): the present time for `set` and `delete`, that of the stored value for `renew`, and hours ahead for a final delete.
+ * (ADR 0023): the time of arrival for `set` and `delete`, that of the stored value for `renew`, and hours ahead for a final delete.
  */
 @Injectable()
 export class CassandraSessionStore extends SessionStore {
@@ -50,20 +50,19 @@ export class CassandraSessionStore extends SessionStore {
     super();
   }
 
-  get(row: Row, options?: ReadOptions): Promise<Session | undefined> {
-    const limits = { ...options, deadline: this.newDeadline() };
-    return this.confirmation.read('get', row, limits) as Promise<Session | undefined>;
+  get(row: Row, options: ReadOptions = {}): Promise<Session | undefined> {
+    return this.confirmation.read('get', row, this.limitsOf(options)) as Promise<Session | undefined>;
   }
 
   async set(row: Row, value: Buffer, options: SetOptions): Promise<void> {
-    const { ttlSeconds, alsoDelete = [], trace } = options;
-    const timestamp = this.timestamps.next();
-    await this.cassandra.run({ statement: 'set', row, values: [value, ttlSeconds], timestamp }, { trace });
+    const { ttlSeconds, alsoDelete = [], timestamp = this.timestamps.next() } = options;
+    const limits = this.limitsOf(options);
+    await this.cassandra.run({ statement: 'set', row, values: [value, ttlSeconds], timestamp }, limits);
     for (const other of alsoDelete) {
       // Most of these rows are absent, and a read costs less than a delete in every datacenter. A pending delete is enough: the
       // other datacenters may not have the new value yet either.
-      if (await this.get(other, options))
-        await this.pendingDeletes.delete(other, { timestamp, deadline: this.newDeadline(), trace });
+      if (await this.get(other, limits))
+        await this.pendingDeletes.delete(other, { ...limits, timestamp });
     }
   }
 
@@ -72,9 +71,9 @@ export class CassandraSessionStore extends SessionStore {
    * wins, even if it reaches a replica before the renewal (ADR 0013).
    */
   async renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
-    const { ttlSeconds, rewrite, trace } = options;
-    const limits = { deadline: this.newDeadline(), trace };
-    const found = await this.confirmation.read('getWritten', row, { ...options, ...limits });
+    const { ttlSeconds, rewrite } = options;
+    const limits = this.limitsOf(options);
+    const found = await this.confirmation.read('getWritten', row, limits);
     if (!found?.value) return undefined;
     const { value, writtenAt = 0 } = found;
     const timestamp = writtenAt + 1;
@@ -89,8 +88,8 @@ export class CassandraSessionStore extends SessionStore {
   }
 
   async delete(row: Row, options: DeleteOptions = {}): Promise<DeleteOutcome> {
-    const { isFinal, alsoDelete = [], trace } = options;
-    const limits = { deadline: this.newDeadline(), trace };
+    const { isFinal, alsoDelete = [] } = options;
+    const limits = this.limitsOf(options);
     const rows = [...alsoDelete, row];
     let timestamp: number;
     try {
@@ -136,7 +135,7 @@ export class CassandraSessionStore extends SessionStore {
     return (await this.cassandra.run({ statement: 'getWriteTime', row }, limits))?.writtenAt ?? 0;
   }
 
-  private newDeadline(): number {
-    return performance.now() + this.cassandra.timeoutMs;
+  private limitsOf({ deadline = performance.now() + this.cassandra.timeoutMs, trace }: ReadOptions): Limits {
+    return { deadline, trace };
   }
 }

@@ -10,7 +10,6 @@ import { ClusterConnectionService } from './connection/cluster-connection.servic
 import { CredentialFilesService } from './connection/credential-files.service.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
 import { ReadConfirmationService } from './read-confirmation.service.js';
-import { TimestampsService } from './timestamps.service.js';
 
 /** The store, followed by its dependencies. */
 export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
@@ -19,7 +18,6 @@ export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   PendingDeletesService,
   CassandraProbeService,
   ClusterClockService,
-  TimestampsService,
   CassandraService,
   ClusterConnectionService,
   CredentialFilesService,

@@ -59,8 +59,10 @@ export class CassandraService implements OnApplicationShutdown {
   readonly failover: Failover = new Failover({
     local: () => this.connection.localDatacenter(),
     remotes: () => this.connection.client && this.connection.remoteDatacenters(),
-    areLocalNodesSilent: (forMs) =>
-      this.coordinatorsIn(this.connection.localDatacenter())?.areSilent(forMs) ?? false,
+    areLocalNodesSilent: (forMs) => {
+      const nodes = this.coordinatorsIn(this.connection.localDatacenter());
+      return nodes !== undefined && (nodes.areSilent(forMs) || nodes.mayLackQuorum);
+    },
     hasResponsiveNode: () =>
       this.coordinatorsInUse()
         ?.available()

@@ -1,8 +1,10 @@
 import { describeProbeError, StorageError } from '../storage-error.js';
 import { DatacenterDownError } from './cassandra-errors.js';
 
-/** The interval of the probes, and their time limit. The constants that count probes are therefore also times in seconds. */
+/** The interval of the probes, and their time limit in a fallback. The constants that count probes are therefore also times in seconds. */
 const PROBE_MS = 1_000;
+/** Cassandra's own limit for a write. Overloaded nodes can take more than a second, and still replicate. */
+const REPLICATION_TIMEOUT_MS = 2_000;
 /** Replication counts as failing after so many failed probes in a row. Single ones also fail when one node dies. */
 const MAX_FAILED_PROBES = 3;
 /** The limits of the backlog after an outage. Second reads cover the hints that take longer. */
@@ -30,6 +32,7 @@ export interface FailoverOptions {
   local(): string;
   /** Returns the other datacenters that may get statements, or nothing before the first connection. */
   remotes(): readonly string[] | undefined;
+  /** Returns whether all local nodes are silent, or enough of them to leave some rows without a quorum. */
   areLocalNodesSilent(forMs: number): boolean;
   /** Returns whether a node of the datacenter in use answers quickly. */
   hasResponsiveNode(): boolean;
@@ -155,7 +158,7 @@ export class Failover {
     const remotes = options.remotes();
     if (!remotes) return;
     if (remotes.length === 0) return this.enter('local', 'there is no other datacenter');
-    const deadline = performance.now() + PROBE_MS;
+    const deadline = performance.now() + (remote ? PROBE_MS : REPLICATION_TIMEOUT_MS);
     const [failure, localFailure] = await Promise.all([
       failureOf(options.probeReplication(deadline)),
       remote && failureOf(options.probeLocalNodes(deadline)),

@@ -10,7 +10,7 @@ import { StorageError } from '../storage-error.js';
 import { isMissingGrant } from './cassandra-errors.js';
 import { CassandraService, type Limits, type RunOptions } from './cassandra.service.js';
 import type { StatementRequest } from './statements.js';
-import { TimestampsService } from './timestamps.service.js';
+import { TimestampsService } from '../timestamps.service.js';
 
 /** The timestamp of a final delete. It is later than every other one, and each attempt replaces it with a time hours ahead. */
 export const FINAL = Infinity;

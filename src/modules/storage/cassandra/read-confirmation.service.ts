@@ -1,7 +1,7 @@
 import { Injectable } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { Counter } from 'prom-client';
-import type { ReadOptions, Row } from '../session.store.js';
+import type { Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService, type Limits } from './cassandra.service.js';
 import type { SelectedColumns } from './statements.js';
@@ -10,8 +10,8 @@ const TIMEOUT_MS = 1_000;
 /** A second read gets at most this share of the time that its request has left, because more statements may follow. */
 const DEADLINE_SHARE = 0.5;
 /**
- * The usual limit is enough for 80 reads a second with datacenters that are 60 ms apart. That many would overload busy nodes, or fill a
- * lowered concurrency limit. Hits then leave room for misses, because a wrong miss logs a user out.
+ * The usual limit is enough for 80 reads a second with datacenters that are 60 ms apart. That many would overload busy nodes.
+ * Hits then leave room for misses, because a wrong miss logs a user out.
  */
 const MAX_RUNNING = { usual: 16, busy: { hits: 3, misses: 4 } };
 /** The local nodes count as busy if the first read takes longer. */
@@ -49,24 +49,24 @@ export class ReadConfirmationService {
   }
 
   /** Reads a row at LOCAL_QUORUM, and confirms the answer if necessary. Rejects only if that first read fails. */
-  async read(statement: 'get' | 'getWritten', row: Row, limits: Limits & ReadOptions): Promise<Found> {
+  async read(statement: 'get' | 'getWritten', row: Row, limits: Limits): Promise<Found> {
     const { cassandra } = this;
     const start = performance.now();
     const first = cassandra.failover.confirmsReads ? 'getWritten' : statement;
     const local = await cassandra.run({ statement: first, row }, limits);
     if (!cassandra.failover.confirmsReads) return local;
     const isSlow = ++this.reads > FIRST_READS && performance.now() - start > BUSY_MS;
-    const limit = isSlow || limits.isBusy ? MAX_RUNNING.busy[local ? 'hits' : 'misses'] : MAX_RUNNING.usual;
+    const limit = isSlow ? MAX_RUNNING.busy[local ? 'hits' : 'misses'] : MAX_RUNNING.usual;
     if (this.running < limit) return this.confirm(local, row, limits);
     this.outcomes.inc({ outcome: 'skipped' });
     return local;
   }
 
-  private async confirm(local: Found, row: Row, limits: Limits & ReadOptions): Promise<Found> {
+  private async confirm(local: Found, row: Row, limits: Limits): Promise<Found> {
     const { cassandra } = this;
-    const { requestDeadline = limits.deadline, trace } = limits;
+    const { trace } = limits;
     const now = performance.now();
-    const deadline = now + Math.min((requestDeadline - now) * DEADLINE_SHARE, TIMEOUT_MS);
+    const deadline = now + Math.min((limits.deadline - now) * DEADLINE_SHARE, TIMEOUT_MS);
     this.running++;
     try {
       const merged = await cassandra.run({ statement: 'getEverywhere', row }, { deadline, trace });

@@ -22,6 +22,7 @@ import { withTimeout, storageTimeoutMs } from '../storage-timeout.js';
 import { freeBytesOf } from './disk-space.js';
 import { type Environment, openEnvironment, rowKey, rowRange } from './environment.js';
 import { ExpirySweeper } from './expiry-sweeper.js';
+import { WriteOrder } from './write-order.js';
 import { type Change, WriteQueue } from './write-queue.js';
 
 /** EX_IOERR of sysexits.h. */
@@ -41,6 +42,7 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
   private readonly environment: Environment;
   private readonly writes: WriteQueue;
   private readonly sweeper: ExpirySweeper;
+  private readonly order: WriteOrder;
 
   constructor(
     settings: Settings,
@@ -49,6 +51,7 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
   ) {
     super();
     this.timeoutMs = storageTimeoutMs(settings);
+    this.order = new WriteOrder(this.timeoutMs);
     this.environment = openEnvironment(path.resolve(settings.embedded.path));
     this.writes = new WriteQueue(this.environment);
     const warn = onceAMinute((reason) => logger.warn({ msg: 'cannot delete expired sessions', reason }));
@@ -63,16 +66,22 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
     return this.read(rowKey(row));
   }
 
-  set(row: Row, value: Buffer, { ttlSeconds, alsoDelete = [] }: SetOptions): Promise<void> {
-    return this.write((space) => {
+  async set(row: Row, value: Buffer, options: SetOptions): Promise<void> {
+    const { ttlSeconds, alsoDelete = [], deadline = this.newDeadline() } = options;
+    // An overtaken write counts as replaced at once, so it succeeds or fails with the later one.
+    const later = this.order.findLater([row, ...alsoDelete], deadline);
+    if (later) return void (await later.done);
+    const done = this.write((space) => {
       if (this.read(closedKey(row))) return;
       space.reserveForValue(value.length, alsoDelete.length);
       this.put(rowKey(row), value, ttlSeconds);
       for (const each of alsoDelete) this.environment.sessions.removeSync(rowKey(each));
-    });
+    }, deadline);
+    this.order.record([row], { deadline, done });
+    return done;
   }
 
-  renew(row: Row, { ttlSeconds, rewrite }: RenewOptions): Promise<Session | undefined> {
+  renew(row: Row, { ttlSeconds, rewrite, deadline }: RenewOptions): Promise<Session | undefined> {
     const key = rowKey(row);
     return this.write((space) => {
       const value = this.read(key)?.value;
@@ -85,12 +94,12 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
         this.put(targetKey, target.value, ttlSeconds);
       }
       return { value, ttlSeconds };
-    });
+    }, deadline);
   }
 
   delete(row: Row, { isFinal, alsoDelete = [] }: DeleteOptions = {}): Promise<DeleteOutcome> {
     const rows = [...alsoDelete, row];
-    return this.write((space) => {
+    const done = this.write<DeleteOutcome>((space) => {
       // The row of a closed key replaces that of its session. If there is no row to replace, the new one counts as a value,
       // so that it cannot use up the disk space that is kept for logouts.
       const hasRow = (each: Row) => this.read(rowKey(each)) ?? this.read(closedKey(each));
@@ -103,6 +112,8 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
       }
       return 'ok';
     });
+    this.order.record(rows, { deadline: this.newDeadline(), done });
+    return done;
   }
 
   async probe(): Promise<void> {
@@ -142,10 +153,14 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
     );
   }
 
-  private async write<T>(change: Change<T>): Promise<T> {
+  private newDeadline(): number {
+    return performance.now() + this.timeoutMs;
+  }
+
+  private async write<T>(change: Change<T>, deadline = this.newDeadline()): Promise<T> {
     try {
       const reason = 'the disk of the embedded store is too slow; the write may still happen';
-      return await withTimeout(this.writes.write(change), this.timeoutMs, reason);
+      return await withTimeout(this.writes.write(change), Math.max(deadline - performance.now(), 0), reason);
     } catch (error) {
       this.writes.withdraw(change); // Otherwise the values of timed out writes would fill the memory.
       // After MDB_PANIC, writes never complete. Only a read in a new transaction reports the cause.

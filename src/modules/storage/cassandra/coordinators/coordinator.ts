@@ -5,7 +5,7 @@ import { type BoundStatement, isAnswerTo } from '../statements.js';
 import { NodeHealth } from './node-health.js';
 
 /** A healthy node answers sooner, also if it pauses for garbage collection. */
-const SLOW_MS = 500;
+export const SLOW_MS = 500;
 /** A connection is stalled if its node owes an answer, and has sent none, for this time. */
 const STALLED_MS = 5_000;
 /** The driver waits this much longer than the request, because a late answer shows that the connection is not stalled. */
@@ -32,7 +32,7 @@ export class Coordinator {
     onChange: (...change) => this.options.onHealthChange?.(this.address, ...change),
   });
   /** The last result or error that the node has sent. `at` is a time of `performance.now()`. */
-  lastAnswer = { at: 0, wasSlow: false };
+  lastAnswer = { at: 0, durationMs: 0 };
   /** When the first request after the last answer was sent. */
   private askedAt: number | undefined;
   private unanswered = 0;
@@ -53,7 +53,7 @@ export class Coordinator {
 
   /** Whether the node neither hangs nor is overloaded. */
   get isResponsive(): boolean {
-    return !this.hangs && !this.lastAnswer.wasSlow;
+    return !this.hangs && this.lastAnswer.durationMs <= SLOW_MS;
   }
 
   /**
@@ -127,7 +127,7 @@ export class Coordinator {
 
   private recordAnswer(sentAt: number): void {
     const at = performance.now();
-    this.lastAnswer = { at, wasSlow: at - sentAt > SLOW_MS };
+    this.lastAnswer = { at, durationMs: at - sentAt };
     this.askedAt = undefined;
   }
 }

@@ -1,8 +1,11 @@
 import { type Client, errors, type Host, type types } from 'cassandra-driver';
 import type { BoundStatement, Statement } from '../statements.js';
-import { Coordinator, type CoordinatorOptions } from './coordinator.js';
+import { Coordinator, type CoordinatorOptions, SLOW_MS } from './coordinator.js';
 import { HedgePolicy } from './hedge-policy.js';
 import { type Attempt, type ExecutionOptions, RequestExecution } from './request-execution.js';
+
+/** An overloaded node takes longer. */
+const QUICK_MS = 100;
 
 export interface CoordinatorsOptions extends CoordinatorOptions, ExecutionOptions {
   /** Only nodes of this datacenter receive requests. */
@@ -59,7 +62,14 @@ export class Coordinators {
   areSilent(forMs: number): boolean {
     const answers = [...this.nodes.values()].map((node) => node.lastAnswer);
     const [last] = answers.sort((a, b) => b.at - a.at);
-    return last !== undefined && !last.wasSlow && performance.now() - last.at >= forMs;
+    return last !== undefined && last.durationMs <= SLOW_MS && performance.now() - last.at >= forMs;
+  }
+
+  /** Whether two nodes are lost while the others are quick. With more nodes than replicas, only some rows then lack a quorum. */
+  get mayLackQuorum(): boolean {
+    const others = this.available().filter((node) => !node.hangs);
+    const areQuick = others.length > 1 && others.every((node) => node.lastAnswer.durationMs < QUICK_MS);
+    return areQuick && this.nodes.size - others.length > 1;
   }
 
   /** A node fails only where another one succeeds with the same request, so a problem of the whole cluster deprioritizes none. */

@@ -84,7 +84,9 @@ export class RequestExecution {
     this.hedgeIn(this.hedgeDelayMs);
     // An earlier fault may have used up the tokens. A node that hangs must not fail requests while another one is responsive.
     const isFree = this.attempts.at(-1)!.node.hangs && node.isResponsive;
-    if (!isFree && !hedgePolicy.takeToken()) return;
+    // If the next node is hardly quicker, all are busy. Near their capacity, a few hedges would tip them into an overload.
+    const isQuicker = node.lastAnswer.durationMs <= (performance.now() - this.attempts[0]!.sentAt) / 2;
+    if (!isFree && !(isQuicker && hedgePolicy.takeToken())) return;
     this.options.onHedge?.(request.statement);
     request.observer?.hedged(node.address);
     this.sendTo(node);

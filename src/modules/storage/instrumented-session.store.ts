@@ -1,7 +1,6 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { Counter, Histogram } from 'prom-client';
-import { ConcurrencyLimitService } from './concurrency-limit.service.js';
 import {
   type DeleteOptions,
   type DeleteOutcome,
@@ -18,12 +17,11 @@ import { type Operation, OPERATIONS, type Outcome, resultOf, RESULTS } from './s
 /** Injection token of the store that the setting `storage` selects: CassandraSessionStore or EmbeddedSessionStore. */
 export const BACKING_STORE = Symbol('BACKING_STORE');
 
-/** Counts and times the operations of the storage. Rejects operations above the concurrency limit with a StorageError. */
+/** Counts and times the operations of the storage. */
 @Injectable()
-export class LimitedSessionStore extends SessionStore {
+export class InstrumentedSessionStore extends SessionStore {
   constructor(
     @Inject(BACKING_STORE) private readonly store: SessionStore,
-    private readonly limit: ConcurrencyLimitService,
     @InjectMetric('kask_storage_operations_total') private readonly results: Counter,
     @InjectMetric('kask_storage_operation_duration_seconds') private readonly durations: Histogram,
   ) {
@@ -35,7 +33,7 @@ export class LimitedSessionStore extends SessionStore {
   }
 
   get(row: Row, options?: ReadOptions): Promise<Session | undefined> {
-    return this.run('get', () => this.store.get(row, { ...options, isBusy: this.limit.isHalfUsed }));
+    return this.run('get', () => this.store.get(row, options));
   }
 
   set(row: Row, value: Buffer, options: SetOptions): Promise<void> {
@@ -43,7 +41,7 @@ export class LimitedSessionStore extends SessionStore {
   }
 
   renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
-    return this.run('renew', () => this.store.renew(row, { ...options, isBusy: this.limit.isHalfUsed }));
+    return this.run('renew', () => this.store.renew(row, options));
   }
 
   delete(row: Row, options?: DeleteOptions): Promise<DeleteOutcome> {
@@ -56,16 +54,8 @@ export class LimitedSessionStore extends SessionStore {
   }
 
   private async run<T extends Outcome>(operation: Operation, execute: () => Promise<T>): Promise<T> {
-    // Deletes have no limit: they are few and small, and clients do not repeat a logout.
-    const limit = operation === 'delete' ? undefined : this.limit;
-    if (limit?.isReached) {
-      // Rejections are not timed, because they would make an overloaded storage look fast.
-      this.results.inc({ operation, result: 'rejected' });
-      throw new StorageError('unavailable', 'too many storage operations are in progress');
-    }
     const start = performance.now();
     let result = 'error';
-    limit?.begin();
     try {
       const outcome = await execute();
       result = resultOf(operation, outcome);
@@ -74,10 +64,8 @@ export class LimitedSessionStore extends SessionStore {
       if (error instanceof StorageError) result = error.kind;
       throw error;
     } finally {
-      const durationMs = performance.now() - start;
-      limit?.end(durationMs, result === 'unavailable');
       this.results.inc({ operation, result });
-      this.durations.observe({ operation }, durationMs / 1000);
+      this.durations.observe({ operation }, (performance.now() - start) / 1000);
     }
   }
 }

@@ -1,0 +1,105 @@
+import { Actor, Clock } from '../../../test/simulation/model/clock.js';
+import { Random } from '../../../test/simulation/model/random.js';
+import { Settings } from '../../config/settings.js';
+import { type LimitedRequest, LoadSheddingService } from './load-shedding.service.js';
+import { StorageError } from './storage-error.js';
+import { storageTimeoutMs } from './storage-timeout.js';
+
+const SETTINGS = new Settings();
+const TIMEOUT_MS = storageTimeoutMs(SETTINGS);
+const POD = { seconds: 12, perSecond: 110 };
+
+interface Phase {
+  seconds: number;
+  perSecond: number;
+  /** The requests a second that the storage executes, also if they have timed out. */
+  capacity?: number;
+  /** In addition to the time in the queue of the storage. The requests take these in turn. */
+  latenciesMs?: number[];
+  request?: Partial<LimitedRequest>;
+}
+
+/** Runs the phases under virtual time. `served` counts the answers within a second, and `started` all requests, of the last phase. */
+async function run(phases: Phase[], processes = 1) {
+  const [clock, actor] = [new Clock(), new Actor(true)];
+  const counts = { started: 0, served: 0, rejected: 0, unavailable: 0 };
+  const metric = {
+    inc: ({ result }: { result: 'rejected' }) => counts[result]++,
+    set: () => undefined,
+  } as never;
+  const services: LoadSheddingService[] = [];
+  let [at, busyUntil] = [0, 0];
+  const send = (phase: Phase, i: number): Promise<void> => {
+    const { capacity = Infinity, latenciesMs = [10], request } = phase;
+    const [sentAt, isCounted] = [clock.now, phase === phases.at(-1)];
+    const deadline = sentAt + TIMEOUT_MS;
+    const service = (services[i % processes] ??= new LoadSheddingService(SETTINGS, metric, metric));
+    return service.run({ operation: 'get', deadline, ...request }, async () => {
+      if (isCounted) counts.started++;
+      busyUntil = Math.max(busyUntil, clock.now) + 1_000 / capacity;
+      const endsAt = busyUntil + latenciesMs[i % latenciesMs.length]!;
+      await new Promise((resolve) => setTimeout(resolve, Math.min(endsAt, deadline) - clock.now));
+      if (endsAt > deadline) throw new StorageError('timeout', 'late');
+      if (isCounted && endsAt - sentAt <= 1_000) counts.served++;
+    });
+  };
+  for (const phase of phases)
+    for (let i = 0; i < phase.seconds * phase.perSecond; i++, at += 1_000 / phase.perSecond)
+      clock.after(at, actor, () => void send(phase, i).catch(() => undefined));
+  const end = clock.after(at + TIMEOUT_MS, actor, () => end.clear());
+  await clock.runUntil(() => !end.run, new Random(1));
+  return counts;
+}
+
+describe.each<[string, Phase[]]>([
+  ['a new process', []],
+  ['a running process', [POD]],
+])('%s', (_, before) => {
+  it.each<[string, Partial<Phase>]>([
+    [
+      '500 requests arrive at once',
+      { seconds: 0.001, perSecond: 500_000, capacity: 1_000, latenciesMs: [50] },
+    ],
+    ['the load steps up tenfold', { seconds: 4, perSecond: 1_100, capacity: 1_500, latenciesMs: [120] }],
+    ['3 % take a second', { latenciesMs: [1_000, ...Array<number>(32).fill(10)] }],
+    ['a third times out', { latenciesMs: [Infinity, 10, 10] }],
+    ['half time out', { latenciesMs: [Infinity, 10] }],
+    ['all take 400 ms', { latenciesMs: [400] }],
+    ['all take 800 ms', { latenciesMs: [800] }],
+    ['all take 1,100 ms', { latenciesMs: [1_100] }],
+  ])('rejects nothing if %s', async (_, phase) => {
+    expect(await run([...before, { ...POD, ...phase }])).toMatchObject({ rejected: 0, unavailable: 0 });
+  });
+});
+
+it.each([
+  { capacity: 500, perSecond: 1_500, processes: 1 },
+  { capacity: 80, perSecond: 100, processes: 1 },
+  { capacity: 300, perSecond: 900, processes: 1, latenciesMs: [150] },
+  { capacity: 100, perSecond: 135, processes: 8 },
+  { capacity: 100, perSecond: 330, processes: 8 },
+])('serves nearly the capacity within a second in a lasting overload: %j', async (load) => {
+  const { served } = await run(
+    [
+      { ...load, seconds: 20 },
+      { ...load, seconds: 10 },
+    ],
+    load.processes,
+  );
+  expect(served / 10).toBeGreaterThan(0.9 * load.capacity);
+});
+
+it('counts no request of an outage as rejected, and serves a tenfold load after it', async () => {
+  const outage = { ...POD, latenciesMs: [Infinity] };
+  const counts = await run([POD, outage, { ...POD, seconds: 3 }, { seconds: 1, perSecond: 1_000 }]);
+  expect(counts).toMatchObject({ rejected: 0, served: 1_000 });
+  expect(counts.unavailable).toBeGreaterThan(0);
+});
+
+it.each([
+  ['values', { valueBytes: 1024 * 1024 }],
+  ['heads', { connection: { budgetedBytes: 1024 * 1024, socket: {} as never } }],
+])('lets at most 4 MiB of %s wait', async (_, request) => {
+  const burst = { seconds: 0.001, perSecond: 200_000 };
+  expect(await run([burst, { ...burst, request }])).toMatchObject({ started: 3 });
+});

@@ -1,0 +1,84 @@
+import { CASES, eqiad, testbed } from './cases.js';
+import { CAPACITY, type Fault } from './faults.js';
+import { Kask } from './kask.js';
+import type { Schedule } from './schedule.js';
+import { simulate, wrongAnswers } from './simulation.js';
+
+const POD = { perSecond: [110, 0], sessions: 300 };
+const USUAL_PER_SECOND = 100;
+/** In seconds. Before the surge, the new processes confirm their first reads. */
+const SURGE = { at: 22, lasts: 10 };
+const [START_MS, END_MS] = [SURGE.at * 1_000, (SURGE.at + SURGE.lasts) * 1_000];
+
+/** Raises the load to a multiple of the capacity. `shares` has the part of the capacity that each process has served meanwhile. */
+async function surge(times: number, { processes = 4, faults = [] as Fault[] } = {}) {
+  const served = new Map<Kask, number>();
+  class Counting extends Kask {
+    override get = (key: string) => this.count(super.get(key));
+    override renew = (key: string) => this.count(super.renew(key));
+    override set = (key: string, value: Buffer) => this.count(super.set(key, value));
+
+    private async count<T>(request: Promise<T>): Promise<T> {
+      const result = await request;
+      if (performance.now() > START_MS && performance.now() < END_MS)
+        served.set(this, (served.get(this) ?? 0) + 1);
+      return result;
+    }
+  }
+  const fault = eqiad('surge', [SURGE.at, SURGE.lasts], { load: times - USUAL_PER_SECOND / CAPACITY });
+  const result = await simulate(
+    testbed([fault, ...faults], { processes, perSecond: [USUAL_PER_SECOND, 0] }),
+    Counting,
+  );
+  // The other datacenter gets only a few reads with old cookies.
+  const counts = [...served.values()].sort((a, b) => b - a).slice(0, processes);
+  const linesAfter = (ms: number, pattern: RegExp) =>
+    result.timeLine.filter(({ at, text }) => at > ms && pattern.test(text));
+  return { ...result, linesAfter, shares: counts.map((count) => count / SURGE.lasts / CAPACITY) };
+}
+
+it.each([
+  { times: 1.2, processes: 4, least: 0.7 },
+  { times: 10, processes: 4, least: 0.6 },
+  { times: 3, processes: 16, least: 0.5 },
+])(
+  'a surge costs only requests, and is not taken for another fault: %j',
+  async ({ times, processes, least }) => {
+    const { shares, linesAfter, ...result } = await surge(times, { processes });
+    expect(shares.reduce((sum, share) => sum + share)).toBeGreaterThan(least);
+    expect(Math.min(...shares) / Math.max(...shares)).toBeGreaterThan(0.7);
+    expect([wrongAnswers(result), result.violations]).toEqual([0, []]);
+    expect(linesAfter(START_MS, /remote datacenter|replication fails|confirming|deprioritized/)).toEqual([]);
+    expect(linesAfter(END_MS + 1_000, /: failed/)).toEqual([]);
+  },
+);
+
+it('fails no request at 90 % of the capacity', async () => {
+  expect(await surge(0.9)).toMatchObject({ failed: 0, failedLogouts: 0 });
+});
+
+it('notices within 35 s that the nodes have died in a surge', async () => {
+  const { linesAfter } = await surge(2, { faults: [eqiad('nodes dark', [SURGE.at + 4, 36])] });
+  expect(linesAfter(START_MS, /using a remote/)).toHaveLength(4);
+  expect(linesAfter(START_MS + 39_000, /using a remote|: failed/)).toEqual([]);
+});
+
+it.each<[string, Schedule]>([
+  ['a pause is followed by a cut', testbed(CASES['pause-then-cut'].faults, POD)],
+  ['the link is cut in a fallback', testbed(CASES['cut-in-fallback'].faults, POD)],
+  [
+    'two of six nodes go dark',
+    testbed([eqiad('nodes dark', [5, 8], { nodes: [1, 2] })], { ...POD, nodesPerDatacenter: 6 }),
+  ],
+])('fails no request of a busy pod if %s', async (_, schedule) => {
+  expect(await simulate(schedule, Kask)).toMatchObject({ failed: 0, violations: [] });
+});
+
+it('gives no wrong answer to a busy pod after an outage that has lowered its limit', async () => {
+  const faults = [
+    eqiad('process without network', [5, 8]),
+    eqiad('nodes killed', [5, 15]),
+    eqiad('hints late', [5, 60]),
+  ];
+  expect(wrongAnswers(await simulate(testbed(faults, POD), Kask))).toBe(0);
+});
