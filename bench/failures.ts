@@ -11,7 +11,7 @@ import { failureLines, type Outcome } from './report.js';
 const RATE = 110;
 export const WRITE_SHARE = 0.25;
 export const VALUE_BYTES = 2_000;
-const VALUE = Buffer.alloc(VALUE_BYTES, 'session ');
+export const VALUE = Buffer.alloc(VALUE_BYTES, 'session ');
 export const SESSIONS = 300;
 /** Longer than the time limit of Kask, so that its errors count with their duration. */
 export const CLIENT_TIMEOUT_MS = 3_000;
@@ -79,11 +79,12 @@ export async function compareFailures(peers: Peer[], cluster: CassandraCluster):
 export async function underLoad(
   clients: (() => Promise<Outcome>)[],
   action: () => Promise<void>,
+  perSecond = RATE,
 ): Promise<Outcome[][]> {
   const requests = clients.map((): Promise<Outcome>[] => []);
   const startedAt = performance.now();
   const timer = setInterval(() => {
-    const due = ((performance.now() - startedAt) * RATE) / 1_000;
+    const due = ((performance.now() - startedAt) * perSecond) / 1_000;
     for (const [i, sendNext] of clients.entries())
       while (requests[i]!.length < due) requests[i]!.push(sendNext());
   }, TICK_MS);

@@ -22,9 +22,10 @@ import {
 } from './peers.js';
 import { lineOf, linesOf, median, table } from './report.js';
 import { type Row, ROWS } from './rows.js';
+import { compareSurge } from './surge.js';
 
-const DESCRIPTION = `Compares the service with a Go service of the same interface: on one Cassandra node, and while nodes fail.
-Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later.`;
+const DESCRIPTION = `Compares the service with a Go service of the same interface: on one Cassandra node, while nodes fail, and in a surge.
+Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later. The surge needs root.`;
 const ROUNDS = 5;
 const STARTS = 3;
 /**
@@ -42,8 +43,10 @@ await program
       'start',
       'failures',
       'datacenter',
+      'surge',
     ]),
   )
+  .option('--baseline <folder>', 'another build of Kask, which gets the surge too')
   .action((names: string[]) => run((name) => names.length === 0 || names.includes(name)))
   .parseAsync();
 
@@ -71,14 +74,26 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
         ...(await onCluster(datacenters, (cluster) => compare(peersOn(cluster).slice(0, 2), cluster))),
       );
   if (failures.length > 0) parts.push(table(['Failure of local nodes', 'Measure', 'Kask', 'Go'], failures));
+  if (isChosen('surge')) {
+    const { baseline } = program.opts<{ baseline?: string }>();
+    const compareOn = (cluster: CassandraCluster) => {
+      const peers = peersOn(cluster).slice(0, 2);
+      if (baseline) peers.push(kaskOnCassandra(runtime, cluster, baseline));
+      return compareSurge(peers, peers[1]!, cluster);
+    };
+    // The optimizing compiler of slowed nodes would work throughout the run, and double their capacity.
+    const lines = await onCluster({ [DATACENTER]: 3 }, compareOn, { optimizes: false });
+    parts.push(table(['Surge', 'Measure', 'Kask', 'Go', ...(baseline ? ['Baseline'] : [])], lines));
+  }
   console.log(await format(parts.join('\n\n'), { parser: 'markdown' }));
 }
 
 async function onCluster<T>(
   datacenters: Datacenters,
   use: (cluster: CassandraCluster) => Promise<T>,
+  options?: { optimizes: boolean },
 ): Promise<T> {
-  const cluster = await startCassandra(datacenters);
+  const cluster = await startCassandra(datacenters, options);
   try {
     return await use(cluster);
   } finally {

@@ -32,10 +32,13 @@ export async function imageRuntime(): Promise<Runtime> {
 }
 
 /** With optimized code and a periodic commit log, as in production. The small nodes of the tests would be a bottleneck. */
-export async function startCassandra(datacenters: Datacenters): Promise<CassandraCluster> {
+export async function startCassandra(
+  datacenters: Datacenters,
+  { optimizes = true } = {},
+): Promise<CassandraCluster> {
   const cluster = await CassandraCluster.start({
     datacenters,
-    jvm: ['-Xms1g', '-Xmx1g', '-XX:TieredStopAtLevel=4'],
+    jvm: ['-Xms1g', '-Xmx1g', `-XX:TieredStopAtLevel=${optimizes ? 4 : 1}`],
     yaml: { commitlog_sync: 'periodic', commitlog_sync_period: '10s' },
   });
   await cluster.createSessionTables(KEYSPACE);
@@ -54,11 +57,17 @@ export function goReferences(program: string, { contactPoints }: CassandraCluste
   });
 }
 
-export function kaskOnCassandra({ node, options }: Runtime, { contactPoints }: CassandraCluster): Peer {
+/** @param checkout a folder with a build of Kask */
+export function kaskOnCassandra(
+  { node, options }: Runtime,
+  { contactPoints }: CassandraCluster,
+  checkout = REPOSITORY,
+): Peer {
+  const program = (file: string) => [node, path.resolve(checkout, 'dist/main.js'), '--config', file];
   const cassandra = { hosts: contactPoints, keyspace: KEYSPACE, local_dc: DATACENTER };
   return (tls) =>
     KaskProcess.start(
       { cassandra, ...(tls && { tls: { cert: tls.certificate, key: tls.key } }) },
-      { under: [node], env: { NODE_OPTIONS: options } },
+      { program, env: { NODE_OPTIONS: options } },
     );
 }
