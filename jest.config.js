@@ -32,7 +32,11 @@ const shared = {
     ],
   },
   transformIgnorePatterns: [`^(?!.*/(${esmPackages.join('|')})/(?!node_modules/)).*/node_modules/.*\\.js$`],
-  moduleNameMapper: { '^(\\.{1,2}/.*)\\.js$': '$1' },
+  moduleNameMapper: {
+    '^(\\.{1,2}/.*)\\.js$': '$1',
+    // The service loads this ES module. In the CommonJS build, `getLastVersion` throws in all but the first suite of a process.
+    '^lmdb$': '<rootDir>/node_modules/lmdb/node-index.js',
+  },
 };
 
 const endToEnd = { ...shared, setupFilesAfterEnv: ['<rootDir>/test/harness/jest/leave-nothing-running.ts'] };
