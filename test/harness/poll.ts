@@ -9,12 +9,12 @@ export async function eventually<T>(
   timeoutMs = BOOT_TIMEOUT_MS,
   intervalMs = 50,
 ): Promise<T> {
-  const end = Date.now() + timeoutMs;
+  const end = performance.now() + timeoutMs;
   for (;;) {
     try {
       return await attempt();
     } catch (error) {
-      if (error instanceof Hopeless || Date.now() > end) throw error;
+      if (error instanceof Hopeless || performance.now() > end) throw error;
     }
     await sleep(intervalMs);
   }
