@@ -58,6 +58,15 @@ describe('EmbeddedSessionStore', () => {
     expect(await Promise.all(seen)).toEqual(values);
   });
 
+  it.each([
+    { writes: 100, bytes: 100, commits: 1 },
+    { writes: 5, bytes: 8 * MEBIBYTE, commits: 2 },
+  ])('commits concurrent writes together, up to 32 MiB: %j', async ({ writes, bytes, commits }) => {
+    const transaction = jest.spyOn(environment().root, 'transaction');
+    await Promise.all(keys(writes).map((row) => store.set(row, Buffer.alloc(bytes), DAY)));
+    expect(transaction).toHaveBeenCalledTimes(commits);
+  });
+
   it('finds sessions after another table has become the default one', async () => {
     const row = { table: 'kask.values', key: 'key' };
     await store.set(row, VALUE, DAY);
