@@ -17,7 +17,6 @@ const CLOSED = /ECONNRESET|EPIPE|Socket was closed|closed the connection/;
 
 /** The order matters: `connectionFix` returns the first entry that matches the error. */
 const CONNECTION_FIXES: readonly ConnectionFix[] = [
-  { code: 'unknown_datacenter', fix: 'set cassandra.local_dc to one of these' },
   {
     code: 'several_clusters',
     fix: 'remove the wrong ones from cassandra.hosts, and set cassandra.cluster_name',

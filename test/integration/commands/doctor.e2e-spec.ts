@@ -40,6 +40,7 @@ interface Run {
 const directory = mkdtempSync(path.join(tmpdir(), 'kask-doctor-'));
 const authority = CertificateAuthority.create(directory, 'CA of nodes');
 const expired = authority.issueClient('node', NODE_NAME, { usage: 'serverAuth', days: -1 });
+const stranger = authority.issueClient('stranger');
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 async function doctor(settings: Record<string, unknown>): Promise<Run> {
@@ -240,7 +241,16 @@ describe('kask doctor and a cluster with passwords, TLS and guardrails', () => {
     ['no TLS', [{ tls: undefined }], /-> set cassandra\.tls if/],
     ['another name', [{}, { server_names: ['other.test'] }], /is for DNS:sessionstore.+ -> .*server_names/],
     ['another authority', [{}, { ca: authority.certificate }], /-> add the authority of the nodes/],
-    ['no certificate of ours', [{}, { cert: undefined, key: undefined }], /-> set cassandra\.tls\.cert/],
+    [
+      'no certificate of ours',
+      [{}, { cert: undefined, key: undefined }],
+      /required -> set cassandra\.tls\.cert and/,
+    ],
+    [
+      'a refused certificate of ours',
+      [{}, { cert: stranger.certificate, key: stranger.key }],
+      /alert .+ -> .*that the node accepts/,
+    ],
   ])('reports %s for the node and for the cluster', async (_name, given, line) => {
     const { failures } = await doctor(settings(...given));
     expect(failures).toEqual([expect.stringMatching(line), expect.stringMatching(line)]);
@@ -265,11 +275,18 @@ describe('kask doctor and a cluster with passwords, TLS and guardrails', () => {
   });
 
   it.each([
-    ['check', 0, { table: 'anonymous' }, 'ok    table'],
-    ['check', 77, wrongPassword, '-> correct cassandra.authentication'],
-    ['apply', 77, { keyspace: 'other' }, '-> let an administrator execute'],
-  ])('kask schema %s exits with %i without permissions', async (word, status, given, text) => {
-    const kask = KaskProcess.spawn(settings(given), { args: ['schema', word] });
+    ['schema check', 0, { table: 'anonymous' }, 'ok    table'],
+    ['schema check', 77, wrongPassword, '-> correct cassandra.authentication'],
+    ['schema apply', 77, { keyspace: 'other' }, '-> let an administrator execute'],
+    ['namespace empty other --yes', 77, { table: 'anonymous' }, '-> grant it to the role'],
+    [
+      'namespace empty other --yes',
+      1,
+      { table: 'missing', authentication: SUPERUSER },
+      '-> run kask schema apply',
+    ],
+  ])('kask %s exits with %i for %j', async (command, status, given, text) => {
+    const kask = KaskProcess.spawn(settings(given), { args: command.split(' ') });
     expect([await kask.exited, kask.stdout]).toEqual([status, expect.stringContaining(text)]);
   });
 

@@ -60,6 +60,7 @@ describe.each([
   it('stops, and changes neither cluster', async () => {
     const kask = await run(command, { hosts });
     expect(kask.stdout).toContain('several clusters: "other" at 127.0.0.2, "sessions" at 127.0.0.3');
+    expect(kask.stdout).toContain('-> remove the wrong ones from cassandra.hosts');
     expect([await kask.exited, changesAt(node), changesAt(foreign)]).toEqual([69, [], []]);
   });
 
@@ -75,6 +76,13 @@ describe.each([
     expect(kask.stdout).toContain(naming);
     expect([changesAt(node).length > 0, changesAt(foreign)]).toEqual([true, []]);
   });
+});
+
+it.each([
+  ['belong to another cluster', { cluster_name: 'other' }, /not "other" -> correct .*cluster_name/],
+  ['have no address', { hosts: ['nowhere.invalid'] }, /could be resolved -> correct .*DNS/],
+])('doctor says what to correct if all hosts %s', async (_, settings, line) => {
+  expect((await run('doctor', settings)).stdout).toMatch(line);
 });
 
 it('doctor recommends cluster_name', async () => {
