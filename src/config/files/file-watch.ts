@@ -3,7 +3,10 @@ import { statSync } from 'node:fs';
 /** Polling notices when Kubernetes replaces a symbolic link, which inotify does not. */
 const INTERVAL_MS = 1_000;
 
-/** Watches files from its construction on. Create it before reading them, so that no change is missed. */
+/**
+ * Watches files from its construction on. Create it before reading them, so that no change is missed.
+ * This class is not a provider, because the configuration file is read, and so has to be watched, before Nest starts.
+ */
 export class FileWatch {
   private reported: string;
   private timer: NodeJS.Timeout | undefined;

@@ -18,9 +18,10 @@ const DELETE_PENDING = {
 };
 
 /**
- * Serves the sessions. SessionsModule mounts this class at every `base_uri`. Two things differ from other controllers:
+ * Serves the sessions. SessionsModule mounts this class at every `base_uri`. Three things differ from other controllers:
  * - On the route `:key`, `@Body()` is undefined. A pipe reads the value, after the guard has decided.
  * - The key is a credential, and is part of `request.url`. Neither may be logged, or be in the message of an exception.
+ * - Nest applies middleware `forRoutes(SessionsController)` to only one base URI. Name the paths, or use a guard.
  */
 @Controller()
 export class SessionsController {
