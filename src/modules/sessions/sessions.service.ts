@@ -60,7 +60,9 @@ export class SessionsService {
     // Taken before any wait. Otherwise, this write could undo a logout that arrives meanwhile, at any process.
     const timestamp = this.timestamps.next();
     const write = (timed: SessionAddress) => this.repository.set(timed, value, { ttlSeconds, timestamp });
-    await this.namespaces.withBudget(namespace, bytes, () => this.run(address, { operation: 'set', valueBytes: value.length }, write));
+    await this.namespaces.withBudget(namespace, bytes, () =>
+      this.run(address, { operation: 'set', valueBytes: value.length }, write),
+    );
     this.metrics.valueBytes.observe({ namespace: namespace.name, direction: 'written' }, value.length);
     this.recentWrites.record(key, value.length, namespace.name);
   }

@@ -56,7 +56,8 @@ export class LoadSheddingService {
     const wasAnswering = isRecent(this.answeredAt);
     const bytes = Math.max(valueBytes + (connection?.budgetedBytes ?? 0), MIN_REQUEST_BYTES);
     const lacksConnections = this.limit.used + this.waiting.length >= this.settings.limits.connections / 2;
-    if (lacksConnections || this.waitingBytes + bytes > MAX_WAITING_BYTES) throw this.shed(request, wasAnswering);
+    if (lacksConnections || this.waitingBytes + bytes > MAX_WAITING_BYTES)
+      throw this.shed(request, wasAnswering);
     const share = wasAnswering && isRecent(this.rejectedAt) ? WAIT_SHARE.overload : WAIT_SHARE.usual;
     return new Promise((resolve, reject) => {
       const leave = (isTooLate = performance.now() >= deadline): void => {
@@ -90,7 +91,8 @@ export class LoadSheddingService {
   }
 
   private startWaiting(): void {
-    while (this.waiting.length > 0 && this.limit.used < this.limit.max) this.waiting.at(isRecent(this.rejectedAt) ? -1 : 0)!();
+    while (this.waiting.length > 0 && this.limit.used < this.limit.max)
+      this.waiting.at(isRecent(this.rejectedAt) ? -1 : 0)!();
   }
 
   /** Requests also pile up in an outage, which must not look like an overload. */

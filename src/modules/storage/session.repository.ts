@@ -78,7 +78,12 @@ export class SessionRepository {
     const written = writtenIndex(rows, timestamp && timestamp / 1_000);
     const row = rows[written]!;
     const alsoDelete = rows.slice(0, written).reverse();
-    await this.store.set(row, row.encrypt(value), { ttlSeconds, timestamp, alsoDelete, ...optionsOf(address) });
+    await this.store.set(row, row.encrypt(value), {
+      ttlSeconds,
+      timestamp,
+      alsoDelete,
+      ...optionsOf(address),
+    });
     await this.limitTtl(address, rows.slice(written + 1), ttlSeconds);
   }
 

@@ -31,7 +31,13 @@ export class StorageModule {
   static async forRoot(storage: Settings['storage']): Promise<DynamicModule> {
     const [Store, ...dependencies] = await STORES[storage]();
     const providers = [{ provide: BACKING_STORE, useExisting: Store }, Store, ...dependencies];
-    return { module: BackingStoreModule, global: true, imports: [StorageModule], providers, exports: providers };
+    return {
+      module: BackingStoreModule,
+      global: true,
+      imports: [StorageModule],
+      providers,
+      exports: providers,
+    };
   }
 }
 

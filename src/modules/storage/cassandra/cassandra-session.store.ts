@@ -61,8 +61,7 @@ export class CassandraSessionStore extends SessionStore {
     for (const other of alsoDelete) {
       // Most of these rows are absent, and a read costs less than a delete in every datacenter. A pending delete is enough: the
       // other datacenters may not have the new value yet either.
-      if (await this.get(other, limits))
-        await this.pendingDeletes.delete(other, { ...limits, timestamp });
+      if (await this.get(other, limits)) await this.pendingDeletes.delete(other, { ...limits, timestamp });
     }
   }
 

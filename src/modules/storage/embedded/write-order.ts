@@ -15,8 +15,11 @@ export class WriteOrder {
   constructor(private readonly timeoutMs: number) {}
 
   record(rows: readonly Row[], write: Write): void {
-    if (performance.now() - this.rotatedAt > this.timeoutMs)
-      [this.previous, this.current, this.rotatedAt] = [this.current, new Map(), performance.now()];
+    if (performance.now() - this.rotatedAt > this.timeoutMs) {
+      this.previous = this.current;
+      this.current = new Map();
+      this.rotatedAt = performance.now();
+    }
     for (const row of rows) this.current.set(rowId(row), write);
   }
 
