@@ -275,17 +275,25 @@ export function rowsContract(name: string, open: () => Promise<OpenStore>): void
       await expect(store.probe()).resolves.toBeUndefined();
     });
 
-    it.each(['set', 'delete'] as const)(
-      'lets no write that has waited override a later %s',
-      async (operation) => {
-        const row = rowOf(`overtaken by ${operation}`);
-        const arrival = { timestamp: (Date.now() - 1) * 1_000, deadline: performance.now() + 2_400 };
-        const later = operation === 'set' ? store.set(row, LATER, DAY) : store.delete(row);
-        await store.set(row, FIRST, { ...DAY, ...arrival });
-        await later;
-        expect(await valueOf(row)).toEqual(operation === 'set' ? LATER : undefined);
-      },
-    );
+    const arriveNow = () => ({ timestamp: (Date.now() - 1) * 1_000, deadline: performance.now() + 2_400 });
+
+    it.each<[string, (row: Row) => Promise<unknown>, Buffer | undefined]>([
+      ['write', (row) => store.set(row, LATER, DAY), LATER],
+      ['write to a newer place', (row) => store.set(inOtherTable(row), LATER, DAY), LATER],
+      ['delete', (row) => store.delete(row), undefined],
+    ])('lets no write that has waited override a later %s', async (name, overtake, expected) => {
+      const [row, arrival] = [rowOf(`overtaken by a ${name}`), arriveNow()];
+      await overtake(row);
+      await store.set(row, FIRST, { ...DAY, ...arrival, alsoDelete: [inOtherTable(row)] });
+      expect((await valueOf(inOtherTable(row))) ?? (await valueOf(row))).toEqual(expected);
+    });
+
+    it('lets no renewal that has waited change the TTL of a later write', async () => {
+      const [row, arrival] = [rowOf('overtaken renewal'), arriveNow()];
+      await store.set(row, LATER, FOREVER);
+      expect(await store.renew(row, { ...DAY, ...arrival })).toMatchObject(FOREVER);
+      expect(await store.get(row)).toMatchObject(FOREVER);
+    });
 
     it('keeps sessions with the same key in two tables apart', async () => {
       const row = rowOf('same');

@@ -57,6 +57,15 @@ it.each([
   expect(set).not.toHaveBeenCalled();
 });
 
+it('a value that would take half of the buffers does not wait', async () => {
+  await startBlocked({
+    max_value_bytes: 5_000_000,
+    request_timeout_ms: 60_000,
+    shutdown_timeout_ms: 100_000,
+  });
+  expect((await send(kask.url('key'), { method: 'PUT', body: Buffer.alloc(5_000_000) })).status).toBe(503);
+});
+
 it('a write does not begin after its client has gone', async () => {
   await startBlocked();
   const client = await RawConnection.open(kask.origin);

@@ -5,13 +5,12 @@ import type { Schedule } from './schedule.js';
 import { simulate, wrongAnswers } from './simulation.js';
 
 const POD = { perSecond: [110, 0], sessions: 300 };
-const USUAL_PER_SECOND = 100;
 /** In seconds. Before the surge, the new processes confirm their first reads. */
 const SURGE = { at: 22, lasts: 10 };
 const [START_MS, END_MS] = [SURGE.at * 1_000, (SURGE.at + SURGE.lasts) * 1_000];
 
 /** Raises the load to a multiple of the capacity. `shares` has the part of the capacity that each process has served meanwhile. */
-async function surge(times: number, { processes = 4, faults = [] as Fault[] } = {}) {
+async function surge(times: number, { processes = 4, usualPerSecond = 100, faults = [] as Fault[] } = {}) {
   const served = new Map<Kask, number>();
   class Counting extends Kask {
     override get = (key: string) => this.count(super.get(key));
@@ -25,9 +24,9 @@ async function surge(times: number, { processes = 4, faults = [] as Fault[] } = 
       return result;
     }
   }
-  const fault = eqiad('surge', [SURGE.at, SURGE.lasts], { load: times - USUAL_PER_SECOND / CAPACITY });
+  const fault = eqiad('surge', [SURGE.at, SURGE.lasts], { load: times - usualPerSecond / CAPACITY });
   const result = await simulate(
-    testbed([fault, ...faults], { processes, perSecond: [USUAL_PER_SECOND, 0] }),
+    testbed([fault, ...faults], { processes, perSecond: [usualPerSecond, 0] }),
     Counting,
   );
   // The other datacenter gets only a few reads with old cookies.
@@ -55,6 +54,16 @@ it.each([
 
 it('fails no request at 90 % of the capacity', async () => {
   expect(await surge(0.9)).toMatchObject({ failed: 0, failedLogouts: 0 });
+});
+
+it('does not take an overload that is too mild for a surge for failed replication', async () => {
+  const { linesAfter } = await surge(1.2, { usualPerSecond: 250 });
+  expect(linesAfter(START_MS, /replication fails/)).toEqual([]);
+});
+
+it('starts no fallback in a process that starts during a surge', async () => {
+  const { linesAfter } = await surge(2.3, { processes: 8, faults: [eqiad('deployment', [SURGE.at + 1, 1])] });
+  expect(linesAfter(START_MS, /using a remote/)).toEqual([]);
 });
 
 it('notices within 35 s that the nodes have died in a surge', async () => {

@@ -70,6 +70,11 @@ describe('Kask', () => {
     expect(await run(schedule)).toMatchObject({ wrong: 0 });
   });
 
+  it('confirms reads after a cut of only four seconds', async () => {
+    const { timeLine } = await run(testbed([eqiad('link cut for nodes', [20, 4])], { perSecond: [10, 0] }));
+    expect(timeLine.filter(({ text }) => /^eqiad.*confirming/.test(text))).toHaveLength(1);
+  });
+
   it('waits for paused local nodes while the other datacenter lacks writes', async () => {
     const faults = [
       codfw('nodes killed', [5, 20]),

@@ -74,13 +74,14 @@ export class SessionsService {
   async renew(address: SessionAddress, { ttlSeconds }: Renewal): Promise<Session> {
     const { namespace, key } = address;
     const refusal = this.namespaces.refusalOfRenewals(namespace);
+    const timestamp = this.timestamps.next();
     const session = await this.run(address, { operation: 'renew' }, async (timed) => {
       if (refusal) {
         const stored = await this.repository.get(timed);
         if (!stored) return undefined;
         if (!isDue(stored, ttlSeconds)) throw refusal;
       }
-      return this.repository.renew(timed, ttlSeconds);
+      return this.repository.renew(timed, { ttlSeconds, timestamp });
     });
     if (!session) throw NOT_FOUND;
     if (!refusal) this.namespaces.chargeRenewals(namespace, storedBytes(key, session.value));

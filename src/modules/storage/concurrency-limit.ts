@@ -1,5 +1,7 @@
 /** Every process may run so many requests. The minimums of all processes add up, and they even out the shares in an overload. */
 const MIN_LIMIT = 3;
+/** Requests to a storage that hangs must leave connections for logouts. */
+const MAX_LIMIT = 2_048;
 /** How long requests may take on average. Without a sign of an overload, the storage may only be slow, and gets more time. */
 const TARGET_SECONDS = { usual: 1.3, overload: 0.4 };
 /** A surge has this many times the requests of the last seconds. */
@@ -7,7 +9,7 @@ const SURGE_FACTOR = 1.5;
 /** A new process expects the load of a pod in production. */
 const INITIAL_PER_SECOND = 110;
 /** A request that hangs while another one is quick lacks its replicas. It is in no queue, and no longer counts. */
-const DURATION_MS = { quick: 25, hanging: 500 };
+const DURATION_MS = { quick: 100, hanging: 500 };
 
 /** An exponentially weighted moving average of events per second. */
 class Rate {
@@ -47,7 +49,7 @@ export class ConcurrencyLimit {
 
   get max(): number {
     const seconds = this.isOverloaded ? TARGET_SECONDS.overload : TARGET_SECONDS.usual;
-    return MIN_LIMIT + Math.round(this.answers.perSecond * seconds);
+    return Math.min(MIN_LIMIT + Math.round(this.answers.perSecond * seconds), MAX_LIMIT);
   }
 
   private get isOverloaded(): boolean {

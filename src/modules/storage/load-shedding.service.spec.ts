@@ -62,8 +62,8 @@ describe.each<[string, Phase[]]>([
     ],
     ['the load steps up tenfold', { seconds: 4, perSecond: 1_100, capacity: 1_500, latenciesMs: [120] }],
     ['3 % take a second', { latenciesMs: [1_000, ...Array<number>(32).fill(10)] }],
-    ['a third times out', { latenciesMs: [Infinity, 10, 10] }],
-    ['half time out', { latenciesMs: [Infinity, 10] }],
+    ['a third times out', { latenciesMs: [Infinity, 60, 60] }],
+    ['half time out', { latenciesMs: [Infinity, 60] }],
     ['all take 400 ms', { latenciesMs: [400] }],
     ['all take 800 ms', { latenciesMs: [800] }],
     ['all take 1,100 ms', { latenciesMs: [1_100] }],
@@ -79,7 +79,7 @@ it.each([
   { capacity: 100, perSecond: 135, processes: 8 },
   { capacity: 100, perSecond: 330, processes: 8 },
 ])('serves nearly the capacity within a second in a lasting overload: %j', async (load) => {
-  const { served } = await run(
+  const { served, rejected } = await run(
     [
       { ...load, seconds: 20 },
       { ...load, seconds: 10 },
@@ -87,6 +87,7 @@ it.each([
     load.processes,
   );
   expect(served / 10).toBeGreaterThan(0.9 * load.capacity);
+  expect(rejected).toBeGreaterThan(0);
 });
 
 it('counts no request of an outage as rejected, and serves a tenfold load after it', async () => {
@@ -101,5 +102,16 @@ it.each([
   ['heads', { connection: { budgetedBytes: 1024 * 1024, socket: {} as never } }],
 ])('lets at most 4 MiB of %s wait', async (_, request) => {
   const burst = { seconds: 0.001, perSecond: 200_000 };
-  expect(await run([burst, { ...burst, request }])).toMatchObject({ started: 3 });
+  const large = [burst, { ...burst, request }];
+  expect(await run([...large, POD, ...large])).toMatchObject({ started: 2 * 4 });
+  expect(await run([...large, { ...burst }])).toMatchObject({ served: 200 });
+});
+
+it('runs at most 2,048 requests while the storage hangs', async () => {
+  const busy = { seconds: 2, perSecond: 3_000 };
+  const { started } = await run([
+    { ...busy, seconds: 8 },
+    { ...busy, seconds: 1, latenciesMs: [Infinity] },
+  ]);
+  expect(started).toBeLessThanOrEqual(2_048);
 });

@@ -13,7 +13,9 @@ const WAIT_SHARE = { usual: 0.75, overload: 0.1 };
 const RECENT_MS = 1_000;
 /** Half of the smallest memory budget for values and heads, so that running requests and logouts still get memory. */
 const MAX_WAITING_BYTES = 4 * 1024 * 1024;
-const MIN_REQUEST_BYTES = 4 * 1024;
+/** Smaller values take nothing from those budgets. */
+const FREE_VALUE_BYTES = 8 * 1024;
+const MAX_WAITING = 1_024;
 
 export interface LimitedRequest {
   readonly operation: Operation;
@@ -52,19 +54,24 @@ export class LoadSheddingService {
   }
 
   private async enqueue<T>(request: LimitedRequest, execute: () => Promise<T>): Promise<T> {
-    const { deadline, valueBytes = 0, connection } = request;
     const wasAnswering = isRecent(this.answeredAt);
-    const bytes = Math.max(valueBytes + (connection?.budgetedBytes ?? 0), MIN_REQUEST_BYTES);
-    const lacksConnections = this.limit.used + this.waiting.length >= this.settings.limits.connections / 2;
-    if (lacksConnections || this.waitingBytes + bytes > MAX_WAITING_BYTES)
-      throw this.shed(request, wasAnswering);
+    const { deadline, valueBytes = 0, connection } = request;
+    const bytes = (valueBytes > FREE_VALUE_BYTES ? valueBytes : 0) + (connection?.budgetedBytes ?? 0);
+    // This is no sign of an overload: a few large values must not lower the limit for all clients.
+    if (this.waitingBytes + bytes > MAX_WAITING_BYTES) throw this.refusal(request, wasAnswering);
+    const shed = (): StorageError => {
+      this.rejectedAt = performance.now();
+      return this.refusal(request, wasAnswering);
+    };
+    const spareConnections = this.settings.limits.connections / 2 - this.limit.used;
+    if (this.waiting.length >= Math.min(spareConnections, MAX_WAITING)) throw shed();
     const share = wasAnswering && isRecent(this.rejectedAt) ? WAIT_SHARE.overload : WAIT_SHARE.usual;
     return new Promise((resolve, reject) => {
       const leave = (isTooLate = performance.now() >= deadline): void => {
         clearTimeout(timer);
         this.waiting.splice(this.waiting.indexOf(leave), 1);
         this.waitingBytes -= bytes;
-        if (isTooLate) reject(this.shed(request, wasAnswering));
+        if (isTooLate) reject(shed());
         else resolve(this.start(request, execute));
       };
       const timer = setTimeout(() => leave(true), Math.max(deadline - performance.now(), 0) * share);
@@ -96,9 +103,8 @@ export class LoadSheddingService {
   }
 
   /** Requests also pile up in an outage, which must not look like an overload. */
-  private shed({ operation }: LimitedRequest, wasAnswering: boolean): StorageError {
+  private refusal({ operation }: LimitedRequest, wasAnswering: boolean): StorageError {
     const isOverload = wasAnswering && isRecent(this.answeredAt);
-    this.rejectedAt = performance.now();
     this.results.inc({ operation, result: isOverload ? 'rejected' : 'unavailable' });
     const reason = isOverload ? 'too many storage operations are in progress' : 'the storage does not answer';
     return new StorageError('unavailable', reason);

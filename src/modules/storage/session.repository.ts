@@ -10,7 +10,7 @@ import {
   type ReadOptions,
   type Session,
   SessionStore,
-  type SetOptions,
+  type WriteOptions,
 } from './session.store.js';
 import { type Place, rowsOf, type SessionRow } from './session-rows.js';
 
@@ -72,7 +72,7 @@ export class SessionRepository {
     return undefined;
   }
 
-  async set(address: SessionAddress, value: Buffer, { ttlSeconds, timestamp }: SetOptions): Promise<void> {
+  async set(address: SessionAddress, value: Buffer, { ttlSeconds, timestamp }: WriteOptions): Promise<void> {
     const rows = this.rowsOf(address);
     // A write that has waited must not go to a newer place than the writes that arrived after it.
     const written = writtenIndex(rows, timestamp && timestamp / 1_000);
@@ -91,13 +91,16 @@ export class SessionRepository {
    * Encrypts the session again and moves it to the row for writes, unless it is in a newer one. Otherwise, a session that is renewed
    * but never written would stay in the previous place forever.
    */
-  async renew(address: SessionAddress, ttlSeconds: number): Promise<Session | undefined> {
+  async renew(
+    address: SessionAddress,
+    { ttlSeconds, timestamp }: WriteOptions,
+  ): Promise<Session | undefined> {
     const rows = this.rowsOf(address);
     const written = writtenIndex(rows, Date.now() - RENEWALS_STAY_MS);
     for (const [i, row] of rows.entries()) {
       const target = Math.min(i, written);
       const rewrite = (stored: Buffer) => reencrypt(stored, row, rows[target]!);
-      const renewed = await this.store.renew(row, { ttlSeconds, rewrite, ...optionsOf(address) });
+      const renewed = await this.store.renew(row, { ttlSeconds, timestamp, rewrite, ...optionsOf(address) });
       if (!renewed) continue;
       await this.limitTtl(address, rows.slice(target + 1), ttlSeconds);
       return this.decrypt(row, renewed);

@@ -41,11 +41,11 @@ export interface DeleteOptions extends Pick<ReadOptions, 'trace'> {
 export interface WriteOptions extends ReadOptions {
   /** 0 means that the session never expires. */
   readonly ttlSeconds: number;
+  /** When the write has arrived, from TimestampsService. The default is the present time. */
+  readonly timestamp?: number;
 }
 
 export interface SetOptions extends WriteOptions {
-  /** When the write has arrived, from TimestampsService. The default is the present time. */
-  readonly timestamp?: number;
   /** Rows to delete, in this order, after the value is stored. Later writes to them are not affected. */
   readonly alsoDelete?: readonly Row[];
 }
@@ -70,7 +70,7 @@ export type DeleteOutcome = 'ok' | 'pending';
 export abstract class SessionStore {
   abstract get(row: Row, options?: ReadOptions): Promise<Session | undefined>;
 
-  /** Stores a session, whether it exists or not. Of all writes and deletes, the one that has arrived last wins. */
+  /** Stores a session, whether it exists or not. A write or delete that has arrived later wins, even if it ran first. */
   abstract set(row: Row, value: Buffer, options: SetOptions): Promise<void>;
 
   /**

@@ -5,12 +5,7 @@ import { namespacesOf } from '../../../src/config/namespaces/namespaces.js';
 import { Settings } from '../../../src/config/settings.js';
 import { EncryptionKeysService } from '../../../src/modules/storage/encryption/encryption-keys.service.js';
 import { SessionRepository } from '../../../src/modules/storage/session.repository.js';
-import type {
-  Row,
-  SessionStore,
-  SetOptions,
-  WriteOptions,
-} from '../../../src/modules/storage/session.store.js';
+import type { Row, SessionStore, WriteOptions } from '../../../src/modules/storage/session.store.js';
 import { storageTimeoutMs } from '../../../src/modules/storage/storage-timeout.js';
 import { storageMetrics } from '../../../src/modules/storage/storage.metrics.js';
 import { KeyFileWriter } from './key-file-writer.js';
@@ -68,8 +63,8 @@ export class SessionProcesses {
     });
     return {
       get: (key: string) => repository.get(at(key)),
-      set: (key: string, value: Buffer, options: SetOptions) => repository.set(at(key), value, options),
-      renew: (key: string, { ttlSeconds }: WriteOptions) => repository.renew(at(key), ttlSeconds),
+      set: (key: string, value: Buffer, options: WriteOptions) => repository.set(at(key), value, options),
+      renew: (key: string, options: WriteOptions) => repository.renew(at(key), options),
       delete: (key: string, options?: { isFinal: boolean }) => repository.delete(at(key), options),
     };
   }

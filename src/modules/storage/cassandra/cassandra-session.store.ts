@@ -36,7 +36,8 @@ const DELETE_INTERVAL_MS = 100;
  * levels: reads and writes wait for a quorum of the local datacenter, deletes for one of every datacenter.
  *
  * Cassandra keeps the write with the latest timestamp, in whatever order writes arrive. This class sets the timestamps
- * (ADR 0023): the time of arrival for `set` and `delete`, that of the stored value for `renew`, and hours ahead for a final delete.
+ * (ADR 0023): the time of arrival for `set`, the present time for `delete`,
+ * that of the stored value for `renew`, and hours ahead for a final delete.
  */
 @Injectable()
 export class CassandraSessionStore extends SessionStore {
@@ -70,11 +71,13 @@ export class CassandraSessionStore extends SessionStore {
    * wins, even if it reaches a replica before the renewal (ADR 0013).
    */
   async renew(row: Row, options: RenewOptions): Promise<Session | undefined> {
-    const { ttlSeconds, rewrite } = options;
+    const { ttlSeconds, rewrite, timestamp: arrivedAt = Infinity } = options;
     const limits = this.limitsOf(options);
     const found = await this.confirmation.read('getWritten', row, limits);
     if (!found?.value) return undefined;
     const { value, writtenAt = 0 } = found;
+    // A write has overtaken this renewal, and keeps its TTL. A write time in the future only shows a wrong clock.
+    if (writtenAt > arrivedAt && writtenAt <= this.timestamps.now()) return found as Session;
     const timestamp = writtenAt + 1;
     this.timestamps.next(timestamp); // The next write has to win, even if the clock was set back.
     const target = rewrite?.(value) ?? { row, value };

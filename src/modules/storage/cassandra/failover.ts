@@ -1,10 +1,10 @@
 import { describeProbeError, StorageError } from '../storage-error.js';
 import { DatacenterDownError } from './cassandra-errors.js';
 
-/** The interval of the probes, and their time limit in a fallback. The constants that count probes are therefore also times in seconds. */
+/** The interval of the probes, and their time limit. The constants that count probes are therefore also times in seconds. */
 const PROBE_MS = 1_000;
-/** Cassandra's own limit for a write. Overloaded nodes can take more than a second, and still replicate. */
-const REPLICATION_TIMEOUT_MS = 2_000;
+/** The time limit while all local nodes are slow, and may still replicate. It would miss short cuts on a quiet day. */
+const BUSY_PROBE_MS = 2_000;
 /** Replication counts as failing after so many failed probes in a row. Single ones also fail when one node dies. */
 const MAX_FAILED_PROBES = 3;
 /** The limits of the backlog after an outage. Second reads cover the hints that take longer. */
@@ -158,7 +158,7 @@ export class Failover {
     const remotes = options.remotes();
     if (!remotes) return;
     if (remotes.length === 0) return this.enter('local', 'there is no other datacenter');
-    const deadline = performance.now() + (remote ? PROBE_MS : REPLICATION_TIMEOUT_MS);
+    const deadline = performance.now() + (remote || options.hasResponsiveNode() ? PROBE_MS : BUSY_PROBE_MS);
     const [failure, localFailure] = await Promise.all([
       failureOf(options.probeReplication(deadline)),
       remote && failureOf(options.probeLocalNodes(deadline)),

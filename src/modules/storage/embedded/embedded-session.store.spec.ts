@@ -21,7 +21,7 @@ describe('EmbeddedSessionStore', () => {
   beforeEach(async () => {
     directory = mkdtempSync(path.join(tmpdir(), 'kask-store-'));
     // Some tests queue thousands of writes at once.
-    store = await openEmbeddedStore(directory, { request_timeout_ms: 60_000 });
+    store = await openEmbeddedStore(directory, { storage: 'embedded', request_timeout_ms: 60_000 });
   });
   afterEach(async () => {
     jest.restoreAllMocks();
@@ -65,6 +65,29 @@ describe('EmbeddedSessionStore', () => {
     const transaction = jest.spyOn(environment().root, 'transaction');
     await Promise.all(keys(writes).map((row) => store.set(row, Buffer.alloc(bytes), DAY)));
     expect(transaction).toHaveBeenCalledTimes(commits);
+  });
+
+  it('remembers all rows of a delete for as long as an earlier write can wait', async () => {
+    const now = jest.spyOn(performance, 'now').mockReturnValue(100_000);
+    await store.set(rowOf('other'), VALUE, DAY);
+    now.mockReturnValue(150_000);
+    await store.delete(rowOf('newer place'), { alsoDelete: [rowOf('key')] });
+    now.mockReturnValue(170_000);
+    await store.set(rowOf('other'), VALUE, DAY);
+    await store.set(rowOf('key'), VALUE, { ...DAY, deadline: 200_000 });
+    expect(await valueOf('key')).toBeUndefined();
+  });
+
+  it.each(['key', 'other'])('ends a write at its deadline while a later one of %s hangs', async (key) => {
+    let fail!: (error: Error) => void;
+    jest
+      .spyOn(environment().root, 'transaction')
+      .mockReturnValueOnce(new Promise((_, reject) => (fail = reject)));
+    const later = store.set(rowOf(key), VALUE, DAY);
+    const waited = store.set(rowOf('key'), VALUE, { ...DAY, deadline: performance.now() + 1 });
+    await expect(waited).rejects.toMatchObject({ kind: 'timeout' });
+    fail(new Error('the disk has failed'));
+    await expect(later).rejects.toMatchObject({ kind: 'unavailable' });
   });
 
   it('finds sessions after another table has become the default one', async () => {

@@ -70,7 +70,7 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
     const { ttlSeconds, alsoDelete = [], deadline = this.newDeadline() } = options;
     // An overtaken write counts as replaced at once, so it succeeds or fails with the later one.
     const later = this.order.findLater([row, ...alsoDelete], deadline);
-    if (later) return void (await later.done);
+    if (later) return void (await beforeDeadline(later.done, deadline));
     const done = this.write((space) => {
       if (this.read(closedKey(row))) return;
       space.reserveForValue(value.length, alsoDelete.length);
@@ -83,7 +83,9 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
 
   renew(row: Row, { ttlSeconds, rewrite, deadline }: RenewOptions): Promise<Session | undefined> {
     const key = rowKey(row);
+    const isOvertaken = deadline !== undefined && this.order.findLater([row], deadline);
     return this.write((space) => {
+      if (isOvertaken) return this.read(key);
       const value = this.read(key)?.value;
       if (!value) return undefined;
       const target = rewrite?.(value) ?? { row, value };
@@ -159,8 +161,7 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
 
   private async write<T>(change: Change<T>, deadline = this.newDeadline()): Promise<T> {
     try {
-      const reason = 'the disk of the embedded store is too slow; the write may still happen';
-      return await withTimeout(this.writes.write(change), Math.max(deadline - performance.now(), 0), reason);
+      return await beforeDeadline(this.writes.write(change), deadline);
     } catch (error) {
       this.writes.withdraw(change); // Otherwise the values of timed out writes would fill the memory.
       // After MDB_PANIC, writes never complete. Only a read in a new transaction reports the cause.
@@ -183,6 +184,11 @@ export class EmbeddedSessionStore extends SessionStore implements OnApplicationS
     }
     return new StorageError('unavailable', reason, { cause });
   }
+}
+
+function beforeDeadline<T>(write: Promise<T>, deadline: number): Promise<T> {
+  const reason = 'the disk of the embedded store is too slow; the write may still happen';
+  return withTimeout(write, Math.max(deadline - performance.now(), 0), reason);
 }
 
 /** Returns a key with 132 bits of a hash, so that a logout needs the same small space however long the key of its session is. */

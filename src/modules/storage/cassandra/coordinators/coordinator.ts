@@ -32,7 +32,7 @@ export class Coordinator {
     onChange: (...change) => this.options.onHealthChange?.(this.address, ...change),
   });
   /** The last result or error that the node has sent. `at` is a time of `performance.now()`. */
-  lastAnswer = { at: 0, durationMs: 0 };
+  lastAnswer = { at: -Infinity, durationMs: 0 };
   /** When the first request after the last answer was sent. */
   private askedAt: number | undefined;
   private unanswered = 0;

@@ -57,10 +57,10 @@ export class Coordinators {
 
   /**
    * Returns whether no node has answered anything for this time, as after a loss of power. Nodes whose last answer was slow are
-   * overloaded instead: they can spend seconds on the queued statements of other processes.
+   * overloaded instead: they can spend seconds on the queued statements of other processes. Before the first answer, that is unknown.
    */
   areSilent(forMs: number): boolean {
-    const answers = [...this.nodes.values()].map((node) => node.lastAnswer);
+    const answers = [...this.nodes.values()].map((node) => node.lastAnswer).filter(({ at }) => at >= 0);
     const [last] = answers.sort((a, b) => b.at - a.at);
     return last !== undefined && last.durationMs <= SLOW_MS && performance.now() - last.at >= forMs;
   }
