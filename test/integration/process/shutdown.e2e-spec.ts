@@ -114,11 +114,10 @@ it('exits with 1 after the timeout, and logs how many requests were cut off', as
   await untilInFlight(kask, 2);
   kask.signal('SIGTERM');
   expect(await kask.exited).toBe(1);
-  expect(kask.logs().at(-1)).toMatchObject({
-    level: 'ERROR',
-    msg: 'shutdown timed out: requests in flight were cut off',
-    requests: 2,
-  });
+  // The requests that were cut off log their own warnings while the store closes.
+  expect(kask.logs().filter(({ level }) => level === 'ERROR')).toMatchObject([
+    { msg: 'shutdown timed out: requests in flight were cut off', requests: 2 },
+  ]);
 });
 
 it.each(['http', 'https'])(
