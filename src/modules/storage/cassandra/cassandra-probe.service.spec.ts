@@ -6,6 +6,7 @@ import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';
 import { CassandraProbeService } from './cassandra-probe.service.js';
 import { ClusterClockService } from './cluster-clock.service.js';
+import { REPLICATION_PROBE_KEY } from './statements.js';
 
 let cassandra: SimulatedCassandra;
 let offsetMs: number | undefined;
@@ -40,13 +41,24 @@ it.each(['kask.values', 'kask.new', 'kask.old'])('fails until it can read and wr
   await probe.run();
 });
 
-it('fails until the clock is less than a minute off', async () => {
+it('fails and writes nothing until the clock is less than a minute off', async () => {
   offsetMs = 3_600_000;
   await expect(probe.run()).rejects.toThrow('the clock is 3600000 ms ahead of the Cassandra nodes');
   offsetMs = -61_000;
   await expect(probe.run()).rejects.toThrow('behind');
+  expect(cassandra.rows.size).toBe(0);
   offsetMs = 59_000;
   await probe.run();
+});
+
+it('deletes with the present time, because an old timestamp keeps expired files on disk', async () => {
+  const startMicros = Date.now() * 1_000;
+  await probe.run();
+  expect(cassandra.rows.size).toBe(3);
+  for (const [id, { timestamp }] of cassandra.rows) {
+    expect(timestamp).toBeGreaterThanOrEqual(startMicros);
+    expect(id).toContain(REPLICATION_PROBE_KEY);
+  }
 });
 
 it('ignores other tables and the clock after its first success', async () => {

@@ -4,15 +4,13 @@ import { Settings } from '../../../config/settings.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService, describeOffset } from './cluster-clock.service.js';
-import { probeRow } from './statements.js';
+import { probeDelete, probeRow } from './statements.js';
 
 /**
  * A process does not become ready if its clock differs from those of the nodes by more than this. A smaller offset only causes an
  * alert, because the clocks of the nodes may be the wrong ones.
  */
 const MAX_CLOCK_OFFSET_MS = 60_000;
-/** Older than every session, so that a delete with this timestamp removes nothing. */
-const OLDEST_TIMESTAMP = 1;
 
 /**
  * Checks that this process can use the cluster. Until its first success, it checks every table, permission and the clock, so
@@ -48,11 +46,12 @@ export class CassandraProbeService {
   private async checkEverything(): Promise<void> {
     const tables = tablesOf(this.settings);
     await Promise.all(tables.map((table) => this.read(table)));
-    await Promise.all(tables.map((table) => this.write(table)));
     // Even a slow answer is exact enough for this limit.
     const offsetMs = (await this.clock.readOffset(MAX_CLOCK_OFFSET_MS)) ?? 0;
     if (Math.abs(offsetMs) > MAX_CLOCK_OFFSET_MS)
       throw new StorageError('unavailable', `the clock is ${describeOffset(offsetMs)}`);
+    // The writes come last, because their timestamps need a correct clock.
+    await Promise.all(tables.map((table) => this.write(table)));
   }
 
   private async read(table: string): Promise<void> {
@@ -61,7 +60,7 @@ export class CassandraProbeService {
 
   /** Tests the permission MODIFY with a delete that removes nothing, and that does not wait for other datacenters. */
   private async write(table: string): Promise<void> {
-    const row = probeRow(table);
-    await this.cassandra.run({ statement: 'deleteLocally', row, timestamp: OLDEST_TIMESTAMP });
+    const { key, timestamp } = probeDelete();
+    await this.cassandra.run({ statement: 'deleteLocally', row: { table, key }, timestamp });
   }
 }

@@ -32,7 +32,10 @@ export const cassandraMetrics: Provider[] = [
     help: 'Pending deletes by event',
     labelNames: ['event'],
   }),
-  nodeGauge({ name: 'kask_cassandra_hosts', help: 'Cassandra nodes that the driver knows' }, () => true),
+  nodeGauge(
+    { name: 'kask_cassandra_hosts', help: 'Cassandra nodes, except in remote datacenters without replicas' },
+    () => true,
+  ),
   nodeGauge(
     { name: 'kask_cassandra_hosts_up', help: 'Cassandra nodes that the driver considers up' },
     ({ isUp }) => isUp,

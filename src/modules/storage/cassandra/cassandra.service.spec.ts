@@ -688,12 +688,12 @@ describe('a remote datacenter', () => {
     // The timeouts of the driver stay real, so that its connections stay open.
     controlTimers(['setTimeout', 'clearTimeout']);
 
-    it('is a candidate only while it has replicas', async () => {
+    it('is a candidate, and its nodes count, only while it has replicas', async () => {
       const expectCandidates = (names: string[]) =>
-        eventually(
-          () => expect(app.get(ClusterConnectionService).remoteDatacenters()).toEqual(names),
-          20_000,
-        );
+        eventually(() => {
+          expect(app.get(ClusterConnectionService).remoteDatacenters()).toEqual(names);
+          expect(cassandra.nodes().map(({ datacenter }) => datacenter)).toEqual(['eqiad', ...names]);
+        }, 20_000);
       const localOnly = { class: 'org.apache.cassandra.locator.NetworkTopologyStrategy', eqiad: '3' };
       node.replication = localOnly;
       await startWithRemote();

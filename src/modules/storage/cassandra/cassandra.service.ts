@@ -18,8 +18,8 @@ import { requireSessionTables } from './session-table.js';
 import { StatementTrace } from './statement-trace.js';
 import {
   type BoundStatement,
+  probeDelete,
   probeRow,
-  REPLICATION_PROBE_KEY,
   type SelectedColumns,
   STATEMENT_NAMES,
   type StatementRequest,
@@ -145,13 +145,16 @@ export class CassandraService implements OnApplicationShutdown {
     };
   }
 
-  /** Returns the nodes of all datacenters, or none before the first connection. */
+  /** Returns the local nodes and those of other datacenters with replicas, or none before the first connection. */
   nodes(): { datacenter: string; isUp: boolean }[] {
     const { client } = this.connection;
     const isConnected = Boolean(client?.members().length);
     return (
       client
         ?.nodes()
+        .filter(
+          ({ datacenter }) => datacenter === client.datacenter || this.connection.hasReplicasIn(datacenter),
+        )
         .map((host) => ({ datacenter: host.datacenter, isUp: isConnected && client.isUp(host) })) ?? []
     );
   }
@@ -229,9 +232,8 @@ export class CassandraService implements OnApplicationShutdown {
   }
 
   private replicationProbe(): BoundStatement {
-    const [statement, key] = [this.tables.get(this.defaultTable)!.delete, REPLICATION_PROBE_KEY];
-    // An old timestamp in every SSTable would keep Cassandra from dropping expired ones.
-    return { statement, key, values: [key], timestamp: Date.now() * 1_000 };
+    const { key, timestamp } = probeDelete();
+    return { statement: this.tables.get(this.defaultTable)!.delete, key, values: [key], timestamp };
   }
 
   private logHealth(node: string, isDeprioritized: boolean, reason: string): void {

@@ -1,5 +1,6 @@
+import { errors, types } from 'cassandra-driver';
 import { StorageError } from '../storage-error.js';
-import { DatacenterDownError } from './cassandra-errors.js';
+import { DatacenterDownError, toStorageError } from './cassandra-errors.js';
 import { Failover } from './failover.js';
 
 // test/simulation shows what clients get. These tests have the limits and the races that its schedules do not meet.
@@ -9,6 +10,7 @@ type Behaviour = 'answers' | 'down' | 'times out' | 'hangs';
 let datacenters: Record<string, Behaviour>;
 let isConnected: boolean;
 let replicates: boolean;
+let probeError: Error;
 let probeMs: number;
 let asked: string[];
 let changes: string[];
@@ -46,6 +48,7 @@ beforeEach(() => {
   jest.useFakeTimers();
   datacenters = { eqiad: 'answers', codfw: 'answers', drmrs: 'answers' };
   isConnected = replicates = true;
+  probeError = new Error('failed');
   probeMs = 0;
   asked = [];
   changes = [];
@@ -57,7 +60,7 @@ beforeEach(() => {
     probeLocalNodes: () => executeIn('eqiad'),
     probeReplication: async () => {
       if (probeMs > 0) await new Promise((resolve) => setTimeout(resolve, probeMs));
-      if (!replicates) throw new Error('failed');
+      if (!replicates) throw probeError;
     },
     onChange: (state) => changes.push(`${state} ${failover.current}`),
   });
@@ -67,6 +70,31 @@ afterEach(() => {
   failover.close();
   expect(jest.getTimerCount()).toBe(0);
   jest.useRealTimers();
+});
+
+describe('a probe that Cassandra does not authorize', () => {
+  const NO_GRANT = 'User kask has no MODIFY permission on <table kask.values>';
+  const refuse = (message: string): void => {
+    replicates = false;
+    probeError = toStorageError(new errors.ResponseError(types.responseErrorCodes.unauthorized, message));
+  };
+
+  it.each([
+    [NO_GRANT, 'local'],
+    ['Unable to perform authorization: Cannot achieve consistency level QUORUM', 'isolated'],
+  ])('with "%s" results in the state %s', async (message, state) => {
+    confirmReads(80);
+    refuse(message);
+    await pass(60);
+    expect(failover.state).toBe(state);
+  });
+
+  it('does not keep a fallback from ending', async () => {
+    await fallBackFor(1);
+    refuse(NO_GRANT);
+    await pass(600);
+    expect(failover.state).toBe('catching_up');
+  });
 });
 
 describe('a new process', () => {

@@ -1,5 +1,5 @@
 import { describeProbeError, StorageError } from '../storage-error.js';
-import { DatacenterDownError } from './cassandra-errors.js';
+import { DatacenterDownError, isMissingGrant } from './cassandra-errors.js';
 
 /** The interval of the probes, and their time limit. The constants that count probes are therefore also times in seconds. */
 const PROBE_MS = 1_000;
@@ -164,15 +164,17 @@ export class Failover {
       remote && failureOf(options.probeLocalNodes(deadline)),
     ]);
     if (this.remote !== remote) return;
+    // The coordinator checks permissions before it asks any replica, so its refusal says nothing about replication.
+    if (!remote && isMissingGrant(failure?.cause)) return;
     this.failedProbes = failure ? this.failedProbes + 1 : 0;
     if (remote) this.afterProbeInFallback(!localFailure, !failure);
     else this.afterProbe(failure);
   }
 
-  private afterProbe(failure: string | undefined): void {
+  private afterProbe(failure: Error | undefined): void {
     if (this.failedProbes >= MAX_FAILED_PROBES) {
       this.growBacklog();
-      this.enter('isolated', `writes at EACH_QUORUM fail: ${failure}`);
+      this.enter('isolated', `writes at EACH_QUORUM fail: ${describeProbeError(failure)}`);
     } else {
       this.backlogSeconds = Math.max(this.backlogSeconds - 1, 0);
       if (this.state === 'isolated') this.startCatchUp('writes at EACH_QUORUM succeed again');
@@ -221,7 +223,10 @@ export class Failover {
   }
 }
 
-/** Resolves with the reason if the probe fails. */
-function failureOf(probe: Promise<unknown>): Promise<string | undefined> {
-  return probe.then(() => undefined, describeProbeError);
+/** Resolves with the error if the probe fails. */
+function failureOf(probe: Promise<unknown>): Promise<Error | undefined> {
+  return probe.then(
+    () => undefined,
+    (error: Error) => error,
+  );
 }

@@ -75,6 +75,14 @@ export function statementsFor(table: string): TableStatements {
 /** No session has this key, because it contains NUL. It is always the same, so that its deletes leave a single tombstone. */
 export const REPLICATION_PROBE_KEY = `${PROBE_KEY}\0`;
 
+/**
+ * Returns the key and timestamp of a delete that removes no session. The timestamp has to be the present time: Cassandra does not
+ * drop an expired SSTable while an overlapping one contains an older timestamp.
+ */
+export function probeDelete(): { key: string; timestamp: number } {
+  return { key: REPLICATION_PROBE_KEY, timestamp: Date.now() * 1_000 };
+}
+
 /** Returns another row each time: if only some replicas are down, reads of other rows still succeed. */
 export function probeRow(table: string): Row {
   return { table, key: `${PROBE_KEY}:${Math.random()}` };

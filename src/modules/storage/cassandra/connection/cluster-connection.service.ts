@@ -96,9 +96,11 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   /** Returns the other datacenters that may get statements. A datacenter without replicas, as for analytics, cannot serve. */
   remoteDatacenters(): string[] {
     const nodes = this.client?.nodes().filter((host) => this.client?.uses(host)) ?? [];
-    return datacentersOf(nodes)
-      .filter((each) => each !== this.localDatacenter())
-      .filter((each) => this.keyspaces?.some((keyspace) => hasReplicasIn(keyspace, each)) ?? true);
+    return datacentersOf(nodes).filter((each) => each !== this.localDatacenter() && this.hasReplicasIn(each));
+  }
+
+  hasReplicasIn(datacenter: string): boolean {
+    return this.keyspaces?.some((keyspace) => hasReplicasIn(keyspace, datacenter)) ?? true;
   }
 
   isConnectedTo(datacenter: string): boolean {
