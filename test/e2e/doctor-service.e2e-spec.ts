@@ -104,11 +104,12 @@ describe('doctor and a process with two datacenters', () => {
   let local: MisbehavingNode;
   let kask: Application;
 
-  const refuse = (consistency: number) =>
+  const refuse = (consistency: number, statement?: 'get') =>
     local.on(
       OPCODE.execute,
       (message, from) =>
         message.execution?.consistency !== consistency ||
+        (statement && message.execution.statement !== statement) ||
         from.replyError(message, types.responseErrorCodes.unavailableException, '', NO_QUORUM),
     );
 
@@ -138,6 +139,15 @@ describe('doctor and a process with two datacenters', () => {
     ]);
     refuse(localQuorum);
     await untilReports(/^warn failover: remote: a fallback/);
+  });
+
+  it('warns once most second reads have failed', async () => {
+    const read = () => kask.http.get(kask.path('key')).expect(404);
+    await read();
+    expect(await report()).toContainEqual(expect.stringMatching(/^ok second reads: 0 of 1 /));
+    refuse(eachQuorum, 'get');
+    for (let i = 0; i < 2; i++) await read();
+    expect(await report()).toContainEqual(expect.stringMatching(/^warn second reads: 2 of 3 /));
   });
 
   it('warns of pending deletes, and of replication that fails', async () => {

@@ -9,7 +9,7 @@ const FAILOVER: Record<FailoverState, CheckResult> = {
   local: ok('failover', 'local: the local nodes serve'),
   catching_up: ok(
     'failover',
-    'catching_up: the local nodes serve, and reads are confirmed, as after each start or outage',
+    'catching_up: the local nodes serve and may be behind, as after each start or outage',
   ),
   isolated: warn(
     'failover',
@@ -74,6 +74,21 @@ function checkMetrics(metrics: string): CheckResult[] {
   return [
     // A process of another version may have other states.
     FAILOVER[state as FailoverState] ?? warn('failover', state),
+    ...(state === 'catching_up' ? checkSecondReads(metrics) : []),
     count === 0 ? ok('pending deletes', 'none') : warn('pending deletes', found),
   ];
+}
+
+/** Warns only if most second reads have failed, because a few fail in every outage, and the counter includes past outages. */
+function checkSecondReads(metrics: string): CheckResult[] {
+  const samples = [
+    ...metrics.matchAll(/^kask_cassandra_second_reads_total{outcome="(?!skipped)(\w+)"} (\S+)$/gm),
+  ];
+  const sent = samples.reduce((sum, [, , count]) => sum + Number(count), 0);
+  if (sent === 0) return [];
+  const failed = Number(samples.find(([, outcome]) => outcome === 'failed')?.[2]);
+  const found = `${failed} of ${sent} have failed since the process started`;
+  if (failed <= sent / 2) return [ok('second reads', found)];
+  const fix = 'check that every datacenter answers quickly, and that Cassandra allows reads at EACH_QUORUM';
+  return [warn('second reads', `${found}: clients may get outdated sessions`, fix)];
 }

@@ -17,7 +17,8 @@ afterEach(() => node.stop());
 /** Only the node in eqiad is up. */
 function check(local_dc = 'eqiad') {
   const settings = new Settings();
-  Object.assign(settings.cassandra, { hosts: [node.address], port: node.port, local_dc });
+  const authentication = { username: 'demo-kask', password: 'unused' };
+  Object.assign(settings.cassandra, { hosts: [node.address], port: node.port, local_dc, authentication });
   const nodes = ['codfw', 'eqiad'].map((datacenter) => ({
     address: '',
     datacenter,
@@ -38,7 +39,11 @@ it.each([
     'write_consistency_levels_disallowed',
   ],
   [code.invalid, 'LOCAL_QUORUM is not supported', SEE_REASONS],
-  [code.unauthorized, 'User kask has no MODIFY permission on <table kask.values>', 'GRANT MODIFY'],
+  [
+    code.unauthorized,
+    'User demo-kask has no MODIFY permission on <table kask.values>',
+    'GRANT MODIFY ON TABLE "kask"."values" TO "demo-kask";',
+  ],
   [code.unauthorized, 'You do not have access to this datacenter (eqiad)', SEE_REASONS],
   [code.serverError, 'java.io.IOError: unknown to Kask', SEE_REASONS],
 ])('prints the error %d "%s", with advice that fits', async (number, message, fix) => {

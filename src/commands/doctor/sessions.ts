@@ -11,6 +11,7 @@ import { isSessionTable } from '../../modules/storage/cassandra/session-table.js
 import {
   parseTable,
   qualified,
+  quoted,
   statementsFor,
   type TableName,
   type TableStatements,
@@ -143,7 +144,7 @@ function fixOf(
   if (!/has no \w+ permission/.test(found)) return SEE_REASONS;
   const role = settings.cassandra.authentication?.username ?? '…';
   return tables
-    .map((table) => `GRANT ${operation.permission} ON TABLE ${qualified(table)} TO ${role};`)
+    .map((table) => `GRANT ${operation.permission} ON TABLE ${qualified(table)} TO ${quoted(role)};`)
     .join(' ');
 }
 

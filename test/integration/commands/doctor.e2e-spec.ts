@@ -225,7 +225,7 @@ describe('kask doctor and a cluster with passwords, TLS and guardrails', () => {
     const refusal = (what: string, permission: string) =>
       `${what} for "sessions"."anonymous": Cassandra does not permit this user to use the table: ` +
       `User kask has no ${permission} permission on <table sessions.anonymous> or any of its parents -> ` +
-      `GRANT ${permission} ON TABLE "sessions"."anonymous" TO kask;`;
+      `GRANT ${permission} ON TABLE "sessions"."anonymous" TO "kask";`;
     expect((await doctor({ ...settings(), namespaces })).failures).toEqual([
       refusal('write at LOCAL_QUORUM', 'MODIFY'),
       refusal('read at LOCAL_QUORUM', 'SELECT'),
