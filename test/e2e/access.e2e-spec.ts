@@ -241,9 +241,9 @@ describe('a refused request', () => {
     expect(await counts()).toEqual([before[0]! + 3, before[1]! + 2]);
     const warnings = kask.logs().slice(lines);
     expect(warnings.filter(({ level }) => level === 'WARNING')).toMatchObject([
-      { msg: 'client refused', identity: OTHER, status: 403 },
+      { msg: 'client refused', identity: OTHER, peer: '127.0.0.1', status: 403 },
       { msg: 'client refused', identity: 'spiffe://prod/third', status: 403 },
-      { msg: 'client refused', identity: 'none', status: 401 },
+      { msg: 'client refused', identity: 'none', peer: '127.0.0.1', status: 401 },
     ]);
     expect(kask.stdout).not.toContain('MARKED');
   });

@@ -45,7 +45,7 @@ it('an invalid request is logged without its content', async () => {
   const target = kask.path('MARKED');
   await exchange(kask.origin, { target, headers: { 'X-Long': 'MARKED'.repeat(5_000) } });
   const line = await kask.waitForLog(({ status }) => status === 431);
-  expect(line).toMatchObject({ level: 'WARNING', msg: 'invalid HTTP request' });
+  expect(line).toMatchObject({ level: 'WARNING', msg: 'invalid HTTP request', peer: '127.0.0.1' });
   expect(kask.stdout).not.toContain('MARKED');
 });
 

@@ -53,9 +53,10 @@ export class AccessGuard implements CanActivate {
     if (permission === 'metrics' && isOnManagementPort(raw)) return true;
 
     const client = this.clients.clientOf(raw);
-    if (client.identity === '') throw this.refuse(client, 'not_authorized');
+    const peer = raw.socket.remoteAddress;
+    if (client.identity === '') throw this.refuse(client, 'not_authorized', peer);
     if (!permission || !client.permissions?.allows(permission, session))
-      throw this.refuse(client, 'forbidden');
+      throw this.refuse(client, 'forbidden', peer);
     return true;
   }
 
@@ -64,14 +65,18 @@ export class AccessGuard implements CanActivate {
   }
 
   /** Counts each refusal, and logs the first one of a client on a connection. */
-  private refuse(client: Client, problem: 'not_authorized' | 'forbidden'): AccessDeniedException {
+  private refuse(
+    client: Client,
+    problem: 'not_authorized' | 'forbidden',
+    peer: string | undefined,
+  ): AccessDeniedException {
     const refusal = new AccessDeniedException(problem, undefined, problem === 'forbidden' ? {} : CHALLENGE);
     this.refused.inc({ problem });
     if (!client.isRefusalLogged) {
       client.isRefusalLogged = true;
       const identity = client.identity.slice(0, MAX_LOGGED_IDENTITY) || 'none';
       if (this.lines.mayLog())
-        this.logger.warn({ msg: 'client refused', identity, status: refusal.getStatus() });
+        this.logger.warn({ msg: 'client refused', identity, peer, status: refusal.getStatus() });
     }
     return refusal;
   }

@@ -218,6 +218,7 @@ describe('client certificates', () => {
     const counted = await metrics(shows(client));
     expect(counted).toContain('kask_http_connections_closed_total{reason="tls"} 1\n');
     expect(counted).toContain('kask_http_connections_closed_total{reason="client_certificate"} 3\n');
+    expect(lines('TLS handshake failed').map(({ peer }) => peer)).toEqual(Array(4).fill('127.0.0.1'));
   });
 
   it.each(['optional', 'none'])('are not required with client_auth: %s', async (client_auth) => {
