@@ -50,8 +50,9 @@ main_app:
     cpu: '1'
     memory: 256Mi
   # Environment variables. They replace those of the chart, except that NODE_OPTIONS is appended to the chart's heap limits.
+  # The schema job gets KASK_CASSANDRA_*, the base URI and the TTLs. A role in `schema` takes precedence.
   env: []
-  # Additional volumes and their mounts.
+  # Additional volumes and their mounts. The schema job gets those with a file that its Cassandra settings name.
   volumes: []
   volume_mounts: []
   # Fields override those of the chart's probe. A probe with a handler replaces the chart's probe.

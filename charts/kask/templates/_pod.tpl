@@ -224,7 +224,7 @@ enableServiceLinks: false
 {{- with (get $values .hook).serviceAccountName | default $values.serviceAccountName }}
 serviceAccountName: {{ toYaml . }}
 {{- end }}
-{{- with pick (include "kask.scheduling" .root | fromYaml) "nodeSelector" "tolerations" }}
+{{- with pick (include "kask.scheduling" .root | fromYaml) "nodeSelector" "tolerations" "hostAliases" "dnsPolicy" "dnsConfig" }}
 {{ toYaml . }}
 {{- end }}
 {{- with $values.docker.pull_secrets }}
@@ -235,4 +235,41 @@ imagePullSecrets:
 {{- end }}
 securityContext:
   {{- toYaml $values.podSecurityContext | nindent 2 }}
+{{- end }}
+
+{{/*
+The `env`, `mounts` and `volumes` of `main_app` that the schema job needs, from (root, config of the job). Others could keep the job from
+ending: a claim may be attached to another node, a ConfigMap may not exist yet, and NODE_OPTIONS may load an agent.
+*/}}
+{{- define "kask.schemaInherits" -}}
+{{- $app := .root.Values.main_app }}
+{{- $schema := .root.Values.schema }}
+{{- $hasOwnName := or $schema.username (and $schema.existingSecret $schema.usernameKey) }}
+{{- $hasOwnPassword := or $schema.username $schema.existingSecret }}
+{{- $env := list }}
+{{- $hasUnknownPath := false }}
+{{- /* The order is reversed, because a variable can refer to earlier ones as $(NAME). */}}
+{{- range reverse ($app.env | default list) }}
+  {{- $isSetting := regexMatch `^KASK_(CASSANDRA_.+|BASE_URI|DEFAULT_TTL|MAX_TTL)$` .name }}
+  {{- $isReferenced := contains (printf "$(%s)" .name) (toJson (list $env $app.volume_mounts)) }}
+  {{- $isOverridden := or
+    (and $hasOwnName (eq .name "KASK_CASSANDRA_AUTHENTICATION_USERNAME"))
+    (and $hasOwnPassword (hasPrefix "KASK_CASSANDRA_AUTHENTICATION_PASSWORD" .name)) }}
+  {{- if and (or $isSetting $isReferenced) (not $isOverridden) }}
+    {{- $env = prepend $env . }}
+    {{- $isComputed := or .valueFrom (contains "$(" (toString .value)) }}
+    {{- if and $isComputed (regexMatch `_(FILE|TLS_CA|TLS_CERT|TLS_KEY)$` .name) }}{{ $hasUnknownPath = true }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- $settings := toJson (list .config.cassandra $env) }}
+{{- $mounts := list }}
+{{- $volumes := list }}
+{{- range $mount := $app.volume_mounts }}
+  {{- if or $hasUnknownPath (regexMatch (printf `"%s[/"]` (clean .mountPath | regexQuoteMeta)) $settings) }}
+    {{- range $app.volumes }}
+      {{- if eq .name $mount.name }}{{ $mounts = append $mounts $mount }}{{ $volumes = append $volumes . }}{{ end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- toYaml (dict "env" $env "mounts" $mounts "volumes" (uniq $volumes)) }}
 {{- end }}

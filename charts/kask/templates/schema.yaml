@@ -5,18 +5,16 @@
 {{- $name := printf "%s-schema" (include "kask.name" .) }}
 {{- $credentials := include "kask.credentials" . | fromYaml }}
 {{- $isOwnRole := or $schema.username $schema.existingSecret }}
-{{- $username := $schema.username | default $credentials.username }}
 {{- $existing := ternary $schema.existingSecret .Values.secrets.cassandra.existingSecret (not (empty $isOwnRole)) }}
 {{- $keys := ternary $schema .Values.secrets.cassandra (not (empty $isOwnRole)) }}
 {{- $password := ternary $schema.password $credentials.password (not (empty $isOwnRole)) }}
 {{- /* The hook runs before the other resources of the release exist, so it has a Secret of its own. */}}
 {{- $config := include "kask.config" . | fromYaml }}
-{{- $_ := unset $config.cassandra "authentication" }}
 {{- $_ := set $config "default_ttl" (int64 $config.default_ttl) }}
 {{- /* The job does not read sessions, so it has no key files. The tables in `previous` exist. */}}
 {{- range $config.namespaces }}{{ with . }}{{ $_ := unset (unset . "key_file") "previous" }}{{ end }}{{ end }}
 {{- $config = pick $config "cassandra" "base_uri" "default_ttl" "max_ttl" "namespaces" }}
-{{- with $username }}{{ $_ := set $config.cassandra "authentication" (dict "username" .) }}{{ end }}
+{{- with $schema.username }}{{ $_ := set $config.cassandra "authentication" (dict "username" .) }}{{ end }}
 {{- $files := dict "config.yaml" (toYaml $config) }}
 {{- if and $password (not $existing) }}{{ $_ := set $files "password" $password }}{{ end }}
 {{- $tls := list }}
@@ -24,6 +22,21 @@
   {{- if eq .name "cassandra-tls" }}{{ $tls = append $tls . }}{{ end }}
 {{- end }}
 {{- range $tls }}{{ $files = merge $files .data }}{{ end }}
+{{- $inherited := include "kask.schemaInherits" (dict "root" . "config" $config) | fromYaml }}
+{{- /* If the service has no password in a Secret, a volume in `main_app` may have the name or the path of that Secret. */}}
+{{- $roleVolume := ternary "schema-role" "cassandra" (not (empty $isOwnRole)) }}
+{{- $roleEnv := list }}
+{{- if or $existing $password }}
+  {{- $directory := ternary "/etc/kask" (print "/etc/kask-" $roleVolume) (empty $existing) }}
+  {{- $roleEnv = list (dict "name" "KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE" "value" (print $directory "/password")) }}
+{{- end }}
+{{- if and $existing $keys.usernameKey }}
+  {{- $source := dict "secretKeyRef" (dict "name" $existing "key" $keys.usernameKey) }}
+  {{- $roleEnv = append $roleEnv (dict "name" "KASK_CASSANDRA_AUTHENTICATION_USERNAME" "valueFrom" $source) }}
+{{- end }}
+{{- range $variable := $inherited.env }}
+  {{- range $roleEnv }}{{ if eq .name $variable.name }}{{ $roleEnv = without $roleEnv . }}{{ end }}{{ end }}
+{{- end }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -69,17 +82,9 @@ spec:
             {{- end }}
             - --config
             - /etc/kask/config.yaml
-          {{- if or $existing $password }}
+          {{- with concat $roleEnv $inherited.env }}
           env:
-            - name: KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE
-              value: /etc/kask{{ if $existing }}-cassandra{{ end }}/password
-            {{- if and $existing $keys.usernameKey }}
-            - name: KASK_CASSANDRA_AUTHENTICATION_USERNAME
-              valueFrom:
-                secretKeyRef:
-                  name: {{ toYaml $existing }}
-                  key: {{ toYaml $keys.usernameKey }}
-            {{- end }}
+            {{- toYaml . | nindent 12 }}
           {{- end }}
           resources:
             requests:
@@ -95,8 +100,8 @@ spec:
               mountPath: /etc/kask
               readOnly: true
             {{- if $existing }}
-            - name: cassandra
-              mountPath: /etc/kask-cassandra
+            - name: {{ $roleVolume }}
+              mountPath: /etc/kask-{{ $roleVolume }}
               readOnly: true
             {{- end }}
             {{- range $tls }}
@@ -104,13 +109,16 @@ spec:
               mountPath: {{ .path }}
               readOnly: true
             {{- end }}
+            {{- with $inherited.mounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: config-volume
           secret:
             secretName: {{ $name }}
             defaultMode: 0440
         {{- with $existing }}
-        - name: cassandra
+        - name: {{ $roleVolume }}
           secret:
             secretName: {{ toYaml . }}
             defaultMode: 0440
@@ -128,5 +136,8 @@ spec:
               - key: {{ toYaml .key }}
                 path: {{ toYaml .path }}
               {{- end }}
+        {{- end }}
+        {{- with $inherited.volumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
 {{- end }}

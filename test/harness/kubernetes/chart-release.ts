@@ -106,9 +106,14 @@ export class ChartRelease {
 
   /**
    * Writes the files of a container below a directory, and returns the path of the service's configuration and the container's
-   * environment.
+   * environment. The container of a hook needs the `volumes` of its own pod.
    */
-  mount(directory: string, existing: Secrets = {}, container = this.container): Mounted {
+  mount(
+    directory: string,
+    existing: Secrets = {},
+    container: Container & { volumes?: Volume[] } = this.container,
+  ): Mounted {
+    const { volumes = this.pod.volumes } = container;
     const secrets = { ...existing };
     for (const { metadata, stringData } of this.all('Secret')) secrets[metadata.name] = stringData ?? {};
     const below = (text: string) =>
@@ -116,14 +121,15 @@ export class ChartRelease {
     for (const { name, mountPath } of container.volumeMounts) {
       const folder = path.join(directory, mountPath);
       mkdirSync(folder, { recursive: true });
-      const { secret, configMap } = this.pod.volumes.find((volume) => volume.name === name) as Volume;
+      const { secret, configMap } = volumes.find((volume) => volume.name === name) as Volume;
       const { data = {} } = configMap ? this.one('ConfigMap', configMap.name) : {};
       for (const [file, text] of Object.entries(data)) writeFileSync(path.join(folder, file), below(text));
       const content = secrets[secret?.secretName ?? ''] ?? {};
       for (const { key, path: file } of secret?.items ??
         Object.keys(content).map((key) => ({ key, path: key }))) {
         if (content[key] === undefined) throw new Error(`The Secret ${secret?.secretName} has no ${key}`);
-        writeFileSync(path.join(folder, file), content[key], { mode: 0o440 });
+        const text = file === 'config.yaml' ? below(content[key]) : content[key];
+        writeFileSync(path.join(folder, file), text, { mode: 0o440 });
       }
     }
     const variables = container.env.map(({ name, value, valueFrom }) => {

@@ -849,6 +849,15 @@ describe.each(['schema', 'test'])('the pod of the hook `%s`', (hook) => {
     expect(chart({ ...values, [hook]: own }).deployment).toEqual(chart(values).deployment);
   });
 
+  it('resolves names as the pods of Kask do', () => {
+    const affinity = {
+      hostAliases: [{ ip: '192.0.2.1', hostnames: ['cassandra'] }],
+      dnsPolicy: 'None',
+      dnsConfig: { nameservers: ['192.0.2.53'] },
+    };
+    expect(hookPod({ affinity }).spec).toMatchObject(affinity);
+  });
+
   it('can drop an inherited label', () => {
     expect(hookPod(meshed, { podLabels: { team: null } }).metadata.labels).not.toHaveProperty('team');
   });
@@ -955,6 +964,72 @@ describe('the job for the schema', () => {
     const config = path.join(directory, 'schema.yaml');
     writeFileSync(config, text);
     expect(() => new SettingsSource(config, {}).load()).not.toThrow();
+  });
+
+  describe('with volumes and variables in main_app', () => {
+    const ROLE = 'KASK_CASSANDRA_AUTHENTICATION';
+    const fromSecret = (key: string) => ({ secretKeyRef: { name: 'kask-cassandra', key } });
+    const main_app = {
+      cassandra: { tls: { ca: '/etc/authority/ca.crt' } },
+      env: [
+        { name: 'ROLE', valueFrom: fromSecret('username') },
+        { name: 'KASK_CASSANDRA_KEYSPACE', value: 'sessions' },
+        { name: `${ROLE}_USERNAME`, valueFrom: fromSecret('username') },
+        { name: `${ROLE}_PASSWORD_FILE`, value: '/etc/kask-cassandra/password' },
+        { name: 'KASK_TLS_CLIENT_AUTH', value: 'required' },
+        { name: 'NODE_OPTIONS', value: '--require /etc/auth/agent.js' },
+      ],
+      volumes: [
+        { name: 'authority', secret: { secretName: 'ca-alone' } },
+        { name: 'cassandra', secret: { secretName: 'kask-cassandra' } },
+        { name: 'agent', persistentVolumeClaim: { claimName: 'agent' } },
+      ],
+      volume_mounts: [
+        { name: 'authority', mountPath: '/etc/authority/' },
+        { name: 'cassandra', mountPath: '/etc/kask-cassandra' },
+        { name: 'agent', mountPath: '/etc/auth' },
+      ],
+    };
+    const admin = { username: 'admin', password: 'secret' };
+    const names = (entries: { name: string }[]) => entries.map(({ name }) => name);
+
+    it.each([
+      ['the variables', {}, { username: 'kask', password: 'hunter2' }],
+      ['schema', admin, admin],
+      ['the Secret in schema', { existingSecret: 'admin', usernameKey: 'username' }, admin],
+    ])('has valid settings, with the role from %s', (_, role, authentication) => {
+      const release = chart({ main_app, schema: { enabled: true, ...role } });
+      const { containers, volumes } = job(release).pod;
+      const { config, env } = release.mount(
+        directory,
+        { ...existingSecrets(), admin },
+        { ...containers[0]!, volumes },
+      );
+      const { cassandra } = new SettingsSource(config, env).load().settings;
+      expect(cassandra).toMatchObject({ keyspace: 'sessions', authentication });
+      expect(names(volumes)).not.toContain('agent');
+      expect(Object.keys(env).filter((name) => !name.startsWith('KASK_CASSANDRA_'))).toEqual([]);
+    });
+
+    it('gets the variables that a path refers to, and then every volume', () => {
+      const env = [
+        main_app.env[0]!,
+        { name: `${ROLE}_PASSWORD_FILE`, value: '/etc/$(ROLE)-cassandra/password' },
+      ];
+      const { pod } = job(chart({ main_app: { ...main_app, env }, schema: { enabled: true } }));
+      expect(pod.containers[0]?.env).toEqual(env);
+      expect(names(pod.volumes)).toEqual(['config-volume', ...names(main_app.volumes)]);
+    });
+  });
+
+  it("prefers the role in config and main_app.env to the chart's, as the service does", () => {
+    const env = [{ name: 'KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE', value: '/vault/password' }];
+    const config = { cassandra: { authentication: { username: 'other' } } };
+    const secrets = { cassandra: { username: 'kask', password: 'hunter2' } };
+    const release = chart({ main_app: { env }, config, secrets, schema: { enabled: true } });
+    expect(job(release).pod.containers[0]?.env).toEqual(env);
+    const { stringData } = release.one('Secret', 'kask-production-schema');
+    expect(parse(stringData?.['config.yaml'] ?? '')).toMatchObject(config);
   });
 
   it('uses the role of the service and existing Secrets by default', () => {
