@@ -191,6 +191,8 @@ monitoring:
   prometheusRule:
     enabled: false
     labels: {}
+    # Labels of every alert, for example `team: sre`. The chart adds `namespace`, the Kubernetes namespace.
+    alertLabels: {}
     # Targets that the rules apply to, for example `job="k8s-pods", kubernetes_namespace="sessionstore"`. Empty: those of
     # the ServiceMonitor.
     selector: ''

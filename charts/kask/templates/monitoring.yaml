@@ -74,11 +74,14 @@ spec:
   {{- $rules = replace "namespace!~\"\"" (printf "namespace!~%q" (join "|" .ignoreMissesIn)) $rules }}
   {{- $disabled := .disabled | default dict }}
   {{- $unknown := keys $disabled }}
+  {{- /* The operator adds a matcher for `namespace` to the routes of an AlertmanagerConfig. */}}
+  {{- $labels := include "kask.textMap" (list (dict "namespace" $.Release.Namespace) .alertLabels) | fromYaml }}
   {{- $groups := list }}
   {{- range $group := (fromYaml $rules).groups }}
     {{- $kept := list }}
     {{- range .rules }}
       {{- $unknown = without $unknown .alert }}
+      {{- if .alert }}{{ $_ := merge .labels $labels }}{{ end }}
       {{- if not (and .alert (get $disabled .alert)) }}{{ $kept = append $kept . }}{{ end }}
     {{- end }}
     {{- if $kept }}{{ $groups = append $groups (set $group "rules" $kept) }}{{ end }}

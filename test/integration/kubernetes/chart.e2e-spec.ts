@@ -663,12 +663,20 @@ describe('monitoring', () => {
   it('has a PrometheusRule with all alerts for the selected targets', () => {
     expect(chart().all('PrometheusRule')).toEqual([]);
     const text = readFileSync(path.join(CHART, 'files/rules.yml'), 'utf8');
-    const rules = (selector: string) => parse(text.replaceAll('job="kask"', selector)) as unknown;
+    const rules = (selector: string, labels = 'namespace: sessions') =>
+      parse(
+        text.replaceAll('job="kask"', selector).replaceAll('{ severity:', `{ ${labels}, severity:`),
+      ) as unknown;
     const rendered = (more: object) =>
       chart({ monitoring: { prometheusRule: { enabled: true, ...more } } }).one('PrometheusRule').spec;
     expect(rendered({})).toEqual(rules('job="kask-sessions-production"'));
     const selector = 'job="k8s-pods", kubernetes_namespace="sessionstore"';
     expect(rendered({ selector })).toEqual(rules(selector));
+    expect(rendered({ selector, alertLabels: { team: 'sre', tier: 1 } })).toEqual(
+      rules(selector, 'namespace: sessions, team: sre, tier: "1"'),
+    );
+    // The rules match alerts by this label.
+    expect(() => rendered({ alertLabels: { job: 'other' } })).toThrow(Refused);
     // The recorded series do not have this label.
     expect(() => rendered({ selector: 'app="kask"' })).toThrow(Refused);
     expect(() => rendered({ selector: 'job="kask", datacenter="eqiad"' })).toThrow(Refused);
