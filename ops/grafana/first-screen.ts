@@ -5,6 +5,14 @@ import { graph, GREY, type Panel, stat } from './panels.js';
 const NOW = '[2m]';
 const READS = 'method=~"GET|HEAD", code=~"200|404"';
 const DEPOOLED = -1;
+const VANISHED = -1;
+/** Single probes of the storage also fail in an overload, while the process keeps serving. */
+const SERVING = `sum by (datacenter) (kask_pooled * max_over_time(kask_storage_up${NOW}))`;
+const TARGETS = 'count by (datacenter) (up)';
+/** Attempts that `http_requests_total` lacks. */
+const TURNED_AWAY =
+  `rate(kask_http_route_requests_total{route="unmatched", code="404"}${NOW})` +
+  ` or rate(kask_http_connections_closed_total{reason="client_certificate"}${NOW})`;
 
 /** What a datacenter shows in the panel "Storage": the last of these states that applies. */
 const STATES = [
@@ -34,11 +42,14 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
   'Now: are users hurt, and in which datacenter?': [
     stat('Failed requests', {
       description:
-        'Share of the requests of the last two minutes that got 5xx, or no response in time. The objective is 0.05 %.',
+        'Share of the requests of the last two minutes that failed, were refused, or had a wrong path. Refused renewals do not count. Vanished: the deployment has less than a tenth of its usual requests.',
       unit: 'percentunit',
       query: whileUp(
-        `(${failures('datacenter', NOW)}) / sum by (datacenter) (rate(http_requests_total${NOW}))`,
+        `${VANISHED} * group by (datacenter) (up) and on () ALERTS{alertname="KaskRequestsVanished"}` +
+          ` or (${failures('datacenter', NOW)} + (sum by (datacenter) (${TURNED_AWAY}) or 0 * ${TARGETS}))` +
+          ` / sum by (datacenter) (rate(http_requests_total${NOW}) or ${TURNED_AWAY})`,
       ),
+      words: { [VANISHED]: ['vanished', 'red'] },
       colours: ['green', [0.0005, 'yellow'], [0.0072, 'red']],
       missing: ['no requests', GREY],
       runbook: 'kaskrequestsfail',
@@ -58,14 +69,15 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
     }),
     stat('Processes serving', {
       description:
-        "Share of Kask's processes that answer Prometheus, are pooled, and have read from the storage in the last two minutes.",
-      unit: 'percentunit',
-      query:
-        `(max by (datacenter) (kask_pooled) == 0) + ${DEPOOLED}` +
-        // Single probes of the storage also fail in an overload, while the process keeps serving.
-        ` or sum by (datacenter) (kask_pooled * max_over_time(kask_storage_up${NOW})) / count by (datacenter) (up)`,
-      colours: ['red', [0.5, 'yellow'], [1, 'green']],
-      words: { [DEPOOLED]: ['depooled', 'blue'], 1: ['all', 'green'], 0: ['none', 'red'] },
+        'Processes that answer Prometheus, are pooled, and have read from the storage in the last two minutes. Fewer: some do not serve, or there were more in the last two hours.',
+      unit: 'none',
+      query: `(max by (datacenter) (kask_pooled) == 0) + ${DEPOOLED} or ${SERVING}`,
+      colours: ['green'],
+      warning: {
+        text: 'fewer',
+        when: `${SERVING} > 0 < ${TARGETS} or ${SERVING} > 0 < quantile_over_time(0.5, ${TARGETS}[2h:1m])`,
+      },
+      words: { [DEPOOLED]: ['depooled', 'blue'], 0: ['none', 'red'] },
       missing: ['none', 'red'],
       runbook: 'find-the-cause',
     }),
@@ -123,7 +135,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       runbook: 'kaskrequestsfail',
     }),
     graph('Failures by process', {
-      description: 'Failed requests per second. Processes without failures are not listed.',
+      description: 'Failed and refused requests per second. Processes without failures are not listed.',
       unit: 'reqps',
       series: { '{{instance}}': `${failures('instance, pod, kubernetes_pod_name')} > 0` },
       shadesOf: 'red',
@@ -168,11 +180,16 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
   ],
 };
 
-/** Failures are 5xx, and 499 after more than a second, as in rules.yml. */
+/** Failures are 5xx, and 499 after more than a second, as in rules.yml. Users also notice refusals, except those of renewals. */
 function failures(by: string, window = ''): string {
-  const rate = (series: string): string => `sum by (${by}) (rate(${series}${window}))`;
+  const rate = (...series: string[]): string =>
+    `sum by (${by}) (${series.map((each) => `rate(${each}${window})`).join(' or ')})`;
   return (
-    `${rate('http_requests_total{code=~"5.."}')} + ${rate('http_request_duration_seconds_count{code="499"}')}` +
+    rate(
+      'http_requests_total{code=~"5.."}',
+      'http_requests_total{code=~"4..", code!~"404|499", method!="PATCH"}',
+    ) +
+    ` + ${rate('http_request_duration_seconds_count{code="499"}')}` +
     ` - ${rate('http_request_duration_seconds_bucket{code="499", le=~"1|1.0"}')}`
   );
 }

@@ -31,6 +31,8 @@ interface StatOptions extends Options {
   colours: [Colour, ...[from: number, Colour][]];
   /** Replaces some values with words. */
   words?: Record<number, readonly [string, Colour]>;
+  /** Adds a word to the datacenters that the query `when` returns, and makes them yellow. */
+  warning?: { text: string; when: string };
   /** Shown for a datacenter for which the query has no number. */
   missing: [string, Colour];
 }
@@ -52,11 +54,21 @@ interface GraphOptions extends Options {
 
 /** The present value for each datacenter. A range query would keep showing the last value of a process that has died. */
 export function stat(title: string, options: StatOptions): Panel {
-  const { query, colours, words = {}, missing } = options;
+  const { query, colours, words = {}, warning, missing } = options;
   const [base, ...steps] = colours;
   // Results have the order of the left operand, so the datacenters have the same order in all panels.
-  const ordered = `(${DATACENTERS} + ((${query}) or ${DATACENTERS} + NaN)) or (${query})`;
-  return described(new stats.PanelBuilder(), title, options)
+  let ordered = `(${DATACENTERS} + ((${query}) or ${DATACENTERS} + NaN)) or (${query})`;
+  const panel = described(new stats.PanelBuilder(), title, options);
+  if (warning) {
+    const warned = `label_replace(0 * (${warning.when}), "name", "$1: ${warning.text}", "datacenter", "(.*)")`;
+    ordered = `(${ordered}) + on (datacenter) group_left (name) (${warned} or on (datacenter) ${DATACENTERS})`;
+    // The legend shows only `datacenter`: for an absent label, some versions of Grafana print its name.
+    ordered = `label_replace(${ordered}, "datacenter", "$1", "name", "(?:: )?(.+)")`;
+    panel.overrideByRegexp(`/.*${warning.text}$/`, [
+      { id: 'color', value: { mode: 'fixed', fixedColor: 'yellow' } },
+    ]);
+  }
+  return panel
     .span(options.width ?? 4)
     .height(4)
     .withTarget(target(ordered, '{{datacenter}}').instant())
@@ -137,7 +149,7 @@ function target(query: string, legend: string): DataqueryBuilder {
   let expression = query
     .replace(/\brate\(([^()[]+)\)/g, 'rate($1[$$__rate_interval])')
     .replace(
-      /\b(up|(?:kask|http|nodejs|process)_\w+)\b(?:\{(.+?)\})?/g,
+      /\b(up|ALERTS|(?:kask|http|nodejs|process)_\w+)\b(?:\{(.+?)\})?/g,
       (_, metric: string, labels?: string) => `${metric}{${[DEPLOYMENT, labels].filter(Boolean).join(', ')}}`,
     );
   // Targets need no label `datacenter` if their Prometheus scrapes only one.

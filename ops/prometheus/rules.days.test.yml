@@ -116,24 +116,5 @@ tests:
       - eval_time: 200h
         expr: ALERTS{alertstate="firing"}
         exp_samples:
-          - labels: 'ALERTS{alertname="KaskNamespaceGrows", alertstate="firing", job="kask", datacenter="eqiad", namespace="grown", severity="ticket"}'
+          - labels: 'ALERTS{alertname="KaskNamespaceGrows", alertstate="firing", job="kask", kask_namespace="grown", severity="ticket"}'
             value: 1
-
-  - name: writes increase every day
-    interval: 5m
-    input_series:
-      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x2400' }
-      - {
-          series: 'kask_namespace_value_bytes_sum{job="kask", datacenter="eqiad", instance="a", namespace="other", direction="written"}',
-          values: '0+6000000x287 1728000000+6180000x287 3507840000+6360000x287 5339520000+6540000x287 7223040000+6720000x287 9158400000+6899999x287 11145599712+7080000x287 13184639712+7260000x287 15275519712+7440000x287',
-        }
-    promql_expr_test:
-      - {
-          eval_time: 12h,
-          expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
-          exp_samples: [],
-        }
-      - eval_time: 180h
-        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
-        exp_samples:
-          - { labels: '{alertname="KaskGrowthPredicted", severity="ticket"}', value: 1 }

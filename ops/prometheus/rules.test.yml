@@ -312,8 +312,8 @@ tests:
         exp_alerts:
           - exp_labels: { job: kask, severity: page }
             exp_annotations:
-              summary: No process of Kask can be scraped
-              description: No process is running, or Prometheus has the wrong targets or rules.
+              summary: Most processes of Kask cannot be scraped
+              description: The processes are down, or Prometheus has the wrong targets or rules.
               runbook_url: docs/run/runbook.md#kaskgone
               dashboard: /d/kask?var-job=kask&var-namespace=
 
@@ -337,10 +337,12 @@ tests:
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskGone", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskInstanceUnhealthy", severity="ticket"}', value: 1 }
       - eval_time: 90m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskGone", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskInstanceUnhealthy", severity="ticket"}', value: 1 }
 
   - name: one process restarts every ten minutes, another restarts once
     interval: 1m
@@ -805,12 +807,12 @@ tests:
         }
     promql_expr_test:
       - eval_time: 30m
-        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+        expr: count by (alertname, kask_namespace) (ALERTS{alertstate="firing"})
         exp_samples: []
       - eval_time: 34m
-        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+        expr: count by (alertname, kask_namespace) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskSessionsMissing", instance="b", namespace="small"}', value: 1 }
+          - { labels: '{alertname="KaskSessionsMissing", kask_namespace="small"}', value: 1 }
 
   - name: a typo in a pattern sends keys to a namespace that had no reads
     interval: 1m
@@ -834,12 +836,12 @@ tests:
         }
     promql_expr_test:
       - eval_time: 30m
-        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+        expr: count by (alertname, kask_namespace) (ALERTS{alertstate="firing"})
         exp_samples: []
       - eval_time: 34m
-        expr: count by (alertname, instance, namespace) (ALERTS{alertstate="firing"})
+        expr: count by (alertname, kask_namespace) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskSessionsMissing", instance="a", namespace="other"}', value: 1 }
+          - { labels: '{alertname="KaskSessionsMissing", kask_namespace="other"}', value: 1 }
 
   - name: a small namespace has more misses while a large one has fewer
     interval: 1m
@@ -863,12 +865,12 @@ tests:
         }
     promql_expr_test:
       - eval_time: 30m
-        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        expr: count by (alertname, kask_namespace) (ALERTS{alertstate="firing"})
         exp_samples: []
       - eval_time: 35m
-        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        expr: count by (alertname, kask_namespace) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskSessionsMissing", namespace="central"}', value: 1 }
+          - { labels: '{alertname="KaskSessionsMissing", kask_namespace="central"}', value: 1 }
 
   - name: clients switch to an idle datacenter that has another key file
     interval: 1m
@@ -980,7 +982,7 @@ tests:
       - eval_time: 30m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskClockOff", severity="ticket"}', value: 2 }
+          - { labels: '{alertname="KaskClockOff", severity="ticket"}', value: 1 }
           - { labels: '{alertname="KaskClockFarOff", severity="page"}', value: 1 }
 
   # `sum(rate(…{code=~"5.."}[5m])) > 5` is the paging alert that operators of the Go service have.
@@ -1014,7 +1016,7 @@ tests:
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskDatacenterLost", severity="page"}', value: 1 }
-          - { labels: '{alertname="KaskLogoutsAtRisk", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskLogoutsAtRisk", severity="page"}', value: 1 }
       - {
           eval_time: 150m,
           expr: 'sum(rate(http_request_duration_seconds_count{code=~"5.."}[5m])) > 5',
@@ -1084,7 +1086,7 @@ tests:
       - eval_time: 12m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskLogoutsAtRisk", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskLogoutsAtRisk", severity="page"}', value: 1 }
       - {
           eval_time: 40m,
           expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',

@@ -1,9 +1,60 @@
 # Recording rules and alerts of Kask. docs/run/monitoring.md describes how to load them, and docs/run/runbook.md how to respond to alerts.
 # `job="kask"` selects the targets. Replace it in the whole file by your own selector of the labels `job` and
-# `kubernetes_namespace`. The rules keep these labels and `datacenter`, so each deployment has its own alerts.
-# One cause should give one page. An alert that only follows from another one therefore has a clause `unless` with `ALERTS`, which
-# also covers the time of the recovery (ADR 0027).
+# `kubernetes_namespace`. The rules keep these labels, so each deployment has its own alerts.
+# One cause should give one page (ADR 0027). So no alert names a process, alerts on settings and clients name no datacenter, and an
+# alert that only follows from another one has a clause `unless` with `ALERTS`.
+# Alertmanager routes by `namespace` in Kubernetes, so alerts have a namespace of Kask in `kask_namespace`.
 groups:
+  # Requests that never reach a session cause no error in Kask, as with a wrong base URI, server certificate or firewall.
+  - name: kask-traffic
+    interval: 30s
+    rules:
+      # Served requests, and failures that have a page of their own. A 404 counts only if it is the answer to a lookup.
+      - record: job:kask_traffic:rate2m
+        expr: |
+          sum by (job, kubernetes_namespace) (
+            rate(http_requests_total{job="kask", code=~"2..|401|403|5.."}[2m])
+            or rate(kask_namespace_operations_total{job="kask", result="miss"}[2m])
+            or rate(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[2m])
+          )
+      # The usual traffic, while less than a tenth of it arrives. Usual is what two of three periods had: the last hour, and this time
+      # yesterday and a week ago. So a burst, a weekend or an earlier outage does not change it. The low quantile of three hours
+      # allows for a late morning and for summer time. One browser that polls every second stays below 1.1.
+      - record: job:kask_traffic_missing:rate2m
+        expr: |
+          min without (period) (
+            topk without (period) (2,
+              label_replace(quantile_over_time(0.5, job:kask_traffic:rate2m{job="kask"}[1h]), "period", "hour", "", "")
+              or label_replace(
+                quantile_over_time(0.1, job:kask_traffic:rate2m{job="kask"}[3h] offset 22h30m)
+                or quantile_over_time(0.5, job:kask_traffic:rate2m{job="kask"}[1d]),
+                "period", "day", "", ""
+              )
+              or label_replace(quantile_over_time(0.1, job:kask_traffic:rate2m{job="kask"}[3h] offset 6d22h30m), "period", "week", "", "")
+            )
+          ) > 1.1 > 10 * job:kask_traffic:rate2m{job="kask"}
+      # A long outage becomes the usual traffic, so the alert continues for a day beyond that. Other alerts report that no process
+      # can serve in the datacenters that had requests.
+      - alert: KaskRequestsVanished
+        expr: |
+          max_over_time(job:kask_traffic_missing:rate2m{job="kask"}[1d]) > 10 * job:kask_traffic:rate2m{job="kask"}
+          and on (job, kubernetes_namespace) (
+            job:kask_traffic_missing:rate2m{job="kask"}
+            or last_over_time(ALERTS{job="kask", alertname=~"KaskRequestsVanished|KaskRequestsFail|KaskGone|KaskDepooledEverywhere"}[15m])
+          )
+          and on (job, kubernetes_namespace) (
+            max_over_time(datacenter:kask_requests:rate5m{job="kask"}[2d]) > 0.1
+            and on (job, kubernetes_namespace, datacenter) (up{job="kask"} == 1 unless kask_storage_up{job="kask"} == 0)
+          )
+          unless on (job, kubernetes_namespace) ALERTS{job="kask", alertname="KaskDepooledEverywhere"}
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: Kask serves hardly any requests, so users are probably locked out
+          description: 'Kask serves less than a tenth of the usual {{ $value | humanize }} requests a second.'
+          runbook_url: docs/run/runbook.md#kaskrequestsvanished
+          dashboard: &dashboard /d/kask?var-job={{ $labels.job }}&var-namespace={{ $labels.kubernetes_namespace }}
+
   # Objectives over 30 days: at most 0.05 % of requests fail, and 99 % of reads take at most 20 ms.
   - name: kask-objectives
     interval: 30s
@@ -91,7 +142,7 @@ groups:
           summary: Requests fail, and users get errors or are logged out
           description: 'Many requests or logouts fail{{ with $labels.datacenter }} in {{ . }}{{ end }}, or most processes cannot read from the storage.'
           runbook_url: docs/run/runbook.md#kaskrequestsfail
-          dashboard: &dashboard /d/kask?var-job={{ $labels.job }}&var-namespace={{ $labels.kubernetes_namespace }}
+          dashboard: *dashboard
       - alert: KaskErrorBudgetBurns
         expr: |
           datacenter:kask_requests_failed:ratio_rate3d{job="kask"} > 0.0005
@@ -105,20 +156,24 @@ groups:
           description: '{{ $value | humanizePercentage }} of the requests failed in three days; 0.05 % are allowed.'
           runbook_url: docs/run/runbook.md#kaskerrorbudgetburns
           dashboard: *dashboard
-      # The alerts on slow reads need more than 1,000 of them, because each new process confirms its first 80 reads in all datacenters.
+      # The alerts on slow reads need more than 1,000 for each process, because a new one confirms its first 80 reads in all datacenters.
       - alert: KaskReadBudgetBurnsFast
         expr: |
           (
             (
               datacenter:kask_reads_slow:ratio_rate1h{job="kask"} > 14.4 * 0.01
               and datacenter:kask_reads_slow:ratio_rate5m{job="kask"} > 14.4 * 0.01
-              and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[1h]) * 30 > 1000
+              and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[1h]) * 30 > 1000 * count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
             ) or (
               datacenter:kask_reads_slow:ratio_rate6h{job="kask"} > 6 * 0.01
               and datacenter:kask_reads_slow:ratio_rate30m{job="kask"} > 6 * 0.01
-              and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[6h]) * 30 > 1000
+              and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[6h]) * 30 > 1000 * count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
             )
-          ) unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname=~"KaskRequestsFail|KaskDatacenterLost"}[1h])
+          ) unless on (job, kubernetes_namespace, datacenter) (
+            max_over_time(ALERTS{job="kask", alertstate="firing", alertname="KaskRequestsFail"}[1h])
+            or max_over_time(kask_cassandra_failover_state{job="kask", state=~"remote|catching_up"}[1h]) == 1
+            and on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname="KaskDatacenterLost"}[1h])
+          )
         for: 5m
         labels: { severity: page }
         annotations:
@@ -130,7 +185,7 @@ groups:
         expr: |
           datacenter:kask_reads_slow:ratio_rate3d{job="kask"} > 0.01
           and datacenter:kask_reads_slow:ratio_rate6h{job="kask"} > 0.01
-          and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[3d]) * 30 > 1000
+          and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[3d]) * 30 > 1000 * count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
           unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname=~"KaskRequestsFail|KaskDatacenterLost|KaskReadBudgetBurnsFast"}[6h])
         for: 1h
         labels: { severity: ticket }
@@ -162,7 +217,7 @@ groups:
         expr: |
           max by (job, kubernetes_namespace) (kask_pending_deletes_oldest_seconds{job="kask"}) > 7200
           or sum by (job, kubernetes_namespace) (increase(kask_pending_deletes_total{job="kask", event="dropped"}[15m])) > 0
-        labels: { severity: ticket }
+        labels: { severity: page }
         annotations:
           summary: Logouts may never reach a lost datacenter
           description: 'Logouts have been pending for two hours, or are too many to repeat. Cassandra keeps hints for three hours.'
@@ -177,6 +232,15 @@ groups:
               "datacenter", "$1", "cassandra_datacenter", "(.*)"
             )
           )
+      # The same according to the process that reaches the most, which a cut link does not change.
+      - record: datacenter:kask_nodes_down:min_ratio
+        expr: |
+          min by (job, kubernetes_namespace, datacenter) (
+            label_replace(
+              min by (job, kubernetes_namespace, cassandra_datacenter) (1 - kask_cassandra_hosts_up{job="kask"} / (kask_cassandra_hosts{job="kask"} > 0)),
+              "datacenter", "$1", "cassandra_datacenter", "(.*)"
+            )
+          )
       # The datacenters that KaskDatacenterLost is about to report, or has reported in the last hour.
       - record: datacenter:kask_lost:max1h
         expr: |
@@ -188,7 +252,7 @@ groups:
       # The processes that are left while KaskDatacenterLost fires. Their loss is a second fault.
       - record: datacenter:kask_survivors:count
         expr: |
-          sum by (job, kubernetes_namespace, datacenter) (up{job="kask"}) > 0
+          sum by (job, kubernetes_namespace, datacenter) (up{job="kask"}) >= 0.5 * count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
           and on (job, kubernetes_namespace) ALERTS{job="kask", alertname="KaskDatacenterLost", alertstate="firing"}
       - alert: KaskNodeUnhealthy
         expr: |
@@ -197,6 +261,7 @@ groups:
             or max by (job, kubernetes_namespace, datacenter) (kask_cassandra_nodes_deprioritized{job="kask"}) > 0
             or max by (job, kubernetes_namespace, datacenter) (increase(kask_cassandra_deprioritizations_total{job="kask"}[1h])) > 4
           ) unless datacenter:kask_lost:max1h{job="kask"}
+          or datacenter:kask_nodes_down:min_ratio{job="kask"} > 0 and max_over_time(datacenter:kask_nodes_down:min_ratio{job="kask"}[1h]) <= 0.5
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -212,35 +277,43 @@ groups:
         expr: |
           absent(up{job="kask"})
           or count by (job, kubernetes_namespace, datacenter) (last_over_time(up{job="kask"}[1d]))
-          unless sum by (job, kubernetes_namespace, datacenter) (up{job="kask"}) > 0
+          unless avg by (job, kubernetes_namespace, datacenter) (up{job="kask"}) >= 0.5
           unless (datacenter:kask_lost:max1h{job="kask"} unless last_over_time(datacenter:kask_survivors:count{job="kask"}[1d]))
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: No process of Kask can be scraped
-          description: 'No process is running, or Prometheus has the wrong targets or rules.'
+          summary: Most processes of Kask cannot be scraped
+          description: 'The processes are down, or Prometheus has the wrong targets or rules.'
           runbook_url: docs/run/runbook.md#kaskgone
           dashboard: *dashboard
+      # The processes with a fault that no page reports.
+      - record: instance:kask_unhealthy:info
+        expr: |
+          (up{job="kask"} == 0 and on (job, kubernetes_namespace, datacenter) avg by (job, kubernetes_namespace, datacenter) (up{job="kask"}) >= 0.5)
+          or (
+            kask_storage_up{job="kask"} == 0
+            or sum without (state) (kask_cassandra_failover_state{job="kask", state=~"remote|isolated"}) > 0
+            unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname="KaskDatacenterLost"}[1h])
+          ) unless on (job, kubernetes_namespace, datacenter) ALERTS{job="kask", alertname="KaskRequestsFail"}
+      # The offset ignores a deployment, which stops one process after another. Targets also vanish through autoscaling, so that
+      # counts only while a datacenter is lost.
       - alert: KaskInstanceUnhealthy
         expr: |
-          (
-            up{job="kask"} == 0
-            or kask_storage_up{job="kask"} == 0
-            or sum without (state) (kask_cassandra_failover_state{job="kask", state=~"remote|isolated"}) > 0
-          ) unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname=~"KaskRequestsFail|KaskDatacenterLost|KaskGone"}[1h])
-        for: 10m
+          count by (job, kubernetes_namespace, datacenter) (instance:kask_unhealthy:info{job="kask"} and instance:kask_unhealthy:info{job="kask"} offset 5m)
+          or max_over_time(datacenter:kask_survivors:count{job="kask"}[1d]) - datacenter:kask_survivors:count{job="kask"} > datacenter:kask_survivors:count{job="kask"}
+        for: 5m
         labels: { severity: ticket }
         annotations:
           summary: A process of Kask is down, or cannot use its Cassandra nodes
-          description: '{{ $labels.instance }} has been affected for ten minutes. Most other processes are healthy.'
+          description: 'This affects {{ $value }} of the processes.'
           runbook_url: docs/run/runbook.md#kaskinstanceunhealthy
           dashboard: *dashboard
       - alert: KaskRestarts
-        expr: changes(process_start_time_seconds{job="kask"}[1h]) > 2
+        expr: count by (job, kubernetes_namespace, datacenter) (changes(process_start_time_seconds{job="kask"}[1h]) > 2)
         labels: { severity: ticket }
         annotations:
           summary: A process of Kask restarts repeatedly
-          description: '{{ $labels.instance }} started {{ $value }} times within an hour.'
+          description: '{{ $value }} of the processes restarted at least three times within an hour.'
           runbook_url: docs/run/runbook.md#kaskrestarts
           dashboard: *dashboard
       # A datacenter that was left depooled by mistake cannot take over when another one fails.
@@ -296,21 +369,21 @@ groups:
     rules:
       # The process keeps serving: an offset of all processes means that the clocks of the nodes are wrong.
       - alert: KaskClockOff
-        expr: abs(kask_clock_offset_seconds{job="kask"}) > 0.1
+        expr: max by (job, kubernetes_namespace) (abs(kask_clock_offset_seconds{job="kask"}) > 0.1 <= 0.5)
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: A clock differs from the clocks of the Cassandra nodes
-          description: 'The clock of {{ $labels.instance }} differs by {{ $value | humanizeDuration }} from the clocks of the Cassandra nodes.'
+          description: 'A clock differs by {{ $value | humanizeDuration }} from the clocks of the Cassandra nodes.'
           runbook_url: docs/run/runbook.md#kaskclockoff
           dashboard: *dashboard
       - alert: KaskClockFarOff
-        expr: abs(kask_clock_offset_seconds{job="kask"}) > 0.5
+        expr: max by (job, kubernetes_namespace) (abs(kask_clock_offset_seconds{job="kask"}) > 0.5)
         for: 1m
         labels: { severity: page }
         annotations:
           summary: A clock differs so much that writes may be lost
-          description: 'The clock of {{ $labels.instance }} differs by {{ $value | humanizeDuration }} from the clocks of the Cassandra nodes.'
+          description: 'A clock differs by {{ $value | humanizeDuration }} from the clocks of the Cassandra nodes.'
           runbook_url: docs/run/runbook.md#kaskclockfaroff
           dashboard: *dashboard
 
@@ -318,18 +391,22 @@ groups:
   - name: kask-misses
     interval: 30s
     rules:
-      # More than 40 % of the reads miss, and more than one a second. The limit is 1.1, so that one browser that polls every
+      # Processes miss over 40 % of their reads, together more than one a second. The limit is 1.1, so that one browser that polls every
       # second with an old cookie stays below it. docs/run/monitoring.md says how to exclude a namespace whose misses are normal.
       - alert: KaskSessionsMissing
         expr: |
-          sum without (operation, result) (rate(kask_namespace_operations_total{job="kask", operation="get", result="miss", namespace!~""}[3m]))
-          / sum without (operation, result) (rate(kask_namespace_operations_total{job="kask", operation="get", result=~"ok|miss"}[3m])) > 0.4
-          and sum without (operation, result) (rate(kask_namespace_operations_total{job="kask", operation="get", result="miss"}[3m])) > 1.1
+          sum by (job, kubernetes_namespace, kask_namespace) (
+            label_replace(
+              sum without (operation, result) (rate(kask_namespace_operations_total{job="kask", operation="get", result="miss", namespace!~""}[3m]))
+              > 0.4 * sum without (operation, result) (rate(kask_namespace_operations_total{job="kask", operation="get", result=~"ok|miss"}[3m])),
+              "kask_namespace", "$1", "namespace", "(.*)"
+            )
+          ) > 1.1
         for: 1m
         labels: { severity: page }
         annotations:
           summary: Sessions are not found, and users are logged out
-          description: '{{ $labels.instance }} finds no session for {{ $value | humanizePercentage }} of the reads in namespace {{ $labels.namespace }}.'
+          description: 'At least one process finds no session for more than 40 % of the reads in namespace {{ $labels.kask_namespace }}.'
           runbook_url: docs/run/runbook.md#kasksessionsmissing
           dashboard: *dashboard
 
@@ -338,9 +415,11 @@ groups:
       # The objectives exclude 401 and 403, but these responses log users out too.
       - alert: KaskClientsRefused
         expr: |
-          sum by (job, kubernetes_namespace, datacenter) (rate(kask_access_refused_total{job="kask"}[5m]))
-          / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask"}[5m])) > 0.01
-          and sum by (job, kubernetes_namespace, datacenter) (increase(kask_access_refused_total{job="kask"}[5m])) > 10
+          max by (job, kubernetes_namespace) (
+            sum by (job, kubernetes_namespace, datacenter) (rate(kask_access_refused_total{job="kask"}[5m]))
+            / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask"}[5m])) > 0.01
+            and sum by (job, kubernetes_namespace, datacenter) (increase(kask_access_refused_total{job="kask"}[5m])) > 10
+          )
         for: 5m
         labels: { severity: page }
         annotations:
@@ -351,9 +430,11 @@ groups:
       # Such a client sends no request, so no other alert sees it. Port scanners and probes show no certificate, and do not count.
       - alert: KaskClientCertificateRefused
         expr: |
-          sum by (job, kubernetes_namespace, datacenter) (increase(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[3m])) > 3
-          unless sum by (job, kubernetes_namespace, datacenter) (rate(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[3m]))
-          / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask"}[3m])) < 0.01
+          max by (job, kubernetes_namespace) (
+            sum by (job, kubernetes_namespace, datacenter) (increase(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[3m])) > 3
+            unless sum by (job, kubernetes_namespace, datacenter) (rate(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[3m]))
+            / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask"}[3m])) < 0.01
+          )
         for: 3m
         labels: { severity: page }
         annotations:
@@ -413,16 +494,16 @@ groups:
           runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
           dashboard: *dashboard
       - alert: KaskReloadRefused
-        expr: kask_reload_refused{job="kask"} == 1
+        expr: count by (job, kubernetes_namespace, file) (kask_reload_refused{job="kask"} == 1)
         for: 5m # TLS files are also invalid while a certificate has arrived, but not its key.
         labels: { severity: ticket }
         annotations:
           summary: A changed file cannot be used, so a revocation may have no effect
-          description: '{{ $labels.instance }} still uses the previous content ({{ $labels.file }}).'
+          description: 'The previous content ({{ $labels.file }}) is still in use in {{ $value }} of the processes.'
           runbook_url: docs/run/runbook.md#kaskreloadrefused
           dashboard: *dashboard
       - alert: KaskEncryptionKeyMissing
-        expr: sum by (job, kubernetes_namespace, datacenter) (increase(kask_encryption_decryption_failures_total{job="kask", reason="unknown_key"}[5m])) > 0
+        expr: sum by (job, kubernetes_namespace) (increase(kask_encryption_decryption_failures_total{job="kask", reason="unknown_key"}[5m])) > 0
         labels: { severity: page }
         annotations:
           summary: Sessions are encrypted with a key that is not in the key file
@@ -430,7 +511,7 @@ groups:
           runbook_url: docs/run/runbook.md#kaskencryptionkeymissing
           dashboard: *dashboard
       - alert: KaskSessionsDamaged
-        expr: sum by (job, kubernetes_namespace, datacenter) (increase(kask_encryption_decryption_failures_total{job="kask", reason="damaged"}[15m])) > 0
+        expr: sum by (job, kubernetes_namespace) (increase(kask_encryption_decryption_failures_total{job="kask", reason="damaged"}[15m])) > 0
         labels: { severity: ticket }
         annotations:
           summary: Stored sessions are damaged
@@ -441,60 +522,59 @@ groups:
   - name: kask-growth
     interval: 1m
     rules:
-      - record: datacenter_namespace:kask_bytes_written:rate1h
-        expr: sum by (job, kubernetes_namespace, datacenter, namespace) (rate(kask_namespace_value_bytes_sum{job="kask", direction="written"}[1h]))
-      - record: datacenter:kask_bytes_written:rate1h
-        expr: sum by (job, kubernetes_namespace, datacenter) (datacenter_namespace:kask_bytes_written:rate1h{job="kask"})
-      # Fires if an hour has twice the writes of a week ago, or a day has a third more. Rates below 10 kB/s do not fill a disk.
+      # Every datacenter stores all writes, and a switchover does not change their sum.
+      - record: job:kask_bytes_written:rate1h
+        expr: |
+          sum by (job, kubernetes_namespace, kask_namespace) (
+            label_replace(rate(kask_namespace_value_bytes_sum{job="kask", direction="written"}[1h]), "kask_namespace", "$1", "namespace", "(.*)")
+          )
+      # Fires if an hour has twice the writes of a week ago, or a day has a third more. The week before has to agree, because the last
+      # one may have had an outage or a holiday. Rates below 10 kB/s do not fill a disk. The first day of data is incomplete.
       - alert: KaskNamespaceGrows
         expr: |
           (
-            datacenter_namespace:kask_bytes_written:rate1h{job="kask"} > 2 * datacenter_namespace:kask_bytes_written:rate1h{job="kask"} offset 1w
-            or avg_over_time(datacenter_namespace:kask_bytes_written:rate1h{job="kask"}[1d])
-            > 1.33 * avg_over_time(datacenter_namespace:kask_bytes_written:rate1h{job="kask"}[1d] offset 1w)
+            job:kask_bytes_written:rate1h{job="kask"} > 2 * job:kask_bytes_written:rate1h{job="kask"} offset 1w
+            unless job:kask_bytes_written:rate1h{job="kask"} <= 2 * job:kask_bytes_written:rate1h{job="kask"} offset 2w
+            or avg_over_time(job:kask_bytes_written:rate1h{job="kask"}[1d]) > 1.33 * avg_over_time(job:kask_bytes_written:rate1h{job="kask"}[1d] offset 1w)
+            unless avg_over_time(job:kask_bytes_written:rate1h{job="kask"}[1d]) <= 1.33 * avg_over_time(job:kask_bytes_written:rate1h{job="kask"}[1d] offset 2w)
           ) > 10000
+          and job:kask_bytes_written:rate1h{job="kask"} offset 8d
         for: 30m
         labels: { severity: ticket }
         annotations:
           summary: A namespace grows
-          description: '{{ $value | humanize1024 }}B/s are written to namespace {{ $labels.namespace }}, much more than a week ago.'
+          description: '{{ $value | humanize1024 }}B/s are written to namespace {{ $labels.kask_namespace }}, much more than a week ago.'
           runbook_url: docs/run/runbook.md#kasknamespacegrows
-          dashboard: *dashboard
-      # Extrapolates the last week. Does not fire without data from six days ago.
-      - alert: KaskGrowthPredicted
-        expr: |
-          (
-            predict_linear(datacenter:kask_bytes_written:rate1h{job="kask"}[1w], 30 * 86400)
-            > 1.5 * avg_over_time(datacenter:kask_bytes_written:rate1h{job="kask"}[1d])
-            and datacenter:kask_bytes_written:rate1h{job="kask"} offset 6d
-          ) > 10000
-        for: 6h
-        labels: { severity: ticket }
-        annotations:
-          summary: Writes will grow by half within 30 days
-          description: 'If the trend of the last week continues, {{ $value | humanize1024 }}B/s will be written in 30 days.'
-          runbook_url: docs/run/runbook.md#kaskgrowthpredicted
           dashboard: *dashboard
       # The write budget applies to each process.
       - alert: KaskBudgetNear
         expr: |
-          max by (job, kubernetes_namespace, datacenter, namespace) (
-            rate(kask_namespace_budget_used_bytes_total{job="kask"}[5m])
-            / kask_namespace_budget_bytes_per_second{job="kask"}
+          max by (job, kubernetes_namespace, kask_namespace) (
+            label_replace(
+              rate(kask_namespace_budget_used_bytes_total{job="kask"}[5m]) / kask_namespace_budget_bytes_per_second{job="kask"},
+              "kask_namespace", "$1", "namespace", "(.*)"
+            )
           ) > 0.7
+          unless on (job, kubernetes_namespace, kask_namespace) ALERTS{job="kask", alertname="KaskBudgetRefuses", alertstate="firing"}
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: A namespace is near its write budget
-          description: 'A process uses {{ $value | humanizePercentage }} of the write budget of namespace {{ $labels.namespace }}.'
+          description: 'A process uses {{ $value | humanizePercentage }} of the write budget of namespace {{ $labels.kask_namespace }}.'
           runbook_url: docs/run/runbook.md#kaskbudgetnear
           dashboard: *dashboard
       - alert: KaskBudgetRefuses
-        expr: sum by (job, kubernetes_namespace, datacenter, namespace) (rate(kask_namespace_operations_total{job="kask", result="over_budget"}[5m])) > 0
+        expr: |
+          sum by (job, kubernetes_namespace, kask_namespace) (
+            label_replace(
+              rate(kask_namespace_operations_total{job="kask", result="over_budget"}[5m]),
+              "kask_namespace", "$1", "namespace", "(.*)"
+            )
+          ) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: A namespace exceeds its limits, and requests are rejected
-          description: '{{ $value | humanize }} reads and writes per second in namespace {{ $labels.namespace }} are rejected with 429.'
+          description: '{{ $value | humanize }} reads and writes per second in namespace {{ $labels.kask_namespace }} are rejected with 429.'
           runbook_url: docs/run/runbook.md#kaskbudgetrefuses
           dashboard: *dashboard

@@ -55,16 +55,21 @@ export function withVariables(expression: string, { namespace = '', rateInterval
 export function tilesOf(results: Sample[][]): Record<string, Record<string, string>> {
   const tiles: Record<string, Record<string, string>> = {};
   FIRST_ROW.forEach((panel, i) => {
-    for (const { metric, value } of results[i]!)
-      (tiles[metric.datacenter!] ??= {})[panel.title] = tile(panel, Number(value[1]));
+    for (const { metric, value } of results[i]!) {
+      const name = metric.datacenter!;
+      (tiles[name.split(':')[0]!] ??= {})[panel.title] = tile(panel, name, Number(value[1]));
+    }
   });
   return tiles;
 }
 
-function tile({ fieldConfig: { defaults } }: Panel, value: number): string {
+function tile({ fieldConfig: { defaults, overrides = [] } }: Panel, name: string, value: number): string {
   const [words, missing] = defaults.mappings!;
   const mapped = Number.isNaN(value) ? missing.options.result : words.options[value];
   if (mapped) return `${mapped.color.replace(/^#.*/, 'grey')}: ${mapped.text}`;
-  const { color } = defaults.thresholds!.steps.findLast((step) => value >= (step.value ?? -Infinity))!;
+  const override = overrides.find(({ matcher }) => new RegExp(matcher.options.slice(1, -1)).test(name));
+  const color =
+    override?.properties[0].value.fixedColor ??
+    defaults.thresholds!.steps.findLast((step) => value >= (step.value ?? -Infinity))!.color;
   return defaults.unit === 'percentunit' ? color : `${color}: ${value}`;
 }

@@ -49,9 +49,13 @@ function parseLabel(part: string, above: DocumentedMetric[]): [string, string[] 
   return [label, [...text.matchAll(/`(\w+)`/g)].map(([, value = '']) => value)];
 }
 
-/** The names of the metrics and recording rules in a PromQL expression. */
+/** The names of the metrics and recording rules in a PromQL expression. `kask_namespace` is a label. */
 export function metricsIn(expression: string): string[] {
-  return expression.match(/\b(?:(?:datacenter|instance)\w*:)?(?:kask|http|nodejs|process)_[\w:]+/g) ?? [];
+  return (
+    expression.match(
+      /\b(?!kask_namespace\b)(?:(?:job|datacenter|instance)\w*:)?(?:kask|http|nodejs|process)_[\w:]+/g,
+    ) ?? []
+  );
 }
 
 /** The metrics in an expression that neither docs/run/metrics.md nor a recording rule has, and their undocumented labels. */

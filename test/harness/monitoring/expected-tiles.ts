@@ -1,8 +1,10 @@
 // The first row of the dashboard, as the simulation and the real nodes have to show it. The faults are in codfw, and the overload is in eqiad.
+/** The simulation has two processes in each datacenter, and the real nodes have one. */
+const ALL_PROCESSES = expect.stringMatching(/^green: [12]$/) as string;
 const NORMAL = {
   'Failed requests': 'green',
   'Slow reads': 'green',
-  'Processes serving': 'green: all',
+  'Processes serving': ALL_PROCESSES,
   'Cassandra nodes down': 'green: 0',
   Storage: 'green: Normal',
 };
@@ -41,7 +43,7 @@ export const TILES = {
     },
     codfw: {
       'Failed requests': 'green',
-      'Processes serving': 'green: all',
+      'Processes serving': ALL_PROCESSES,
       'Cassandra nodes down': 'green: 0',
     },
   },

@@ -8,8 +8,10 @@ import type { Sample } from './prometheus.js';
 export interface Evaluation {
   /** The path of the rule file. */
   rules: string;
-  /** Of the values, and of the evaluation of the rules. */
+  /** The time between two values. */
   intervalSeconds: number;
+  /** The time between two evaluations of the rules, if it is longer. */
+  evaluationSeconds?: number;
   /** By name and labels. A missing value is a failed scrape. */
   series: Map<string, (number | undefined)[]>;
   queries: { expression: string; minute: number }[];
@@ -19,7 +21,13 @@ export interface Evaluation {
  * Evaluates rules over hours of series with the engine of Prometheus, and returns the result of each query. promtool prints a result only
  * if it differs from the expected one, so this function expects nothing.
  */
-export async function evaluate({ rules, intervalSeconds, series, queries }: Evaluation): Promise<Sample[][]> {
+export async function evaluate({
+  rules,
+  intervalSeconds,
+  evaluationSeconds = intervalSeconds,
+  series,
+  queries,
+}: Evaluation): Promise<Sample[][]> {
   const interval = `${intervalSeconds}s`;
   const input_series = [...series].map(([name, values]) => ({
     series: name,
@@ -31,7 +39,7 @@ export async function evaluate({ rules, intervalSeconds, series, queries }: Eval
   }));
   const output = await test({
     rule_files: [rules],
-    evaluation_interval: interval,
+    evaluation_interval: `${evaluationSeconds}s`,
     tests: [{ interval, input_series, promql_expr_test }],
   });
   if (/\berr:/.test(output) || !output.includes('got:')) throw new Error(output);

@@ -15,17 +15,19 @@ jest.setTimeout(600_000);
 const SERVERS = ['shared', 'eqiad', 'codfw'] as const;
 type Server = (typeof SERVERS)[number];
 
-const LOST = ['page KaskDatacenterLost', 'ticket KaskLogoutsAtRisk'];
+const LOST = ['page KaskDatacenterLost', 'page KaskLogoutsAtRisk'];
+/** A Prometheus of one datacenter cannot know that its clients are served elsewhere. The guide names the silence. */
+const LEFT = [...LOST, 'page KaskRequestsVanished'];
 const NODE = ['ticket KaskNodeUnhealthy codfw'];
 const FAILURES = ['page KaskRequestsFail eqiad'];
 const ALERTS: Record<Incident, Record<Server, string[]>> = {
   'a deployment': { shared: [], eqiad: [], codfw: [] },
   'a lost node': { shared: NODE, eqiad: NODE, codfw: NODE },
-  'lost Cassandra': { shared: LOST, eqiad: LOST, codfw: LOST },
+  'lost Cassandra': { shared: LOST, eqiad: LOST, codfw: LEFT },
   'lost Cassandra whose clients stay': { shared: LOST, eqiad: LOST, codfw: LOST },
   // The Prometheus of codfw is probably lost too.
-  'a lost site': { shared: LOST, eqiad: LOST, codfw: ['page KaskGone codfw'] },
-  'a cut link': { shared: LOST, eqiad: LOST, codfw: LOST },
+  'a lost site': { shared: LOST, eqiad: LOST, codfw: ['page KaskGone codfw', 'page KaskRequestsVanished'] },
+  'a cut link': { shared: LOST, eqiad: LOST, codfw: LEFT },
   'an overload': { shared: FAILURES, eqiad: FAILURES, codfw: [] },
 };
 const DURING: Record<Incident, object> = {
@@ -75,7 +77,7 @@ describe.each(Object.keys(ALERTS) as Incident[])('%s', (incident) => {
     });
   });
 
-  it.each(SERVERS)('fires at most one page and two tickets in the Prometheus "%s"', (server) => {
+  it.each(SERVERS)('fires each of its alerts once in the Prometheus "%s"', (server) => {
     const fired = starts
       .filter(({ metric }) => metric.kubernetes_namespace === server)
       .flatMap(({ metric: { severity, alertname, datacenter = '' }, value }) =>

@@ -24,8 +24,13 @@ const RULES = path.join(REPOSITORY, 'charts/kask/files/rules.yml');
 const BASE = '/sessions/v1/';
 const PATIENCE_MS = 120_000;
 const TRAFFIC_MS = 5_000;
-/** Recorded only while a datacenter is lost. rules.test.yml has cases that need them. */
-const ONLY_IN_OUTAGES = ['datacenter:kask_lost:max1h', 'datacenter:kask_survivors:count'];
+/** Recorded only in outages. The tests of the alerts need them. */
+const ONLY_IN_OUTAGES = [
+  'datacenter:kask_lost:max1h',
+  'datacenter:kask_survivors:count',
+  'instance:kask_unhealthy:info',
+  'job:kask_traffic_missing:rate2m',
+];
 /** Warnings about metrics of prom-client. */
 const LINT = [
   'nodejs_active_handles_total',
@@ -196,7 +201,7 @@ describe('a Prometheus that scrapes the service', () => {
   describe('after every process is killed', () => {
     beforeAll(async () => {
       await eventually(async () => {
-        const healthy = { 'Processes serving': 'green: all', Storage: 'green: Normal' };
+        const healthy = { 'Processes serving': 'green: 1', Storage: 'green: Normal' };
         expect(await firstRow(prometheus)).toMatchObject({ eqiad: healthy, 'this site': healthy });
       }, PATIENCE_MS);
       await Promise.all([kask.kill(), embedded.kill()]);

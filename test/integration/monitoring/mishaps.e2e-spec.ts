@@ -1,0 +1,273 @@
+// Evaluates the rules and the first row for whole sites. ops/prometheus/rules.test.yml tests the thresholds of single rules.
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { FIRST_ROW, tilesOf, withVariables } from '../../harness/monitoring/dashboard.js';
+import {
+  type Metrics,
+  operations,
+  reads,
+  requests,
+  type Scrape,
+  scrapeSite,
+  WRITTEN,
+} from '../../harness/monitoring/modelled-site.js';
+import type { Sample } from '../../harness/monitoring/prometheus.js';
+import { evaluate } from '../../harness/monitoring/promtool.js';
+import { REPOSITORY } from '../../harness/repository.js';
+
+jest.setTimeout(600_000);
+
+const rules = path.join(REPOSITORY, 'charts/kask/files/rules.yml');
+/** Times are in minutes. */
+const HOUR = 60;
+const DAY = 24 * HOUR;
+const START = 20;
+const FIRING = 'ALERTS{alertstate="firing"}';
+
+const OK = requests(200);
+const closed = (reason: string) => `kask_http_connections_closed_total{reason="${reason}"}`;
+const undecryptable = (reason: string) => `kask_encryption_decryption_failures_total{reason="${reason}"}`;
+const nodesUp = (eqiad: number, codfw: number): Metrics => ({
+  'kask_cassandra_hosts{cassandra_datacenter="eqiad"}': 3,
+  'kask_cassandra_hosts{cassandra_datacenter="codfw"}': 3,
+  'kask_cassandra_hosts_up{cassandra_datacenter="eqiad"}': eqiad,
+  'kask_cassandra_hosts_up{cassandra_datacenter="codfw"}': codfw,
+});
+const HEALTHY = {
+  up: 1,
+  kask_pooled: 1,
+  kask_storage_up: 1,
+  [OK]: 100,
+  [requests(503)]: 0,
+  'http_request_duration_seconds_count{code="499"}': 0,
+  'http_request_duration_seconds_bucket{code="499",le="1"}': 0,
+};
+const ISOLATED = { ...HEALTHY, 'kask_cassandra_failover_state{state="isolated"}': 1 };
+const SURVIVOR = { ...ISOLATED, [OK]: 200, ...nodesUp(3, 0) };
+
+type Site = (scrape: Scrape) => Metrics;
+const everywhere =
+  (changes: Metrics): Site =>
+  () => ({ ...HEALTHY, ...changes });
+const inEqiad =
+  (changes: Metrics): Site =>
+  ({ datacenter }) => ({ ...HEALTHY, ...(datacenter === 'eqiad' && changes) });
+/** codfw is lost. Ten minutes later, so many processes of eqiad have these metrics. */
+const secondFault =
+  (processes: number, metrics: Metrics): Site =>
+  ({ datacenter, process, minute }) => {
+    if (datacenter === 'codfw') return { up: 0 };
+    return minute > START + 10 && process < processes ? metrics : SURVIVOR;
+  };
+
+const failed = (tile: string) => ({ tiles: { 'Failed requests': tile } });
+const serving = (tile: string) => ({ tiles: { 'Processes serving': tile } });
+
+/** The metrics from START on, all alerts that fire, and tiles of eqiad at the end. */
+const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number }?]> = {
+  'no fault': [everywhere({}), [], serving('green: 8')],
+  'five minutes in which only probes arrive': [
+    everywhere({ [OK]: 0.1 }),
+    ['RequestsVanished'],
+    { lasts: 5, ...failed('red: vanished') },
+  ],
+  'three hours without requests': [everywhere({ [OK]: 0 }), ['RequestsVanished'], { lasts: 3 * HOUR }],
+  'a wrong path below the base URI': [everywhere({ [OK]: 0, [requests(404)]: 100 }), ['RequestsVanished']],
+  'a wrong base URI in some clients': [
+    everywhere({ 'kask_http_route_requests_total{route="unmatched",code="404"}': 10 }),
+    [],
+    failed('red'),
+  ],
+  'a burst': [({ minute }) => ({ ...HEALTHY, [OK]: minute < START + 10 ? 3_000 : 100 }), []],
+  'failing handshakes': [inEqiad({ [closed('tls')]: 1 }), ['HandshakesFail']],
+  'expired client certificates': [
+    everywhere({ [OK]: 0, [closed('client_certificate')]: 100 }),
+    ['ClientCertificateRefused'],
+    { lasts: 9, ...failed('red') },
+  ],
+  'lost permissions': [
+    everywhere({ [OK]: 0, [requests(403)]: 100, kask_access_refused_total: 100 }),
+    ['ClientsRefused'],
+    failed('red'),
+  ],
+  'refused logins': [
+    everywhere({ [requests(429, 'POST')]: 2, [operations('over_budget')]: 2 }),
+    ['BudgetRefuses'],
+    failed('red'),
+  ],
+  'refused renewals': [everywhere({ [requests(429, 'PATCH')]: 20 }), [], failed('green')],
+  'many writes': [
+    everywhere({
+      'kask_namespace_budget_used_bytes_total{namespace="other"}': 9,
+      'kask_namespace_budget_bytes_per_second{namespace="other"}': 10,
+    }),
+    ['BudgetNear'],
+  ],
+  'depooling both datacenters': [everywhere({ [OK]: 0, kask_pooled: 0 }), ['DepooledEverywhere']],
+  'a switchover': [inEqiad({ [OK]: 0, kask_pooled: 0 }), ['DepooledLong'], { lasts: 4 * HOUR + 5 }],
+  'an unavailable storage': [
+    inEqiad({ [OK]: 0, [requests(503)]: 100, kask_storage_up: 0 }),
+    ['RequestsFail'],
+  ],
+  'rare failures and slow reads': [
+    inEqiad({ [requests(503)]: 0.2, ...reads(100, 0.04) }),
+    ['ErrorBudgetBurns', 'ReadBudgetBurns'],
+    { lasts: 80 },
+  ],
+  'two deployments at night': [everywhere(reads(0.1, 1)), []],
+  'a slow deployment': [
+    ({ minute, process }) => (Math.floor((minute - START) / 3) === process ? { up: 0 } : HEALTHY),
+    [],
+  ],
+  'half of the pods vanishing': [
+    ({ process }) => (process < 4 ? HEALTHY : {}),
+    [],
+    { lasts: 5, ...serving('yellow: 4') },
+  ],
+  'repeated crashes': [
+    (scrape) => inEqiad({ process_start_time_seconds: scrape.minute })(scrape),
+    ['Restarts'],
+  ],
+  'little memory': [
+    inEqiad({ process_resident_memory_bytes: 1e9, kask_memory_limit_bytes: 1e9 }),
+    ['MemoryNearLimit'],
+  ],
+  'many connections': [
+    inEqiad({ kask_http_connections: 9, kask_http_connections_limit: 10 }),
+    ['ConnectionsNearLimit'],
+  ],
+  'a dead syslog daemon': [inEqiad({ kask_log_lines_dropped_total: 1 }), ['LogLinesDropped']],
+  'an old certificate': [
+    inEqiad({ kask_tls_expiry_timestamp_seconds: 86_400 }),
+    ['CertificateExpires', 'CertificateExpiresSoon'],
+  ],
+  'an unusable file': [everywhere({ kask_reload_refused: 1 }), ['ReloadRefused']],
+  'drifting clocks': [everywhere({ kask_clock_offset_seconds: 0.2 }), ['ClockOff']],
+  'wrong clocks': [everywhere({ kask_clock_offset_seconds: -2 }), ['ClockFarOff']],
+  'a wrong row secret': [everywhere({ [OK]: 0, [operations('miss')]: 100 }), ['SessionsMissing']],
+  'a wrong row secret for few reads': [everywhere({ [operations('miss')]: 0.5 }), ['SessionsMissing']],
+  'a missing key': [everywhere({ [undecryptable('unknown_key')]: 1 }), ['EncryptionKeyMissing']],
+  'damaged rows': [everywhere({ [undecryptable('damaged')]: 1 }), ['SessionsDamaged']],
+  'old pending logouts': [
+    everywhere({ kask_pending_deletes_oldest_seconds: 7_300 }),
+    ['DatacenterLost', 'LogoutsAtRisk'],
+  ],
+  'a lost site, then seven crashes': [
+    secondFault(7, { up: 0 }),
+    ['DatacenterLost', 'Gone'],
+    serving('yellow: 1'),
+  ],
+  'a lost site, then two crashes': [secondFault(2, { up: 0 }), ['DatacenterLost', 'InstanceUnhealthy']],
+  'a lost site, then seven evictions': [secondFault(7, {}), ['DatacenterLost', 'InstanceUnhealthy']],
+  'a lost site, then no requests': [
+    secondFault(8, { ...SURVIVOR, [OK]: 0 }),
+    ['DatacenterLost', 'RequestsVanished'],
+  ],
+  'a lost site, then slow reads': [
+    secondFault(8, { ...SURVIVOR, ...reads(100, 1) }),
+    ['DatacenterLost', 'ReadBudgetBurnsFast'],
+  ],
+  'a cut link and a lost node': [
+    ({ datacenter }) => ({ ...ISOLATED, ...(datacenter === 'eqiad' ? nodesUp(2, 0) : nodesUp(0, 3)) }),
+    ['DatacenterLost', 'NodeUnhealthy'],
+  ],
+};
+
+const namesOf = (alerts: Sample[]) =>
+  alerts.map(({ metric }) => metric.alertname!.replace('Kask', '')).sort();
+
+describe('with eight processes in each datacenter', () => {
+  it.each(Object.keys(MISHAPS))('reports each cause once: %s', async (name) => {
+    const [site, alerts, { tiles = {}, lasts = 25 } = {}] = MISHAPS[name]!;
+    const minute = START + lasts;
+    const row = FIRST_ROW.map(({ targets }) => withVariables(targets[0]!.expr));
+    const [fired = [], firing = [], ...results] = await evaluate({
+      rules,
+      intervalSeconds: 60,
+      series: scrapeSite((scrape) => (scrape.minute <= START ? HEALTHY : site(scrape)), {
+        minutes: minute,
+        processes: 8,
+      }),
+      queries: [`last_over_time(${FIRING}[1d])`, FIRING, ...row].map((expression) => ({
+        expression,
+        minute,
+      })),
+    });
+    expect(namesOf(fired)).toEqual(alerts);
+    expect(namesOf(firing)).toEqual(alerts);
+    expect(fired.filter(({ metric }) => metric.namespace ?? metric.instance)).toEqual([]);
+    expect(tilesOf(results).eqiad).toMatchObject(tiles);
+  });
+
+  it('reports growth once', async () => {
+    const minute = 8 * DAY + 4 * HOUR;
+    const site: Site = (scrape) => ({ [WRITTEN]: scrape.minute < 8 * DAY ? 1e4 : 3e4 });
+    const [firing = []] = await evaluate({
+      rules,
+      intervalSeconds: 60,
+      evaluationSeconds: 3_600,
+      series: scrapeSite((scrape) => ({ up: 1, ...site(scrape) }), { minutes: minute, processes: 8 }),
+      queries: [{ expression: FIRING, minute }],
+    });
+    expect(firing).toMatchObject([{ metric: { alertname: 'KaskNamespaceGrows', kask_namespace: 'other' } }]);
+  });
+
+  it('has a case for every alert', () => {
+    const tested = ['NamespaceGrows', ...Object.values(MISHAPS).flatMap(([, alerts]) => alerts)];
+    expect(new Set(tested)).toEqual(new Set(readFileSync(rules, 'utf8').match(/(?<=alert: Kask)\w+/g)));
+  });
+});
+
+describe('in four weeks with nights, weekends, deployments, a crawler and a switchover', () => {
+  const END = 28 * DAY;
+  const isWithin = (minute: number, from: number, hours: number) =>
+    minute >= from && minute < from + hours * HOUR;
+  const isWeekend = (minute: number) => minute % (7 * DAY) >= 5 * DAY;
+  const office = (minute: number) => (!isWeekend(minute) && isWithin(minute % DAY, 8 * HOUR, 10) ? 5 : 0);
+  /** Requests a second. */
+  const LOADS: Record<string, (minute: number) => number> = {
+    wiki: (minute) => (1_000 - 500 * Math.cos((2 * Math.PI * minute) / DAY)) * (isWeekend(minute) ? 0.8 : 1),
+    office,
+    'locked-out': (minute) => (isWithin(minute, 23 * DAY + 3 * HOUR, 11) ? 0 : office(minute)),
+  };
+
+  function metricsAt({ datacenter, minute }: Scrape, load: number): Metrics {
+    if (minute % DAY === 11 * HOUR + (datacenter === 'eqiad' ? 1 : 31)) return { up: 0 };
+    const share = isWithin(minute, 16 * DAY + 9 * HOUR, 6) ? Number(datacenter === 'codfw') : 0.5;
+    const crawler = isWithin(minute, 9 * DAY + 10 * HOUR, 3) ? 20 : 1;
+    return {
+      up: 1,
+      kask_pooled: Math.ceil(share),
+      [OK]: load * share * crawler,
+      [WRITTEN]: load * share * 100,
+    };
+  }
+
+  let begun: Sample[];
+  const alertsOf = (name: string) =>
+    namesOf(begun.filter(({ metric }) => metric.kubernetes_namespace === name));
+
+  beforeAll(async () => {
+    const series = Object.entries(LOADS).flatMap(([name, load]) => [
+      ...scrapeSite((scrape) => metricsAt(scrape, load(scrape.minute)), { minutes: END, processes: 1, name }),
+    ]);
+    // With so few evaluations, a short alert would stay pending. So pending alerts count. The first day does not:
+    // without a history, an office that closes within a minute looks like an outage.
+    const queries = [{ expression: 'count_over_time(ALERTS{alertstate="pending"}[27d])', minute: END }];
+    [begun = []] = await evaluate({
+      rules,
+      intervalSeconds: 60,
+      evaluationSeconds: 900,
+      series: new Map(series),
+      queries,
+    });
+  });
+
+  it.each(['wiki', 'office'])('reports only the switchover of a healthy %s', (name) => {
+    expect(alertsOf(name)).toEqual(['DepooledLong']);
+  });
+
+  it('pages for an outage that began in a night without requests', () => {
+    expect(alertsOf('locked-out')).toEqual(['DepooledLong', 'RequestsVanished']);
+  });
+});
