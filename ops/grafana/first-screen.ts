@@ -6,10 +6,11 @@ const NOW = '[2m]';
 const READS = 'method=~"GET|HEAD", code=~"200|404"';
 const DEPOOLED = -1;
 const VANISHED = -1;
+const MISSING = -2;
 /** Single probes of the storage also fail in an overload, while the process keeps serving. */
 const SERVING = `sum by (datacenter) (kask_pooled * max_over_time(kask_storage_up${NOW}))`;
 const TARGETS = 'count by (datacenter) (up)';
-/** Attempts that `http_requests_total` lacks. */
+/** Attempts that `http_requests_total` lacks. Up to one a second may be stray requests, and is no failure. */
 const TURNED_AWAY =
   `rate(kask_http_route_requests_total{route="unmatched", code="404"}${NOW})` +
   ` or rate(kask_http_connections_closed_total{reason="client_certificate"}${NOW})`;
@@ -42,14 +43,14 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
   'Now: are users hurt, and in which datacenter?': [
     stat('Failed requests', {
       description:
-        'Share of the requests of the last two minutes that failed, were refused, or had a wrong path. Refused renewals do not count. Vanished: the deployment has less than a tenth of its usual requests.',
+        'Share of the requests of the last two minutes that failed, were refused, or had a wrong path. Refused renewals do not count. Vanished: the deployment has less than a tenth of its usual requests. Misses: it finds few sessions.',
       unit: 'percentunit',
       query: whileUp(
-        `${VANISHED} * group by (datacenter) (up) and on () ALERTS{alertname="KaskRequestsVanished"}` +
-          ` or (${failures('datacenter', NOW)} + (sum by (datacenter) (${TURNED_AWAY}) or 0 * ${TARGETS}))` +
+        `${VANISHED} * ${during('KaskRequestsVanished')} or ${MISSING} * ${during('KaskSessionsMissing')}` +
+          ` or (${failures('datacenter', NOW)} + (sum by (datacenter) (${TURNED_AWAY}) > 1 or 0 * ${TARGETS}))` +
           ` / sum by (datacenter) (rate(http_requests_total${NOW}) or ${TURNED_AWAY})`,
       ),
-      words: { [VANISHED]: ['vanished', 'red'] },
+      words: { [VANISHED]: ['vanished', 'red'], [MISSING]: ['misses', 'red'] },
       colours: ['green', [0.0005, 'yellow'], [0.0072, 'red']],
       missing: ['no requests', GREY],
       runbook: 'kaskrequestsfail',
@@ -75,7 +76,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       colours: ['green'],
       warning: {
         text: 'fewer',
-        when: `${SERVING} > 0 < ${TARGETS} or ${SERVING} > 0 < quantile_over_time(0.5, ${TARGETS}[2h:1m])`,
+        when: `${SERVING} > 0 < ${TARGETS} or ${SERVING} > 0 < quantile_over_time(0.9, ${TARGETS}[2h:1m])`,
       },
       words: { [DEPOOLED]: ['depooled', 'blue'], 0: ['none', 'red'] },
       missing: ['none', 'red'],
@@ -196,6 +197,11 @@ function failures(by: string, window = ''): string {
 
 function reads(series: 'bucket' | 'count', labels = ''): string {
   return `sum by (datacenter) (rate(http_request_duration_seconds_${series}{${READS}${labels}}${NOW}))`;
+}
+
+/** Is 1 for every datacenter while the alert is pending or fires. */
+function during(alert: string): string {
+  return `(group by (datacenter) (up) and on () ALERTS{alertname="${alert}"})`;
 }
 
 function inState(state: string): string {

@@ -344,6 +344,15 @@ tests:
           - { labels: '{alertname="KaskGone", severity="page"}', value: 1 }
           - { labels: '{alertname="KaskInstanceUnhealthy", severity="ticket"}', value: 1 }
 
+  - name: two new pods take four minutes to start beside an old one
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", instance="a"}', values: '1x20' }
+      - { series: 'up{job="kask", instance="b"}', values: '_x5 0x4 1x10' }
+      - { series: 'up{job="kask", instance="c"}', values: '_x5 0x4 1x10' }
+    promql_expr_test:
+      - { eval_time: 20m, expr: 'count_over_time(ALERTS{alertstate="firing"}[20m])', exp_samples: [] }
+
   - name: one process restarts every ten minutes, another restarts once
     interval: 1m
     input_series:

@@ -17,8 +17,8 @@ groups:
             or rate(kask_namespace_operations_total{job="kask", result="miss"}[2m])
             or rate(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[2m])
           )
-      # The usual traffic, while less than a tenth of it arrives. Usual is what two of three periods had: the last hour, and this time
-      # yesterday and a week ago. So a burst, a weekend or an earlier outage does not change it. The low quantile of three hours
+      # The usual traffic, while less than a tenth of it arrives. Usual is what two of four periods had: the last hour, and this time
+      # 1, 7 and 14 days ago. So a burst, a weekend or an earlier outage does not change it. The low quantile of three hours
       # allows for a late morning and for summer time. One browser that polls every second stays below 1.1.
       - record: job:kask_traffic_missing:rate2m
         expr: |
@@ -31,6 +31,7 @@ groups:
                 "period", "day", "", ""
               )
               or label_replace(quantile_over_time(0.1, job:kask_traffic:rate2m{job="kask"}[3h] offset 6d22h30m), "period", "week", "", "")
+              or label_replace(quantile_over_time(0.1, job:kask_traffic:rate2m{job="kask"}[3h] offset 13d22h30m), "period", "fortnight", "", "")
             )
           ) > 1.1 > 10 * job:kask_traffic:rate2m{job="kask"}
       # A long outage becomes the usual traffic, so the alert continues for a day beyond that. Other alerts report that no process
@@ -40,10 +41,10 @@ groups:
           max_over_time(job:kask_traffic_missing:rate2m{job="kask"}[1d]) > 10 * job:kask_traffic:rate2m{job="kask"}
           and on (job, kubernetes_namespace) (
             job:kask_traffic_missing:rate2m{job="kask"}
-            or last_over_time(ALERTS{job="kask", alertname=~"KaskRequestsVanished|KaskRequestsFail|KaskGone|KaskDepooledEverywhere"}[15m])
+            or last_over_time(ALERTS{job="kask", alertstate="firing", alertname="KaskRequestsVanished"}[15m])
           )
           and on (job, kubernetes_namespace) (
-            max_over_time(datacenter:kask_requests:rate5m{job="kask"}[2d]) > 0.1
+            max_over_time(datacenter:kask_requests:rate5m{job="kask"}[4d]) > 0.1
             and on (job, kubernetes_namespace, datacenter) (up{job="kask"} == 1 unless kask_storage_up{job="kask"} == 0)
           )
           unless on (job, kubernetes_namespace) ALERTS{job="kask", alertname="KaskDepooledEverywhere"}
@@ -119,7 +120,8 @@ groups:
       # A burn rate of 14.4 uses 2 % of the 30-day error budget in one hour, and a burn rate of 6 uses 5 % in six hours. The short
       # window ends the alert soon after the last failure. The alert needs more than ten failures, because a high share of few
       # requests is not significant. Each recorded rate counts for 30 s, the evaluation interval.
-      # The budget misses two cases: processes without storage may get no requests, and logouts are too few to use it up.
+      # The budget misses three cases: processes without storage may get no requests, logouts are too few to use it up, and refused
+      # logins do not count. 429 does not page, because the operator has asked for it.
       - alert: KaskRequestsFail
         expr: |
           (
@@ -135,6 +137,9 @@ groups:
           ) or (
             sum by (job, kubernetes_namespace, datacenter) (increase(http_requests_total{job="kask", method="DELETE", code=~"499|5.."}[5m])) > 5
             > 0.1 * sum by (job, kubernetes_namespace, datacenter) (increase(http_requests_total{job="kask", method="DELETE"}[5m]))
+          ) or (
+            sum by (job, kubernetes_namespace, datacenter) (increase(http_requests_total{job="kask", method=~"POST|PUT", code=~"400|413|415"}[5m])) > 10
+            > 0.1 * sum by (job, kubernetes_namespace, datacenter) (increase(http_requests_total{job="kask", method=~"POST|PUT"}[5m]))
           )
         for: 2m
         labels: { severity: page }
@@ -156,18 +161,18 @@ groups:
           description: '{{ $value | humanizePercentage }} of the requests failed in three days; 0.05 % are allowed.'
           runbook_url: docs/run/runbook.md#kaskerrorbudgetburns
           dashboard: *dashboard
-      # The alerts on slow reads need more than 1,000 for each process, because a new one confirms its first 80 reads in all datacenters.
+      # The alerts on slow reads need more of them with each process, because a new one confirms its first 80 reads in all datacenters.
       - alert: KaskReadBudgetBurnsFast
         expr: |
           (
             (
               datacenter:kask_reads_slow:ratio_rate1h{job="kask"} > 14.4 * 0.01
               and datacenter:kask_reads_slow:ratio_rate5m{job="kask"} > 14.4 * 0.01
-              and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[1h]) * 30 > 1000 * count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
+              and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[1h]) * 30 > 1000 + 200 * count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
             ) or (
               datacenter:kask_reads_slow:ratio_rate6h{job="kask"} > 6 * 0.01
               and datacenter:kask_reads_slow:ratio_rate30m{job="kask"} > 6 * 0.01
-              and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[6h]) * 30 > 1000 * count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
+              and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[6h]) * 30 > 1000 + 200 * count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
             )
           ) unless on (job, kubernetes_namespace, datacenter) (
             max_over_time(ALERTS{job="kask", alertstate="firing", alertname="KaskRequestsFail"}[1h])
@@ -272,12 +277,15 @@ groups:
 
   - name: kask-processes
     rules:
+      # Leaves out new pods that have not started yet.
+      - record: datacenter:kask_up:ratio
+        expr: avg by (job, kubernetes_namespace, datacenter) (up{job="kask"} and max_over_time(up{job="kask"}[1d]) == 1)
       # A datacenter without targets has no `up` series, so the rule looks back. KaskDatacenterLost reports the loss of a whole site.
       - alert: KaskGone
         expr: |
           absent(up{job="kask"})
           or count by (job, kubernetes_namespace, datacenter) (last_over_time(up{job="kask"}[1d]))
-          unless avg by (job, kubernetes_namespace, datacenter) (up{job="kask"}) >= 0.5
+          unless datacenter:kask_up:ratio{job="kask"} >= 0.5
           unless (datacenter:kask_lost:max1h{job="kask"} unless last_over_time(datacenter:kask_survivors:count{job="kask"}[1d]))
         for: 2m
         labels: { severity: page }
@@ -289,7 +297,7 @@ groups:
       # The processes with a fault that no page reports.
       - record: instance:kask_unhealthy:info
         expr: |
-          (up{job="kask"} == 0 and on (job, kubernetes_namespace, datacenter) avg by (job, kubernetes_namespace, datacenter) (up{job="kask"}) >= 0.5)
+          (up{job="kask"} == 0 and on (job, kubernetes_namespace, datacenter) datacenter:kask_up:ratio{job="kask"} >= 0.5)
           or (
             kask_storage_up{job="kask"} == 0
             or sum without (state) (kask_cassandra_failover_state{job="kask", state=~"remote|isolated"}) > 0

@@ -95,7 +95,17 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
     ['BudgetRefuses'],
     failed('red'),
   ],
-  'refused renewals': [everywhere({ [requests(429, 'PATCH')]: 20 }), [], failed('green')],
+  'refused renewals': [
+    everywhere({ [requests(429, 'PATCH')]: 20, [operations('over_budget')]: 20 }),
+    ['BudgetRefuses'],
+    failed('green'),
+  ],
+  'logins that are too large': [inEqiad({ [requests(413, 'POST')]: 2 }), ['RequestsFail'], failed('red')],
+  'stray requests to an idle datacenter': [
+    inEqiad({ [OK]: 0, 'kask_http_route_requests_total{route="unmatched",code="404"}': 0.1 }),
+    [],
+    failed('green'),
+  ],
   'many writes': [
     everywhere({
       'kask_namespace_budget_used_bytes_total{namespace="other"}': 9,
@@ -144,7 +154,11 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
   'an unusable file': [everywhere({ kask_reload_refused: 1 }), ['ReloadRefused']],
   'drifting clocks': [everywhere({ kask_clock_offset_seconds: 0.2 }), ['ClockOff']],
   'wrong clocks': [everywhere({ kask_clock_offset_seconds: -2 }), ['ClockFarOff']],
-  'a wrong row secret': [everywhere({ [OK]: 0, [operations('miss')]: 100 }), ['SessionsMissing']],
+  'a wrong row secret': [
+    everywhere({ [OK]: 0, [operations('miss')]: 100 }),
+    ['SessionsMissing'],
+    failed('red: misses'),
+  ],
   'a wrong row secret for few reads': [everywhere({ [operations('miss')]: 0.5 }), ['SessionsMissing']],
   'a missing key': [everywhere({ [undecryptable('unknown_key')]: 1 }), ['EncryptionKeyMissing']],
   'damaged rows': [everywhere({ [undecryptable('damaged')]: 1 }), ['SessionsDamaged']],
@@ -228,7 +242,7 @@ describe('in four weeks with nights, weekends, deployments, a crawler and a swit
   const LOADS: Record<string, (minute: number) => number> = {
     wiki: (minute) => (1_000 - 500 * Math.cos((2 * Math.PI * minute) / DAY)) * (isWeekend(minute) ? 0.8 : 1),
     office,
-    'locked-out': (minute) => (isWithin(minute, 23 * DAY + 3 * HOUR, 11) ? 0 : office(minute)),
+    'locked-out': (minute) => (isWithin(minute, 19 * DAY, 60) ? 0 : office(minute)),
   };
 
   function metricsAt({ datacenter, minute }: Scrape, load: number): Metrics {
@@ -267,7 +281,7 @@ describe('in four weeks with nights, weekends, deployments, a crawler and a swit
     expect(alertsOf(name)).toEqual(['DepooledLong']);
   });
 
-  it('pages for an outage that began in a night without requests', () => {
+  it('pages for an outage that began on a weekend without requests', () => {
     expect(alertsOf('locked-out')).toEqual(['DepooledLong', 'RequestsVanished']);
   });
 });
