@@ -226,7 +226,7 @@ export class CassandraCluster {
     watch();
   }
 
-  /** Waits until clients can log in, or are refused because a test has closed SUPERUSER. It is created some time after the port opens. */
+  /** Waits until clients can log in, or are refused because a test has disabled SUPERUSER. It is created some time after the port opens. */
   private async untilServing(node: CassandraNode): Promise<void> {
     await eventually(async () => {
       await node.connect();

@@ -142,7 +142,7 @@ async function expectPastingChangesNothing(): Promise<void> {
 }
 
 /** A node that starts empty can create the built-in superuser again. The first login can find the role in the node's cache. */
-function expectSuperuserClosed(datacenter: Datacenter): Promise<void> {
+function expectSuperuserDisabled(datacenter: Datacenter): Promise<void> {
   const logIn = () => machine.run('cqlsh -u cassandra OWN_ADDRESS -e "LIST ROLES"', datacenter);
   return eventually(() => expect(logIn()).rejects.toThrow('cassandra is not permitted to log in'));
 }
@@ -151,7 +151,7 @@ function expectSuperuserClosed(datacenter: Datacenter): Promise<void> {
 async function expectRecovered(datacenters: readonly Datacenter[] = BOTH): Promise<void> {
   const reports = await Promise.all(datacenters.map((each) => machine.run('kask doctor', each)));
   const warnings = reports.join('').match(/^warn.*/gm) ?? [];
-  await Promise.all(datacenters.map(expectSuperuserClosed));
+  await Promise.all(datacenters.map(expectSuperuserDisabled));
   await users.checkAll('eqiad');
   const counts = users.takeCounts();
   const summary = Object.entries(counts).map(([name, count]) => `${count} ${name}`);
