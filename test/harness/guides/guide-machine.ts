@@ -36,7 +36,7 @@ const VERSION_WARNING = 'cqlsh was built against';
 
 /** The shell variables that the manual tells the operator to set. */
 const VARIABLES =
-  'lost=codfw new=codfw namespace=other keyspace=sessions old_role=kask_a unused_role=cassandra';
+  'lost=codfw new=codfw namespace=other keyspace=sessions old_role=kask unused_role=cassandra';
 
 export type Datacenter = 'eqiad' | 'codfw';
 
@@ -248,7 +248,7 @@ function configWithNewTable(host: string): string {
       hosts: [host],
       keyspace: 'sessions',
       local_dc: 'eqiad',
-      authentication: { username: 'kask_a' },
+      authentication: { username: 'kask' },
     },
     namespaces: { centralauth: { keys: ['global:*'], table: 'centralauth.values' } },
   });
