@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import {
   copyFileSync,
@@ -7,9 +7,11 @@ import {
   mkdtempSync,
   readFileSync,
   rmSync,
+  symlinkSync,
+  unlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { tmpdir, userInfo } from 'node:os';
+import { userInfo } from 'node:os';
 import path from 'node:path';
 import { parse } from 'yaml';
 import { CassandraCluster } from '../cassandra/cluster.js';
@@ -17,14 +19,15 @@ import { nodetoolCommand } from '../cassandra/jvm.js';
 import type { CassandraNode } from '../cassandra/node.js';
 import { SUPERUSER } from '../cassandra/node-client.js';
 import { CertificateAuthority } from '../http/certificates.js';
+import { REPOSITORY } from '../repository.js';
 import { freePorts } from '../system/free-ports.js';
 import { createFreshClone, runInClone } from './fresh-clone.js';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { blocksOf, listingOf, type ManualBlock, printed } from './manual-blocks.js';
 import { pythonProgram } from '../system/python-program.js';
 
-/** The owner that stands for the user `kask`. Only root can give a file to another user. */
-export const SERVICE_UID = userInfo().uid || 65_534;
+/** Stands for the user `kask`. */
+export const SERVICE_USER = 'nobody';
 
 /** The password that the operator chooses for the role `admin`. */
 export const ADMIN_PASSWORD = 'a password of the administrator';
@@ -50,7 +53,7 @@ interface Server {
 
 /**
  * The environment for the commands of the manual. Each datacenter has `kask`, `nodetool`, `cqlsh`, a replacement for `systemctl`,
- * and a Cassandra node with passwords and the settings of install.md.
+ * and a Cassandra node with passwords and the settings of install.md. The operator is root, and the service is another user.
  */
 export class GuideMachine {
   private readonly groups: number[] = [];
@@ -63,17 +66,25 @@ export class GuideMachine {
   ) {}
 
   static async open(datacenters: readonly Datacenter[] = ['eqiad']): Promise<GuideMachine> {
-    const directory = mkdtempSync(path.join(tmpdir(), 'kask-manual-'));
+    if (userInfo().uid !== 0) throw new Error('The commands of the manual need root');
+    // TMPDIR can be a directory that only root can enter.
+    const directory = mkdtempSync('/tmp/kask-manual-');
     const reaper = new ProcessReaper(directory);
     buildKask(path.join(directory, 'clone'));
-    mkdirSync(path.join(directory, 'root'));
-    writeCertificates(path.join(directory, 'root'));
+    copyRuntime(directory);
     const servers = new Map<string, Server>();
     for (const name of datacenters) servers.set(name, await createServer(path.join(directory, name)));
+    execFileSync('chmod', ['-R', 'a+rX', directory]);
+    const home = path.join(directory, 'root');
+    mkdirSync(home, { mode: 0o700 });
+    writeCertificates(home);
     const cluster = await CassandraCluster.start({
       datacenters: Object.fromEntries(datacenters.map((name) => [name, 1])),
       authentication: true,
-      yaml: parse(listingOf('install.md', 'Settings for roles', 'yaml')) as Record<string, unknown>,
+      yaml: {
+        ...(parse(listingOf('install.md', 'Settings for roles', 'yaml')) as object),
+        client_encryption_options: optionalTls(home),
+      },
       jvmIn: (name) => {
         const { ports, jvmOptions } = servers.get(name) as Server;
         return [`-Dcassandra.jmx.local.port=${ports.jmx}`, `@${jvmOptions}`];
@@ -101,7 +112,12 @@ export class GuideMachine {
     const { directory, ports } = this.server(datacenter);
     const names = {
       '/root/': path.join(this.directory, 'root/'),
-      '-o kask': `-o ${SERVICE_UID}`,
+      '/etc/kask/cassandra-ca.crt': path.join(this.directory, 'root/ca.crt'),
+      '-o kask': `-o ${SERVICE_USER}`,
+      'chown -R kask': `chown -R ${SERVICE_USER}`,
+      'runuser -u kask': `runuser -u ${SERVICE_USER}`,
+      '/usr/local/bin/kask': path.join(directory, 'bin/kask'),
+      '/srv/kask-VERSION': path.join(this.directory, 'clone'),
       '/srv/kask': path.join(this.directory, 'clone'),
       '/etc/systemd/system': directory,
       '/etc/kask': path.join(directory, 'etc'),
@@ -139,7 +155,8 @@ export class GuideMachine {
   async run(script: string, datacenter: Datacenter = 'eqiad'): Promise<string> {
     const { directory } = this.server(datacenter);
     const file = path.join(directory, 'output');
-    const terminal = `exec >${file} 2>&1 <<<'${ADMIN_PASSWORD}'`;
+    // With the umask of a hardened server, the service can read only the files that a step gives to it.
+    const terminal = `umask 077; exec >${file} 2>&1 <<<'${ADMIN_PASSWORD}'`;
     const child = spawn('bash', ['-euo', 'pipefail', '-c', `${terminal}\n${this.here(script, datacenter)}`], {
       cwd: directory,
       detached: true,
@@ -167,7 +184,7 @@ export class GuideMachine {
 /** Variables that a page exports. Each block runs in a shell of its own. */
 function environment(directory: string): Record<string, string> {
   return {
-    PATH: `${path.join(directory, 'bin')}:${process.env.PATH}`,
+    PATH: `${path.join(directory, 'bin')}:${process.env.PATH}:/usr/sbin`,
     KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE: path.join(directory, 'etc/cassandra-password'),
     KASK_SHUTDOWN_DELAY_MS: '0',
   };
@@ -191,6 +208,21 @@ function buildKask(clone: string): void {
   runInClone(clone, build.replace('/srv/kask', clone));
 }
 
+/** Copies Node.js and the service's packages, because the originals can be in a directory that only root can enter. */
+function copyRuntime(directory: string): void {
+  copyFileSync(process.execPath, path.join(directory, 'node'));
+  const clone = path.join(directory, 'clone');
+  const { packages } = JSON.parse(readFileSync(path.join(clone, 'package-lock.json'), 'utf8')) as {
+    packages: Record<string, { dev?: boolean }>;
+  };
+  const installed = Object.keys(packages).filter(
+    (name) => name.lastIndexOf('node_modules/') === 0 && existsSync(path.join(REPOSITORY, name)),
+  );
+  const needed = installed.filter((name) => !packages[name]?.dev);
+  unlinkSync(path.join(clone, 'node_modules'));
+  execFileSync('cp', ['-R', '--parents', ...needed, clone], { cwd: REPOSITORY });
+}
+
 /** Whether a process group, given by its negative id, has processes. */
 function hasProcesses(group: number): boolean {
   try {
@@ -205,12 +237,10 @@ async function writePrograms(directory: string, jmx: number): Promise<void> {
   writeProgram(directory, 'nodetool', `exec '${command.join("' '")}' "$@"`);
   writeProgram(directory, 'cqlsh', await cqlsh(directory));
   writeProgram(directory, 'systemctl', systemctl(directory));
-  const config = path.join(directory, 'etc/config.yaml');
-  writeProgram(
-    directory,
-    'kask',
-    `exec '${path.join(directory, '../clone/dist/main.js')}' --config '${config}' "$@"`,
-  );
+  // Kask is started through `env node`, also when a guide calls main.js. Its default configuration is outside this machine.
+  const options = `--config '${directory}/etc/config.yaml'`;
+  writeProgram(directory, 'node', `main=$1; shift; exec '${directory}/../node' "$main" ${options} "$@"`);
+  symlinkSync('../../clone/dist/main.js', path.join(directory, 'bin/kask'));
 }
 
 function writeProgram(directory: string, name: string, script: string): void {
@@ -231,15 +261,15 @@ case $output in
 esac`;
 }
 
-/** A replacement for `systemctl` with `enable --now` and `restart`. The unit is always the service. */
+/** A replacement for `systemctl` with `enable --now`, `daemon-reload` and `restart`. The unit is always the service. */
 function systemctl(directory: string): string {
   return `cd '${directory}'
 stop() { kill "$(cat pid)" && while ps -o stat= -p "$(cat pid)" | grep -q '^[^Z]'; do sleep 0.1; done; }
 start() {
-  kask >>log 2>&1 </dev/null &
+  setpriv --reuid ${SERVICE_USER} --regid "$(id -g ${SERVICE_USER})" --clear-groups kask >>log 2>&1 </dev/null &
   echo $! >pid
 }
-case $1 in restart) stop && start;; enable) test -f kask.service && start;; *) exit 64;; esac`;
+case $1 in restart) stop && start;; enable) test -f kask.service && start;; daemon-reload) ;; *) exit 64;; esac`;
 }
 
 function configWithNewTable(host: string): string {
@@ -252,6 +282,19 @@ function configWithNewTable(host: string): string {
     },
     namespaces: { centralauth: { keys: ['global:*'], table: 'centralauth.values' } },
   });
+}
+
+/** Lets a node accept clients with and without TLS, because the manual shows both. */
+function optionalTls(certificates: string): object {
+  const keystore = path.join(certificates, 'keystore.pem');
+  writeFileSync(keystore, execFileSync('cat', ['tls.key', 'tls.crt', 'ca.crt'], { cwd: certificates }));
+  return {
+    enabled: true,
+    optional: true,
+    ssl_context_factory: { class_name: 'org.apache.cassandra.security.PEMBasedSslContextFactory' },
+    keystore,
+    truststore: path.join(certificates, 'ca.crt'),
+  };
 }
 
 /** Writes the current certificates, and in `new` their replacements. */

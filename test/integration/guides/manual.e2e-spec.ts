@@ -1,6 +1,5 @@
-import { statSync } from 'node:fs';
 import { blocksOf, installationBlocks, MANUAL_PAGES } from '../../harness/guides/manual-blocks.js';
-import { GuideMachine, SERVICE_UID } from '../../harness/guides/guide-machine.js';
+import { GuideMachine, SERVICE_USER } from '../../harness/guides/guide-machine.js';
 import { eventually } from '../../harness/poll.js';
 
 const BOOT_MS = 300_000;
@@ -11,7 +10,8 @@ describe('the operations manual', () => {
   afterAll(() => machine.close());
 
   const installation = installationBlocks();
-  const others = MANUAL_PAGES.flatMap(blocksOf).filter(
+  const upgrade = blocksOf('operations.md').filter(({ heading }) => heading === 'Upgrade with systemd');
+  const others = [...MANUAL_PAGES.flatMap(blocksOf), ...upgrade].filter(
     ({ isRun, place }) => isRun && !installation.some((each) => each.place === place),
   );
   it.each(installation)('$place works and prints the documented output', (block) => machine.follow(block));
@@ -27,10 +27,25 @@ describe('the operations manual', () => {
     expect(roles.match(/\w+(?= \| +True \| +\w+ \| +\{)/g)).toEqual(['admin']);
   });
 
-  it.each(others)('$place works and prints the documented output', (block) => machine.follow(block));
+  it.each(others)('$place works, and leaves files with which the service can start', async (block) => {
+    await machine.follow(block);
+    await machine.run('runuser -u kask -- kask --check-config');
+  });
 
-  it('leaves the TLS key to the user of the service alone', () => {
-    const { uid, mode } = statSync(machine.here('/etc/kask/tls.key'));
-    expect({ uid, mode: mode & 0o777 }).toEqual({ uid: SERVICE_UID, mode: 0o600 });
+  it('leaves the secrets to the user of the service alone', async () => {
+    const owners = "stat -c '%U %a' /etc/kask/{tls.key,keys,log-secret,cassandra-password} | sort -u";
+    expect(await machine.run(owners)).toBe(`${SERVICE_USER} 600\n`);
+    expect(await machine.run('stat -c %U "/proc/$(cat pid)"')).toBe(`${SERVICE_USER}\n`);
+  });
+
+  it.each([
+    ['only root can read', 'install -m 600 /etc/kask/cassandra-password'],
+    ['Cassandra refuses', 'install -o kask -m 600 /etc/kask/log-secret'],
+  ])('does not switch a server to a password that %s', async (_, install) => {
+    const state = () => machine.run('cat pid; ls -i /etc/kask/{cassandra-password,config.yaml}');
+    const before = await state();
+    await machine.run(`${install} /etc/kask/cassandra-password.new`);
+    await machine.paste(blocksOf('security.md').find(({ script }) => script.includes('systemctl restart'))!);
+    expect(await state()).toBe(before);
   });
 });
