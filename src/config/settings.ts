@@ -189,7 +189,7 @@ export class Settings {
   @IsFlag()
   docs_page = false;
 
-  @IsSection(TlsSettings)
+  @IsSection(TlsSettings, { refusesEmpty: true })
   tls?: TlsSettings;
 
   /**
@@ -213,7 +213,7 @@ export class Settings {
   @IsSection(EmbeddedSettings)
   embedded = new EmbeddedSettings();
 
-  @IsSection(EncryptionSettings)
+  @IsSection(EncryptionSettings, { refusesEmpty: true })
   encryption?: EncryptionSettings;
 
   /** Where all sessions were before they moved. */

@@ -26,8 +26,8 @@ secrets:
     password: hunter2
   encryption:
     keys: |
-      value 2027-01: GZDHyWCWKUbVYZLlObXfRBH7sR0lYSq5MlYuDAzuaC8=
-      row first: 7xUK6PMGGIw9SLvDAuVhzmm3QzoIf9/tOO6iFYSkqCE=
+      value 2027-01: OnlyForTestsValue00000000000000000000000000=
+      row first: OnlyForTestsRow0000000000000000000000000000=
   log:
     secret: 0123456789abcdef0123456789abcdef
 management:

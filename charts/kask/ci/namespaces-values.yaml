@@ -15,5 +15,5 @@ secrets:
   encryption:
     files:
       echostore: |
-        value 2027-01: GZDHyWCWKUbVYZLlObXfRBH7sR0lYSq5MlYuDAzuaC8=
-        row first: 7xUK6PMGGIw9SLvDAuVhzmm3QzoIf9/tOO6iFYSkqCE=
+        value 2027-01: OnlyForTestsValue00000000000000000000000000=
+        row first: OnlyForTestsRow0000000000000000000000000000=

@@ -1,7 +1,8 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { inspect } from 'node:util';
+import { REPOSITORY } from '../../../test/harness/repository.js';
 import { parseEncryptionKeys, readLogSecret } from './key-files.js';
 
 const secret = (fill: number): string => Buffer.alloc(32, fill).toString('base64');
@@ -19,6 +20,12 @@ describe('an encryption key file', () => {
     expect(faults).toEqual([]);
     expect(keys?.values.map(({ name }) => name)).toEqual(['2027-01', '2026-07']);
     expect(keys?.row.name).toBe('first');
+  });
+
+  it('is refused with the secrets of the guide', () => {
+    const guide = readFileSync(path.join(REPOSITORY, 'docs/run/encryption.md'), 'utf8');
+    const { faults } = parseEncryptionKeys(guide.match(/^(value|row) .*=$/gm)!.join('\n'));
+    expect(faults).toEqual([expect.stringContaining('sample'), expect.stringContaining('sample')]);
   });
 
   it('has the ids of lost keys', () => {

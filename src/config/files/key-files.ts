@@ -5,6 +5,8 @@ import { errorCode, readText, Unreadable } from './files.js';
 /** Size of a SHA-256 digest. A shorter secret can be guessed, and a longer one is no stronger. */
 const SECRET_BYTES = 32;
 const BASE64_SECRET = /^[A-Za-z0-9+/]{43}=$/;
+/** The beginnings of the secrets in docs/run/encryption.md. */
+const SAMPLE_SECRET = /^(GZDHyWCWKUbV|7xUK6PMGGIw9)/;
 const KEY_LINE = /^(value|row) ([\w.-]{1,32}): *(\S+)$/;
 const LOST_LINE = /^lost: *([0-9a-f]{16})$/;
 
@@ -91,6 +93,8 @@ function parseKeyLine(line: string, number: number): KeyLine | { lostId: string 
   if (!kind || !name || !secret)
     return `line ${number} is not \`value NAME: SECRET\`, \`row NAME: SECRET\` or \`lost: ID\` (16 hexadecimal digits)`;
   if (!BASE64_SECRET.test(secret)) return `line ${number}: the secret is not the base64 of 32 bytes`;
+  if (SAMPLE_SECRET.test(secret))
+    return `line ${number}: the secret is a public sample; use openssl rand -base64 32`;
   return { number, kind, name, secret: createSecretKey(Buffer.from(secret, 'base64')) };
 }
 

@@ -117,7 +117,7 @@ export function IsFlag() {
   return declare({ expected: 'true or false', convert: toFlag }, IsIn([true, false]));
 }
 
-/** Declares nested settings. Without a default or `canBeEmpty`, a section that is empty or has only flags stays undefined. */
+/** Declares nested settings. Without a default, `canBeEmpty` or `refusesEmpty`, an empty section stays undefined. */
 export function IsSection(section: SectionClass, options: Options = {}) {
   return declare({ ...options, expected: `a section with ${keysOf(section)}`, section });
 }

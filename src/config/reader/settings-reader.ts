@@ -32,7 +32,7 @@ export class SettingsReader {
       const child = {
         path: join(path, key),
         content: children.get(key),
-        isStrict: isStrict || setting.refusesEmpty,
+        isStrict: isStrict || (setting.refusesEmpty && !setting.section),
       };
       const value = this.readValue(setting, child, Reflect.get(section, key) === undefined);
       if (value !== undefined) Reflect.set(section, key, value);
@@ -41,8 +41,8 @@ export class SettingsReader {
     for (const name of children.keys())
       if (isStrict) this.report.fault(path, `has the name ${quote(name)}`, keysOf(type));
       else reportUnknownName(name, { path, type }, this.report);
-    // A flag alone, such as `cassandra.tls.enable_host_verification`, does not enable its section.
-    if (isOptional && Object.values(section).every((value) => typeof value === 'boolean')) return undefined;
+    // A flag that is off, such as `enable_host_verification: false`, does not enable its section.
+    if (isOptional && Object.values(section).every((value) => value === false)) return undefined;
     this.validate(section, path);
     return section;
   }
@@ -50,7 +50,9 @@ export class SettingsReader {
   private readValue(setting: Setting, part: Part, isOptional: boolean): unknown {
     if (setting.names) return this.readNamedSections(setting, part);
     const isSet = setting.canBeEmpty && part.content !== undefined;
-    if (setting.section) return this.readSection(setting.section, part, isOptional && !isSet);
+    const isBare = part.content === null || (part.content instanceof Map && part.content.size === 0);
+    const isWanted = isSet || (setting.refusesEmpty && isBare);
+    if (setting.section) return this.readSection(setting.section, part, isOptional && !isWanted);
     if (isSet && isEmpty(part.content)) return [];
     const written = this.variables.get(part.path) ?? writtenIn(part, isOptional);
     if (!written) return undefined;

@@ -98,7 +98,7 @@ service_name: sessions
     '---\n',
     '{}',
     'null',
-    'cassandra:\nembedded: ~\ntls: {}\n',
+    'cassandra:\nembedded: ~\nlog: {}\n',
     'cassandra: {authentication: {username: "", password: ""}, tls: {cert: ~, key: "", server_names: []}}',
     'cassandra: {local_dc: ""}\nopenapi_spec: ""',
     'cassandra: {tls: {enable_host_verification: false}}',
@@ -108,6 +108,16 @@ service_name: sessions
     expect(settings.cassandra).toBeInstanceOf(CassandraSettings);
     expect(settings.embedded).toBeInstanceOf(EmbeddedSettings);
     expect(warnings).toEqual([]);
+  });
+
+  it.each([
+    ['tls:', 'tls.cert'],
+    ['tls: {}', 'tls.cert'],
+    ['encryption:', 'encryption.key_file'],
+    ['cassandra: {tls: ~}', 'cassandra.tls.ca'],
+    ['cassandra: {tls: {enable_host_verification: true}}', 'cassandra.tls.ca'],
+  ])('is refused if it asks for a protection without its files: %j', (yaml, path) => {
+    expect(faults(yaml)[0]).toContain(`${path} is missing`);
   });
 
   it.each([

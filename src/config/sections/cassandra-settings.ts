@@ -93,6 +93,6 @@ export class CassandraSettings {
   @IsSection(AuthenticationSettings)
   authentication?: AuthenticationSettings;
 
-  @IsSection(CassandraTlsSettings)
+  @IsSection(CassandraTlsSettings, { refusesEmpty: true })
   tls?: CassandraTlsSettings;
 }

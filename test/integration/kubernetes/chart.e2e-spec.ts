@@ -127,7 +127,7 @@ describe.each(VALUES)('with the values of ci/%s the chart', (name) => {
 
   it('has secrets only in Secrets', () => {
     const open = example(name).manifests.filter(({ kind }) => kind !== 'Secret');
-    expect(JSON.stringify(open)).not.toMatch(/PRIVATE KEY|hunter2|GZDHyWCWKUb|0123456789abcdef/);
+    expect(JSON.stringify(open)).not.toMatch(/PRIVATE KEY|hunter2|OnlyForTests|0123456789abcdef/);
   });
 });
 
