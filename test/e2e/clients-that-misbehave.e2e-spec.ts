@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Application } from '../harness/service/application.js';
 import { eventually } from '../harness/poll.js';
@@ -173,4 +175,23 @@ describe('a request that is answered before its body has ended', () => {
     clock.mockRestore();
     for (const connection of connections) connection.destroy();
   });
+});
+
+it('a request ends with its connection even if its response waits behind the last one', async () => {
+  // A depooled process closes each connection after one response.
+  kask = await Application.start({ depool_file: __filename });
+  await kask.http
+    .put(kask.path('unread'))
+    .send('x'.repeat(8 * MEBIBYTE))
+    .expect(201);
+  const [socket, request] = [
+    connect(Number(new URL(kask.origin).port), '127.0.0.1'),
+    requestBytes({ target: kask.path('unread') }),
+  ];
+  socket.write(request);
+  await once(socket, 'readable');
+  socket.write(request);
+  await untilInFlight(kask, 2);
+  await once(socket.resume(), 'close');
+  await untilInFlight(kask, 0);
 });

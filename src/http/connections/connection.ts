@@ -111,6 +111,7 @@ export class HttpConnection implements LimitedConnection {
     this.requestsInFlight++;
     this.idleSince = performance.now();
     response.once('close', () => this.end());
+    if (!response.socket) closeWithSocket(response, this.socket);
     if (this.isKeepAliveOff) closeAfter(response);
     return true;
   }
@@ -224,6 +225,13 @@ export class HttpConnection implements LimitedConnection {
     // Without its last request and response, an idle connection needs 40 % less heap.
     if (this.response?.req.complete && this.response.writableEnded) this.response = undefined;
   }
+}
+
+/** Node.js 20 emits no `close` for a response that still waits behind another one when the connection ends. */
+function closeWithSocket(response: ServerResponse, socket: Socket): void {
+  const close = () => response.emit('close');
+  socket.once('close', close);
+  response.once('close', () => socket.off('close', close));
 }
 
 function bytesOf({ url = '', rawHeaders }: IncomingMessage): number {
