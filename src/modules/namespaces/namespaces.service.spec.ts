@@ -57,6 +57,12 @@ it('the budget counts the key and the row of a renewal', async () => {
   expect(await budgetUsed()).toContain('{namespace="one"} 1000\n');
 });
 
+it('a due renewal is counted although the budget is used up', async () => {
+  await start({ write_bytes_per_second: 1 }, { get: found, renew: found });
+  for (let i = 0; i < 3; i++) await sessions.renew(at('one', 'k'.repeat(919)), { ttlSeconds: 2 });
+  expect(await budgetUsed()).toContain('{namespace="one"} 3000\n');
+});
+
 it('a renewal that the budget refuses is not counted as a write', async () => {
   await start({ write_bytes_per_second: 10 }, { get: found, set: () => Promise.resolve() });
   await write('one', Buffer.alloc(1_000));

@@ -84,7 +84,10 @@ export class SessionsService {
       return this.repository.renew(timed, { ttlSeconds, timestamp });
     });
     if (!session) throw NOT_FOUND;
-    if (!refusal) this.namespaces.chargeRenewals(namespace, storedBytes(key, session.value));
+    const bytes = storedBytes(key, session.value);
+    // A due renewal is counted, but adds no debt, which would postpone other renewals long after a flood.
+    if (refusal) this.metrics.budgetUsed.inc({ namespace: namespace.name }, bytes);
+    else this.namespaces.chargeRenewals(namespace, bytes);
     return session;
   }
 
