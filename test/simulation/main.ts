@@ -2,7 +2,13 @@ import { parseArgs } from 'node:util';
 import { CASES } from './cases.js';
 import { Kask } from './kask.js';
 import { PlainClient } from './plain-client.js';
-import { describeCounts, describeFaults, describeLayout, describeTimeLine } from './report.js';
+import {
+  describeCounts,
+  describeFaults,
+  describeLayout,
+  describeTimeLine,
+  describeVerdict,
+} from './report.js';
 import { type Schedule, scheduleOf } from './schedule.js';
 import { type Counts, noCounts, type Result, simulate, wrongAnswers } from './simulation.js';
 
@@ -11,7 +17,7 @@ const USAGE = `Usage: npm run simulate -- [SEEDS]
 Runs schedules of faults for Kask and for a plain client. Exits with 1 if Kask breaks a rule. SEEDS is one of:
 
   1-100           a summary of these seeds (the default)
-  42              the time line of one seed
+  310047          the time line of one seed
   calibration     the events that also run on real nodes
   pause-then-cut  the time line of one of those events`;
 const LISTED_SEEDS = 5;
@@ -30,7 +36,14 @@ async function compare(schedule: Schedule): Promise<Comparison> {
 
 async function printTimeLine(schedule: Schedule): Promise<void> {
   const { kask, plain } = await compare(schedule);
-  console.log([describeLayout(schedule), describeTimeLine(kask), describeCounts(kask, plain)].join('\n\n'));
+  console.log(
+    [
+      describeLayout(schedule),
+      describeTimeLine(kask),
+      describeCounts(kask, plain),
+      describeVerdict(kask, plain),
+    ].join('\n\n'),
+  );
 }
 
 async function printCalibration(): Promise<void> {

@@ -1,6 +1,6 @@
 import { describeFault } from './faults.js';
 import type { Schedule } from './schedule.js';
-import { type Counts, type Result, SLOW_MS } from './simulation.js';
+import { type Counts, type Result, SLOW_MS, wrongAnswers } from './simulation.js';
 
 const ROWS: Record<keyof Counts, string> = {
   requests: 'reads and writes',
@@ -12,6 +12,8 @@ const ROWS: Record<keyof Counts, string> = {
   slow: `  ${SLOW_MS} ms or slower`,
   failedLogouts: 'failed logouts',
 };
+const WHY_SLOW = `Failed requests do not count as slow. Kask's slow ones wait in a surge, or ask another datacenter: in a fallback,
+and to confirm reads after each start and outage. A run lasts until that has ended, so Kask gets more requests.`;
 /** Bad answers are summed up for this long, or until the next other line. */
 const SUMMED_MS = 5_000;
 const BAD_ANSWER = /^\w+: (failed|absent|outdated|alive|undone)$/;
@@ -22,7 +24,16 @@ export function describeCounts(kask: Counts, plain: Counts): string {
   const rows = (Object.keys(ROWS) as (keyof Counts)[]).map((name) =>
     line(ROWS[name], kask[name].toLocaleString('en'), plain[name].toLocaleString('en')),
   );
-  return [line('', 'Kask', 'plain client'), ...rows].join('\n');
+  return [line('', 'Kask', 'plain client'), ...rows, ...(kask.slow > plain.slow ? ['', WHY_SLOW] : [])].join(
+    '\n',
+  );
+}
+
+export function describeVerdict(kask: Result, plain: Result): string {
+  const bad = (result: Result) => result.failed + wrongAnswers(result);
+  const rules =
+    kask.violations.length > 0 ? `has broken a rule: ${kask.violations.join('; ')}` : 'has kept all rules';
+  return `Kask ${rules}. Failed or wrong answers: ${bad(kask)}, against ${bad(plain)} of the plain client.`;
 }
 
 export function describeFaults({ faults }: Schedule): string {
