@@ -790,7 +790,7 @@ components:
               description: Whether the storage serves, according to the latest probes
               type: boolean
             reason:
-              description: Why the last probe failed
+              description: Why the last probe failed. Only the management port gives details.
               type: string
     Top:
       type: object

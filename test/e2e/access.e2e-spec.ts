@@ -121,7 +121,6 @@ const MATRIX: [deployment: keyof typeof DEPLOYMENTS, client: string, caller: Cal
   ],
   ['mTLS', 'that is not listed', { certificate: authority.issueClient('unknown') }, FORBIDDEN],
   ['mTLS', 'of another CA', { certificate: stranger.issueClient('w', 'w', { uris: [WEB] }) }, UNKNOWN],
-  ['mTLS', 'with a forged header', { forwarded: `URI=${WEB}` }, UNKNOWN],
   [
     'mTLS',
     'with a common name only',
@@ -170,6 +169,68 @@ describe.each(Object.entries(DEPLOYMENTS))('permissions with %s', (deployment, s
     }
     expect(statuses).toEqual(expected);
   });
+});
+
+describe('a forwarded identity', () => {
+  const revoked = authority.issueClient('revoked', 'x', { uris: [PROXY] });
+  authority.revoke(revoked);
+  const client_crl = authority.revocationList('revoked.crl');
+  const CERTIFICATES = [
+    undefined,
+    stranger.issueClient('proxy', 'x', { uris: [PROXY] }),
+    authority.issueClient('expired', 'x', { uris: [PROXY], days: -1 }),
+    revoked,
+    authority.issueClient('unlisted'),
+    proxy,
+  ];
+  const secure = (client_auth: string) => ({
+    tls: client_auth === 'none' ? { cert: tls.cert, key: tls.key } : { ...tls, client_crl, client_auth },
+  });
+  const remote = { listen_address: ELSEWHERE };
+
+  // For each of CERTIFICATES, the status without and with the header. 404 admits the client, and 0 is a failed handshake.
+  it.each([
+    ['a socket', { listen_socket: socketPath }, '401/404'],
+    ['loopback', {}, '401/404'],
+    ['the network', remote, '401/401'],
+    ...Object.entries({ loopback: {}, 'the network': remote }).flatMap(([name, listener]) =>
+      Object.entries({
+        none: '401/401 401/401 401/401 401/401 401/401 401/401',
+        optional: '401/401 401/401 401/401 401/401 403/403 403/404',
+        required: '0/0 0/0 0/0 0/0 403/403 403/404',
+      }).map(([mode, statuses]): [string, object, string] => [
+        `${name} with client_auth: ${mode}`,
+        { ...listener, ...secure(mode) },
+        statuses,
+      ]),
+    ),
+  ])('counts only from a trusted proxy, on %s', async (_, settings, expected) => {
+    const kask = await Application.start({ ...settings, authorization });
+    const statusOf = (caller: Caller) =>
+      ask(kask.origin, 'GET', kask.path('dewiki:x'), caller).then(
+        ({ status }) => status,
+        () => 0,
+      );
+    const found: string[] = [];
+    for (const certificate of 'tls' in settings ? CERTIFICATES : [undefined])
+      found.push(
+        `${await statusOf({ certificate })}/${await statusOf({ certificate, forwarded: `URI=${WEB}` })}`,
+      );
+    expect(found.join(' ')).toBe(expected);
+  });
+});
+
+it('names a failing node only on the management port', async () => {
+  const kask = await Application.start({
+    storage: 'cassandra',
+    cassandra: { hosts: ['127.0.0.9'], port: 1 },
+    management: { listen_address: '127.0.0.1', listen_port: 0 },
+  });
+  await kask.untilConnectionAttempted();
+  for (const target of ['/healthz', '/healthz/ready', kask.path('key')])
+    expect((await ask(kask.origin, 'GET', target)).body).not.toContain('127.0.0.9');
+  for (const target of ['/healthz', '/healthz/ready'])
+    expect((await ask(kask.management, 'GET', target)).body).toContain('127.0.0.9');
 });
 
 describe('a refused request', () => {
@@ -326,17 +387,17 @@ describe('the management port', () => {
       expect((await ask(kask.management, 'GET', target)).status).toBe(200);
       const forwarded = 'DNS=prometheus.example';
       const status = target === '/metrics' ? 404 : 200;
-      expect((await ask(kask.origin, 'GET', target, { forwarded })).status).toBe(status);
+      expect((await ask(kask.origin, 'GET', target, { certificate: proxy, forwarded })).status).toBe(status);
     },
   );
 
   it('serves no sessions', async () => {
     const forwarded = `URI=${WEB}`;
     const target = kask.path('enwiki:MWSession:a');
-    expect((await ask(kask.origin, 'PUT', target, { forwarded })).status).toBe(201);
+    expect((await ask(kask.origin, 'PUT', target, { certificate: proxy, forwarded })).status).toBe(201);
     for (const method of ['GET', 'PUT', 'DELETE'])
       expect((await ask(kask.management, method, target, { forwarded })).status).toBe(404);
-    expect((await ask(kask.origin, 'GET', target, { forwarded })).status).toBe(200);
+    expect((await ask(kask.origin, 'GET', target, { certificate: proxy, forwarded })).status).toBe(200);
   });
 
   it('returns 400 for invalid HTTP', async () => {

@@ -77,7 +77,8 @@ describe('doctor asks the running process', () => {
   });
 
   it('and fails if it cannot use its storage', async () => {
-    await start({ storage: 'cassandra', cassandra: { hosts: ['127.0.0.1'], port: 1 } });
+    const management = { listen_address: '127.0.0.1', listen_port: await freePort() };
+    await start({ management, storage: 'cassandra', cassandra: { hosts: ['127.0.0.1'], port: 1 } });
     await untilReports(/^fail service: not ready: not connected to Cassandra: 127\.0\.0\.1:1: /);
   });
 });

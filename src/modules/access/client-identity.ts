@@ -75,10 +75,11 @@ export class ClientIdentification {
   }
 
   /**
-   * Whether a peer without a certificate is a sidecar proxy: it connects by loopback or Unix socket. On TCP a missing
-   * address proves nothing, as a socket loses it when it closes.
+   * Whether a peer without a certificate is a sidecar proxy: it connects by loopback or Unix socket, and has ended TLS for
+   * Kask. On TCP a missing address proves nothing, as a socket loses it when it closes.
    */
   private isLocalProxy(request: IncomingMessage): boolean {
+    if (this.settings.tls) return false;
     return this.settings.listen_socket !== undefined || isLoopback(request.socket.remoteAddress ?? '');
   }
 

@@ -4,12 +4,14 @@ import {
   Catch,
   Controller,
   type ExceptionFilter,
+  Req,
   ServiceUnavailableException,
   UseFilters,
 } from '@nestjs/common';
 import { HealthCheck, type HealthCheckResult, HealthCheckService } from '@nestjs/terminus';
-import type { FastifyReply } from 'fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { type BuildInfo, buildInfo } from '../../config/build-info.js';
+import { isOnManagementPort } from '../../http/connections/connections.service.js';
 import { Public } from '../access/access.decorators.js';
 import { ReadinessService } from './readiness.service.js';
 import { type StorageState, StorageHealthIndicator } from './storage.health.js';
@@ -35,8 +37,8 @@ export class HealthController {
 
   /** Always 200, like the Go service. The state of the storage is that of the last probe. */
   @All()
-  describe(): BuildInfo & { storage: StorageState } {
-    return { ...buildInfo, storage: this.storage.state };
+  describe(@Req() request: FastifyRequest): BuildInfo & { storage: StorageState } {
+    return { ...buildInfo, storage: this.storageStateFor(request) };
   }
 
   /** 200 if the process answers. An outage of Cassandra must not restart every pod, so the storage is not checked. */
@@ -49,10 +51,18 @@ export class HealthController {
   /** 200 if the service should get requests, 503 with the reasons otherwise. */
   @All('ready')
   @HealthCheck()
-  ready(): Promise<HealthCheckResult> {
+  ready(@Req() request: FastifyRequest): Promise<HealthCheckResult> {
     return this.health.check([
       () => this.readiness.isHealthy('service'),
-      () => this.storage.isHealthy('storage'),
+      () => this.storage.isHealthy('storage', this.storageStateFor(request)),
     ]);
+  }
+
+  /** A reason can name nodes, tables and the role, and the session port answers strangers. */
+  private storageStateFor({ raw }: FastifyRequest): StorageState {
+    const { state } = this.storage;
+    return state.up || isOnManagementPort(raw)
+      ? state
+      : { up: false, reason: 'storage does not serve; the log says why' };
   }
 }

@@ -47,9 +47,9 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     private readonly indicators: HealthIndicatorService,
   ) {}
 
-  isHealthy(key: string): HealthIndicatorResult {
+  isHealthy(key: string, state = this.state): HealthIndicatorResult {
     const indicator = this.indicators.check(key);
-    return this.state.up ? indicator.up() : indicator.down({ reason: this.state.reason });
+    return state.up ? indicator.up() : indicator.down({ reason: state.reason });
   }
 
   /** Runs before the servers listen, so that the service is ready from its first response on. */

@@ -2,13 +2,16 @@ import request from 'supertest';
 import { eventually } from '../poll.js';
 import type { Service } from './service.js';
 
+/** Only the management port says why the storage is not ready. */
+export const WITH_REASONS = { management: { listen_address: '127.0.0.1', listen_port: 0 } };
+
 export interface ReadinessAnswer {
   status: number;
   reason?: string;
 }
 
 export async function readiness(kask: Service): Promise<ReadinessAnswer> {
-  const { status, body } = await request(kask.origin).get('/healthz/ready');
+  const { status, body } = await request(kask.management || kask.origin).get('/healthz/ready');
   const { details } = body as { details: { storage: { reason?: string } } };
   return { status, reason: details.storage.reason };
 }

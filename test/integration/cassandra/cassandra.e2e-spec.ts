@@ -8,7 +8,7 @@ import type { Execution } from '../../harness/cassandra/frames.js';
 import { CqlProxy } from '../../harness/cassandra/cql-proxy.js';
 import { KaskProcess, type LogLine } from '../../harness/service/kask.js';
 import { metric } from '../../harness/monitoring/metrics.js';
-import { readiness, untilNotReady, untilReady } from '../../harness/service/readiness.js';
+import { readiness, untilNotReady, untilReady, WITH_REASONS } from '../../harness/service/readiness.js';
 import { Application } from '../../harness/service/application.js';
 import { type Service, STILL_CONNECTING } from '../../harness/service/service.js';
 
@@ -36,6 +36,7 @@ function cql(statement: string, parameters?: unknown[]): Promise<types.ResultSet
 
 async function start(cassandra: object = {}, other = {}): Promise<Application> {
   const service = await Application.start({
+    ...WITH_REASONS,
     storage: 'cassandra',
     cassandra: { ...CASSANDRA, ...cassandra },
     ...other,
@@ -45,7 +46,7 @@ async function start(cassandra: object = {}, other = {}): Promise<Application> {
 }
 
 const startProcess = (cassandra: object = {}) =>
-  KaskProcess.start({ cassandra: { ...CASSANDRA, ...cassandra } });
+  KaskProcess.start({ ...WITH_REASONS, cassandra: { ...CASSANDRA, ...cassandra } });
 
 const lines = (service: Service, level: string): LogLine[] =>
   service.logs().filter((line) => line.level === level);

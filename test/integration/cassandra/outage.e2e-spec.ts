@@ -4,7 +4,7 @@ import type { CassandraNode } from '../../harness/cassandra/node.js';
 import { eventually } from '../../harness/poll.js';
 import { KaskProcess, type LogLine } from '../../harness/service/kask.js';
 import { metric } from '../../harness/monitoring/metrics.js';
-import { readiness, untilNotReady, untilReady } from '../../harness/service/readiness.js';
+import { readiness, untilNotReady, untilReady, WITH_REASONS } from '../../harness/service/readiness.js';
 import { StatusRecord } from '../../harness/http/status-record.js';
 
 jest.setTimeout(300_000);
@@ -31,6 +31,7 @@ beforeAll(async () => {
   node = cluster.nodes[0] as CassandraNode;
   await cluster.kill(node);
   kask = await KaskProcess.start({
+    ...WITH_REASONS,
     cassandra: {
       hosts: cluster.contactPoints,
       keyspace: 'sessions',

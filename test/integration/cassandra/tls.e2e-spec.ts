@@ -6,7 +6,7 @@ import { eventually } from '../../harness/poll.js';
 import { sharedCassandra } from '../../harness/cassandra/shared-cluster.js';
 import { type Certificates, createCertificates } from '../../harness/http/certificates.js';
 import { KaskProcess } from '../../harness/service/kask.js';
-import { untilNotReady, untilReady } from '../../harness/service/readiness.js';
+import { untilNotReady, untilReady, WITH_REASONS } from '../../harness/service/readiness.js';
 import { Application } from '../../harness/service/application.js';
 import type { Service } from '../../harness/service/service.js';
 
@@ -32,18 +32,18 @@ const settingsOf = (cassandra: object) => ({
 });
 
 async function start(cassandra: object, more: object = {}): Promise<Service> {
-  const service = await Application.start({ ...settingsOf(cassandra), ...more });
+  const service = await Application.start({ ...WITH_REASONS, ...settingsOf(cassandra), ...more });
   await service.untilConnectionAttempted();
   return service;
 }
 
 /** For errors of sockets, which are no instances of `Error` inside Jest, and for standard error. */
-const startProcess = (cassandra: object) => KaskProcess.start(settingsOf(cassandra));
+const startProcess = (cassandra: object) => KaskProcess.start({ ...WITH_REASONS, ...settingsOf(cassandra) });
 
 const read = (service: Service): Promise<Response> => request(service.url('key')).get('');
 /** The value of `kask_cassandra_tls_verified`. */
 async function verified(service: Service): Promise<string | undefined> {
-  const { text } = await request(service.origin).get('/metrics');
+  const { text } = await request(service.management).get('/metrics');
   return /^kask_cassandra_tls_verified (\d)$/m.exec(text)?.[1];
 }
 const write = (service: Service, value: string | Buffer = 'Ada'): Promise<Response> =>

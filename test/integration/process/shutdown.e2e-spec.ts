@@ -164,7 +164,7 @@ describe('with a Cassandra node that does not answer', () => {
     await once(node.listen(0, '127.0.0.1'), 'listening');
     const { port } = node.address() as net.AddressInfo;
     const cassandra = { hosts: ['127.0.0.1'], port, local_dc: 'eqiad', connect_timeout_ms: 600_000 };
-    kask = KaskProcess.spawn({ cassandra });
+    kask = KaskProcess.spawn({ cassandra, management: { listen_address: '127.0.0.1', listen_port: 0 } });
   });
   afterEach(() => {
     node.close();
@@ -172,8 +172,10 @@ describe('with a Cassandra node that does not answer', () => {
   });
 
   it('listens, reports why it is not ready, and exits with 0 on a signal', async () => {
-    kask.origin = (await kask.waitForLog(({ msg }) => msg === 'listening', 60_000)).origin as string;
-    const { body } = await kask.http.get('/healthz/ready').expect(503);
+    const { management } = await kask.waitForLog(({ msg }) => msg === 'listening', 60_000);
+    const { body } = await request(management as string)
+      .get('/healthz/ready')
+      .expect(503);
     expect(JSON.stringify(body)).toContain('not connected to Cassandra');
     expect(await kask.stop()).toBe(0);
   });
