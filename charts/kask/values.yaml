@@ -209,6 +209,7 @@ monitoring:
       grafana_dashboard: '1'
 
 # Job before each installation and upgrade that creates the keyspace and the table, or reports differences.
+# Disable it afterwards: it gives the password of its role to every new image.
 schema:
   enabled: false
   # Replicas by datacenter, for example `eqiad: 3`. Empty: three in every datacenter of the cluster.

@@ -1,7 +1,4 @@
-{{/* Egress rules for DNS, Cassandra and the configured destinations. */}}
-{{- define "kask.egress" -}}
-{{- $egress := .Values.networkpolicy.egress }}
-{{- $config := include "kask.config" . | fromYaml }}
+{{- define "kask.dnsEgress" -}}
 - ports:
     {{- /* A policy applies to the port of the DNS pods, which is 5353 on OpenShift. */}}
     {{- range list 53 5353 }}
@@ -10,10 +7,17 @@
     - port: {{ . }}
       protocol: TCP
     {{- end }}
-  {{- with $egress.dns }}
+  {{- with .Values.networkpolicy.egress.dns }}
   to:
     {{- toYaml . | nindent 4 }}
   {{- end }}
+{{- end }}
+
+{{/* Egress rules for DNS, Cassandra and the configured destinations. */}}
+{{- define "kask.egress" -}}
+{{- $egress := .Values.networkpolicy.egress }}
+{{- $config := include "kask.config" . | fromYaml }}
+{{ include "kask.dnsEgress" . }}
 {{- if and (eq ($config.storage | default "cassandra") "cassandra") (not (or $egress.dst_nets $egress.dst_ports)) }}
 {{- /* Kask uses one port for all nodes. An IPv6 address has a port only after brackets. */}}
 {{- $port := $config.cassandra.port | default 9042 }}

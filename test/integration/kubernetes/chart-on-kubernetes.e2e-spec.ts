@@ -34,8 +34,8 @@ async function operatorIn(namespace: string, helm: HelmVersion, user?: User): Pr
 
 describe.each(HELM_VERSIONS)('the README of the chart with Helm %d', (helm) => {
   const commands = blocks(README, 'sh');
-  const [image = '', namespace = '', secrets = '', install = '', check = '', revoke = '', restart = ''] =
-    commands;
+  const [image = '', namespace = '', secrets = '', install = '', check = '', cleanUp = ''] = commands;
+  const [revoke = '', restart = ''] = commands.slice(-2);
   let operator: Operator;
   beforeAll(() => {
     operator = cluster.operator({ helm, namespace: `readme-${helm}` });
@@ -47,7 +47,7 @@ describe.each(HELM_VERSIONS)('the README of the chart with Helm %d', (helm) => {
   });
 
   it('installs the pushed image, and passes the Helm test', async () => {
-    expect(commands).toHaveLength(7);
+    expect(commands).toHaveLength(8);
     const [, built, pushed] = /^build --tag (\S+) \.\npush (\S+)\n$/.exec(await operator.run(image)) ?? [];
     expect(built).toBe(pushed);
     await operator.run(namespace, 'admin');
@@ -59,6 +59,13 @@ describe.each(HELM_VERSIONS)('the README of the chart with Helm %d', (helm) => {
     expect(await operator.run(check)).toMatch(/successfully rolled out.*Phase: +Succeeded/s);
     const pods = await operator.pods('app=kask');
     expect(pods.map(({ spec }) => spec.containers[0]?.image)).toEqual([pushed, pushed]);
+  });
+
+  it("gives later images no access to the superuser's password", async () => {
+    await operator.run(cleanUp);
+    expect(await operator.run('kubectl --namespace sessions get secrets')).not.toContain('cassandra-admin');
+    for (const values of ['--reuse-values', '--values values.yaml'])
+      expect(await operator.run(`${UPGRADE} ${values} --dry-run=client`)).not.toContain('cassandra-admin');
   });
 
   it.each(['--reuse-values', '--reset-then-reuse-values', '--values clients.yaml'])(

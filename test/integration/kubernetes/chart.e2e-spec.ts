@@ -24,6 +24,7 @@ import {
   CHART,
   fetchHelm,
   lint,
+  type Manifest,
   notes,
   productionValues,
   Refused,
@@ -484,12 +485,14 @@ describe('an entry that the pod already has', () => {
 });
 
 describe('the network policy', () => {
-  const policy = (values: object) =>
-    chart(values).one('NetworkPolicy').spec as {
-      policyTypes: string[];
-      ingress: object[];
-      egress?: object[];
-    };
+  interface Policy {
+    podSelector: { matchLabels: Record<string, string> };
+    policyTypes: string[];
+    ingress: object[];
+    egress?: object[];
+  }
+  const policy = (values: object) => chart(values).one('NetworkPolicy', 'kask-production').spec as Policy;
+  const schema = { enabled: true };
   const monitoring = { namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': 'monitoring' } } };
   const tcp = (port: number) => ({ port, protocol: 'TCP' });
   const dns = { ports: [{ port: 53, protocol: 'UDP' }, tcp(53), { port: 5353, protocol: 'UDP' }, tcp(5353)] };
@@ -570,12 +573,49 @@ describe('the network policy', () => {
   });
 
   it('allows no connections to Cassandra with the embedded store', () => {
-    const { egress } = example('embedded').one('NetworkPolicy').spec as { egress: object[] };
+    const { egress } = example('embedded').one('NetworkPolicy', 'kask-production').spec as {
+      egress: object[];
+    };
     expect(egress).toEqual([dns]);
   });
 
+  it('restricts the egress of every pod', () => {
+    const release = chart({ schema });
+    const policies = release.all('NetworkPolicy').map(({ spec }) => spec as Policy);
+    const egress = release.manifests.flatMap((manifest) => {
+      const pod =
+        manifest.kind === 'Pod' ? manifest : (manifest.spec as { template?: Manifest } | undefined)?.template;
+      if (!pod) return [];
+      const applied = policies.filter(
+        ({ policyTypes, podSelector }) =>
+          policyTypes.includes('Egress') &&
+          Object.entries(podSelector.matchLabels).every(
+            ([name, value]) => pod.metadata.labels?.[name] === value,
+          ),
+      );
+      return [[manifest.kind, applied.flatMap((each) => each.egress)] as const];
+    });
+    const { selector } = release.one('Service').spec as { selector: object };
+    expect(Object.fromEntries(egress)).toEqual({
+      Deployment: [dns, { ports: [tcp(9042)] }],
+      Job: [dns, { ports: [tcp(9042)] }],
+      Pod: [dns, { to: [{ podSelector: { matchLabels: selector } }], ports: [tcp(8081)] }],
+    });
+  });
+
+  it('exists before the schema job starts, and stays if Helm stops waiting for the job', () => {
+    expect(chart({ schema }).one('NetworkPolicy', 'kask-production-schema').metadata.annotations).toEqual({
+      'helm.sh/hook': 'pre-install,pre-upgrade',
+      'helm.sh/hook-weight': '-5',
+      'helm.sh/hook-delete-policy': 'before-hook-creation',
+    });
+  });
+
   it('can be disabled', () => {
-    expect(chart({ networkpolicy: { enabled: false } }).all('NetworkPolicy')).toEqual([]);
+    expect(chart({ schema, networkpolicy: { enabled: false } }).all('NetworkPolicy')).toEqual([]);
+    expect(
+      chart({ schema, networkpolicy: { egress: { enabled: false } } }).all('NetworkPolicy'),
+    ).toMatchObject([{ spec: { policyTypes: ['Ingress'] } }]);
   });
 });
 
