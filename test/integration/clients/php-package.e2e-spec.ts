@@ -1,5 +1,16 @@
-import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { createFreshClone } from '../../harness/guides/fresh-clone.js';
@@ -10,6 +21,48 @@ import { REPOSITORY } from '../../harness/repository.js';
 jest.setTimeout(120_000);
 
 const FENCES = fencesOf(readFileSync(path.join(REPOSITORY, 'clients/php/README.md'), 'utf8'));
+
+// A stranger could publish a package with our name.
+it.each([
+  { when: 'without composer.json', before: '', isInstalled: true },
+  { when: 'without the clone', before: 'rm ../kask', isInstalled: false },
+  {
+    when: 'if `composer config` fails',
+    before: 'composer() { [ "$1" != config ] && command composer "$@"; }',
+    isInstalled: false,
+  },
+])(
+  'the commands of the README do not ask Packagist for our package $when',
+  async ({ before, isInstalled }) => {
+    const requested: string[] = [];
+    const registry = createServer(({ url = '' }, response) => {
+      requested.push(url);
+      response.end(JSON.stringify({ packages: {}, 'metadata-url': '/p2/%package%.json' }));
+    });
+    await once(registry.listen(0, '127.0.0.1'), 'listening');
+    const home = mkdtempSync(path.join(tmpdir(), 'kask-composer-'));
+    try {
+      const url = `http://127.0.0.1:${(registry.address() as AddressInfo).port}`;
+      const repositories = { 'packagist.org': { type: 'composer', url } };
+      writeFileSync(
+        path.join(home, 'config.json'),
+        JSON.stringify({ repositories, config: { 'secure-http': false } }),
+      );
+      symlinkSync(REPOSITORY, path.join(home, 'kask'));
+      const cwd = path.join(home, 'shop');
+      mkdirSync(cwd);
+      const env = { PATH: process.env.PATH, COMPOSER_HOME: home, COMPOSER_ALLOW_SUPERUSER: '1' };
+      const { text } = FENCES.find(({ heading }) => heading === 'Install')!;
+      // Without `-e`, because a terminal continues after a command has failed.
+      await once(spawn('sh', ['-c', `${before}\n${text}`], { cwd, env, stdio: 'ignore' }), 'exit');
+      expect(requested.filter((target) => target.includes('kask'))).toEqual([]);
+      expect(existsSync(path.join(cwd, 'vendor/kask/session-handler'))).toBe(isInstalled);
+    } finally {
+      registry.close();
+      rmSync(home, { recursive: true });
+    }
+  },
+);
 
 describe('the PHP client, installed as the README says, after the clone is deleted', () => {
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-composer-'));
