@@ -1,4 +1,4 @@
-# `/openapi` serves this document with the configured base_uri in place of /v1/, and with only the paths of its port.
+# /sessions/v1/ is the base_uri of the quick start. `/openapi` serves this document with the configured base_uri, and with only the paths of its port.
 # test/e2e/openapi.e2e-spec.ts checks that this document and the running service agree.
 openapi: 3.0.3
 info:
@@ -47,7 +47,7 @@ paths:
                     title:
                       enum: ['Method not allowed']
 
-  /v1/{key}:
+  /sessions/v1/{key}:
     parameters:
       - $ref: '#/components/parameters/Key'
       - $ref: '#/components/parameters/RequestId'
@@ -97,29 +97,42 @@ paths:
       operationId: lookAtSession
       summary: Returns the headers of GET without the body
       tags: [sessions]
+      # These responses declare no content, because generated clients would try to parse it.
       responses:
         '200':
-          $ref: '#/components/responses/Value'
+          description: The key has a value
+          headers:
+            Kask-TTL:
+              $ref: '#/components/headers/KaskTtl'
         '400':
-          $ref: '#/components/responses/BadRequest'
+          description: The request is invalid
         '401':
-          $ref: '#/components/responses/NotAuthorized'
+          description: The client has no identity
+          headers:
+            WWW-Authenticate:
+              $ref: '#/components/headers/WwwAuthenticate'
         '403':
-          $ref: '#/components/responses/Forbidden'
+          description: The client has no permission
         '404':
-          $ref: '#/components/responses/NotFound'
+          description: The key has no value, or the path does not contain exactly one key
         '408':
-          $ref: '#/components/responses/RequestTimeout'
+          description: The request did not arrive in time
         '429':
-          $ref: '#/components/responses/OverBudget'
+          description: The requests for the key's namespace exceed a limit
+          headers:
+            Retry-After:
+              $ref: '#/components/headers/RetryAfter'
         '431':
-          $ref: '#/components/responses/HeadersTooLarge'
+          description: The headers are too large
         '500':
-          $ref: '#/components/responses/ServerError'
+          description: An internal error, or a missing encryption key
         '503':
-          $ref: '#/components/responses/Unavailable'
+          description: The storage cannot serve the request now; the session may still exist
+          headers:
+            Retry-After:
+              $ref: '#/components/headers/RetryAfter'
         '504':
-          $ref: '#/components/responses/GatewayTimeout'
+          description: The storage did not respond in time
     post:
       operationId: writeSession
       summary: Stores a value, or replaces it
@@ -145,7 +158,7 @@ paths:
           text/plain:
             schema:
               $ref: '#/components/schemas/TextValue'
-          '*/*':
+          application/octet-stream:
             schema:
               $ref: '#/components/schemas/Value'
       responses:
@@ -186,7 +199,7 @@ paths:
           text/plain:
             schema:
               $ref: '#/components/schemas/TextValue'
-          '*/*':
+          application/octet-stream:
             schema:
               $ref: '#/components/schemas/Value'
       responses:
@@ -447,6 +460,12 @@ components:
       schema:
         type: string
         pattern: ^\d+$
+    WwwAuthenticate:
+      description: Required credentials
+      required: true
+      schema:
+        type: string
+        enum: ['Client-Certificate']
     RetryAfter:
       description: Seconds to wait before the next attempt
       required: true
@@ -569,11 +588,7 @@ components:
         or not the key exists.
       headers:
         WWW-Authenticate:
-          description: Required credentials
-          required: true
-          schema:
-            type: string
-            enum: ['Client-Certificate']
+          $ref: '#/components/headers/WwwAuthenticate'
       content:
         application/problem+json:
           schema:

@@ -38,7 +38,7 @@ const onSessions = operations.filter(({ path }) => path.endsWith('{key}'));
 export function requests(baseUri?: string): string[] {
   const rows = (baseUri ? onSessions : operations).map(({ method, path, summary, responses }) => {
     const successes = Object.keys(responses).filter((status) => status < '300');
-    return `| \`${method} ${path.replace('/v1/', baseUri ?? '/v1/')}\` | ${summary} | ${successes.join(', ')} |`;
+    return `| \`${method} ${path.replace('/sessions/v1/', baseUri ?? '/v1/')}\` | ${summary} | ${successes.join(', ')} |`;
   });
   return ['| Request | Result | Status |', '| --- | --- | --- |', ...rows];
 }

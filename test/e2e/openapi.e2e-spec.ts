@@ -151,8 +151,7 @@ const SERVICES = {
 };
 
 const ajv = new Ajv({ strict: false, validateFormats: false, allErrors: true });
-const source = SOURCE.replaceAll('  /v1/{key}', `  ${KEY_PATH}`);
-const document = resolved(parse(source)) as OpenapiDocument;
+const document = resolved(parse(SOURCE)) as OpenapiDocument;
 let kask: Application;
 
 describe('the document', () => {
@@ -165,6 +164,17 @@ describe('the document', () => {
       (name) => !/^(\/(healthz|metrics|top|openapi)|x-)/.test(name),
     );
     expect(await servedAt(kask.management)).toEqual(documentWithout(...others));
+  });
+
+  it('is served with another base URI than that of the file', async () => {
+    const other = await Application.start({ base_uri: 'v9' });
+    expect(await servedAt(other.origin)).toHaveProperty(['paths', '/v9/{key}']);
+  });
+
+  it('declares no body for a response to HEAD', () => {
+    expect(
+      documentedResponses().filter(([name, , { content }]) => name.startsWith('HEAD') && content),
+    ).toEqual([]);
   });
 
   it('has the version of the service', async () => {
@@ -217,7 +227,9 @@ describe.each(Object.entries(SERVICES))('the service, %s,', (name, settings) => 
       const response = documentedResponse(request);
       if (!response) throw new Error(`${request.method} ${request.path} ${request.status} is not documented`);
       expectHeaders(answer, response);
-      expectBody(answer, request.method, response);
+      // HEAD returns the Content-Type of GET.
+      const method = request.method.replace('HEAD', 'GET');
+      expectBody(answer, request.method, documentedResponse({ ...request, method })!);
     },
   );
 });

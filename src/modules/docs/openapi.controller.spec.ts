@@ -18,7 +18,7 @@ describe('withBaseUri', () => {
   });
 });
 
-it('replaces the default base URI in each path of a session, and nowhere else', () => {
-  const paths = (baseUri: string) => `  ${baseUri}{key}:\n  ${baseUri}{key}/ttl:\n  /v1/notes:\n`;
-  expect(withBaseUri(paths('/v1/'), '/sessions/v1/')).toBe(paths('/sessions/v1/'));
+it('replaces the base URI in each path of a session, and nowhere else', () => {
+  const paths = (baseUri: string) => `  ${baseUri}{key}:\n  ${baseUri}{key}/ttl:\n  /sessions/v1/notes:\n`;
+  expect(withBaseUri(paths('/sessions/v1/'), '/v9/')).toBe(paths('/v9/'));
 });

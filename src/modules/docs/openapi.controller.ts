@@ -46,11 +46,11 @@ function filterPaths(document: string, isKept: (path: string) => boolean): strin
 }
 
 /**
- * Replaces `/v1/` in the paths of our document that begin with `/v1/{key}`. In a template for the Go service, replaces `{{- .BaseURI -}}`, in any spacing
+ * Replaces `/sessions/v1/` before `{key}` in the paths of our document. In a template for the Go service, replaces `{{- .BaseURI -}}`, in any spacing
  * that Go allows: a dash removes the white space on its side.
  */
 export function withBaseUri(document: string, baseUri: string): string {
   return document
-    .replace(/(?<=^ {2})\/v1\/(?=\{key\})/gm, () => baseUri)
+    .replace(/(?<=^ {2})\/sessions\/v1\/(?=\{key\})/gm, () => baseUri)
     .replace(/(?:\s*\{\{- |\{\{)\s*\.BaseURI\s*(?: -\}\}\s*|\}\})/g, () => baseUri);
 }

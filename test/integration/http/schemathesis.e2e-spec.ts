@@ -1,8 +1,9 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
+import { parse } from 'yaml';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { pythonProgram } from '../../harness/system/python-program.js';
 import { REPOSITORY } from '../../harness/repository.js';
@@ -54,6 +55,35 @@ it('openapi/kask.yaml is valid OpenAPI as it is committed', async () => {
   const validator = await pythonProgram('openapi-spec-validator==0.7.2', 'openapi-spec-validator');
   const { stdout } = await execute(validator, ['openapi/kask.yaml'], { cwd: REPOSITORY });
   expect(stdout).toBe('openapi/kask.yaml: OK\n');
+});
+
+it('a client generated from openapi/kask.yaml runs every session operation at the base URI of the quick start', async () => {
+  const generator = await pythonProgram('openapi-python-client==0.29.1', 'openapi-python-client');
+  const options = { cwd: directory, env: { ...process.env, PYTHONPATH: directory } };
+  // The default hooks only format the code.
+  writeFileSync(path.join(directory, 'generator.yaml'), 'post_hooks: []');
+  const document = `--path=${path.join(REPOSITORY, 'openapi/kask.yaml')}`;
+  const how = ['--config=generator.yaml', '--meta=none', '--output-path=generated'];
+  await execute(generator, ['generate', document, ...how], options);
+
+  const quickStart = readFileSync(path.join(REPOSITORY, 'config/embedded.yaml'), 'utf8');
+  const { base_uri } = parse(quickStart) as { base_uri: string };
+  const kask = await KaskProcess.start({ ...SETTINGS, base_uri });
+  const calls = path.join(REPOSITORY, 'test/harness/clients/generated-client.py');
+  const { stdout } = await execute(path.join(generator, '../python'), [calls, kask.origin], options);
+  expect(stdout.trim().split('\n')).toEqual([
+    '201',
+    '00ff',
+    '201',
+    'c328',
+    '200',
+    '204',
+    '204',
+    '404',
+    '404',
+    '404',
+  ]);
+  await kask.stop();
 });
 
 describe('schemathesis', () => {

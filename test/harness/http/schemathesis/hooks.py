@@ -4,23 +4,8 @@ import requests
 import schemathesis
 
 
-# A value is what the body is, whatever its Content-Type says: nothing is made JSON, YAML or a form of it.
-@schemathesis.serializer(
-    "application/json",
-    "text/json",
-    "text/plain",
-    "text/yaml",
-    "text/x-yaml",
-    "text/vnd.yaml",
-    "text/yml",
-    "application/yaml",
-    "application/x-yaml",
-    "application/xml",
-    "text/xml",
-    "multipart/form-data",
-    "multipart/mixed",
-    "application/x-www-form-urlencoded",
-)
+# Kask stores the body byte for byte.
+@schemathesis.serializer("text/plain")
 def as_it_is(context, value):
     value = getattr(value, "data", value)
     return value if isinstance(value, bytes) else str(value).encode()
