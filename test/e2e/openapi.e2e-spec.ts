@@ -166,11 +166,6 @@ describe('the document', () => {
     expect(await servedAt(kask.management)).toEqual(documentWithout(...others));
   });
 
-  it('is served with another base URI than that of the file', async () => {
-    const other = await Application.start({ base_uri: 'v9' });
-    expect(await servedAt(other.origin)).toHaveProperty(['paths', '/v9/{key}']);
-  });
-
   it('declares no body for a response to HEAD', () => {
     expect(
       documentedResponses().filter(([name, , { content }]) => name.startsWith('HEAD') && content),
@@ -243,6 +238,11 @@ describe('the service', () => {
       .map(([operation, status]) => `${operation} ${status}`)
       .filter((response) => !NOT_PRODUCED.test(response));
     expect(unique(documented)).toEqual(unique([...shown]));
+  });
+
+  it('serves the document with another base URI than that of the file', async () => {
+    const other = await Application.start({ base_uri: 'v9' });
+    expect(await servedAt(other.origin)).toHaveProperty(['paths', '/v9/{key}']);
   });
 
   it('supports HEAD where it supports GET', async () => {
