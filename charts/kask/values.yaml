@@ -21,7 +21,7 @@ app:
 
 main_app:
   image: kask
-  # Image tag; empty for the appVersion of the chart. Quote it: YAML reads 1.10 as 1.1, and 2.0 as 2.
+  # Image tag; empty for the appVersion of the chart. Quote it: YAML reads 1.10 as 1.1, and 012345 as 5349.
   version: ''
   base_uri: kask/v1
   # Seconds. Must match the session expiry of the clients.
