@@ -320,6 +320,23 @@ describe('while only writes fail', () => {
     expect(answer).toHaveProperty('query.tokens.csrftoken');
   });
 
+  it.each([
+    ['a second login', 'Special:UserLogin', 'wpLoginToken'],
+    ['a change of the password', 'Special:ChangePassword', 'wpAuthToken'],
+  ])('%s logs the user out', async (_, title, field) => {
+    const { name, password } = wiki.admin;
+    const browser = new WikiUser(wiki);
+    await logIn(browser);
+    const form = await browser.read(title, { force: 'ChangeCredentials' });
+    proxy.failingWrites = /./;
+    await browser.submit(form, field, { wpName: name, wpPassword: password, password, retype: password });
+    endOutage();
+    // A change of the password also ends the session that the other tests use.
+    user = new WikiUser(wiki);
+    await logIn(user);
+    expect(await browser.read('Special:BlankPage')).toMatchObject({ status: 200, userName: undefined });
+  });
+
   it('a user who is logged in can edit', async () => {
     proxy.failingWrites = /./;
     await user.edit('Without writes', 'Saved.');
