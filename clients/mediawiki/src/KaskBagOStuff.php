@@ -12,6 +12,8 @@ use Wikimedia\ObjectCache\RESTBagOStuff;
  * key at a logout, and answers 503 if the session of a cookie cannot be read.
  */
 class KaskBagOStuff extends RESTBagOStuff {
+	/** The field of a local session that names its session of CentralAuth */
+	public const CENTRAL_ID = 'CentralAuth::centralSessionId';
 	/** The keys of core's sessions and of CentralAuth's. The lock of a session does not match. */
 	private const SESSION_KEY = '/:MWSession:[^:]+$|^global:session:[^:]+:[^:]+$/';
 	private const MAX_KEY_BYTES = 1024;
@@ -23,6 +25,10 @@ class KaskBagOStuff extends RESTBagOStuff {
 	private static array $isDeleteConfirmed = [];
 	/** @var array<string,bool> By session ID */
 	private static array $lastWriteFailed = [];
+	/** @var array<string,true> By session ID */
+	private static array $isOutdated = [];
+	/** @var array<string,true> Central IDs in the local sessions that were read */
+	private static array $earlierCentralIds = [];
 	private static bool $isUserKnown = false;
 
 	private KaskHttpClient $kask;
@@ -34,6 +40,8 @@ class KaskBagOStuff extends RESTBagOStuff {
 	private array $unwritable = [];
 	/** @var array<string,bool> Unread central sessions whose ID may just have been made at a login */
 	private array $mayBeNew = [];
+	/** @var array<string,?array> User and token of the sessions that were read */
+	private array $storedLogins = [];
 
 	/**
 	 * @param array $params Those of RESTBagOStuff and KaskHttpClient, and
@@ -76,6 +84,11 @@ class KaskBagOStuff extends RESTBagOStuff {
 		return self::$lastWriteFailed[$sessionId] ?? false;
 	}
 
+	/** Returns whether a write of a session was skipped, because it could have changed the stored token. */
+	public static function isOutdated( string $sessionId ): bool {
+		return isset( self::$isOutdated[$sessionId] );
+	}
+
 	/** @inheritDoc */
 	public function set( $key, $value, $exptime = 0, $flags = 0 ): bool {
 		$isStored = parent::set( $key, $value, $exptime, $flags );
@@ -109,6 +122,10 @@ class KaskBagOStuff extends RESTBagOStuff {
 			return $this->fail( $failure );
 		}
 		if ( $value !== false && self::isSession( $key ) ) {
+			$this->storedLogins[$key] = self::loginOf( $value );
+			if ( is_array( $value ) && isset( $value['data'][self::CENTRAL_ID] ) ) {
+				self::$earlierCentralIds[$value['data'][self::CENTRAL_ID]] = true;
+			}
 			$value = $this->withStoredExpiry( $value );
 		} elseif ( $this->kask->hasReceivedValue && self::isSession( $key ) ) {
 			// A web request must be able to replace the session: with OAuth, for example, its ID never changes.
@@ -128,6 +145,11 @@ class KaskBagOStuff extends RESTBagOStuff {
 		if ( isset( $this->unwritable[$key] ) && !$isLogin ) {
 			return false;
 		}
+		// A new token has to end all earlier sessions of its user. The browser continues with a new ID.
+		if ( $this->mayChangeToken( $key, $value ) ) {
+			self::$isOutdated[self::idOf( $key )] = true;
+			return true;
+		}
 		$this->kask->ttlSeconds = $this->getExpirationAsTTL( $exptime );
 		try {
 			return parent::doSet( $key, $value, $exptime, $flags );
@@ -141,7 +163,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 		if ( self::isMalformedSession( $key ) ) {
 			return true;
 		}
-		unset( $this->unwritable[$key], $this->mayBeNew[$key] );
+		unset( $this->unwritable[$key], $this->mayBeNew[$key], $this->storedLogins[$key] );
 		$this->kask->isFinal = self::$idToClose !== null && str_ends_with( $key, ':MWSession:' . self::$idToClose );
 		try {
 			parent::doDelete( $key, $flags );
@@ -175,6 +197,29 @@ class KaskBagOStuff extends RESTBagOStuff {
 			$session['metadata']['expires'] = min( $expires, time() + $leftSeconds );
 		}
 		return $session;
+	}
+
+	private function mayChangeToken( string $key, mixed $session ): bool {
+		$login = self::isSession( $key ) ? self::loginOf( $session ) : null;
+		if ( !$login ) {
+			return false;
+		}
+		// The token of a central session that has expired or cannot be read is unknown.
+		if ( !array_key_exists( $key, $this->storedLogins ) ) {
+			return isset( self::$earlierCentralIds[self::idOf( $key )] );
+		}
+		$stored = $this->storedLogins[$key];
+		// An extension may switch a local session to another user without a new ID.
+		return $stored && $login['userId'] === $stored['userId'] && $login['token'] !== $stored['token'];
+	}
+
+	/** Returns the token and the user ID in a session, or null without a token. Central sessions have no user ID. */
+	private static function loginOf( mixed $session ): ?array {
+		if ( !is_array( $session ) ) {
+			return null;
+		}
+		$token = $session['metadata']['userToken'] ?? $session['token'] ?? null;
+		return $token === null ? null : [ 'userId' => $session['metadata']['userId'] ?? null, 'token' => $token ];
 	}
 
 	private function fail( KaskRequestFailed $failure ): bool {

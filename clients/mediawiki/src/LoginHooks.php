@@ -5,6 +5,7 @@ namespace MediaWiki\Extension\Kask;
 use MediaWiki\Api\ApiBase;
 use MediaWiki\Api\ApiUsageException;
 use MediaWiki\Request\WebRequest;
+use MediaWiki\Session\SessionBackend;
 use MediaWiki\SpecialPage\LoginSignupSpecialPage;
 use MediaWiki\SpecialPage\SpecialPage;
 
@@ -36,7 +37,29 @@ class LoginHooks {
 	 * @param mixed $value
 	 */
 	public static function onWebResponseSetCookie( $name, $value ): bool {
-		return !is_string( $value ) || !KaskBagOStuff::hasLastWriteFailed( $value );
+		return !is_string( $value ) ||
+			!( KaskBagOStuff::hasLastWriteFailed( $value ) || KaskBagOStuff::isOutdated( $value ) );
+	}
+
+	/**
+	 * Makes CentralAuth replace an outdated central session. After a change of the password or a logout, the user's
+	 * sessions on other wikis still name it, and would never renew a valid one.
+	 *
+	 * @param SessionBackend $session
+	 * @param array $metadata
+	 * @param WebRequest[] $requests
+	 */
+	public static function onSessionMetadata( SessionBackend $session, array $metadata, array $requests ): void {
+		$centralId = $session->getData()[KaskBagOStuff::CENTRAL_ID] ?? '';
+		if ( !$session->isPersistent() || !KaskBagOStuff::isOutdated( $centralId ) ) {
+			return;
+		}
+		$provider = $session->getProvider();
+		// The local ID stays, because other requests of the browser may be using it.
+		$provider->sessionIdWasReset( $session, $session->getId() );
+		foreach ( $requests as $request ) {
+			$provider->persistSession( $session, $request );
+		}
 	}
 
 	private static function isLogin( ApiBase $module ): bool {
@@ -57,6 +80,6 @@ class LoginHooks {
 		}
 		$session->save();
 		return !KaskBagOStuff::hasLastWriteFailed( $session->getId() ) &&
-			!KaskBagOStuff::hasLastWriteFailed( $session->get( 'CentralAuth::centralSessionId' ) ?? '' );
+			!KaskBagOStuff::hasLastWriteFailed( $session->get( KaskBagOStuff::CENTRAL_ID ) ?? '' );
 	}
 }

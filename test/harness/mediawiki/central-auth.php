@@ -84,6 +84,15 @@ $wgMainCacheType = CACHE_NONE;
 // A handler that is registered by code runs after those of all extensions.
 $wgExtensionFunctions[] = static function () {
 	MediaWikiServices::getInstance()->getHookContainer()->register( 'UserLogout', 'CentralProvider::onUserLogout' );
+	// Makes the local session like that of another wiki, which the user has last visited with this central ID.
+	if ( isset( $_GET['centralId'] ) ) {
+		RequestContext::getMain()->getRequest()->getSession()->set( 'CentralAuth::centralSessionId', $_GET['centralId'] );
+	}
+	// Stores both sessions and sets the cookies, as a renewal does.
+	if ( isset( $_GET['renew'] ) ) {
+		$session = RequestContext::getMain()->getRequest()->getSession();
+		$session->setUser( $session->getUser() );
+	}
 	if ( isset( $_GET['autoLogIn'] ) ) {
 		CentralProvider::autoLogIn( $_GET['autoLogIn'] );
 	}

@@ -124,6 +124,44 @@ describe('a wiki with CentralAuth', () => {
   });
 });
 
+describe('a change of the password with CentralAuth', () => {
+  const centralIdOf = (user: WikiUser): string =>
+    /centralauth_Session=(\w+)/.exec(user.cookieHeader())?.[1] ?? '';
+
+  async function changePassword(): Promise<[user: WikiUser, copy: WikiUser]> {
+    const [user, copy] = await logIn();
+    const { password } = wiki.admin;
+    await user.submit(await user.read('Special:ChangePassword'), 'wpAuthToken', {
+      password,
+      retype: password,
+    });
+    return [user, copy];
+  }
+
+  it('logs out a copy of the cookies, but not the user', async () => {
+    const [user, copy] = await changePassword();
+    expect([await nameOf(user), await nameOf(copy)]).toEqual(['Ada', undefined]);
+  });
+
+  it.each<[string, (key: string) => unknown]>([
+    ['is still stored', () => undefined],
+    ['has expired', (key) => fetch(kask.url(key), { method: 'DELETE' })],
+    ['cannot be read', (key) => (proxy.failingReads = new RegExp(key))],
+    ['cannot be replaced', () => (proxy.failingWrites = /./)],
+  ])('holds after a renewal on another wiki, whose central session %s', async (_, prepare) => {
+    const [user, copy] = await changePassword();
+    const [centralId, idBefore] = [centralIdOf(copy), centralIdOf(user)];
+    await user.read('Special:BlankPage', { centralId });
+    await prepare(`global:session:centralauth:${centralId}`);
+    await user.read('Special:BlankPage', { renew: '1' });
+    proxy.failingReads = undefined;
+    expect([await nameOf(user), await nameOf(copy)]).toEqual(['Ada', undefined]);
+    // This wiki would never renew the central session that the browser had.
+    const isReplaced = centralIdOf(user) !== idBefore;
+    expect(isReplaced).toBe(proxy.failingWrites === undefined);
+  });
+});
+
 describe('a user of CentralAuth with "Keep me logged in"', () => {
   async function logInAs(name: string): Promise<WikiUser> {
     const user = new WikiUser(wiki);

@@ -159,15 +159,11 @@ describe('a copy of the cookies', () => {
     });
   });
 
-  it('outlasts a change of the password if both deletes hang, but not a second change', async () => {
+  it('is logged out by a change of the password although both deletes hang', async () => {
     await wiki.serve(`${kaskExtension({ url: proxy.origin + kask.path('') })}\n${SHORT_TIMEOUT}`);
     await user.logIn('Ada', wiki.admin.password);
     const copy = user.twin();
     expect(await whileHanging(/DELETE/, await openPasswordForm())).toHaveProperty('timeouts', 2);
-    expect(await nameOf(copy)).toBe('Ada');
-    await (
-      await openPasswordForm()
-    )();
     expect([await nameOf(user), await nameOf(copy)]).toEqual(['Ada', undefined]);
   });
 });
