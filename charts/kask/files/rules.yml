@@ -20,6 +20,7 @@ groups:
       # The usual traffic, while less than a tenth of it arrives. Usual is what two of four periods had: the last hour, and this time
       # 1, 7 and 14 days ago. So a burst, a weekend or an earlier outage does not change it. The low quantile of three hours
       # allows for a late morning and for summer time. One browser that polls every second stays below 1.1.
+      # On the first day, all data before the outage take the place of yesterday.
       - record: job:kask_traffic_missing:rate2m
         expr: |
           min without (period) (
@@ -27,7 +28,7 @@ groups:
               label_replace(quantile_over_time(0.5, job:kask_traffic:rate2m{job="kask"}[1h]), "period", "hour", "", "")
               or label_replace(
                 quantile_over_time(0.1, job:kask_traffic:rate2m{job="kask"}[3h] offset 22h30m)
-                or quantile_over_time(0.5, job:kask_traffic:rate2m{job="kask"}[1d]),
+                or quantile_over_time(0.1, job:kask_traffic:rate2m{job="kask"}[1d] offset 5m),
                 "period", "day", "", ""
               )
               or label_replace(quantile_over_time(0.1, job:kask_traffic:rate2m{job="kask"}[3h] offset 6d22h30m), "period", "week", "", "")

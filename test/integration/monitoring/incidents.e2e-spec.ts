@@ -26,7 +26,7 @@ const ALERTS: Record<Incident, Record<Server, string[]>> = {
   'lost Cassandra': { shared: LOST, eqiad: LOST, codfw: LEFT },
   'lost Cassandra whose clients stay': { shared: LOST, eqiad: LOST, codfw: LOST },
   // The Prometheus of codfw is probably lost too.
-  'a lost site': { shared: LOST, eqiad: LOST, codfw: ['page KaskGone codfw', 'page KaskRequestsVanished'] },
+  'a lost site': { shared: LOST, eqiad: LOST, codfw: ['page KaskGone codfw'] },
   'a cut link': { shared: LOST, eqiad: LOST, codfw: LEFT },
   'an overload': { shared: FAILURES, eqiad: FAILURES, codfw: [] },
 };

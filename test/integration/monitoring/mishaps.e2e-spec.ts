@@ -265,9 +265,8 @@ describe('in four weeks with nights, weekends, deployments, a crawler and a swit
     const series = Object.entries(LOADS).flatMap(([name, load]) => [
       ...scrapeSite((scrape) => metricsAt(scrape, load(scrape.minute)), { minutes: END, processes: 1, name }),
     ]);
-    // With so few evaluations, a short alert would stay pending. So pending alerts count. The first day does not:
-    // without a history, an office that closes within a minute looks like an outage.
-    const queries = [{ expression: 'count_over_time(ALERTS{alertstate="pending"}[27d])', minute: END }];
+    // With so few evaluations, a short alert would stay pending. So pending alerts count.
+    const queries = [{ expression: 'count_over_time(ALERTS{alertstate="pending"}[4w])', minute: END }];
     [begun = []] = await evaluate({
       rules,
       intervalSeconds: 60,
