@@ -1,3 +1,4 @@
+# The secrets in this file are public. Never deploy them.
 # Enables everything that is off by default.
 docker:
   registry: registry.example.org

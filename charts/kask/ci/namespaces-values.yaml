@@ -1,3 +1,4 @@
+# The secrets in this file are public. Never deploy them.
 # Sessionstore and echostore in one release, each with its path, keyspace and expiry.
 main_app:
   base_uri: sessions/v1

@@ -55,6 +55,9 @@
     {{- if regexMatch `\.tls(\.ca)?$` . }}{{ include "kask.refuseNull" . }}{{ end }}
   {{- end }}
   {{- if hasKey ($config.cassandra.tls | default dict) "ca" }}{{ fail "cassandra.tls.ca is empty: to connect without TLS, remove it from all values files" }}{{ end }}
+  {{- $tls := $config.cassandra.tls }}
+  {{- $isWanted := and (kindIs "map" $tls) (or (not $tls) (eq (toString $tls.enable_host_verification) "true")) }}
+  {{- if and $isWanted (not (contains "KASK_CASSANDRA_TLS_CA" (toJson $app.env))) }}{{ fail "cassandra.tls.ca is missing: set it, or remove cassandra.tls" }}{{ end }}
 {{- end }}
 {{- $isOpen := ne (toString $config.authentication | lower) "required" }}
 {{- if and $isOpen (include "kask.sidecarPort" .) (eq .Values.mesh.client_auth "required") (ne $config.listen_address "127.0.0.1") }}

@@ -16,6 +16,10 @@
     {{- end }}
   {{- end }}
 {{- end }}
+{{- $config := .config | default dict }}
+{{- range $name, $section := dict "tls" $config.tls "encryption" $config.encryption "cassandra.tls" ($config.cassandra).tls }}
+  {{- if and (kindIs "map" $section) (not $section) }}{{ fail (printf "config.%s is empty: remove it, or give it settings" $name) }}{{ end }}
+{{- end }}
 {{- $protections := list
   `config\.(encryption|previous|namespaces|tls)(\..*)?`
   `config\.(authentication|listen_address)`

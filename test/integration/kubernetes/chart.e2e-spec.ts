@@ -1338,6 +1338,11 @@ describe('invalid values', () => {
     [{ secrets: { cassandra: { pasword: 'a' } } }, 'pasword'],
     [{ main_app: { readiness_probe: { periodSecond: 1 } } }, 'periodSecond'],
     [{ main_app: { cassandra: { tls: { ca: '' } } } }, 'cassandra.tls.ca is empty'],
+    [{ main_app: { cassandra: { tls: {} } } }, 'cassandra.tls.ca is missing'],
+    [{ main_app: { cassandra: { tls: { enable_host_verification: true } } } }, 'cassandra.tls.ca is missing'],
+    [{ config: { tls: {} } }, 'config.tls is empty'],
+    [{ config: { encryption: {} } }, 'config.encryption is empty'],
+    [{ config: { cassandra: { tls: {} } } }, 'config.cassandra.tls is empty'],
     [{ config: { storage: 'embedded', embedded: { path: '/data' } } }, 'resources.replicas: 1'],
   ])('%j are rejected', (values, message) => {
     expect(() => chart(values)).toThrow(message);
