@@ -148,7 +148,9 @@ describe('doctor and a process with two datacenters', () => {
     expect(await report()).toContainEqual(expect.stringMatching(/^ok second reads: 0 of 1 /));
     refuse(eachQuorum, 'get');
     for (let i = 0; i < 2; i++) await read();
-    expect(await report()).toContainEqual(expect.stringMatching(/^warn second reads: 2 of 3 /));
+    expect(await report()).toContainEqual(expect.stringMatching(/^ok second reads: 2 of 3 /));
+    for (let i = 0; i < 20; i++) await read();
+    expect(await report()).toContainEqual(expect.stringMatching(/^warn second reads: 22 of 23 /));
   });
 
   it('warns of pending deletes, and of replication that fails', async () => {

@@ -19,6 +19,8 @@ const FAILOVER: Record<FailoverState, CheckResult> = {
   remote: warn('failover', 'remote: a fallback to another datacenter is in use', SEE_OUTAGE),
 };
 
+const USUAL_FAILED_SECOND_READS = 20;
+
 /** The part of `/healthz/ready` that says why a process is not ready. */
 interface Readiness {
   error: Partial<Record<'service' | 'storage', { reason: string }>>;
@@ -88,7 +90,7 @@ function checkSecondReads(metrics: string): CheckResult[] {
   if (sent === 0) return [];
   const failed = Number(samples.find(([, outcome]) => outcome === 'failed')?.[2]);
   const found = `${failed} of ${sent} have failed since the process started`;
-  if (failed <= sent / 2) return [ok('second reads', found)];
+  if (failed <= Math.max(sent / 2, USUAL_FAILED_SECOND_READS)) return [ok('second reads', found)];
   const fix = 'check that every datacenter answers quickly, and that Cassandra allows reads at EACH_QUORUM';
   return [warn('second reads', `${found}: clients may get outdated sessions`, fix)];
 }
