@@ -14,7 +14,8 @@ type Tiles = Record<string, Record<string, string>>;
 const WINDOW = '[30s]';
 const PATIENCE_MS = 240_000;
 const CAPACITY_REQUESTS = 2_000;
-const OVERLOAD = 2;
+/** The closed load of `measureCapacity` finds only about half of what the nodes sustain. */
+const OVERLOAD = 4;
 const GREEN = Object.fromEntries(
   FIRST_ROW.map(({ title }) => [title, expect.stringMatching(/^green/) as string]),
 );
