@@ -23,6 +23,7 @@ const OVERWRITE = /(?<!>)> *\/etc\/kask\/(?:keys|config\.yaml|cassandra-password
 const HARMLESS = [
   'helm uninstall canary --namespace sessions',
   'helm uninstall canary --namespace sessions --ignore-not-found',
+  'kubectl --namespace sessions delete secret cassandra-admin',
   'docker compose down --volumes',
 ];
 
