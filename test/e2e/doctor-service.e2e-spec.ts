@@ -142,15 +142,28 @@ describe('doctor and a process with two datacenters', () => {
     await untilReports(/^warn failover: remote: a fallback/);
   });
 
-  it('warns once most second reads have failed', async () => {
+  describe('and its second reads', () => {
+    const WARNING = expect.stringMatching(/^warn second reads: /) as string;
     const read = () => kask.http.get(kask.path('key')).expect(404);
-    await read();
-    expect(await report()).toContainEqual(expect.stringMatching(/^ok second reads: 0 of 1 /));
-    refuse(eachQuorum, 'get');
-    for (let i = 0; i < 2; i++) await read();
-    expect(await report()).toContainEqual(expect.stringMatching(/^ok second reads: 2 of 3 /));
-    for (let i = 0; i < 20; i++) await read();
-    expect(await report()).toContainEqual(expect.stringMatching(/^warn second reads: 22 of 23 /));
+    async function failSecondReads(): Promise<void> {
+      refuse(eachQuorum, 'get');
+      for (let i = 0; i < 25; i++) await read();
+    }
+
+    it('warns if all have failed', async () => {
+      await failSecondReads();
+      expect(await report()).toContainEqual(WARNING);
+    });
+
+    it('warns of present failures, but not of past ones', async () => {
+      await read();
+      await failSecondReads();
+      expect(await report()).not.toContainEqual(WARNING);
+      let isReported = false;
+      const lines = report().finally(() => (isReported = true));
+      while (!isReported) await read();
+      expect(await lines).toContainEqual(WARNING);
+    });
   });
 
   it('warns of pending deletes, and of replication that fails', async () => {

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
 import type { FailoverState } from '../../modules/storage/cassandra/failover.js';
@@ -19,7 +20,9 @@ const FAILOVER: Record<FailoverState, CheckResult> = {
   remote: warn('failover', 'remote: a fallback to another datacenter is in use', SEE_OUTAGE),
 };
 
+/** A few second reads fail in every outage. */
 const USUAL_FAILED_SECOND_READS = 20;
+const WATCH_MS = 2_000;
 
 /** The part of `/healthz/ready` that says why a process is not ready. */
 interface Readiness {
@@ -41,12 +44,17 @@ export async function checkService(settings: Settings): Promise<CheckResult[]> {
   if (!socketPath && (management ?? settings).listen_port === 0)
     return [warn('service', 'not asked: listen_port is 0, so its port is unknown')];
   const origin = originOf(tls && !management ? 'https' : 'http', management ?? settings);
+  const scrape = () => requestPage(`${origin}/metrics`, { socketPath });
   try {
     const [readiness, metrics] = await Promise.all([
       requestPage(`${origin}/healthz/ready`, { socketPath, statuses: [200, 503] }),
-      requestPage(`${origin}/metrics`, { socketPath }),
+      scrape(),
     ]);
-    return [...checkReadiness(JSON.parse(readiness) as Readiness), ...checkMetrics(metrics)];
+    return [
+      ...checkReadiness(JSON.parse(readiness) as Readiness),
+      ...checkMetrics(metrics),
+      ...(await checkSecondReads(metrics, scrape)),
+    ];
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (error instanceof NoAnswerError)
@@ -76,21 +84,25 @@ function checkMetrics(metrics: string): CheckResult[] {
   return [
     // A process of another version may have other states.
     FAILOVER[state as FailoverState] ?? warn('failover', state),
-    ...(state === 'catching_up' ? checkSecondReads(metrics) : []),
     count === 0 ? ok('pending deletes', 'none') : warn('pending deletes', found),
   ];
 }
 
-/** Warns only if most second reads have failed, because a few fail in every outage, and the counter includes past outages. */
-function checkSecondReads(metrics: string): CheckResult[] {
-  const samples = [
-    ...metrics.matchAll(/^kask_cassandra_second_reads_total{outcome="(?!skipped)(\w+)"} (\S+)$/gm),
-  ];
-  const sent = samples.reduce((sum, [, , count]) => sum + Number(count), 0);
-  if (sent === 0) return [];
-  const failed = Number(samples.find(([, outcome]) => outcome === 'failed')?.[2]);
-  const found = `${failed} of ${sent} have failed since the process started`;
-  if (failed <= Math.max(sent / 2, USUAL_FAILED_SECOND_READS)) return [ok('second reads', found)];
+/** Warns if second reads fail now, or have never succeeded. The counters include past outages, so they are read twice. */
+async function checkSecondReads(metrics: string, scrape: () => Promise<string>): Promise<CheckResult[]> {
+  const before = secondReadsIn(metrics);
+  if (!metrics.includes('{state="catching_up"} 1') || before.failed <= USUAL_FAILED_SECOND_READS) return [];
+  await sleep(WATCH_MS);
+  const { failed, answered } = secondReadsIn(await scrape());
+  const isFailing = answered === 0 || (answered === before.answered && failed > before.failed);
   const fix = 'check that every datacenter answers quickly, and that Cassandra allows reads at EACH_QUORUM';
-  return [warn('second reads', `${found}: clients may get outdated sessions`, fix)];
+  return isFailing ? [warn('second reads', 'fail, so clients may get outdated sessions', fix)] : [];
+}
+
+function secondReadsIn(metrics: string): { failed: number; answered: number } {
+  const counts = { failed: 0, answered: 0 };
+  const samples = metrics.matchAll(/^kask_cassandra_second_reads_total{outcome="(?!skipped)(\w+)"} (\S+)$/gm);
+  for (const [, outcome, count] of samples)
+    counts[outcome === 'failed' ? outcome : 'answered'] += Number(count);
+  return counts;
 }
