@@ -164,11 +164,11 @@ describe('a Prometheus that scrapes the service', () => {
     expect(evaluated).toHaveLength(rules.groups.flatMap((group) => group.rules).length);
   });
 
-  it('returns data for every panel, except for failures', async () => {
+  it('returns data for every panel', async () => {
     const silent: string[] = [];
     for (const { by, expression } of asked.filter(({ by }) => by.startsWith('panel')))
       if (!(await prometheus.query(expression)).some(isNumber)) silent.push(by);
-    expect(silent).toEqual(['panel "Failures by process"']);
+    expect(silent).toEqual([]);
   });
 
   it('names processes after their pods, if the targets have that label', async () => {
