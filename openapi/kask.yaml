@@ -525,7 +525,7 @@ components:
           schema:
             $ref: '#/components/schemas/HealthReport'
     NotReady:
-      description: The process should not receive requests; the report contains the reason
+      description: The process should not receive requests. Only the management port says why the storage fails.
       content:
         application/json:
           schema:
