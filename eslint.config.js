@@ -22,8 +22,8 @@ export default tseslint.config(
     files: ['src/**/*.ts'],
     ignores: ['src/**/*.spec.ts'],
     rules: {
-      'max-lines': ['error', 300],
-      'max-lines-per-function': ['error', 40],
+      'max-lines': ['error', { max: 300, skipComments: true }],
+      'max-lines-per-function': ['error', { max: 40, skipComments: true }],
       'no-restricted-syntax': [
         'error',
         {

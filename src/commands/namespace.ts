@@ -1,5 +1,5 @@
 import { fail } from '../config/check-result.js';
-import { namespacesOf } from '../config/namespaces/namespaces.js';
+import { resolveNamespaces } from '../config/namespaces/namespaces.js';
 import { StorageError } from '../modules/storage/storage-error.js';
 import { reportCassandraError } from './cassandra-error.js';
 import { type CommandContext, UsageError } from './command-line.js';
@@ -9,7 +9,7 @@ import { ExitCode, Terminal } from './terminal.js';
 
 /** Shows the path, table and TTL of each namespace. */
 export function list({ source }: CommandContext): number {
-  listNamespaces(namespacesOf(source.load().settings), new Terminal());
+  listNamespaces(resolveNamespaces(source.load().settings), new Terminal());
   return ExitCode.ok;
 }
 

@@ -7,7 +7,7 @@ import {
 import { factsOf, nodesOf, readLiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
 import { checkSchema } from '../modules/storage/cassandra/schema/schema-checks.js';
 import {
-  creationOf,
+  buildCreateStatements,
   describeSchemas,
   isSupported,
   OLDEST_RELEASE,
@@ -90,7 +90,7 @@ class SchemaCommand {
   private async createMissing(schemas: readonly SessionSchema[]): Promise<void> {
     const label = (what: string, name: string) => (schemas.length > 1 ? `${what} ${name}` : what);
     for (const schema of schemas) {
-      const { keyspace, table } = creationOf(schema);
+      const { keyspace, table } = buildCreateStatements(schema);
       const live = await readLiveSchema(this.cluster.client, [schema]);
       if (!live.keyspaces.has(schema.keyspace))
         await this.create(label('keyspace', quoted(schema.keyspace)), keyspace);

@@ -1,6 +1,6 @@
 import { Injectable } from '@nestjs/common';
 import type { FastifyRequest } from 'fastify';
-import { baseUrisOf } from '../config/namespaces/namespaces.js';
+import { listBaseUris } from '../config/namespaces/namespaces.js';
 import { Settings } from '../config/settings.js';
 import { isOnManagementPort } from './connections/connections.service.js';
 
@@ -24,7 +24,7 @@ export class BaseUrisService {
   private readonly showsPaths: boolean;
 
   constructor(settings: Settings) {
-    this.all = baseUrisOf(settings);
+    this.all = listBaseUris(settings);
     this.showsPaths = settings.problem_instance === 'path';
   }
 
@@ -46,7 +46,7 @@ export class BaseUrisService {
     const route = routeOptions.url;
     if (isOnManagementPort(raw) || (route !== undefined && !this.isSessionRoute(route))) return undefined;
     // The router also matches `/se%73sions/`. Kask refuses that form, because it would evade the path rules of a proxy.
-    return this.of(pathOf(url));
+    return this.of(parsePath(url));
   }
 
   /**
@@ -54,7 +54,7 @@ export class BaseUrisService {
    * session key; if a client has a wrong base URI, any path may contain one.
    */
   instanceOf({ url }: FastifyRequest): string {
-    const path = pathOf(url);
+    const path = parsePath(url);
     if (this.showsPaths || ENDPOINTS.includes(path)) return path;
     const baseUri = this.of(path);
     return baseUri === undefined ? '/' : `${baseUri}:key`;
@@ -62,7 +62,7 @@ export class BaseUrisService {
 }
 
 /** Returns the path of a request target, still percent-encoded. Proxies may send `http://host/path` (RFC 9112 section 3.2.2). */
-export function pathOf(target: string): string {
+export function parsePath(target: string): string {
   const path = target.startsWith('/') ? target : target.replace(/^https?:\/\/[^/?]*\/?/i, '/');
   const query = path.indexOf('?');
   return query === -1 ? path : path.slice(0, query);

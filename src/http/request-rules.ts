@@ -34,7 +34,7 @@ export function validateRequest(
 }
 
 /** Throws the 405 if the URL of the request, or else the given route, has other methods but not that of the request. */
-export function refuseMethod({ server, method, url, raw }: FastifyRequest, route?: string): void {
+export function assertMethodAllowed({ server, method, url, raw }: FastifyRequest, route?: string): void {
   const constraints = { port: portOf(raw) };
   const allowed = METHODS.filter((each) =>
     route

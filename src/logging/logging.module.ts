@@ -3,9 +3,9 @@ import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
 import { LoggerModule, type Params } from 'nestjs-pino';
 import { type Logger, pino } from 'pino';
-import { reloadRefusedMetric } from '../modules/metrics/reload.metrics.js';
+import { reloadRefusedMetric } from '../config/reload.metrics.js';
 import { APP_OPTIONS, SettingsModule } from '../config/settings.module.js';
-import { requestIdOf } from './request-id.js';
+import { parseRequestId } from './request-id.js';
 import { SessionHashService } from './session-hash.service.js';
 
 export interface Log {
@@ -20,7 +20,7 @@ function paramsOf(options?: { log: Log }): Params {
   const logger = options?.log.logger ?? pino({ level: 'error' });
   // The URL of a request to a wrong path contains its session key.
   const serializers = { req: ({ method }: { method: string }) => ({ method }) };
-  const customProps = ({ headers }: IncomingMessage) => ({ request_id: requestIdOf(headers) });
+  const customProps = ({ headers }: IncomingMessage) => ({ request_id: parseRequestId(headers) });
   // The middleware of nestjs-pino is off, because it costs CPU time: RequestRecorderService logs requests, and RequestHooksService adds
   // `request_id` to other lines. To turn it on, put `{*all}` in `forRoutes`: on Fastify, the default route of nestjs-pino matches
   // nothing.

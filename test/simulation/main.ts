@@ -9,7 +9,7 @@ import {
   describeTimeLine,
   describeVerdict,
 } from './report.js';
-import { type Schedule, scheduleOf } from './schedule.js';
+import { type Schedule, generateSchedule } from './schedule.js';
 import { type Counts, noCounts, type Result, simulate, wrongAnswers } from './simulation.js';
 
 const USAGE = `Usage: npm run simulate -- [SEEDS]
@@ -60,7 +60,7 @@ async function printSummary(first: number, last: number): Promise<void> {
   const all: Comparison[] = [];
   for (let seed = first; seed <= last; seed++) {
     if (process.stderr.isTTY) process.stderr.write(`seed ${seed}\r`);
-    const { schedule, kask, plain } = await compare(scheduleOf(seed));
+    const { schedule, kask, plain } = await compare(generateSchedule(seed));
     // The time lines of thousands of seeds would fill the memory.
     all.push({ schedule, kask: { ...kask, timeLine: [] }, plain: { ...plain, timeLine: [] } });
   }
@@ -102,4 +102,4 @@ if (!isKnown || others.length > 0) {
   process.exitCode = seeds === '--help' ? 0 : 64;
 } else if (last) await printSummary(Number(first), Number(last));
 else if (seeds === 'calibration') await printCalibration();
-else await printTimeLine(first ? scheduleOf(Number(first)) : CASES[seeds as keyof typeof CASES]);
+else await printTimeLine(first ? generateSchedule(Number(first)) : CASES[seeds as keyof typeof CASES]);

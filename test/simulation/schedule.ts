@@ -33,7 +33,7 @@ const LONG = { share: 0.02, seconds: [180, 720] } as const;
 const MAX_SURGE_SECONDS = 12;
 
 /** Returns up to three faults. Each begins during the previous one, or soon after its end. */
-export function scheduleOf(seed: number): Schedule {
+export function generateSchedule(seed: number): Schedule {
   const random = new Random(seed);
   const datacenters = ['eqiad', 'codfw', 'drmrs'].slice(0, random.pick([2, 2, 2, 3]));
   const nodesPerDatacenter = random.pick([3, 3, 3, 6]);

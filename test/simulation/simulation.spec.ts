@@ -3,7 +3,7 @@ import type { Fault } from './faults.js';
 import { Kask } from './kask.js';
 import { PlainClient } from './plain-client.js';
 import { describeTimeLine } from './report.js';
-import { type Schedule, scheduleOf } from './schedule.js';
+import { type Schedule, generateSchedule } from './schedule.js';
 import { type Result, simulate, wrongAnswers } from './simulation.js';
 
 const [ONE, TWO] = [{ nodes: [1] }, { nodes: [1, 2] }];
@@ -23,7 +23,7 @@ async function run(schedule: Schedule): Promise<Result & { wrong: number; fallba
 }
 
 describe('Kask', () => {
-  it.each([1, 2, 3, 4, 5])('breaks no rule with seed %i', (seed) => run(scheduleOf(seed)));
+  it.each([1, 2, 3, 4, 5])('breaks no rule with seed %i', (seed) => run(generateSchedule(seed)));
 
   it.each<[string, Schedule]>([
     ['two local nodes are frozen', light(CASES['two-frozen'].faults)],
@@ -152,7 +152,7 @@ describe('the simulation', () => {
   );
 
   it('replays a seed exactly', async () => {
-    expect(await simulate(scheduleOf(1), Kask)).toEqual(await simulate(scheduleOf(1), Kask));
+    expect(await simulate(generateSchedule(1), Kask)).toEqual(await simulate(generateSchedule(1), Kask));
   });
 
   it.each<[string, object]>([

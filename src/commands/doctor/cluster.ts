@@ -1,6 +1,6 @@
 import type { Client, Host } from 'cassandra-driver';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
-import { tablesOf } from '../../config/namespaces/namespaces.js';
+import { listTables } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import {
@@ -9,7 +9,7 @@ import {
   describeOffset,
   medianOffset,
 } from '../../modules/storage/cassandra/cluster-clock.service.js';
-import { datacentersOf } from '../../modules/storage/cassandra/connection/local-datacenter.js';
+import { listDatacenters } from '../../modules/storage/cassandra/connection/local-datacenter.js';
 import {
   type OperatorCluster,
   withOperatorClient,
@@ -49,7 +49,7 @@ export interface Cluster extends Partial<Omit<OperatorCluster, 'client'>> {
 export async function readCluster(settings: Settings): Promise<Cluster> {
   const { cassandra } = settings;
   const { local_dc } = cassandra;
-  const tables = tablesOf(settings).map(parseTable);
+  const tables = listTables(settings).map(parseTable);
   const read = withOperatorClient(cassandra, 'reading', async ({ client, ...cluster }) => {
     const hosts = client.members().filter((host) => !local_dc || host.datacenter === local_dc);
     const offsets = await Promise.all(hosts.map((host) => offsetTo(client, host)));
@@ -92,8 +92,8 @@ export async function checkCluster(
 /** Leaves out a datacenter without replicas, such as one for analytics, as the service does. */
 export function datacentersWithSessions({ nodes, keyspaces }: LiveSchema): string[] {
   // `schema apply` will create replicas in every datacenter.
-  if (keyspaces.size === 0) return datacentersOf(nodes);
-  return datacentersOf(nodes).filter((datacenter) =>
+  if (keyspaces.size === 0) return listDatacenters(nodes);
+  return listDatacenters(nodes).filter((datacenter) =>
     [...keyspaces.values()].some((keyspace) => hasReplicasIn(keyspace, datacenter)),
   );
 }

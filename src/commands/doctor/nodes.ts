@@ -5,7 +5,7 @@ import type { Settings } from '../../config/settings.js';
 import { messageOf, nodeErrors } from '../../modules/storage/cassandra/cassandra-errors.js';
 import { connectionOptions } from '../../modules/storage/cassandra/connection/client-options.js';
 import {
-  addressesOf,
+  resolveAddresses,
   addressOf,
   probeContactPoint,
 } from '../../modules/storage/cassandra/connection/contact-points.js';
@@ -41,7 +41,7 @@ export async function checkNodes({ cassandra }: Settings, reading: Promise<Clust
 export async function findNodes(cassandra: CassandraSettings, { schema, ignored = [] }: Cluster) {
   const unresolved: CheckResult[] = [];
   const resolve = (host: string) =>
-    addressesOf(host).catch((error: unknown) => {
+    resolveAddresses(host).catch((error: unknown) => {
       unresolved.push(fail(`host ${host}`, messageOf(error), connectionFix(error, cassandra)));
       return [];
     });

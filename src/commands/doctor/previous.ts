@@ -1,13 +1,13 @@
 import { type CheckResult, ok, warn } from '../../config/check-result.js';
 import { RENEWALS_STAY_MS } from '../../config/sections/namespace-settings.js';
-import { longestTtl, namespacesOf } from '../../config/namespaces/namespaces.js';
+import { longestTtl, resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 
 /** Reports when each `previous` can be removed: when all sessions that were written or renewed there have expired. */
 export function checkPrevious(settings: Settings): CheckResult[] {
   const { namespaces = {} } = settings;
   const neededUntil = new Map<string, number>();
-  for (const { name, previous } of namespacesOf(settings)) {
+  for (const { name, previous } of resolveNamespaces(settings)) {
     if (!previous) continue;
     const path = namespaces[name]?.previous ? `namespaces.${name}.previous` : 'previous';
     const ttlSeconds = longestTtl(settings, [previous.table]) || Infinity;

@@ -1,6 +1,6 @@
 import { type CheckResult, ok, warn } from '../../config/check-result.js';
 import type { Settings } from '../../config/settings.js';
-import { datacentersOf } from '../../modules/storage/cassandra/connection/local-datacenter.js';
+import { listDatacenters } from '../../modules/storage/cassandra/connection/local-datacenter.js';
 import { RECOMMENDED_REPLICAS } from '../../modules/storage/cassandra/schema/schema-checks.js';
 import type { Cluster } from './cluster.js';
 
@@ -13,7 +13,7 @@ export async function checkRoles(_settings: Settings, cluster: Promise<Cluster>)
   const { schema, systemAuth } = await cluster;
   if (!schema || !systemAuth) return [];
   const { replication } = systemAuth;
-  const datacenters = datacentersOf(schema.nodes);
+  const datacenters = listDatacenters(schema.nodes);
   const isSimple = replication.class?.endsWith('SimpleStrategy');
   if (isSimple && datacenters.length > 1) {
     const found = 'SimpleStrategy: all requests can fail while another datacenter is down';

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
-import { tablesOf } from '../../config/namespaces/namespaces.js';
+import { listTables } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { explain, toStorageError } from '../../modules/storage/cassandra/cassandra-errors.js';
 import type { ClusterClient } from '../../modules/storage/cassandra/connection/cluster-client.js';
@@ -49,7 +49,7 @@ export async function checkSessions(settings: Settings, cluster: Promise<Cluster
   const hasDatacenter = schema?.nodes.some(
     ({ datacenter }) => datacenter === (cassandra.local_dc ?? datacenter),
   );
-  const tables = tablesOf(settings)
+  const tables = listTables(settings)
     .map((name) => ({ ...parseTable(name), statements: statementsFor(name) }))
     .filter((name) => isSessionTable(schema?.tables.get(qualified(name))?.columns ?? []));
   if (!schema || !hasDatacenter || tables.length === 0) return [];

@@ -1,6 +1,6 @@
 import { createInterface } from 'node:readline';
 import { type CheckResult, ok } from '../../config/check-result.js';
-import { type NamespaceConfig, namespacesOf } from '../../config/namespaces/namespaces.js';
+import { type NamespaceConfig, resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { EmbeddedTables } from '../../modules/storage/embedded/embedded-tables.js';
@@ -27,7 +27,7 @@ interface Tables {
 /** Ends all sessions of namespaces, unless that would end sessions of others too. */
 export async function emptyNamespaces(names: readonly string[], context: Context): Promise<number> {
   const { settings, terminal, isConfirmed } = context;
-  const namespaces = namespacesOf(settings);
+  const namespaces = resolveNamespaces(settings);
   const chosen = names.map((name) => {
     const namespace = namespaces.find((each) => each.name === name);
     if (namespace) return namespace;

@@ -2,16 +2,16 @@ import { lstatSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 
 /** Why a file cannot be read. Does not contain the path, which may be a key that was pasted in its place. */
-export class Unreadable {
+export class FileReadFailure {
   constructor(readonly reason: string) {}
 }
 
-export function readText(file: string): string | Unreadable {
+export function readText(file: string): string | FileReadFailure {
   try {
     return new TextDecoder('utf-8', { fatal: true }).decode(readFileSync(file));
   } catch (error) {
     const code = errorCode(error);
-    return new Unreadable(
+    return new FileReadFailure(
       code === 'ERR_ENCODING_INVALID_ENCODED_DATA' ? 'is not UTF-8' : `cannot be read (${code})`,
     );
   }

@@ -1,6 +1,6 @@
 import { createSecretKey, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { errorCode, readText, Unreadable } from './files.js';
+import { errorCode, readText, FileReadFailure } from './files.js';
 
 /** Size of a SHA-256 digest. A shorter secret can be guessed, and a longer one is no stronger. */
 const SECRET_BYTES = 32;
@@ -39,7 +39,9 @@ interface KeyLine extends NamedSecret {
 
 export function readEncryptionKeys(file: string): KeyFile<EncryptionSecrets> {
   const text = readText(file);
-  return text instanceof Unreadable ? { faults: [`the file ${text.reason}`] } : parseEncryptionKeys(text);
+  return text instanceof FileReadFailure
+    ? { faults: [`the file ${text.reason}`] }
+    : parseEncryptionKeys(text);
 }
 
 /** Returns whether two key files have the same row secret: sessions would then be in the same rows. */

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { namespacesOf, type NamespaceConfig } from './namespaces.js';
+import { resolveNamespaces, type NamespaceConfig } from './namespaces.js';
 import { InvalidSettings, SettingsSource } from '../reader/settings-source.js';
 
 const UNTIL = '2027-02-01T12:00:00Z';
@@ -41,7 +41,7 @@ function faults(yaml: string): string[] {
 }
 
 const namespaces = (yaml: string): Record<string, NamespaceConfig> =>
-  Object.fromEntries(namespacesOf(load(yaml).load().settings).map((each) => [each.name, each]));
+  Object.fromEntries(resolveNamespaces(load(yaml).load().settings).map((each) => [each.name, each]));
 
 describe('settings of namespaces are refused', () => {
   it.each([

@@ -2,7 +2,7 @@ import { type ValidationReport, quote } from '../reader/validation-report.js';
 import { haveCommonRows } from '../files/key-files.js';
 import { KeyPattern } from './key-pattern.js';
 import type { NamespaceSettings } from '../sections/namespace-settings.js';
-import { type NamespaceConfig, namespacesOf, OTHER_NAMESPACE } from './namespaces.js';
+import { type NamespaceConfig, resolveNamespaces, OTHER_NAMESPACE } from './namespaces.js';
 import type { Settings } from '../settings.js';
 
 /** Each namespace adds time series to several metrics, and patterns to match in every request. */
@@ -28,7 +28,7 @@ export function checkNamespaces(settings: Settings, report: ValidationReport): v
   const { namespaces = {} } = settings;
   checkOther(namespaces[OTHER_NAMESPACE], report);
   if ([...report.wrong].some((path) => COMPARED.test(path))) return;
-  const all = namespacesOf(settings);
+  const all = resolveNamespaces(settings);
   const count = all.length - 1;
   if (count > MAX_NAMESPACES)
     report.fault('namespaces', `has ${count} names`, `at most ${MAX_NAMESPACES} besides other`);

@@ -25,7 +25,7 @@ export interface NamespaceConfig
 }
 
 /** Returns every namespace; the last one is `other`. A namespace inherits what it does not set from the service. */
-export function namespacesOf(settings: Settings): NamespaceConfig[] {
+export function resolveNamespaces(settings: Settings): NamespaceConfig[] {
   const { base_uri, max_value_bytes, default_ttl, max_ttl, namespaces = {} } = settings;
   const { [OTHER_NAMESPACE]: other = new NamespaceSettings(), ...named } = namespaces;
   return Object.entries({ ...named, [OTHER_NAMESPACE]: other }).map(([name, own]) => ({
@@ -86,14 +86,17 @@ export function defaultTable({ cassandra: { keyspace, table } }: Settings): stri
 }
 
 /** Returns every table with sessions, the default one first. */
-export function tablesOf(settings: Settings): string[] {
-  const tables = namespacesOf(settings).flatMap(({ table, previous }) => [table, previous?.table ?? table]);
+export function listTables(settings: Settings): string[] {
+  const tables = resolveNamespaces(settings).flatMap(({ table, previous }) => [
+    table,
+    previous?.table ?? table,
+  ]);
   return [...new Set([defaultTable(settings), ...tables])];
 }
 
 /** Returns the longest TTL that a session in these tables can have, in seconds; 0 means no expiry. */
 export function longestTtl(settings: Settings, tables: readonly string[]): number {
-  const users = namespacesOf(settings).filter(({ table, previous = { table } }) =>
+  const users = resolveNamespaces(settings).filter(({ table, previous = { table } }) =>
     [table, previous.table].some((each) => tables.includes(each)),
   );
   return users.some(({ default_ttl }) => default_ttl === 0)
@@ -102,6 +105,6 @@ export function longestTtl(settings: Settings, tables: readonly string[]): numbe
 }
 
 /** Returns each base URI once, although several namespaces can share one. */
-export function baseUrisOf(settings: Settings): string[] {
-  return [...new Set(namespacesOf(settings).map(({ base_uri }) => base_uri))];
+export function listBaseUris(settings: Settings): string[] {
+  return [...new Set(resolveNamespaces(settings).map(({ base_uri }) => base_uri))];
 }

@@ -1,7 +1,7 @@
 import { accessSync, constants, statfsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { isEveryAddress, isLoopback, normalizeIdentity, parseHostAndPort } from '../addresses.js';
-import { errorCode, nearestExisting, processLimit, readText, Unreadable } from '../files/files.js';
+import { errorCode, nearestExisting, processLimit, readText, FileReadFailure } from '../files/files.js';
 import { type ValidationReport, quote } from './validation-report.js';
 import { type KeyFile, readEncryptionKeys, readLogSecret } from '../files/key-files.js';
 import { checkNamespaces } from '../namespaces/namespace-checks.js';
@@ -147,6 +147,6 @@ function whyUnwritable(directory: string): string | undefined {
 
 function checkOpenApi({ openapi_spec: file = '' }: Settings, report: ValidationReport): void {
   const text = file && readText(file);
-  if (text instanceof Unreadable)
+  if (text instanceof FileReadFailure)
     report.warn('openapi_spec', `is ${quote(file)}, which ${text.reason}: the built-in document is served`);
 }

@@ -1,4 +1,4 @@
-import { readText, Unreadable } from '../files/files.js';
+import { readText, FileReadFailure } from '../files/files.js';
 import { type ValidationReport, Unusable, type RawSetting } from './validation-report.js';
 import { allSettings, type Setting } from './schema.js';
 import { Settings } from '../settings.js';
@@ -58,7 +58,7 @@ export function currentSecret(path: string): string | undefined {
 /** Does not quote the path of an unreadable file: it may be the secret itself, in the wrong variable. */
 function readSecret(file: string): RawSetting['value'] {
   const text = readText(file);
-  if (text instanceof Unreadable) return new Unusable(`names a file that ${text.reason}`);
+  if (text instanceof FileReadFailure) return new Unusable(`names a file that ${text.reason}`);
   return text.replace(/\r?\n$/, '');
 }
 

@@ -2,7 +2,7 @@ import { LineCounter, parseDocument, stringify } from 'yaml';
 import { checkSettings } from './checks.js';
 import { readEnvironment } from './environment.js';
 import { FileWatch } from '../files/file-watch.js';
-import { readText, Unreadable } from '../files/files.js';
+import { readText, FileReadFailure } from '../files/files.js';
 import { ValidationReport } from './validation-report.js';
 import { type SectionClass, settingsOf } from './schema.js';
 import type { Settings } from '../settings.js';
@@ -64,7 +64,7 @@ export function describeSettings(settings: Settings): string {
 /** Returns the content of a YAML file: strings, null, arrays and Maps. */
 function parse(file: string): unknown {
   const text = readText(file);
-  if (text instanceof Unreadable) throw new InvalidSettings(file, [`${file} ${text.reason}`], []);
+  if (text instanceof FileReadFailure) throw new InvalidSettings(file, [`${file} ${text.reason}`], []);
   const lineCounter = new LineCounter();
   // The failsafe schema keeps the source text of each value, as the Go service does: a password of 007 is not 7.
   const document = parseDocument(text, {

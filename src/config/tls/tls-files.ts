@@ -1,7 +1,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import type { CassandraTlsSettings } from '../sections/cassandra-settings.js';
-import { readText, Unreadable } from '../files/files.js';
+import { readText, FileReadFailure } from '../files/files.js';
 import { type ValidationReport, quote } from '../reader/validation-report.js';
 import { encodedSubject, parseRevocationList, type RevocationList } from './revocation-list.js';
 import type { Settings, TlsSettings } from '../settings.js';
@@ -88,15 +88,15 @@ export interface Validity {
 /** For each file, the validity of the certificate or revocation list that expires first. */
 export type FileValidities = [file: string, validity: Validity][];
 
-export function validityOf({ validFrom, validTo }: X509Certificate): Validity {
+export function parseValidity({ validFrom, validTo }: X509Certificate): Validity {
   return { from: Date.parse(validFrom), to: Date.parse(validTo) };
 }
 
 export function serverValidities({ cert, clientCa, clientCrl }: TlsFiles): FileValidities {
   const lists = clientCrl ? revocationListsIn(clientCrl) : [];
   const files = {
-    cert: certificatesIn(cert).map(validityOf),
-    client_ca: clientCa ? certificatesIn(clientCa).map(validityOf) : [],
+    cert: certificatesIn(cert).map(parseValidity),
+    client_ca: clientCa ? certificatesIn(clientCa).map(parseValidity) : [],
     client_crl: lists.map(({ thisUpdate, nextUpdate }) => ({ from: thisUpdate, to: nextUpdate })),
   };
   return Object.entries(files).flatMap(([name, all]) => (all.length > 0 ? [[name, firstToExpire(all)]] : []));
@@ -112,7 +112,7 @@ export function cassandraValidities(tls: CassandraTlsSettings): FileValidities {
     const pem = file && parsePem(file, 'certificates');
     const certificates = pem && typeof pem === 'string' ? certificatesIn(pem) : [];
     if (certificates.length === 0 || isBundle(certificates)) return [];
-    return [[name, firstToExpire(certificates.map(validityOf))]];
+    return [[name, firstToExpire(certificates.map(parseValidity))]];
   });
 }
 
@@ -219,13 +219,13 @@ function readPem(
   return undefined;
 }
 
-function parsePem(file: string, content: keyof typeof PARSERS): string | Unreadable {
+function parsePem(file: string, content: keyof typeof PARSERS): string | FileReadFailure {
   const text = readText(file);
   try {
     if (typeof text === 'string') PARSERS[content](text);
     return text;
   } catch {
     // The error may quote the file, which may be a private key.
-    return new Unreadable(`does not contain ${content}`);
+    return new FileReadFailure(`does not contain ${content}`);
   }
 }

@@ -3,7 +3,7 @@ import type { ServerResponse } from 'node:http';
 export interface BudgetOptions {
   readonly maxBytes: number;
   /** Reservations up to this size are not counted, and never refused: the limit of connections also limits their memory. */
-  readonly freeBytes: number;
+  readonly exemptUpToBytes: number;
   /** How long a client may keep a reservation, in milliseconds, before its connection may be closed for another client. */
   readonly graceMs: number;
   /** Closes the connection of a slow client. */
@@ -25,7 +25,7 @@ export class MemoryBudget {
    */
   reserve(response: ServerResponse, bytes: number): boolean {
     // If the client has disconnected, a reservation would never be released.
-    if (bytes <= this.options.freeBytes || response.closed) return true;
+    if (bytes <= this.options.exemptUpToBytes || response.closed) return true;
     const previous = this.reservations.get(response);
     const more = bytes - (previous?.bytes ?? 0);
     while (this.reservedBytes > 0 && this.reservedBytes + more > this.options.maxBytes) {

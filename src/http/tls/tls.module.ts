@@ -1,6 +1,6 @@
 import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
-import { reloadRefusedMetric, tlsValidityMetrics } from '../../modules/metrics/reload.metrics.js';
+import { reloadRefusedMetric, tlsValidityMetrics } from '../../config/reload.metrics.js';
 import { HttpServerModule } from '../http-server.module.js';
 import { ServerTlsService } from './server-tls.service.js';
 

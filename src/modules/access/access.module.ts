@@ -1,7 +1,7 @@
 import { Module } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
-import { reloadRefusedMetric } from '../metrics/reload.metrics.js';
+import { reloadRefusedMetric } from '../../config/reload.metrics.js';
 import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessGuard } from './access.guard.js';
 import { AuthorizationReloadService } from './authorization-reload.service.js';

@@ -5,7 +5,7 @@ import {
   type NamespaceConfig,
   type NamespaceFinder,
   namespaceFinder,
-  namespacesOf,
+  resolveNamespaces,
 } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 
@@ -18,7 +18,7 @@ export class Permissions {
 
   constructor(settings: Settings) {
     const { clients = {}, proxies = [] } = settings.authorization ?? {};
-    const findNamespace = namespaceFinder(namespacesOf(settings));
+    const findNamespace = namespaceFinder(resolveNamespaces(settings));
     for (const [identity, own] of Object.entries(clients)) {
       const client = new ClientPermissions(own, findNamespace);
       if (identity.endsWith('*')) this.byPrefix.push([identity.slice(0, -1), client]);

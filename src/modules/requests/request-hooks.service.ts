@@ -4,13 +4,13 @@ import type { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../../config/settings.js';
-import { requestIdOf } from '../../logging/request-id.js';
+import { parseRequestId } from '../../logging/request-id.js';
 import {
   BaseUrisService,
   ENDPOINTS,
   HEALTH_PATHS,
   MANAGEMENT_PATHS,
-  pathOf,
+  parsePath,
 } from '../../http/base-uris.service.js';
 import { configureParsers, prepareBody } from '../../http/body-parsing.js';
 import { ConnectionsService, isOnManagementPort } from '../../http/connections/connections.service.js';
@@ -18,7 +18,7 @@ import { discardRestOfBody } from '../../http/connections/unread-body.js';
 import { closeAfter, HEADERS } from '../../http/headers.js';
 import { ProblemFilter } from '../../http/problems/problem.filter.js';
 import { ProblemException, RouteNotFoundException } from '../../http/problems/problem.exception.js';
-import { refuseMethod, validateRequest } from '../../http/request-rules.js';
+import { assertMethodAllowed, validateRequest } from '../../http/request-rules.js';
 import { SessionAddressService } from '../sessions/session-address.service.js';
 import { RequestRecorderService } from './request-recorder.service.js';
 
@@ -76,7 +76,7 @@ export class RequestHooksService implements OnModuleInit {
     reply.headers(HEADERS);
     request.sessionBaseUri = this.baseUris.ofSessionRequest(request);
     this.recorder.begin(request, reply);
-    const request_id = requestIdOf(request.headers);
+    const request_id = parseRequestId(request.headers);
     if (request_id === undefined) next();
     else this.logger.runInContext(next, { bindings: { request_id } });
   }
@@ -106,12 +106,12 @@ export class RequestHooksService implements OnModuleInit {
   private requireRoute(request: FastifyRequest): void {
     const route = request.routeOptions.url;
     const hasRoute = route !== undefined && !this.baseUris.isSessionRoute(route);
-    const path = hasRoute ? route : decoded(pathOf(request.url));
+    const path = hasRoute ? route : decoded(parsePath(request.url));
     if (this.isServedOnPort(request, path)) {
       if (hasRoute && !isUnlisted(request)) return;
       // The routes of sessions do not count here. With the base URI `/`, they also match the path of an endpoint.
-      if (ENDPOINTS.includes(path)) refuseMethod(request, path);
-      else if (path.startsWith('/') && !this.baseUris.of(path)) refuseMethod(request);
+      if (ENDPOINTS.includes(path)) assertMethodAllowed(request, path);
+      else if (path.startsWith('/') && !this.baseUris.of(path)) assertMethodAllowed(request);
     }
     throw new RouteNotFoundException();
   }

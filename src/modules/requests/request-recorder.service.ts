@@ -8,7 +8,7 @@ import {
   RouteNotFoundException,
 } from '../../http/problems/problem.exception.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
-import { requestIdOf } from '../../logging/request-id.js';
+import { parseRequestId } from '../../logging/request-id.js';
 import { SessionHashService } from '../../logging/session-hash.service.js';
 import { AccessDeniedException } from '../access/access.guard.js';
 import { RequestMetrics, UNMATCHED } from '../metrics/request.metrics.js';
@@ -97,7 +97,7 @@ export class RequestRecorderService {
     const isCutOff = status === CLIENT_DISCONNECTED;
     this.logger[level]({
       msg,
-      request_id: requestIdOf(headers),
+      request_id: parseRequestId(headers),
       trace_id: trace?.traceId,
       session: session && this.sessionHash.of(session.key),
       method,

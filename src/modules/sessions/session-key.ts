@@ -25,7 +25,7 @@ export function validateKey(key: string): void {
 }
 
 /** The router takes `a?b` for the key `a`. An empty query string is accepted, as by the Go service that Kask replaces. */
-export function refuseQuery(target: string): void {
+export function assertNoQuery(target: string): void {
   if (/\?./s.test(target)) throw QUERY;
 }
 

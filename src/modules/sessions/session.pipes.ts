@@ -4,7 +4,7 @@ import type { FastifyReply } from 'fastify';
 import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
 import { ProblemException } from '../../http/problems/problem.exception.js';
 import { RequestBodiesService } from './request-bodies.service.js';
-import { sessionOf } from './session-param.decorator.js';
+import { requireSession } from './session-param.decorator.js';
 import type { Deletion, Renewal, Write } from './sessions.service.js';
 
 /** The TTL of a session in seconds, in requests and responses; 0 means that it never expires. */
@@ -38,10 +38,10 @@ export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>
   async transform(context: ExecutionContext): Promise<Write> {
     const reply = context.switchToHttp().getResponse<FastifyReply>();
     const { headers } = reply.request;
-    const { namespace } = sessionOf(reply.request);
+    const { namespace } = requireSession(reply.request);
     this.bodies.allowUnreadValue(reply, namespace);
-    const ttlSeconds = ttlOf(headers, namespace);
-    refusePreconditions(headers);
+    const ttlSeconds = parseTtl(headers, namespace);
+    assertNoPreconditions(headers);
     const value = await this.bodies.read(reply, namespace, { isValue: true });
     if (value.length === 0) throw EMPTY_BODY;
     return { value, ttlSeconds };
@@ -56,11 +56,11 @@ export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Rene
   async transform(context: ExecutionContext): Promise<Renewal> {
     const reply = context.switchToHttp().getResponse<FastifyReply>();
     const { headers } = reply.request;
-    const { namespace } = sessionOf(reply.request);
+    const { namespace } = requireSession(reply.request);
     const body = await this.bodies.read(reply, namespace);
     if (body.length > 0) throw PATCH_WITH_BODY;
-    refusePreconditions(headers);
-    return { ttlSeconds: ttlOf(headers, namespace) };
+    assertNoPreconditions(headers);
+    return { ttlSeconds: parseTtl(headers, namespace) };
   }
 }
 
@@ -72,10 +72,10 @@ export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Del
   async transform(context: ExecutionContext): Promise<Deletion> {
     const reply = context.switchToHttp().getResponse<FastifyReply>();
     const { headers } = reply.request;
-    const { namespace } = sessionOf(reply.request);
+    const { namespace } = requireSession(reply.request);
     // The body has no meaning, but a request that turns out to be malformed must change nothing.
     await this.bodies.read(reply, namespace);
-    refusePreconditions(headers);
+    assertNoPreconditions(headers);
     const final = headers[FINAL_HEADER] ?? 'false';
     if (final !== 'true' && final !== 'false') throw NOT_BOOLEAN;
     return { isFinal: final === 'true' };
@@ -86,12 +86,12 @@ export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Del
  * A client that sends a precondition relies on it, so its write is refused instead of executed unconditionally (RFC 9110 section
  * 13.1.1).
  */
-function refusePreconditions(headers: IncomingHttpHeaders): void {
+function assertNoPreconditions(headers: IncomingHttpHeaders): void {
   if (headers['if-match'] !== undefined || headers['if-none-match'] !== undefined) throw CONDITIONAL;
 }
 
 /** Throws the 400 if the header has no valid TTL. */
-function ttlOf(headers: IncomingHttpHeaders, { default_ttl, max_ttl }: NamespaceConfig): number {
+function parseTtl(headers: IncomingHttpHeaders, { default_ttl, max_ttl }: NamespaceConfig): number {
   const text = headers[TTL_HEADER];
   if (text === undefined) return default_ttl;
   const min = default_ttl === 0 ? 0 : 1;

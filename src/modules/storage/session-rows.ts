@@ -21,7 +21,7 @@ export interface SessionRow extends Row, Pick<Place, 'writtenFrom'> {
 }
 
 /** Returns the rows that may contain a session, in the order of the places. */
-export function rowsOf(session: string, places: readonly Place[]): SessionRow[] {
+export function listRows(session: string, places: readonly Place[]): SessionRow[] {
   const isReserved = session.startsWith(ROW_PREFIX) && places.some(({ keyFile }) => keyFile);
   const rows: SessionRow[] = [];
   for (const { table, keyFile, writtenFrom } of places) {

@@ -1,14 +1,14 @@
 import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
-import { reloadRefusedMetric } from '../metrics/reload.metrics.js';
-import type { DeleteOutcome, Session } from './session.store.js';
+import { reloadRefusedMetric } from '../../config/reload.metrics.js';
+import type { DeleteResult, Session } from './session.store.js';
 
 export const OPERATIONS = ['get', 'set', 'renew', 'delete'] as const;
 export const RESULTS = ['ok', 'pending', 'miss', 'unavailable', 'timeout', 'too_large', 'error', 'rejected'];
 export type Operation = (typeof OPERATIONS)[number];
-export type Outcome = Session | DeleteOutcome | void;
+export type OperationResult = Session | DeleteResult | void;
 
 /** Returns the label `result` for an operation that has not failed. */
-export function resultOf(operation: Operation, outcome: Outcome): DeleteOutcome | 'miss' {
+export function classifyResult(operation: Operation, outcome: OperationResult): DeleteResult | 'miss' {
   if (outcome === 'pending') return outcome;
   return outcome || operation === 'set' ? 'ok' : 'miss';
 }

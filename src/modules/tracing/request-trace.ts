@@ -8,7 +8,7 @@ import {
   type Tracer,
 } from '@opentelemetry/api';
 
-export interface RequestOutcome {
+export interface FinishedRequest {
   method: string;
   /** The path without the session key, such as `/sessions/v1/:key`. */
   route: string;
@@ -64,7 +64,7 @@ export class RequestTrace {
     span.end(this.now());
   }
 
-  end({ method, route, status, version, scheme, problem, session }: RequestOutcome): void {
+  end({ method, route, status, version, scheme, problem, session }: FinishedRequest): void {
     const isKnown = METHODS.has(method);
     this.span.updateName(`${isKnown ? method : 'HTTP'} ${route}`).setAttributes({
       'http.route': route,

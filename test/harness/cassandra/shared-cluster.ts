@@ -48,7 +48,7 @@ let started: CassandraCluster | undefined;
 export async function provideCassandra(environment: NodeJS.ProcessEnv): Promise<void> {
   environment.KASK_TEST_CASSANDRA_PORT ??= String(CQL_PORT);
   if (environment.KASK_TEST_CASSANDRA) {
-    environment.KASK_TEST_CASSANDRA_DATACENTER = await datacenterOf(environment);
+    environment.KASK_TEST_CASSANDRA_DATACENTER = await findDatacenter(environment);
     return;
   }
   // Runs with another release start too few nodes to gain from an archive.
@@ -67,7 +67,7 @@ export async function releaseCassandra(environment: NodeJS.ProcessEnv): Promise<
   delete environment.KASK_TEST_CASSANDRA;
 }
 
-async function datacenterOf({ KASK_TEST_CASSANDRA, KASK_TEST_CASSANDRA_PORT }: NodeJS.ProcessEnv) {
+async function findDatacenter({ KASK_TEST_CASSANDRA, KASK_TEST_CASSANDRA_PORT }: NodeJS.ProcessEnv) {
   const host = KASK_TEST_CASSANDRA?.split(',')[0] ?? '';
   const port = Number(KASK_TEST_CASSANDRA_PORT);
   const statement = 'SELECT data_center FROM system.local';

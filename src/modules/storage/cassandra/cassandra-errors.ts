@@ -1,7 +1,7 @@
 import { errors, types } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../config/sections/cassandra-settings.js';
 import { StorageError, type StorageErrorCode } from '../storage-error.js';
-import { safePartOf } from './safe-messages.js';
+import { extractSafePart } from './safe-messages.js';
 
 const code = types.responseErrorCodes;
 const UNAUTHORIZED: number = code.unauthorized;
@@ -118,7 +118,7 @@ function unavailable(error: Error, reason: string | undefined, code?: StorageErr
     error instanceof errors.BusyConnectionError ||
     (error instanceof errors.ResponseError && error.code === OVERLOADED) ||
     ROLES_TOO_SLOW.test(error.message);
-  const detail = safePartOf(error.message);
+  const detail = extractSafePart(error.message);
   return new StorageError('unavailable', reason, { cause: error, code, detail, isTimeoutOrOverload });
 }
 
@@ -223,7 +223,7 @@ function lacksQuorum(error: unknown): boolean {
 }
 
 function fromResponse(error: errors.ResponseError): Error {
-  const detail = safePartOf(error.message);
+  const detail = extractSafePart(error.message);
   // Without a cause, because the message names the key.
   if (isTooLarge(error))
     return new StorageError('too_large', 'Cassandra does not take a value of this size', { detail });

@@ -13,7 +13,7 @@ let offsetMs: number | undefined;
 let probe: CassandraProbeService;
 
 beforeEach(async () => {
-  cassandra = Object.assign(new SimulatedCassandra(), { requireTables: () => Promise.resolve() });
+  cassandra = Object.assign(new SimulatedCassandra(), { assertTablesUsable: () => Promise.resolve() });
   offsetMs = undefined;
   const moved = Object.assign(new NamespaceSettings(), { table: 'new', previous: { table: 'old' } });
   const module = await cassandraModule(Object.assign(new Settings(), { namespaces: { moved } }))

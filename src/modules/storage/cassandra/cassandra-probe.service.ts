@@ -1,5 +1,5 @@
 import { Injectable } from '@nestjs/common';
-import { tablesOf } from '../../../config/namespaces/namespaces.js';
+import { listTables } from '../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../config/settings.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';
@@ -38,13 +38,14 @@ export class CassandraProbeService {
       // the connections after a failed heartbeat.
       if (this.cassandra.isStalled) throw new StorageError('timeout', 'Cassandra did not answer in time');
       // If a table is missing or wrong, this throws an error that says so.
-      if (error instanceof StorageError && !error.isTimeoutOrOverload) await this.cassandra.requireTables();
+      if (error instanceof StorageError && !error.isTimeoutOrOverload)
+        await this.cassandra.assertTablesUsable();
       throw error;
     }
   }
 
   private async checkEverything(): Promise<void> {
-    const tables = tablesOf(this.settings);
+    const tables = listTables(this.settings);
     await Promise.all(tables.map((table) => this.read(table)));
     // Even a slow answer is exact enough for this limit.
     const offsetMs = (await this.clock.readOffset(MAX_CLOCK_OFFSET_MS)) ?? 0;

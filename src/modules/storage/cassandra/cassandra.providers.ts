@@ -1,5 +1,5 @@
 import type { Provider, Type } from '@nestjs/common';
-import { reloadRefusedMetric, tlsValidityMetrics } from '../../metrics/reload.metrics.js';
+import { reloadRefusedMetric, tlsValidityMetrics } from '../../../config/reload.metrics.js';
 import type { SessionStore } from '../session.store.js';
 import { cassandraMetrics } from './cassandra.metrics.js';
 import { CassandraService } from './cassandra.service.js';

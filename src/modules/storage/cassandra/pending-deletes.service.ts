@@ -5,7 +5,7 @@ import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../config/settings.js';
 import { stackWithoutMessage } from '../../../logging/error-stack.js';
-import { CLOSED_SECONDS, type DeleteOutcome, type Row, rowId } from '../session.store.js';
+import { CLOSED_SECONDS, type DeleteResult, type Row, rowId } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 import { isMissingGrant } from './cassandra-errors.js';
 import { CassandraService, type Limits, type RunOptions } from './cassandra.service.js';
@@ -91,7 +91,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
   }
 
   /** Rejects if the local datacenter does not acknowledge the delete either. The delete is repeated in that case too. */
-  async delete(row: Row, { timestamp, deadline, trace }: PendingDeleteOptions): Promise<DeleteOutcome> {
+  async delete(row: Row, { timestamp, deadline, trace }: PendingDeleteOptions): Promise<DeleteResult> {
     const start = performance.now();
     const maxMs = this.pending.size > 0 ? SUSPECT_MS : Infinity;
     const eachDeadline = start + Math.min((deadline - start) * EACH_DATACENTER_SHARE, maxMs);

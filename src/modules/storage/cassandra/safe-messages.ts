@@ -24,7 +24,7 @@ const SAFE_BEGINNINGS = [
 ];
 
 /** Returns the part of a node's message that may be logged for any statement, or undefined if the message is unknown. */
-export function safePartOf(message: string): string | undefined {
+export function extractSafePart(message: string): string | undefined {
   for (const pattern of SAFE_BEGINNINGS) {
     const match = pattern.exec(message);
     if (match) return match[0];

@@ -1,5 +1,5 @@
 import type { Client } from 'cassandra-driver';
-import { requireSessionTables } from './session-table.js';
+import { assertSessionTables } from './session-table.js';
 
 const NAMES = ['kask.values'];
 
@@ -13,7 +13,7 @@ function cluster(columns: string[]): Client {
 }
 
 async function explanation(client: Client): Promise<string> {
-  const error = await requireSessionTables(client, NAMES).then(
+  const error = await assertSessionTables(client, NAMES).then(
     () => undefined,
     (thrown: Error) => thrown,
   );
@@ -26,7 +26,7 @@ describe('the session table', () => {
     [['key text partition_key', 'value blob regular']],
     [['owner text regular', 'value blob regular', 'key text partition_key']],
   ])('is accepted with the columns %j', async (columns) => {
-    await expect(requireSessionTables(cluster(columns), NAMES)).resolves.toBeUndefined();
+    await expect(assertSessionTables(cluster(columns), NAMES)).resolves.toBeUndefined();
   });
 
   it.each([

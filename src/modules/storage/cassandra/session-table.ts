@@ -9,9 +9,9 @@ const COLUMNS =
 const UNPREPARED = { prepare: false };
 
 /** Throws a StorageError that names a table if it is missing or has other columns. */
-export async function requireSessionTables(client: Client, tables: Iterable<string>): Promise<void> {
+export async function assertSessionTables(client: Client, tables: Iterable<string>): Promise<void> {
   for (const name of [...tables].map(parseTable)) {
-    const columns = await columnsOf(client, name);
+    const columns = await queryColumns(client, name);
     if (isSessionTable(columns)) continue;
     const fault = columns.length > 0 ? `has the wrong columns (${columns.join(', ')})` : 'is missing';
     throw new StorageError('unavailable', 'Cassandra has no usable session table', {
@@ -21,7 +21,7 @@ export async function requireSessionTables(client: Client, tables: Iterable<stri
 }
 
 /** Returns each column as `name type kind`. The list is empty if the table does not exist. */
-export async function columnsOf(client: Client, { keyspace, table }: TableName): Promise<string[]> {
+export async function queryColumns(client: Client, { keyspace, table }: TableName): Promise<string[]> {
   const { rows } = await client.execute(COLUMNS, [keyspace, table], UNPREPARED);
   return rows.map((row) => `${row.get('column_name')} ${row.get('type')} ${row.get('kind')}`);
 }

@@ -135,7 +135,7 @@ export class DiskSpace {
   }
 }
 
-export function freeBytesOf(directory: string): number {
+export function readFreeDiskBytes(directory: string): number {
   const { bavail, bsize } = statfsSync(directory);
   return bavail * bsize;
 }

@@ -14,13 +14,13 @@ import {
   connectOnce,
   type ContactPoint,
   identify,
-  mismatchOf,
+  findMismatch,
   type NodeIdentity,
   RETRY_MS,
   type SearchOptions,
   STRAGGLER_MS,
 } from './contact-points.js';
-import { datacenterOf } from './local-datacenter.js';
+import { findDatacenter } from './local-datacenter.js';
 
 const POLL_MS = 10;
 /** Longer than the heartbeat interval of the service: the driver tests only an idle connection. */
@@ -91,12 +91,12 @@ export class ClusterClient extends Client {
   }
 
   isMember(host: Host): boolean {
-    return this.identities.get(host) !== undefined && this.uses(host) && !this.mismatchOf(host);
+    return this.identities.get(host) !== undefined && this.uses(host) && !this.findMismatch(host);
   }
 
   /** A node also counts as down while a node of another cluster or datacenter answers at its address. */
   isUp(host: Host): boolean {
-    return host.isUp() && !this.mismatchOf(host);
+    return host.isUp() && !this.findMismatch(host);
   }
 
   uses({ datacenter }: Host): boolean {
@@ -115,7 +115,7 @@ export class ClusterClient extends Client {
   chooseDatacenter(): void {
     const { addresses, previousDatacenter } = this.clusterOptions;
     const previous = this.nodes().find(({ datacenter }) => datacenter === previousDatacenter)?.datacenter;
-    this.datacenter = this.settings.local_dc ?? previous ?? datacenterOf(addresses, this.nodes()) ?? '';
+    this.datacenter = this.settings.local_dc ?? previous ?? findDatacenter(addresses, this.nodes()) ?? '';
   }
 
   /** Fails the requests in flight. Never rejects. */
@@ -166,7 +166,7 @@ export class ClusterClient extends Client {
     if (!this.identities.has(host)) return;
     if (!node) return void this.identities.delete(host);
     this.identities.set(host, node);
-    const mismatch = this.mismatchOf(host);
+    const mismatch = this.findMismatch(host);
     if (mismatch) this.clusterOptions.onMismatch?.(addressOf(host), mismatch);
     else this.emit('memberUp', host);
   }
@@ -177,9 +177,9 @@ export class ClusterClient extends Client {
     if (wasMember) this.emit('memberDown', host);
   }
 
-  private mismatchOf(host: Host): string | undefined {
+  private findMismatch(host: Host): string | undefined {
     const node = this.identities.get(host);
-    return node && mismatchOf(node, { cluster: this.settings.cluster_name, datacenter: host.datacenter });
+    return node && findMismatch(node, { cluster: this.settings.cluster_name, datacenter: host.datacenter });
   }
 }
 

@@ -5,23 +5,23 @@ import { type DseClientOptions, type Host, policies } from 'cassandra-driver';
 import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
-import { tablesOf } from '../../../../config/namespaces/namespaces.js';
+import { listTables } from '../../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../../config/settings.js';
 import { StorageError } from '../../storage-error.js';
 import { DatacenterDownError, explain, explainConnectError } from '../cassandra-errors.js';
 import { hasReplicasIn, type LiveKeyspace, readKeyspace } from '../schema/live-schema.js';
-import { requireSessionTables } from '../session-table.js';
+import { assertSessionTables } from '../session-table.js';
 import { parseTable, statementsFor } from '../statements.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
 import {
   addressOf,
   type ContactPoint,
-  disagreementOf,
+  findDisagreement,
   findContactPoints,
   RETRY_MS,
 } from './contact-points.js';
-import { datacentersOf, requireDatacenter } from './local-datacenter.js';
+import { listDatacenters, requireDatacenter } from './local-datacenter.js';
 
 /** After the last connection to a datacenter is lost, requests wait up to this long for a new one. */
 const RESET_MS = 1_000;
@@ -70,7 +70,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   constructor(settings: Settings, { logger }: PinoLogger) {
     this.logger = logger;
     this.settings = settings.cassandra;
-    this.tables = tablesOf(settings);
+    this.tables = listTables(settings);
     this.connection = connectionOptions(this.settings);
   }
 
@@ -96,7 +96,9 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   /** Returns the other datacenters that may get statements. A datacenter without replicas, as for analytics, cannot serve. */
   remoteDatacenters(): string[] {
     const nodes = this.client?.nodes().filter((host) => this.client?.uses(host)) ?? [];
-    return datacentersOf(nodes).filter((each) => each !== this.localDatacenter() && this.hasReplicasIn(each));
+    return listDatacenters(nodes).filter(
+      (each) => each !== this.localDatacenter() && this.hasReplicasIn(each),
+    );
   }
 
   hasReplicasIn(datacenter: string): boolean {
@@ -181,7 +183,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   }
 
   private chooseContact(contacts: readonly ContactPoint[], attempt: number): ContactPoint {
-    const disagreement = disagreementOf(contacts);
+    const disagreement = findDisagreement(contacts);
     if (disagreement) this.logOnce({ msg: `${disagreement}; set cassandra.cluster_name` });
     const { client } = this;
     const local = contacts.filter(
@@ -204,7 +206,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   private async prepare(client: ClusterClient): Promise<void> {
     const statements = this.tables.flatMap((table) => Object.values(statementsFor(table)));
     await Promise.allSettled(statements.map(({ cql }) => client.execute(cql, {}, { prepare: true })));
-    if (client.members().length > 0) await requireSessionTables(client, this.tables);
+    if (client.members().length > 0) await assertSessionTables(client, this.tables);
   }
 
   private use(client: ClusterClient): void {
@@ -233,7 +235,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   /** Keeps the last result if a keyspace cannot be read. */
   private async readKeyspaces(): Promise<void> {
     const { client } = this;
-    if (!client || datacentersOf(client.nodes()).length < 2) return;
+    if (!client || listDatacenters(client.nodes()).length < 2) return;
     const names = [...new Set(this.tables.map((table) => parseTable(table).keyspace))];
     const keyspaces = await Promise.all(
       names.map((name) => readKeyspace(client, name).catch(() => undefined)),
@@ -251,7 +253,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     if (!this.settings.local_dc)
       this.logger.warn({
         msg: `cassandra.local_dc is not set: taking ${datacenter} from the contact points`,
-        datacenters: datacentersOf(nodes),
+        datacenters: listDatacenters(nodes),
       });
     this.logger.info({ msg: 'connected to Cassandra', datacenter, nodes: nodes.map((host) => host.address) });
   }

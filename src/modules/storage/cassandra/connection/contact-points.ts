@@ -66,7 +66,7 @@ export async function findContactPoints(
     }
   };
   const tryHost = async (host: string, i: number): Promise<void> => {
-    const addresses = (resolved[i] = await addressesOf(host).catch(() => resolved[i]!));
+    const addresses = (resolved[i] = await resolveAddresses(host).catch(() => resolved[i]!));
     await Promise.all(addresses.map((address) => shared(probes, address, tryAddress)));
   };
   const tryAll = () => Promise.all(hosts.map(tryHost));
@@ -84,21 +84,21 @@ export async function findContactPoints(
 }
 
 function requireCluster(contact: ContactPoint, cluster?: string, onMismatch?: SearchOptions['onMismatch']) {
-  const mismatch = mismatchOf(contact, { cluster });
+  const mismatch = findMismatch(contact, { cluster });
   if (!mismatch) return contact;
   onMismatch?.(contact.address, mismatch);
   throw new ConnectionError('wrong_cluster', mismatch);
 }
 
 /** Returns a message if the contact points belong to more than one cluster. */
-export function disagreementOf(contacts: readonly ContactPoint[]): string | undefined {
+export function findDisagreement(contacts: readonly ContactPoint[]): string | undefined {
   if (new Set(contacts.map(({ cluster }) => cluster)).size === 1) return undefined;
   const nodes = contacts.map(({ cluster, address }) => `"${cluster}" at ${address}`);
   return `cassandra.hosts has nodes of several clusters: ${nodes.join(', ')}`;
 }
 
 /** Returns why a node must get no requests, or undefined if it is the expected one. */
-export function mismatchOf(node: NodeIdentity, expected: Partial<NodeIdentity>): string | undefined {
+export function findMismatch(node: NodeIdentity, expected: Partial<NodeIdentity>): string | undefined {
   const { cluster = node.cluster, datacenter = node.datacenter } = expected;
   if (node.cluster !== cluster) return `belongs to the cluster "${node.cluster}", not "${cluster}"`;
   if (node.datacenter !== datacenter) return `is in the datacenter ${node.datacenter}, not ${datacenter}`;
@@ -154,7 +154,7 @@ export async function connectOnce(client: Client, contactPoints: string[]): Prom
 }
 
 /** Resolves a name as other programs do. The driver would ask DNS before the hosts file. */
-export function addressesOf(host: string): Promise<string[]> {
+export function resolveAddresses(host: string): Promise<string[]> {
   return shared(lookups, host, async () => (await lookup(host, { all: true })).map(({ address }) => address));
 }
 

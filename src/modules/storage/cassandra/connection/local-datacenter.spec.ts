@@ -1,4 +1,4 @@
-import { datacenterOf, datacentersOf, requireDatacenter } from './local-datacenter.js';
+import { findDatacenter, listDatacenters, requireDatacenter } from './local-datacenter.js';
 
 const NODES = [
   { address: '10.192.0.1:9042', datacenter: 'codfw' },
@@ -13,7 +13,7 @@ describe('the local datacenter', () => {
     ['that of the first contact point that is a node', ['10.64.0.9', '10.192.0.1'], 'codfw'],
     ['that of any node, if no contact point is one', ['10.0.0.1'], 'codfw'],
   ])('is %s', (_, hosts, expected) => {
-    expect(datacenterOf(hosts, NODES)).toBe(expected);
+    expect(findDatacenter(hosts, NODES)).toBe(expected);
   });
 
   it('is the configured one if it exists', () => {
@@ -25,5 +25,5 @@ describe('the local datacenter', () => {
 });
 
 it('datacenters are listed in alphabetical order', () => {
-  expect(datacentersOf([...NODES].reverse())).toEqual(['codfw', 'eqiad']);
+  expect(listDatacenters([...NODES].reverse())).toEqual(['codfw', 'eqiad']);
 });

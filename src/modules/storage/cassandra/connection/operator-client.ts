@@ -3,8 +3,8 @@ import type { CassandraSettings } from '../../../../config/sections/cassandra-se
 import { ConnectionError } from '../cassandra-errors.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
-import { addressOf, disagreementOf, findContactPoints } from './contact-points.js';
-import { datacentersOf } from './local-datacenter.js';
+import { addressOf, findDisagreement, findContactPoints } from './contact-points.js';
+import { listDatacenters } from './local-datacenter.js';
 
 const SCHEMA_CHANGE_MS = 30_000;
 /** How long a command waits for the other hosts after the first answer. A slow host may be the only one of the right cluster. */
@@ -38,7 +38,7 @@ export async function withOperatorClient<T>(
   const isStrict = purpose === 'changing' && settings.cluster_name === undefined;
   const stragglerMs = OTHER_HOSTS_MS[isStrict ? 'changing' : 'reading'];
   const { contacts, addresses } = await findContactPoints(settings, { connection, stragglerMs, onMismatch });
-  const disagreement = disagreementOf(contacts);
+  const disagreement = findDisagreement(contacts);
   if (disagreement) throw new ConnectionError('several_clusters', disagreement);
   const contact = contacts[0]!;
   const driver = operatorOptions(connection);
@@ -59,7 +59,7 @@ export async function withOperatorClient<T>(
         `cassandra.hosts may have nodes of several clusters: "${contact.cluster}", and no answer from ${unknown.join(', ')}`,
       );
     const listed = client.nodes().filter((host) => addresses.flat().includes(addressOf(host)));
-    const contactDatacenters = datacentersOf([...contacts, ...listed]);
+    const contactDatacenters = listDatacenters([...contacts, ...listed]);
     return await use({ client, name: contact.cluster, ignored: [...ignored.values()], contactDatacenters });
   } finally {
     await client.close();

@@ -1,5 +1,5 @@
 import type { ClusterClient } from '../connection/cluster-client.js';
-import { columnsOf } from '../session-table.js';
+import { queryColumns } from '../session-table.js';
 import { qualified, type TableName } from '../statements.js';
 import type { ClusterFacts } from './session-schema.js';
 
@@ -50,7 +50,7 @@ export async function readLiveSchema(
     if (!keyspace) return;
     keyspaces.set(name.keyspace, keyspace);
     const [options] = (await client.execute(TABLE, [name.keyspace, name.table])).rows;
-    if (options) tables.set(qualified(name), { columns: await columnsOf(client, name), options });
+    if (options) tables.set(qualified(name), { columns: await queryColumns(client, name), options });
   };
   await Promise.all(names.map(read));
   // Some roles may not read the settings.

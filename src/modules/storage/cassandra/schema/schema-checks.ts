@@ -1,5 +1,5 @@
 import { type CheckResult, fail, ok, warn } from '../../../../config/check-result.js';
-import { datacentersOf } from '../connection/local-datacenter.js';
+import { listDatacenters } from '../connection/local-datacenter.js';
 import type { LiveSchema } from './live-schema.js';
 import {
   alterTable,
@@ -40,7 +40,7 @@ export function checkSchema(
 }
 
 function checkDatacenter({ nodes }: LiveSchema, name: string | undefined): CheckResult {
-  const datacenters = datacentersOf(nodes);
+  const datacenters = listDatacenters(nodes);
   if (name !== undefined && datacenters.includes(name)) return ok('cassandra.local_dc', name);
   const found = `${name ?? 'not set'}; the cluster has ${datacenters.join(', ')}`;
   const fix = 'set it to the datacenter of this service';
@@ -57,7 +57,7 @@ function checkKeyspace(
   const keyspace = keyspaces.get(schema.keyspace);
   if (!keyspace) return [fail(`keyspace ${name}`, 'missing', APPLY)];
   const { class: strategy = '', ...replicas } = keyspace.replication;
-  const datacenters = datacentersOf(nodes);
+  const datacenters = listDatacenters(nodes);
   // The advice contains no statement to copy, because a new replica answers reads before it has the sessions.
   const fix = `follow docs/run/cassandra.md#change-the-replication to reach ${literal(schema.replicas)}; ALTER KEYSPACE alone can log users out`;
   const results: CheckResult[] = [];

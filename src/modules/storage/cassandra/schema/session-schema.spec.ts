@@ -1,7 +1,12 @@
 import { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../../config/settings.js';
 import { factsOf } from './live-schema.js';
-import { creationOf, describeSchemas, type SessionSchema, sessionSchemas } from './session-schema.js';
+import {
+  buildCreateStatements,
+  describeSchemas,
+  type SessionSchema,
+  sessionSchemas,
+} from './session-schema.js';
 
 const FACTS = { replicas: { eqiad: 3, codfw: 3 }, release: '5.0' };
 
@@ -72,7 +77,7 @@ it('the oldest node decides on the release, and each datacenter gets up to three
 
 it('names are quoted, and those of datacenters escaped', () => {
   const cassandra = Object.assign(new CassandraSettings(), { keyspace: 'K', table: 'T' });
-  const { keyspace } = creationOf(schemasOf({ cassandra }, { replicas: { "o'dc": 1 } })[0]);
+  const { keyspace } = buildCreateStatements(schemasOf({ cassandra }, { replicas: { "o'dc": 1 } })[0]);
   expect(withoutComments(keyspace)).toBe(
     `CREATE KEYSPACE IF NOT EXISTS "K" WITH replication = {'class': 'NetworkTopologyStrategy', 'o''dc': 1}`,
   );

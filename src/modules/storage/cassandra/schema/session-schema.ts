@@ -1,4 +1,4 @@
-import { longestTtl, namespacesOf, tablesOf } from '../../../../config/namespaces/namespaces.js';
+import { longestTtl, resolveNamespaces, listTables } from '../../../../config/namespaces/namespaces.js';
 import type { Settings } from '../../../../config/settings.js';
 import { literal, parseTable, qualified, quoted, replication, type TableName } from '../statements.js';
 
@@ -37,9 +37,9 @@ const REPLICATION =
 
 /** Returns the schema of every table in the settings, the default one first. */
 export function sessionSchemas(settings: Settings, { replicas, release }: ClusterFacts): SessionSchema[] {
-  const namespaces = namespacesOf(settings);
+  const namespaces = resolveNamespaces(settings);
   const compaction = Number.parseInt(release) < 5 ? LEVELED : UNIFIED;
-  return tablesOf(settings).map((name) => {
+  return listTables(settings).map((name) => {
     const ttlSeconds = longestTtl(settings, [name]);
     const isPrevious = namespaces.every(({ table }) => table !== name);
     const grace = gcGrace(ttlSeconds);
@@ -131,7 +131,7 @@ const OPTIONS: readonly TableOption[] = [
 ];
 
 /** Returns statements that create what is missing, with the reasons as comments. Existing tables stay as they are. */
-export function creationOf(schema: SessionSchema): { keyspace: string; table: string } {
+export function buildCreateStatements(schema: SessionSchema): { keyspace: string; table: string } {
   const { keyspace, replicas, options } = schema;
   const assignments = options.map(
     (option, i) => `${comment(option.reason)}${i === 0 ? 'WITH' : 'AND'} ${assignment(option)}`,
@@ -147,7 +147,7 @@ export function creationOf(schema: SessionSchema): { keyspace: string; table: st
 
 /** Returns the statements for all tables, each reason once. */
 export function describeSchemas(schemas: readonly SessionSchema[]): string {
-  const created = schemas.filter(({ isPrevious }) => !isPrevious).map(creationOf);
+  const created = schemas.filter(({ isPrevious }) => !isPrevious).map(buildCreateStatements);
   const statements = new Set(created.flatMap(({ keyspace, table }) => [keyspace, table]));
   return [...statements].map((cql, i) => `${i < 2 ? cql : cql.replaceAll(/^ *-- .*\n/gm, '')};\n`).join('\n');
 }

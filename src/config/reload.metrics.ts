@@ -1,6 +1,6 @@
 import { getOrCreateMetric, getToken, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
 import { register } from 'prom-client';
-import { Settings } from '../../config/settings.js';
+import { Settings } from './settings.js';
 
 /** Each module that reloads files lists this provider. They share one gauge, and each sets its own label. */
 export const reloadRefusedMetric = makeGaugeProvider({
