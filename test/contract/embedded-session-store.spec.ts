@@ -16,7 +16,7 @@ async function open(): Promise<OpenStore> {
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-contract-'));
   const store = await openEmbeddedStore(directory, { storage: 'embedded' });
   const close = async (): Promise<void> => {
-    await store.onApplicationShutdown();
+    await store.inner.onApplicationShutdown();
     rmSync(directory, { recursive: true });
   };
   return { store, tables: TABLES, expiryToleranceMs: 20, close };

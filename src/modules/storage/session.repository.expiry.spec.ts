@@ -8,6 +8,7 @@ import {
   SessionProcesses,
   type Sessions,
 } from '../../../test/harness/storage/stored-sessions.js';
+import type { StoreClient } from '../../../test/harness/storage/store-client.js';
 import type { EmbeddedSessionStore } from './embedded/embedded-session.store.js';
 
 const DAY = { ttlSeconds: 86_400 };
@@ -20,14 +21,14 @@ const [ONE, TWO] = [Buffer.from('one'), Buffer.from('two')] as const;
 
 describe('SessionRepository', () => {
   let directory: string;
-  let inner: EmbeddedSessionStore;
+  let embedded: StoreClient<EmbeddedSessionStore>;
   let processes: SessionProcesses;
   let passedMs: number;
 
   beforeEach(async () => {
     directory = mkdtempSync(path.join(tmpdir(), 'kask-moves-'));
-    inner = await openEmbeddedStore(directory);
-    processes = await SessionProcesses.on(inner);
+    embedded = await openEmbeddedStore(directory);
+    processes = await SessionProcesses.on(embedded);
     passedMs = 0;
     const { now } = Date;
     jest.spyOn(Date, 'now').mockImplementation(() => now() + passedMs);
@@ -35,7 +36,7 @@ describe('SessionRepository', () => {
   afterEach(async () => {
     jest.restoreAllMocks();
     processes.close();
-    await inner.onApplicationShutdown();
+    await embedded.inner.onApplicationShutdown();
     rmSync(directory, { recursive: true });
   });
 
@@ -83,8 +84,8 @@ describe('SessionRepository', () => {
 
     it('does not show it again if its TTL is changed a second late', async () => {
       await open(ONE_ROW).set(KEY, ONE, DAY);
-      const renew = inner.renew.bind(inner);
-      jest.spyOn(inner, 'renew').mockImplementation((...args) => {
+      const renew = embedded.inner.renew.bind(embedded.inner);
+      jest.spyOn(embedded.inner, 'renew').mockImplementation((...args) => {
         passedMs = 1_000;
         return renew(...args);
       });
@@ -105,7 +106,7 @@ describe('SessionRepository', () => {
   });
 
   it('reports a pending delete even if the inner store needs all its time', async () => {
-    jest.spyOn(inner, 'delete').mockImplementation(() => sleep(2_460, 'pending'));
+    jest.spyOn(embedded.inner, 'delete').mockImplementation(() => sleep(2_460, 'pending'));
     expect(await open(ROTATED).delete(KEY)).toBe('pending');
   });
 });

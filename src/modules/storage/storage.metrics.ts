@@ -1,4 +1,4 @@
-import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
+import { makeCounterProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric } from '../../config/reload.metrics.js';
 import type { DeleteResult, Session } from './session.store.js';
 
@@ -8,9 +8,9 @@ export type Operation = (typeof OPERATIONS)[number];
 export type OperationResult = Session | DeleteResult | void;
 
 /** Returns the label `result` for an operation that has not failed. */
-export function classifyResult(operation: Operation, outcome: OperationResult): DeleteResult | 'miss' {
-  if (outcome === 'pending') return outcome;
-  return outcome || operation === 'set' ? 'ok' : 'miss';
+export function classifyResult(operation: Operation, result: OperationResult): DeleteResult | 'miss' {
+  if (result === 'pending') return result;
+  return result || operation === 'set' ? 'ok' : 'miss';
 }
 
 export const storageMetrics = [
@@ -25,10 +25,6 @@ export const storageMetrics = [
     help: 'Duration of storage operations, failed ones included',
     labelNames: ['operation'],
     buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1],
-  }),
-  makeGaugeProvider({
-    name: 'kask_storage_operations_limit',
-    help: 'Concurrent reads and writes allowed; more wait, or are rejected',
   }),
   // EncryptionKeysService registers these two if there is a key file.
   makeCounterProvider({

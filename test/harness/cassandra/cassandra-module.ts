@@ -4,6 +4,7 @@ import { PinoLogger } from 'nestjs-pino';
 import { register } from 'prom-client';
 import { Settings } from '../../../src/config/settings.js';
 import { cassandraProviders } from '../../../src/modules/storage/cassandra/cassandra.providers.js';
+import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';
 
 export interface LoggedLine {
@@ -18,6 +19,7 @@ export function cassandraModule(settings = new Settings(), lines: LoggedLine[] =
   const logger = { debug: log('debug'), info: log('info'), warn: log('warn'), error: log('error') };
   const providers: Provider[] = [
     ...cassandraProviders,
+    RequestContextService,
     TimestampsService,
     { provide: Settings, useValue: settings },
     { provide: PinoLogger, useValue: { ...logger, logger, runInContext: (run: () => unknown) => run() } },

@@ -7,15 +7,19 @@ import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/ca
 import { PendingDeletesService } from '../../../src/modules/storage/cassandra/pending-deletes.service.js';
 import { ReadConfirmationService } from '../../../src/modules/storage/cassandra/read-confirmation.service.js';
 import type { SelectedColumns, StatementRequest } from '../../../src/modules/storage/cassandra/statements.js';
+import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { rowId } from '../../../src/modules/storage/session.store.js';
 import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';
 import { TABLES } from '../storage/stored-sessions.js';
+import { StoreClient } from '../storage/store-client.js';
 
 const TTL_SECONDS = 86_400;
 
-/** Keeps the write with the latest timestamp for each row, as Cassandra does. Of two with the same one, the delete wins. */
+/**
+ * Keeps the write with the latest timestamp for each row, as Cassandra does. Of two with the same one, the
+ * delete wins.
+ */
 export class SimulatedCassandra {
-  readonly timeoutMs = 2_450;
   readonly defaultTable = TABLES[0];
   readonly failover = { confirmsReads: false };
   /** By `rowId`. */
@@ -37,20 +41,29 @@ export class SimulatedCassandra {
   }
 
   /** Each process of the service has a store of its own. */
-  openStore(): CassandraSessionStore {
+  openStore(): StoreClient {
     const service = this as unknown as CassandraService;
     const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
     const events = new Counter({ name: 'events', help: 'events', labelNames: ['event'], registers: [] });
     const outcomes = new Counter({ name: 'reads', help: 'reads', labelNames: ['outcome'], registers: [] });
     const timestamps = new TimestampsService();
-    const pendingDeletes = new PendingDeletesService(service, timestamps, new Settings(), events, logger);
+    const contexts = new RequestContextService(new Settings(), timestamps);
+    const pendingDeletes = new PendingDeletesService(
+      service,
+      timestamps,
+      contexts,
+      new Settings(),
+      events,
+      logger,
+    );
     const confirmation = new ReadConfirmationService(service, outcomes);
-    return new CassandraSessionStore(
+    const store = new CassandraSessionStore(
       service,
       confirmation,
       pendingDeletes,
       timestamps,
       {} as CassandraProbeService,
     );
+    return new StoreClient(store, contexts);
   }
 }

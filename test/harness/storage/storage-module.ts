@@ -7,6 +7,9 @@ import { Settings } from '../../../src/config/settings.js';
 import { LoggingModule } from '../../../src/logging/logging.module.js';
 import { EmbeddedSessionStore } from '../../../src/modules/storage/embedded/embedded-session.store.js';
 import { embeddedMetrics } from '../../../src/modules/storage/embedded/embedded.metrics.js';
+import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
+import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';
+import { StoreClient } from './store-client.js';
 
 /** Begins a testing module with settings, a silent logger and no metrics of earlier modules. */
 export function storageTestingModule(
@@ -21,9 +24,12 @@ export function storageTestingModule(
     .useValue(new PinoLogger({ pinoHttp: { level: 'silent' } }));
 }
 
-/** The caller closes the store with `onApplicationShutdown`. */
-export async function openEmbeddedStore(path: string, settings: object = {}): Promise<EmbeddedSessionStore> {
-  const providers = [EmbeddedSessionStore, ...embeddedMetrics];
+/** The caller closes the store with `inner.onApplicationShutdown`. */
+export async function openEmbeddedStore(
+  path: string,
+  settings: object = {},
+): Promise<StoreClient<EmbeddedSessionStore>> {
+  const providers = [EmbeddedSessionStore, RequestContextService, TimestampsService, ...embeddedMetrics];
   const module = await storageTestingModule({ providers }, { embedded: { path }, ...settings }).compile();
-  return module.get(EmbeddedSessionStore);
+  return StoreClient.from(module, EmbeddedSessionStore);
 }

@@ -7,6 +7,7 @@ import { sharedCassandra, uniqueKeyspace } from '../../harness/cassandra/shared-
 import { MOVING, sessionsIn } from '../../contract/encrypted-and-moving-sessions.js';
 import { type OpenStore, rowsContract, sessionStoreContract } from '../../contract/session-store-contract.js';
 import { undecryptableRowsContract } from '../../contract/undecryptable-rows-contract.js';
+import { StoreClient } from '../../harness/storage/store-client.js';
 
 rowsContract('Cassandra', open);
 sessionStoreContract('Cassandra', async () => sessionsIn(await open()));
@@ -32,7 +33,7 @@ async function open(): Promise<OpenStore> {
   await module.init();
   return {
     tables: [`${keyspace.name}.values`, `${keyspace.name}.other`],
-    store: module.get(CassandraSessionStore),
+    store: StoreClient.from(module, CassandraSessionStore),
     // Cassandra keeps expiry in whole seconds.
     expiryToleranceMs: 1_000,
     close: async () => {

@@ -1,6 +1,7 @@
 import { Injectable } from '@nestjs/common';
 import { listTables } from '../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../config/settings.js';
+import { RequestContextService } from '../request-context.service.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService, describeOffset } from './cluster-clock.service.js';
@@ -24,6 +25,7 @@ export class CassandraProbeService {
   constructor(
     private readonly cassandra: CassandraService,
     private readonly clock: ClusterClockService,
+    private readonly contexts: RequestContextService,
     private readonly settings: Settings,
   ) {}
 
@@ -56,12 +58,15 @@ export class CassandraProbeService {
   }
 
   private async read(table: string): Promise<void> {
-    await this.cassandra.run({ statement: 'get', row: probeRow(table) });
+    await this.cassandra.run({ statement: 'get', row: probeRow(table) }, this.contexts.create());
   }
 
   /** Tests the permission MODIFY with a delete that removes nothing, and that does not wait for other datacenters. */
   private async write(table: string): Promise<void> {
     const { key, timestamp } = probeDelete();
-    await this.cassandra.run({ statement: 'deleteLocally', row: { table, key }, timestamp });
+    await this.cassandra.run(
+      { statement: 'deleteLocally', row: { table, key }, timestamp },
+      this.contexts.create(),
+    );
   }
 }

@@ -3,7 +3,7 @@ import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassa
 import { rowOf } from '../../../../test/harness/storage/stored-sessions.js';
 import { Settings } from '../../../config/settings.js';
 import { StorageError } from '../storage-error.js';
-import { CassandraService, type RunOptions } from './cassandra.service.js';
+import { CassandraService, type StatementContext } from './cassandra.service.js';
 import { FINAL, PendingDeletesService } from './pending-deletes.service.js';
 import type { StatementName, StatementRequest } from './statements.js';
 
@@ -37,10 +37,7 @@ describe('PendingDeletesService', () => {
     answers = { delete: refuse };
     attempts = [];
     logs = [];
-    const run = (
-      request: StatementRequest,
-      { deadline = performance.now() + TIMEOUT_MS }: RunOptions = {},
-    ) => {
+    const run = (request: StatementRequest, { deadline }: StatementContext) => {
       const { statement, row, timestamp } = request;
       const atMs = performance.now();
       const attempt = { statement, key: row.key, timestamp, timeoutMs: deadline - atMs, atMs };
@@ -49,7 +46,7 @@ describe('PendingDeletesService', () => {
     };
     const module = await cassandraModule(Object.assign(new Settings(), { shutdown_timeout_ms: 400 }), logs)
       .overrideProvider(CassandraService)
-      .useValue({ run, timeoutMs: TIMEOUT_MS, failover: {} })
+      .useValue({ run, failover: {} })
       .compile();
     deletes = module.get(PendingDeletesService);
     jest.useFakeTimers();

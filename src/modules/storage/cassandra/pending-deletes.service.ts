@@ -5,10 +5,11 @@ import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../config/settings.js';
 import { stackWithoutMessage } from '../../../logging/error-stack.js';
+import { RequestContextService } from '../request-context.service.js';
 import { CLOSED_SECONDS, type DeleteResult, type Row, rowId } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 import { isMissingGrant } from './cassandra-errors.js';
-import { CassandraService, type Limits, type RunOptions } from './cassandra.service.js';
+import { CassandraService, type StatementContext } from './cassandra.service.js';
 import type { StatementRequest } from './statements.js';
 import { TimestampsService } from '../timestamps.service.js';
 
@@ -38,7 +39,7 @@ const MAX_SHUTDOWN_SHARE = 0.25;
 const SCOPES = ['locally', 'everywhere'] as const;
 type Scope = (typeof SCOPES)[number];
 
-interface PendingDeleteOptions extends Limits {
+interface PendingDeleteOptions extends StatementContext {
   /** Microseconds since the epoch, or FINAL. All attempts use it, so that none of them deletes a later write. */
   readonly timestamp: number;
 }
@@ -73,6 +74,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
   constructor(
     private readonly cassandra: CassandraService,
     private readonly timestamps: TimestampsService,
+    private readonly contexts: RequestContextService,
     settings: Settings,
     @InjectMetric('kask_pending_deletes_total') private readonly events: Counter<'event'>,
     private readonly logger: PinoLogger,
@@ -134,16 +136,16 @@ export class PendingDeletesService implements OnApplicationShutdown {
     return { row, timestamp: timestamp === FINAL ? this.timestamps.now() + CLOSED_SECONDS * 1e6 : timestamp };
   }
 
-  private async deleteLocally(entry: PendingDelete, options?: RunOptions): Promise<void> {
+  private async deleteLocally(entry: PendingDelete, context: StatementContext): Promise<void> {
     const request = this.stamp(entry.row, entry.timestamp);
     const datacenter = this.datacenter;
     try {
-      await this.cassandra.run({ statement: 'deleteLocally', ...request }, options);
+      await this.cassandra.run({ statement: 'deleteLocally', ...request }, context);
       entry.deletedIn = datacenter;
     } catch (error) {
       // Cassandra refuses a delete without a quorum before it writes. At consistency level ONE it deletes at every replica that is up.
       if (isWorthRepeating(error) && error.kind === 'unavailable')
-        await this.cassandra.run({ statement: 'deleteAtOne', ...request }, options);
+        await this.cassandra.run({ statement: 'deleteAtOne', ...request }, context);
       throw error;
     }
   }
@@ -234,9 +236,10 @@ export class PendingDeletesService implements OnApplicationShutdown {
 
   private async repeat(entry: PendingDelete, scope: Scope): Promise<boolean> {
     const { row, timestamp } = entry;
+    const context = this.contexts.create();
     try {
-      if (scope === 'locally') await this.deleteLocally(entry);
-      else await this.cassandra.run({ statement: 'delete', ...this.stamp(row, timestamp) });
+      if (scope === 'locally') await this.deleteLocally(entry, context);
+      else await this.cassandra.run({ statement: 'delete', ...this.stamp(row, timestamp) }, context);
     } catch (error) {
       entry.failures[scope]++;
       this.lastReason = error instanceof StorageError ? error.message : stackWithoutMessage(error);

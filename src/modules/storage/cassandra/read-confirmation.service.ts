@@ -3,7 +3,7 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { Counter } from 'prom-client';
 import type { Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
-import { CassandraService, type Limits } from './cassandra.service.js';
+import { CassandraService, type StatementContext } from './cassandra.service.js';
 import type { SelectedColumns } from './statements.js';
 
 const TIMEOUT_MS = 1_000;
@@ -49,24 +49,24 @@ export class ReadConfirmationService {
   }
 
   /** Reads a row at LOCAL_QUORUM, and confirms the answer if necessary. Rejects only if that first read fails. */
-  async read(statement: 'get' | 'getWritten', row: Row, limits: Limits): Promise<Found> {
+  async read(statement: 'get' | 'getWritten', row: Row, context: StatementContext): Promise<Found> {
     const { cassandra } = this;
     const start = performance.now();
     const first = cassandra.failover.confirmsReads ? 'getWritten' : statement;
-    const local = await cassandra.run({ statement: first, row }, limits);
+    const local = await cassandra.run({ statement: first, row }, context);
     if (!cassandra.failover.confirmsReads) return local;
     const isSlow = ++this.reads > FIRST_READS && performance.now() - start > BUSY_MS;
     const limit = isSlow ? MAX_RUNNING.busy[local ? 'hits' : 'misses'] : MAX_RUNNING.usual;
-    if (this.running < limit) return this.confirm(local, row, limits);
+    if (this.running < limit) return this.confirm(local, row, context);
     this.outcomes.inc({ outcome: 'skipped' });
     return local;
   }
 
-  private async confirm(local: Found, row: Row, limits: Limits): Promise<Found> {
+  private async confirm(local: Found, row: Row, context: StatementContext): Promise<Found> {
     const { cassandra } = this;
-    const { trace } = limits;
+    const { trace } = context;
     const now = performance.now();
-    const deadline = now + Math.min((limits.deadline - now) * DEADLINE_SHARE, TIMEOUT_MS);
+    const deadline = now + Math.min((context.deadline - now) * DEADLINE_SHARE, TIMEOUT_MS);
     this.running++;
     try {
       const merged = await cassandra.run({ statement: 'getEverywhere', row }, { deadline, trace });

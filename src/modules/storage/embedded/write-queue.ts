@@ -1,20 +1,23 @@
 import { DiskSpace } from './disk-space.js';
 import type { Environment } from './environment.js';
 
-/** Reads and writes inside a transaction. Other changes share the transaction, so a change may throw only before it writes. */
+/**
+ * Reads and writes inside a transaction. Other changes share the transaction, so a change may throw only
+ * before it writes.
+ */
 export type Change<T> = (space: DiskSpace) => T;
 
-interface Caller {
+interface Resolvers {
   resolve: (result: unknown) => void;
   reject: (error: unknown) => void;
 }
 
 /**
- * Passes changes to LMDB in the order of the calls, as many in a transaction as the disk has room for. LMDB's own queue would
- * put all of them into one transaction, and concurrent logouts would not fit on a full disk.
+ * Passes changes to LMDB in the order of the calls, as many in a transaction as the disk has room for. LMDB's
+ * own queue would put all of them into one transaction, and concurrent logouts would not fit on a full disk.
  */
 export class WriteQueue {
-  private readonly waiting = new Map<Change<unknown>, Caller>();
+  private readonly waiting = new Map<Change<unknown>, Resolvers>();
   private isCommitting = false;
 
   constructor(private readonly environment: Environment) {}
@@ -36,7 +39,7 @@ export class WriteQueue {
     this.isCommitting = true;
     while (this.waiting.size > 0) {
       const space = new DiskSpace(this.environment);
-      const results = new Map<Caller, unknown>();
+      const results = new Map<Resolvers, unknown>();
       try {
         await this.environment.root.transaction(() => this.applyWaiting(space, results)).catch(rethrowCause);
         space.restoreTail();
@@ -50,14 +53,14 @@ export class WriteQueue {
     this.isCommitting = false;
   }
 
-  private applyWaiting(space: DiskSpace, results: Map<Caller, unknown>): void {
-    for (const [change, caller] of this.waiting) {
+  private applyWaiting(space: DiskSpace, results: Map<Resolvers, unknown>): void {
+    for (const [change, resolvers] of this.waiting) {
       if (space.isTransactionFull) return;
       this.waiting.delete(change);
       try {
-        results.set(caller, change(space));
+        results.set(resolvers, change(space));
       } catch (error) {
-        caller.reject(error);
+        resolvers.reject(error);
       }
     }
   }
