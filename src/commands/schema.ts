@@ -4,7 +4,11 @@ import {
   type OperatorCluster,
   withOperatorClient,
 } from '../modules/storage/cassandra/connection/operator-client.js';
-import { factsOf, nodesOf, readLiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
+import {
+  deriveClusterFacts,
+  listLiveNodes,
+  readLiveSchema,
+} from '../modules/storage/cassandra/schema/live-schema.js';
 import { checkSchema } from '../modules/storage/cassandra/schema/schema-checks.js';
 import {
   buildCreateStatements,
@@ -61,7 +65,7 @@ class SchemaCommand {
   async run(action: Action, wanted: Replicas | undefined): Promise<number> {
     const { settings, terminal } = this;
     const { client, name, ignored } = this.cluster;
-    const facts = factsOf(nodesOf(client));
+    const facts = deriveClusterFacts(listLiveNodes(client));
     const replicas = wanted ?? facts.replicas;
     const unknown = Object.keys(replicas).filter((datacenter) => !(datacenter in facts.replicas));
     if (unknown.length > 0) {

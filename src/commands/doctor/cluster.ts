@@ -4,7 +4,7 @@ import { listTables } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import {
-  clockOffset,
+  measureClockOffset,
   clockState,
   describeOffset,
   medianOffset,
@@ -15,7 +15,7 @@ import {
   withOperatorClient,
 } from '../../modules/storage/cassandra/connection/operator-client.js';
 import {
-  factsOf,
+  deriveClusterFacts,
   hasReplicasIn,
   type LiveKeyspace,
   type LiveSchema,
@@ -66,7 +66,7 @@ async function offsetTo(client: Client, host: Host): Promise<number | undefined>
   const query = async (cql: string) =>
     (await client.execute(cql, [], { host, readTimeout: NODE_TIMEOUT_MS })).first();
   let offset: number | undefined;
-  for (let i = 0; i < CLOCK_READINGS; i++) offset = (await clockOffset(query)) ?? offset;
+  for (let i = 0; i < CLOCK_READINGS; i++) offset = (await measureClockOffset(query)) ?? offset;
   return offset;
 }
 
@@ -115,7 +115,7 @@ function checkHosts(
 export async function schemaSummary(settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
   const { schema: live } = await cluster;
   if (!live) return [];
-  const schemas = sessionSchemas(settings, factsOf(live.nodes));
+  const schemas = sessionSchemas(settings, deriveClusterFacts(live.nodes));
   const results = checkSchema(live, schemas, settings.cassandra.local_dc);
   const options = results.filter(({ code }) => code === 'table_option');
   if (options.length === 0) return results;

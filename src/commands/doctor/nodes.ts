@@ -6,7 +6,7 @@ import { messageOf, nodeErrors } from '../../modules/storage/cassandra/cassandra
 import { connectionOptions } from '../../modules/storage/cassandra/connection/client-options.js';
 import {
   resolveAddresses,
-  addressOf,
+  parseIpAddress,
   probeContactPoint,
 } from '../../modules/storage/cassandra/connection/contact-points.js';
 import { withTimeout } from '../../modules/storage/storage-timeout.js';
@@ -46,7 +46,7 @@ export async function findNodes(cassandra: CassandraSettings, { schema, ignored 
       return [];
     });
   const contacts = await Promise.all(cassandra.hosts.map(resolve));
-  const addresses = new Set([...contacts.flat(), ...(schema?.nodes.map(addressOf) ?? [])]);
+  const addresses = new Set([...contacts.flat(), ...(schema?.nodes.map(parseIpAddress) ?? [])]);
   for (const { address } of ignored) addresses.delete(address);
   return { addresses: [...addresses], unresolved };
 }
@@ -82,7 +82,7 @@ function checkLogin(
   { schema }: Cluster,
 ): CheckResult {
   const what = `node ${address}`;
-  const node = schema?.nodes.find((each) => addressOf(each) === address);
+  const node = schema?.nodes.find((each) => parseIpAddress(each) === address);
   const outcome = error ? messageOf(error) : 'accepts connections';
   if (schema && !node) {
     const found = `not a node of the cluster, ${outcome}`;

@@ -2,7 +2,7 @@ import { errors, types } from 'cassandra-driver';
 import { type CheckResult, fail } from '../../config/check-result.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import type { OperatorCluster } from '../../modules/storage/cassandra/connection/operator-client.js';
-import { nodesOf } from '../../modules/storage/cassandra/schema/live-schema.js';
+import { listLiveNodes } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { parseTable, qualified } from '../../modules/storage/cassandra/statements.js';
 
 /** Longer than `truncate_request_timeout` of Cassandra, which is a minute by default. */
@@ -15,7 +15,7 @@ export class CassandraTables {
 
   describe(): string {
     const { client, name } = this.cluster;
-    const nodes = nodesOf(client);
+    const nodes = listLiveNodes(client);
     const datacenters = [...new Set(nodes.map(({ datacenter }) => datacenter))].sort();
     return `on ${nodes.length} nodes of the cluster "${name}" in ${new Intl.ListFormat('en').format(datacenters)}`;
   }
@@ -27,7 +27,7 @@ export class CassandraTables {
       await this.cluster.client.execute(`TRUNCATE ${qualified(parseTable(table))}`, [], options);
     } catch (error) {
       if (!(error instanceof errors.ResponseError && error.code === TRUNCATE_ERROR)) throw error;
-      const down = nodesOf(this.cluster.client).filter(({ isUp }) => !isUp);
+      const down = listLiveNodes(this.cluster.client).filter(({ isUp }) => !isUp);
       const names = down.map(({ address, datacenter }) => `${address} in ${datacenter}`).join(', ');
       const fix = names && `start ${names}, or remove it from the cluster; then `;
       return fail(table, `may still have sessions: ${explain(error)}`, `${fix}run the same command again`);

@@ -9,11 +9,14 @@ const INVALID: number = code.invalid;
 const OVERLOADED: number = code.overloaded;
 const NO_QUORUM: number = code.unavailableException;
 const WRONG_CREDENTIALS = 'Cassandra refuses the user name or password';
-const UNREADABLE_ROLES = 'a Cassandra node cannot read roles and permissions';
+const CANNOT_READ_ROLES_REASON = 'a Cassandra node cannot read roles and permissions';
 const NOT_ACCEPTED = 'Cassandra does not accept the statement';
 
-/** Errors of the cluster (native protocol v4, section 9). Other codes are faults of this program. */
-const UNAVAILABLE = new Map<number, string>([
+/**
+ * The reason that Kask reports for each error code that means "unavailable" (native protocol v4, section 9).
+ * A code that is neither here nor in `TIMEOUT_REASONS` is a fault of this program.
+ */
+const UNAVAILABLE_REASONS = new Map<number, string>([
   [code.serverError, 'a Cassandra node failed'],
   [code.unavailableException, 'too few replicas are alive for the consistency level'],
   [code.overloaded, 'a Cassandra node is overloaded'],
@@ -26,13 +29,15 @@ const UNAVAILABLE = new Map<number, string>([
   [code.invalid, NOT_ACCEPTED],
   [code.unprepared, NOT_ACCEPTED], // preparing the statement again has failed, because the table was dropped
 ]);
-const TIMEOUT = new Map<number, string>([
+const TIMEOUT_REASONS = new Map<number, string>([
   [code.readTimeout, 'replicas did not answer a read in time'],
   [code.writeTimeout, 'replicas did not answer a write in time; it may have been applied'],
 ]);
 
-/** Faults of the statement. No other node would accept it either. */
-const PERMANENT = new Set<number>([
+/**
+ * The error codes for a fault of the statement. They are not retried, because no other node would accept it.
+ */
+const PERMANENT_CODES = new Set<number>([
   code.protocolError,
   code.syntaxError,
   code.configError,
@@ -50,7 +55,10 @@ const TTL_TOO_LONG = /^ttl is too large|with ttl of \d+ seconds exceeds/;
 const ROLES_UNREADABLE = /^Unable to perform auth/;
 const ROLES_TOO_SLOW = /^Unable to perform auth.* timed out/;
 const ROLES_UNAVAILABLE = /^Unable to perform auth.* Cannot achieve consistency level/;
-/** A guardrail can forbid a consistency level, and some servers that speak CQL lack one. */
+/**
+ * Finds the consistency level in the message of an Invalid error. A guardrail can forbid a level, and some
+ * servers that speak CQL lack one.
+ */
 const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|ONE)\b/;
 
 /** Messages of OpenSSL for a certificate that does not pass verification. */
@@ -76,7 +84,7 @@ export class ConnectionError extends Error {
 }
 
 /** A node has sent the answer to another request. The message names neither key. */
-export class MixedUpAnswer extends Error {
+export class MixedUpAnswerError extends Error {
   constructor() {
     super('a Cassandra node sent the answer to another request');
   }
@@ -99,19 +107,20 @@ export function isConnectionLoss(error: unknown): boolean {
  * The message of a server may contain a session key, so reasons are texts of our own, and details only its safe part.
  */
 export function toStorageError(error: Error): Error {
-  if (error instanceof errors.NoHostAvailableError) return fromNodes(error);
+  if (error instanceof errors.NoHostAvailableError) return convertNodeErrors(error);
   if (error instanceof errors.OperationTimedOutError)
     return new StorageError('timeout', 'Cassandra did not answer in time', { cause: error });
-  if (error instanceof errors.ResponseError) return fromResponse(error);
+  if (error instanceof errors.ResponseError) return convertResponseError(error);
   if (error instanceof errors.BusyConnectionError)
     return unavailable(error, 'every connection to Cassandra is busy');
   if (error instanceof errors.AuthenticationError)
-    return unavailable(error, cannotReadRoles(error) ? UNREADABLE_ROLES : WRONG_CREDENTIALS);
-  if (error instanceof MixedUpAnswer) return unavailable(error, error.message);
-  if (!isOfConnection(error)) return error;
+    return unavailable(error, cannotReadRoles(error) ? CANNOT_READ_ROLES_REASON : WRONG_CREDENTIALS);
+  if (error instanceof MixedUpAnswerError) return unavailable(error, error.message);
+  if (!isSocketOrPoolError(error)) return error;
   return unavailable(error, 'a connection to Cassandra was lost', 'connection_lost');
 }
 
+/** Wraps an error in a StorageError of the kind `unavailable`. Without a reason, returns it unchanged. */
 function unavailable(error: Error, reason: string | undefined, code?: StorageErrorCode): Error {
   if (reason === undefined) return error;
   const isTimeoutOrOverload =
@@ -124,7 +133,7 @@ function unavailable(error: Error, reason: string | undefined, code?: StorageErr
 
 /** Returns the messages of all nodes, for probes and logs. They may contain the key if a request for a session has failed. */
 export function explain(error: unknown): string {
-  const reason = messagesOf(error);
+  const reason = joinNodeMessages(error);
   const isUnverified = nodeErrors(error).some((each) =>
     each instanceof ConnectionError
       ? each.code === 'wrong_certificate_name'
@@ -133,14 +142,17 @@ export function explain(error: unknown): string {
   return isUnverified ? `${reason} (${HOW_TO_CONNECT_UNVERIFIED})` : reason;
 }
 
-/** Adds a hint to `explain`: a node that requires TLS closes an unencrypted connection without a reason. */
+/**
+ * Returns the text of `explain`, with advice if TLS may be missing: a node that requires TLS closes an
+ * unencrypted connection without giving a reason.
+ */
 export function explainConnectError(error: unknown, { tls }: CassandraSettings): string {
   const reason = explain(error);
   const isHungUp = !tls && /ECONNRESET|Socket was closed/.test(reason);
   return isHungUp ? `${reason} (set cassandra.tls if the nodes require TLS)` : reason;
 }
 
-function messagesOf(error: unknown): string {
+function joinNodeMessages(error: unknown): string {
   if (!(error instanceof errors.NoHostAvailableError)) return messageOf(error);
   const nodesByMessage = new Map<string, string[]>();
   for (const [node, each] of Object.entries(innerErrors(error)))
@@ -181,18 +193,22 @@ function cannotReadRoles({ message }: Error): boolean {
 export function isRetryable(error: Error): boolean {
   if (error instanceof errors.ResponseError) {
     if (error.code === UNAUTHORIZED) return cannotReadRoles(error);
-    return !PERMANENT.has(error.code) && !isTooLarge(error) && !isTtlTooLong(error);
+    return !PERMANENT_CODES.has(error.code) && !isTooLarge(error) && !isTtlTooLong(error);
   }
   return (
     error instanceof errors.NoHostAvailableError ||
     error instanceof errors.BusyConnectionError ||
     error instanceof errors.OperationTimedOutError ||
-    isOfConnection(error)
+    isSocketOrPoolError(error)
   );
 }
 
-/** Returns the error of one node when all have failed: preferably an answer, else a timeout, else a lost connection. */
-function fromNodes(error: errors.NoHostAvailableError): StorageError {
+/**
+ * Combines the errors of all nodes that were tried. The reason comes from one of them: preferably a refusal,
+ * else a timeout, else a lost connection. Returns a DatacenterDownError if all errors, apart from lost
+ * connections, report a missing quorum.
+ */
+function convertNodeErrors(error: errors.NoHostAvailableError): StorageError {
   const inner = Object.values(innerErrors(error)).filter((each) => each instanceof Error);
   const converted = inner.map(toStorageError).filter((each) => each instanceof StorageError);
   const isAnswer = ({ cause }: StorageError): boolean =>
@@ -214,7 +230,10 @@ function fromNodes(error: errors.NoHostAvailableError): StorageError {
   });
 }
 
-/** A node without a quorum may already fail when it reads the permissions of the role. */
+/**
+ * Returns whether a node has reported too few live replicas, either for the statement or already for reading
+ * the permissions of the role.
+ */
 function lacksQuorum(error: unknown): boolean {
   return (
     error instanceof errors.ResponseError &&
@@ -222,23 +241,23 @@ function lacksQuorum(error: unknown): boolean {
   );
 }
 
-function fromResponse(error: errors.ResponseError): Error {
+function convertResponseError(error: errors.ResponseError): Error {
   const detail = extractSafePart(error.message);
-  // Without a cause, because the message names the key.
+  // This error gets no cause, because Cassandra's message contains the session key.
   if (isTooLarge(error))
     return new StorageError('too_large', 'Cassandra does not take a value of this size', { detail });
-  const timeout = TIMEOUT.get(error.code);
+  const timeout = TIMEOUT_REASONS.get(error.code);
   if (timeout !== undefined) return new StorageError('timeout', timeout, { cause: error, detail });
   const level = error.code === INVALID && CONSISTENCY_LEVEL.exec(error.message)?.[1];
   if (level) return unavailable(error, `Cassandra does not allow the consistency level ${level}`);
   if (isTtlTooLong(error))
     return unavailable(error, 'Cassandra does not accept a TTL of this length (default_ttl, or Kask-TTL)');
-  if (cannotReadRoles(error)) return unavailable(error, UNREADABLE_ROLES);
-  return unavailable(error, UNAVAILABLE.get(error.code));
+  if (cannotReadRoles(error)) return unavailable(error, CANNOT_READ_ROLES_REASON);
+  return unavailable(error, UNAVAILABLE_REASONS.get(error.code));
 }
 
-/** The driver has no class for errors of its sockets and pools. */
-function isOfConnection(error: Error): boolean {
+/** Recognizes errors of the driver's sockets and pools by their fields, because they have no class. */
+function isSocketOrPoolError(error: Error): boolean {
   return 'isSocketError' in error || 'syscall' in error || error.message === 'No connection available';
 }
 
@@ -253,6 +272,9 @@ export function nodeErrors(error: unknown): unknown[] {
   return inner.length > 0 ? inner : [error];
 }
 
+/**
+ * Returns the message of one node's error, which may be a string or missing. It may contain a session key.
+ */
 export function messageOf(error: unknown): string {
   if (!(error instanceof Error)) return typeof error === 'string' ? error : 'no answer';
   // Messages of OpenSSL consist of addresses and source lines around the reason.

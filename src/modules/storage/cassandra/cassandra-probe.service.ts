@@ -8,8 +8,8 @@ import { ClusterClockService, describeOffset } from './cluster-clock.service.js'
 import { probeDelete, probeRow } from './statements.js';
 
 /**
- * A process does not become ready if its clock differs from those of the nodes by more than this. A smaller offset only causes an
- * alert, because the clocks of the nodes may be the wrong ones.
+ * The largest difference from the clocks of the nodes with which a new process becomes ready. It is generous,
+ * because the clocks of the nodes may be the wrong ones. A smaller offset only causes an alert.
  */
 const MAX_CLOCK_OFFSET_MS = 60_000;
 
@@ -29,7 +29,10 @@ export class CassandraProbeService {
     private readonly settings: Settings,
   ) {}
 
-  /** Rejects with a StorageError whose cause contains no session key. */
+  /**
+   * Resolves if the cluster is usable. Otherwise rejects with a StorageError whose cause contains no session
+   * key.
+   */
   async run(): Promise<void> {
     try {
       if (this.hasSucceeded) await this.read(this.cassandra.defaultTable);

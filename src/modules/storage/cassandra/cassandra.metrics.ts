@@ -7,7 +7,7 @@ import { verifiesNodes } from './connection/client-options.js';
 import { FAILOVER_STATES } from './failover.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
 
-/** docs/run/metrics.md describes them. */
+/** The metrics of the Cassandra store. docs/run/metrics.md describes them for operators. */
 export const cassandraMetrics: Provider[] = [
   makeCounterProvider({
     name: 'kask_cassandra_hedges_total',
@@ -32,25 +32,25 @@ export const cassandraMetrics: Provider[] = [
     help: 'Pending deletes by event',
     labelNames: ['event'],
   }),
-  nodeGauge(
+  makeNodeGauge(
     { name: 'kask_cassandra_hosts', help: 'Cassandra nodes, except in remote datacenters without replicas' },
     () => true,
   ),
-  nodeGauge(
+  makeNodeGauge(
     { name: 'kask_cassandra_hosts_up', help: 'Cassandra nodes that the driver considers up' },
     ({ isUp }) => isUp,
   ),
-  gaugeOf(CassandraService, {
+  makeReadingGauge(CassandraService, {
     name: 'kask_cassandra_nodes_deprioritized',
     help: 'Cassandra nodes that are deprioritized after repeated failures',
     read: (cassandra) => cassandra.counts().deprioritized,
   }),
-  gaugeOf(CassandraService, {
+  makeReadingGauge(CassandraService, {
     name: 'kask_cassandra_connections',
     help: 'Open connections to Cassandra',
     read: (cassandra) => cassandra.counts().connections,
   }),
-  gaugeOf(CassandraService, {
+  makeReadingGauge(CassandraService, {
     name: 'kask_cassandra_requests_in_flight',
     help: 'Requests that wait for an answer of Cassandra',
     read: (cassandra) => cassandra.counts().inFlight,
@@ -64,30 +64,33 @@ export const cassandraMetrics: Provider[] = [
       for (const state of FAILOVER_STATES) this.set({ state }, Number(state === failover.state));
     },
   }),
-  gaugeOf(Settings, {
+  makeReadingGauge(Settings, {
     name: 'kask_cassandra_tls_verified',
     help: '0 if nodes are not verified, or connections not encrypted',
     read: ({ cassandra }) => (verifiesNodes(cassandra) ? 1 : 0),
   }),
-  gaugeOf(PendingDeletesService, {
+  makeReadingGauge(PendingDeletesService, {
     name: 'kask_pending_deletes',
     help: 'Deletes that are repeated until every datacenter acknowledges them',
     read: (deletes) => deletes.count,
   }),
-  gaugeOf(PendingDeletesService, {
+  makeReadingGauge(PendingDeletesService, {
     name: 'kask_pending_deletes_oldest_seconds',
     help: 'Age of the oldest pending delete',
     read: (deletes) => deletes.oldestSeconds(),
   }),
-  gaugeOf(ClusterClockService, {
+  makeReadingGauge(ClusterClockService, {
     name: 'kask_clock_offset_seconds',
     help: 'How far our timestamps are ahead of the clocks of the Cassandra nodes',
     read: (clock) => clock.offsetSeconds,
   }),
 ];
 
-/** Provides a gauge that counts nodes by their datacenter. The label `datacenter` is left to Prometheus, for that of the process. */
-function nodeGauge(
+/**
+ * Provides a gauge that counts nodes by datacenter. The label is `cassandra_datacenter`, because Prometheus
+ * uses `datacenter` for the location of the Kask process.
+ */
+function makeNodeGauge(
   options: { name: string; help: string },
   counts: (node: { isUp: boolean }) => boolean,
 ): Provider {
@@ -105,7 +108,7 @@ function nodeGauge(
 }
 
 /** Provides a gauge that is read from another provider at each scrape. */
-function gaugeOf<T>(
+function makeReadingGauge<T>(
   source: Type<T>,
   { name, help, read }: { name: string; help: string; read: (source: T) => number },
 ): Provider {

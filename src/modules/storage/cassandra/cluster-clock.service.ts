@@ -3,14 +3,18 @@ import type { types } from 'cassandra-driver';
 import { PinoLogger } from 'nestjs-pino';
 import { CassandraService } from './cassandra.service.js';
 
-const INTERVAL_MS = 10_000;
+const MEASURE_INTERVAL_MS = 10_000;
 const READ_TIMEOUT_MS = 2_000;
-/** In a slower answer, the time at which the clock was read is uncertain. */
+/**
+ * The longest round trip whose measurement is used. The node reads its clock at an unknown moment of the
+ * round trip, so the offset can be wrong by half of this time.
+ */
 const MAX_ROUND_TRIP_MS = 100;
-/** Offsets above these limits are logged as warnings or errors. */
-const WARNING_MS = 100;
-const ERROR_MS = 1_000;
-const NOW = 'SELECT toUnixTimestamp(now()) AS now FROM system.local';
+/** The clock offset, in either direction, above which a warning is logged. */
+const WARNING_OFFSET_MS = 100;
+/** The clock offset above which an error is logged, because writes may be lost. */
+const ERROR_OFFSET_MS = 1_000;
+const SELECT_NOW = 'SELECT toUnixTimestamp(now()) AS now FROM system.local';
 
 export type ClockState = 'ok' | 'warning' | 'error';
 
@@ -35,19 +39,24 @@ export class ClusterClockService implements OnApplicationBootstrap, OnApplicatio
 
   onApplicationBootstrap(): void {
     void this.measure();
-    this.timer = setInterval(() => void this.measure(), INTERVAL_MS).unref();
+    this.timer = setInterval(() => void this.measure(), MEASURE_INTERVAL_MS).unref();
   }
 
   onApplicationShutdown(): void {
     clearInterval(this.timer);
   }
 
-  /** Returns how far the system clock is ahead, in milliseconds, or nothing if no node answers within `maxRoundTripMs`. */
+  /**
+   * Returns how far the system clock is ahead of the median node, in milliseconds; negative if it is behind.
+   * Returns undefined if no node answers within `maxRoundTripMs`.
+   */
   async readOffset(maxRoundTripMs = MAX_ROUND_TRIP_MS): Promise<number | undefined> {
     const { cassandra } = this;
     const readings = cassandra
       .connectedHosts()
-      .map((host) => clockOffset((cql) => cassandra.queryNode(host, cql, READ_TIMEOUT_MS), maxRoundTripMs));
+      .map((host) =>
+        measureClockOffset((cql) => cassandra.queryNode(host, cql, READ_TIMEOUT_MS), maxRoundTripMs),
+      );
     return medianOffset(await Promise.all(readings));
   }
 
@@ -66,13 +75,13 @@ export class ClusterClockService implements OnApplicationBootstrap, OnApplicatio
 }
 
 /** Returns how far the system clock is ahead of that of a node, in milliseconds, or nothing if the node does not answer quickly. */
-export async function clockOffset(
+export async function measureClockOffset(
   queryNode: (cql: string) => Promise<types.Row>,
   maxRoundTripMs = MAX_ROUND_TRIP_MS,
 ): Promise<number | undefined> {
   const sentAt = performance.now();
   const before = Date.now();
-  const row = await queryNode(NOW).catch(() => undefined);
+  const row = await queryNode(SELECT_NOW).catch(() => undefined);
   const roundTripMs = performance.now() - sentAt;
   if (!row || roundTripMs > maxRoundTripMs) return undefined;
   return before + roundTripMs / 2 - Number(row.get('now'));
@@ -92,8 +101,8 @@ export function medianOffset(readings: readonly (number | undefined)[]): number 
 
 export function clockState(offsetMs: number): ClockState {
   const ms = Math.abs(offsetMs);
-  if (ms <= WARNING_MS) return 'ok';
-  return ms <= ERROR_MS ? 'warning' : 'error';
+  if (ms <= WARNING_OFFSET_MS) return 'ok';
+  return ms <= ERROR_OFFSET_MS ? 'warning' : 'error';
 }
 
 export function describeOffset(offsetMs: number): string {

@@ -1,38 +1,61 @@
 import { describeProbeError, StorageError } from '../storage-error.js';
 import { DatacenterDownError, isMissingGrant } from './cassandra-errors.js';
 
-/** The interval of the probes, and their time limit. The constants that count probes are therefore also times in seconds. */
+/**
+ * The interval between probes, and the time limit of each. It has to be one second, because the backlog
+ * counts each probe as a second.
+ */
 const PROBE_MS = 1_000;
-/** The time limit while all local nodes are slow, and may still replicate. It would miss short cuts on a quiet day. */
-const BUSY_PROBE_MS = 2_000;
-/** Replication counts as failing after so many failed probes in a row. Single ones also fail when one node dies. */
+/**
+ * The time limit of the replication probe while all local nodes are slow: busy nodes may still replicate.
+ * This longer limit is not the default, because it would miss brief network partitions.
+ */
+const BUSY_PROBE_TIMEOUT_MS = 2_000;
+/**
+ * How many replication probes in a row have to fail for the state `isolated`. One is not enough, because a
+ * probe can also fail when a single node dies.
+ */
 const MAX_FAILED_PROBES = 3;
-/** The limits of the backlog after an outage. Second reads cover the hints that take longer. */
+/**
+ * The range of the backlog during an outage. Even a brief outage sets it to `min`. Hints that need longer
+ * than `max` are covered by second reads, which continue as long as they find missed writes.
+ */
 const BACKLOG_SECONDS = { min: 5, max: 600 };
-/** Local nodes that answer while replication fails may get no hints, so a second counts only this much towards their return. */
-const UNREPLICATED_SECOND = 0.1;
 /**
- * Catching up lasts at least this long and for so many confirmed reads, because clients may return long after an outage. With the second
- * reads that are still running at its end, a new process slows fewer than 100 reads.
+ * Seconds by which the backlog shrinks for each second of a fallback in which the local nodes answer, but
+ * replication fails. It is small, because the nodes may get no hints then. It is not 0, so that the fallback
+ * also ends while a third datacenter is down.
  */
-const CATCH_UP = { ms: 60_000, reads: 80 };
+const BACKLOG_DECREASE_WITHOUT_REPLICATION = 0.1;
 /**
- * After this wait, another datacenter may get a statement too. That leaves it more than half of the time of a request, and comes before
- * the last live node of three ends the silence with a WriteTimeout, after 2 s.
+ * The minimum length of the state `catching_up`: a time, and a number of second reads in a row without a
+ * missed write. Time alone would prove nothing, because clients may return long after an outage. With 80, a
+ * new process slows fewer than 100 reads, including those that are still running when the state ends.
  */
-const PATIENCE_MS = 1_000;
+const MIN_CATCH_UP = { ms: 60_000, reads: 80 };
+/**
+ * How long a statement waits, and the local nodes have to be silent, before another datacenter gets the
+ * statement too. One second leaves that datacenter more than half of a request's default time limit. It also
+ * has to be below 2 s: if two of three nodes are dead, the third then answers with a WriteTimeout, which ends
+ * the silence.
+ */
+const FALLBACK_DELAY_MS = 1_000;
 /** How often a waiting statement checks whether another datacenter should get it too. */
-const CHECK_MS = 100;
+const FALLBACK_CHECK_INTERVAL_MS = 100;
 
 export const FAILOVER_STATES = ['local', 'isolated', 'catching_up', 'remote'] as const;
 export type FailoverState = (typeof FAILOVER_STATES)[number];
 
-/** The deadlines are times of `performance.now()`. */
+/** The view that `Failover` has of the cluster. Deadlines are times of `performance.now()`. */
 export interface FailoverOptions {
+  /** Returns the name of the local datacenter. */
   local(): string;
-  /** Returns the other datacenters that may get statements, or nothing before the first connection. */
+  /** Returns the other datacenters that may get statements, or undefined before the first connection. */
   remotes(): readonly string[] | undefined;
-  /** Returns whether all local nodes are silent, or enough of them to leave some rows without a quorum. */
+  /**
+   * Returns whether no local node has answered for this time, or whether so many hang that some rows may lack
+   * a quorum.
+   */
   areLocalNodesSilent(forMs: number): boolean;
   /** Returns whether a node of the datacenter in use answers quickly. */
   hasResponsiveNode(): boolean;
@@ -40,54 +63,106 @@ export interface FailoverOptions {
   probeLocalNodes(deadline: number): Promise<unknown>;
   /** Resolves if the local nodes execute a write at EACH_QUORUM. */
   probeReplication(deadline: number): Promise<unknown>;
+  /** Called when the state or the datacenter in use has changed. `reason` is a text for the log. */
   onChange(state: FailoverState, reason: string): void;
 }
 
 type ExecuteIn<T> = (datacenter: string) => Promise<T>;
 
-interface Answer<T> {
+/** The result of a statement, with the datacenter that has delivered it. */
+interface DatacenterResult<T> {
   readonly result: T;
   readonly datacenter: string;
-  /** Why the first datacenter was passed over. */
+  /** Why the statement went to more than one datacenter. Undefined if the first one answered. */
   readonly reason?: string;
 }
 
 /**
- * Decides which datacenter executes the statements, and when reads are confirmed (ADR 0025). The states:
- * - `local`: the local nodes serve.
- * - `isolated`: the local nodes serve, but replication between the datacenters fails.
- * - `catching_up`: the local nodes serve, and may lack writes. A new process does not know the past, so it starts here.
- * - `remote`: the local nodes were down or silent, and another datacenter serves.
+ * Decides which datacenter executes the statements of this process, and when reads are confirmed. When the
+ * local nodes fail, another datacenter has to serve. When they return, they answer at once, but lack the
+ * writes of the outage: trusting them too early would log users out, and undo logouts.
+ *
+ * Terms:
+ * - Hints are the writes that Cassandra keeps for an unreachable node, and delivers after its return.
+ * - The replication probe is a write at EACH_QUORUM through the local nodes, once a second. It shows whether
+ *   writes reach every datacenter.
+ * - The backlog estimates how many seconds the delivery of hints still needs; Kask does not see the hints
+ *   themselves. It grows by one for each second of an outage, and shrinks by one for each second afterwards.
+ * - A datacenter is down if it has had no connection for a second, or its nodes report that they have no
+ *   quorum (`DatacenterDownError`).
+ * - Nodes are silent if they keep their connections but stop answering, as after a loss of power. Nodes whose
+ *   last answer was slow count as overloaded instead.
+ * - A second read repeats a local read in all datacenters (`ReadConfirmationService`). It finds a missed
+ *   write if the local nodes lack a write that should have reached them.
+ *
+ * States:
+ * - `local`: the local nodes serve, and their answers are trusted.
+ * - `isolated`: the local nodes serve, but replication fails. Reads are not confirmed, because second reads
+ *   would fail too.
+ * - `catching_up`: the local nodes serve but may lack writes, so second reads confirm their answers. A
+ *   process starts here, because it cannot know of earlier outages.
+ * - `remote`, the fallback: another datacenter serves. A second probe tests whether the local nodes answer
+ *   reads.
+ *
+ * Transitions:
+ * - Any state to `remote`: a statement finds the local nodes down, or silent while there is no backlog, and
+ *   another datacenter answers it. The backlog restarts at its minimum.
+ * - `remote` to `catching_up`: the local nodes answer probes, and the backlog has passed or all remote nodes
+ *   are slow. Or the local nodes answer a statement that has failed remotely, or waited there for a second.
+ * - `local` or `catching_up` to `isolated`: three replication probes in a row fail.
+ * - `isolated` to `catching_up`: a replication probe succeeds.
+ * - `catching_up` to `local`: the backlog has passed, and second reads have found no missed write for
+ *   `MIN_CATCH_UP`. A new process needs only the reads, not the time. Without another datacenter, the state
+ *   changes at the first probe.
+ *
+ * These rules always hold:
+ * - All statements go first to the same datacenter, so that a client reads what it has written.
+ * - A statement that fails remotely goes to the local nodes too, so a fallback fails no request that they
+ *   would answer.
+ * - Neither probes nor overload start a fallback. The load would overwhelm the other datacenter too.
+ *
+ * Source: ADR 0025 and docs/change/failover.md.
  */
 export class Failover {
   state: FailoverState = 'catching_up';
-  /** The datacenter in use, in the state `remote`. */
+  /** The datacenter in use during a fallback. Undefined in all other states. */
   remote: string | undefined;
-  /** Estimates how long the hints of an outage still need: as long as the outage has lasted. */
+  /** The estimated time until all hints are delivered. There is no backlog at 0 or below. */
   private backlogSeconds = 0;
-  private catchUp = { until: 0, readsLeft: CATCH_UP.reads };
+  /**
+   * The earliest end of `catching_up`, a time of `performance.now()`, and the second reads that it still
+   * needs.
+   */
+  private catchUp = { until: 0, readsLeft: MIN_CATCH_UP.reads };
   private failedProbes = 0;
   private readonly timer = setInterval(() => void this.probe(), PROBE_MS).unref();
 
   constructor(private readonly options: FailoverOptions) {}
 
+  /** The name of the datacenter in use, which gets each statement first. */
   get current(): string {
     return this.remote ?? this.options.local();
   }
 
+  /** Whether a local read should be followed by a second read in all datacenters. */
   get confirmsReads(): boolean {
     return this.state === 'catching_up' && Boolean(this.options.remotes()?.length);
   }
 
   /**
-   * Runs an idempotent statement at LOCAL_QUORUM in the datacenter in use, and in the others if that one fails or takes too long. The
-   * datacenter that answers first stays in use. If none answers, rejects with the error of the last one that is not down.
+   * Runs a statement at LOCAL_QUORUM in the datacenter in use. If that datacenter fails (`isWorthAskingNext`)
+   * or is too slow (`takesTooLong`), the next one gets the statement too, so it has to be idempotent. The
+   * first result counts, and its datacenter stays in use.
+   *
+   * If no datacenter succeeds, rejects with the error of the last one that is not down, because a write may
+   * have been applied there. If all are down, rejects with the first error. `executeIn` has to enforce the
+   * deadline.
    */
   async execute<T>(executeIn: ExecuteIn<T>): Promise<T> {
     const first = this.current;
     const { result, datacenter, reason } = await this.ask(executeIn, [first]);
     // Another statement may have changed the datacenter meanwhile.
-    if (datacenter !== first && this.current === first) this.use(datacenter, `${first}: ${reason}`);
+    if (datacenter !== first && this.current === first) this.switchTo(datacenter, `${first}: ${reason}`);
     return result;
   }
 
@@ -97,6 +172,10 @@ export class Failover {
     this.endCatchUpIfDue();
   }
 
+  /**
+   * Restarts `catching_up`, because a second read has found a missed write. That read may end after the state
+   * has changed: it then still counts in `local`, but not in `isolated` or `remote`.
+   */
   recordMissedWrite(): void {
     if (this.state === 'local' || this.state === 'catching_up')
       this.startCatchUp('the local nodes lack a write');
@@ -106,13 +185,17 @@ export class Failover {
     clearInterval(this.timer);
   }
 
-  /** Sends the statement to the last datacenter of `asked`, and to the next one if that one fails or takes too long. */
-  private ask<T>(executeIn: ExecuteIn<T>, asked: readonly string[]): Promise<Answer<T>> {
+  /**
+   * Sends the statement to the last datacenter of `asked`; the earlier ones have it already. Asks the next
+   * datacenter, at most once, if this one fails or takes too long. A slow attempt is not cancelled, and can
+   * still deliver the result.
+   */
+  private ask<T>(executeIn: ExecuteIn<T>, asked: readonly string[]): Promise<DatacenterResult<T>> {
     const datacenter = asked.at(-1)!;
     const sentAt = performance.now();
     let timer: NodeJS.Timeout | undefined;
-    let next: Promise<Answer<T>> | undefined;
-    return new Promise<Answer<T>>((resolve, reject) => {
+    let next: Promise<DatacenterResult<T>> | undefined;
+    return new Promise<DatacenterResult<T>>((resolve, reject) => {
       const askNext = async (reason: string): Promise<void> =>
         resolve({ ...(await (next ??= this.askNext(executeIn, asked))), reason });
       const onError = (error: Error): void => {
@@ -123,28 +206,39 @@ export class Failover {
       };
       timer = setInterval(() => {
         if (this.takesTooLong(asked, sentAt)) askNext('no answer for a second').catch(() => undefined);
-      }, CHECK_MS);
+      }, FALLBACK_CHECK_INTERVAL_MS);
       executeIn(datacenter).then((result) => resolve({ result, datacenter }), onError);
     }).finally(() => clearInterval(timer));
   }
 
-  private async askNext<T>(executeIn: ExecuteIn<T>, asked: readonly string[]): Promise<Answer<T>> {
+  /** Sends the statement to a datacenter that does not have it yet, preferably the local one. */
+  private async askNext<T>(executeIn: ExecuteIn<T>, asked: readonly string[]): Promise<DatacenterResult<T>> {
     const all = [this.options.local(), ...(this.options.remotes() ?? [])];
     const next = all.find((datacenter) => !asked.includes(datacenter));
     if (next === undefined) throw new DatacenterDownError('no other datacenter is left', undefined);
     return this.ask(executeIn, [...asked, next]);
   }
 
-  /** Slow local nodes are overloaded, and their load would overwhelm another datacenter too. Only silence counts for them. */
+  /**
+   * Returns whether a statement that still waits should go to the next datacenter too:
+   * - at once, if the process has meanwhile switched to a datacenter that does not have the statement;
+   * - after `FALLBACK_DELAY_MS`, if a remote datacenter has been asked;
+   * - otherwise only if, after that delay, the local nodes are silent rather than overloaded.
+   */
   private takesTooLong(asked: readonly string[], sentAt: number): boolean {
     if (!asked.includes(this.current)) return true;
-    if (performance.now() - sentAt < PATIENCE_MS) return false;
+    if (performance.now() - sentAt < FALLBACK_DELAY_MS) return false;
     if (!this.isOnlyLocal(asked)) return true;
-    // Silence may be only a pause, which is not worth the wrong answers of a datacenter that lacks writes.
-    return this.backlogSeconds <= 0 && this.options.areLocalNodesSilent(PATIENCE_MS);
+    // During a backlog, the other datacenter lacks writes too. Silence may be only a pause of the local
+    // nodes, so waiting is better than risking wrong answers.
+    return this.backlogSeconds <= 0 && this.options.areLocalNodesSilent(FALLBACK_DELAY_MS);
   }
 
-  /** Every failure of a remote datacenter counts, so that it cannot fail a request which the local nodes would answer. */
+  /**
+   * Returns whether a failed statement should go to the next datacenter. A statement leaves the local
+   * datacenter only if that is down. Once a remote one has been asked, every StorageError counts, so that a
+   * fallback cannot fail a request which the local nodes would answer.
+   */
   private isWorthAskingNext(asked: readonly string[], error: Error): error is StorageError {
     return error instanceof (this.isOnlyLocal(asked) ? DatacenterDownError : StorageError);
   }
@@ -158,11 +252,13 @@ export class Failover {
     const remotes = options.remotes();
     if (!remotes) return;
     if (remotes.length === 0) return this.enter('local', 'there is no other datacenter');
-    const deadline = performance.now() + (remote || options.hasResponsiveNode() ? PROBE_MS : BUSY_PROBE_MS);
+    const deadline =
+      performance.now() + (remote || options.hasResponsiveNode() ? PROBE_MS : BUSY_PROBE_TIMEOUT_MS);
     const [failure, localFailure] = await Promise.all([
-      failureOf(options.probeReplication(deadline)),
-      remote && failureOf(options.probeLocalNodes(deadline)),
+      catchError(options.probeReplication(deadline)),
+      remote && catchError(options.probeLocalNodes(deadline)),
     ]);
+    // The results are outdated if the datacenter in use has changed while the probes ran.
     if (this.remote !== remote) return;
     // The coordinator checks permissions before it asks any replica, so its refusal says nothing about replication.
     if (!remote && isMissingGrant(failure?.cause)) return;
@@ -171,6 +267,7 @@ export class Failover {
     else this.afterProbe(failure);
   }
 
+  /** Updates the backlog and the state after a replication probe outside a fallback. */
   private afterProbe(failure: Error | undefined): void {
     if (this.failedProbes >= MAX_FAILED_PROBES) {
       this.growBacklog();
@@ -182,11 +279,16 @@ export class Failover {
     }
   }
 
+  /**
+   * Grows the backlog while the local nodes fail. Once they answer, shrinks it, and ends the fallback when
+   * due.
+   */
   private afterProbeInFallback(isLocalUp: boolean, replicates: boolean): void {
     if (!isLocalUp) return this.growBacklog();
-    this.backlogSeconds -= replicates ? 1 : UNREPLICATED_SECOND;
+    this.backlogSeconds -= replicates ? 1 : BACKLOG_DECREASE_WITHOUT_REPLICATION;
     if (this.backlogSeconds <= 0) this.startCatchUp('the local nodes have had time for their hints');
-    // Slow statements keep the concurrency limit low, which rejects requests that the local nodes would answer.
+    // Slow remote nodes end the fallback early. They would keep the concurrency limit low, so Kask would
+    // reject requests that the local nodes can answer.
     else if (!this.options.hasResponsiveNode()) this.startCatchUp(`${this.remote}: all nodes are slow`);
   }
 
@@ -197,20 +299,20 @@ export class Failover {
     );
   }
 
-  private use(datacenter: string, reason: string): void {
+  private switchTo(datacenter: string, reason: string): void {
     if (datacenter === this.options.local()) return this.startCatchUp(reason);
     if (!this.remote) this.backlogSeconds = BACKLOG_SECONDS.min;
     this.enter('remote', reason, datacenter);
   }
 
   private startCatchUp(reason: string): void {
-    this.catchUp = { until: performance.now() + CATCH_UP.ms, readsLeft: CATCH_UP.reads };
+    this.catchUp = { until: performance.now() + MIN_CATCH_UP.ms, readsLeft: MIN_CATCH_UP.reads };
     this.enter('catching_up', reason);
   }
 
   private endCatchUpIfDue(): void {
     const { until, readsLeft } = this.catchUp;
-    // The states `isolated` and `remote` always have a backlog.
+    // The state needs no check here: `isolated` and `remote` always have a backlog.
     if (readsLeft <= 0 && performance.now() >= until && this.backlogSeconds <= 0)
       this.enter('local', 'second reads find no missed writes');
   }
@@ -223,8 +325,8 @@ export class Failover {
   }
 }
 
-/** Resolves with the error if the probe fails. */
-function failureOf(probe: Promise<unknown>): Promise<Error | undefined> {
+/** Resolves with the error of a probe, or with undefined if it succeeds. */
+function catchError(probe: Promise<unknown>): Promise<Error | undefined> {
   return probe.then(
     () => undefined,
     (error: Error) => error,

@@ -13,29 +13,51 @@ import { CassandraService, type StatementContext } from './cassandra.service.js'
 import type { StatementRequest } from './statements.js';
 import { TimestampsService } from '../timestamps.service.js';
 
-/** The timestamp of a final delete. It is later than every other one, and each attempt replaces it with a time hours ahead. */
+/**
+ * The placeholder for the timestamp of a final delete, which also cancels the writes of the next hours (ADR
+ * 0023). It is infinite, so that no plain delete replaces a pending final one. `stamp` converts it to a real
+ * time.
+ */
 export const FINAL = Infinity;
 
-/** Share of the time limit in which all datacenters can acknowledge a delete. The rest is for the local one alone. */
-const EACH_DATACENTER_SHARE = 0.8;
-/** How long a delete waits for all datacenters while other deletes are pending. It is short, because one is probably silent. */
-const SUSPECT_MS = 300;
-
-/** The interval between rounds of attempts. It needs no backoff, because a round ends as soon as a whole group of deletes fails. */
-const RETRY_MS = 1_000;
-const FIRST_GROUP = 8;
-const MAX_CONCURRENT = 64;
 /**
- * Both limits together keep the heap that pending deletes use below 50 MB. MAX_KEY_CHARACTERS limits the total length of their
- * keys.
+ * The share of a request's remaining time for the attempt at EACH_QUORUM. The rest is reserved for the local
+ * delete that follows a failure.
+ */
+const EACH_DATACENTER_SHARE = 0.8;
+/**
+ * The time limit of a request's attempt at EACH_QUORUM while other deletes are pending. It is short, because
+ * a datacenter is then probably unreachable. It is not the default, because it makes requests fail on busy
+ * nodes.
+ */
+const TIMEOUT_WHILE_PENDING_MS = 300;
+
+/**
+ * The interval between rounds of repeats. It needs no backoff, because a round ends as soon as a whole group
+ * of deletes fails.
+ */
+const ROUND_INTERVAL_MS = 1_000;
+/** How many deletes a round sends first. The group is small, because it fails in every round of an outage. */
+const FIRST_GROUP_SIZE = 8;
+/** How many deletes each later group sends at once. It is larger, to finish soon after an outage. */
+const GROUP_SIZE = 64;
+/**
+ * The maximum number of pending deletes. Together with `MAX_KEY_CHARACTERS`, it keeps their heap below 50 MB.
  */
 const MAX_PENDING = 100_000;
+/** The maximum total length of the keys of pending deletes. Long keys reach it before `MAX_PENDING`. */
 const MAX_KEY_CHARACTERS = 8_000_000;
-const REMINDER_MS = 60_000;
-/** The last attempts at shutdown take at most this time, and this share of `shutdown_timeout_ms`. */
+/** The minimum interval between repeated log lines about pending deletes, and about dropped ones. */
+const LOG_INTERVAL_MS = 60_000;
+/** The longest time for which the last round delays a shutdown. */
 const MAX_SHUTDOWN_MS = 5_000;
+/** The largest share of `shutdown_timeout_ms` for the last round. The shorter of the two limits applies. */
 const MAX_SHUTDOWN_SHARE = 0.25;
 
+/**
+ * The two kinds of repeat: `locally` is at LOCAL_QUORUM in the datacenter in use, which is a remote one
+ * during a fallback. `everywhere` is at EACH_QUORUM.
+ */
 const SCOPES = ['locally', 'everywhere'] as const;
 type Scope = (typeof SCOPES)[number];
 
@@ -47,24 +69,51 @@ interface PendingDeleteOptions extends StatementContext {
 interface PendingDelete {
   readonly row: Row;
   readonly timestamp: number;
-  /** The time of the first failure, of `performance.now()`. */
+  /** When the first delete of this row failed, as a time of `performance.now()`. */
   readonly since: number;
+  /** The number of failed repeats, which decides the order within a round. */
   readonly failures: Record<Scope, number>;
-  /** The datacenter that has acknowledged the delete at LOCAL_QUORUM. */
+  /**
+   * The last datacenter that has acknowledged the delete at LOCAL_QUORUM: `local`, or the name of a remote
+   * one.
+   */
   deletedIn?: string;
 }
 
 /**
- * Deletes sessions in every datacenter (ADR 0006). A delete that a datacenter does not acknowledge is pending: it is repeated until
- * it succeeds. Session keys are credentials, so they stay in memory.
+ * Deletes sessions in every datacenter, and repeats the deletes that fail. While one datacenter is
+ * unreachable, Cassandra refuses a delete at EACH_QUORUM (a quorum of the replicas in each datacenter), so
+ * the session would stay valid everywhere after a logout. A local delete alone is not enough: Cassandra keeps
+ * writes for unreachable nodes (hints) only for the first three hours of an outage, and does not report their
+ * delivery.
+ *
+ * A delete takes these steps:
+ * 1. It runs at EACH_QUORUM. If that succeeds, it is done.
+ * 2. If Cassandra is unavailable or times out, the delete becomes pending. The same request runs it at
+ *    LOCAL_QUORUM, so that the logout takes effect in the datacenter in use. If that is unavailable too, it
+ *    runs at ONE, but the request fails.
+ * 3. Each second, a round repeats the pending deletes at EACH_QUORUM. A separate round repeats step 2 for
+ *    those that the datacenter in use has not acknowledged.
+ *
+ * These rules always hold:
+ * - Only a success at EACH_QUORUM completes a pending delete.
+ * - A row has at most one pending delete: that with the latest timestamp.
+ * - Cassandra deletes only the writes up to a delete's timestamp. Repeats keep the timestamp, so they never
+ *   remove a later session. Only a final delete (`FINAL`), which is meant to do so, gets a new one each time.
+ * - Pending deletes are kept only in the memory of this process, because session keys are credentials. They
+ *   are lost in a crash, or if the last round at shutdown fails. Above the memory limits, the oldest are
+ *   dropped.
+ *
+ * Source: ADR 0006.
  */
 @Injectable()
 export class PendingDeletesService implements OnApplicationShutdown {
-  /** By row, the oldest first. */
+  /** The pending deletes by `rowId`, the oldest first. */
   private readonly pending = new Map<string, PendingDelete>();
   private keyCharacters = 0;
   private readonly shutdownMs: number;
   private timer: NodeJS.Timeout | undefined;
+  /** The scopes whose round has not ended yet. */
   private readonly running = new Set<Scope>();
   private isStopped = false;
   private lastReason = '';
@@ -87,15 +136,21 @@ export class PendingDeletesService implements OnApplicationShutdown {
     return this.pending.size;
   }
 
+  /** Returns the age of the oldest pending delete, or 0 if there is none. */
   oldestSeconds(): number {
     const [oldest] = this.pending.values();
     return oldest ? (performance.now() - oldest.since) / 1000 : 0;
   }
 
-  /** Rejects if the local datacenter does not acknowledge the delete either. The delete is repeated in that case too. */
+  /**
+   * Resolves with `ok` if every datacenter has acknowledged the delete, and with `pending` if only the
+   * datacenter in use has. Rejects if that datacenter fails too; the delete is still repeated then. If the
+   * first attempt has an error that repeats cannot cure, such as a missing permission, rejects without making
+   * the delete pending.
+   */
   async delete(row: Row, { timestamp, deadline, trace }: PendingDeleteOptions): Promise<DeleteResult> {
     const start = performance.now();
-    const maxMs = this.pending.size > 0 ? SUSPECT_MS : Infinity;
+    const maxMs = this.pending.size > 0 ? TIMEOUT_WHILE_PENDING_MS : Infinity;
     const eachDeadline = start + Math.min((deadline - start) * EACH_DATACENTER_SHARE, maxMs);
     try {
       await this.cassandra.run(
@@ -111,7 +166,10 @@ export class PendingDeletesService implements OnApplicationShutdown {
     return 'ok';
   }
 
-  /** Nest closes the connections to Cassandra after this, because this class depends on them. */
+  /**
+   * Runs a last round, and logs how many deletes remain. Cassandra is still connected, because Nest stops the
+   * dependencies of this class later.
+   */
   async onApplicationShutdown(): Promise<void> {
     this.isStopped = true;
     clearInterval(this.timer);
@@ -136,6 +194,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
     return { row, timestamp: timestamp === FINAL ? this.timestamps.now() + CLOSED_SECONDS * 1e6 : timestamp };
   }
 
+  /** Deletes the row in the datacenter in use. Rejects unless a quorum acknowledges, even if ONE succeeds. */
   private async deleteLocally(entry: PendingDelete, context: StatementContext): Promise<void> {
     const request = this.stamp(entry.row, entry.timestamp);
     const datacenter = this.datacenter;
@@ -150,7 +209,10 @@ export class PendingDeletesService implements OnApplicationShutdown {
     }
   }
 
-  /** A later delete of the same row replaces the earlier one, and keeps its age. */
+  /**
+   * Makes a delete pending, starts the rounds if it is the first, and returns the row's entry. If the row
+   * already has an entry, the later timestamp and the earlier age are kept.
+   */
   private add({ table, key }: Row, timestamp: number, error: StorageError): PendingDelete {
     this.lastReason = error.message;
     // Copies only the table and the key, because an EncryptedRow would also keep its session key in memory.
@@ -170,9 +232,11 @@ export class PendingDeletesService implements OnApplicationShutdown {
       msg: 'a delete is pending until every datacenter acknowledges it',
       reason: this.lastReason,
     });
-    // In a new context, so that later lines do not have the `request_id` of this request.
+    // The timer gets a new log context, so that its lines do not have the `request_id` of this request.
     if (!this.isStopped)
-      this.timer = this.logger.runInContext(() => setInterval(() => this.startRound(), RETRY_MS).unref());
+      this.timer = this.logger.runInContext(() =>
+        setInterval(() => this.startRound(), ROUND_INTERVAL_MS).unref(),
+      );
     return entry;
   }
 
@@ -181,7 +245,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
     this.forget(oldest!.row);
     this.events.inc({ event: 'dropped' });
     const now = performance.now();
-    if (now - this.droppedLoggedAt < REMINDER_MS) return;
+    if (now - this.droppedLoggedAt < LOG_INTERVAL_MS) return;
     this.droppedLoggedAt = now;
     this.logger.error({
       msg: 'too many deletes are pending: the oldest are given up',
@@ -189,6 +253,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
     });
   }
 
+  /** Records a success at EACH_QUORUM. A pending delete of the row with a later timestamp stays pending. */
   private acknowledge(row: Row, timestamp: number): void {
     const entry = this.pending.get(rowId(row));
     if (entry && entry.timestamp <= timestamp) this.remove(entry);
@@ -207,9 +272,12 @@ export class PendingDeletesService implements OnApplicationShutdown {
     this.keyCharacters -= row.key.length;
   }
 
-  /** The two scopes do not wait for each other, so that a silent datacenter does not delay a logout in the local one. */
+  /**
+   * Starts a round for each scope whose previous round has ended. The scopes do not wait for each other, so
+   * that an unreachable datacenter does not delay a logout in the local one.
+   */
   private startRound(): void {
-    this.remind();
+    this.logReminder();
     for (const scope of SCOPES) {
       if (this.running.has(scope)) continue;
       this.running.add(scope);
@@ -218,22 +286,20 @@ export class PendingDeletesService implements OnApplicationShutdown {
   }
 
   /**
-   * Stops when a whole group fails, except at shutdown. Deletes with few failures come first: keys have different replicas, and
-   * some may stay down.
+   * Runs one round: repeats the deletes of a scope, one group after the other. Stops when a whole group
+   * fails, because the outage probably continues, except at shutdown. Deletes with the fewest failures come
+   * first, so that rows whose replicas stay down do not block the others.
    */
   private async repeatAll(scope: Scope): Promise<void> {
     const entries = scope === 'locally' ? this.notDeletedLocally() : [...this.pending.values()];
     entries.sort((a, b) => a.failures[scope] - b.failures[scope]);
-    for (
-      let size = this.isStopped ? MAX_CONCURRENT : FIRST_GROUP;
-      entries.length > 0;
-      size = MAX_CONCURRENT
-    ) {
+    for (let size = this.isStopped ? GROUP_SIZE : FIRST_GROUP_SIZE; entries.length > 0; size = GROUP_SIZE) {
       const results = await Promise.all(entries.splice(0, size).map((entry) => this.repeat(entry, scope)));
       if (!this.isStopped && !results.includes(true)) return;
     }
   }
 
+  /** Returns whether the attempt has succeeded. Never rejects. */
   private async repeat(entry: PendingDelete, scope: Scope): Promise<boolean> {
     const { row, timestamp } = entry;
     const context = this.contexts.create();
@@ -249,7 +315,10 @@ export class PendingDeletesService implements OnApplicationShutdown {
     return true;
   }
 
-  /** After a change of the datacenter in use, the new one may still have the sessions that were deleted in the previous one. */
+  /**
+   * Returns the pending deletes that the datacenter in use has not acknowledged. After a change of
+   * datacenter, they include those of the previous one, because the new one may still have these sessions.
+   */
   private notDeletedLocally(): PendingDelete[] {
     return [...this.pending.values()].filter(({ deletedIn }) => deletedIn !== this.datacenter);
   }
@@ -258,9 +327,9 @@ export class PendingDeletesService implements OnApplicationShutdown {
     return this.cassandra.failover.remote ?? 'local';
   }
 
-  private remind(): void {
+  private logReminder(): void {
     const now = performance.now();
-    if (now - this.remindedAt < REMINDER_MS) return;
+    if (now - this.remindedAt < LOG_INTERVAL_MS) return;
     this.remindedAt = now;
     this.logger.warn({
       msg: 'deletes are pending until every datacenter acknowledges them',

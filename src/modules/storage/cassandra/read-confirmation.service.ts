@@ -6,35 +6,74 @@ import { StorageError } from '../storage-error.js';
 import { CassandraService, type StatementContext } from './cassandra.service.js';
 import type { SelectedColumns } from './statements.js';
 
+/** The longest time by which a second read delays a request. After it, the client gets the local answer. */
 const TIMEOUT_MS = 1_000;
-/** A second read gets at most this share of the time that its request has left, because more statements may follow. */
+/**
+ * The largest share of a request's remaining time that a second read gets. The rest is for statements that
+ * follow, such as the write of a renewal.
+ */
 const DEADLINE_SHARE = 0.5;
 /**
- * The usual limit is enough for 80 reads a second with datacenters that are 60 ms apart. That many would overload busy nodes.
- * Hits then leave room for misses, because a wrong miss logs a user out.
+ * How many second reads may run at a time. `usual` is enough for 80 reads a second between datacenters that
+ * are 60 ms apart, but would overload busy nodes. With busy nodes, the limit depends on whether the first
+ * read found a session (a hit) or none (a miss). Both share one count, so the last slot is reserved for
+ * misses: a wrong miss logs a user out.
  */
 const MAX_RUNNING = { usual: 16, busy: { hits: 3, misses: 4 } };
-/** The local nodes count as busy if the first read takes longer. */
-const BUSY_MS = 50;
-/** The first reads of a process have the usual limit. After a loss of power, nodes are slow at first, and most likely behind. */
-const FIRST_READS = 80;
+/** The duration of a first read above which its second read has the `busy` limit. */
+const BUSY_LATENCY_MS = 50;
 /**
- * A read that timed out still counts as running for this long. While a replica hangs, the read blocks a thread of its coordinator until
- * Cassandra's `read_request_timeout` of five seconds, and local reads need the same threads.
+ * How many reads after the start of the process have the `usual` limit, however slow they are. After a loss
+ * of power, nodes are slow at first, just when they most likely lack writes.
  */
-const TIMED_OUT_MS = 4_000;
-/** A younger write may still be on its way to the local nodes. */
+const STARTUP_READS = 80;
+/**
+ * How long a second read still counts as running after a timeout or an overload error. While a replica hangs,
+ * the read blocks a thread of its coordinator, and local reads need the same threads. Cassandra frees the
+ * thread after its `read_request_timeout` of five seconds, which is `TIMEOUT_MS` plus this time.
+ */
+const BLOCKED_AFTER_TIMEOUT_MS = 4_000;
+/**
+ * The age up to which a write that the local nodes lack does not count as missed, because normal replication
+ * may still deliver it.
+ */
 const RECENT_WRITE_MS = 5_000;
-/** Write times that differ by less belong to the same write: each renewal adds a microsecond, whenever it is made. */
-const RENEWALS_MICROS = 1_000;
-
-const OUTCOMES = ['same', 'missed_write', 'recent_write', 'deleted', 'failed', 'skipped'] as const;
-type Outcome = (typeof OUTCOMES)[number];
-type Found = SelectedColumns | undefined;
+/**
+ * The difference below which two write times belong to the same write. A renewal writes the value again with
+ * its write time plus one microsecond, so a renewal that is still on its way would otherwise look like an
+ * old, missed write.
+ */
+const SAME_WRITE_MICROS = 1_000;
 
 /**
- * Repeats a read at EACH_QUORUM while the local nodes may lack writes (ADR 0026). Cassandra then merges the rows of all datacenters
- * by timestamp, and repairs the local one.
+ * The outcomes of a second read, as labels of the metric:
+ * - `same`: both reads found the same write, or no session.
+ * - `missed_write`: the local nodes lacked a write that is older than `RECENT_WRITE_MS`.
+ * - `recent_write`: they lacked a younger write.
+ * - `deleted`: only the first read found a session.
+ * - `failed`: the second read failed or timed out.
+ * - `skipped`: no second read was sent, because too many were running.
+ */
+const OUTCOMES = ['same', 'missed_write', 'recent_write', 'deleted', 'failed', 'skipped'] as const;
+type SecondReadOutcome = (typeof OUTCOMES)[number];
+/** The columns of a session, or undefined if there is none. */
+type ReadResult = SelectedColumns | undefined;
+
+/**
+ * Reads sessions, and confirms the answers while the local nodes may lack writes. Nodes that return from an
+ * outage answer at once, but the writes that other nodes have kept for them (hints) can take hours to arrive.
+ * Until then, a local read can miss a session, or return an outdated or deleted one.
+ *
+ * The first read is at LOCAL_QUORUM. While `Failover` is in the state `catching_up`, after each start and
+ * each outage, a second read of the row follows at EACH_QUORUM, whether or not the first found a session.
+ * Cassandra merges the copies of all datacenters, so that the latest write or delete wins, and repairs the
+ * local copy. The client waits for this merged answer. `Failover` learns the outcome: a missed write restarts
+ * `catching_up`, and every other successful second read counts towards its end.
+ *
+ * A second read never fails a request, and never waits in a queue. If it fails, or too many are running, the
+ * client gets the local answer, which may be outdated, and `Failover` counts nothing.
+ *
+ * Source: ADR 0026 and docs/change/failover.md.
  */
 @Injectable()
 export class ReadConfirmationService {
@@ -48,21 +87,24 @@ export class ReadConfirmationService {
     for (const outcome of OUTCOMES) outcomes.inc({ outcome }, 0);
   }
 
-  /** Reads a row at LOCAL_QUORUM, and confirms the answer if necessary. Rejects only if that first read fails. */
-  async read(statement: 'get' | 'getWritten', row: Row, context: StatementContext): Promise<Found> {
+  /**
+   * Returns the session in a row, or undefined if there is none. Pass `getWritten` if the result has to
+   * contain the write time. Rejects only if the first read fails.
+   */
+  async read(statement: 'get' | 'getWritten', row: Row, context: StatementContext): Promise<ReadResult> {
     const { cassandra } = this;
     const start = performance.now();
     const first = cassandra.failover.confirmsReads ? 'getWritten' : statement;
     const local = await cassandra.run({ statement: first, row }, context);
     if (!cassandra.failover.confirmsReads) return local;
-    const isSlow = ++this.reads > FIRST_READS && performance.now() - start > BUSY_MS;
+    const isSlow = ++this.reads > STARTUP_READS && performance.now() - start > BUSY_LATENCY_MS;
     const limit = isSlow ? MAX_RUNNING.busy[local ? 'hits' : 'misses'] : MAX_RUNNING.usual;
     if (this.running < limit) return this.confirm(local, row, context);
     this.outcomes.inc({ outcome: 'skipped' });
     return local;
   }
 
-  private async confirm(local: Found, row: Row, context: StatementContext): Promise<Found> {
+  private async confirm(local: ReadResult, row: Row, context: StatementContext): Promise<ReadResult> {
     const { cassandra } = this;
     const { trace } = context;
     const now = performance.now();
@@ -78,19 +120,23 @@ export class ReadConfirmationService {
       return merged;
     } catch (error) {
       const isSlow = error instanceof StorageError && error.isTimeoutOrOverload;
-      setTimeout(() => this.running--, isSlow ? TIMED_OUT_MS : 0).unref();
+      setTimeout(() => this.running--, isSlow ? BLOCKED_AFTER_TIMEOUT_MS : 0).unref();
       this.outcomes.inc({ outcome: 'failed' });
       return local;
     }
   }
 }
 
-/** Compares write times, because a renewal changes the bytes of an encrypted value. */
-function compare(local: Found, merged: Found): Outcome {
-  // CQL does not return the time of a delete, which may have happened between the two reads.
+/**
+ * Classifies the difference between the first and the second read. Compares write times instead of values,
+ * because a renewal changes the bytes of an encrypted value.
+ */
+function compare(local: ReadResult, merged: ReadResult): SecondReadOutcome {
+  // A delete never counts as missed: CQL does not return its time, and it may have happened between the two
+  // reads.
   if (!merged) return local ? 'deleted' : 'same';
   const { writtenAt = 0 } = merged;
-  // A read that began before the state `catching_up` has no write time.
-  if (local && writtenAt - (local.writtenAt ?? writtenAt) < RENEWALS_MICROS) return 'same';
+  // A first read that began before `catching_up` may not have selected the write time. It counts as `same`.
+  if (local && writtenAt - (local.writtenAt ?? writtenAt) < SAME_WRITE_MICROS) return 'same';
   return Date.now() - writtenAt / 1_000 > RECENT_WRITE_MS ? 'missed_write' : 'recent_write';
 }

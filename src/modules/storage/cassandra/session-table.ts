@@ -2,8 +2,8 @@ import type { Client } from 'cassandra-driver';
 import { StorageError } from '../storage-error.js';
 import { parseTable, qualified, type TableName } from './statements.js';
 
-// Every role may read the schema.
-const COLUMNS =
+/** The query for the columns of a table. It needs no permission, because every role may read the schema. */
+const SELECT_COLUMNS =
   'SELECT column_name, type, kind FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?';
 /** The query is not prepared, so that the node's cache of prepared statements is left to the statements of sessions. */
 const UNPREPARED = { prepare: false };
@@ -22,11 +22,14 @@ export async function assertSessionTables(client: Client, tables: Iterable<strin
 
 /** Returns each column as `name type kind`. The list is empty if the table does not exist. */
 export async function queryColumns(client: Client, { keyspace, table }: TableName): Promise<string[]> {
-  const { rows } = await client.execute(COLUMNS, [keyspace, table], UNPREPARED);
+  const { rows } = await client.execute(SELECT_COLUMNS, [keyspace, table], UNPREPARED);
   return rows.map((row) => `${row.get('column_name')} ${row.get('type')} ${row.get('kind')}`);
 }
 
-/** Further regular columns are allowed; a longer primary key is not. */
+/**
+ * Returns whether the result of `queryColumns` has the primary key `key text` and the column `value blob`.
+ * Further regular columns are allowed.
+ */
 export function isSessionTable(columns: readonly string[]): boolean {
   const primaryKey = columns.filter((column) => !column.endsWith(' regular'));
   return primaryKey.join() === 'key text partition_key' && columns.includes('value blob regular');

@@ -5,7 +5,7 @@ import { StorageError } from '../storage-error.js';
 import type { RequestObserver, Statement } from './statements.js';
 
 const { one, localQuorum, eachQuorum } = types.consistencies;
-const LEVELS: Partial<Record<types.consistencies, string>> = {
+const CONSISTENCY_NAMES: Partial<Record<types.consistencies, string>> = {
   [one]: 'one',
   [localQuorum]: 'local_quorum',
   [eachQuorum]: 'each_quorum',
@@ -34,18 +34,19 @@ export class StatementTrace implements RequestObserver {
   hedged(address: string): void {
     this.attempts++;
     this.hedges++;
-    this.request.addEvent(this.span, 'hedge', serverOf(address));
+    this.request.addEvent(this.span, 'hedge', parseServerAddress(address));
   }
 
   retried(address: string): void {
     this.attempts++;
-    this.request.addEvent(this.span, 'retry', serverOf(address));
+    this.request.addEvent(this.span, 'retry', parseServerAddress(address));
   }
 
   answered(address: string): void {
     this.address = address;
   }
 
+  /** Ends the span. Records only the kind of an error, because its message may contain a session key. */
   end(error?: unknown): void {
     const { span, table, statement, address } = this;
     const [keyspace, name] = table.split('.');
@@ -54,18 +55,18 @@ export class StatementTrace implements RequestObserver {
       'db.operation.name': this.verb,
       'db.namespace': keyspace,
       'db.collection.name': name,
-      'cassandra.consistency.level': LEVELS[statement.consistency],
+      'cassandra.consistency.level': CONSISTENCY_NAMES[statement.consistency],
       'cassandra.speculative_execution.count': this.hedges,
       'kask.attempts': this.attempts,
-      ...(address !== undefined && serverOf(address)),
+      ...(address !== undefined && parseServerAddress(address)),
     });
     const errorType = error instanceof StorageError ? error.kind : 'error';
     this.request.endSpan(span, error === undefined ? undefined : errorType);
   }
 }
 
-/** Splits `address:port`. */
-function serverOf(address: string): { 'server.address': string; 'server.port': number } {
+/** Splits `host:port` into span attributes. An IPv6 address loses its brackets. */
+function parseServerAddress(address: string): { 'server.address': string; 'server.port': number } {
   const end = address.lastIndexOf(':');
   const host = address.slice(0, end).replace(/^\[|\]$/g, '');
   return { 'server.address': host, 'server.port': Number(address.slice(end + 1)) };

@@ -1,6 +1,13 @@
 import { types } from 'cassandra-driver';
 import { PROBE_KEY, type Row, type Session } from '../session.store.js';
 
+/**
+ * The statements that exist for each table:
+ * - `get` reads value and TTL, `getWritten` also the write time, and `getWriteTime` only the write time.
+ *   These and `set` run at LOCAL_QUORUM.
+ * - `getEverywhere` is `getWritten` at EACH_QUORUM.
+ * - `delete` runs at EACH_QUORUM, `deleteLocally` at LOCAL_QUORUM, and `deleteAtOne` at ONE.
+ */
 export const STATEMENT_NAMES = [
   'get',
   'getWritten',
@@ -14,12 +21,13 @@ export const STATEMENT_NAMES = [
 export type StatementName = (typeof STATEMENT_NAMES)[number];
 
 export interface Statement {
-  /** Used in metrics. */
+  /** The label of the statement in metrics. */
   readonly name: string;
   readonly cql: string;
   readonly consistency: types.consistencies;
   /** The columns with which its result begins. A write has none. */
   readonly columns?: readonly string[];
+  /** Converts a row of the result. A read of the value returns undefined if the row has none. */
   readonly readRow?: (row: types.Row) => SelectedColumns | undefined;
 }
 
@@ -37,7 +45,7 @@ export interface BoundStatement {
   readonly observer?: RequestObserver;
 }
 
-/** Called with the address (`host:port`) of a node. */
+/** Receives the events of one request, for tracing. Each address is the `host:port` of a node. */
 export interface RequestObserver {
   /** The request is also sent to this node, because another one is slow. */
   hedged(address: string): void;
@@ -56,14 +64,14 @@ export interface StatementRequest extends Pick<BoundStatement, 'timestamp'> {
 
 /** The columns that a statement selects. */
 export interface SelectedColumns extends Partial<Session> {
-  /** Microseconds since the epoch. */
+  /** The write time of the value, in microseconds since the epoch. */
   readonly writtenAt?: number;
 }
 
-/** The statements for a table. */
 export type TableStatements = Readonly<Record<StatementName, Statement>>;
 type Template = Omit<Statement, 'name'>;
 
+/** Builds all statements for a table, which is given as `keyspace.table`. */
 export function statementsFor(table: string): TableStatements {
   const statements = Object.entries(sessionStatements(table)).map(([name, template]) => [
     name,
@@ -72,7 +80,10 @@ export function statementsFor(table: string): TableStatements {
   return Object.fromEntries(statements) as TableStatements;
 }
 
-/** No session has this key, because it contains NUL. It is always the same, so that its deletes leave a single tombstone. */
+/**
+ * The key that probes delete. No session has it, because it contains NUL. It is always the same, so that the
+ * deletes leave a single tombstone.
+ */
 export const REPLICATION_PROBE_KEY = `${PROBE_KEY}\0`;
 
 /**
@@ -83,7 +94,10 @@ export function probeDelete(): { key: string; timestamp: number } {
   return { key: REPLICATION_PROBE_KEY, timestamp: Date.now() * 1_000 };
 }
 
-/** Returns another row each time: if only some replicas are down, reads of other rows still succeed. */
+/**
+ * Returns a random, unused row for a probe to read. A fixed row would always test the same replicas, and fail
+ * every probe while only those are down.
+ */
 export function probeRow(table: string): Row {
   return { table, key: `${PROBE_KEY}:${Math.random()}` };
 }
@@ -153,11 +167,12 @@ function readWriteTime(row: types.Row): SelectedColumns {
   return { writtenAt: (row.written as types.Long | null)?.toNumber() };
 }
 
+/** Returns the CQL map for a keyspace's `replication`, from the number of replicas in each datacenter. */
 export function replication(replicas: Readonly<Record<string, number>>): string {
   return literal({ class: 'NetworkTopologyStrategy', ...replicas });
 }
 
-/** Returns a number, a text or a map in CQL. */
+/** Formats a number, a string or a map as a CQL literal. */
 export function literal(value: number | string | Readonly<Record<string, number | string>>): string {
   if (typeof value === 'number') return String(value);
   if (typeof value === 'string') return `'${value.replaceAll("'", "''")}'`;
@@ -170,12 +185,13 @@ export interface TableName {
   readonly table: string;
 }
 
-/** Parses the name of a table in a `Row`. */
+/** Splits an unquoted `keyspace.table`, as in `Row.table`. */
 export function parseTable(name: string): TableName {
   const [keyspace = '', table = ''] = name.split('.');
   return { keyspace, table };
 }
 
+/** Returns `"keyspace"."table"`, for use in CQL. */
 export function qualified({ keyspace, table }: TableName): string {
   return `${quoted(keyspace)}.${quoted(table)}`;
 }

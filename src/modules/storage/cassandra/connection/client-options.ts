@@ -12,7 +12,10 @@ import { readText } from '../../../../config/files/files.js';
 import { ConnectionError } from '../cassandra-errors.js';
 import './driver-streams.js';
 
-/** Without a maximum version, the driver would first try the protocol versions of DataStax Enterprise. */
+/**
+ * The highest version of the native protocol to use. Without a maximum, the driver would first try the
+ * versions of DataStax Enterprise.
+ */
 const PROTOCOL_VERSION = 4;
 
 /** Options for every client of the driver. The password file and the files of TLS are read for each connection. */
@@ -26,10 +29,10 @@ export function connectionOptions(settings: CassandraSettings): DseClientOptions
     authProvider: authentication && new ReloadingAuthProvider(authentication),
     sslOptions: cassandraTlsOptions(settings),
     socketOptions: { connectTimeout: timeoutMs, readTimeout: timeoutMs },
-    // If the first connection breaks during the warm-up, `connect` rejects, `shutdown` does nothing, and the client
-    // reconnects for ever.
+    // The warm-up is off because of a fault of the driver: if the first connection breaks during it,
+    // `connect` rejects, `shutdown` does nothing, and the client reconnects for ever.
     pooling: { warmup: false },
-    // Otherwise the first request for a statement waits for every node, also for one that hangs.
+    // Preparing on all nodes would make the first request for a statement wait even for a node that hangs.
     prepareOnAllHosts: false,
     isMetadataSyncEnabled: false,
     encoding: { set: EmptySet },
@@ -46,7 +49,7 @@ class EmptySet extends Set {
   }
 }
 
-/** Keeps the last password while its file is empty or cannot be read. */
+/** Reads the password again for each connection. Keeps the last one while its file is empty or unreadable. */
 class ReloadingAuthProvider extends auth.PlainTextAuthProvider {
   private lastPassword: string;
 
@@ -67,6 +70,7 @@ export function verifiesNodes({ tls }: CassandraSettings): boolean {
   return tls !== undefined && (tls.enable_host_verification ?? true);
 }
 
+/** Returns the options of `tls.connect` for a node, or undefined if `cassandra.tls` is not set. */
 export function cassandraTlsOptions(settings: CassandraSettings) {
   const { tls, hosts } = settings;
   if (!tls) return undefined;
@@ -74,7 +78,10 @@ export function cassandraTlsOptions(settings: CassandraSettings) {
   const isVerified = verifiesNodes(settings);
   let last: { files: string; context: SecureContext } | undefined;
   return {
-    /** Keeps the last context while the files are unusable, for example between the renewal of certificate and key. */
+    /**
+     * Reads the TLS files for each connection. Keeps the last context while they are unusable, for example
+     * between the renewals of certificate and key. Throws if they have never been usable.
+     */
     get secureContext(): SecureContext {
       try {
         const ca = isVerified ? readFileSync(tls.ca, 'utf8') : readIfPossible(tls.ca);
@@ -97,7 +104,10 @@ export function cassandraTlsOptions(settings: CassandraSettings) {
   };
 }
 
-/** Returns an empty list for an unusable file. Without a list, Node.js would load its own authorities. */
+/**
+ * Returns the file's text as a list of authorities, which is empty if the file is unreadable. Without a list,
+ * Node.js would load its own authorities.
+ */
 function readIfPossible(file: string): string[] {
   const text = readText(file);
   return typeof text === 'string' ? [text] : [];
@@ -115,7 +125,7 @@ export function checkNodeIdentity(
   // The subject is left out, because Node.js would accept its common name, which is no identity (RFC 9525, section 6.3).
   const certificate = { subjectaltname, subject: {} } as PeerCertificate;
   for (const name of [address, ...names])
-    if (!checkServerIdentity(coveredName(name, subjectaltname), certificate)) return undefined;
+    if (!checkServerIdentity(resolveWildcard(name, subjectaltname), certificate)) return undefined;
   return new ConnectionError(
     'wrong_certificate_name',
     `the certificate of node ${address} is for ${subjectaltname ?? 'no name'}: ` +
@@ -127,7 +137,7 @@ export function checkNodeIdentity(
  * For a configured name such as `*.example.org`, returns the name in the certificate that matches it. Returns `name` itself if it
  * has no wildcard, or if nothing matches.
  */
-function coveredName(name: string, subjectaltname = ''): string {
+function resolveWildcard(name: string, subjectaltname = ''): string {
   if (!name.startsWith('*.')) return name;
   const suffix = name.slice(1).toLowerCase();
   const names = subjectaltname.split(', ').map((entry) => entry.replace(/^DNS:/, '').toLowerCase());

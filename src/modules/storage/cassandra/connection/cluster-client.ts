@@ -10,7 +10,7 @@ import {
 } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import {
-  addressOf,
+  parseIpAddress,
   connectOnce,
   type ContactPoint,
   identify,
@@ -22,9 +22,15 @@ import {
 } from './contact-points.js';
 import { findDatacenter } from './local-datacenter.js';
 
+/**
+ * How often a new client checks its connections. The driver has no event for the first connection to a node.
+ */
 const POLL_MS = 10;
-/** Longer than the heartbeat interval of the service: the driver tests only an idle connection. */
-const CHECK_TIMEOUT_MS = 12_000;
+/**
+ * The time limit of the query for a node's identity. It is longer than the service's heartbeat interval: the
+ * driver tests only an idle connection, so quicker repeats would keep a dead one open.
+ */
+const IDENTITY_TIMEOUT_MS = 12_000;
 
 export interface ClusterClientOptions extends Pick<SearchOptions, 'onMismatch'> {
   /** The node from which the client reads the list of all nodes. */
@@ -43,10 +49,13 @@ export interface ClusterClientOptions extends Pick<SearchOptions, 'onMismatch'> 
  * connection (ADR 0024). A caller that chooses the `host` of a statement has to choose a member. Emits `memberUp` and `memberDown`.
  */
 export class ClusterClient extends Client {
-  /** The local datacenter. The driver's own option for it leaves a connection open if the datacenter does not exist. */
+  /**
+   * The local datacenter. The driver's option `localDataCenter` is not used, because it leaves a connection
+   * open if the datacenter does not exist.
+   */
   datacenter = '';
   isClosed = false;
-  /** Has the value `undefined` for a node that has not answered yet. */
+  /** The identity that each connected node has reported, or undefined while the query for it is running. */
   private readonly identities = new Map<Host, NodeIdentity | undefined>();
   private checkTimer: NodeJS.Timeout | undefined;
 
@@ -69,13 +78,15 @@ export class ClusterClient extends Client {
   static async open(settings: CassandraSettings, options: ClusterClientOptions): Promise<ClusterClient> {
     const { address, announcedAddress } = options.contact;
     const balancer = address === announcedAddress ? undefined : address;
-    const client = await new ClusterClient(settings, options, [address]).untilUsable(balancer);
-    const members = client.awaitedNodes().flatMap((host) => (client.isMember(host) ? addressOf(host) : []));
+    const client = await new ClusterClient(settings, options, [address]).connectAndAwaitMembers(balancer);
+    const members = client
+      .awaitedNodes()
+      .flatMap((host) => (client.isMember(host) ? parseIpAddress(host) : []));
     const other = members.find((each) => each !== address);
     // Without another node, the contact point may be the only way to the cluster, such as a forwarded port.
     if ((!balancer && members.includes(address)) || !other) return client;
     void client.close();
-    return new ClusterClient(settings, options, [other]).untilUsable();
+    return new ClusterClient(settings, options, [other]).connectAndAwaitMembers();
   }
 
   /** Returns the nodes of all datacenters. A left-over row of `system.peers` has no datacenter, and is not a node. */
@@ -94,11 +105,17 @@ export class ClusterClient extends Client {
     return this.identities.get(host) !== undefined && this.uses(host) && !this.findMismatch(host);
   }
 
-  /** A node also counts as down while a node of another cluster or datacenter answers at its address. */
+  /**
+   * Returns whether a node is up. It counts as down while a node of another cluster or datacenter answers at
+   * its address.
+   */
   isUp(host: Host): boolean {
     return host.isUp() && !this.findMismatch(host);
   }
 
+  /**
+   * Returns whether the node's datacenter may get statements: the local one, or any with `remote_fallback`.
+   */
   uses({ datacenter }: Host): boolean {
     return Boolean(datacenter) && (this.settings.remote_fallback || datacenter === this.datacenter);
   }
@@ -107,18 +124,20 @@ export class ClusterClient extends Client {
   isUndiscoveredNode({ cluster, announcedAddress }: ContactPoint): boolean {
     return (
       cluster === this.clusterOptions.contact.cluster &&
-      !this.nodes().map(addressOf).includes(announcedAddress)
+      !this.nodes().map(parseIpAddress).includes(announcedAddress)
     );
   }
 
-  /** Called once, when the driver has read the list of nodes. */
+  /**
+   * Sets the local datacenter. `MembersPolicy` calls this once, when the driver has read the list of nodes.
+   */
   chooseDatacenter(): void {
     const { addresses, previousDatacenter } = this.clusterOptions;
     const previous = this.nodes().find(({ datacenter }) => datacenter === previousDatacenter)?.datacenter;
     this.datacenter = this.settings.local_dc ?? previous ?? findDatacenter(addresses, this.nodes()) ?? '';
   }
 
-  /** Fails the requests in flight. Never rejects. */
+  /** Closes all connections, which fails the requests in flight, and emits `close`. Never rejects. */
   async close(): Promise<void> {
     this.isClosed = true;
     clearInterval(this.checkTimer);
@@ -127,8 +146,12 @@ export class ClusterClient extends Client {
     await this.shutdown().catch(() => undefined);
   }
 
-  /** Resolves when each awaited node is a member or down, or soon after enough are members. */
-  private async untilUsable(balancer?: string): Promise<this> {
+  /**
+   * Connects, and waits until each awaited node is a member or down, for at most `connect_timeout_ms`. Once
+   * enough are members, the rest get only `STRAGGLER_MS`. Enough means one node apart from the load balancer,
+   * or with `waitsForAll`, a majority that includes every datacenter.
+   */
+  private async connectAndAwaitMembers(balancer?: string): Promise<this> {
     await connectOnce(this, this.contactPoints);
     // The driver reports no event for the first connection to a node, and a check may fail.
     this.checkTimer = setInterval(() => this.checkNodes(), RETRY_MS).unref();
@@ -140,14 +163,17 @@ export class ClusterClient extends Client {
       if (members.length === awaited.length) break;
       const isEnough = this.clusterOptions.waitsForAll
         ? members.length > awaited.length / 2 && awaited.every((host) => this.members(host.datacenter)[0])
-        : members.some((host) => addressOf(host) !== balancer);
+        : members.some((host) => parseIpAddress(host) !== balancer);
       if (isEnough) deadline = Math.min(deadline, performance.now() + STRAGGLER_MS);
       await sleep(POLL_MS);
     }
     return this;
   }
 
-  /** The service waits for remote nodes only if all local ones are down. */
+  /**
+   * Returns the nodes for which a new client waits: the local ones that are up. Remote nodes count only with
+   * `waitsForAll`, or if all local ones are down.
+   */
   private awaitedNodes(): Host[] {
     const all = this.hosts.values().filter((host) => this.uses(host) && this.isUp(host));
     const local = all.filter(({ datacenter }) => datacenter === this.datacenter);
@@ -161,13 +187,13 @@ export class ClusterClient extends Client {
 
   private async check(host: Host): Promise<void> {
     this.identities.set(host, undefined);
-    const node = await identify(this, { host, readTimeout: CHECK_TIMEOUT_MS }).catch(() => undefined);
+    const node = await identify(this, { host, readTimeout: IDENTITY_TIMEOUT_MS }).catch(() => undefined);
     // The connection was lost meanwhile.
     if (!this.identities.has(host)) return;
     if (!node) return void this.identities.delete(host);
     this.identities.set(host, node);
     const mismatch = this.findMismatch(host);
-    if (mismatch) this.clusterOptions.onMismatch?.(addressOf(host), mismatch);
+    if (mismatch) this.clusterOptions.onMismatch?.(parseIpAddress(host), mismatch);
     else this.emit('memberUp', host);
   }
 
@@ -194,7 +220,10 @@ class MembersPolicy extends policies.loadBalancing.RoundRobinPolicy {
     super.init(client, hosts, callback);
   }
 
-  /** A left-over row of `system.peers` is not ignored: the driver would not connect to a node that joins at its address. */
+  /**
+   * Decides to which nodes the driver connects. A left-over row of `system.peers` is included, because the
+   * driver would otherwise not connect to a node that later joins at its address.
+   */
   override getDistance(host: Host): types.distance {
     return this.owner.uses(host) || !host.datacenter ? types.distance.local : types.distance.ignored;
   }

@@ -15,28 +15,36 @@ import { parseTable, statementsFor } from '../statements.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
 import {
-  addressOf,
+  parseIpAddress,
   type ContactPoint,
   findDisagreement,
   findContactPoints,
   RETRY_MS,
 } from './contact-points.js';
-import { listDatacenters, requireDatacenter } from './local-datacenter.js';
+import { listDatacenters, assertDatacenterExists } from './local-datacenter.js';
 
-/** After the last connection to a datacenter is lost, requests wait up to this long for a new one. */
-const RESET_MS = 1_000;
+/**
+ * How long requests wait for a new connection after the last one to a datacenter is lost. After that, the
+ * datacenter counts as down. The wait keeps a mere connection reset from starting a fallback.
+ */
+const RECONNECT_GRACE_MS = 1_000;
 /** How long the service waits for Cassandra when it starts and when it stops. */
 const START_STOP_MS = 1_000;
-/** Failed attempts to connect are repeated less and less often: checking a password costs a node much CPU time. */
+/**
+ * The range of the delay between attempts to connect. The delay grows exponentially, because checking a
+ * password costs a node much CPU time.
+ */
 const RECONNECT_MS = { min: 50, max: 2_000 };
-const HEARTBEAT_MS = 5_000;
+/** How long a connection is idle before the driver tests it with a heartbeat. */
+const HEARTBEAT_INTERVAL_MS = 5_000;
 /** How often the replication of the keyspaces is read again. */
 export const KEYSPACES_MS = 60_000;
 /**
- * The driver closes a connection with more overdue answers than this, which is half of its streams. The driver's default of 64 is
- * too low for an overloaded node, which needs many seconds to accept a new connection (ADR 0021).
+ * The number of timed-out requests above which the driver closes a connection: half of its streams. The
+ * default of 64 is too low for an overloaded node, which needs many seconds to accept a new connection (ADR
+ * 0021).
  */
-const MAX_OVERDUE = 1_024;
+const MAX_OVERDUE_ANSWERS = 1_024;
 const NOT_CONNECTED = 'not connected to Cassandra';
 
 /**
@@ -50,14 +58,20 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   private readonly settings: CassandraSettings;
   private readonly tables: readonly string[];
   private readonly connection: DseClientOptions;
-  /** Without `request_id`, because the work of the driver outlasts the request that has caused it. */
+  /**
+   * A logger without `request_id`, because the work of the driver outlasts the request that has caused it.
+   */
   private readonly logger: Logger;
   /** Emits `memberUp` to the requests that wait for a connection. */
   private readonly events = new EventEmitter().setMaxListeners(0);
   /** By datacenter, the time of `performance.now()` at which a connection was last lost. */
   private readonly lostAt = new Map<string, number>();
-  /** Aborted while a local node is connected, and when the service stops. */
+  /**
+   * Cancels the search for a new client. It is aborted while a local node is connected, and when the service
+   * stops.
+   */
   private outage = new AbortController();
+  /** Why the last attempt to open a client has failed. Requests without a connection report this reason. */
   private searchError: StorageError | undefined = notConnected('no attempt has ended yet', {
     isTimeoutOrOverload: true,
   });
@@ -79,7 +93,10 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     await Promise.race([this.search(this.outage.signal), sleep(waitMs, undefined, { ref: false })]);
   }
 
-  /** Does not wait for outstanding answers, unlike `Client.shutdown`. */
+  /**
+   * Closes the client. Waits at most `START_STOP_MS`, because `Client.shutdown` waits for outstanding
+   * answers.
+   */
   async onApplicationShutdown(): Promise<void> {
     this.outage.abort();
     clearInterval(this.keyspacesTimer);
@@ -87,7 +104,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     await Promise.race([closed, sleep(START_STOP_MS, undefined, { ref: false })]);
   }
 
-  /** Throws the reason if no client has connected yet. */
+  /** Returns the name of the local datacenter. Throws a StorageError if no client has connected yet. */
   localDatacenter(): string {
     if (!this.client) throw this.searchError!;
     return this.client.datacenter;
@@ -101,6 +118,10 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     );
   }
 
+  /**
+   * Returns whether any keyspace of sessions has replicas there. Returns true until the keyspaces have been
+   * read.
+   */
   hasReplicasIn(datacenter: string): boolean {
     return this.keyspaces?.some((keyspace) => hasReplicasIn(keyspace, datacenter)) ?? true;
   }
@@ -110,12 +131,13 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   }
 
   /**
-   * Returns a client with a connection to the datacenter. Waits for a new connection after a reset, because it usually follows
-   * soon. Rejects with a DatacenterDownError once the datacenter has been without connections for a second.
+   * Returns a client with a connection to the datacenter. Waits for a new connection after a reset, because
+   * it usually follows soon. Rejects with a DatacenterDownError after `RECONNECT_GRACE_MS` without
+   * connections, or with a plain StorageError if the deadline, a time of `performance.now()`, comes first.
    */
   async clientFor(datacenter: string, deadline: number): Promise<ClusterClient> {
     while (!this.isConnectedTo(datacenter)) {
-      const downAt = (this.lostAt.get(datacenter) ?? -Infinity) + RESET_MS;
+      const downAt = (this.lostAt.get(datacenter) ?? -Infinity) + RECONNECT_GRACE_MS;
       const waitMs = Math.ceil(Math.min(downAt, deadline) - performance.now());
       if (waitMs <= 0) {
         const { reason, cause } = this.searchError ?? notConnected(`no node in ${datacenter} is up`);
@@ -139,7 +161,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
       this.searchError =
         error instanceof StorageError ? error : notConnected(explainConnectError(error, this.settings));
       const line = { msg: 'connecting to Cassandra failed', reason: explain(this.searchError.cause) };
-      // While another datacenter serves, readiness does not show the reason.
+      // While another datacenter serves, the process stays ready, so only the log can show the reason.
       if (this.client?.members().length) this.logOnce(line);
       else this.logger.debug(line);
     }
@@ -152,8 +174,8 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     const { settings, connection, client: previous } = this;
     // The nodes of the previous client are tried only if that client is closed. An open client reconnects to them by itself.
     const known = previous?.isClosed ? previous.nodes().filter((host) => previous.uses(host)) : [];
-    const hosts = [...settings.hosts, ...known.map(addressOf)];
-    const connected = previous?.members().map(addressOf) ?? [];
+    const hosts = [...settings.hosts, ...known.map(parseIpAddress)];
+    const connected = previous?.members().map(parseIpAddress) ?? [];
     const onMismatch = (node: string, reason: string) =>
       this.logOnce({ msg: 'Cassandra node refused', node, reason });
     const found = await findContactPoints(
@@ -171,7 +193,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
       onMismatch,
     });
     try {
-      requireDatacenter(client.datacenter, client.nodes());
+      assertDatacenterExists(client.datacenter, client.nodes());
       await this.prepare(client);
       const needed = connected.length > 0 ? client.datacenter : undefined;
       if (client.members(needed).length === 0) throw new Error(`no node in ${client.datacenter} is up`);
@@ -232,7 +254,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     void this.readKeyspaces();
   }
 
-  /** Keeps the last result if a keyspace cannot be read. */
+  /** Reloads the replication of the keyspaces. Keeps the last result if a keyspace cannot be read. */
   private async readKeyspaces(): Promise<void> {
     const { client } = this;
     if (!client || listDatacenters(client.nodes()).length < 2) return;
@@ -268,8 +290,8 @@ function serviceOptions(connection: DseClientOptions): DseClientOptions {
   const { min, max } = RECONNECT_MS;
   return {
     ...connection,
-    socketOptions: { ...connection.socketOptions, defunctReadTimeoutThreshold: MAX_OVERDUE },
-    pooling: { ...connection.pooling, heartBeatInterval: HEARTBEAT_MS },
+    socketOptions: { ...connection.socketOptions, defunctReadTimeoutThreshold: MAX_OVERDUE_ANSWERS },
+    pooling: { ...connection.pooling, heartBeatInterval: HEARTBEAT_INTERVAL_MS },
     policies: { reconnection: new policies.reconnection.ExponentialReconnectionPolicy(min, max, false) },
     queryOptions: { isIdempotent: true, fetchSize: 0 },
   };

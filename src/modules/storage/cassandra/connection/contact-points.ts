@@ -6,12 +6,18 @@ import { ConnectionError } from '../cassandra-errors.js';
 
 /** How long the last nodes may take to answer once others have. A node that hangs must not delay the service. */
 export const STRAGGLER_MS = 250;
+/**
+ * The delay before a contact point or a node's identity is tried again, and before a search for a new client.
+ */
 export const RETRY_MS = 500;
 
-// Every role may read this table.
-const IDENTITY = "SELECT cluster_name, data_center, rpc_address FROM system.local WHERE key = 'local'";
+/** The query for a node's identity. Every role may read this table. */
+const SELECT_IDENTITY = "SELECT cluster_name, data_center, rpc_address FROM system.local WHERE key = 'local'";
 
-/** A lookup cannot be cancelled, and Node.js runs only two at a time. Retries must not queue up behind a silent DNS server. */
+/**
+ * The running DNS lookups by host name, which retries share. A lookup cannot be cancelled, and Node.js runs
+ * only two at a time, so new ones would queue up while a DNS server does not answer.
+ */
 const lookups = new Map<string, Promise<string[]>>();
 
 /** A node's description of itself. */
@@ -58,7 +64,8 @@ export async function findContactPoints(
     if (isOver || signal?.aborted || answers.has(address) || skipped.includes(address)) return;
     try {
       const contact = await probeContactPoint(address, connection);
-      answers.set(address, requireCluster(contact, cluster_name, onMismatch));
+      assertCluster(contact, cluster_name, onMismatch);
+      answers.set(address, contact);
       onAnswer();
     } catch (error) {
       if (error instanceof errors.NoHostAvailableError) Object.assign(failures, error.innerErrors);
@@ -67,11 +74,11 @@ export async function findContactPoints(
   };
   const tryHost = async (host: string, i: number): Promise<void> => {
     const addresses = (resolved[i] = await resolveAddresses(host).catch(() => resolved[i]!));
-    await Promise.all(addresses.map((address) => shared(probes, address, tryAddress)));
+    await Promise.all(addresses.map((address) => singleFlight(probes, address, tryAddress)));
   };
   const tryAll = () => Promise.all(hosts.map(tryHost));
 
-  // While one host is silent, another one may start.
+  // Failed hosts are tried again, because one of them may start while the search waits for a host that hangs.
   const retries = setInterval(() => void tryAll(), RETRY_MS).unref();
   await Promise.race([tryAll(), firstAnswer.then(() => sleep(stragglerMs, undefined, { ref: false }))]);
   isOver = true;
@@ -83,9 +90,9 @@ export async function findContactPoints(
   throw new errors.NoHostAvailableError(failures);
 }
 
-function requireCluster(contact: ContactPoint, cluster?: string, onMismatch?: SearchOptions['onMismatch']) {
+function assertCluster(contact: ContactPoint, cluster?: string, onMismatch?: SearchOptions['onMismatch']) {
   const mismatch = findMismatch(contact, { cluster });
-  if (!mismatch) return contact;
+  if (!mismatch) return;
   onMismatch?.(contact.address, mismatch);
   throw new ConnectionError('wrong_cluster', mismatch);
 }
@@ -105,8 +112,9 @@ export function findMismatch(node: NodeIdentity, expected: Partial<NodeIdentity>
   return undefined;
 }
 
+/** Asks a node for its identity. `options.host` chooses the node. */
 export async function identify(client: Client, options: QueryOptions = {}): Promise<NodeIdentity> {
-  const row = (await client.execute(IDENTITY, [], options)).first();
+  const row = (await client.execute(SELECT_IDENTITY, [], options)).first();
   const cluster: unknown = row?.get('cluster_name');
   if (typeof cluster !== 'string') throw new Error('system.local has no cluster name');
   return {
@@ -116,7 +124,7 @@ export async function identify(client: Client, options: QueryOptions = {}): Prom
   };
 }
 
-/** Logs in to one node, and disconnects again. */
+/** Logs in to one node, reads its identity, and disconnects. Rejects with the error of the driver. */
 export async function probeContactPoint(address: string, connection: ClientOptions): Promise<ContactPoint> {
   const contactPoints = [address];
   // The driver skips a peer without an address, and does not connect to it.
@@ -153,18 +161,23 @@ export async function connectOnce(client: Client, contactPoints: string[]): Prom
   contactPoints.length = 0;
 }
 
-/** Resolves a name as other programs do. The driver would ask DNS before the hosts file. */
+/**
+ * Returns all IP addresses of a name, from the system's resolver. The driver would ask DNS before the hosts
+ * file.
+ */
 export function resolveAddresses(host: string): Promise<string[]> {
-  return shared(lookups, host, async () => (await lookup(host, { all: true })).map(({ address }) => address));
+  return singleFlight(lookups, host, async () =>
+    (await lookup(host, { all: true })).map(({ address }) => address),
+  );
 }
 
 /** Returns the IP address of a node, without the port. */
-export function addressOf({ address }: Pick<Host, 'address'>): string {
+export function parseIpAddress({ address }: Pick<Host, 'address'>): string {
   return address.slice(0, address.lastIndexOf(':'));
 }
 
-/** Calls `start`, unless a call for this key is still running. */
-function shared<T>(running: Map<string, Promise<T>>, key: string, start: (key: string) => Promise<T>) {
+/** Calls `start`, or returns the promise of a call for this key that is still running. */
+function singleFlight<T>(running: Map<string, Promise<T>>, key: string, start: (key: string) => Promise<T>) {
   const result = running.get(key) ?? start(key).finally(() => running.delete(key));
   running.set(key, result);
   return result;

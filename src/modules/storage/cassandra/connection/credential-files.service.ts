@@ -8,9 +8,12 @@ import { ValidationReport } from '../../../../config/reader/validation-report.js
 import { Settings } from '../../../../config/settings.js';
 import { cassandraValidities, checkCassandraTls } from '../../../../config/tls/tls-files.js';
 
-const PASSWORD = 'cassandra.authentication.password';
+const PASSWORD_SETTING = 'cassandra.authentication.password';
 
-/** Reports an unusable password file or TLS file when it changes. The driver reads it only for the next connection, maybe weeks later. */
+/**
+ * Checks the password file and the TLS files when they change, and reports faults in the log and a metric.
+ * The driver reads them only for its next connection, so a fault could otherwise stay unnoticed for weeks.
+ */
 @Injectable()
 export class CredentialFilesService implements OnApplicationShutdown {
   private readonly watch: FileWatch;
@@ -23,7 +26,9 @@ export class CredentialFilesService implements OnApplicationShutdown {
     @InjectMetric('kask_tls_lifetime_seconds') private readonly lifetimes: Gauge<'file'>,
   ) {
     const { ca, cert, key } = settings.cassandra.tls ?? {};
-    this.watch = new FileWatch([secretFile(PASSWORD), ca, cert, key].filter((file) => file !== undefined));
+    this.watch = new FileWatch(
+      [secretFile(PASSWORD_SETTING), ca, cert, key].filter((file) => file !== undefined),
+    );
     this.watch.follow(() => this.check());
     isRefused.set({ file: 'cassandra' }, 0);
     this.reportExpiries();
@@ -37,8 +42,8 @@ export class CredentialFilesService implements OnApplicationShutdown {
     const { tls } = this.settings.cassandra;
     const report = new ValidationReport();
     if (tls) checkCassandraTls(tls, report);
-    if (secretFile(PASSWORD) && !currentSecret(PASSWORD))
-      report.fault(PASSWORD, 'is in a file that is empty or cannot be read', 'a password');
+    if (secretFile(PASSWORD_SETTING) && !currentSecret(PASSWORD_SETTING))
+      report.fault(PASSWORD_SETTING, 'is in a file that is empty or cannot be read', 'a password');
     const { faults } = report;
     this.isRefused.set({ file: 'cassandra' }, faults.length > 0 ? 1 : 0);
     if (faults.length > 0) this.logger.error({ msg: 'changed files for Cassandra are invalid', faults });

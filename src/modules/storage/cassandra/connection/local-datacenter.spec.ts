@@ -1,4 +1,4 @@
-import { findDatacenter, listDatacenters, requireDatacenter } from './local-datacenter.js';
+import { findDatacenter, listDatacenters, assertDatacenterExists } from './local-datacenter.js';
 
 const NODES = [
   { address: '10.192.0.1:9042', datacenter: 'codfw' },
@@ -17,8 +17,8 @@ describe('the local datacenter', () => {
   });
 
   it('is the configured one if it exists', () => {
-    expect(requireDatacenter('eqiad', NODES)).toBe('eqiad');
-    expect(() => requireDatacenter('eqiat', NODES)).toThrow(
+    expect(() => assertDatacenterExists('eqiad', NODES)).not.toThrow();
+    expect(() => assertDatacenterExists('eqiat', NODES)).toThrow(
       'cassandra.local_dc is eqiat, but the datacenters of the cluster are: codfw, eqiad',
     );
   });

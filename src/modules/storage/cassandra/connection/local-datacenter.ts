@@ -1,19 +1,23 @@
 import type { Host } from 'cassandra-driver';
 import { ConnectionError } from '../cassandra-errors.js';
-import { addressOf } from './contact-points.js';
+import { parseIpAddress } from './contact-points.js';
 
 type Node = Pick<Host, 'address' | 'datacenter'>;
 
-/** If the contact points are in several datacenters, the first in the file decides, so all services choose the same one. */
+/**
+ * Returns the datacenter of the first contact point that is a known node, or else that of the first node. The
+ * order of `cassandra.hosts` decides, so that all processes with the same settings choose the same
+ * datacenter.
+ */
 export function findDatacenter(contactPoints: readonly string[], nodes: readonly Node[]): string | undefined {
-  const contacts = contactPoints.map((address) => nodes.find((node) => addressOf(node) === address));
+  const contacts = contactPoints.map((address) => nodes.find((node) => parseIpAddress(node) === address));
   return (contacts.find((node) => node !== undefined) ?? nodes[0])?.datacenter;
 }
 
-/** Returns the name, or throws if the cluster has no such datacenter. */
-export function requireDatacenter(name: string | undefined, nodes: readonly Node[]): string {
+/** Throws a ConnectionError if no node is in a datacenter of this name. */
+export function assertDatacenterExists(name: string | undefined, nodes: readonly Node[]): void {
   const datacenters = listDatacenters(nodes);
-  if (name !== undefined && datacenters.includes(name)) return name;
+  if (name !== undefined && datacenters.includes(name)) return;
   throw new ConnectionError(
     'unknown_datacenter',
     `cassandra.local_dc is ${name}, but the datacenters of the cluster are: ${datacenters.join(', ')}`,

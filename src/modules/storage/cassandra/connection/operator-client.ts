@@ -3,11 +3,15 @@ import type { CassandraSettings } from '../../../../config/sections/cassandra-se
 import { ConnectionError } from '../cassandra-errors.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
-import { addressOf, findDisagreement, findContactPoints } from './contact-points.js';
+import { parseIpAddress, findDisagreement, findContactPoints } from './contact-points.js';
 import { listDatacenters } from './local-datacenter.js';
 
-const SCHEMA_CHANGE_MS = 30_000;
-/** How long a command waits for the other hosts after the first answer. A slow host may be the only one of the right cluster. */
+/** How long a command waits for a statement, and for all nodes to agree on a changed schema. */
+const SCHEMA_CHANGE_TIMEOUT_MS = 30_000;
+/**
+ * How long a command waits for the other hosts after the first answer. A command that changes the cluster
+ * waits longer unless `cluster_name` is set, because a slow host may be the only one of the right cluster.
+ */
 const OTHER_HOSTS_MS = { reading: 1_000, changing: 60_000 };
 
 /** An address in `cassandra.hosts` or `system.peers` that gets no requests. */
@@ -18,15 +22,20 @@ export interface IgnoredAddress {
 }
 
 export interface OperatorCluster {
-  /** Reaches every node of every datacenter. */
+  /** A client that connects to the nodes of all datacenters. */
   client: ClusterClient;
+  /** The name of the cluster. */
   name: string;
   ignored: readonly IgnoredAddress[];
   /** The datacenters of the nodes in `cassandra.hosts`, including nodes that are down. */
   contactDatacenters: string[];
 }
 
-/** Connects, calls `use`, and disconnects. Rejects if `cassandra.hosts` leaves it open which cluster is meant. */
+/**
+ * Connects for a command of the CLI, calls `use`, and disconnects. Rejects with a ConnectionError if
+ * `cassandra.hosts` has nodes of several clusters. For the purpose `changing` without `cluster_name`, also
+ * rejects if a host neither answers nor is known to the cluster.
+ */
 export async function withOperatorClient<T>(
   settings: CassandraSettings,
   purpose: keyof typeof OTHER_HOSTS_MS,
@@ -46,10 +55,10 @@ export async function withOperatorClient<T>(
     { ...settings, cluster_name: contact.cluster, remote_fallback: true },
     { contact, addresses: addresses.flat(), driver, onMismatch, waitsForAll: true },
   );
-  for (const host of client.hosts.values()) if (!host.datacenter) onMismatch(addressOf(host));
+  for (const host of client.hosts.values()) if (!host.datacenter) onMismatch(parseIpAddress(host));
   try {
     // A host that has not answered may be the only one of the right cluster.
-    const known = [...contacts, ...client.nodes().map((host) => ({ address: addressOf(host) }))];
+    const known = [...contacts, ...client.nodes().map((host) => ({ address: parseIpAddress(host) }))];
     const unknown = settings.hosts.filter(
       (_, i) => !known.some(({ address }) => addresses[i]!.includes(address)),
     );
@@ -58,7 +67,7 @@ export async function withOperatorClient<T>(
         'several_clusters',
         `cassandra.hosts may have nodes of several clusters: "${contact.cluster}", and no answer from ${unknown.join(', ')}`,
       );
-    const listed = client.nodes().filter((host) => addresses.flat().includes(addressOf(host)));
+    const listed = client.nodes().filter((host) => addresses.flat().includes(parseIpAddress(host)));
     const contactDatacenters = listDatacenters([...contacts, ...listed]);
     return await use({ client, name: contact.cluster, ignored: [...ignored.values()], contactDatacenters });
   } finally {
@@ -67,10 +76,10 @@ export async function withOperatorClient<T>(
 }
 
 function operatorOptions(connection: DseClientOptions): DseClientOptions {
-  const maxSchemaAgreementWaitSeconds = SCHEMA_CHANGE_MS / 1000;
+  const maxSchemaAgreementWaitSeconds = SCHEMA_CHANGE_TIMEOUT_MS / 1000;
   return {
     ...connection,
     protocolOptions: { ...connection.protocolOptions, maxSchemaAgreementWaitSeconds },
-    queryOptions: { prepare: false, readTimeout: SCHEMA_CHANGE_MS, isIdempotent: true },
+    queryOptions: { prepare: false, readTimeout: SCHEMA_CHANGE_TIMEOUT_MS, isIdempotent: true },
   };
 }

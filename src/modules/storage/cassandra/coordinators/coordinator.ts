@@ -1,17 +1,27 @@
 import { type Client, errors, type Host, policies, types } from 'cassandra-driver';
 import { withTimeout } from '../../storage-timeout.js';
-import { innerErrors, MixedUpAnswer } from '../cassandra-errors.js';
+import { innerErrors, MixedUpAnswerError } from '../cassandra-errors.js';
 import { type BoundStatement, isAnswerTo } from '../statements.js';
 import { NodeHealth } from './node-health.js';
 
-/** A healthy node answers sooner, also if it pauses for garbage collection. */
+/**
+ * The latency above which a node counts as overloaded, and the silence after which it counts as hanging. A
+ * healthy node answers sooner, even if it pauses for garbage collection.
+ */
 export const SLOW_MS = 500;
-/** A connection is stalled if its node owes an answer, and has sent none, for this time. */
+/** The silence after which a connection counts as stalled, and gets no more requests. */
 const STALLED_MS = 5_000;
-/** The driver waits this much longer than the request, because a late answer shows that the connection is not stalled. */
+/**
+ * How long the driver still waits for an answer after the request's deadline. A late answer is of no use to
+ * the client, but shows that the connection is not stalled.
+ */
 const LATE_ANSWER_MS = 10_000;
-/** The driver keeps a value until the node has answered, also after the client has got its 504. */
+/**
+ * The total size of unanswered values above which a node gets no more requests. It bounds memory: the driver
+ * keeps a value until the node answers, even after the client has got its 504.
+ */
 const MAX_UNANSWERED_BYTES = 32 * 1024 * 1024;
+/** Turns off the driver's retries, because `RequestExecution` decides about them. */
 const NO_RETRY = new policies.retry.FallthroughRetryPolicy();
 
 export interface CoordinatorOptions {
@@ -20,21 +30,33 @@ export interface CoordinatorOptions {
   /** Whether a node has reported the expected cluster and datacenter on its current connection. */
   isMember: (host: Host) => boolean;
   onHealthChange?: (address: string, isDeprioritized: boolean, reason: string) => void;
-  /** The connection to this node cannot be trusted any more. */
+  /** Called when a node has sent the answer to another request. Its connection cannot be trusted any more. */
   onMixedUpAnswer?: (address: string) => void;
 }
 
-/** A node that coordinates statements. The driver owns its connection. */
+/**
+ * Sends statements to one Cassandra node, which forwards them to the replicas, and measures how it answers.
+ * The driver owns the connection, but does not notice a node that keeps it open without answering.
+ *
+ * The node's silence begins with the first request after its last answer. It ends with any result or error
+ * from the node, or when no request is waiting any more. Statements at EACH_QUORUM are not measured. The node
+ * - hangs after a silence of `SLOW_MS`: retries and hedges prefer other nodes;
+ * - is stalled after a silence of `STALLED_MS`: it gets no requests;
+ * - is overloaded if its last answer took longer than `SLOW_MS`;
+ * - is responsive if it neither hangs nor is overloaded.
+ *
+ * Independently of these, `health` deprioritizes the node after repeated failures. Source: ADR 0007.
+ */
 export class Coordinator {
   readonly address: string;
   readonly health = new NodeHealth({
     probe: () => this.probe(),
     onChange: (...change) => this.options.onHealthChange?.(this.address, ...change),
   });
-  /** The last result or error that the node has sent. `at` is a time of `performance.now()`. */
+  /** When the node's last result or error arrived, as a time of `performance.now()`, and how long it took. */
   lastAnswer = { at: -Infinity, durationMs: 0 };
-  /** When the first request after the last answer was sent. */
-  private askedAt: number | undefined;
+  /** The start of the node's silence, as a time of `performance.now()`. Undefined if it is not silent. */
+  private waitingSince: number | undefined;
   private unanswered = 0;
   private unansweredBytes = 0;
 
@@ -46,9 +68,9 @@ export class Coordinator {
     this.address = host.address;
   }
 
-  /** Whether the node has owed an answer for half a second. A busy node still answers some requests. */
+  /** Whether the node has been silent for `SLOW_MS`. A node that is only busy still answers some requests. */
   get hangs(): boolean {
-    return this.owedMs >= SLOW_MS;
+    return this.silentForMs >= SLOW_MS;
   }
 
   /** Whether the node neither hangs nor is overloaded. */
@@ -57,11 +79,12 @@ export class Coordinator {
   }
 
   /**
-   * A stalled connection gets no requests. The driver tests only an idle connection with a heartbeat, and replaces it if that
-   * fails. TCP alone notices the death of a node only after many minutes.
+   * Whether the node may get requests: it is connected, has the expected identity, and is not stalled. A
+   * stalled connection has to become idle, because only then does the driver test it with a heartbeat, and
+   * replace it. TCP alone notices the death of a node only after many minutes.
    */
   get isAvailable(): boolean {
-    return this.options.isMember(this.host) && this.owedMs < STALLED_MS;
+    return this.options.isMember(this.host) && this.silentForMs < STALLED_MS;
   }
 
   /**
@@ -75,12 +98,11 @@ export class Coordinator {
     const result = await this.send(request, deadline);
     if (isAnswerTo(request, result)) return result.first() ?? undefined;
     this.options.onMixedUpAnswer?.(this.address);
-    throw new MixedUpAnswer();
+    throw new MixedUpAnswerError();
   }
 
-  /** How long the node has owed an answer without sending any, in milliseconds. */
-  private get owedMs(): number {
-    return this.askedAt === undefined ? 0 : performance.now() - this.askedAt;
+  private get silentForMs(): number {
+    return this.waitingSince === undefined ? 0 : performance.now() - this.waitingSince;
   }
 
   private probe(): Promise<unknown> {
@@ -89,11 +111,11 @@ export class Coordinator {
   }
 
   private async send({ statement, values, timestamp }: BoundStatement, deadline: number) {
-    const bytes = bytesOf(values);
+    const bytes = countBufferBytes(values);
     const sentAt = performance.now();
     // A statement that waits for other datacenters says nothing about the speed of this node.
     const isTimed = statement.consistency !== types.consistencies.eachQuorum;
-    if (isTimed) this.askedAt ??= sentAt;
+    if (isTimed) this.waitingSince ??= sentAt;
     this.unanswered++;
     this.unansweredBytes += bytes;
     try {
@@ -113,11 +135,14 @@ export class Coordinator {
       throw reason;
     } finally {
       this.unansweredBytes -= bytes;
-      if (--this.unanswered === 0) this.askedAt = undefined;
+      if (--this.unanswered === 0) this.waitingSince = undefined;
     }
   }
 
-  /** The driver wraps some errors, such as that of a statement which it cannot prepare again. */
+  /**
+   * Returns the node's own error if the driver has wrapped it in a NoHostAvailableError, as it does for a
+   * statement that it cannot prepare again.
+   */
   private unwrap(error: unknown): unknown {
     const inner = error instanceof errors.NoHostAvailableError && innerErrors(error)[this.address];
     return inner instanceof errors.ResponseError || inner instanceof errors.BusyConnectionError
@@ -128,10 +153,10 @@ export class Coordinator {
   private recordAnswer(sentAt: number): void {
     const at = performance.now();
     this.lastAnswer = { at, durationMs: at - sentAt };
-    this.askedAt = undefined;
+    this.waitingSince = undefined;
   }
 }
 
-function bytesOf(values: BoundStatement['values']): number {
+function countBufferBytes(values: BoundStatement['values']): number {
   return values.reduce<number>((sum, value) => sum + (Buffer.isBuffer(value) ? value.length : 0), 0);
 }

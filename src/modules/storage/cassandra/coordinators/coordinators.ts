@@ -4,7 +4,10 @@ import { Coordinator, type CoordinatorOptions, SLOW_MS } from './coordinator.js'
 import { HedgePolicy } from './hedge-policy.js';
 import { type Attempt, type ExecutionOptions, RequestExecution } from './request-execution.js';
 
-/** An overloaded node takes longer. */
+/**
+ * The latency below which a node is clearly not overloaded. `mayLackQuorum` uses it to distinguish lost nodes
+ * from an overload of all nodes.
+ */
 const QUICK_MS = 100;
 
 export interface CoordinatorsOptions extends CoordinatorOptions, ExecutionOptions {
@@ -13,10 +16,23 @@ export interface CoordinatorsOptions extends CoordinatorOptions, ExecutionOption
 }
 
 /**
- * Chooses the nodes of one datacenter that execute a statement (ADR 0007). The driver reports which nodes exist, and which are
- * up. Its own policies cannot refuse a hedge, and have no deadline for all attempts together.
+ * Chooses the nodes of one datacenter that execute a statement, so that one node that fails or hangs fails no
+ * request. The driver only reports which nodes exist and are up: its own policies cannot refuse a hedge, and
+ * have no deadline for all attempts together.
+ *
+ * Each request gets a query plan: the available nodes in round robin, with the deprioritized ones last.
+ * `RequestExecution` follows the plan. It asks a further node after an error (a retry), or while the first is
+ * slow (a hedge). Each statement has its own `HedgePolicy`, because statements differ in latency. When a node
+ * succeeds, a failure is recorded for each node that was asked before it and has sent an error or no answer
+ * yet. `NodeHealth` deprioritizes a node after repeated failures.
+ *
+ * A failure counts only if another node succeeds with the same request, so requests that fail on all nodes
+ * deprioritize none. No request leaves the datacenter; `Failover` decides that. Source: ADR 0007.
  */
 export class Coordinators {
+  /**
+   * Every node that has been connected and is still part of the cluster, including those that are down now.
+   */
   private readonly nodes = new Map<Host, Coordinator>();
   private readonly hedgePolicies = new Map<Statement, HedgePolicy>();
   private requests = 0;
@@ -30,19 +46,21 @@ export class Coordinators {
   }
 
   /**
-   * Resolves with the row that a SELECT finds. A write has to be idempotent, because several nodes may execute it. The
-   * deadline, a time of `performance.now()`, includes retries and hedges.
+   * Resolves with the row that a SELECT finds, or with undefined. Rejects with the result of `convertError`.
+   * A write has to be idempotent, because several nodes may execute it. The deadline, a time of
+   * `performance.now()`, includes retries and hedges.
    */
   execute(request: BoundStatement, deadline: number): Promise<types.Row | undefined> {
-    const hedgePolicy = this.hedgePolicyOf(request.statement);
+    const hedgePolicy = this.getOrCreateHedgePolicy(request.statement);
     const onAnswer = (node: Coordinator, overtaken: readonly Attempt[]): void => {
-      // A slow statement for all datacenters may be the fault of a remote node.
-      if (!hedgePolicy.isGlobal) this.updateHealth(node, overtaken);
+      // A statement at EACH_QUORUM does not count for node health, because a remote node may have delayed it.
+      if (!hedgePolicy.isEachQuorum) this.updateHealth(node, overtaken);
     };
     const plan = this.queryPlan();
     return new RequestExecution(this.options, { request, deadline, plan, hedgePolicy, onAnswer }).run();
   }
 
+  /** Returns the nodes that may get requests, including deprioritized ones. */
   available(): Coordinator[] {
     const { datacenter, isMember } = this.options;
     const members = this.driver.hosts
@@ -56,8 +74,10 @@ export class Coordinators {
   }
 
   /**
-   * Returns whether no node has answered anything for this time, as after a loss of power. Nodes whose last answer was slow are
-   * overloaded instead: they can spend seconds on the queued statements of other processes. Before the first answer, that is unknown.
+   * Returns whether no node has answered anything for this time, as after a loss of power. Idle nodes also
+   * look silent, so ask only while a statement waits. Returns false if the latest answer was slow: overloaded
+   * nodes can spend seconds on the queued statements of other processes. Also returns false before the first
+   * answer, when overload cannot be ruled out.
    */
   areSilent(forMs: number): boolean {
     const answers = [...this.nodes.values()].map((node) => node.lastAnswer).filter(({ at }) => at >= 0);
@@ -65,14 +85,21 @@ export class Coordinators {
     return last !== undefined && last.durationMs <= SLOW_MS && performance.now() - last.at >= forMs;
   }
 
-  /** Whether two nodes are lost while the others are quick. With more nodes than replicas, only some rows then lack a quorum. */
+  /**
+   * Whether at least two nodes are down or hang, while all others, at least two, answer quickly. Rows with
+   * two of their three replicas on the lost nodes then have no quorum. `areSilent` misses this case, because
+   * statements for other rows are still answered.
+   */
   get mayLackQuorum(): boolean {
     const others = this.available().filter((node) => !node.hangs);
     const areQuick = others.length > 1 && others.every((node) => node.lastAnswer.durationMs < QUICK_MS);
     return areQuick && this.nodes.size - others.length > 1;
   }
 
-  /** A node fails only where another one succeeds with the same request, so a problem of the whole cluster deprioritizes none. */
+  /**
+   * Records a success for the node that has answered, and failures for those that were asked before it.
+   * Errors that the node has not sent itself, such as a lost connection, do not count.
+   */
   private updateHealth(answering: Coordinator, overtaken: readonly Attempt[]): void {
     answering.health.recordSuccess();
     for (const { node, error } of overtaken) {
@@ -91,7 +118,7 @@ export class Coordinators {
     return [...rotate(healthy, turn), ...rotate(deprioritized, turn)];
   }
 
-  private hedgePolicyOf(statement: Statement): HedgePolicy {
+  private getOrCreateHedgePolicy(statement: Statement): HedgePolicy {
     let policy = this.hedgePolicies.get(statement);
     if (!policy) this.hedgePolicies.set(statement, (policy = new HedgePolicy(statement)));
     return policy;

@@ -4,7 +4,10 @@ import type { BoundStatement, Statement } from '../statements.js';
 import type { Coordinator } from './coordinator.js';
 import type { HedgePolicy } from './hedge-policy.js';
 
-/** Once this many nodes have refused a request, others would refuse it as well. */
+/**
+ * The number of error responses after which a request is not retried, because further nodes would probably
+ * refuse it too. Connection errors do not count.
+ */
 const MAX_REFUSALS = 3;
 
 export interface ExecutionOptions {
@@ -23,24 +26,41 @@ export interface Attempt {
 
 interface PlannedRequest {
   readonly request: BoundStatement;
-  /** A time of `performance.now()`. */
+  /** The deadline for all attempts together, as a time of `performance.now()`. */
   readonly deadline: number;
+  /** The nodes that may be tried, in order of preference. */
   readonly plan: readonly Coordinator[];
   readonly hedgePolicy: HedgePolicy;
-  /** Called with the node whose answer counts, and with the attempts that were sent before. */
+  /**
+   * Called with the node that has succeeded, and with the attempts that were sent before the successful one.
+   */
   readonly onAnswer: (node: Coordinator, overtaken: readonly Attempt[]) => void;
 }
 
 /**
- * Sends a request to one node after the other until one answers. After an error, the next node follows at once. After a
- * delay without an answer, the next node gets the request as well (a hedge), and the first answer counts.
+ * Executes one request on the nodes of a query plan, so that a node that fails or hangs does not fail it. A
+ * node hangs if it has answered nothing for half a second while a request waits. It is responsive if it does
+ * not hang, and its last answer took at most that long.
+ *
+ * The first node of the plan gets the request. A further node gets it in two cases:
+ * - Retry: an attempt fails with an error that another node may not have. The next node follows at once,
+ *   without a token of the hedge budget. Any other error rejects the request immediately.
+ * - Hedge: the hedge delay passes without a result. If the node that was asked last hangs and the next is
+ *   responsive, the hedge is always sent. Otherwise it needs a token, and a next node whose last answer took
+ *   at most half as long as this request has waited. Sent or not, another hedge is considered after a longer
+ *   delay.
+ *
+ * The request settles once: with the first result, or with an error when all attempts have failed or the
+ * deadline has passed. No retry or hedge starts after the deadline. Each node is asked once, except by hedges
+ * at EACH_QUORUM. Attempts are never cancelled, so a write has to be idempotent, and may be applied although
+ * the request has failed. Source: ADR 0007.
  */
 export class RequestExecution {
   private hedgeDelayMs: number;
-  /** In the order in which they were sent. */
+  /** All attempts, running or failed, in the order in which they were sent. */
   private readonly attempts: Attempt[] = [];
   private refusals = 0;
-  private isOver = false;
+  private isSettled = false;
   private timer: NodeJS.Timeout | undefined;
   private resolve!: (row: types.Row | undefined) => void;
   private reject!: (error: Error) => void;
@@ -52,19 +72,20 @@ export class RequestExecution {
     this.hedgeDelayMs = planned.hedgePolicy.delayMs;
   }
 
+  /** Resolves with the row that a SELECT finds, or with undefined. Call it only once. */
   run(): Promise<types.Row | undefined> {
     return new Promise((resolve, reject) => {
       this.resolve = resolve;
       this.reject = reject;
       const [node] = this.planned.plan;
       if (!node) return this.giveUp();
-      this.hedgeIn(this.hedgeDelayMs);
+      this.scheduleHedge(this.hedgeDelayMs);
       this.sendTo(node);
     });
   }
 
   /** Sets the one timer of the request: to the next hedge, or to the deadline if that comes first. */
-  private hedgeIn(delayMs: number): void {
+  private scheduleHedge(delayMs: number): void {
     const leftMs = this.planned.deadline - performance.now();
     this.timer =
       delayMs < leftMs
@@ -78,15 +99,15 @@ export class RequestExecution {
     // but may choose another remote node the next time. A request for all datacenters may therefore go to the same coordinator
     // again.
     const node =
-      this.nextNode() ?? (hedgePolicy.isGlobal ? plan[this.attempts.length % plan.length] : undefined);
-    if (!node || this.isLate) return this.hedgeIn(Infinity);
+      this.nextNode() ?? (hedgePolicy.isEachQuorum ? plan[this.attempts.length % plan.length] : undefined);
+    if (!node || this.isPastDeadline) return this.scheduleHedge(Infinity);
     this.hedgeDelayMs *= hedgePolicy.budget.backoff;
-    this.hedgeIn(this.hedgeDelayMs);
+    this.scheduleHedge(this.hedgeDelayMs);
     // An earlier fault may have used up the tokens. A node that hangs must not fail requests while another one is responsive.
-    const isFree = this.attempts.at(-1)!.node.hangs && node.isResponsive;
+    const needsNoToken = this.attempts.at(-1)!.node.hangs && node.isResponsive;
     // If the next node is hardly quicker, all are busy. Near their capacity, a few hedges would tip them into an overload.
     const isQuicker = node.lastAnswer.durationMs <= (performance.now() - this.attempts[0]!.sentAt) / 2;
-    if (!isFree && !(isQuicker && hedgePolicy.takeToken())) return;
+    if (!needsNoToken && !(isQuicker && hedgePolicy.takeToken())) return;
     this.options.onHedge?.(request.statement);
     request.observer?.hedged(node.address);
     this.sendTo(node);
@@ -102,7 +123,7 @@ export class RequestExecution {
   }
 
   private answered(attempt: Attempt, row: types.Row | undefined): void {
-    if (this.isOver) return;
+    if (this.isSettled) return;
     this.end();
     const { hedgePolicy, request, onAnswer } = this.planned;
     hedgePolicy.recordLatency(performance.now() - attempt.sentAt);
@@ -112,12 +133,12 @@ export class RequestExecution {
   }
 
   private failed(attempt: Attempt, error: Error): void {
-    if (this.isOver) return;
+    if (this.isSettled) return;
     attempt.error = error;
     if (!isRetryable(error)) return this.rejectWith(error);
     if (error instanceof errors.ResponseError) this.refusals++;
     const node = this.nextNode();
-    if (node && this.refusals < MAX_REFUSALS && !this.isLate) this.retry(node);
+    if (node && this.refusals < MAX_REFUSALS && !this.isPastDeadline) this.retry(node);
     else if (this.attempts.every((each) => each.error)) this.giveUp();
   }
 
@@ -133,8 +154,11 @@ export class RequestExecution {
     return untried.find((node) => node.isResponsive) ?? untried[0];
   }
 
-  /** Timers fire late after a pause of this process. */
-  private get isLate(): boolean {
+  /**
+   * Whether the deadline has passed. The timer alone does not show that, because it fires late after a pause
+   * of this process.
+   */
+  private get isPastDeadline(): boolean {
     return performance.now() >= this.planned.deadline;
   }
 
@@ -157,7 +181,7 @@ export class RequestExecution {
   }
 
   private end(): void {
-    this.isOver = true;
+    this.isSettled = true;
     clearTimeout(this.timer);
   }
 }

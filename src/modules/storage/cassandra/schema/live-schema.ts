@@ -3,10 +3,13 @@ import { queryColumns } from '../session-table.js';
 import { qualified, type TableName } from '../statements.js';
 import type { ClusterFacts } from './session-schema.js';
 
-const KEYSPACE = 'SELECT replication, durable_writes FROM system_schema.keyspaces WHERE keyspace_name = ?';
-const TABLE = 'SELECT * FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?';
-const HINT_WINDOW = "SELECT value FROM system_views.settings WHERE name = 'max_hint_window_in_ms'";
+const SELECT_KEYSPACE =
+  'SELECT replication, durable_writes FROM system_schema.keyspaces WHERE keyspace_name = ?';
+const SELECT_TABLE = 'SELECT * FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?';
+const SELECT_HINT_WINDOW = "SELECT value FROM system_views.settings WHERE name = 'max_hint_window_in_ms'";
+/** Cassandra's default for `max_hint_window`, which is assumed if the setting cannot be read. */
 const DEFAULT_HINT_WINDOW_SECONDS = 3 * 3600;
+/** The most replicas to recommend for a datacenter. With three, a quorum survives the loss of one node. */
 const MAX_REPLICAS = 3;
 
 export interface LiveNode {
@@ -24,16 +27,16 @@ export interface LiveKeyspace {
 }
 
 export interface LiveTable {
-  /** Each as `name type kind`. */
+  /** The columns, each as `name type kind`. */
   columns: readonly string[];
   options: Readonly<Record<string, unknown>>;
 }
 
-/** The schema of a running cluster. What does not exist is missing in the maps. */
+/** The schema of a running cluster. The maps have no entry for a keyspace or table that does not exist. */
 export interface LiveSchema {
   nodes: readonly LiveNode[];
   keyspaces: ReadonlyMap<string, LiveKeyspace>;
-  /** By qualified name. */
+  /** The tables by their quoted name, `"keyspace"."table"`. */
   tables: ReadonlyMap<string, LiveTable>;
   /** The time for which nodes keep the writes that another node has missed. */
   hintWindowSeconds: number;
@@ -49,20 +52,20 @@ export async function readLiveSchema(
     const keyspace = await readKeyspace(client, name.keyspace);
     if (!keyspace) return;
     keyspaces.set(name.keyspace, keyspace);
-    const [options] = (await client.execute(TABLE, [name.keyspace, name.table])).rows;
+    const [options] = (await client.execute(SELECT_TABLE, [name.keyspace, name.table])).rows;
     if (options) tables.set(qualified(name), { columns: await queryColumns(client, name), options });
   };
   await Promise.all(names.map(read));
   // Some roles may not read the settings.
-  const settings = await client.execute(HINT_WINDOW).catch(() => undefined);
+  const settings = await client.execute(SELECT_HINT_WINDOW).catch(() => undefined);
   const hintWindowMs = Number.parseInt(settings?.first()?.get('value') as string);
   const hintWindowSeconds = hintWindowMs > 0 ? hintWindowMs / 1000 : DEFAULT_HINT_WINDOW_SECONDS;
-  return { nodes: nodesOf(client), keyspaces, tables, hintWindowSeconds };
+  return { nodes: listLiveNodes(client), keyspaces, tables, hintWindowSeconds };
 }
 
 /** Resolves with undefined if the keyspace does not exist. Needs no permission on the keyspace. */
 export async function readKeyspace(client: ClusterClient, name: string): Promise<LiveKeyspace | undefined> {
-  const [row] = (await client.execute(KEYSPACE, [name])).rows;
+  const [row] = (await client.execute(SELECT_KEYSPACE, [name])).rows;
   if (!row) return undefined;
   return {
     replication: row.replication as LiveKeyspace['replication'],
@@ -70,13 +73,16 @@ export async function readKeyspace(client: ClusterClient, name: string): Promise
   };
 }
 
-/** Other strategies than NetworkTopologyStrategy place replicas in any datacenter. */
+/**
+ * Returns whether the keyspace may have replicas in the datacenter. Strategies other than
+ * NetworkTopologyStrategy can place them in any.
+ */
 export function hasReplicasIn({ replication }: LiveKeyspace, datacenter: string): boolean {
   if (!replication.class?.endsWith('NetworkTopologyStrategy')) return true;
   return Number.parseInt(replication[datacenter] ?? '0') > 0;
 }
 
-export function nodesOf(client: ClusterClient): LiveNode[] {
+export function listLiveNodes(client: ClusterClient): LiveNode[] {
   return client.nodes().map((host) => ({
     address: host.address,
     datacenter: host.datacenter,
@@ -85,8 +91,11 @@ export function nodesOf(client: ClusterClient): LiveNode[] {
   }));
 }
 
-/** Recommends three replicas for each datacenter, or fewer where it has fewer nodes. */
-export function factsOf(nodes: readonly Pick<LiveNode, 'datacenter' | 'release'>[]): ClusterFacts {
+/**
+ * Returns the oldest release among the nodes, and the recommended replicas for each datacenter: three, or
+ * fewer where it has fewer nodes.
+ */
+export function deriveClusterFacts(nodes: readonly Pick<LiveNode, 'datacenter' | 'release'>[]): ClusterFacts {
   const replicas: Record<string, number> = {};
   for (const { datacenter } of nodes)
     replicas[datacenter] = Math.min((replicas[datacenter] ?? 0) + 1, MAX_REPLICAS);

@@ -12,9 +12,13 @@ import { isSessionTable } from '../session-table.js';
 import { literal, qualified, quoted, type TableName } from '../statements.js';
 import { MIN_CLOSED_SECONDS } from '../../session.store.js';
 
-const APPLY = 'run kask schema apply as a role with CREATE';
+const APPLY_ADVICE = 'run kask schema apply as a role with CREATE';
+/** The fewest replicas in a datacenter with which a quorum survives the loss of one node. */
 export const RECOMMENDED_REPLICAS = 3;
-/** Cassandra stores the expiry of a value in 31 bits of seconds by default. */
+/**
+ * The latest expiry that Cassandra can store by default, 19 January 2038: it uses 31 bits of seconds since
+ * the epoch.
+ */
 const LAST_EXPIRY_MS = 2 ** 31 * 1000;
 
 /**
@@ -47,7 +51,10 @@ function checkDatacenter({ nodes }: LiveSchema, name: string | undefined): Check
   return (name === undefined ? warn : fail)('cassandra.local_dc', found, fix);
 }
 
-/** @param of a text such as ` of "kask"` that adds the keyspace to a result; empty if there is only one keyspace */
+/**
+ * Checks the replication and `durable_writes` of a keyspace. `of` is a text such as ` of "kask"` that names
+ * the keyspace in a result; it is empty if there is only one keyspace.
+ */
 function checkKeyspace(
   { nodes, keyspaces }: LiveSchema,
   schema: SessionSchema,
@@ -55,7 +62,7 @@ function checkKeyspace(
 ): CheckResult[] {
   const name = quoted(schema.keyspace);
   const keyspace = keyspaces.get(schema.keyspace);
-  if (!keyspace) return [fail(`keyspace ${name}`, 'missing', APPLY)];
+  if (!keyspace) return [fail(`keyspace ${name}`, 'missing', APPLY_ADVICE)];
   const { class: strategy = '', ...replicas } = keyspace.replication;
   const datacenters = listDatacenters(nodes);
   // The advice contains no statement to copy, because a new replica answers reads before it has the sessions.
@@ -106,7 +113,7 @@ function checkTable(live: LiveSchema, schema: SessionSchema): CheckResult[] {
   const table = live.tables.get(qualified(schema));
   if (!table && schema.isPrevious)
     return [fail(what, 'missing, but the setting `previous` contains it', 'correct or remove this setting')];
-  if (!table) return live.keyspaces.has(schema.keyspace) ? [fail(what, 'missing', APPLY)] : [];
+  if (!table) return live.keyspaces.has(schema.keyspace) ? [fail(what, 'missing', APPLY_ADVICE)] : [];
   if (!isSessionTable(table.columns)) {
     const fix = 'name another table in the configuration, and run kask schema apply as a role with CREATE';
     return [fail(what, `has the wrong columns: ${table.columns.join(', ')}`, fix)];
@@ -125,9 +132,9 @@ function optionFault(
   found: unknown,
   { ttlSeconds, hintWindowSeconds }: Pick<SessionSchema & LiveSchema, 'ttlSeconds' | 'hintWindowSeconds'>,
 ): string | undefined {
-  if (name === 'compaction' && isEqual(LEVELED.value, found)) return undefined;
+  if (name === 'compaction' && matchesRecommendation(LEVELED.value, found)) return undefined;
   if (name !== 'gc_grace_seconds')
-    return isEqual(value, found)
+    return matchesRecommendation(value, found)
       ? undefined
       : `is ${describe(found)}. Recommended: ${describe(value)}. ${reason}`;
   const grace = Number(found);
@@ -163,8 +170,10 @@ export function describeTables(some: readonly TableName[], all: readonly TableNa
   return some.length === all.length ? '' : ` for ${some.map(qualified).join(', ')}`;
 }
 
-/** Ignores entries of a map that the recommendation does not contain. */
-function isEqual(recommended: OptionValue, found: unknown): boolean {
+/**
+ * Compares the value of a table option. Ignores entries of a map that the recommendation does not contain.
+ */
+function matchesRecommendation(recommended: OptionValue, found: unknown): boolean {
   if (typeof recommended === 'number') return Number(found) === recommended;
   if (typeof recommended === 'string') return String(found).toLowerCase() === recommended.toLowerCase();
   const map = found as Record<string, string> | null;
@@ -177,7 +186,7 @@ function describe(found: unknown): string {
   return literal(Object.fromEntries(entries.map(([name, value]) => [name, withoutPackage(value)])));
 }
 
-/** Cassandra reports the names of its classes with their package. */
+/** Removes the Java package, with which Cassandra reports the names of its own classes. */
 function withoutPackage(name: string): string {
   return name.startsWith('org.apache.cassandra.') ? name.slice(name.lastIndexOf('.') + 1) : name;
 }

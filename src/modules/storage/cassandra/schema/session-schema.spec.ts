@@ -1,6 +1,6 @@
 import { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../../config/settings.js';
-import { factsOf } from './live-schema.js';
+import { deriveClusterFacts } from './live-schema.js';
 import {
   buildCreateStatements,
   describeSchemas,
@@ -72,7 +72,7 @@ it.each([
 it('the oldest node decides on the release, and each datacenter gets up to three replicas', () => {
   const datacenters = ['eqiad', 'eqiad', 'eqiad', 'eqiad', 'codfw'];
   const nodes = datacenters.map((datacenter, i) => ({ datacenter, release: `${10 - i}.0` }));
-  expect(factsOf(nodes)).toEqual({ replicas: { eqiad: 3, codfw: 1 }, release: '6.0' });
+  expect(deriveClusterFacts(nodes)).toEqual({ replicas: { eqiad: 3, codfw: 1 }, release: '6.0' });
 });
 
 it('names are quoted, and those of datacenters escaped', () => {

@@ -7,7 +7,7 @@ export type OptionValue = number | string | Readonly<Record<string, string>>;
 export interface TableOption {
   name: string;
   value: OptionValue;
-  /** Printed as a comment. */
+  /** Why the value is recommended. It is printed as a comment in the CQL. */
   reason: string;
 }
 
@@ -24,15 +24,19 @@ export interface SessionSchema extends TableName {
   options: readonly TableOption[];
   /** The longest TTL of its sessions; 0 means no expiry. */
   ttlSeconds: number;
-  /** Whether only `previous` names the table, so that it exists already. */
+  /**
+   * Whether the table appears only in a `previous` setting, as the source of a move. Kask does not create it.
+   */
   isPrevious: boolean;
 }
 
 /** The oldest release of Cassandra that has all recommended options. Later ones accept its CQL. */
 export const OLDEST_RELEASE = '4.0';
-const TEN_DAYS = 864_000;
-const MAX_COMMENT = 97;
-const REPLICATION =
+/** The lowest `gc_grace_seconds` to recommend: ten days, which is Cassandra's default. */
+const MIN_GC_GRACE_SECONDS = 864_000;
+/** The width of the text in a CQL comment: 100 columns with the leading `-- `. */
+const MAX_COMMENT_COLUMNS = 97;
+const REPLICATION_REASON =
   'With three replicas, a quorum survives the loss of one node. Deletes wait only for the datacenters in this list.';
 
 /** Returns the schema of every table in the settings, the default one first. */
@@ -54,6 +58,9 @@ export function sessionSchemas(settings: Settings, { replicas, release }: Cluste
   });
 }
 
+/**
+ * Returns whether a release such as `4.1.3` is at least `OLDEST_RELEASE`. An unknown one counts as supported.
+ */
 export function isSupported(release: string): boolean {
   return !(Number.parseInt(release) < Number.parseInt(OLDEST_RELEASE));
 }
@@ -61,13 +68,14 @@ export function isSupported(release: string): boolean {
 function gcGrace(ttlSeconds: number): TableOption {
   return {
     name: 'gc_grace_seconds',
-    value: Math.max(TEN_DAYS, ttlSeconds),
+    value: Math.max(MIN_GC_GRACE_SECONDS, ttlSeconds),
     reason:
       'At least max_ttl, and at least ten days in case max_ttl was longer before. With less, a replica that missed a delete ' +
       'can bring the session back.',
   };
 }
 
+/** The recommended compaction for Cassandra 5.0 and later. */
 const UNIFIED: TableOption = {
   name: 'compaction',
   value: {
@@ -80,7 +88,10 @@ const UNIFIED: TableOption = {
     'Cassandra 5.0, use LeveledCompactionStrategy. TimeWindowCompactionStrategy is only for rows that are written once.',
 };
 
-/** `kask schema check` accepts this strategy with every release of Cassandra, because a cluster keeps it when it is upgraded. */
+/**
+ * The recommended compaction before Cassandra 5.0. `kask schema check` accepts it with every release, because
+ * a cluster keeps it when it is upgraded.
+ */
 export const LEVELED: TableOption = {
   name: 'compaction',
   value: { class: 'LeveledCompactionStrategy' },
@@ -137,7 +148,7 @@ export function buildCreateStatements(schema: SessionSchema): { keyspace: string
     (option, i) => `${comment(option.reason)}${i === 0 ? 'WITH' : 'AND'} ${assignment(option)}`,
   );
   return {
-    keyspace: `${comment(REPLICATION)}CREATE KEYSPACE IF NOT EXISTS ${quoted(keyspace)} WITH replication = ${replication(replicas)}`,
+    keyspace: `${comment(REPLICATION_REASON)}CREATE KEYSPACE IF NOT EXISTS ${quoted(keyspace)} WITH replication = ${replication(replicas)}`,
     table: [
       `CREATE TABLE IF NOT EXISTS ${qualified(schema)} (key text PRIMARY KEY, value blob)`,
       ...assignments.map((lines) => lines.replaceAll(/^/gm, '  ')),
@@ -152,7 +163,10 @@ export function describeSchemas(schemas: readonly SessionSchema[]): string {
   return [...statements].map((cql, i) => `${i < 2 ? cql : cql.replaceAll(/^ *-- .*\n/gm, '')};\n`).join('\n');
 }
 
-/** Cassandra before 5.0 ignores a statement that changes only `additional_write_policy`, so both retry options change together. */
+/**
+ * Returns the ALTER TABLE statement that sets an option. Both retry options change together, because
+ * Cassandra before 5.0 ignores a statement that changes only `additional_write_policy`.
+ */
 export function alterTable(schema: SessionSchema, option: TableOption): string {
   const changes = RETRY_OPTIONS.includes(option.name)
     ? schema.options.filter(({ name }) => RETRY_OPTIONS.includes(name))
@@ -164,7 +178,7 @@ function assignment({ name, value }: TableOption): string {
   return `${name} = ${literal(value)}`;
 }
 
-/** Breaks the text into lines. */
+/** Formats a text as lines of a CQL comment. */
 function comment(text: string): string {
-  return text.replaceAll(new RegExp(`(.{1,${MAX_COMMENT}})(?: |$)`, 'g'), '-- $1\n');
+  return text.replaceAll(new RegExp(`(.{1,${MAX_COMMENT_COLUMNS}})(?: |$)`, 'g'), '-- $1\n');
 }
