@@ -15,7 +15,10 @@ export class UsageError extends Error {
   override readonly name = 'UsageError';
 }
 
-/** The type `never` makes the compiler name each command that a new store has to be added to. */
+/**
+ * Creates the error for a store that a command does not handle. Because `storage` has the type `never`,
+ * adding a store causes a compiler error in each command that has to be extended.
+ */
 export function unknownStore(command: string, storage: never): UsageError {
   return new UsageError(`'${command}' does not know the storage ${String(storage)}`);
 }

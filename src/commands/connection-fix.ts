@@ -13,9 +13,10 @@ interface ConnectionFix {
   fix: string;
 }
 
+/** Matches the messages for a connection that the node has closed without giving a reason. */
 const CLOSED = /ECONNRESET|EPIPE|Socket was closed|closed the connection/;
 
-/** The order matters: `connectionFix` returns the first entry that matches the error. */
+/** The known connection errors. The order matters: `connectionFix` uses the first entry that matches. */
 const CONNECTION_FIXES: readonly ConnectionFix[] = [
   {
     code: 'several_clusters',

@@ -30,7 +30,7 @@ interface Check {
   run: (settings: Settings, cluster: Promise<Cluster>) => Promise<CheckResult[]> | CheckResult[];
 }
 
-/** In the order of the output. */
+/** All checks, in the order in which their results are printed. */
 const CHECKS: readonly Check[] = [
   { name: 'service', run: checkService },
   { name: 'certificates', run: checkCertificates },

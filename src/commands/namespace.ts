@@ -13,7 +13,11 @@ export function list({ source }: CommandContext): number {
   return ExitCode.ok;
 }
 
-/** Ends all sessions of the named namespaces. */
+/**
+ * Ends all sessions of the named namespaces, and resolves with the exit code.
+ *
+ * @param isConfirmed whether `--yes` was given, so that the operator is not asked
+ */
 export async function empty(
   { source }: CommandContext,
   names: string[],

@@ -49,7 +49,10 @@ export function normalizeArguments(given: string[]): string[] {
   return args.map((text) => text.replace(/^-(?=(config|check-config|hash-key|version|help)(=|$))/, '--'));
 }
 
-/** Has to be called last, because commands inherit `allowExcessArguments` when they are added. */
+/**
+ * Adds the action for a command line without a command. Call this last, because commands that are added later
+ * would inherit `allowExcessArguments`.
+ */
 function addService(program: Command, run: Run, serve: Task): void {
   program
     .helpCommand(true)
@@ -62,7 +65,7 @@ function addService(program: Command, run: Run, serve: Task): void {
     });
 }
 
-/** Commander does not report unknown commands of a program that has an action of its own. */
+/** Refuses an unknown command. Commander does not do that for a program with an action of its own. */
 function checkCommand(program: Command): void {
   const [name] = program.args;
   if (name === undefined) return;

@@ -21,7 +21,10 @@ export async function runCommandLine(args: string[], serve: Task): Promise<numbe
   return program.parseAsync(normalizeArguments(args), { from: 'user' }).then(() => exitCode, reportError);
 }
 
-/** Waits for the output of a command too: process.exit() discards what a slow pipe has not accepted yet. */
+/**
+ * Runs a command, and waits until its output is written. `process.exit()` would discard the output that a
+ * slow pipe has not accepted yet.
+ */
 async function printAll(run: () => Promise<number>): Promise<number> {
   // The reader of a pipe may exit early, as `head` does.
   for (const output of [process.stdout, process.stderr]) output.on('error', () => undefined);
@@ -30,6 +33,7 @@ async function printAll(run: () => Promise<number>): Promise<number> {
   return exitCode;
 }
 
+/** Returns the exit code that shells report for a process that a signal has ended. */
 function exitCodeOf(signal: NodeJS.Signals): number {
   return 128 + constants.signals[signal];
 }

@@ -5,12 +5,15 @@ import { text } from 'node:stream/consumers';
 import { isEveryAddress } from '../config/addresses.js';
 import type { ManagementSettings } from '../config/settings.js';
 
+/** Time limit for a request to the running service, including the body of the response. */
 const TIMEOUT_MS = 5_000;
 
 /** The port has neither refused the request nor answered it. */
 export class NoAnswerError extends Error {}
 
-/** Returns the origin of a port of the service that runs on this machine. */
+/**
+ * Returns the origin, such as `http://127.0.0.1:8081`, of a port of the service that runs on this machine.
+ */
 export function originOf(
   scheme: 'http' | 'https',
   { listen_address, listen_port }: ManagementSettings,
@@ -18,7 +21,10 @@ export function originOf(
   return `${scheme}://${hostOf(listen_address)}:${listen_port}`;
 }
 
-/** Resolves with the body of a page of the service. Rejects with the reason if there is no answer, or an unexpected status. */
+/**
+ * Sends a GET to the service, and resolves with the body. Rejects with NoAnswerError after the timeout, and
+ * with another error if the connection fails or the status is not in `statuses`.
+ */
 export async function requestPage(
   url: string,
   { socketPath, statuses = [200] }: { socketPath?: string; statuses?: number[] } = {},
@@ -39,7 +45,7 @@ export async function requestPage(
   }
 }
 
-/** A service that listens on all addresses also listens on loopback. */
+/** Returns the host of a URL that reaches a `listen_address`. Loopback reaches a service on all addresses. */
 function hostOf(address: string): string {
   if (isEveryAddress(address) || address === 'localhost') return '127.0.0.1';
   return address.includes(':') ? `[${address}]` : address;

@@ -1,6 +1,7 @@
 /**
- * Receives SIGTERM and SIGINT. The first asks the process to stop, the second to hurry. Without a handler a signal would
- * cut requests in flight, and process 1 of a container would ignore it.
+ * Receives SIGTERM and SIGINT, and treats both alike. The first signal that arrives asks the process to stop,
+ * and a second one to stop sooner. Without a handler, a signal would abort the requests in flight, and
+ * process 1 of a container would ignore it.
  */
 export class StopSignals {
   readonly first: Promise<NodeJS.Signals>;

@@ -1,7 +1,7 @@
 import { styleText } from 'node:util';
 import type { CheckResult, Verdict } from '../config/check-result.js';
 
-/** The codes above 1 have the values of sysexits.h. */
+/** The exit codes of all commands. Those above 1 have the values of sysexits.h. */
 export const ExitCode = {
   ok: 0,
   /** The command found faults and printed them. */
@@ -14,6 +14,7 @@ export const ExitCode = {
 } as const;
 
 const COLOURS = { ok: 'green', warn: 'yellow', fail: 'red' } as const;
+/** The ANSI sequence that moves to the start of the line and erases it. */
 const CLEAR_LINE = '\r\x1b[K';
 const INDENT = ' '.repeat(6);
 
@@ -30,7 +31,10 @@ export class Terminal {
     this.isTerminal = output.isTTY === true && environment.TERM !== 'dumb';
   }
 
-  /** `ok|warn|fail  what: found -> fix`. A terminal shows the fix on a line of its own. */
+  /**
+   * Counts a result, and prints it as `verdict  what: found -> fix`. A terminal shows the fix on a line of
+   * its own.
+   */
   report({ verdict, what, found, fix }: CheckResult): void {
     this.counts[verdict]++;
     const head = `${this.styled(COLOURS[verdict], verdict.padEnd(4))}  ${this.styled('bold', what)}: ${found}`;

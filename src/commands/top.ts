@@ -4,6 +4,7 @@ import { type CommandContext, UsageError } from './command-line.js';
 import { originOf, requestPage } from './service-request.js';
 import { ExitCode, Terminal } from './terminal.js';
 
+/** Maximum number of sessions that are listed. */
 const MAX_ROWS = 20;
 
 /** Lists the sessions that are written most, as the running service counted them. */
@@ -35,7 +36,7 @@ function print({ since, hashed_with, writes, bytes, sessions }: Top, terminal: T
   }
 }
 
-/** Fits 80 columns unless the name of a namespace is long. */
+/** Formats a line of the table, which fits 80 columns unless the name of a namespace is long. */
 function row(...[session = '', namespace = '', writes = '', share = '', bytes = '']: string[]): string {
   return `${session.padEnd(22)}${namespace.padEnd(22)}${writes.padStart(11)}${share.padStart(9)}${bytes.padStart(16)}`;
 }

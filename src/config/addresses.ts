@@ -5,7 +5,10 @@ const LABEL = '[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?';
 const NAME = new RegExp(`^(?=.{1,254}$)${LABEL}(?:\\.${LABEL})*\\.?$`);
 const MAX_PORT = 65_535;
 
-/** Refuses names whose last label is a number: those are mistyped IPv4 addresses (RFC 1123 section 2.1). */
+/**
+ * Whether a text is a host name. A name whose last label is a number is refused as a mistyped IPv4 address
+ * (RFC 1123 section 2.1).
+ */
 export function isHostName(text: string): boolean {
   return NAME.test(text) && !/(^|\.)\d+\.?$/.test(text);
 }
@@ -14,7 +17,10 @@ export function isHost(text: string): boolean {
   return isIP(text) !== 0 || isHostName(text);
 }
 
-/** Parses `host`, `host:port` and `[IPv6 address]:port` (RFC 3986 section 3.2.2). */
+/**
+ * Parses `host`, `host:port` and `[IPv6 address]:port` (RFC 3986 section 3.2.2). Returns undefined for any
+ * other text.
+ */
 export function parseHostAndPort(text: string): { host: string; port?: number } | undefined {
   if (isHost(text)) return { host: text };
   const [, bracketed, plain, digits] = /^(?:\[([\da-f:.]+)\]|([^:/[\]]+)):([1-9]\d{0,4})$/i.exec(text) ?? [];
@@ -30,7 +36,10 @@ export function parseSyslogAddress(text: string): { host: string; port: number }
   return isIP(host) && port ? { host, port } : undefined;
 }
 
-/** Accepts `*` as the leftmost label, as certificates do (RFC 6125 section 6.4.3), but only before at least two more labels. */
+/**
+ * Whether a text is a host name, or a wildcard name such as `*.example.org` (RFC 6125 section 6.4.3). At
+ * least two labels have to follow the `*`.
+ */
 export function isCertificateName(text: string): boolean {
   return isHostName(text.replace(/^\*\.(?=.*\.)/, ''));
 }
@@ -56,7 +65,10 @@ export function isEveryAddress(address: string): boolean {
   return address === '0.0.0.0' || address === '::';
 }
 
-/** Refuses the separators of `x-forwarded-client-cert`, with which one name could contain another. */
+/**
+ * Whether a text is a URI that can identify a client. It must not contain the separators of
+ * `x-forwarded-client-cert`, with which one name could contain another.
+ */
 export function isIdentityUri(name: string): boolean {
   return /^[a-z][a-z0-9+.-]*:\/\/[^\s*,;"]+$/.test(name);
 }
@@ -66,16 +78,20 @@ export function isIdentity(name: string): boolean {
   return isHostName(name) || isIdentityUri(name);
 }
 
-/** Accepts `*` only at the end of a URI with a path, so that a pattern never matches several hosts. */
+/**
+ * Whether a text is an identity, or a URI whose path ends in `*`. A `*` elsewhere is refused, so that a
+ * pattern never matches several hosts.
+ */
 export function isIdentityPattern(name: string): boolean {
   return isIdentity(name) || (/:\/\/[^/]+\/.*\*$/.test(name) && isIdentityUri(name.slice(0, -1)));
 }
 
-/** The path of a URI is case-sensitive, a DNS name is not. */
+/** Converts a DNS name to lower case. A URI stays as it is, because its path is case-sensitive. */
 export function normalizeIdentity(identity: string): string {
   return isHostName(identity) ? identity.toLowerCase() : identity;
 }
 
+/** Whether a path is valid as a `base_uri`. The caller has to add the `/` at both ends first. */
 export function isBasePath(path: string): boolean {
   const segments = path.split('/').slice(1, -1);
   return (
@@ -85,6 +101,7 @@ export function isBasePath(path: string): boolean {
   );
 }
 
+/** Whether a text is an HTTP or HTTPS URL without credentials, query and fragment. */
 export function isTracingEndpoint(text: string): boolean {
   return /^https?:\/\/[^\s@?#]+$/.test(text) && URL.canParse(text);
 }

@@ -9,7 +9,7 @@ export const buildInfo = {
 
 export type BuildInfo = Readonly<typeof buildInfo>;
 
-/** Returns the URL of a file by its path from package.json. */
+/** Returns the URL of a file of this package. `file` is relative to the directory of package.json. */
 export function installedFile(file: string): URL {
   return new URL(`../../${file}`, import.meta.url);
 }
@@ -18,7 +18,7 @@ function read(file: string): unknown {
   return JSON.parse(readFileSync(installedFile(file), 'utf8'));
 }
 
-/** `npm run build` writes the file; `nest start` does not. */
+/** Reads the date and host of the build. `npm run build` records them, but `nest start` does not. */
 function readBuild(): { build_date: string; build_host: string } {
   try {
     return read('dist/build.json') as ReturnType<typeof readBuild>;

@@ -3,7 +3,9 @@ export type Verdict = 'ok' | 'warn' | 'fail';
 /** The result of a check of the settings, or of the files and the cluster that they name, and what to do about it. */
 export interface CheckResult {
   verdict: Verdict;
+  /** The subject of the check, such as `tls.cert` or `node 10.0.0.1`. */
   what: string;
+  /** The finding about the subject, such as `expired on 2027-01-31`. */
   found: string;
   /** A shell command, a CQL statement or a sentence. Missing if no advice is known to fit. */
   fix?: string;

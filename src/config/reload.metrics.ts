@@ -2,14 +2,20 @@ import { getOrCreateMetric, getToken, makeGaugeProvider } from '@willsoto/nestjs
 import { register } from 'prom-client';
 import { Settings } from './settings.js';
 
-/** Each module that reloads files lists this provider. They share one gauge, and each sets its own label. */
+/**
+ * Provides the gauge of refused reloads. Each module that reloads files lists this provider. The modules
+ * share one gauge, and each sets its own value of the label `file`.
+ */
 export const reloadRefusedMetric = makeGaugeProvider({
   name: 'kask_reload_refused',
   help: '1 while a changed file cannot be used, and the previous content stays in use',
   labelNames: ['file'],
 });
 
-/** Modules share these gauges like `reloadRefusedMetric`. They are exposed only if `tls` or `cassandra.tls` is set. */
+/**
+ * Provides the gauges for the expiry of TLS files, which modules share like `reloadRefusedMetric`. The gauges
+ * are exposed only if `tls` or `cassandra.tls` is set.
+ */
 export const tlsValidityMetrics = Object.entries({
   kask_tls_expiry_timestamp_seconds:
     'Unix time when the first certificate or revocation list of a file expires',

@@ -12,6 +12,7 @@ import {
   IsWholeNumber,
 } from './reader/schema.js';
 
+/** The syslog facilities that are meant for applications (RFC 5424 section 6.2.1). */
 const FACILITIES = ['user', 'daemon', ...[0, 1, 2, 3, 4, 5, 6, 7].map((n) => `local${n}`)];
 const milliseconds = { max: 600000, unit: 'milliseconds' };
 
@@ -269,9 +270,13 @@ export class Settings {
   shutdown_timeout_ms = 20000;
 }
 
+/** Returns the effect of the setting `authentication`, whose default depends on other settings. */
 export function isAuthenticationRequired({ authentication, authorization, tls }: Settings): boolean {
   return (authentication ?? (authorization || tls?.client_ca ? 'required' : 'none')) === 'required';
 }
 
-/** Share of `shutdown_timeout_ms` for running requests. PendingDeletesService needs up to a quarter afterwards, even if a client stalls. */
+/**
+ * The share of `shutdown_timeout_ms` in which running requests may finish. The rest is reserved, because
+ * PendingDeletesService needs up to a quarter of the time afterwards, even if a client stalls.
+ */
 export const DRAIN_SHARE = 0.7;

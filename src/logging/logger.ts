@@ -42,7 +42,10 @@ export class LogOutputs implements DestinationStream {
     this.syslog?.write(line, this.lastLevel);
   }
 
-  /** Has to be called before the process exits. Standard output needs no call. */
+  /**
+   * Waits until the remaining lines are handed to the syslog socket. Call this before the process exits.
+   * Standard output flushes itself at the exit.
+   */
   async end(): Promise<void> {
     await this.syslog?.end();
   }
@@ -62,7 +65,7 @@ export function createLogger(
   return pino(options, destination);
 }
 
-/** These parts of Nest log each module and route when the service starts. */
+/** Matches the parts of Nest that log each module and route when the service starts. */
 const START_CONTEXTS = /^(NestFactory|InstanceLoader|RoutesResolver|RouterExplorer|NestApplication)$/;
 
 /** Writes the lines of Nest's `Logger`. Those about the start of Nest itself get level debug. */

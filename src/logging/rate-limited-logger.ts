@@ -2,7 +2,10 @@ import type { Logger } from 'pino';
 
 const MAX_LINES_PER_SECOND = 50;
 
-/** Logs lines that clients can cause: 50 a second, and then how many more there were. */
+/**
+ * Limits the log lines that clients can cause, so that a client cannot flood the log. Logs the first 50 lines
+ * of a second, and at its end the number of suppressed lines.
+ */
 export class RateLimitedLogger {
   private logged = 0;
   private suppressed = 0;

@@ -7,7 +7,11 @@ import { FileWatch } from '../config/files/file-watch.js';
 import { readLogSecret } from '../config/files/key-files.js';
 import { Settings } from '../config/settings.js';
 
+/** Number of hexadecimal digits that identify the secret. */
 const ID_DIGITS = 4;
+/**
+ * Number of hexadecimal digits that identify a session. It has to stay far below all 64: see `LogKey.digits`.
+ */
 const HASH_DIGITS = 16;
 
 /** Turns session keys into hashes that logs may show. Only an operator with the secret can find a session by its hash. */
@@ -22,6 +26,7 @@ export class LogKey {
     this.id = this.digits('\0id', ID_DIGITS);
   }
 
+  /** Returns the id of the secret and the hash of the key, such as `3fa1-0c5d9e27b8a4f613`. */
   hash(sessionKey: string): string {
     return `${this.id}-${this.digits(sessionKey, HASH_DIGITS)}`;
   }
@@ -59,7 +64,10 @@ export class SessionHashService implements OnApplicationShutdown {
     return this.key?.id;
   }
 
-  /** Returns undefined without `log_key_file`, and for the empty key of a request that names no session. */
+  /**
+   * Returns the hash that logs and traces may show for a session key. Returns undefined without
+   * `log_key_file`, and for the empty key of a request that names no session.
+   */
   of(sessionKey: string): string | undefined {
     return sessionKey === '' ? undefined : this.key?.hash(sessionKey);
   }

@@ -4,6 +4,7 @@ import { isatty } from 'node:tty';
 
 /** Maximum size of the lines that wait for a slow reader. Further lines are dropped. */
 const MAX_WAITING_BYTES = 256 * 1024;
+/** Time between attempts to write to a full pipe or terminal. */
 const RETRY_MS = 20;
 /** How long the process waits at its end for a slow reader. */
 const EXIT_TIMEOUT_MS = 500;
@@ -49,7 +50,10 @@ export class StandardOutput {
     }
   }
 
-  /** Drops the waiting lines, except for a newline that ends an incomplete line: the next line has to start a new one. */
+  /**
+   * Drops the waiting lines. If a line was written in part, keeps a newline, so that the next log line is not
+   * appended to that fragment.
+   */
   private drop(): void {
     const lines = this.waiting.toString('latin1').replace(/^\n/, '').split('\n').length - 1;
     this.dropped += lines;
@@ -65,7 +69,10 @@ export class StandardOutput {
   }
 }
 
-/** An inherited pipe or terminal blocks the process while it is full. Returns a descriptor that does not. */
+/**
+ * Returns a non-blocking descriptor for the same output, if possible. An inherited pipe or terminal would
+ * block the process while it is full.
+ */
 function nonBlocking(fd: number): number {
   try {
     // A terminal is opened again, because the shell shares the mode of the inherited descriptor.

@@ -15,9 +15,13 @@ const MAX_WAITING_BYTES = 1024 * 1024;
  * pino-socket does not fit: it stops for good after a refused datagram, and queues without a limit for TCP.
  */
 export class SyslogOutput {
+  /** Number of lines that are known to be lost. */
   dropped = 0;
   private readonly daemon: { host: string; port: number };
   private readonly facility: number;
+  /**
+   * The header fields HOSTNAME, APP-NAME, PROCID and MSGID, and empty structured data (RFC 5424 section 6).
+   */
   private readonly origin: string;
   private socket: Promise<Socket> | undefined;
 
@@ -31,7 +35,11 @@ export class SyslogOutput {
     this.origin = `${toAscii(hostname(), 255)} ${toAscii(serviceName, 48)} ${process.pid} - -`;
   }
 
-  /** @param level the level of the line, as a number of pino */
+  /**
+   * Sends a line without waiting. A failure is counted in `dropped` and passed to `onError`.
+   *
+   * @param level the numeric level of pino, from 10 (trace) to 60 (fatal)
+   */
   write(line: string, level: number): void {
     const priority = this.facility * 8 + SEVERITIES[level]!;
     const message = `<${priority}>1 ${new Date().toISOString()} ${this.origin} ${line.trimEnd()}`;
@@ -52,7 +60,10 @@ export class SyslogOutput {
     });
   }
 
-  /** Only a connected socket reports refusals. Connecting fails while there is no route, and the next line tries again. */
+  /**
+   * Creates a connected UDP socket, because only a connected one reports refused datagrams. Connecting fails
+   * while there is no route to the daemon, and is tried again for the next log line.
+   */
   private async connect(): Promise<Socket> {
     const { host, port } = this.daemon;
     const socket = createSocket(isIPv6(host) ? 'udp6' : 'udp4').unref();

@@ -5,9 +5,15 @@ import { certificatesIn, isBundle, type Validity, parseValidity } from '../../co
 import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
 
 const DAY_MS = 86_400_000;
+/**
+ * The earliest warning before a certificate expires. The alert KaskCertificateExpires has the same threshold.
+ */
 const WARNING_MS = 9 * DAY_MS;
 
-/** Checks the dates. The check of the configuration covers unreadable files, and keys that do not match. */
+/**
+ * Checks the dates of the configured certificates. Loading the settings has already refused unreadable files,
+ * and keys that do not match.
+ */
 export function checkCertificates({ tls, cassandra, storage }: Settings): CheckResult[] {
   const toNodes = storage === 'cassandra' ? cassandra.tls : undefined;
   const nodeAuthorities = verifiesNodes(cassandra) ? toNodes?.ca : undefined;
@@ -19,7 +25,12 @@ export function checkCertificates({ tls, cassandra, storage }: Settings): CheckR
   ];
 }
 
-/** Warns when the alert KaskCertificateExpires fires: in the last quarter of the lifetime, and at most nine days ahead. */
+/**
+ * Fails a certificate that is not valid now. Warns if less than nine days and less than a quarter of its
+ * lifetime are left, as the alert KaskCertificateExpires does.
+ *
+ * @param names the names in the certificate, for the output
+ */
 export function checkExpiry(what: string, names: string, { from, to }: Validity): CheckResult {
   if (from > Date.now()) {
     const found = `${names}, not valid before ${new Date(from).toISOString()}`;

@@ -29,7 +29,9 @@ import { withTimeout } from '../../modules/storage/storage-timeout.js';
 import { ignoredAddressWarning } from '../cassandra-error.js';
 import { connectionFix } from '../connection-fix.js';
 
+/** Time limit for connecting to the cluster and reading its whole state. */
 const READ_TIMEOUT_MS = 10_000;
+/** Time limit for one query about the clock or the settings of a node. */
 const NODE_TIMEOUT_MS = 2_000;
 /** How often the clock of each node is read. The first reading is slow, because its code is not compiled yet. */
 const CLOCK_READINGS = 3;
@@ -46,6 +48,10 @@ export interface Cluster extends Partial<Omit<OperatorCluster, 'client'>> {
   error?: unknown;
 }
 
+/**
+ * Reads the state of the cluster once for all checks. A failure or timeout is returned in `error`, not
+ * thrown.
+ */
 export async function readCluster(settings: Settings): Promise<Cluster> {
   const { cassandra } = settings;
   const { local_dc } = cassandra;
@@ -76,6 +82,10 @@ async function commitLogSyncOf(client: Client, host: Host): Promise<string | und
   return result?.first()?.value as string | undefined;
 }
 
+/**
+ * Reports a cluster that cannot be read, a missing `cassandra.cluster_name`, contact points that are all in
+ * one datacenter, and addresses that Kask ignores.
+ */
 export async function checkCluster(
   { cassandra }: Settings,
   cluster: Promise<Cluster>,
@@ -89,7 +99,10 @@ export async function checkCluster(
   return [result, ...checkHosts(cassandra, await cluster), ...ignored.map(ignoredAddressWarning)];
 }
 
-/** Leaves out a datacenter without replicas, such as one for analytics, as the service does. */
+/**
+ * Returns the datacenters that have replicas of sessions. The service ignores other datacenters too, such as
+ * one for analytics.
+ */
 export function datacentersWithSessions({ nodes, keyspaces }: LiveSchema): string[] {
   // `schema apply` will create replicas in every datacenter.
   if (keyspaces.size === 0) return listDatacenters(nodes);
@@ -98,7 +111,10 @@ export function datacentersWithSessions({ nodes, keyspaces }: LiveSchema): strin
   );
 }
 
-/** A new process knows only `cassandra.hosts`, so these nodes must not all fail with one datacenter. */
+/**
+ * Warns if all of `cassandra.hosts` are in one datacenter. A new process knows only these nodes, so it cannot
+ * serve while that datacenter is down.
+ */
 function checkHosts(
   cassandra: Settings['cassandra'],
   { schema, contactDatacenters = [] }: Cluster,
@@ -111,7 +127,9 @@ function checkHosts(
   return [warn('cassandra.hosts', found, `append a node of ${others.join(' or ')}`)];
 }
 
-/** Reports the results of `kask schema check`, with all table options in one. */
+/**
+ * Reports the results of `kask schema check`, with all findings about table options merged into one warning.
+ */
 export async function schemaSummary(settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
   const { schema: live } = await cluster;
   if (!live) return [];
@@ -127,6 +145,7 @@ export async function schemaSummary(settings: Settings, cluster: Promise<Cluster
   ];
 }
 
+/** Compares the clock of this machine with those of the local nodes, by the thresholds of the service. */
 export async function checkClock(_settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
   const { schema, offsetMs } = await cluster;
   if (!schema) return [];
@@ -138,7 +157,10 @@ export async function checkClock(_settings: Settings, cluster: Promise<Cluster>)
   return [(state === 'warning' ? warn : fail)('clock', found, fix)];
 }
 
-/** With `periodic`, a node acknowledges a delete before it is on disk. */
+/**
+ * Warns unless all local nodes sync their commit log before they acknowledge a write. With `commitlog_sync:
+ * periodic`, a node that crashes loses its last deletes.
+ */
 export async function checkCommitLog(_settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
   const { commitLogSyncs: modes = [] } = await cluster;
   if (modes.length === 0) return [];

@@ -14,6 +14,7 @@ import { connectionFix } from '../connection-fix.js';
 import { checkExpiry } from './certificates.js';
 import type { Cluster } from './cluster.js';
 
+/** Time limit for connecting and logging in to one node. */
 const LOGIN_MS = 5_000;
 const NOT_A_NODE = 'correct cassandra.hosts; never start a removed node with its old data';
 
@@ -21,7 +22,10 @@ const NOT_A_NODE = 'correct cassandra.hosts; never start a removed node with its
 export interface Login {
   address: string;
   error?: unknown;
-  /** Node.js hands over the certificate of the node only if `cassandra.tls.ca` confirms it. */
+  /**
+   * The certificate of the node. Node.js provides it only if an authority in `cassandra.tls.ca` has signed
+   * it.
+   */
   certificate?: PeerCertificate;
 }
 
@@ -51,7 +55,10 @@ export async function findNodes(cassandra: CassandraSettings, { schema, ignored 
   return { addresses: [...addresses], unresolved };
 }
 
-/** Connects to a node, and disconnects again. `mustVerify` overrides `enable_host_verification: false`. */
+/**
+ * Connects to a node, and disconnects again. A failure to connect is returned in `error`, not thrown.
+ * `mustVerify` overrides `enable_host_verification: false`.
+ */
 export async function logIn(
   address: string,
   cassandra: CassandraSettings,

@@ -4,7 +4,10 @@ import { listDatacenters } from '../../modules/storage/cassandra/connection/loca
 import { RECOMMENDED_REPLICAS } from '../../modules/storage/cassandra/schema/schema-checks.js';
 import type { Cluster } from './cluster.js';
 
-/** Contains no statement to copy, because a new replica denies every role until it is repaired. */
+/**
+ * The advice for too few replicas of `system_auth`. It contains no statement to copy, because a new replica
+ * denies every role until it is repaired.
+ */
 const FIX = 'follow docs/run/install.md#replicate-the-roles; ALTER KEYSPACE alone can lock out all roles';
 const REMOVE = 'follow docs/run/backup-and-restore.md#the-datacenter-does-not-come-back';
 

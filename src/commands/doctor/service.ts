@@ -20,8 +20,12 @@ const FAILOVER: Record<FailoverState, CheckResult> = {
   remote: warn('failover', 'remote: a fallback to another datacenter is in use', SEE_OUTAGE),
 };
 
-/** A few second reads fail in every outage. */
+/**
+ * The number of failed second reads (docs/change/failover.md) up to which doctor does not warn. A few fail in
+ * every outage.
+ */
 const USUAL_FAILED_SECOND_READS = 20;
+/** Time between the two readings of the metrics that show whether second reads still fail. */
 const WATCH_MS = 2_000;
 
 /** The part of `/healthz/ready` that says why a process is not ready. */
@@ -64,7 +68,10 @@ export async function checkService(settings: Settings): Promise<CheckResult[]> {
   }
 }
 
-/** A depooled process is only a warning, because the steps after an outage run doctor before `kask pool`. */
+/**
+ * Reports why the process is not ready. A depooled process is only a warning, because the steps after an
+ * outage run doctor before `kask pool`.
+ */
 function checkReadiness({ error: { service, storage } }: Readiness): CheckResult[] {
   const results: CheckResult[] = [];
   const fix = service?.reason === 'depooled' ? 'run kask pool when it should get requests again' : undefined;
@@ -73,7 +80,10 @@ function checkReadiness({ error: { service, storage } }: Readiness): CheckResult
   return results.length > 0 ? results : [ok('service', 'ready')];
 }
 
-/** Only a process with `storage: cassandra` has these metrics. */
+/**
+ * Reports the failover state and the pending deletes. Only a process with `storage: cassandra` has these
+ * metrics.
+ */
 function checkMetrics(metrics: string): CheckResult[] {
   const state = /^kask_cassandra_failover_state{state="(\w+)"} 1$/m.exec(metrics)?.[1];
   if (state === undefined) return [];

@@ -21,15 +21,21 @@ import { storageTimeoutMs } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
 import { type Cluster, datacentersWithSessions } from './cluster.js';
 
-/** The key of the test row is one byte longer than a session key can be, so that no client can access that row. */
+/**
+ * Size of the test row's key: one byte more than a session key can have, so that no client can access the
+ * row.
+ */
 const KEY_BYTES = 1_025;
-/** The test row expires after this time, so that it does not stay in the table if its delete fails. */
+/** TTL of the test row, so that the row does not stay in the table if its delete fails. */
 const TTL_SECONDS = 60;
 /** How often each statement is executed. The median duration is reported, because the first attempt is slow. */
 const ATTEMPTS = 5;
 const SEE_REASONS = 'see docs/run/cassandra.md#what-failures-look-like';
 
-/** The statements of sessions, and durations above which users notice them. */
+/**
+ * The operations that are tried, in this order. A duration above `slowMs` is a warning, because users notice
+ * it.
+ */
 const OPERATIONS = [
   { what: 'write at LOCAL_QUORUM', statement: 'set', permission: 'MODIFY', slowMs: 100 },
   { what: 'read at LOCAL_QUORUM', statement: 'get', permission: 'SELECT', slowMs: 20 },
@@ -68,6 +74,7 @@ export async function checkSessions(settings: Settings, cluster: Promise<Cluster
   }
 }
 
+/** The key of a test row, and the coordinators in one datacenter through which the row is accessed. */
 interface Trial {
   datacenter: string;
   coordinators: Coordinators;
@@ -130,7 +137,10 @@ function describeError(error: unknown): string {
   return error instanceof StorageError ? describeProbeError(error) : explain(error);
 }
 
-/** The message of Cassandra decides, because its error codes each have several causes. */
+/**
+ * Returns the advice for a failed operation. It is chosen by Cassandra's message, because each error code has
+ * several causes.
+ */
 function fixOf(
   found: string,
   tables: readonly Table[],
@@ -148,7 +158,7 @@ function fixOf(
     .join(' ');
 }
 
-/** Returns the median duration in milliseconds. */
+/** Executes a statement ATTEMPTS times, and returns the median duration in milliseconds. */
 async function measure(
   { statement }: Pick<Operation, 'statement'>,
   { statements }: Table,

@@ -5,11 +5,14 @@ import type { OperatorCluster } from '../../modules/storage/cassandra/connection
 import { listLiveNodes } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { parseTable, qualified } from '../../modules/storage/cassandra/statements.js';
 
-/** Longer than `truncate_request_timeout` of Cassandra, which is a minute by default. */
+/**
+ * How long the command waits for a TRUNCATE. It is longer than Cassandra's own `truncate_request_timeout`,
+ * which is a minute by default.
+ */
 const TRUNCATE_MS = 600_000;
 const TRUNCATE_ERROR: number = types.responseErrorCodes.truncateError;
 
-/** The tables of a cluster. */
+/** Empties tables of a Cassandra cluster, for `kask namespace empty`. */
 export class CassandraTables {
   constructor(private readonly cluster: OperatorCluster) {}
 
@@ -20,7 +23,10 @@ export class CassandraTables {
     return `on ${nodes.length} nodes of the cluster "${name}" in ${new Intl.ListFormat('en').format(datacenters)}`;
   }
 
-  /** Cassandra refuses this while a node is down, because that node would keep its sessions. */
+  /**
+   * Truncates a table, given as `keyspace.table`. Returns a failure if Cassandra cannot truncate it, as
+   * happens while a node is down, because that node would keep its sessions. Throws other errors.
+   */
   async empty(table: string): Promise<CheckResult | void> {
     const options = { readTimeout: TRUNCATE_MS, isIdempotent: false };
     try {

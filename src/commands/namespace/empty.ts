@@ -16,15 +16,23 @@ interface Context {
   isConfirmed: boolean;
 }
 
-/** Where the sessions are. */
+/** The operations that this command needs from a store. */
 interface Tables {
-  /** Says where a table is, so that the operator can recognize the wrong store. */
+  /**
+   * Returns the location or size of a table, so that the operator can recognize the wrong store before
+   * confirming.
+   */
   describe(table: string): string;
   /** Deletes all sessions of a table. Returns a result with the reason if the table could not be emptied. */
   empty(table: string): Promise<CheckResult | void>;
 }
 
-/** Ends all sessions of namespaces, unless that would end sessions of others too. */
+/**
+ * Ends all sessions of the named namespaces, unless that would end sessions of other namespaces too. Resolves
+ * with the exit code.
+ *
+ * @throws UsageError if a name is unknown, none is given, or a confirmation is needed without a terminal
+ */
 export async function emptyNamespaces(names: readonly string[], context: Context): Promise<number> {
   const { settings, terminal, isConfirmed } = context;
   const namespaces = resolveNamespaces(settings);

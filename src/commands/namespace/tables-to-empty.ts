@@ -10,7 +10,10 @@ export function tablesToEmpty(namespaces: readonly Location[]): string[] {
   return [...new Set([...previous, ...namespaces.map(({ table }) => table)])];
 }
 
-/** Returns the first table of a namespace that has sessions of others too, and what to do instead of emptying it. */
+/**
+ * Checks whether a namespace shares its current or previous table with one of `others`. Returns a failure
+ * with advice for the first shared table, or undefined if emptying the tables affects no other namespace.
+ */
 export function sharedTable(namespace: Location, others: readonly Location[]): CheckResult | undefined {
   for (const { setting, table } of placesOf(namespace)) {
     const sharing = others.flatMap(({ name, ...other }) => {

@@ -1,6 +1,8 @@
 import { statSync } from 'node:fs';
 
-/** Polling notices when Kubernetes replaces a symbolic link, which inotify does not. */
+/**
+ * How often the files are polled. Unlike inotify, polling notices when Kubernetes replaces a symbolic link.
+ */
 const INTERVAL_MS = 1_000;
 
 /**
@@ -8,6 +10,7 @@ const INTERVAL_MS = 1_000;
  * This class is not a provider, because the configuration file is read, and so has to be watched, before Nest starts.
  */
 export class FileWatch {
+  /** The versions of the files at the last call of `onChange`, or else at construction. */
   private reported: string;
   private timer: NodeJS.Timeout | undefined;
 
@@ -15,7 +18,10 @@ export class FileWatch {
     this.reported = files.map(versionOf).join();
   }
 
-  /** Calls back after a change, once the files have been stable for a second: a certificate and its key change one by one. */
+  /**
+   * Starts polling, and calls `onChange` after each change. The call waits until the files have been stable
+   * for a second, because related files, such as a certificate and its key, are replaced one after the other.
+   */
   follow(onChange: () => void): void {
     if (this.files.length === 0) return;
     let previous = this.reported;
@@ -34,6 +40,7 @@ export class FileWatch {
   }
 }
 
+/** Returns a text that changes whenever the file changes; it is empty if the file cannot be found. */
 function versionOf(file: string): string {
   try {
     // Unlike mtime, ctime also changes when an operator corrects the owner or the mode.

@@ -6,6 +6,7 @@ export class FileReadFailure {
   constructor(readonly reason: string) {}
 }
 
+/** Reads a UTF-8 file. Returns a failure instead of throwing. */
 export function readText(file: string): string | FileReadFailure {
   try {
     return new TextDecoder('utf-8', { fatal: true }).decode(readFileSync(file));
@@ -36,6 +37,7 @@ export function processLimit(resource: 'open files' | 'address space'): number |
   return limit === undefined ? undefined : Number(limit);
 }
 
+/** Returns the code of a Node.js error, such as `ENOENT`. Unlike the message, the code contains no path. */
 export function errorCode(error: unknown): string {
   return (error as NodeJS.ErrnoException).code ?? 'unknown error';
 }

@@ -2,10 +2,11 @@ import { createSecretKey, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { errorCode, readText, FileReadFailure } from './files.js';
 
-/** Size of a SHA-256 digest. A shorter secret can be guessed, and a longer one is no stronger. */
+/** Minimum size of the log secret. It is the size of a SHA-256 digest, so a longer secret is no stronger. */
 const SECRET_BYTES = 32;
+/** Matches the base64 of exactly 32 bytes. */
 const BASE64_SECRET = /^[A-Za-z0-9+/]{43}=$/;
-/** The beginnings of the secrets in docs/run/encryption.md. */
+/** Matches the sample secrets in docs/run/encryption.md, which are public and therefore refused. */
 const SAMPLE_SECRET = /^(GZDHyWCWKUbV|7xUK6PMGGIw9)/;
 const KEY_LINE = /^(value|row) ([\w.-]{1,32}): *(\S+)$/;
 const LOST_LINE = /^lost: *([0-9a-f]{16})$/;
@@ -37,6 +38,7 @@ interface KeyLine extends NamedSecret {
   kind: string;
 }
 
+/** Reads and parses a key file. An unreadable file is returned as a fault, not thrown. */
 export function readEncryptionKeys(file: string): KeyFile<EncryptionSecrets> {
   const text = readText(file);
   return text instanceof FileReadFailure
@@ -63,6 +65,10 @@ export function readLogSecret(file: string): KeyFile<Buffer> {
   }
 }
 
+/**
+ * Parses the text of a key file (docs/run/encryption.md). It has one `row NAME: SECRET` line, at least one
+ * `value NAME: SECRET` line, and any number of `lost: ID` lines. Empty lines and `#` comments are ignored.
+ */
 export function parseEncryptionKeys(text: string): KeyFile<EncryptionSecrets> {
   const faults: string[] = [];
   const lines: KeyLine[] = [];
@@ -88,6 +94,7 @@ export function parseEncryptionKeys(text: string): KeyFile<EncryptionSecrets> {
   return { keys: { values, row: rows[0]!, lost }, faults };
 }
 
+/** Returns the content of a line, or the message of its fault as a string. */
 function parseKeyLine(line: string, number: number): KeyLine | { lostId: string } | string {
   const [, lostId] = LOST_LINE.exec(line) ?? [];
   if (lostId) return { lostId };
@@ -100,7 +107,10 @@ function parseKeyLine(line: string, number: number): KeyLine | { lostId: string 
   return { number, kind, name, secret: createSecretKey(Buffer.from(secret, 'base64')) };
 }
 
-/** A secret must not serve two purposes, and a name must not mean two secrets. */
+/**
+ * Returns a fault for a secret or name that an earlier line has too. A secret must not serve two purposes,
+ * and a name must not mean two secrets.
+ */
 function duplicatesOf(line: KeyLine, earlier: readonly KeyLine[]): string[] {
   const faults: string[] = [];
   const sameSecret = earlier.find(({ secret }) => secret.equals(line.secret));

@@ -1,4 +1,10 @@
-/** A pattern of session keys, in which `*` stands for any text. Takes linear time for any key, unlike a regular expression. */
+/**
+ * A pattern of session keys, in which `*` stands for any text.
+ *
+ * The pattern is split at each `*`. A key matches if it begins with the first part, ends with the last part,
+ * and contains the other parts in order between them. Clients choose the keys, so matching must be quick for
+ * any key: unlike a regular expression, this search never backtracks.
+ */
 export class KeyPattern {
   private readonly start: string;
   private readonly middle: readonly string[];
@@ -25,7 +31,11 @@ export class KeyPattern {
     return position <= key.length - end.length;
   }
 
-  /** Sorts the more specific pattern first: one without `*`, then by the longer start, the longer end, and the longer text between. */
+  /**
+   * Returns a negative number if this pattern is more specific than the other, as `Array.sort` expects. A
+   * pattern without `*` is the most specific. Then the longer start wins, then the longer end, and then the
+   * longer text between them.
+   */
   compare(other: KeyPattern): number {
     return (
       Number(this.end !== undefined) - Number(other.end !== undefined) ||
@@ -41,7 +51,10 @@ export class KeyPattern {
   }
 }
 
-/** Refuses a text such as `enwiki:`, which is meant as a prefix but would match a single key. */
+/**
+ * The format of settings that list key patterns. It refuses a text such as `enwiki:`, which is meant as a
+ * prefix but would match a single key.
+ */
 export const keyPatterns = {
   expected: 'a list of patterns, in which `*` matches any text: `enwiki:*`, not `enwiki:`',
   accepts: (text: string) => text.includes('*') || /[^:/._-]$/.test(text),

@@ -5,12 +5,17 @@ import type { NamespaceSettings } from '../sections/namespace-settings.js';
 import { type NamespaceConfig, resolveNamespaces, OTHER_NAMESPACE } from './namespaces.js';
 import type { Settings } from '../settings.js';
 
-/** Each namespace adds time series to several metrics, and patterns to match in every request. */
+/**
+ * Maximum number of namespaces besides `other`. Each one adds time series to several metrics, and patterns to
+ * match in every request.
+ */
 const MAX_NAMESPACES = 32;
-/** Settings that are compared with each other. */
+/** Matches the paths of the settings that the checks in this file compare with each other. */
 const COMPARED =
   /^(base_uri|default_ttl|max_ttl|cassandra\.(keyspace|table)|encryption|previous|namespaces)\b/;
-/** The settings of `other`, which are those of the service. */
+/**
+ * The settings that the namespace `other` cannot have, each with the top-level setting that applies instead.
+ */
 const SETTINGS_OF_OTHER = {
   base_uri: 'base_uri',
   table: 'cassandra.table',
@@ -78,7 +83,7 @@ function checkClients({ authorization }: Settings, all: NamespaceConfig[], repor
       );
 }
 
-/** Every key below a path needs exactly one namespace. */
+/** Checks that every key below a base URI belongs to exactly one namespace. */
 function checkPath(base_uri: string, all: NamespaceConfig[], report: ValidationReport): void {
   const below = all.filter((each) => each.base_uri === base_uri);
   const [rest, secondRest] = below.filter(({ keys }) => !keys);
@@ -106,7 +111,11 @@ function checkPath(base_uri: string, all: NamespaceConfig[], report: ValidationR
     );
 }
 
-/** @param earlier the namespaces before this one, so that each conflict is reported once */
+/**
+ * Refuses patterns of two namespaces that can match the same key and are equally specific.
+ *
+ * @param earlier the namespaces before this one, so that each conflict is reported once
+ */
 function checkPatterns(
   { name, base_uri, keys = [] }: NamespaceConfig,
   earlier: NamespaceConfig[],
@@ -126,7 +135,11 @@ function checkPatterns(
     }
 }
 
-/** @param later the namespaces after this one, so that each conflict is reported once */
+/**
+ * Refuses a table that is shared by namespaces with different base URIs or key files.
+ *
+ * @param later the namespaces after this one, so that each conflict is reported once
+ */
 function checkTable(namespace: NamespaceConfig, later: NamespaceConfig[], report: ValidationReport): void {
   const { table } = namespace;
   for (const other of later) {
@@ -165,6 +178,7 @@ function checkKeyspaces({ cassandra, previous, namespaces = {} }: Settings, repo
       );
 }
 
+/** Checks that `previous` differs from the current place, and that the move harms no other namespace. */
 function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], report: ValidationReport): void {
   const { table, key_file, previous } = namespace;
   if (!previous) return;
@@ -201,6 +215,10 @@ function reasonAgainstPaths(one: NamespaceConfig, two: NamespaceConfig): string 
   return `another table, because ${one.base_uri} would read, overwrite and delete the sessions of ${two.base_uri}`;
 }
 
+/**
+ * Returns what the operator has to change before a namespace can move out of the table of `owner`, or
+ * undefined if the move is safe.
+ */
 function reasonAgainstMove({ name, previous }: NamespaceConfig, owner: NamespaceConfig): string | undefined {
   if (owner.previous) return `a later move, because the sessions of ${owner.name} still move`;
   if (name === OTHER_NAMESPACE)
@@ -208,7 +226,10 @@ function reasonAgainstMove({ name, previous }: NamespaceConfig, owner: Namespace
   return owner.key_file === previous?.key_file ? undefined : `the key_file of ${owner.name}`;
 }
 
-/** Returns the path of a setting that says where the sessions of a namespace are. */
+/**
+ * Returns the path of a namespace's setting for messages, such as `namespaces.users.table`. For `other`,
+ * returns the path of the top-level setting, such as `cassandra.table`.
+ */
 export function settingOf({ name }: Pick<NamespaceConfig, 'name'>, setting: PlaceSetting): string {
   return name === OTHER_NAMESPACE ? SETTINGS_OF_OTHER[setting] : `namespaces.${name}.${setting}`;
 }

@@ -5,7 +5,7 @@ import type { Settings } from '../settings.js';
 /** The namespace of all sessions that are in no other one. */
 export const OTHER_NAMESPACE = 'other';
 
-/** Where sessions are stored. */
+/** A place: the table in which sessions are stored, and the key file that encrypts them. */
 export interface PlaceConfig {
   /** The keyspace and the table, with a dot between them. */
   readonly table: string;
@@ -13,7 +13,7 @@ export interface PlaceConfig {
   readonly key_file: string;
 }
 
-/** A namespace with all its settings. */
+/** A namespace with all its settings, including those that it inherits from the service. */
 export interface NamespaceConfig
   extends PlaceConfig, Omit<NamespaceSettings, 'table' | 'key_file' | 'previous'> {
   readonly name: string;
@@ -43,8 +43,9 @@ export function resolveNamespaces(settings: Settings): NamespaceConfig[] {
 export type NamespaceFinder = (baseUri: string, key: string) => NamespaceConfig | undefined;
 
 /**
- * The most specific matching pattern decides the namespace of a key. The order of the namespaces in the file must not matter,
- * because Helm and other tools sort YAML maps.
+ * Creates a function that finds the namespace of a session. The most specific matching pattern decides. If
+ * none matches, the session belongs to the namespace without `keys`. The order of the namespaces in the file
+ * must not matter, because Helm and other tools sort YAML maps.
  */
 export function namespaceFinder(namespaces: readonly NamespaceConfig[]): NamespaceFinder {
   const patterns = namespaces
@@ -72,7 +73,10 @@ function placesOf(
   return { table, key_file, previous: { ...before, until } };
 }
 
-/** A move of all sessions to another table or key file does not affect namespaces that have their own. */
+/**
+ * Returns the part of the top-level `previous` that applies to a namespace. A move of all sessions to another
+ * table does not affect a namespace with its own table, and likewise for key files.
+ */
 function inheritedPrevious(own: NamespaceSettings, { previous }: Settings): PreviousSettings | undefined {
   if (!previous || !(own.table || own.key_file)) return previous;
   const table = own.table ? undefined : previous.table;
@@ -80,12 +84,12 @@ function inheritedPrevious(own: NamespaceSettings, { previous }: Settings): Prev
   return (table ?? key_file) ? { table, key_file, until: previous.until } : undefined;
 }
 
-/** Returns the table with the sessions of `other`. */
+/** Returns the table of the namespace `other`, as `keyspace.table`. */
 export function defaultTable({ cassandra: { keyspace, table } }: Settings): string {
   return `${keyspace}.${table}`;
 }
 
-/** Returns every table with sessions, the default one first. */
+/** Returns each current and previous table once, as `keyspace.table`. The default table comes first. */
 export function listTables(settings: Settings): string[] {
   const tables = resolveNamespaces(settings).flatMap(({ table, previous }) => [
     table,

@@ -17,7 +17,11 @@ const OPEN_TO_ALL =
 const NO_IDENTITY =
   'authentication: required, but no client can identify itself, because tls.client_auth is none and the service does not listen on loopback or a Unix socket: every request will be refused with 401';
 
-/** Checks what depends on several settings or on files. A setting that is invalid on its own is undefined here. */
+/**
+ * Checks the rules that involve several settings or files. A setting that is invalid on its own is undefined
+ * here. Also changes `settings`: it normalizes `cassandra.hosts` and `cassandra.port`, and may raise
+ * `max_ttl`.
+ */
 export function checkSettings(settings: Settings, report: ValidationReport): void {
   separatePorts(settings, report);
   checkTtls(settings, report);
@@ -41,7 +45,10 @@ function separatePorts({ cassandra }: Settings, report: ValidationReport): void 
   cassandra.port = ports[0] ?? cassandra.port;
 }
 
-/** Raises `max_ttl` unless it is set: files of the Go service have a `default_ttl` only. */
+/**
+ * Checks that `max_ttl` is at least `default_ttl`. If `max_ttl` is not set, it is raised instead, because
+ * configuration files of the Go service have only a `default_ttl`.
+ */
 function checkTtls(settings: Settings, report: ValidationReport): void {
   const { default_ttl, max_ttl } = settings;
   if (!report.written.has('max_ttl')) settings.max_ttl = Math.max(default_ttl, max_ttl);
@@ -117,14 +124,19 @@ function checkKeyFile(
     report.warn(path, `is ${quote(file)}, which every user of this machine can read`);
 }
 
-/** Does not create the directory: the store does that when it opens. */
+/**
+ * Checks that `embedded.path` can be written to or created. The store creates the directory when it opens.
+ */
 function checkEmbeddedDirectory({ storage, embedded: { path } }: Settings, report: ValidationReport): void {
   const reason = storage === 'embedded' && path ? whyUnwritable(resolve(path)) : undefined;
   const expected = 'the path of a directory on a local disk that this process can write to or create';
   if (reason) report.fault('embedded.path', `is ${quote(path)}, which ${reason}`, expected);
 }
 
-/** LMDB crashes the process if it cannot map its file. The map has 64 GiB, and Node.js reserves tens of GiB itself. */
+/**
+ * Requires 128 GiB of address space for the embedded store, because LMDB crashes the process if it cannot map
+ * its file. The map takes 64 GiB, and Node.js reserves tens of GiB itself.
+ */
 function checkAddressSpace({ storage }: Settings, report: ValidationReport): void {
   if (storage !== 'embedded' || (processLimit('address space') ?? Infinity) >= 128 * 1024 ** 3) return;
   const found = 'is embedded, but the address space of the process is limited';

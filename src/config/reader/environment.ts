@@ -6,9 +6,13 @@ import { likelySetting } from './unknown-names.js';
 
 /** Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named `kask-cassandra`. */
 const SERVICE_LINK = /^(tcp|udp|sctp):\/\//;
-/** Variables that Kubernetes sets for Services, and those of tests and of the command line. */
+/**
+ * Matches `KASK_*` variables that are not settings, but need no warning: Kubernetes sets them for Services,
+ * or the tests or the command line use them.
+ */
 const OTHER_VARIABLES = /^KASK_(CONFIG|PORT(_.*)?|(.+_)?SERVICE_(HOST|PORT(_.*)?)|.+_PORT_\d+_.*|TEST_.*)$/;
 
+/** Returns the environment variable of a setting, such as `KASK_TLS_CERT` for `tls.cert`. */
 export function variableOf(path: string): string {
   return `KASK_${path.replaceAll('.', '_').toUpperCase()}`;
 }
@@ -55,14 +59,19 @@ export function currentSecret(path: string): string | undefined {
   return typeof secret === 'string' && secret !== '' ? secret : undefined;
 }
 
-/** Does not quote the path of an unreadable file: it may be the secret itself, in the wrong variable. */
+/**
+ * Reads a secret from a file, without the final newline. A fault does not quote the path, which may be the
+ * secret itself in the wrong variable.
+ */
 function readSecret(file: string): RawSetting['value'] {
   const text = readText(file);
   if (text instanceof FileReadFailure) return new Unusable(`names a file that ${text.reason}`);
   return text.replace(/\r?\n$/, '');
 }
 
-/** Only a warning, because Kubernetes adds variables of its own. */
+/**
+ * Warns of a variable that is not a setting. This is no fault, because Kubernetes adds variables of its own.
+ */
 function reportUnknown(variable: string, paths: readonly string[], report: ValidationReport): void {
   const likely = likelySetting(variable.replace('KASK_', ''), paths);
   const suggestion = likely ? `; did you mean ${variableOf(likely)}?` : '';

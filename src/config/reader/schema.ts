@@ -12,6 +12,7 @@ import {
 
 export type SectionClass = new () => object;
 
+/** Describes one setting for the reader, for error messages and for the generated documentation. */
 export interface Setting {
   /** The valid values, in words that complete "expected …". */
   expected: string;
@@ -44,9 +45,13 @@ type Options = Pick<Setting, 'required' | 'secret' | 'canBeEmpty' | 'refusesEmpt
 type TextOptions = Options & Pick<Setting, 'expected'> & Partial<Format>;
 type NumberOptions = Options & { min: number; max: number; unit?: string };
 
-/** Decimal, also as Helm writes large numbers (`3.1536e+07`). Not `010`, which is 8 in YAML 1.1 and 10 in YAML 1.2. */
+/**
+ * Matches a decimal number, also in the form that Helm gives to large ones (`3.1536e+07`). A leading zero is
+ * refused, because `010` is 8 in YAML 1.1 and 10 in YAML 1.2.
+ */
 export const NUMBER = /^-?(0|[1-9]\d*)(\.\d*)?(e[+-]?\d+)?$/i;
 
+/** The settings that the decorators of this file have declared, by section class and property name. */
 const schema = new Map<SectionClass, Map<string, Setting>>();
 
 /** Returns the settings of a section by name: those with a decorator of this file, and those with only rules of class-validator. */
@@ -141,6 +146,7 @@ function IsAcceptedText(accepts: (text: string) => boolean, options?: { each: tr
   return ValidateBy({ name: 'text', validator: { validate } }, options);
 }
 
+/** Returns the names of a section's settings for messages, such as `username, password`. */
 export function keysOf(section: SectionClass): string {
   return [...settingsOf(section).keys()].join(', ');
 }

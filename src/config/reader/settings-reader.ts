@@ -9,21 +9,34 @@ import { reportUnknownName } from './unknown-names.js';
 interface Part {
   path: string;
   content: unknown;
-  /** In sections that the operator names, empty settings are faults too: ignoring them could grant more than intended. */
+  /**
+   * Whether an empty value is a fault instead of counting as not set. This applies to settings with
+   * `refusesEmpty`, and inside sections that the operator names, such as a client: ignoring an empty setting
+   * there could grant more than intended.
+   */
   isStrict?: boolean;
 }
 
-/** Builds the settings from the file and the environment, and validates each one. Invalid settings stay undefined. */
+/**
+ * Builds the settings from the file and the environment, and validates each one.
+ *
+ * The reader walks the section classes, beginning with `Settings`. Each setting takes its value from the
+ * environment, or else from the file, or else keeps its default. An invalid setting is added to the report
+ * and left undefined, and reading continues, so that the operator sees all faults at once. Checks that
+ * involve several settings are in checks.ts.
+ */
 export class SettingsReader {
   constructor(
     private readonly variables: Map<string, RawSetting>,
     private readonly report: ValidationReport,
   ) {}
 
+  /** @param content the parsed YAML file, made of strings, null, arrays and Maps */
   read(content: unknown): Settings {
     return this.readSection(Settings, { path: '', content }) as Settings;
   }
 
+  /** Returns an instance of `type`, or undefined if the section is optional and nothing in it is set. */
   private readSection(type: SectionClass, part: Part, isOptional = false): object | undefined {
     const { path, isStrict } = part;
     const section = new type();
@@ -95,6 +108,7 @@ export class SettingsReader {
   }
 }
 
+/** Returns the value that the file gives to a setting, or undefined if the setting counts as not set. */
 function writtenIn({ content, isStrict }: Part, isOptional: boolean): RawSetting | undefined {
   if (content === undefined) return undefined;
   const isText = [content].flat().every((item) => typeof item === 'string');

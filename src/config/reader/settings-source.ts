@@ -8,6 +8,7 @@ import { type SectionClass, settingsOf } from './schema.js';
 import type { Settings } from '../settings.js';
 import { SettingsReader } from './settings-reader.js';
 
+/** The settings cannot be used. The message lists every fault and warning, each on a line. */
 export class InvalidSettings extends Error {
   constructor(
     file: string,
@@ -22,7 +23,10 @@ export class InvalidSettings extends Error {
 
 /** The configuration file and the environment, which takes precedence. */
 export class SettingsSource {
-  /** Watches the file since before it was first read, so that no change is missed. */
+  /**
+   * The watch of the configuration file. It begins before the file is first read, so that no change is
+   * missed.
+   */
   readonly watch: FileWatch;
 
   constructor(
@@ -32,7 +36,11 @@ export class SettingsSource {
     this.watch = new FileWatch([file]);
   }
 
-  /** Throws InvalidSettings with every fault in the file and the environment. */
+  /**
+   * Reads, validates and freezes the settings. Each call reads the file again.
+   *
+   * @throws InvalidSettings with every fault in the file and the environment
+   */
   load(): { settings: Settings; warnings: string[] } {
     const report = new ValidationReport();
     const settings = this.read(report);
@@ -42,7 +50,12 @@ export class SettingsSource {
     return { settings: freeze(settings), warnings };
   }
 
-  /** Returns the settings that are valid on their own, for a command that has to work although others are not. */
+  /**
+   * Returns the settings that are valid on their own, for a command that has to work while other settings are
+   * invalid.
+   *
+   * @throws InvalidSettings if the file cannot be read as YAML
+   */
   loadPartly(): Partial<Settings> {
     return this.read(new ValidationReport());
   }

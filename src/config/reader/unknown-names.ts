@@ -48,6 +48,7 @@ function wordsOf(path: string): string {
   return path.replaceAll('.', '_').toLowerCase();
 }
 
+/** Whether all `words` occur in `full` in the same order, and both end with the same word. */
 function abbreviates(words: readonly string[], full: readonly string[]): boolean {
   let found = 0;
   for (const word of full) if (word === words[found]) found++;

@@ -5,7 +5,10 @@ export interface RawSetting {
   variable?: string;
 }
 
-/** A value that no setting accepts, with a predicate that describes it without quoting it. */
+/**
+ * Stands in for a value that no setting accepts. `found` follows the name of the setting in the message, such
+ * as `is empty`, and never quotes the value.
+ */
 export class Unusable {
   constructor(readonly found: string) {}
 }
@@ -19,18 +22,29 @@ export class ValidationReport {
   /** The settings that are set, by path. */
   readonly written = new Map<string, RawSetting>();
 
-  /** @param found a predicate, such as `is missing` */
+  /**
+   * Records that a setting is invalid, with the message "<name> <found>; expected <expected>".
+   *
+   * @param found continues the sentence after the name of the setting, such as `is missing`
+   */
   fault(path: string, found: string, expected: string): void {
     this.wrong.add(path);
     this.faults.push(`${this.nameOf(path)} ${found}; expected ${expected}`);
   }
 
-  /** @param found a predicate, such as `is ignored` */
+  /**
+   * Records a warning, which does not prevent the start.
+   *
+   * @param found continues the sentence after the name of the setting, such as `is ignored`
+   */
   warn(path: string, found: string): void {
     this.warnings.push(`${this.nameOf(path)} ${found}`);
   }
 
-  /** Returns the variable that sets a setting, or its path in the file. */
+  /**
+   * Returns a setting's name as the operator wrote it: the environment variable, or else the path in the
+   * file.
+   */
   nameOf(path: string): string {
     return this.written.get(path)?.variable ?? path;
   }

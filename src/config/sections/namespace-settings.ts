@@ -2,6 +2,7 @@ import { isBasePath } from '../addresses.js';
 import { keyPatterns } from '../namespaces/key-pattern.js';
 import { IsSection, IsText, IsTextList, IsTimestamp, IsWholeNumber } from '../reader/schema.js';
 
+/** The format of the `base_uri` settings. `convert` adds a missing `/` at either end. */
 export const basePath = {
   expected: 'a path of `A-Z a-z 0-9 . _ ~ - /`, not below `/healthz`, `/metrics` or `/openapi`',
   accepts: isBasePath,

@@ -6,13 +6,19 @@ import type * as X509 from '@peculiar/asn1-x509';
 export interface RevocationList {
   /** Encoded name of the authority, by which OpenSSL finds its list. */
   issuer: Buffer;
-  /** When the authority issued the list. Milliseconds. */
+  /** When the authority issued the list, as Unix time in milliseconds. */
   thisUpdate: number;
-  /** After this time OpenSSL refuses every certificate of the authority. Milliseconds; Infinity if the list has none. */
+  /**
+   * When the list expires, as Unix time in milliseconds; Infinity if it does not. OpenSSL then refuses every
+   * certificate of the authority.
+   */
   nextUpdate: number;
 }
 
-/** The default limits refuse a list of some thousand certificates. The lists come from the operator. */
+/**
+ * Turns off the size limits of the ASN.1 parser, which refuse a list of a few thousand certificates. This is
+ * safe, because the lists come from the operator.
+ */
 const UNLIMITED = { berOptions: { maxNodes: Infinity, maxContentLength: Infinity } };
 
 /** Parses a list of RFC 5280 section 5.1. Throws for anything else. */
@@ -32,7 +38,10 @@ export function encodedSubject(der: Buffer): Buffer {
   return Buffer.from(AsnConvert.serialize(AsnConvert.parse(der, Certificate).tbsCertificate.subject));
 }
 
-/** Loads the packages on first use, because most configurations have no list. Settings are read synchronously. */
+/**
+ * Loads the ASN.1 packages on first use, because most configurations have no revocation list. Uses `require`
+ * instead of `import()`, because settings are read synchronously.
+ */
 function loadParser(): typeof Schema & typeof X509 {
   const load = createRequire(import.meta.url);
   return {

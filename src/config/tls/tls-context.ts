@@ -12,8 +12,9 @@ export interface TlsFiles {
 }
 
 /**
- * Mozilla's "intermediate" configuration (https://wiki.mozilla.org/Security/Server_Side_TLS) without DHE. Every suite has
- * forward secrecy and authenticated encryption, so the client may choose the one that its hardware is good at.
+ * The cipher suites of the server: Mozilla's "intermediate" configuration without DHE
+ * (https://wiki.mozilla.org/Security/Server_Side_TLS). Every suite has forward secrecy and authenticated
+ * encryption, so the client may choose the fastest one for its hardware.
  */
 const CIPHERS = [
   'TLS_AES_128_GCM_SHA256',
@@ -27,10 +28,16 @@ const CIPHERS = [
   'ECDHE-RSA-CHACHA20-POLY1305',
 ].join(':');
 
-/** OpenSSL's default also has groups with which a client can make a handshake cost many times the CPU time. */
+/**
+ * The groups that the server accepts for key exchange. OpenSSL's default has further groups, with which a
+ * client can make a handshake cost many times the CPU time.
+ */
 const CURVES = ['X25519', 'prime256v1', 'secp384r1'];
 
-/** The check of the settings uses the same options as the server, so that both accept the same. */
+/**
+ * Returns the options of the server's secure context. The check of the settings uses them too, so that it
+ * accepts the same files as the server.
+ */
 export function serverContextOptions(files: TlsFiles, { min_version }: TlsSettings): SecureContextOptions {
   const { cert, key, clientCa, clientCrl } = files;
   // OpenSSL refuses the whole list if it lacks one curve, as it lacks X25519 in FIPS mode.

@@ -18,7 +18,7 @@ const UNVERIFIED_NODES =
 const NODE_AUTHORITIES =
   'the path of a PEM file with certificates, or enable_host_verification: false, the default of the Go service';
 
-/** The content that a setting needs, with a function that throws for anything else. */
+/** A parser for each kind of PEM file, which throws for any other content. The keys appear in messages. */
 const PARSERS = {
   certificates: certificatesIn,
   'an unencrypted private key': createPrivateKey,
@@ -59,7 +59,10 @@ function checkNodeAuthorities(
   else report.warn('cassandra.tls.ca', `${found}: ignored, because nodes are not verified`);
 }
 
-/** Returns undefined if a file is invalid. */
+/**
+ * Reads and checks the files of the `tls` section. If any is invalid, adds the faults to the report and
+ * returns undefined.
+ */
 export function readTlsFiles(tls: TlsSettings, report: ValidationReport): TlsFiles | undefined {
   const faultsBefore = report.faults.length;
   const { client_ca, client_crl, client_auth = 'none' } = tls;
@@ -92,6 +95,7 @@ export function parseValidity({ validFrom, validTo }: X509Certificate): Validity
   return { from: Date.parse(validFrom), to: Date.parse(validTo) };
 }
 
+/** Returns the validities of `cert`, and of `client_ca` and `client_crl` if they are set. */
 export function serverValidities({ cert, clientCa, clientCrl }: TlsFiles): FileValidities {
   const lists = clientCrl ? revocationListsIn(clientCrl) : [];
   const files = {
@@ -102,7 +106,10 @@ export function serverValidities({ cert, clientCa, clientCrl }: TlsFiles): FileV
   return Object.entries(files).flatMap(([name, all]) => (all.length > 0 ? [[name, firstToExpire(all)]] : []));
 }
 
-/** Covers each readable file of `cassandra.tls` that is in use. */
+/**
+ * Reads the validities of `cassandra_cert` and `cassandra_ca` from their files. Omits a file that is unused,
+ * unreadable, or the bundle of an operating system.
+ */
 export function cassandraValidities(tls: CassandraTlsSettings): FileValidities {
   const files = {
     cassandra_cert: tls.cert,
@@ -120,7 +127,7 @@ function firstToExpire(validities: readonly Validity[]): Validity {
   return validities.reduce((first, each) => (each.to < first.to ? each : first));
 }
 
-/** Throws if a text has no certificate, or an invalid one. */
+/** Returns the certificates of a PEM text in their order. Throws if the text has none, or an invalid one. */
 export function certificatesIn(pem: string): X509Certificate[] {
   const blocks = pem.match(/-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----/gs) ?? [''];
   return blocks.map((block) => new X509Certificate(block));
@@ -134,6 +141,7 @@ export function isBundle(certificates: readonly X509Certificate[]): boolean {
   return certificates.length > 12;
 }
 
+/** Reads a certificate and its private key. Returns undefined unless both are set and usable together. */
 function readIdentity(
   section: string,
   files: Partial<Pick<TlsFiles, 'cert' | 'key'>>,
@@ -156,7 +164,10 @@ function whyUnusable(cert: string, key: string): string | undefined {
   return refusal && `are refused by OpenSSL (${refusal})`;
 }
 
-/** OpenSSL refuses every client whose authority has no revocation list, once it has a list of any authority. */
+/**
+ * Checks that each authority has a current revocation list. Once OpenSSL has a list of any authority, it
+ * refuses every client whose authority has none.
+ */
 function checkRevocationLists(authorities: string, pem: string, report: ValidationReport): void {
   const lists = revocationListsIn(pem);
   for (const { raw, subject } of certificatesIn(authorities)) {

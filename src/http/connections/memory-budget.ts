@@ -1,6 +1,7 @@
 import type { ServerResponse } from 'node:http';
 
 export interface BudgetOptions {
+  /** Maximum sum of all reservations. */
   readonly maxBytes: number;
   /** Reservations up to this size are not counted, and never refused: the limit of connections also limits their memory. */
   readonly exemptUpToBytes: number;
@@ -10,10 +11,20 @@ export interface BudgetOptions {
   readonly evict: (response: ServerResponse) => void;
 }
 
-/** Limits the memory that the requests of all connections need together. */
+/**
+ * Limits the memory that the requests of all connections need together.
+ *
+ * Clients that send or read slowly keep their data in memory, and could exhaust it. So each request reserves
+ * its bytes here. If a reservation does not fit, the budget evicts the oldest requests that wait for their
+ * client and have had their reservation for `graceMs`. If that frees too little, the reservation is refused.
+ *
+ * A request that the service is working on is never evicted. The sum stays within `maxBytes`, unless a single
+ * reservation is larger. A reservation ends by itself once the response is closed and its handler has
+ * finished.
+ */
 export class MemoryBudget {
   private reservedBytes = 0;
-  /** The oldest first. */
+  /** The reservation of each request, the oldest first. `since` is a time of `performance.now()`. */
   private readonly reservations = new Map<ServerResponse, { bytes: number; since: number }>();
 
   constructor(readonly options: BudgetOptions) {}
@@ -34,7 +45,7 @@ export class MemoryBudget {
       this.release(slowest);
       this.options.evict(slowest);
     }
-    // After a client has disconnected, the storage may still have its request.
+    // Waits for the handler too: after a client has disconnected, the storage may still use the memory.
     if (!previous) response.once('close', () => afterHandler(response, () => this.release(response)));
     this.reservations.set(response, { bytes, since: previous?.since ?? performance.now() });
     this.reservedBytes += more;

@@ -14,7 +14,9 @@ interface Fault {
   reason?: CloseReason;
 }
 
-/** By the error codes of Node's HTTP parser. */
+/**
+ * The response and the close reason, by the error code of Node's HTTP server. Other codes get OTHER_FAULT.
+ */
 const FAULTS: Record<string, Fault> = {
   HPE_INVALID_EOF_STATE: { problem: new ProblemException('bad_request', 'The request body ended early') },
   HPE_HEADER_OVERFLOW: { problem: new ProblemException('headers_too_large'), reason: 'headers_too_large' },
@@ -65,12 +67,15 @@ function peerOf(socket: Socket & { _parent?: Socket | null }): string | undefine
   return socket.remoteAddress ?? socket._parent?.remoteAddress;
 }
 
-/** Node reports a failed handshake in the same way as one that took too long. */
+/** Whether an error code means that TLS has failed, or that the handshake has timed out. */
 function isTlsError(code: string): boolean {
   return code === 'ERR_TLS_HANDSHAKE_TIMEOUT' || code === 'EPROTO' || code.startsWith('ERR_SSL_');
 }
 
-/** If a client certificate was rejected, the error only says that the connection is closed. */
+/**
+ * Returns why the client certificate was rejected, if it was. Only the socket has the reason: the error of
+ * the event just says that the connection is closed.
+ */
 function certificateFault(socket: Socket): string | undefined {
   return 'authorizationError' in socket && typeof socket.authorizationError === 'string'
     ? socket.authorizationError

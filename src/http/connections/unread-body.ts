@@ -2,9 +2,16 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyReply } from 'fastify';
 import { closeAfter } from '../headers.js';
 
-/** Each chunk costs CPU time, and can be a single byte. This allows 13,000 chunks, besides one read that is not parsed yet. */
+/**
+ * Maximum overhead of chunked encoding in a discarded body. It limits the number of chunks, because each one
+ * costs CPU time, even if it carries a single byte. The value allows 13,000 chunks, plus one read from the
+ * socket that is not parsed yet.
+ */
 const MAX_FRAMING_BYTES = 128 * 1024;
-/** Node.js 20 emits each chunk on its own, which costs much more. */
+/**
+ * Maximum number of `data` events for one read from the socket. Node.js 20 emits an event for each chunk,
+ * which makes small chunks much more expensive.
+ */
 const MAX_CHUNKS_PER_READ = 256;
 /** How long a client may go on sending after the last response of its connection, in milliseconds. */
 const LINGER_MS = 5_000;
@@ -19,6 +26,7 @@ declare module 'fastify' {
   }
 }
 
+/** The part of HttpConnection that discarding a body needs. */
 interface Connection {
   readonly budgetedBytes: number;
   close(reason: 'unread_body'): void;
@@ -60,13 +68,16 @@ export function discardRestOfBody(reply: FastifyReply, connection: Connection, c
   });
 }
 
-/** If the body may exceed its limit, the response announces the end of the connection, so that no client sends a request there. */
+/**
+ * Limits how much more of a body is discarded. If the body may exceed the limit, the response gets
+ * `Connection: close`, so that the client sends no further request on a connection that may be closed.
+ */
 function limitRestOfBody(reply: FastifyReply, connection: Connection): void {
   const { raw: request, maxUnreadBytes = MAX_UNREAD_BYTES } = reply.request;
   discardBody(request, connection, maxUnreadBytes);
   // Node.js keeps the head until the body has ended, but the memory budget counts it only until the response.
   if (connection.budgetedBytes > 0) closeAfter(reply.raw);
-  // A faulty request, for example, closes the connection at once.
+  // A response that already closes the connection, as for a faulty request, does so without lingering.
   if (reply.raw.hasHeader('connection')) return;
   if (Number(request.headers['content-length'] ?? Infinity) > maxUnreadBytes) closeAfter(reply.raw);
   lingerOnClose(reply.raw);
@@ -85,6 +96,10 @@ function lingerOnClose(response: ServerResponse): void {
   response.once('close', () => Reflect.deleteProperty(socket, 'destroySoon'));
 }
 
+/**
+ * Whether the headers announce a body (RFC 9112 section 6.3). A chunked body counts, although it may be
+ * empty.
+ */
 export function hasBody({ headers }: IncomingMessage): boolean {
   return headers['transfer-encoding'] !== undefined || Number(headers['content-length']) > 0;
 }

@@ -79,7 +79,10 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     if (isTrustChanged) this.connections.closeAuthenticated();
   }
 
-  /** Each secure context has its own keys for session tickets, so a ticket does not outlive the files that it was issued under. */
+  /**
+   * Gives the server a new secure context, and updates the expiry metrics. Each context has its own keys for
+   * session tickets, so no client can resume a TLS session that was verified with the previous files.
+   */
   private apply(): void {
     const server = this.adapterHost.httpAdapter.getHttpServer() as TlsServer;
     server.setSecureContext(serverContextOptions(this.files, this.settings));

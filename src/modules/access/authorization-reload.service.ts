@@ -8,7 +8,10 @@ import { SettingsSource } from '../../config/reader/settings-source.js';
 import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { AccessGuard } from './access.guard.js';
 
-/** Invalid settings are read again after this time: the cause may be another file, such as a certificate. */
+/**
+ * Time after which invalid settings are read again. Waiting for the next change of the settings file is not
+ * enough, because the fault may be in another file, such as a certificate.
+ */
 const RETRY_MS = 5_000;
 
 const NEEDS_RESTART = 'a change of authentication requires a restart';

@@ -6,17 +6,19 @@ import type { Settings } from '../../config/settings.js';
 import { type ClientNames, identitiesOf, namesInCertificate, namesInHeader } from './client-names.js';
 import { type ClientPermissions, Permissions } from './permissions.js';
 
-/** Maximum size of the clients that are cached for one connection of a proxy: their headers, and an estimate for the rest. */
+/** Maximum size of the cache of clients for one connection of a proxy. A full cache is emptied. */
 const MAX_CACHED_BYTES = 64 * 1024;
+/** Estimated memory of a cached client, without its header. */
 const BYTES_PER_CLIENT = 256;
 
 export interface Client {
-  /** Empty without a valid certificate that names the client. */
+  /** The URI or DNS name of the client; empty without a valid certificate that names the client. */
   readonly identity: string;
   /** Undefined if `authorization.clients` does not list the client, or revokes it. */
   readonly permissions: Pick<ClientPermissions, 'allows'> | undefined;
   /** Whether `authorization.proxies` lists it. */
   readonly isProxy: boolean;
+  /** Whether the guard has already logged a refusal of this client on this connection. */
   isRefusalLogged: boolean;
 }
 
@@ -31,7 +33,14 @@ interface Peer {
   cachedBytes: number;
 }
 
-/** Identifies the clients of requests: once for each connection, and for a proxy once for each header. */
+/**
+ * Identifies the clients of requests.
+ *
+ * A client is identified by the names in its verified TLS certificate. If the peer is a trusted proxy, the
+ * names in its header `x-forwarded-client-cert` count instead. That header is ignored from any other peer,
+ * which could forge it. Parsing is slow, so the result is cached for each connection, and for a proxy for
+ * each header. A reload invalidates these results.
+ */
 export class ClientIdentification {
   private readonly peers = new WeakMap<Socket, Peer>();
   private permissions: Permissions;
@@ -40,6 +49,10 @@ export class ClientIdentification {
     this.permissions = new Permissions(settings);
   }
 
+  /**
+   * Returns the client of a request. A client that cannot be identified has an empty identity and no
+   * permissions.
+   */
   clientOf(request: IncomingMessage): Client {
     let peer = this.peers.get(request.socket);
     if (peer?.permissions !== this.permissions)
@@ -50,7 +63,7 @@ export class ClientIdentification {
     return peer.forwarded.get(header) ?? this.addForwarded(peer, header);
   }
 
-  /** Applies to open connections too. */
+  /** Replaces the permissions. They apply from the next request on, also on open connections. */
   reload(settings: Settings): void {
     this.permissions = new Permissions(settings);
   }
@@ -104,7 +117,10 @@ export class ClientIdentification {
   }
 }
 
-/** Node.js sets `authorized` once it has verified the certificate chain against `tls.client_ca`. */
+/**
+ * Returns the names in the peer's certificate, if it is verified. Node.js sets `authorized` once it has
+ * verified the certificate chain against `tls.client_ca`.
+ */
 function verifiedNames(socket: Socket): ClientNames | undefined {
   if (!('authorized' in socket) || socket.authorized !== true) return undefined;
   const certificate = (socket as TLSSocket).getPeerX509Certificate();

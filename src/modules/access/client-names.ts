@@ -18,12 +18,16 @@ const FORWARDED_ORDER = /^((?!uri;|dns;)[a-z]+;)*(uri;)?(dns;)*$/i;
 
 /** The names in forwarded certificates, by hash. Parsing one takes longer than a whole request. */
 const forwardedCertificates = new Map<string, ClientNames | undefined>();
+/** Maximum number of entries in `forwardedCertificates`. A full cache is emptied. */
 const MAX_FORWARDED_CERTIFICATES = 1_024;
 
 /**
- * The identities that the names stand for: the URI, as in SPIFFE, or else each DNS name. The common name does not count (RFC
- * 9525 section 2). Two URIs are ambiguous: such a certificate identifies no client (SPIFFE X509-SVID section 2). A name has
- * to have the form of its type: a CA's name constraints for URIs do not apply to `DNS:spiffe://…`.
+ * Returns the names that identify a client: its URI, as in SPIFFE, or else each DNS name in lower case. The
+ * common name does not count (RFC 9525 section 2).
+ *
+ * A certificate with two URIs is ambiguous, and identifies no client (SPIFFE X509-SVID section 2). A name
+ * that lacks the form of its type is ignored: otherwise `DNS:spiffe://…` would evade the name constraints
+ * that an authority has for URIs.
  */
 export function identitiesOf({ uris, dns }: ClientNames): string[] {
   if (uris.length > 1) return [];
@@ -32,7 +36,10 @@ export function identitiesOf({ uris, dns }: ClientNames): string[] {
     : dns.filter(isHostName).map((name) => name.toLowerCase());
 }
 
-/** Returns undefined if the text is not in the known format, as one name could then hide in another. */
+/**
+ * Parses the subject alternative names of a certificate. Returns undefined if any part has an unknown format,
+ * because part of one name could then be mistaken for another name.
+ */
 export function namesInCertificate({
   subjectAltName = '',
 }: Pick<X509Certificate, 'subjectAltName'>): ClientNames | undefined {

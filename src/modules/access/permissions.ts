@@ -12,7 +12,10 @@ import type { Settings } from '../../config/settings.js';
 /** The settings in `authorization`, by client identity. */
 export class Permissions {
   private readonly byIdentity = new Map<string, ClientPermissions>();
-  /** For patterns that end in `*`: the text before it. The longest come first. */
+  /**
+   * The clients whose identity ends in `*`, each with the text before the `*`. The longest prefix comes
+   * first.
+   */
   private readonly byPrefix: [prefix: string, client: ClientPermissions][] = [];
   private readonly proxies: ReadonlySet<string>;
 
@@ -28,7 +31,10 @@ export class Permissions {
     this.proxies = new Set(proxies.map(normalizeIdentity));
   }
 
-  /** An exact match wins over a pattern, and a longer pattern over a shorter one. */
+  /**
+   * Returns the permissions of an identity, or undefined if no client matches. An exact match wins over a
+   * pattern, and a longer pattern over a shorter one. A DNS name has to be given in lower case.
+   */
   of(identity: string): ClientPermissions | undefined {
     // A pattern matches no more than the rest of a path segment.
     const matches = ([prefix]: [string, ClientPermissions]): boolean =>
@@ -51,6 +57,7 @@ export interface RequestedSession {
   readonly namespace: Pick<NamespaceConfig, 'name' | 'base_uri'>;
 }
 
+/** The permissions of one entry in `authorization.clients`. */
 export class ClientPermissions {
   private readonly patterns: readonly KeyPattern[] | undefined;
 
@@ -66,6 +73,11 @@ export class ClientPermissions {
     return this.settings.may.length === 0;
   }
 
+  /**
+   * Whether the client has a permission, and the session is within the client's `keys` and `namespaces`.
+   *
+   * @param session undefined for a route without `:key`
+   */
   allows(permission: Permission, session?: RequestedSession): boolean {
     const { may, keys, namespaces } = this.settings;
     if (!may.includes(permission)) return false;
@@ -76,8 +88,9 @@ export class ClientPermissions {
   }
 
   /**
-   * A reloaded file may put the key in another namespace than the running process does. The client needs access to both
-   * namespaces.
+   * Whether the client may access the namespace of a session. Permissions are reloaded, but namespaces are
+   * not, so the file may put the key in another namespace than the running process does. The client then
+   * needs access to both.
    */
   private isInOwnNamespace({ key, namespace }: RequestedSession): boolean {
     const { namespaces } = this.settings;

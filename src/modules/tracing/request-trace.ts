@@ -45,7 +45,10 @@ export class RequestTrace {
     return this.span.spanContext().traceId;
   }
 
-  /** Begins the span of a request to another service. */
+  /**
+   * Begins the span of a request to another service. End it with `endSpan`, which uses the clock of this
+   * trace.
+   */
   beginClient(name: string): Span {
     const parent = trace.setSpan(ROOT_CONTEXT, this.span);
     return this.tracer.startSpan(name, { kind: SpanKind.CLIENT, startTime: this.now() }, parent);
@@ -55,7 +58,11 @@ export class RequestTrace {
     span.addEvent(name, attributes, this.now());
   }
 
-  /** @param errorType undefined after a success */
+  /**
+   * Ends a span at the current time of this trace.
+   *
+   * @param errorType the attribute `error.type`, which marks the span as failed; undefined after a success
+   */
   endSpan(span: Span, errorType: string | undefined): void {
     if (errorType !== undefined)
       span
@@ -64,6 +71,7 @@ export class RequestTrace {
     span.end(this.now());
   }
 
+  /** Names and ends the span of the request. Only a status of 500 or above marks it as failed. */
   end({ method, route, status, version, scheme, problem, session }: FinishedRequest): void {
     const isKnown = METHODS.has(method);
     this.span.updateName(`${isKnown ? method : 'HTTP'} ${route}`).setAttributes({

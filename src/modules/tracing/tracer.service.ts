@@ -37,14 +37,16 @@ export class TracerService implements OnModuleInit, OnApplicationShutdown {
     if (!isTracingOn(this.settings)) return;
     // Imported on demand, because the SDK costs memory and start time.
     const { TracingSdk } = await import('./tracing-sdk.js');
-    // The root logger: an export must not have the `request_id` of the request that has started its timer.
+    // Passes the root logger, so that a failed export is not logged with the `request_id` of the request
+    // that happened to start the timer of its batch.
     this.sdk = new TracingSdk(this.settings, this.logger.logger);
   }
 
   /**
-   * Returns undefined if the request is not traced.
+   * Begins the trace of a request, as part of the caller's trace if the headers have a `traceparent`. Returns
+   * undefined if tracing is off or the request is not sampled.
    *
-   * @param startedAt of `performance.now()`
+   * @param startedAt when the request arrived, as a time of `performance.now()`
    */
   begin(headers: IncomingHttpHeaders, startedAt: number): RequestTrace | undefined {
     if (!this.sdk) return undefined;

@@ -34,8 +34,12 @@ import type { Settings } from '../../config/settings.js';
 import { onceAMinute } from '../../logging/once-a-minute.js';
 
 const DEFAULT_SAMPLE_RATIO = 0.01;
-/** Smaller than the default of the SDK, because requests wait while a batch is encoded. */
+/**
+ * Maximum number of spans in one export. It is below the default of the SDK, because requests wait while a
+ * batch is encoded.
+ */
 const MAX_BATCH_SIZE = 128;
+/** How long spans wait for their batch to fill before they are exported. */
 const BATCH_DELAY_MS = 1_000;
 
 /**
@@ -96,7 +100,10 @@ function resourceOf(serviceName: string): Resource {
   }).merge(detectResources({ detectors: [envDetector] }));
 }
 
-/** Without a sampler, the SDK reads `OTEL_TRACES_SAMPLER`. Its own default would trace every request. */
+/**
+ * Returns the sampler option of the provider. The option is omitted if only `OTEL_TRACES_SAMPLER` is set, so
+ * that the SDK reads that variable. The SDK's own default is not used, because it traces every request.
+ */
 function sampling(ratio: number | undefined): Pick<TracerConfig, 'sampler'> {
   if (ratio === undefined && getStringFromEnv('OTEL_TRACES_SAMPLER')) return {};
   const root = new TraceIdRatioBasedSampler(ratio ?? DEFAULT_SAMPLE_RATIO);

@@ -4,18 +4,30 @@ import { StorageError } from '../storage-error.js';
 import type { Environment } from './environment.js';
 
 const MEBIBYTE = 1024 * 1024;
-/** The file does not grow into this much of the disk; on a small disk into an eighth of it. */
+/**
+ * Disk space that new values should leave free. On a small disk, KEPT_FREE_SHARE of its size applies instead.
+ */
 const KEPT_FREE_BYTES = 64 * MEBIBYTE;
 const KEPT_FREE_SHARE = 1 / 8;
-/** The file ends with this many zeros, so that deletes have room even if another program fills the disk. */
+/**
+ * Size of the tail: zeros that are appended to the file after the last page of LMDB. The tail occupies disk
+ * space in advance, so that deletes have room even if another program fills the disk.
+ */
 const TAIL_BYTES = 2 * MEBIBYTE;
-/** No value may use this part of the tail. */
+/** The part of the tail that is reserved for deletes, and that no value may use. */
 const DELETES_ONLY_BYTES = TAIL_BYTES / 2;
-/** Closing the key of a session adds a row, and deleting a small session may not free a page. */
+/**
+ * Space that is reserved for the logout of each stored session. A logout closes the session key by adding a
+ * row (ADR 0023), and deleting a small session may not free a page for that row.
+ */
 const CLOSING_BYTES = 256;
-/** About 500 small values, which take a few milliseconds of the event loop, or four of 8 MiB. */
+/**
+ * The reserved space at which a transaction takes no more writes, because it blocks the event loop. This
+ * allows about 500 small values, which take a few milliseconds, or four values of 8 MiB.
+ */
 const MAX_TRANSACTION_BYTES = 32 * MEBIBYTE;
 
+/** The numbers of one B-tree in the result of lmdb's `getStats`. */
 interface TreeStats {
   treeDepth: number;
   treeBranchPageCount: number;
@@ -38,17 +50,26 @@ interface Usage {
   perWrite: number;
   /** How far the pages can grow: the tail of the file and the free space of the disk. */
   room: number;
+  /** The disk space that new values should leave free. */
   keptFree: number;
+  /** The size of the pages that contain data. */
   usedPages: number;
+  /** The size of the pages inside the file that LMDB may reuse. */
   freePages: number;
   /** The space for closing the keys of all sessions. */
   closing: number;
 }
 
 /**
- * Reserves disk space for one transaction. LMDB can crash the process when a write fails for lack of space, so each write has
- * to fit even if LMDB reuses no page. The file never shrinks, but LMDB usually does reuse its free pages: deletes and expiry make
- * room for new sessions on a full disk.
+ * Reserves disk space for the writes of one transaction.
+ *
+ * LMDB can crash the process when a write fails for lack of space (ADR 0002). So each write first reserves
+ * the most that it can add to the file, and is refused unless that fits even if LMDB reuses no page. A delete
+ * needs space too, because LMDB copies each page that it changes. Deletes may use all remaining space, while
+ * values have to leave a reserve, so that users can still log out when the disk is full.
+ *
+ * The file never shrinks, but LMDB usually reuses its free pages. So values are accepted again on a full disk
+ * once deletes and expiry have freed enough pages. The disk is measured once for each instance.
  */
 export class DiskSpace {
   private reservedBytes = 0;
@@ -71,7 +92,9 @@ export class DiskSpace {
     this.reservedBytes = bytes;
   }
 
-  /** Throws a StorageError if the disk is full. */
+  /**
+   * Reserves space for deleting `count` rows. Throws a StorageError if even the tail of the file is used up.
+   */
   reserveForDeletes(count: number): void {
     const bytes = this.reservedBytes + this.usage.perWrite * count;
     if (bytes > this.usage.room) throw diskFull();
@@ -88,6 +111,11 @@ export class DiskSpace {
     }
   }
 
+  /**
+   * Whether a value may be written. The less room is left, the more free pages the file has to contain.
+   *
+   * @param bytes all reservations of the transaction, including the one for this value
+   */
   private leavesRoomForDeletes(bytes: number, valueBytes: number): boolean {
     const { page, perWrite, room, keptFree, usedPages, freePages, closing } = this.usage;
     const left = room - bytes;
@@ -96,7 +124,8 @@ export class DiskSpace {
     // only with a margin, and the file may grow all the same.
     const spare = freePages - closing - 4 * perWrite - 2 * bytes;
     if (left >= TAIL_BYTES) return spare >= 0;
-    // The file must not grow into its tail. The free pages have to suffice even if each used page ends a gap that is too short.
+    // The file must not grow into its tail, so the value has to fit into the free pages. In the worst case
+    // they are fragmented: before each used page lies a run of free pages that is too short for the value.
     const shortGaps = usedPages * Math.ceil(valueBytes / page);
     return left >= DELETES_ONLY_BYTES && spare >= TAIL_BYTES + (valueBytes > page / 2 ? shortGaps : 0);
   }
@@ -135,6 +164,7 @@ export class DiskSpace {
   }
 }
 
+/** Returns the space on the directory's file system that a process without privileges can use. */
 export function readFreeDiskBytes(directory: string): number {
   const { bavail, bsize } = statfsSync(directory);
   return bavail * bsize;

@@ -3,10 +3,13 @@ import type { Settings } from '../../../config/settings.js';
 import { openEnvironment, rowRange } from './environment.js';
 import { WriteQueue } from './write-queue.js';
 
-/** Sessions deleted at once. */
+/**
+ * The number of sessions that are deleted in one batch, so that not all keys of a table are in memory at
+ * once.
+ */
 const MAX_SESSIONS = 250;
 
-/** The tables in the file of a stopped service. */
+/** Empties tables of the embedded store, for `kask namespace empty`. The service has to be stopped. */
 export class EmbeddedTables {
   private readonly environment;
   private readonly writes;
@@ -17,7 +20,7 @@ export class EmbeddedTables {
     this.writes = new WriteQueue(this.environment);
   }
 
-  /** Expired sessions count until they are deleted. */
+  /** Returns the size of a table, such as `1,200 sessions`. Expired sessions count until they are deleted. */
   describe(table: string): string {
     const count = this.environment.sessions.getKeysCount(rowRange(table));
     return `${count.toLocaleString('en')} sessions`;

@@ -4,12 +4,16 @@ import { type Database, open, type RootDatabase, type RootDatabaseOptions } from
 import type { Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 
-/** Format of the rows and their keys, stored in a row of its own. */
+/**
+ * The version of the format of rows and their keys, which the file stores under FORMAT_KEY. Increase it when
+ * the format changes: a file with another version is refused.
+ */
 const FORMAT = '5';
 const FORMAT_KEY = Buffer.from('format');
 
-/** The first page of an LMDB file has a magic number and the version of the file layout here. */
+/** The position of MAGIC in the file, in bytes. */
 const MAGIC_OFFSET = 24;
+/** The magic number of LMDB and the version of its file layout, in the byte order of this machine. */
 const MAGIC = Buffer.from(new Uint32Array([0xbeefc0de, 2]).buffer);
 
 const BINARY = { keyEncoding: 'binary', encoding: 'binary' } as const;
@@ -35,7 +39,11 @@ export interface Environment {
   sessions: Database<Buffer, Buffer>;
 }
 
-/** Opens the file in a directory for this process only. Throws a StorageError that fits in one line. */
+/**
+ * Opens the LMDB file in a directory for this process only, and creates both if they are missing.
+ *
+ * @throws StorageError with a one-line reason if the file is inaccessible, in use, or of another format
+ */
 export function openEnvironment(directory: string): Environment {
   let root: RootDatabase<Buffer, Buffer> | undefined;
   try {
@@ -55,18 +63,22 @@ export function openEnvironment(directory: string): Environment {
   }
 }
 
+/**
+ * Returns the LMDB key of a row: its table, a NUL and its key. The rows of a table are therefore adjacent.
+ */
 export function rowKey({ table, key }: Row): Buffer {
   return Buffer.from(`${table}\0${key}`);
 }
 
-/** Returns the range of the keys of a table. */
+/** Returns the range of the LMDB keys of a table; `end` is exclusive. */
 export function rowRange(table: string): { start: Buffer; end: Buffer } {
   return { start: Buffer.from(`${table}\0`), end: Buffer.from(`${table}\x01`) };
 }
 
+/** Kask refuses to use the file. The message continues the sentence "the embedded store in <directory> …". */
 class Refusal extends Error {}
 
-/** LMDB crashes the process if the file is not its own. */
+/** Refuses an existing file that is not an LMDB file, because LMDB would crash the process on opening it. */
 function checkMagic(directory: string): void {
   const file = path.join(directory, 'data.mdb');
   if (!existsSync(file)) return;
@@ -79,10 +91,12 @@ function checkMagic(directory: string): void {
 }
 
 /**
- * LMDB allows several processes to write one file, and two services would be a mistake of the operator. Each service registers in
- * the file's list of readers, from which LMDB removes dead processes. Checking the list and registering happen in one write
- * transaction, so of two services that start together, one sees the other. Process ids are not compared, because in two containers
- * both may be 1.
+ * Opens the database of sessions, or throws if another process uses the file.
+ *
+ * LMDB allows several processes to write one file, but two services would be a mistake of the operator. Each
+ * service registers in the file's list of readers, from which LMDB removes dead processes. Checking the list
+ * and registering happen in one write transaction, so of two services that start together, one sees the
+ * other. Process ids are not compared, because in two containers both may be 1.
  */
 function lock(root: RootDatabase<Buffer, Buffer>, directory: string): Environment {
   return root.transactionSync(() => {

@@ -4,15 +4,30 @@ import type { Change } from './write-queue.js';
 
 /** How long a step may read. The limit is a time, because rows that are not in memory are slow to read. */
 const STEP_MS = 2;
-/** Writes of requests wait behind the deletes of a step. */
+/**
+ * Maximum number of rows that one step deletes. It is small, because writes of requests wait behind these
+ * deletes.
+ */
 const MAX_DELETES = 250;
+/**
+ * The pause between two steps. With STEP_MS, scanning takes about 1 % of the time while few rows have
+ * expired.
+ */
 const PAUSE_MS = 200;
 /** The sweep does not pause after a step in which more than this share of the rows had expired. */
 const MAX_EXPIRED_SHARE = 0.05;
 
-/** Reads all rows again and again, and deletes the expired ones. Requests are served between its steps. */
+/**
+ * Deletes expired rows in the background, from its construction until `stop`.
+ *
+ * LMDB has no TTL, and an index by expiry would slow every write (ADR 0002). So the sweeper scans all rows in
+ * key order, and then starts over. It works in short steps, between which requests are served, and skips the
+ * pause while it finds many expired rows. Each delete checks the expiry again in its transaction, so a row
+ * that was renewed since the scan is never deleted.
+ */
 export class ExpirySweeper {
   private timer = setTimeout(() => void this.step(), PAUSE_MS).unref();
+  /** The key at which the next step begins; undefined for the first row. */
   private nextKey: Buffer | undefined;
   private isStopped = false;
 
@@ -60,7 +75,10 @@ export class ExpirySweeper {
     });
   }
 
-  /** Avoids `getEntry`, which copies the value. */
+  /**
+   * Whether a row exists and has expired. Its expiry is its LMDB version, which `doesExist` leaves for
+   * `getLastVersion`. `getEntry` would also copy the value.
+   */
   private hasExpired(key: Buffer): boolean {
     return this.sessions.doesExist(key) && getLastVersion() <= Date.now();
   }

@@ -14,7 +14,9 @@ import {
  */
 export const ROW_PREFIX = 'kask:row:';
 const ALGORITHM = 'aes-256-gcm';
+/** Size of the nonce: the 96 bits that NIST SP 800-38D recommends (section 5.2.1.1). */
 const NONCE_BYTES = 12;
+/** Size of the authentication tag: the longest that GCM has. */
 const TAG_BYTES = 16;
 const VALUE_OFFSET = HEADER_BYTES + NONCE_BYTES;
 /** How much longer an encrypted value is. */
@@ -40,9 +42,16 @@ export class DecryptionError extends Error {
 }
 
 /**
- * The key is an HMAC of the session key. The value consists of the header of its encryption key, a nonce, the ciphertext and its tag
- * (AES-256-GCM, NIST SP 800-38D). Each session has a derived key of its own, so random nonces do not collide. Header, keyspace, table
- * and row key are authenticated, so a value that is copied to another row cannot be decrypted.
+ * The row of a session that is encrypted at rest.
+ *
+ * A reader of the table must learn neither the value nor the session key, which is a credential. So the row
+ * key is an HMAC of the session key, and the value is encrypted with AES-256-GCM (NIST SP 800-38D). A stored
+ * value consists of MAGIC (2 bytes), the id of the encryption key (8), a random nonce (12), the ciphertext,
+ * and the tag (16).
+ *
+ * GCM is unsafe if a nonce repeats under one key. Each session therefore has a derived AES key of its own,
+ * which encrypts too few values for a collision to be likely. Header, keyspace, table and row key are
+ * authenticated, so a value that is copied to another row cannot be decrypted.
  */
 export class EncryptedRow implements Row {
   readonly table: string;
@@ -65,6 +74,7 @@ export class EncryptedRow implements Row {
     this.lostKeyIds = place.lost;
   }
 
+  /** Returns the bytes to store, encrypted with the first value key of the key file. */
   encrypt(value: Buffer): Buffer {
     const key = this.valueKeys[0]!;
     const stored = Buffer.allocUnsafe(OVERHEAD_BYTES + value.length);
@@ -78,6 +88,11 @@ export class EncryptedRow implements Row {
     return stored;
   }
 
+  /**
+   * Returns the value, and the name of the key that has encrypted it.
+   *
+   * @throws DecryptionError if the value is damaged, or the key file does not have its key
+   */
   decrypt(stored: Buffer): { value: Buffer; keyName: string } {
     if (stored.length < OVERHEAD_BYTES) throw new DecryptionError('damaged');
     const key = this.valueKeys.find(({ header }) => header.compare(stored, 0, HEADER_BYTES) === 0);

@@ -10,14 +10,22 @@ import { StartError } from '../../../config/start-error.js';
 
 /** The start of every encrypted value. The first byte occurs in no UTF-8 text, and the second is the number of the format. */
 export const MAGIC = Buffer.from([0xff, 0x01]);
+/** Size of the id by which a stored value names its encryption key. */
 const ID_BYTES = 8;
 export const HEADER_BYTES = MAGIC.length + ID_BYTES;
+/**
+ * The salt of HKDF-Extract. It is part of the stored format: after a change, no existing value could be
+ * decrypted.
+ */
 const HKDF_SALT = 'kask sealed value 1';
 
-/** Encrypts values. */
+/** An encryption key for values, derived from a `value` line of the key file. */
 export interface ValueKey {
   readonly name: string;
-  /** The start of each value that this key has encrypted. Derived from the secret, so equal names with different secrets are noticed. */
+  /**
+   * MAGIC and the id of this key, which begin each value that the key encrypts. The id is derived from the
+   * secret, so two secrets with the same name are not confused.
+   */
   readonly header: Buffer;
   /** The pseudorandom key of HKDF (RFC 5869, section 2.2). */
   readonly pseudorandom: KeyObject;
@@ -35,7 +43,7 @@ export interface EncryptionKeys {
 /** Values of the labels in metrics for sessions that are not encrypted. */
 export const UNENCRYPTED = { row: 'unencrypted', key: 'none' };
 
-/** The current keys of a file. */
+/** The current keys of a file. A reload replaces `keys`, so read the property anew for each request. */
 export interface EncryptionKeyFile {
   keys: EncryptionKeys;
 }
@@ -54,7 +62,12 @@ export class EncryptionKeysService implements OnApplicationShutdown {
     private readonly logger: PinoLogger,
   ) {}
 
-  /** @param path the value of a setting `key_file`; there is no file for `none` */
+  /**
+   * Reads a key file, and reloads it from then on. Calls with the same path return the same object.
+   *
+   * @param path the value of a `key_file` setting; for `none`, the result is undefined
+   * @throws StartError if the file is unreadable or invalid
+   */
   open(path: string): EncryptionKeyFile | undefined {
     if (path === NOT_ENCRYPTED) return undefined;
     const opened = this.files.get(path);
@@ -113,11 +126,15 @@ export class EncryptionKeysService implements OnApplicationShutdown {
   }
 }
 
-/** The single block of HKDF-Expand that 32 bytes need (RFC 5869, section 2.3). */
+/**
+ * Derives 32 bytes with HKDF-Expand and SHA-256, which takes a single block (RFC 5869 section 2.3). The
+ * `info` of HKDF is `purpose`, a NUL and the session key.
+ */
 export function hkdfExpand(pseudorandom: KeyObject, purpose: string, session = ''): Buffer {
   return createHmac('sha256', pseudorandom).update(`${purpose}\0${session}\x01`).digest();
 }
 
+/** Derives a key and its id from a secret with HKDF (RFC 5869). Every process gets the same result. */
 export function deriveValueKey({ name, secret }: NamedSecret): ValueKey {
   const extracted = createHmac('sha256', HKDF_SALT).update(secret.export()).digest();
   const pseudorandom = createSecretKey(extracted);
