@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import ts from 'typescript';
-import { allSettings, type SectionClass, settingsOf } from '../../src/config/reader/schema.js';
+import { allSettings, type SectionClass, collectSettings } from '../../src/config/reader/schema.js';
 import { Settings } from '../../src/config/settings.js';
 
 const comments = descriptionsIn('src/config');
@@ -28,7 +28,10 @@ function describe(path: string): string {
   remaining.delete(path);
   const keys = path.split('.').filter((key) => key !== '*');
   const key = keys.pop()!;
-  const section = keys.reduce<SectionClass>((type, each) => settingsOf(type).get(each)!.section!, Settings);
+  const section = keys.reduce<SectionClass>(
+    (type, each) => collectSettings(type).get(each)!.section!,
+    Settings,
+  );
   const value: unknown = Reflect.get(new section(), key);
   // The error for a number names its range.
   const type = names

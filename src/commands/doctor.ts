@@ -5,12 +5,12 @@ import { withTimeout } from '../modules/storage/storage-timeout.js';
 import { type CommandContext, unknownStore } from './command-line.js';
 import { checkCertificates } from './doctor/certificates.js';
 import {
-  type Cluster,
+  type ClusterState,
   checkClock,
   checkCluster,
   checkCommitLog,
   readCluster,
-  schemaSummary,
+  summarizeSchema,
 } from './doctor/cluster.js';
 import { checkNodes } from './doctor/nodes.js';
 import { checkPrevious } from './doctor/previous.js';
@@ -27,7 +27,7 @@ interface Check {
   name: string;
   /** The check runs only with this storage. If this is undefined, the check runs with every storage. */
   storage?: Settings['storage'];
-  run: (settings: Settings, cluster: Promise<Cluster>) => Promise<CheckResult[]> | CheckResult[];
+  run: (settings: Settings, cluster: Promise<ClusterState>) => Promise<CheckResult[]> | CheckResult[];
 }
 
 /** All checks, in the order in which their results are printed. */
@@ -38,7 +38,7 @@ const CHECKS: readonly Check[] = [
   { name: 'nodes', storage: 'cassandra', run: checkNodes },
   { name: 'verification', storage: 'cassandra', run: checkVerification },
   { name: 'cluster', storage: 'cassandra', run: checkCluster },
-  { name: 'schema', storage: 'cassandra', run: schemaSummary },
+  { name: 'schema', storage: 'cassandra', run: summarizeSchema },
   { name: 'roles', storage: 'cassandra', run: checkRoles },
   { name: 'sessions', storage: 'cassandra', run: checkSessions },
   { name: 'clock', storage: 'cassandra', run: checkClock },

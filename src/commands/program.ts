@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { buildInfo } from '../config/build-info.js';
-import { likelySpelling } from '../config/reader/unknown-names.js';
+import { findLikelySpelling } from '../config/reader/unknown-names.js';
 import type { Task } from './command-line.js';
 import type { Replicas } from './schema.js';
 
@@ -77,7 +77,7 @@ function checkCommand(program: Command): void {
     );
   const names = program.commands.map((command) => command.name());
   if (names.includes(name)) return;
-  const likely = likelySpelling(name, names);
+  const likely = findLikelySpelling(name, names);
   program.error(`error: unknown command '${name}'${likely ? `\n(Did you mean ${likely}?)` : ''}`);
 }
 

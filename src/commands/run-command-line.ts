@@ -16,7 +16,7 @@ export async function runCommandLine(args: string[], serve: Task): Promise<numbe
     const source = new SettingsSource(program.opts<{ config: string }>().config, process.env);
     const run = () => task({ source, signals });
     if (options?.handlesSignals) exitCode = await run();
-    else exitCode = await Promise.race([printAll(run), signals.first.then(exitCodeOf)]);
+    else exitCode = await Promise.race([runAndFlush(run), signals.first.then(toExitCode)]);
   }, serve);
   return program.parseAsync(normalizeArguments(args), { from: 'user' }).then(() => exitCode, reportError);
 }
@@ -25,7 +25,7 @@ export async function runCommandLine(args: string[], serve: Task): Promise<numbe
  * Runs a command, and waits until its output is written. `process.exit()` would discard the output that a
  * slow pipe has not accepted yet.
  */
-async function printAll(run: () => Promise<number>): Promise<number> {
+async function runAndFlush(run: () => Promise<number>): Promise<number> {
   // The reader of a pipe may exit early, as `head` does.
   for (const output of [process.stdout, process.stderr]) output.on('error', () => undefined);
   const exitCode = await run();
@@ -34,7 +34,7 @@ async function printAll(run: () => Promise<number>): Promise<number> {
 }
 
 /** Returns the exit code that shells report for a process that a signal has ended. */
-function exitCodeOf(signal: NodeJS.Signals): number {
+function toExitCode(signal: NodeJS.Signals): number {
   return 128 + constants.signals[signal];
 }
 

@@ -14,11 +14,11 @@ export class NoAnswerError extends Error {}
 /**
  * Returns the origin, such as `http://127.0.0.1:8081`, of a port of the service that runs on this machine.
  */
-export function originOf(
+export function formatOrigin(
   scheme: 'http' | 'https',
   { listen_address, listen_port }: ManagementSettings,
 ): string {
-  return `${scheme}://${hostOf(listen_address)}:${listen_port}`;
+  return `${scheme}://${toUrlHost(listen_address)}:${listen_port}`;
 }
 
 /**
@@ -46,7 +46,7 @@ export async function requestPage(
 }
 
 /** Returns the host of a URL that reaches a `listen_address`. Loopback reaches a service on all addresses. */
-function hostOf(address: string): string {
+function toUrlHost(address: string): string {
   if (isEveryAddress(address) || address === 'localhost') return '127.0.0.1';
   return address.includes(':') ? `[${address}]` : address;
 }

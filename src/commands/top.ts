@@ -1,7 +1,7 @@
 import { fail } from '../config/check-result.js';
 import type { Top } from '../modules/namespaces/recent-writes.service.js';
 import { type CommandContext, UsageError } from './command-line.js';
-import { originOf, requestPage } from './service-request.js';
+import { formatOrigin, requestPage } from './service-request.js';
 import { ExitCode, Terminal } from './terminal.js';
 
 /** Maximum number of sessions that are listed. */
@@ -12,7 +12,7 @@ export async function run({ source }: CommandContext): Promise<number> {
   const { management } = source.load().settings;
   if (!management?.listen_port)
     throw new UsageError("'top' needs the setting management with a listen_port other than 0");
-  const url = `${originOf('http', management)}/top`;
+  const url = `${formatOrigin('http', management)}/top`;
   const terminal = new Terminal();
   try {
     print(JSON.parse(await requestPage(url)) as Top, terminal);

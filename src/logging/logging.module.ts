@@ -16,7 +16,7 @@ export interface Log {
 
 const inject = [{ token: APP_OPTIONS, optional: true }];
 
-function paramsOf(options?: { log: Log }): Params {
+function createPinoParams(options?: { log: Log }): Params {
   const logger = options?.log.logger ?? pino({ level: 'error' });
   // The URL of a request to a wrong path contains its session key.
   const serializers = { req: ({ method }: { method: string }) => ({ method }) };
@@ -29,7 +29,7 @@ function paramsOf(options?: { log: Log }): Params {
 
 /** Provides PinoLogger to all modules. Without `AppModule.register`, it prints only errors. */
 @Module({
-  imports: [SettingsModule, LoggerModule.forRootAsync({ inject, useFactory: paramsOf })],
+  imports: [SettingsModule, LoggerModule.forRootAsync({ inject, useFactory: createPinoParams })],
   providers: [
     SessionHashService,
     reloadRefusedMetric,

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import type { Settings } from '../../config/settings.js';
-import { certificatesIn, isBundle, type Validity, parseValidity } from '../../config/tls/tls-files.js';
+import { parseCertificates, isBundle, type Validity, parseValidity } from '../../config/tls/tls-files.js';
 import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
 
 const DAY_MS = 86_400_000;
@@ -45,7 +45,7 @@ export function checkExpiry(what: string, names: string, { from, to }: Validity)
 }
 
 function checkFile(setting: string, file: string | undefined): CheckResult[] {
-  const certificates = file ? certificatesIn(readFileSync(file, 'utf8')) : [];
+  const certificates = file ? parseCertificates(readFileSync(file, 'utf8')) : [];
   if (isBundle(certificates)) return [ok(setting, `${certificates.length} authorities`)];
   return certificates.map((each) =>
     checkExpiry(setting, each.subjectAltName ?? each.subject.replaceAll('\n', ', '), parseValidity(each)),

@@ -37,7 +37,7 @@ const NODE_TIMEOUT_MS = 2_000;
 const CLOCK_READINGS = 3;
 
 /** The state of the cluster for several checks, or the error that prevents reading it. */
-export interface Cluster extends Partial<Omit<OperatorCluster, 'client'>> {
+export interface ClusterState extends Partial<Omit<OperatorCluster, 'client'>> {
   schema?: LiveSchema;
   /** The keyspace with the roles and permissions; missing if Kask connects without a password. */
   systemAuth?: LiveKeyspace;
@@ -52,23 +52,23 @@ export interface Cluster extends Partial<Omit<OperatorCluster, 'client'>> {
  * Reads the state of the cluster once for all checks. A failure or timeout is returned in `error`, not
  * thrown.
  */
-export async function readCluster(settings: Settings): Promise<Cluster> {
+export async function readCluster(settings: Settings): Promise<ClusterState> {
   const { cassandra } = settings;
   const { local_dc } = cassandra;
   const tables = listTables(settings).map(parseTable);
   const read = withOperatorClient(cassandra, 'reading', async ({ client, ...cluster }) => {
     const hosts = client.members().filter((host) => !local_dc || host.datacenter === local_dc);
-    const offsets = await Promise.all(hosts.map((host) => offsetTo(client, host)));
-    const commitLogSyncs = await Promise.all(hosts.map((host) => commitLogSyncOf(client, host)));
+    const offsets = await Promise.all(hosts.map((host) => measureClockOffset(client, host)));
+    const commitLogSyncs = await Promise.all(hosts.map((host) => readCommitLogSync(client, host)));
     const schema = await readLiveSchema(client, tables);
     const systemAuth = cassandra.authentication && (await readKeyspace(client, 'system_auth'));
     return { ...cluster, schema, systemAuth, offsetMs: medianOffset(offsets), commitLogSyncs };
   });
   const reason = `no answer within ${READ_TIMEOUT_MS / 1000} s`;
-  return withTimeout<Cluster>(read, READ_TIMEOUT_MS, reason).catch((error: unknown) => ({ error }));
+  return withTimeout<ClusterState>(read, READ_TIMEOUT_MS, reason).catch((error: unknown) => ({ error }));
 }
 
-async function offsetTo(client: Client, host: Host): Promise<number | undefined> {
+async function measureClockOffset(client: Client, host: Host): Promise<number | undefined> {
   const query = async (cql: string) =>
     (await client.execute(cql, [], { host, readTimeout: NODE_TIMEOUT_MS })).first();
   let offset: number | undefined;
@@ -76,7 +76,7 @@ async function offsetTo(client: Client, host: Host): Promise<number | undefined>
   return offset;
 }
 
-async function commitLogSyncOf(client: Client, host: Host): Promise<string | undefined> {
+async function readCommitLogSync(client: Client, host: Host): Promise<string | undefined> {
   const cql = "SELECT value FROM system_views.settings WHERE name = 'commitlog_sync'";
   const result = await client.execute(cql, [], { host, readTimeout: NODE_TIMEOUT_MS }).catch(() => undefined);
   return result?.first()?.value as string | undefined;
@@ -88,7 +88,7 @@ async function commitLogSyncOf(client: Client, host: Host): Promise<string | und
  */
 export async function checkCluster(
   { cassandra }: Settings,
-  cluster: Promise<Cluster>,
+  cluster: Promise<ClusterState>,
 ): Promise<CheckResult[]> {
   const { error, name = '', ignored = [] } = await cluster;
   if (error !== undefined) return [fail('cluster', explain(error), connectionFix(error, cassandra))];
@@ -117,7 +117,7 @@ export function datacentersWithSessions({ nodes, keyspaces }: LiveSchema): strin
  */
 function checkHosts(
   cassandra: Settings['cassandra'],
-  { schema, contactDatacenters = [] }: Cluster,
+  { schema, contactDatacenters = [] }: ClusterState,
 ): CheckResult[] {
   if (!cassandra.remote_fallback || !schema) return [];
   const [listed] = contactDatacenters;
@@ -130,7 +130,10 @@ function checkHosts(
 /**
  * Reports the results of `kask schema check`, with all findings about table options merged into one warning.
  */
-export async function schemaSummary(settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
+export async function summarizeSchema(
+  settings: Settings,
+  cluster: Promise<ClusterState>,
+): Promise<CheckResult[]> {
   const { schema: live } = await cluster;
   if (!live) return [];
   const schemas = sessionSchemas(settings, deriveClusterFacts(live.nodes));
@@ -146,7 +149,10 @@ export async function schemaSummary(settings: Settings, cluster: Promise<Cluster
 }
 
 /** Compares the clock of this machine with those of the local nodes, by the thresholds of the service. */
-export async function checkClock(_settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
+export async function checkClock(
+  _settings: Settings,
+  cluster: Promise<ClusterState>,
+): Promise<CheckResult[]> {
   const { schema, offsetMs } = await cluster;
   if (!schema) return [];
   if (offsetMs === undefined) return [warn('clock', 'no node answered quickly enough to compare')];
@@ -161,7 +167,10 @@ export async function checkClock(_settings: Settings, cluster: Promise<Cluster>)
  * Warns unless all local nodes sync their commit log before they acknowledge a write. With `commitlog_sync:
  * periodic`, a node that crashes loses its last deletes.
  */
-export async function checkCommitLog(_settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
+export async function checkCommitLog(
+  _settings: Settings,
+  cluster: Promise<ClusterState>,
+): Promise<CheckResult[]> {
   const { commitLogSyncs: modes = [] } = await cluster;
   if (modes.length === 0) return [];
   if (modes.every((mode) => mode === 'batch' || mode === 'group'))

@@ -12,10 +12,10 @@ import {
 import { withTimeout } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
 import { checkExpiry } from './certificates.js';
-import type { Cluster } from './cluster.js';
+import type { ClusterState } from './cluster.js';
 
 /** Time limit for connecting and logging in to one node. */
-const LOGIN_MS = 5_000;
+const LOGIN_TIMEOUT_MS = 5_000;
 const NOT_A_NODE = 'correct cassandra.hosts; never start a removed node with its old data';
 
 /** The result of connecting to one node. */
@@ -30,7 +30,10 @@ export interface Login {
 }
 
 /** Logs in to the nodes in `cassandra.hosts` and to all other nodes of the cluster, as the service does. */
-export async function checkNodes({ cassandra }: Settings, reading: Promise<Cluster>): Promise<CheckResult[]> {
+export async function checkNodes(
+  { cassandra }: Settings,
+  reading: Promise<ClusterState>,
+): Promise<CheckResult[]> {
   const cluster = await reading;
   const { addresses, unresolved } = await findNodes(cassandra, cluster);
   const logins = await Promise.all(addresses.map((address) => logIn(address, cassandra)));
@@ -42,7 +45,7 @@ export async function checkNodes({ cassandra }: Settings, reading: Promise<Clust
 }
 
 /** Returns the addresses of all nodes that the service would use, and a failure for each host without an address. */
-export async function findNodes(cassandra: CassandraSettings, { schema, ignored = [] }: Cluster) {
+export async function findNodes(cassandra: CassandraSettings, { schema, ignored = [] }: ClusterState) {
   const unresolved: CheckResult[] = [];
   const resolve = (host: string) =>
     resolveAddresses(host).catch((error: unknown) => {
@@ -76,7 +79,11 @@ export async function logIn(
     },
   };
   try {
-    await withTimeout(probeContactPoint(address, options), LOGIN_MS, `no answer within ${LOGIN_MS / 1000} s`);
+    await withTimeout(
+      probeContactPoint(address, options),
+      LOGIN_TIMEOUT_MS,
+      `no answer within ${LOGIN_TIMEOUT_MS / 1000} s`,
+    );
   } catch (error) {
     login.error = nodeErrors(error)[0] ?? error;
   }
@@ -86,7 +93,7 @@ export async function logIn(
 function checkLogin(
   { address, error }: Login,
   cassandra: CassandraSettings,
-  { schema }: Cluster,
+  { schema }: ClusterState,
 ): CheckResult {
   const what = `node ${address}`;
   const node = schema?.nodes.find((each) => parseIpAddress(each) === address);

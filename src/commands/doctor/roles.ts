@@ -2,7 +2,7 @@ import { type CheckResult, ok, warn } from '../../config/check-result.js';
 import type { Settings } from '../../config/settings.js';
 import { listDatacenters } from '../../modules/storage/cassandra/connection/local-datacenter.js';
 import { RECOMMENDED_REPLICAS } from '../../modules/storage/cassandra/schema/schema-checks.js';
-import type { Cluster } from './cluster.js';
+import type { ClusterState } from './cluster.js';
 
 /**
  * The advice for too few replicas of `system_auth`. It contains no statement to copy, because a new replica
@@ -12,7 +12,10 @@ const FIX = 'follow docs/run/install.md#replicate-the-roles; ALTER KEYSPACE alon
 const REMOVE = 'follow docs/run/backup-and-restore.md#the-datacenter-does-not-come-back';
 
 /** Checks that Cassandra can verify the password and the permissions of Kask while a node or a datacenter is down. */
-export async function checkRoles(_settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
+export async function checkRoles(
+  _settings: Settings,
+  cluster: Promise<ClusterState>,
+): Promise<CheckResult[]> {
   const { schema, systemAuth } = await cluster;
   if (!schema || !systemAuth) return [];
   const { replication } = systemAuth;

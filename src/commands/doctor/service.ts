@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
 import type { FailoverState } from '../../modules/storage/cassandra/failover.js';
-import { NoAnswerError, originOf, requestPage } from '../service-request.js';
+import { NoAnswerError, formatOrigin, requestPage } from '../service-request.js';
 
 const SEE_OUTAGE = 'after an outage, follow docs/run/backup-and-restore.md#a-lost-datacenter';
 
@@ -47,7 +47,7 @@ export async function checkService(settings: Settings): Promise<CheckResult[]> {
   const socketPath = management ? undefined : settings.listen_socket;
   if (!socketPath && (management ?? settings).listen_port === 0)
     return [warn('service', 'not asked: listen_port is 0, so its port is unknown')];
-  const origin = originOf(tls && !management ? 'https' : 'http', management ?? settings);
+  const origin = formatOrigin(tls && !management ? 'https' : 'http', management ?? settings);
   const scrape = () => requestPage(`${origin}/metrics`, { socketPath });
   try {
     const [readiness, metrics] = await Promise.all([
@@ -87,9 +87,9 @@ function checkReadiness({ error: { service, storage } }: Readiness): CheckResult
 function checkMetrics(metrics: string): CheckResult[] {
   const state = /^kask_cassandra_failover_state{state="(\w+)"} 1$/m.exec(metrics)?.[1];
   if (state === undefined) return [];
-  const valueOf = (name: string) => Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(metrics)?.[1]);
-  const count = valueOf('kask_pending_deletes');
-  const oldestSeconds = Math.round(valueOf('kask_pending_deletes_oldest_seconds'));
+  const parseMetric = (name: string) => Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(metrics)?.[1]);
+  const count = parseMetric('kask_pending_deletes');
+  const oldestSeconds = Math.round(parseMetric('kask_pending_deletes_oldest_seconds'));
   const found = `${count}, the oldest for ${oldestSeconds} s; the process forgets them if it stops`;
   return [
     // A process of another version may have other states.
@@ -100,16 +100,16 @@ function checkMetrics(metrics: string): CheckResult[] {
 
 /** Warns if second reads fail now, or have never succeeded. The counters include past outages, so they are read twice. */
 async function checkSecondReads(metrics: string, scrape: () => Promise<string>): Promise<CheckResult[]> {
-  const before = secondReadsIn(metrics);
+  const before = parseSecondReads(metrics);
   if (!metrics.includes('{state="catching_up"} 1') || before.failed <= USUAL_FAILED_SECOND_READS) return [];
   await sleep(WATCH_MS);
-  const { failed, answered } = secondReadsIn(await scrape());
+  const { failed, answered } = parseSecondReads(await scrape());
   const isFailing = answered === 0 || (answered === before.answered && failed > before.failed);
   const fix = 'check that every datacenter answers quickly, and that Cassandra allows reads at EACH_QUORUM';
   return isFailing ? [warn('second reads', 'fail, so clients may get outdated sessions', fix)] : [];
 }
 
-function secondReadsIn(metrics: string): { failed: number; answered: number } {
+function parseSecondReads(metrics: string): { failed: number; answered: number } {
   const counts = { failed: 0, answered: 0 };
   const samples = metrics.matchAll(/^kask_cassandra_second_reads_total{outcome="(?!skipped)(\w+)"} (\S+)$/gm);
   for (const [, outcome, count] of samples)

@@ -19,7 +19,7 @@ import {
 import { describeProbeError, StorageError } from '../../modules/storage/storage-error.js';
 import { storageTimeoutMs } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
-import { type Cluster, datacentersWithSessions } from './cluster.js';
+import { type ClusterState, datacentersWithSessions } from './cluster.js';
 
 /**
  * Size of the test row's key: one byte more than a session key can have, so that no client can access the
@@ -42,14 +42,17 @@ const OPERATIONS = [
   { what: 'delete at EACH_QUORUM', statement: 'delete', permission: 'MODIFY', slowMs: 500 },
 ] as const;
 
-type Operation = (typeof OPERATIONS)[number];
+type TrialOperation = (typeof OPERATIONS)[number];
 
 interface Table extends TableName {
   statements: TableStatements;
 }
 
 /** Writes, reads and deletes a row in each table of sessions, in the same way as the service. Also tries the fallback. */
-export async function checkSessions(settings: Settings, cluster: Promise<Cluster>): Promise<CheckResult[]> {
+export async function checkSessions(
+  settings: Settings,
+  cluster: Promise<ClusterState>,
+): Promise<CheckResult[]> {
   const { cassandra } = settings;
   const { schema } = await cluster;
   const hasDatacenter = schema?.nodes.some(
@@ -61,7 +64,8 @@ export async function checkSessions(settings: Settings, cluster: Promise<Cluster
   if (!schema || !hasDatacenter || tables.length === 0) return [];
   try {
     return await withOperatorClient(cassandra, 'reading', async ({ client }) => {
-      const trialIn = (datacenter: string) => newTrial(client, { datacenter, table: tables[0]!, settings });
+      const trialIn = (datacenter: string) =>
+        createTrial(client, { datacenter, table: tables[0]!, settings });
       const local = trialIn(client.datacenter);
       const results: CheckResult[] = [];
       for (const operation of OPERATIONS) results.push(...(await tryOperation(operation, tables, local)));
@@ -82,7 +86,7 @@ interface Trial {
   settings: Settings;
 }
 
-function newTrial(
+function createTrial(
   client: ClusterClient,
   { datacenter, table, settings }: { datacenter: string; table: Table; settings: Settings },
 ): Trial {
@@ -110,7 +114,7 @@ async function tryFallback(tables: readonly Table[], trial: Trial): Promise<Chec
 
 /** Returns a result for each reason why the operation fails, and one for all tables with which it succeeds. */
 async function tryOperation(
-  operation: Operation,
+  operation: TrialOperation,
   tables: readonly Table[],
   trial: Trial,
 ): Promise<CheckResult[]> {
@@ -121,7 +125,7 @@ async function tryOperation(
   );
   const results = [...new Set(reasons.filter((each) => each !== undefined))].map((reason) => {
     const failed = tables.filter((_table, i) => reasons[i] === reason);
-    const fix = fixOf(reason, failed, { operation, settings: trial.settings });
+    const fix = suggestFix(reason, failed, { operation, settings: trial.settings });
     return fail(what + describeTables(failed, tables), reason, fix);
   });
   const durations = outcomes.flatMap((each) => (each.status === 'fulfilled' ? each.value : []));
@@ -141,10 +145,10 @@ function describeError(error: unknown): string {
  * Returns the advice for a failed operation. It is chosen by Cassandra's message, because each error code has
  * several causes.
  */
-function fixOf(
+function suggestFix(
   found: string,
   tables: readonly Table[],
-  { operation, settings }: { operation: Operation; settings: Settings },
+  { operation, settings }: { operation: TrialOperation; settings: Settings },
 ): string {
   const guardrail = /Guardrail (\w+) violated/.exec(found)?.[1];
   if (guardrail === 'replica_disk_usage')
@@ -160,7 +164,7 @@ function fixOf(
 
 /** Executes a statement ATTEMPTS times, and returns the median duration in milliseconds. */
 async function measure(
-  { statement }: Pick<Operation, 'statement'>,
+  { statement }: Pick<TrialOperation, 'statement'>,
   { statements }: Table,
   { datacenter, coordinators, key, settings }: Trial,
 ): Promise<number> {

@@ -3,13 +3,13 @@ import { type CheckResult, warn } from '../../config/check-result.js';
 import type { Settings } from '../../config/settings.js';
 import { ConnectionError, messageOf } from '../../modules/storage/cassandra/cassandra-errors.js';
 import { connectionFix } from '../connection-fix.js';
-import type { Cluster } from './cluster.js';
+import type { ClusterState } from './cluster.js';
 import { findNodes, logIn, type Login } from './nodes.js';
 
 /** If nodes are not verified, logs in to each of them with verification, and lists what has to change before it can be enabled. */
 export async function checkVerification(
   { cassandra }: Settings,
-  cluster: Promise<Cluster>,
+  cluster: Promise<ClusterState>,
 ): Promise<CheckResult[]> {
   if (cassandra.tls?.enable_host_verification !== false) return [];
   const { addresses } = await findNodes(cassandra, await cluster);

@@ -9,7 +9,7 @@ import { parseTable, qualified } from '../../modules/storage/cassandra/statement
  * How long the command waits for a TRUNCATE. It is longer than Cassandra's own `truncate_request_timeout`,
  * which is a minute by default.
  */
-const TRUNCATE_MS = 600_000;
+const TRUNCATE_TIMEOUT_MS = 600_000;
 const TRUNCATE_ERROR: number = types.responseErrorCodes.truncateError;
 
 /** Empties tables of a Cassandra cluster, for `kask namespace empty`. */
@@ -28,7 +28,7 @@ export class CassandraTables {
    * happens while a node is down, because that node would keep its sessions. Throws other errors.
    */
   async empty(table: string): Promise<CheckResult | void> {
-    const options = { readTimeout: TRUNCATE_MS, isIdempotent: false };
+    const options = { readTimeout: TRUNCATE_TIMEOUT_MS, isIdempotent: false };
     try {
       await this.cluster.client.execute(`TRUNCATE ${qualified(parseTable(table))}`, [], options);
     } catch (error) {

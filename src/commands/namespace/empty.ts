@@ -8,9 +8,9 @@ import { unknownStore, UsageError } from '../command-line.js';
 import { ignoredAddressWarning } from '../cassandra-error.js';
 import { ExitCode, type Terminal } from '../terminal.js';
 import { CassandraTables } from './cassandra-tables.js';
-import { sharedTable, tablesToEmpty } from './tables-to-empty.js';
+import { checkSharedTables, tablesToEmpty } from './tables-to-empty.js';
 
-interface Context {
+interface EmptyOptions {
   settings: Settings;
   terminal: Terminal;
   isConfirmed: boolean;
@@ -33,7 +33,7 @@ interface Tables {
  *
  * @throws UsageError if a name is unknown, none is given, or a confirmation is needed without a terminal
  */
-export async function emptyNamespaces(names: readonly string[], context: Context): Promise<number> {
+export async function emptyNamespaces(names: readonly string[], context: EmptyOptions): Promise<number> {
   const { settings, terminal, isConfirmed } = context;
   const namespaces = resolveNamespaces(settings);
   const chosen = names.map((name) => {
@@ -44,7 +44,7 @@ export async function emptyNamespaces(names: readonly string[], context: Context
   if (chosen.length === 0)
     throw new UsageError(`'namespace empty' needs the name of a namespace: ${listed(namespaces)}`);
   const others = namespaces.filter((each) => !chosen.includes(each));
-  const conflicts = chosen.flatMap((each) => sharedTable(each, others) ?? []);
+  const conflicts = chosen.flatMap((each) => checkSharedTables(each, others) ?? []);
   for (const conflict of conflicts) terminal.report(conflict);
   if (conflicts.length > 0) return ExitCode.faults;
   if (!isConfirmed && !process.stdin.isTTY)
@@ -69,7 +69,7 @@ function listed(namespaces: readonly NamespaceConfig[]): string {
 }
 
 async function withTables(
-  { settings, terminal }: Context,
+  { settings, terminal }: EmptyOptions,
   use: (tables: Tables) => Promise<number>,
 ): Promise<number> {
   const { storage, cassandra } = settings;

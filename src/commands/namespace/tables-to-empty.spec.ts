@@ -1,4 +1,4 @@
-import { sharedTable, tablesToEmpty } from './tables-to-empty.js';
+import { checkSharedTables, tablesToEmpty } from './tables-to-empty.js';
 
 const OTHER = { name: 'other', table: 'kask.values' };
 const LOCKS = { name: 'locks', table: 'kask.values' };
@@ -16,7 +16,7 @@ it.each([
   ['is the only one that uses its previous table', MOVING, []],
   ['has a new encryption key', REKEYED, [OTHER]],
 ])('allows a namespace that %s', (_, namespace, others) => {
-  expect(sharedTable(namespace, others)).toBeUndefined();
+  expect(checkSharedTables(namespace, others)).toBeUndefined();
 });
 
 it.each([
@@ -42,6 +42,6 @@ it.each([
     'to end these as well, add echo to the command',
   ],
 ])('refuses to empty %s, and names both settings', (_, namespace, others, reason, fix) => {
-  const result = sharedTable(namespace, others)!;
+  const result = checkSharedTables(namespace, others)!;
   expect([`${result.what}: ${result.found}`, result.fix]).toEqual([reason, fix]);
 });

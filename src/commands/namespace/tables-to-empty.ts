@@ -1,11 +1,13 @@
 import { type CheckResult, fail } from '../../config/check-result.js';
-import { settingOf } from '../../config/namespaces/namespace-checks.js';
+import { settingPath } from '../../config/namespaces/namespace-checks.js';
 import { type NamespaceConfig, OTHER_NAMESPACE } from '../../config/namespaces/namespaces.js';
 
-type Location = Pick<NamespaceConfig, 'name' | 'table'> & { previous?: Pick<NamespaceConfig, 'table'> };
+type NamespaceTables = Pick<NamespaceConfig, 'name' | 'table'> & {
+  previous?: Pick<NamespaceConfig, 'table'>;
+};
 
 /** Returns the tables with the sessions of namespaces. Previous ones come first, because reads fall back to them. */
-export function tablesToEmpty(namespaces: readonly Location[]): string[] {
+export function tablesToEmpty(namespaces: readonly NamespaceTables[]): string[] {
   const previous = namespaces.flatMap((each) => each.previous?.table ?? []);
   return [...new Set([...previous, ...namespaces.map(({ table }) => table)])];
 }
@@ -14,10 +16,13 @@ export function tablesToEmpty(namespaces: readonly Location[]): string[] {
  * Checks whether a namespace shares its current or previous table with one of `others`. Returns a failure
  * with advice for the first shared table, or undefined if emptying the tables affects no other namespace.
  */
-export function sharedTable(namespace: Location, others: readonly Location[]): CheckResult | undefined {
-  for (const { setting, table } of placesOf(namespace)) {
+export function checkSharedTables(
+  namespace: NamespaceTables,
+  others: readonly NamespaceTables[],
+): CheckResult | undefined {
+  for (const { setting, table } of listTableSettings(namespace)) {
     const sharing = others.flatMap(({ name, ...other }) => {
-      const place = placesOf({ name, ...other }).find((each) => each.table === table);
+      const place = listTableSettings({ name, ...other }).find((each) => each.table === table);
       return place ? [{ name, setting: place.setting }] : [];
     });
     if (sharing.length === 0) continue;
@@ -29,13 +34,13 @@ export function sharedTable(namespace: Location, others: readonly Location[]): C
   return undefined;
 }
 
-function placesOf(namespace: Location): { setting: string; table: string }[] {
+function listTableSettings(namespace: NamespaceTables): { setting: string; table: string }[] {
   const { table, previous } = namespace;
-  const now = { setting: settingOf(namespace, 'table'), table };
-  return previous ? [now, { setting: settingOf(namespace, 'previous'), table: previous.table }] : [now];
+  const now = { setting: settingPath(namespace, 'table'), table };
+  return previous ? [now, { setting: settingPath(namespace, 'previous'), table: previous.table }] : [now];
 }
 
-function howToEndOnly({ name, table }: Location, shared: { setting: string; table: string }): string {
+function howToEndOnly({ name, table }: NamespaceTables, shared: { setting: string; table: string }): string {
   // There is no such advice for `other`, because every namespace that sets no table shares the table of `other`.
   if (name === OTHER_NAMESPACE) return '';
   const steps =

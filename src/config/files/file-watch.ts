@@ -15,7 +15,7 @@ export class FileWatch {
   private timer: NodeJS.Timeout | undefined;
 
   constructor(private readonly files: readonly string[]) {
-    this.reported = files.map(versionOf).join();
+    this.reported = files.map(readVersion).join();
   }
 
   /**
@@ -26,7 +26,7 @@ export class FileWatch {
     if (this.files.length === 0) return;
     let previous = this.reported;
     this.timer = setInterval(() => {
-      const current = this.files.map(versionOf).join();
+      const current = this.files.map(readVersion).join();
       const isStable = current === previous;
       previous = current;
       if (!isStable || current === this.reported) return;
@@ -41,7 +41,7 @@ export class FileWatch {
 }
 
 /** Returns a text that changes whenever the file changes; it is empty if the file cannot be found. */
-function versionOf(file: string): string {
+function readVersion(file: string): string {
   try {
     // Unlike mtime, ctime also changes when an operator corrects the owner or the mode.
     const { ino, ctimeMs, size } = statSync(file);

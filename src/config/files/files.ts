@@ -19,13 +19,13 @@ export function readText(file: string): string | FileReadFailure {
 }
 
 /** Returns the path, or its nearest parent that exists. A broken link exists: no directory can be created in its place. */
-export function nearestExisting(path: string): string {
+export function findNearestExisting(path: string): string {
   try {
     lstatSync(path);
     return path;
   } catch (error) {
     if (!['ENOENT', 'ENOTDIR'].includes(errorCode(error))) throw error;
-    return nearestExisting(dirname(path));
+    return findNearestExisting(dirname(path));
   }
 }
 

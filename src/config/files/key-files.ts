@@ -89,7 +89,7 @@ export function parseEncryptionKeys(text: string): KeyFile<EncryptionSecrets> {
   }
   if (rows.length > 1)
     faults.push('there is more than one `row` line; use `previous` to change the row secret');
-  faults.push(...lines.flatMap((line, index) => duplicatesOf(line, lines.slice(0, index))));
+  faults.push(...lines.flatMap((line, index) => findDuplicates(line, lines.slice(0, index))));
   if (faults.length > 0) return { faults };
   return { keys: { values, row: rows[0]!, lost }, faults };
 }
@@ -111,7 +111,7 @@ function parseKeyLine(line: string, number: number): KeyLine | { lostId: string 
  * Returns a fault for a secret or name that an earlier line has too. A secret must not serve two purposes,
  * and a name must not mean two secrets.
  */
-function duplicatesOf(line: KeyLine, earlier: readonly KeyLine[]): string[] {
+function findDuplicates(line: KeyLine, earlier: readonly KeyLine[]): string[] {
   const faults: string[] = [];
   const sameSecret = earlier.find(({ secret }) => secret.equals(line.secret));
   const sameName = earlier.find(({ name, kind }) => name === line.name && kind === line.kind);

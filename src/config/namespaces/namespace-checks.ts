@@ -11,7 +11,7 @@ import type { Settings } from '../settings.js';
  */
 const MAX_NAMESPACES = 32;
 /** Matches the paths of the settings that the checks in this file compare with each other. */
-const COMPARED =
+const COMPARED_SETTINGS =
   /^(base_uri|default_ttl|max_ttl|cassandra\.(keyspace|table)|encryption|previous|namespaces)\b/;
 /**
  * The settings that the namespace `other` cannot have, each with the top-level setting that applies instead.
@@ -32,7 +32,7 @@ type PlaceSetting = keyof typeof SETTINGS_OF_OTHER;
 export function checkNamespaces(settings: Settings, report: ValidationReport): void {
   const { namespaces = {} } = settings;
   checkOther(namespaces[OTHER_NAMESPACE], report);
-  if ([...report.wrong].some((path) => COMPARED.test(path))) return;
+  if ([...report.wrong].some((path) => COMPARED_SETTINGS.test(path))) return;
   const all = resolveNamespaces(settings);
   const count = all.length - 1;
   if (count > MAX_NAMESPACES)
@@ -68,7 +68,7 @@ function checkOther(own: NamespaceSettings | undefined, report: ValidationReport
 function checkDocsPage(all: NamespaceConfig[], report: ValidationReport): void {
   const namespace = all.find(({ base_uri }) => /^\/(docs\/|$)/.test(base_uri));
   if (!namespace) return;
-  const found = `is true with ${settingOf(namespace, 'base_uri')} ${namespace.base_uri}`;
+  const found = `is true with ${settingPath(namespace, 'base_uri')} ${namespace.base_uri}`;
   report.fault('docs_page', found, 'a base_uri other than / and /docs');
 }
 
@@ -93,8 +93,8 @@ function checkPath(base_uri: string, all: NamespaceConfig[], report: ValidationR
   const longer = all.findLast((each) => each.base_uri !== base_uri && each.base_uri.startsWith(base_uri));
   if (longer)
     report.fault(
-      settingOf(longer, 'base_uri'),
-      `is ${longer.base_uri}, which begins with ${settingOf(owner, 'base_uri')}, ${base_uri}`,
+      settingPath(longer, 'base_uri'),
+      `is ${longer.base_uri}, which begins with ${settingPath(owner, 'base_uri')}, ${base_uri}`,
       'separate paths',
     );
   if (!rest)
@@ -145,11 +145,11 @@ function checkTable(namespace: NamespaceConfig, later: NamespaceConfig[], report
   for (const other of later) {
     const reason = other.table === table ? reasonToSeparate(namespace, other) : undefined;
     if (!reason) continue;
-    const path = settingOf(namespace, 'table');
+    const path = settingPath(namespace, 'table');
     if (report.wrong.has(path)) return;
     return report.fault(
       path,
-      `is ${table}, like ${settingOf(other, 'table')}`,
+      `is ${table}, like ${settingPath(other, 'table')}`,
       `separate tables, because ${reason}`,
     );
   }
@@ -159,7 +159,7 @@ function reasonToSeparate(one: NamespaceConfig, two: NamespaceConfig): string | 
   if (one.base_uri !== two.base_uri)
     return `${one.base_uri} and ${two.base_uri} would have the same sessions`;
   if (one.key_file === two.key_file) return undefined;
-  return `${settingOf(one, 'key_file')} and ${settingOf(two, 'key_file')} differ`;
+  return `${settingPath(one, 'key_file')} and ${settingPath(two, 'key_file')} differ`;
 }
 
 /**
@@ -182,7 +182,7 @@ function checkKeyspaces({ cassandra, previous, namespaces = {} }: Settings, repo
 function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], report: ValidationReport): void {
   const { table, key_file, previous } = namespace;
   if (!previous) return;
-  const path = settingOf(namespace, 'previous');
+  const path = settingPath(namespace, 'previous');
   if (previous.table === table) {
     if (haveCommonRows(previous.key_file, key_file))
       report.fault(
@@ -193,13 +193,13 @@ function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], repor
     return;
   }
   for (const owner of all.filter((each) => each.table === previous.table)) {
-    const found = `names ${previous.table}, like ${settingOf(owner, 'table')}`;
+    const found = `names ${previous.table}, like ${settingPath(owner, 'table')}`;
     const expected = reasonAgainstPaths(namespace, owner) ?? reasonAgainstMove(namespace, owner);
     if (expected) return report.fault(path, found, expected);
   }
   // From the end, so that the top-level `previous` is named, not a namespace that inherits it.
   for (const other of all.filter((each) => each.previous?.table === previous.table).reverse()) {
-    const otherPath = settingOf(other, 'previous');
+    const otherPath = settingPath(other, 'previous');
     if (report.wrong.has(otherPath)) return;
     const expected = reasonAgainstPaths(namespace, other);
     if (expected) return report.fault(path, `names ${previous.table}, like ${otherPath}`, expected);
@@ -230,6 +230,6 @@ function reasonAgainstMove({ name, previous }: NamespaceConfig, owner: Namespace
  * Returns the path of a namespace's setting for messages, such as `namespaces.users.table`. For `other`,
  * returns the path of the top-level setting, such as `cassandra.table`.
  */
-export function settingOf({ name }: Pick<NamespaceConfig, 'name'>, setting: PlaceSetting): string {
+export function settingPath({ name }: Pick<NamespaceConfig, 'name'>, setting: PlaceSetting): string {
   return name === OTHER_NAMESPACE ? SETTINGS_OF_OTHER[setting] : `namespaces.${name}.${setting}`;
 }

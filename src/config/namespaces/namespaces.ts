@@ -35,7 +35,7 @@ export function resolveNamespaces(settings: Settings): NamespaceConfig[] {
     max_ttl: Math.max(max_ttl, own.default_ttl ?? 0),
     ...own,
     name,
-    ...placesOf(own, settings),
+    ...resolvePlaces(own, settings),
   }));
 }
 
@@ -58,7 +58,7 @@ export function namespaceFinder(namespaces: readonly NamespaceConfig[]): Namespa
       ?.namespace ?? namespaces.find(({ base_uri, keys }) => base_uri === baseUri && !keys);
 }
 
-function placesOf(
+function resolvePlaces(
   own: NamespaceSettings,
   settings: Settings,
 ): Pick<NamespaceConfig, keyof PlaceConfig | 'previous'> {

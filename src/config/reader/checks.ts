@@ -1,7 +1,7 @@
 import { accessSync, constants, statfsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { isEveryAddress, isLoopback, normalizeIdentity, parseHostAndPort } from '../addresses.js';
-import { errorCode, nearestExisting, processLimit, readText, FileReadFailure } from '../files/files.js';
+import { errorCode, findNearestExisting, processLimit, readText, FileReadFailure } from '../files/files.js';
 import { type ValidationReport, quote } from './validation-report.js';
 import { type KeyFile, readEncryptionKeys, readLogSecret } from '../files/key-files.js';
 import { checkNamespaces } from '../namespaces/namespace-checks.js';
@@ -119,7 +119,7 @@ function checkKeyFile(
   if (!file) return;
   const { faults } = read(file);
   for (const fault of faults)
-    report.faults.push(`${report.nameOf(path)} is ${quote(file)}, which cannot be used: ${fault}`);
+    report.faults.push(`${report.displayName(path)} is ${quote(file)}, which cannot be used: ${fault}`);
   if (faults.length === 0 && statSync(file).mode & WORLD_READABLE)
     report.warn(path, `is ${quote(file)}, which every user of this machine can read`);
 }
@@ -145,7 +145,7 @@ function checkAddressSpace({ storage }: Settings, report: ValidationReport): voi
 
 function whyUnwritable(directory: string): string | undefined {
   try {
-    const existing = nearestExisting(directory);
+    const existing = findNearestExisting(directory);
     const relation = existing === directory ? 'is' : 'is below';
     if (!statSync(existing).isDirectory()) return `${relation} something other than a directory`;
     // /proc, /sys and others have no blocks. Below /proc Node.js hangs when it creates a directory with its parents.

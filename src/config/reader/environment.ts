@@ -1,8 +1,8 @@
 import { readText, FileReadFailure } from '../files/files.js';
-import { type ValidationReport, Unusable, type RawSetting } from './validation-report.js';
+import { type ValidationReport, UnusableValue, type RawSetting } from './validation-report.js';
 import { allSettings, type Setting } from './schema.js';
 import { Settings } from '../settings.js';
-import { likelySetting } from './unknown-names.js';
+import { findLikelySetting } from './unknown-names.js';
 
 /** Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named `kask-cassandra`. */
 const SERVICE_LINK = /^(tcp|udp|sctp):\/\//;
@@ -13,7 +13,7 @@ const SERVICE_LINK = /^(tcp|udp|sctp):\/\//;
 const OTHER_VARIABLES = /^KASK_(CONFIG|PORT(_.*)?|(.+_)?SERVICE_(HOST|PORT(_.*)?)|.+_PORT_\d+_.*|TEST_.*)$/;
 
 /** Returns the environment variable of a setting, such as `KASK_TLS_CERT` for `tls.cert`. */
-export function variableOf(path: string): string {
+export function toVariableName(path: string): string {
   return `KASK_${path.replaceAll('.', '_').toUpperCase()}`;
 }
 
@@ -23,16 +23,16 @@ export function readEnvironment(env: NodeJS.ProcessEnv, report: ValidationReport
   const settings = allSettings(Settings).filter(([path, { section }]) => !section && !path.includes('*'));
   const written = new Map<string, RawSetting>();
   for (const [path, setting] of settings) {
-    const variable = variableOf(path);
+    const variable = toVariableName(path);
     const value = variables.get(variable);
     const file = setting.secret ? variables.get(`${variable}_FILE`) : undefined;
     if (value && SERVICE_LINK.test(value)) {
       const reason = 'Kubernetes set it for a Service; enableServiceLinks: false prevents that';
       report.warn(variable, `is ignored, because ${reason}`);
-    } else if (value) written.set(path, { variable, value: valueOf(setting, value, file) });
+    } else if (value) written.set(path, { variable, value: parseVariable(setting, value, file) });
     else if (file) written.set(path, { variable: `${variable}_FILE`, value: readSecret(file) });
     else if (setting.refusesEmpty && env[variable] === '')
-      written.set(path, { variable, value: new Unusable('is empty') });
+      written.set(path, { variable, value: new UnusableValue('is empty') });
     variables.delete(variable);
     if (file) variables.delete(`${variable}_FILE`);
   }
@@ -42,14 +42,14 @@ export function readEnvironment(env: NodeJS.ProcessEnv, report: ValidationReport
   return written;
 }
 
-function valueOf({ isList }: Setting, value: string, file: string | undefined): RawSetting['value'] {
-  if (file) return new Unusable('is set, and so is the variable for a file');
+function parseVariable({ isList }: Setting, value: string, file: string | undefined): RawSetting['value'] {
+  if (file) return new UnusableValue('is set, and so is the variable for a file');
   return isList ? value.split(',').map((item) => item.trim()) : value;
 }
 
 /** Returns the path of the file with a secret setting, if a variable names one. */
 export function secretFile(path: string): string | undefined {
-  return process.env[`${variableOf(path)}_FILE`];
+  return process.env[`${toVariableName(path)}_FILE`];
 }
 
 /** Reads the file of a secret setting again. Returns nothing if no file is named, or if it is empty or unusable. */
@@ -65,7 +65,7 @@ export function currentSecret(path: string): string | undefined {
  */
 function readSecret(file: string): RawSetting['value'] {
   const text = readText(file);
-  if (text instanceof FileReadFailure) return new Unusable(`names a file that ${text.reason}`);
+  if (text instanceof FileReadFailure) return new UnusableValue(`names a file that ${text.reason}`);
   return text.replace(/\r?\n$/, '');
 }
 
@@ -73,7 +73,7 @@ function readSecret(file: string): RawSetting['value'] {
  * Warns of a variable that is not a setting. This is no fault, because Kubernetes adds variables of its own.
  */
 function reportUnknown(variable: string, paths: readonly string[], report: ValidationReport): void {
-  const likely = likelySetting(variable.replace('KASK_', ''), paths);
-  const suggestion = likely ? `; did you mean ${variableOf(likely)}?` : '';
+  const likely = findLikelySetting(variable.replace('KASK_', ''), paths);
+  const suggestion = likely ? `; did you mean ${toVariableName(likely)}?` : '';
   report.warn(variable, `is not a setting and is ignored${suggestion}`);
 }

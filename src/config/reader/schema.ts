@@ -55,17 +55,17 @@ export const NUMBER = /^-?(0|[1-9]\d*)(\.\d*)?(e[+-]?\d+)?$/i;
 const schema = new Map<SectionClass, Map<string, Setting>>();
 
 /** Returns the settings of a section by name: those with a decorator of this file, and those with only rules of class-validator. */
-export function settingsOf(section: SectionClass): Map<string, Setting> {
+export function collectSettings(section: SectionClass): Map<string, Setting> {
   const settings = new Map(schema.get(section));
   const storage = getMetadataStorage();
   const rules = storage.groupByPropertyName(storage.getTargetValidationMetadatas(section, '', false, false));
   for (const [key, ofKey] of Object.entries(rules))
-    if (!settings.has(key)) settings.set(key, settingFor(ofKey));
+    if (!settings.has(key)) settings.set(key, inferSetting(ofKey));
   return settings;
 }
 
 /** Describes a setting that has only rules of class-validator. The names of the rules show which type its text is converted to. */
-function settingFor(rules: { name?: string; constraints?: unknown[] }[]): Setting {
+function inferSetting(rules: { name?: string; constraints?: unknown[] }[]): Setting {
   const checks = rules.filter(({ name }) => name && name !== 'isOptional');
   const has = (pattern: RegExp): boolean => checks.some(({ name }) => pattern.test(name!));
   const words = checks.map(({ name, constraints = [] }) => `${name}(${constraints.join(', ')})`).reverse();
@@ -76,7 +76,7 @@ function settingFor(rules: { name?: string; constraints?: unknown[] }[]): Settin
 
 /** Returns every setting and section by its path in the file; `*` stands for a name that the operator chooses. */
 export function allSettings(section: SectionClass, prefix = ''): [path: string, setting: Setting][] {
-  return [...settingsOf(section)].flatMap(([key, setting]) => {
+  return [...collectSettings(section)].flatMap(([key, setting]) => {
     const path = prefix + key;
     const below = setting.section ? allSettings(setting.section, `${path}.${setting.names ? '*.' : ''}`) : [];
     return [[path, setting], ...below];
@@ -124,12 +124,12 @@ export function IsFlag() {
 
 /** Declares nested settings. Without a default, `canBeEmpty` or `refusesEmpty`, an empty section stays undefined. */
 export function IsSection(section: SectionClass, options: Options = {}) {
-  return declare({ ...options, expected: `a section with ${keysOf(section)}`, section });
+  return declare({ ...options, expected: `a section with ${formatSettingNames(section)}`, section });
 }
 
 /** Declares sections of one type whose names the operator chooses. */
 export function IsNamedSections(section: SectionClass, names: Format) {
-  const expected = `sections with ${keysOf(section)}, each named by ${names.expected}`;
+  const expected = `sections with ${formatSettingNames(section)}, each named by ${names.expected}`;
   return declare({ expected, section, names });
 }
 
@@ -147,8 +147,8 @@ function IsAcceptedText(accepts: (text: string) => boolean, options?: { each: tr
 }
 
 /** Returns the names of a section's settings for messages, such as `username, password`. */
-export function keysOf(section: SectionClass): string {
-  return [...settingsOf(section).keys()].join(', ');
+export function formatSettingNames(section: SectionClass): string {
+  return [...collectSettings(section).keys()].join(', ');
 }
 
 function toNumber(text: string): unknown {

@@ -1,7 +1,7 @@
 import { validateSync } from 'class-validator';
-import { variableOf } from './environment.js';
-import { type ValidationReport, quote, Unusable, type RawSetting } from './validation-report.js';
-import { keysOf, NUMBER, type SectionClass, type Setting, settingsOf } from './schema.js';
+import { toVariableName } from './environment.js';
+import { type ValidationReport, quote, UnusableValue, type RawSetting } from './validation-report.js';
+import { formatSettingNames, NUMBER, type SectionClass, type Setting, collectSettings } from './schema.js';
 import { Settings } from '../settings.js';
 import { reportUnknownName } from './unknown-names.js';
 
@@ -40,8 +40,8 @@ export class SettingsReader {
   private readSection(type: SectionClass, part: Part, isOptional = false): object | undefined {
     const { path, isStrict } = part;
     const section = new type();
-    const children = new Map(this.childrenOf(part, `a section with ${keysOf(type)}`));
-    for (const [key, setting] of settingsOf(type)) {
+    const children = new Map(this.readChildren(part, `a section with ${formatSettingNames(type)}`));
+    for (const [key, setting] of collectSettings(type)) {
       const child = {
         path: join(path, key),
         content: children.get(key),
@@ -52,7 +52,7 @@ export class SettingsReader {
       children.delete(key);
     }
     for (const name of children.keys())
-      if (isStrict) this.report.fault(path, `has the name ${quote(name)}`, keysOf(type));
+      if (isStrict) this.report.fault(path, `has the name ${quote(name)}`, formatSettingNames(type));
       else reportUnknownName(name, { path, type }, this.report);
     // A flag that is off, such as `enable_host_verification: false`, does not enable its section.
     if (isOptional && Object.values(section).every((value) => value === false)) return undefined;
@@ -67,7 +67,7 @@ export class SettingsReader {
     const isWanted = isSet || (setting.refusesEmpty && isBare);
     if (setting.section) return this.readSection(setting.section, part, isOptional && !isWanted);
     if (isSet && isEmpty(part.content)) return [];
-    const written = this.variables.get(part.path) ?? writtenIn(part, isOptional);
+    const written = this.variables.get(part.path) ?? readRawSetting(part, isOptional);
     if (!written) return undefined;
     this.report.written.set(part.path, written);
     const value: unknown = written.value;
@@ -76,7 +76,7 @@ export class SettingsReader {
 
   private readNamedSections({ section, names, expected }: Setting, part: Part): object | undefined {
     if (isEmpty(part.content)) return undefined;
-    const sections = this.childrenOf(part, expected).flatMap(([name, content]) => {
+    const sections = this.readChildren(part, expected).flatMap(([name, content]) => {
       const child = { path: join(part.path, name), content, isStrict: true };
       if (names!.accepts(name)) return [[name, this.readSection(section!, child)]];
       this.report.fault(part.path, `has the name ${quote(name)}`, names!.expected);
@@ -85,7 +85,7 @@ export class SettingsReader {
     return sections.length > 0 ? (Object.fromEntries(sections) as object) : undefined;
   }
 
-  private childrenOf({ path, content }: Part, expected: string): [name: string, content: unknown][] {
+  private readChildren({ path, content }: Part, expected: string): [name: string, content: unknown][] {
     if (content instanceof Map)
       return [...content].map(([name, child]) => [typeof name === 'string' ? name : '', child]);
     const found = Array.isArray(content) ? 'is a list' : 'is a single value';
@@ -94,14 +94,14 @@ export class SettingsReader {
   }
 
   private validate(section: object, parent: string): void {
-    const settings = settingsOf(section.constructor as SectionClass);
+    const settings = collectSettings(section.constructor as SectionClass);
     // By default class-validator refuses an object without rules, such as a section that contains only sections.
     for (const { property } of validateSync(section, { forbidUnknownValues: false })) {
       const path = join(parent, property);
       const { expected, secret } = settings.get(property)!;
       const written = this.report.written.get(path);
       const alternative =
-        secret && !written ? `, or the path of a file in the variable ${variableOf(path)}_FILE` : '';
+        secret && !written ? `, or the path of a file in the variable ${toVariableName(path)}_FILE` : '';
       this.report.fault(path, describe(written, secret), expected + alternative);
       Reflect.deleteProperty(section, property);
     }
@@ -109,13 +109,15 @@ export class SettingsReader {
 }
 
 /** Returns the value that the file gives to a setting, or undefined if the setting counts as not set. */
-function writtenIn({ content, isStrict }: Part, isOptional: boolean): RawSetting | undefined {
+function readRawSetting({ content, isStrict }: Part, isOptional: boolean): RawSetting | undefined {
   if (content === undefined) return undefined;
   const isText = [content].flat().every((item) => typeof item === 'string');
   // Charts render values that are not set as empty text.
   if (content === null || (isOptional && isEmpty(content)))
-    return isStrict ? { value: new Unusable('is empty') } : undefined;
-  return { value: isText ? (content as string) : new Unusable('is neither a string nor a list of strings') };
+    return isStrict ? { value: new UnusableValue('is empty') } : undefined;
+  return {
+    value: isText ? (content as string) : new UnusableValue('is neither a string nor a list of strings'),
+  };
 }
 
 function isEmpty(content: unknown): boolean {
@@ -125,7 +127,7 @@ function isEmpty(content: unknown): boolean {
 function describe(written: RawSetting | undefined, isSecret = false): string {
   if (!written) return 'is missing';
   const { value } = written;
-  if (value instanceof Unusable) return value.found;
+  if (value instanceof UnusableValue) return value.found;
   if (isSecret) return 'is invalid (the value is not shown)';
   if (Array.isArray(value)) return `is [${value.map(quote).join(', ')}]`;
   return `is ${NUMBER.test(value) ? value : quote(value)}`;

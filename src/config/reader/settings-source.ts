@@ -4,7 +4,7 @@ import { readEnvironment } from './environment.js';
 import { FileWatch } from '../files/file-watch.js';
 import { readText, FileReadFailure } from '../files/files.js';
 import { ValidationReport } from './validation-report.js';
-import { type SectionClass, settingsOf } from './schema.js';
+import { type SectionClass, collectSettings } from './schema.js';
 import type { Settings } from '../settings.js';
 import { SettingsReader } from './settings-reader.js';
 
@@ -69,7 +69,7 @@ export class SettingsSource {
 /** Returns the settings as YAML, without secrets. */
 export function describeSettings(settings: Settings): string {
   const hideSecrets = function (this: object, key: unknown, value: unknown): unknown {
-    return settingsOf(this.constructor as SectionClass).get(String(key))?.secret ? '(hidden)' : value;
+    return collectSettings(this.constructor as SectionClass).get(String(key))?.secret ? '(hidden)' : value;
   };
   return stringify(settings, hideSecrets, { lineWidth: 0 });
 }

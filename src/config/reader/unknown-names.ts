@@ -1,6 +1,6 @@
 import { closest, distance } from 'fastest-levenshtein';
 import type { ValidationReport } from './validation-report.js';
-import { allSettings, keysOf, type SectionClass, settingsOf } from './schema.js';
+import { allSettings, formatSettingNames, type SectionClass, collectSettings } from './schema.js';
 import { Settings } from '../settings.js';
 
 const NESTED = 'nested names: write `a.b: x` as `a: {b: x}`';
@@ -14,37 +14,38 @@ export function reportUnknownName(
   const path = section.path ? `${section.path}.${name}` : name;
   if (name === '<<') return report.fault(path, 'is a merge key', 'settings that are written out');
   const paths = allSettings(Settings).map(([known]) => known);
-  const keys = [...settingsOf(section.type).keys()];
-  const key = likelySetting(name, keys) ?? keys.find((each) => name.length > 2 && each.startsWith(name));
+  const keys = [...collectSettings(section.type).keys()];
+  const key = findLikelySetting(name, keys) ?? keys.find((each) => name.length > 2 && each.startsWith(name));
   const own = key && (section.path ? `${section.path}.${key}` : key);
   // `ca` ends settings of several sections, and a wrong guess would make Kask trust the wrong authority.
-  const elsewhere = name === 'ca' ? undefined : likelySetting(name, paths);
+  const elsewhere = name === 'ca' ? undefined : findLikelySetting(name, paths);
   const likely = paths.find((known) => known === name) ?? own ?? elsewhere;
   // `{password:hunter2}`, without a space, is a name. Next to a secret, only misspelt settings are shown.
-  const isNextToSecret = [...settingsOf(section.type).values()].some(({ secret }) => secret);
+  const isNextToSecret = [...collectSettings(section.type).values()].some(({ secret }) => secret);
   const isShown = /^[\w.-]{1,64}$/.test(name) && (own !== undefined || !isNextToSecret);
   const shown = isShown ? path : `a name in ${section.path || 'the file'} that is not shown`;
-  const expected = likely ? `${likely} in its place` : `one of ${keysOf(section.type)}`;
+  const expected = likely ? `${likely} in its place` : `one of ${formatSettingNames(section.type)}`;
   const isDotted = name.includes('.') && keys.includes(name.split('.')[0]!);
   report.fault(shown, 'is not a setting', isDotted ? NESTED : expected);
 }
 
 /** Finds the first setting that a name abbreviates, such as `default_ttl` for `ttl`, or else the nearest spelling. */
-export function likelySetting(name: string, paths: readonly string[]): string | undefined {
-  const names = paths.map(wordsOf);
-  const words = wordsOf(name).split('_');
+export function findLikelySetting(name: string, paths: readonly string[]): string | undefined {
+  const names = paths.map(toSnakeCase);
+  const words = toSnakeCase(name).split('_');
   const likely =
-    names.find((known) => abbreviates(words, known.split('_'))) ?? likelySpelling(wordsOf(name), names);
+    names.find((known) => abbreviates(words, known.split('_'))) ??
+    findLikelySpelling(toSnakeCase(name), names);
   return likely && paths[names.indexOf(likely)];
 }
 
 /** Returns the nearest name, unless it is too different to be what was meant. */
-export function likelySpelling(wrong: string, known: readonly string[]): string | undefined {
+export function findLikelySpelling(wrong: string, known: readonly string[]): string | undefined {
   const nearest = closest(wrong, known);
   return distance(wrong, nearest) <= Math.max(1, Math.floor(wrong.length / 3)) ? nearest : undefined;
 }
 
-function wordsOf(path: string): string {
+function toSnakeCase(path: string): string {
   return path.replaceAll('.', '_').toLowerCase();
 }
 

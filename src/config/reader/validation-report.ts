@@ -1,6 +1,6 @@
 /** A setting as the file or the environment contains it, before it is converted. */
 export interface RawSetting {
-  value: string | string[] | Unusable;
+  value: string | string[] | UnusableValue;
   /** The environment variable that sets it, if it is not in the file. */
   variable?: string;
 }
@@ -9,7 +9,7 @@ export interface RawSetting {
  * Stands in for a value that no setting accepts. `found` follows the name of the setting in the message, such
  * as `is empty`, and never quotes the value.
  */
-export class Unusable {
+export class UnusableValue {
   constructor(readonly found: string) {}
 }
 
@@ -29,7 +29,7 @@ export class ValidationReport {
    */
   fault(path: string, found: string, expected: string): void {
     this.wrong.add(path);
-    this.faults.push(`${this.nameOf(path)} ${found}; expected ${expected}`);
+    this.faults.push(`${this.displayName(path)} ${found}; expected ${expected}`);
   }
 
   /**
@@ -38,14 +38,14 @@ export class ValidationReport {
    * @param found continues the sentence after the name of the setting, such as `is ignored`
    */
   warn(path: string, found: string): void {
-    this.warnings.push(`${this.nameOf(path)} ${found}`);
+    this.warnings.push(`${this.displayName(path)} ${found}`);
   }
 
   /**
    * Returns a setting's name as the operator wrote it: the environment variable, or else the path in the
    * file.
    */
-  nameOf(path: string): string {
+  displayName(path: string): string {
     return this.written.get(path)?.variable ?? path;
   }
 }

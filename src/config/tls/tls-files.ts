@@ -20,9 +20,9 @@ const NODE_AUTHORITIES =
 
 /** A parser for each kind of PEM file, which throws for any other content. The keys appear in messages. */
 const PARSERS = {
-  certificates: certificatesIn,
+  certificates: parseCertificates,
   'an unencrypted private key': createPrivateKey,
-  'revocation lists': revocationListsIn,
+  'revocation lists': parseRevocationLists,
 };
 
 /** Reads every TLS file at start, so that a wrong one does not fail the first connection. */
@@ -97,10 +97,10 @@ export function parseValidity({ validFrom, validTo }: X509Certificate): Validity
 
 /** Returns the validities of `cert`, and of `client_ca` and `client_crl` if they are set. */
 export function serverValidities({ cert, clientCa, clientCrl }: TlsFiles): FileValidities {
-  const lists = clientCrl ? revocationListsIn(clientCrl) : [];
+  const lists = clientCrl ? parseRevocationLists(clientCrl) : [];
   const files = {
-    cert: certificatesIn(cert).map(parseValidity),
-    client_ca: clientCa ? certificatesIn(clientCa).map(parseValidity) : [],
+    cert: parseCertificates(cert).map(parseValidity),
+    client_ca: clientCa ? parseCertificates(clientCa).map(parseValidity) : [],
     client_crl: lists.map(({ thisUpdate, nextUpdate }) => ({ from: thisUpdate, to: nextUpdate })),
   };
   return Object.entries(files).flatMap(([name, all]) => (all.length > 0 ? [[name, firstToExpire(all)]] : []));
@@ -117,7 +117,7 @@ export function cassandraValidities(tls: CassandraTlsSettings): FileValidities {
   };
   return Object.entries(files).flatMap(([name, file]) => {
     const pem = file && parsePem(file, 'certificates');
-    const certificates = pem && typeof pem === 'string' ? certificatesIn(pem) : [];
+    const certificates = pem && typeof pem === 'string' ? parseCertificates(pem) : [];
     if (certificates.length === 0 || isBundle(certificates)) return [];
     return [[name, firstToExpire(certificates.map(parseValidity))]];
   });
@@ -128,7 +128,7 @@ function firstToExpire(validities: readonly Validity[]): Validity {
 }
 
 /** Returns the certificates of a PEM text in their order. Throws if the text has none, or an invalid one. */
-export function certificatesIn(pem: string): X509Certificate[] {
+export function parseCertificates(pem: string): X509Certificate[] {
   const blocks = pem.match(/-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----/gs) ?? [''];
   return blocks.map((block) => new X509Certificate(block));
 }
@@ -152,14 +152,14 @@ function readIdentity(
   if (!cert || !key) return undefined;
   const reason = whyUnusable(cert, key);
   if (!reason) return { cert, key };
-  const names = `${report.nameOf(`${section}.cert`)} and ${report.nameOf(`${section}.key`)}`;
+  const names = `${report.displayName(`${section}.cert`)} and ${report.displayName(`${section}.key`)}`;
   report.fault(names, reason, 'a certificate and its private key');
   return undefined;
 }
 
 function whyUnusable(cert: string, key: string): string | undefined {
   // createSecureContext accepts an RSA key with an EC certificate, and handshakes then fail.
-  if (!certificatesIn(cert)[0]?.checkPrivateKey(createPrivateKey(key))) return 'do not belong together';
+  if (!parseCertificates(cert)[0]?.checkPrivateKey(createPrivateKey(key))) return 'do not belong together';
   const refusal = secureContextError({ cert, key });
   return refusal && `are refused by OpenSSL (${refusal})`;
 }
@@ -169,8 +169,8 @@ function whyUnusable(cert: string, key: string): string | undefined {
  * refuses every client whose authority has none.
  */
 function checkRevocationLists(authorities: string, pem: string, report: ValidationReport): void {
-  const lists = revocationListsIn(pem);
-  for (const { raw, subject } of certificatesIn(authorities)) {
+  const lists = parseRevocationLists(pem);
+  for (const { raw, subject } of parseCertificates(authorities)) {
     const list = lists.find(({ issuer }) => issuer.equals(encodedSubject(raw)));
     const found = `list of ${subject.replaceAll('\n', ', ')}`;
     if (!list) report.fault('tls.client_crl', `has no ${found}`, 'a list of each authority in tls.client_ca');
@@ -186,7 +186,7 @@ function checkRevocationLists(authorities: string, pem: string, report: Validati
 let lastParsed: { pem: string; lists: RevocationList[] } | undefined;
 
 /** Throws if a text has no revocation list, or an invalid one. */
-function revocationListsIn(pem: string): RevocationList[] {
+function parseRevocationLists(pem: string): RevocationList[] {
   if (lastParsed?.pem === pem) return lastParsed.lists;
   const blocks = revocationListBlocks(pem);
   if (blocks.length === 0) throw new Error('no revocation list');
@@ -208,7 +208,7 @@ function readCertificates(
 }
 
 function warnAboutDates(path: string, pem: string, report: ValidationReport): void {
-  const certificates = certificatesIn(pem);
+  const certificates = parseCertificates(pem);
   if (isBundle(certificates)) return;
   for (const { subject, validFrom, validTo } of certificates) {
     const certificate = `has a certificate of ${subject.replaceAll('\n', ', ')}`;

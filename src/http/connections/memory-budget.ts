@@ -40,7 +40,7 @@ export class MemoryBudget {
     const previous = this.reservations.get(response);
     const more = bytes - (previous?.bytes ?? 0);
     while (this.reservedBytes > 0 && this.reservedBytes + more > this.options.maxBytes) {
-      const slowest = this.slowestClient();
+      const slowest = this.findSlowestClient();
       if (!slowest || slowest === response) return false;
       this.release(slowest);
       this.options.evict(slowest);
@@ -58,7 +58,7 @@ export class MemoryBudget {
   }
 
   /** Returns the oldest request whose client has had enough time to send the body or to read the response. */
-  private slowestClient(): ServerResponse | undefined {
+  private findSlowestClient(): ServerResponse | undefined {
     const latest = performance.now() - this.options.graceMs;
     for (const [response, { since }] of this.reservations) {
       if (since > latest) break;

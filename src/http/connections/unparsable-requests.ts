@@ -36,7 +36,7 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
     const tlsFault = isTlsError(code) ? code : connections.has(socket) ? undefined : certificateFault(socket);
     if (tlsFault !== undefined) {
       connections.closed.inc({ reason: isTlsError(code) ? 'tls' : 'client_certificate' });
-      handshakeLines.warn({ msg: 'TLS handshake failed', peer: peerOf(socket), reason: tlsFault });
+      handshakeLines.warn({ msg: 'TLS handshake failed', peer: findPeerAddress(socket), reason: tlsFault });
       return void socket.destroy();
     }
     // On a broken connection the response would never be written.
@@ -52,7 +52,7 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
     connections.closed.inc({ reason });
     requestLines.warn({
       msg: 'invalid HTTP request',
-      peer: peerOf(socket),
+      peer: findPeerAddress(socket),
       status: problem.getStatus(),
       reason: problem.detail,
     });
@@ -63,7 +63,7 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
  * Returns the IP address of the client. Node.js reports a rejected certificate only after it has closed the TLS socket, which then
  * has no address. The TCP socket, its undocumented `_parent`, keeps the address that ConnectionsService has read from it.
  */
-function peerOf(socket: Socket & { _parent?: Socket | null }): string | undefined {
+function findPeerAddress(socket: Socket & { _parent?: Socket | null }): string | undefined {
   return socket.remoteAddress ?? socket._parent?.remoteAddress;
 }
 

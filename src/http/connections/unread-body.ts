@@ -27,7 +27,7 @@ declare module 'fastify' {
 }
 
 /** The part of HttpConnection that discarding a body needs. */
-interface Connection {
+interface ClosableConnection {
   readonly budgetedBytes: number;
   close(reason: 'unread_body'): void;
 }
@@ -36,7 +36,11 @@ interface Connection {
  * Reads and drops a body that nothing needs, so that the client can finish sending it, and then read the response (RFC 9112
  * section 9.6). Closes the connection after `maxBytes`, or after so many chunks that they would keep the process busy.
  */
-export function discardBody(request: IncomingMessage, connection: Connection, maxBytes = Infinity): void {
+export function discardBody(
+  request: IncomingMessage,
+  connection: ClosableConnection,
+  maxBytes = Infinity,
+): void {
   if (!hasBody(request)) return;
   const { socket } = request;
   const start = socket.bytesRead;
@@ -54,7 +58,11 @@ export function discardBody(request: IncomingMessage, connection: Connection, ma
 }
 
 /** Discards the rest of a body, and calls back when the response can be sent. */
-export function discardRestOfBody(reply: FastifyReply, connection: Connection, callback: () => void): void {
+export function discardRestOfBody(
+  reply: FastifyReply,
+  connection: ClosableConnection,
+  callback: () => void,
+): void {
   const request = reply.request.raw;
   if (request.complete || !hasBody(request)) return callback();
   discardBody(request, connection);
@@ -72,7 +80,7 @@ export function discardRestOfBody(reply: FastifyReply, connection: Connection, c
  * Limits how much more of a body is discarded. If the body may exceed the limit, the response gets
  * `Connection: close`, so that the client sends no further request on a connection that may be closed.
  */
-function limitRestOfBody(reply: FastifyReply, connection: Connection): void {
+function limitRestOfBody(reply: FastifyReply, connection: ClosableConnection): void {
   const { raw: request, maxUnreadBytes = MAX_UNREAD_BYTES } = reply.request;
   discardBody(request, connection, maxUnreadBytes);
   // Node.js keeps the head until the body has ended, but the memory budget counts it only until the response.

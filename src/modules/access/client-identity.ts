@@ -3,7 +3,12 @@ import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { isLoopback } from '../../config/addresses.js';
 import type { Settings } from '../../config/settings.js';
-import { type ClientNames, identitiesOf, namesInCertificate, namesInHeader } from './client-names.js';
+import {
+  type ClientNames,
+  selectIdentities,
+  parseCertificateNames,
+  parseForwardedHeader,
+} from './client-names.js';
 import { type ClientPermissions, Permissions } from './permissions.js';
 
 /** Maximum size of the cache of clients for one connection of a proxy. A full cache is emptied. */
@@ -56,7 +61,7 @@ export class ClientIdentification {
   clientOf(request: IncomingMessage): Client {
     let peer = this.peers.get(request.socket);
     if (peer?.permissions !== this.permissions)
-      this.peers.set(request.socket, (peer = this.identify(request)));
+      this.peers.set(request.socket, (peer = this.identifyPeer(request)));
     // Node.js joins repeated header fields into one string.
     const header = request.headers['x-forwarded-client-cert'] as string | undefined;
     if (!peer.isProxy || header === undefined) return peer.client;
@@ -68,15 +73,15 @@ export class ClientIdentification {
     this.permissions = new Permissions(settings);
   }
 
-  private identify(request: IncomingMessage): Peer {
+  private identifyPeer(request: IncomingMessage): Peer {
     const names = verifiedNames(request.socket);
-    const client = this.clientWith(names);
+    const client = this.createClient(names);
     const isProxy = names ? client.isProxy : this.isLocalProxy(request);
     return { permissions: this.permissions, client, isProxy, forwarded: new Map(), cachedBytes: 0 };
   }
 
   private addForwarded(peer: Peer, header: string): Client {
-    const client = this.clientWith(namesInHeader(header));
+    const client = this.createClient(parseForwardedHeader(header));
     const bytes = header.length + BYTES_PER_CLIENT;
     if (peer.cachedBytes + bytes > MAX_CACHED_BYTES) {
       peer.forwarded.clear();
@@ -100,16 +105,16 @@ export class ClientIdentification {
    * Returns the client that has these names. If `authorization.clients` lists several of them, each has to allow a request. A
    * revoked DNS name revokes the client even if that name is not an identity, as in a certificate that also has a URI.
    */
-  private clientWith(names: ClientNames = { uris: [], dns: [] }): Client {
-    const identities = identitiesOf(names).sort();
+  private createClient(names: ClientNames = { uris: [], dns: [] }): Client {
+    const identities = selectIdentities(names).sort();
     const others = identities.length > 0 ? names.dns.map((name) => name.toLowerCase()) : [];
     const revoked = [...identities, ...others].find((name) => this.permissions.isRevoked(name));
     if (revoked) return { identity: revoked, permissions: undefined, isProxy: false, isRefusalLogged: false };
-    const listed = identities.flatMap((identity) => this.permissions.of(identity) ?? []);
+    const listed = identities.flatMap((identity) => this.permissions.find(identity) ?? []);
     const allows: ClientPermissions['allows'] = (...request) =>
       listed.every((each) => each.allows(...request));
     return {
-      identity: identities.find((identity) => this.permissions.of(identity)) ?? identities[0] ?? '',
+      identity: identities.find((identity) => this.permissions.find(identity)) ?? identities[0] ?? '',
       permissions: listed.length > 0 ? { allows } : undefined,
       isProxy: identities.some((identity) => this.permissions.isProxy(identity)),
       isRefusalLogged: false,
@@ -124,5 +129,5 @@ export class ClientIdentification {
 function verifiedNames(socket: Socket): ClientNames | undefined {
   if (!('authorized' in socket) || socket.authorized !== true) return undefined;
   const certificate = (socket as TLSSocket).getPeerX509Certificate();
-  return certificate && namesInCertificate(certificate);
+  return certificate && parseCertificateNames(certificate);
 }

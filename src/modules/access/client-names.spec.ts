@@ -1,8 +1,8 @@
 import { readFileSync, rmSync } from 'node:fs';
 import { createCertificates } from '../../../test/harness/http/certificates.js';
-import { identitiesOf, namesInCertificate, namesInHeader } from './client-names.js';
+import { selectIdentities, parseCertificateNames, parseForwardedHeader } from './client-names.js';
 
-describe('namesInCertificate', () => {
+describe('parseCertificateNames', () => {
   it.each([
     [undefined, { uris: [], dns: [] }],
     ['DNS:a.example', { uris: [], dns: ['a.example'] }],
@@ -17,11 +17,11 @@ describe('namesInCertificate', () => {
     [', DNS:a', undefined],
     ['DNS:a,DNS:b', undefined],
   ])('reads %j as %j', (subjectAltName, names) =>
-    expect(namesInCertificate({ subjectAltName })).toEqual(names),
+    expect(parseCertificateNames({ subjectAltName })).toEqual(names),
   );
 });
 
-describe('namesInHeader', () => {
+describe('parseForwardedHeader', () => {
   it.each([
     ['By=spiffe://a;Hash=0a;Subject="CN=x, O=\\"y;z\\"";URI=spiffe://m/w', ['spiffe://m/w'], []],
     ['By=spiffe://a;URI=spiffe://m/w;DNS=a;DNS=b', ['spiffe://m/w'], ['a', 'b']],
@@ -29,7 +29,7 @@ describe('namesInHeader', () => {
     ['Hash=0a;URI=', [], []],
     ['URI="spiffe://m/w,1;2"', ['spiffe://m/w,1;2'], []],
     ['Subject="CN=a,URI=spiffe://forged";URI=spiffe://real', ['spiffe://real'], []],
-  ])('reads %s', (header, uris, dns) => expect(namesInHeader(header)).toEqual({ uris, dns }));
+  ])('reads %s', (header, uris, dns) => expect(parseForwardedHeader(header)).toEqual({ uris, dns }));
 
   it.each([
     '',
@@ -52,27 +52,30 @@ describe('namesInHeader', () => {
     'Hash=0a;URI=;DNS=forged;a=.example',
     'Hash=0a;Cert="-----BEGIN%20CERTIFICATE-----%0A";URI=spiffe://m/w',
     'Cert=%',
-  ])('rejects %j', (header) => expect(namesInHeader(header)).toBeUndefined());
+  ])('rejects %j', (header) => expect(parseForwardedHeader(header)).toBeUndefined());
 
   it('reads only the certificate if there is one, but none that a name contains', () => {
     const { directory, clientCertificate } = createCertificates();
     const pair = `Cert="${encodeURIComponent(readFileSync(clientCertificate, 'utf8'))}"`;
     rmSync(directory, { recursive: true });
-    expect(namesInHeader(`Hash=0a;${pair};URI=;DNS=a;DNS=forged`)).toEqual({ uris: [], dns: ['client'] });
-    expect(namesInHeader(`Hash=0a;URI=;DNS=a;${pair}`)).toBeUndefined();
+    expect(parseForwardedHeader(`Hash=0a;${pair};URI=;DNS=a;DNS=forged`)).toEqual({
+      uris: [],
+      dns: ['client'],
+    });
+    expect(parseForwardedHeader(`Hash=0a;URI=;DNS=a;${pair}`)).toBeUndefined();
   });
 
   it('takes linear time', () => {
     const started = performance.now();
     // Ten times the maximum size of a header. Quadratic time would be half a minute.
-    namesInHeader('URI="' + '\\'.repeat(150_000));
-    namesInHeader(`${'a='.repeat(80_000)}"`);
-    for (const start of ['URI=', 'URI="a"', '']) namesInHeader(`${start}${' '.repeat(150_000)}"`);
+    parseForwardedHeader('URI="' + '\\'.repeat(150_000));
+    parseForwardedHeader(`${'a='.repeat(80_000)}"`);
+    for (const start of ['URI=', 'URI="a"', '']) parseForwardedHeader(`${start}${' '.repeat(150_000)}"`);
     expect(performance.now() - started).toBeLessThan(1_000);
   });
 });
 
-describe('identitiesOf', () => {
+describe('selectIdentities', () => {
   it.each([
     ['the URI before DNS names', ['spiffe://x/Y'], ['a'], ['spiffe://x/Y']],
     ['each DNS name in lower case', [], ['A.Example', 'b'], ['a.example', 'b']],
@@ -81,5 +84,5 @@ describe('identitiesOf', () => {
     ['nothing for a URI that contains another', ['spiffe://x/y,URI=spiffe://x/z'], [], []],
     ['nothing for a name that becomes ASCII in lower case', [], ['\u212Aask.example'], []],
     ['nothing for two URIs', ['spiffe://x/y', 'spiffe://x/z'], ['a'], []],
-  ])('returns %s', (_, uris, dns, identities) => expect(identitiesOf({ uris, dns })).toEqual(identities));
+  ])('returns %s', (_, uris, dns, identities) => expect(selectIdentities({ uris, dns })).toEqual(identities));
 });

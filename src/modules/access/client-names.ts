@@ -29,7 +29,7 @@ const MAX_FORWARDED_CERTIFICATES = 1_024;
  * that lacks the form of its type is ignored: otherwise `DNS:spiffe://…` would evade the name constraints
  * that an authority has for URIs.
  */
-export function identitiesOf({ uris, dns }: ClientNames): string[] {
+export function selectIdentities({ uris, dns }: ClientNames): string[] {
   if (uris.length > 1) return [];
   return uris.length === 1
     ? uris.filter(isIdentityUri)
@@ -40,7 +40,7 @@ export function identitiesOf({ uris, dns }: ClientNames): string[] {
  * Parses the subject alternative names of a certificate. Returns undefined if any part has an unknown format,
  * because part of one name could then be mistaken for another name.
  */
-export function namesInCertificate({
+export function parseCertificateNames({
   subjectAltName = '',
 }: Pick<X509Certificate, 'subjectAltName'>): ClientNames | undefined {
   const names: ClientNames = { uris: [], dns: [] };
@@ -57,17 +57,17 @@ export function namesInCertificate({
  * Envoy does not quote names, so a name can look like more pairs, or like another element. Only `Cert` is unambiguous, and
  * it comes before the names. Returns undefined for any other format.
  */
-export function namesInHeader(header: string): ClientNames | undefined {
-  const pairs = pairsIn(header);
+export function parseForwardedHeader(header: string): ClientNames | undefined {
+  const pairs = parsePairs(header);
   if (!pairs || !FORWARDED_ORDER.test(pairs.map(([key]) => `${key};`).join(''))) return undefined;
   const [, certificate] = pairs.find(([key]) => /^cert$/i.test(key)) ?? [];
-  if (certificate !== undefined) return namesInForwardedCertificate(certificate);
+  if (certificate !== undefined) return parseForwardedCertificate(certificate);
   const names: ClientNames = { uris: [], dns: [] };
   for (const [key, value] of pairs) addName(names, key, value);
   return names;
 }
 
-function pairsIn(header: string): [key: string, value: string][] | undefined {
+function parsePairs(header: string): [key: string, value: string][] | undefined {
   const pairs: [string, string][] = [];
   FORWARDED_PAIR.lastIndex = 0;
   for (;;) {
@@ -79,11 +79,11 @@ function pairsIn(header: string): [key: string, value: string][] | undefined {
 }
 
 /** @param encoded a PEM text with percent-encoding */
-function namesInForwardedCertificate(encoded: string): ClientNames | undefined {
+function parseForwardedCertificate(encoded: string): ClientNames | undefined {
   const id = hash('sha256', encoded);
   if (forwardedCertificates.has(id)) return forwardedCertificates.get(id);
   try {
-    const names = namesInCertificate(new X509Certificate(decodeURIComponent(encoded)));
+    const names = parseCertificateNames(new X509Certificate(decodeURIComponent(encoded)));
     if (forwardedCertificates.size >= MAX_FORWARDED_CERTIFICATES) forwardedCertificates.clear();
     forwardedCertificates.set(id, names);
     return names;

@@ -9,7 +9,7 @@ const permissionsOf = (authorization: Settings['authorization'], more: object = 
 
 /** @param more other settings in the same file */
 const reader = (limits: Partial<ClientSettings>, more?: object): ClientPermissions =>
-  permissionsOf({ clients: { a: { ...may('read'), ...limits } } }, more).of('a')!;
+  permissionsOf({ clients: { a: { ...may('read'), ...limits } } }, more).find('a')!;
 
 /** @param name the namespace of the key in the running process */
 const session = (key: string, name = 'other'): RequestedSession => ({
@@ -42,7 +42,7 @@ describe('Permissions', () => {
     ['', []],
     ['__proto__', []],
   ])('allows %s: %j', (identity, expected) => {
-    const client = permissions.of(identity);
+    const client = permissions.find(identity);
     const all = ['read', 'write', 'delete', 'metrics'] as const;
     expect(all.filter((permission) => client?.allows(permission))).toEqual(expected);
   });

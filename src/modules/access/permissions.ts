@@ -35,7 +35,7 @@ export class Permissions {
    * Returns the permissions of an identity, or undefined if no client matches. An exact match wins over a
    * pattern, and a longer pattern over a shorter one. A DNS name has to be given in lower case.
    */
-  of(identity: string): ClientPermissions | undefined {
+  find(identity: string): ClientPermissions | undefined {
     // A pattern matches no more than the rest of a path segment.
     const matches = ([prefix]: [string, ClientPermissions]): boolean =>
       identity.startsWith(prefix) && !identity.includes('/', prefix.length);
@@ -44,7 +44,7 @@ export class Permissions {
 
   /** Whether the name has `may: []`. */
   isRevoked(name: string): boolean {
-    return this.of(name)?.isRevoked ?? false;
+    return this.find(name)?.isRevoked ?? false;
   }
 
   isProxy(identity: string): boolean {

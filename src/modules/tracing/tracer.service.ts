@@ -53,7 +53,7 @@ export class TracerService implements OnModuleInit, OnApplicationShutdown {
     const { tracer } = this.sdk;
     const epochMs = Date.now() - performance.now();
     const options = { kind: SpanKind.SERVER, startTime: epochMs + startedAt, attributes: this.server };
-    const span = tracer.startSpan('HTTP', options, this.sdk.contextOf(headers));
+    const span = tracer.startSpan('HTTP', options, this.sdk.extractContext(headers));
     return span.isRecording() ? new RequestTrace(tracer, span, epochMs) : undefined;
   }
 

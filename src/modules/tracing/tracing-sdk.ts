@@ -53,7 +53,9 @@ export class TracingSdk {
 
   constructor({ tracing, service_name }: Settings, logger: Logger) {
     setGlobalErrorHandler(
-      onceAMinute((error) => logger.warn({ msg: 'traces cannot be exported', reason: reasonOf(error) })),
+      onceAMinute((error) =>
+        logger.warn({ msg: 'traces cannot be exported', reason: describeExportError(error) }),
+      ),
     );
     const exporter = new OTLPTraceExporter({ url: tracing && tracesUrl(tracing.endpoint) });
     const processor = new BatchSpanProcessor(exporter, {
@@ -61,7 +63,7 @@ export class TracingSdk {
       scheduledDelayMillis: getNumberFromEnv('OTEL_BSP_SCHEDULE_DELAY') ?? BATCH_DELAY_MS,
     });
     this.provider = new BasicTracerProvider({
-      resource: resourceOf(service_name),
+      resource: createResource(service_name),
       spanProcessors: [processor],
       ...sampling(tracing?.sample_ratio),
     });
@@ -69,7 +71,7 @@ export class TracingSdk {
   }
 
   /** Returns the trace context of the caller, which is empty if the headers have no valid one. */
-  contextOf(headers: IncomingHttpHeaders): Context {
+  extractContext(headers: IncomingHttpHeaders): Context {
     return this.propagator.extract(ROOT_CONTEXT, headers, defaultTextMapGetter);
   }
 
@@ -80,7 +82,7 @@ export class TracingSdk {
 }
 
 /** The `code` of an export error is either the HTTP status of the collector's response, or the code of a system error. */
-function reasonOf(error: Exception): string | undefined {
+function describeExportError(error: Exception): string | undefined {
   if (typeof error === 'string') return error;
   return typeof error.code === 'number' ? `status ${error.code}` : (error.code ?? error.message);
 }
@@ -91,7 +93,7 @@ function tracesUrl(endpoint: string): string {
   return url.href;
 }
 
-function resourceOf(serviceName: string): Resource {
+function createResource(serviceName: string): Resource {
   return resourceFromAttributes({
     'service.name': serviceName,
     'service.version': buildInfo.version,

@@ -53,9 +53,9 @@ interface Usage {
   /** The disk space that new values should leave free. */
   keptFree: number;
   /** The size of the pages that contain data. */
-  usedPages: number;
+  usedPageBytes: number;
   /** The size of the pages inside the file that LMDB may reuse. */
-  freePages: number;
+  freePageBytes: number;
   /** The space for closing the keys of all sessions. */
   closing: number;
 }
@@ -117,16 +117,16 @@ export class DiskSpace {
    * @param bytes all reservations of the transaction, including the one for this value
    */
   private leavesRoomForDeletes(bytes: number, valueBytes: number): boolean {
-    const { page, perWrite, room, keptFree, usedPages, freePages, closing } = this.usage;
+    const { page, perWrite, room, keptFree, usedPageBytes, freePageBytes, closing } = this.usage;
     const left = room - bytes;
     if (left >= TAIL_BYTES + keptFree + closing) return true;
     // LMDB cannot reuse the pages that the latest commits have freed, and a large value needs adjacent pages. So free pages count
     // only with a margin, and the file may grow all the same.
-    const spare = freePages - closing - 4 * perWrite - 2 * bytes;
+    const spare = freePageBytes - closing - 4 * perWrite - 2 * bytes;
     if (left >= TAIL_BYTES) return spare >= 0;
     // The file must not grow into its tail, so the value has to fit into the free pages. In the worst case
     // they are fragmented: before each used page lies a run of free pages that is too short for the value.
-    const shortGaps = usedPages * Math.ceil(valueBytes / page);
+    const shortGaps = usedPageBytes * Math.ceil(valueBytes / page);
     return left >= DELETES_ONLY_BYTES && spare >= TAIL_BYTES + (valueBytes > page / 2 ? shortGaps : 0);
   }
 
@@ -139,9 +139,9 @@ export class DiskSpace {
     const { bavail, blocks, bsize } = statfsSync(directory);
     const file = sessions.getStats() as FileStats;
     const page = file.pageSize;
-    let usedPages = 0;
+    let usedPageBytes = 0;
     for (const tree of [file, file.root, file.free])
-      usedPages += page * (tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages);
+      usedPageBytes += page * (tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages);
     return {
       page,
       // A write copies each page on its path through the tree, may split or merge it, and changes the list of free pages. Long
@@ -149,8 +149,8 @@ export class DiskSpace {
       perWrite: page * Math.max(16, 8 + 2 * file.treeDepth),
       room: bavail * bsize + Math.max(0, this.tailBytes(file)),
       keptFree: Math.min(KEPT_FREE_BYTES, blocks * bsize * KEPT_FREE_SHARE),
-      usedPages,
-      freePages: file.lastPageNumber * page - usedPages,
+      usedPageBytes,
+      freePageBytes: file.lastPageNumber * page - usedPageBytes,
       closing: file.entryCount * CLOSING_BYTES,
     };
   }

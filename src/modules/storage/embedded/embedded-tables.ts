@@ -7,7 +7,7 @@ import { WriteQueue } from './write-queue.js';
  * The number of sessions that are deleted in one batch, so that not all keys of a table are in memory at
  * once.
  */
-const MAX_SESSIONS = 250;
+const DELETE_BATCH_SIZE = 250;
 
 /** Empties tables of the embedded store, for `kask namespace empty`. The service has to be stopped. */
 export class EmbeddedTables {
@@ -35,7 +35,7 @@ export class EmbeddedTables {
         sessions.removeSync(key);
       });
     for (;;) {
-      const keys = [...sessions.getKeys({ ...rowRange(table), limit: MAX_SESSIONS })];
+      const keys = [...sessions.getKeys({ ...rowRange(table), limit: DELETE_BATCH_SIZE })];
       if (keys.length === 0) return;
       await Promise.all(keys.map(remove));
     }

@@ -55,7 +55,8 @@ export function openEnvironment(directory: string): Environment {
     return lock(root, directory);
   } catch (error) {
     void root?.close();
-    const reason = error instanceof Refusal ? error.message : `cannot be opened: ${(error as Error).message}`;
+    const reason =
+      error instanceof FileRefusedError ? error.message : `cannot be opened: ${(error as Error).message}`;
     throw new StorageError(
       'unavailable',
       `the embedded store in ${directory} ${reason} (embedded.path has to name a directory on a local disk that this service may write to and no other uses)`,
@@ -76,7 +77,7 @@ export function rowRange(table: string): { start: Buffer; end: Buffer } {
 }
 
 /** Kask refuses to use the file. The message continues the sentence "the embedded store in <directory> …". */
-class Refusal extends Error {}
+class FileRefusedError extends Error {}
 
 /** Refuses an existing file that is not an LMDB file, because LMDB would crash the process on opening it. */
 function checkMagic(directory: string): void {
@@ -87,7 +88,7 @@ function checkMagic(directory: string): void {
   const bytesRead = readSync(descriptor, start);
   closeSync(descriptor);
   if (bytesRead > 0 && !start.subarray(MAGIC_OFFSET).equals(MAGIC))
-    throw new Refusal('cannot be opened: its data.mdb is not a file of this store');
+    throw new FileRefusedError('cannot be opened: its data.mdb is not a file of this store');
 }
 
 /**
@@ -102,7 +103,9 @@ function lock(root: RootDatabase<Buffer, Buffer>, directory: string): Environmen
   return root.transactionSync(() => {
     const pids = new Set([...root.readerList().matchAll(/^\s*(\d+)\s/gm)].map(([, pid]) => pid));
     if (pids.size > 0)
-      throw new Refusal(`is in use by process ${[...pids].join(', ')}: one service at a time may use it`);
+      throw new FileRefusedError(
+        `is in use by process ${[...pids].join(', ')}: one service at a time may use it`,
+      );
     checkFormat(root);
     const sessions = root.openDB({ name: 'sessions', useVersions: true, ...BINARY });
     // Registers this process as a reader. This comes last, because opening a database would undo the registration. The
@@ -116,7 +119,7 @@ function checkFormat(root: RootDatabase<Buffer, Buffer>): void {
   const format = root.getBinary(FORMAT_KEY)?.toString();
   if (format === undefined) void root.put(FORMAT_KEY, Buffer.from(FORMAT));
   else if (format !== FORMAT)
-    throw new Refusal(
+    throw new FileRefusedError(
       `has format ${format}, and this version of the service reads format ${FORMAT}; remove the directory to start without its sessions`,
     );
 }

@@ -96,7 +96,7 @@ export class EncryptedRow implements Row {
   decrypt(stored: Buffer): { value: Buffer; keyName: string } {
     if (stored.length < OVERHEAD_BYTES) throw new DecryptionError('damaged');
     const key = this.valueKeys.find(({ header }) => header.compare(stored, 0, HEADER_BYTES) === 0);
-    if (!key) throw this.errorOfMissingKey(stored);
+    if (!key) throw this.createMissingKeyError(stored);
     const options = { authTagLength: TAG_BYTES };
     const decipher = createDecipheriv(ALGORITHM, this.deriveKey(key), nonceOf(stored), options);
     decipher.setAAD(this.authenticatedData(key));
@@ -110,7 +110,7 @@ export class EncryptedRow implements Row {
     return { value, keyName: key.name };
   }
 
-  private errorOfMissingKey(stored: Buffer): DecryptionError {
+  private createMissingKeyError(stored: Buffer): DecryptionError {
     if (MAGIC.compare(stored, 0, MAGIC.length) !== 0) return new DecryptionError('damaged');
     const id = stored.toString('hex', MAGIC.length, HEADER_BYTES);
     return new DecryptionError(this.lostKeyIds.includes(id) ? 'lost_key' : 'unknown_key', id);
