@@ -50,7 +50,7 @@ export function isLoopback(address: string): boolean {
 }
 
 /** Whether a `Host` header is `localhost` or an IP address, with or without a port. */
-export function isLocalHost(host: string): boolean {
+export function isLocalhostOrIp(host: string): boolean {
   const name = host.replace(/:\d*$/, '').replace(/^\[(.*)\]$/, '$1');
   return name.toLowerCase() === 'localhost' || isIP(name) !== 0;
 }

@@ -68,7 +68,7 @@ export class SessionHashService implements OnApplicationShutdown {
    * Returns the hash that logs and traces may show for a session key. Returns undefined without
    * `log_key_file`, and for the empty key of a request that names no session.
    */
-  of(sessionKey: string): string | undefined {
+  hash(sessionKey: string): string | undefined {
     return sessionKey === '' ? undefined : this.key?.hash(sessionKey);
   }
 

@@ -1,5 +1,5 @@
 import { NamespaceSettings } from '../sections/namespace-settings.js';
-import { namespaceFinder, resolveNamespaces } from './namespaces.js';
+import { createNamespaceFinder, resolveNamespaces } from './namespaces.js';
 import { Settings } from '../settings.js';
 
 it.each([
@@ -16,6 +16,6 @@ it.each([
   );
   for (const order of [entries, entries.toReversed()]) {
     const settings = Object.assign(new Settings(), { namespaces: Object.fromEntries(order) });
-    expect(namespaceFinder(resolveNamespaces(settings))('/v1/', key)?.name).toBe('specific');
+    expect(createNamespaceFinder(resolveNamespaces(settings))('/v1/', key)?.name).toBe('specific');
   }
 });

@@ -47,7 +47,7 @@ export type NamespaceFinder = (baseUri: string, key: string) => NamespaceConfig 
  * none matches, the session belongs to the namespace without `keys`. The order of the namespaces in the file
  * must not matter, because Helm and other tools sort YAML maps.
  */
-export function namespaceFinder(namespaces: readonly NamespaceConfig[]): NamespaceFinder {
+export function createNamespaceFinder(namespaces: readonly NamespaceConfig[]): NamespaceFinder {
   const patterns = namespaces
     .flatMap((namespace) =>
       (namespace.keys ?? []).map((text) => ({ namespace, pattern: new KeyPattern(text) })),

@@ -53,7 +53,7 @@ export function secretFile(path: string): string | undefined {
 }
 
 /** Reads the file of a secret setting again. Returns nothing if no file is named, or if it is empty or unusable. */
-export function currentSecret(path: string): string | undefined {
+export function readCurrentSecret(path: string): string | undefined {
   const file = secretFile(path);
   const secret = file && readSecret(file);
   return typeof secret === 'string' && secret !== '' ? secret : undefined;

@@ -52,7 +52,7 @@ export class AccessGuard implements CanActivate {
     // On the management port, the network decides which clients have access.
     if (permission === 'metrics' && isOnManagementPort(raw)) return true;
 
-    const client = this.clients.clientOf(raw);
+    const client = this.clients.identifyClient(raw);
     const peer = raw.socket.remoteAddress;
     if (client.identity === '') throw this.refuse(client, 'not_authorized', peer);
     if (!permission || !client.permissions?.allows(permission, session))

@@ -19,12 +19,12 @@ function connect({ subjectAltName, listen_socket, authorization = AUTHORIZATION,
   const getPeerX509Certificate = jest.fn(() => subjectAltName && { subjectAltName });
   const clients = new ClientIdentification(Object.assign(new Settings(), { authorization, listen_socket }));
   const request = { socket: { ...socket, getPeerX509Certificate } };
-  const clientOf = (forwarded?: string) =>
-    clients.clientOf({
+  const identifyClient = (forwarded?: string) =>
+    clients.identifyClient({
       ...request,
       headers: { 'x-forwarded-client-cert': forwarded },
     } as unknown as IncomingMessage);
-  return { clientOf, clients, getPeerX509Certificate };
+  return { identifyClient, clients, getPeerX509Certificate };
 }
 
 describe('ClientIdentification', () => {
@@ -46,7 +46,7 @@ describe('ClientIdentification', () => {
     [{ ...local, authorized: true, subjectAltName: 'IP Address:10.0.0.1' }, ''],
     [{ ...remote, authorized: true, subjectAltName: `URI:${PROXY}` }, WEB],
   ])('takes the identity that a proxy forwards, on %j: %j', (connection, identity) =>
-    expect(connect(connection).clientOf(`URI=${WEB}`).identity).toBe(identity),
+    expect(connect(connection).identifyClient(`URI=${WEB}`).identity).toBe(identity),
   );
 
   it.each<[Connection, string]>([
@@ -55,16 +55,16 @@ describe('ClientIdentification', () => {
     [{ subjectAltName: `URI:${WEB}` }, ''],
     [{ authorized: true }, ''],
   ])('takes the identity of a verified certificate, on %j: %j', (connection, identity) =>
-    expect(connect({ ...remote, ...connection }).clientOf().identity).toBe(identity),
+    expect(connect({ ...remote, ...connection }).identifyClient().identity).toBe(identity),
   );
 
   it('reads a certificate once, and each header of a proxy once', () => {
     const peer = { ...remote, authorized: true, subjectAltName: `URI:${PROXY}` };
-    const { clientOf, getPeerX509Certificate } = connect(peer);
-    const first = clientOf(`URI=${WEB}`);
-    expect(clientOf(`URI=${WEB}`)).toBe(first);
-    expect(clientOf('URI=spiffe://prod/other')).not.toBe(first);
-    expect(clientOf()).toMatchObject({ identity: PROXY, permissions: undefined });
+    const { identifyClient, getPeerX509Certificate } = connect(peer);
+    const first = identifyClient(`URI=${WEB}`);
+    expect(identifyClient(`URI=${WEB}`)).toBe(first);
+    expect(identifyClient('URI=spiffe://prod/other')).not.toBe(first);
+    expect(identifyClient()).toMatchObject({ identity: PROXY, permissions: undefined });
     expect(getPeerX509Certificate).toHaveBeenCalledTimes(1);
   });
 
@@ -72,8 +72,8 @@ describe('ClientIdentification', () => {
     ['small', '', 200, 300],
     ['large', 'x'.repeat(15_000), 3, 6],
   ])('caches a limited size of %s headers', (_, padding, kept, dropped) => {
-    const { clientOf } = connect(local);
-    const send = (i: number) => clientOf(`URI=spiffe://prod/${i}${padding}`);
+    const { identifyClient } = connect(local);
+    const send = (i: number) => identifyClient(`URI=spiffe://prod/${i}${padding}`);
     const first = send(0);
     for (let i = 1; i < kept; i++) send(i);
     expect(send(0)).toBe(first);
@@ -110,10 +110,10 @@ describe('ClientIdentification', () => {
       [['DNS:all', 'DNS:old-1'], []],
       [[`URI:${WEB}`, 'DNS:Gone'], []],
     ])('%j may %j, in any order', (names, allowed) => {
-      for (const { clientOf } of inBothOrders(names))
-        expect((['read', 'write'] as const).filter((each) => clientOf().permissions?.allows(each))).toEqual(
-          allowed,
-        );
+      for (const { identifyClient } of inBothOrders(names))
+        expect(
+          (['read', 'write'] as const).filter((each) => identifyClient().permissions?.allows(each)),
+        ).toEqual(allowed);
     });
 
     it.each([
@@ -121,15 +121,15 @@ describe('ClientIdentification', () => {
       [['DNS:proxy', 'DNS:old-1'], false],
       [['DNS:gone'], false],
     ])('%j is trusted as a proxy, in any order: %j', (names, isTrusted) => {
-      for (const { clientOf } of inBothOrders(names))
-        expect(clientOf(`URI=${WEB}`).identity === WEB).toBe(isTrusted);
+      for (const { identifyClient } of inBothOrders(names))
+        expect(identifyClient(`URI=${WEB}`).identity === WEB).toBe(isTrusted);
     });
   });
 
   it('applies reloaded settings to open connections', () => {
-    const { clientOf, clients } = connect(local);
-    expect(clientOf(`URI=${WEB}`).permissions?.allows('read')).toBe(true);
+    const { identifyClient, clients } = connect(local);
+    expect(identifyClient(`URI=${WEB}`).permissions?.allows('read')).toBe(true);
     clients.reload(new Settings());
-    expect(clientOf(`URI=${WEB}`).permissions).toBeUndefined();
+    expect(identifyClient(`URI=${WEB}`).permissions).toBeUndefined();
   });
 });

@@ -58,7 +58,7 @@ export class ClientIdentification {
    * Returns the client of a request. A client that cannot be identified has an empty identity and no
    * permissions.
    */
-  clientOf(request: IncomingMessage): Client {
+  identifyClient(request: IncomingMessage): Client {
     let peer = this.peers.get(request.socket);
     if (peer?.permissions !== this.permissions)
       this.peers.set(request.socket, (peer = this.identifyPeer(request)));

@@ -4,7 +4,7 @@ import { KeyPattern } from '../../config/namespaces/key-pattern.js';
 import {
   type NamespaceConfig,
   type NamespaceFinder,
-  namespaceFinder,
+  createNamespaceFinder,
   resolveNamespaces,
 } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
@@ -21,7 +21,7 @@ export class Permissions {
 
   constructor(settings: Settings) {
     const { clients = {}, proxies = [] } = settings.authorization ?? {};
-    const findNamespace = namespaceFinder(resolveNamespaces(settings));
+    const findNamespace = createNamespaceFinder(resolveNamespaces(settings));
     for (const [identity, own] of Object.entries(clients)) {
       const client = new ClientPermissions(own, findNamespace);
       if (identity.endsWith('*')) this.byPrefix.push([identity.slice(0, -1), client]);

@@ -13,7 +13,7 @@ beforeEach(() => {
   jest.spyOn(performance, 'now').mockImplementation(() => now);
   logKey = new LogKey(Buffer.alloc(32, 1));
   const sessionHash = {
-    of: (key: string) => logKey?.hash(key),
+    hash: (key: string) => logKey?.hash(key),
     get id() {
       return logKey?.id;
     },

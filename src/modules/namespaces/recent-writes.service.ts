@@ -89,7 +89,7 @@ export class RecentWritesService {
   }
 
   private idOf(key: string, namespace: string): string {
-    return `${this.sessionHash.of(key) ?? this.processKey.hash(key)} ${namespace}`;
+    return `${this.sessionHash.hash(key) ?? this.processKey.hash(key)} ${namespace}`;
   }
 
   private rotate(): void {

@@ -81,7 +81,7 @@ export class RequestRecorderService {
       version: raw.httpVersion,
       scheme: 'encrypted' in raw.socket ? 'https' : 'http',
       problem: reply.failure?.problem.type,
-      session: session && this.sessionHash.of(session.key),
+      session: session && this.sessionHash.hash(session.key),
     });
   }
 
@@ -99,7 +99,7 @@ export class RequestRecorderService {
       msg,
       request_id: parseRequestId(headers),
       trace_id: trace?.traceId,
-      session: session && this.sessionHash.of(session.key),
+      session: session && this.sessionHash.hash(session.key),
       method,
       route: sessionBaseUri ? undefined : route,
       status,

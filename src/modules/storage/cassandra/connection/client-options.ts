@@ -7,7 +7,7 @@ import type {
   AuthenticationSettings,
   CassandraSettings,
 } from '../../../../config/sections/cassandra-settings.js';
-import { currentSecret } from '../../../../config/reader/environment.js';
+import { readCurrentSecret } from '../../../../config/reader/environment.js';
 import { readText } from '../../../../config/files/files.js';
 import { ConnectionError } from '../cassandra-errors.js';
 import './driver-streams.js';
@@ -59,7 +59,7 @@ class ReloadingAuthProvider extends auth.PlainTextAuthProvider {
   }
 
   override newAuthenticator(endpoint: string, name: string): auth.Authenticator {
-    this.lastPassword = currentSecret('cassandra.authentication.password') ?? this.lastPassword;
+    this.lastPassword = readCurrentSecret('cassandra.authentication.password') ?? this.lastPassword;
     const provider = new auth.PlainTextAuthProvider(this.settings.username, this.lastPassword);
     return provider.newAuthenticator(endpoint, name);
   }

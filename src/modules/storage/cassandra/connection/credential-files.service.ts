@@ -2,7 +2,7 @@ import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
-import { currentSecret, secretFile } from '../../../../config/reader/environment.js';
+import { readCurrentSecret, secretFile } from '../../../../config/reader/environment.js';
 import { FileWatch } from '../../../../config/files/file-watch.js';
 import { ValidationReport } from '../../../../config/reader/validation-report.js';
 import { Settings } from '../../../../config/settings.js';
@@ -42,7 +42,7 @@ export class CredentialFilesService implements OnApplicationShutdown {
     const { tls } = this.settings.cassandra;
     const report = new ValidationReport();
     if (tls) checkCassandraTls(tls, report);
-    if (secretFile(PASSWORD_SETTING) && !currentSecret(PASSWORD_SETTING))
+    if (secretFile(PASSWORD_SETTING) && !readCurrentSecret(PASSWORD_SETTING))
       report.fault(PASSWORD_SETTING, 'is in a file that is empty or cannot be read', 'a password');
     const { faults } = report;
     this.isRefused.set({ file: 'cassandra' }, faults.length > 0 ? 1 : 0);
