@@ -3,6 +3,7 @@ import type { FastifyRequest } from 'fastify';
 import { listBaseUris } from '../config/namespaces/namespaces.js';
 import { Settings } from '../config/settings.js';
 import { isOnManagementPort } from './connections/connections.service.js';
+import { RoutePortsService } from './route-ports.service.js';
 
 declare module 'fastify' {
   interface FastifyRequest {
@@ -11,26 +12,23 @@ declare module 'fastify' {
   }
 }
 
-export const HEALTH_PATHS = ['/healthz', '/healthz/live', '/healthz/ready'];
-/** The other paths that clients rely on. They take precedence over session keys if `base_uri` is `/`. */
-export const ENDPOINTS = [...HEALTH_PATHS, '/metrics', '/openapi'];
-/** The only paths of the management port, which has no TLS and so demands no certificate. */
-export const MANAGEMENT_PATHS = [...ENDPOINTS, '/top'];
-
 /** The base URIs of all namespaces. SessionsController is mounted at each of them. */
 @Injectable()
 export class BaseUrisService {
   private readonly all: readonly string[];
   private readonly showsPaths: boolean;
 
-  constructor(settings: Settings) {
+  constructor(
+    settings: Settings,
+    private readonly ports: RoutePortsService,
+  ) {
     this.all = listBaseUris(settings);
     this.showsPaths = settings.problem_instance === 'path';
   }
 
   /** Returns the base URI with which a path or a route begins. Base URIs cannot be nested. */
-  of(path: string): string | undefined {
-    return ENDPOINTS.includes(path) ? undefined : this.all.find((each) => path.startsWith(each));
+  find(path: string): string | undefined {
+    return this.ports.isReserved(path) ? undefined : this.all.find((each) => path.startsWith(each));
   }
 
   /** Whether a route of Fastify is `:key` after a base URI, or is below that. */
@@ -42,21 +40,21 @@ export class BaseUrisService {
    * Returns nothing on the management port, and if the router has found a route that is not for sessions. A request without a
    * route is for a session too if it is below a base URI: it is then counted, and gets the error of an invalid key.
    */
-  ofSessionRequest({ raw, url, routeOptions }: FastifyRequest): string | undefined {
+  findForSessionRequest({ raw, url, routeOptions }: FastifyRequest): string | undefined {
     const route = routeOptions.url;
     if (isOnManagementPort(raw) || (route !== undefined && !this.isSessionRoute(route))) return undefined;
     // The router also matches `/se%73sions/`. Kask refuses that form, because it would evade the path rules of a proxy.
-    return this.of(parsePath(url));
+    return this.find(parsePath(url));
   }
 
   /**
    * The `instance` of a problem document. A path is only shown if `problem_instance` allows it, because it contains the
    * session key; if a client has a wrong base URI, any path may contain one.
    */
-  instanceOf({ url }: FastifyRequest): string {
+  problemInstance({ url }: FastifyRequest): string {
     const path = parsePath(url);
-    if (this.showsPaths || ENDPOINTS.includes(path)) return path;
-    const baseUri = this.of(path);
+    if (this.showsPaths || this.ports.isReserved(path)) return path;
+    const baseUri = this.find(path);
     return baseUri === undefined ? '/' : `${baseUri}:key`;
   }
 }

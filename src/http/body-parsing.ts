@@ -1,5 +1,4 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { HEALTH_PATHS } from './base-uris.service.js';
 import type { HttpConnection } from './connections/connection.js';
 import { ProblemException } from './problems/problem.exception.js';
 import { sendContinue } from './request-rules.js';
@@ -40,8 +39,7 @@ export function prepareBody(request: FastifyRequest, reply: FastifyReply, connec
   if (hasMethodWithBody) raw.headers['content-type'] = undefined;
   // Node would keep an unread body until the response is sent, with 200 bytes for each piece. The limit of its length
   // applies only after the response, which the client would lose otherwise.
-  if (!hasMethodWithBody || HEALTH_PATHS.includes(request.routeOptions.url ?? ''))
-    discardBody(raw, connection);
+  if (!hasMethodWithBody || request.routeOptions.config.ignoresBody) discardBody(raw, connection);
 }
 
 /**
@@ -50,7 +48,7 @@ export function prepareBody(request: FastifyRequest, reply: FastifyReply, connec
  */
 function isParsed({ method, routeOptions, sessionBaseUri }: FastifyRequest): boolean {
   if (!METHODS_WITH_BODY.includes(method)) return false;
-  const { url } = routeOptions;
+  const { url, config } = routeOptions;
   const isValue = sessionBaseUri !== undefined && url === `${sessionBaseUri}:key`;
-  return url !== undefined && !isValue && !HEALTH_PATHS.includes(url);
+  return url !== undefined && !isValue && !config.ignoresBody;
 }

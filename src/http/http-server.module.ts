@@ -6,6 +6,7 @@ import { ConnectionsService } from './connections/connections.service.js';
 import { httpMetrics } from './http.metrics.js';
 import { ProblemFilter } from './problems/problem.filter.js';
 import { BaseUrisService } from './base-uris.service.js';
+import { RoutePortsService } from './route-ports.service.js';
 import { ServersService } from './servers.service.js';
 
 /** The servers and their connections, and error responses. */
@@ -14,11 +15,12 @@ import { ServersService } from './servers.service.js';
   providers: [
     BaseUrisService,
     ConnectionsService,
+    RoutePortsService,
     ServersService,
     ProblemFilter,
     { provide: APP_FILTER, useExisting: ProblemFilter },
     ...httpMetrics,
   ],
-  exports: [BaseUrisService, ConnectionsService, ProblemFilter, ServersService],
+  exports: [BaseUrisService, ConnectionsService, ProblemFilter, RoutePortsService, ServersService],
 })
 export class HttpServerModule {}

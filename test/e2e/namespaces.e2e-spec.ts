@@ -256,8 +256,11 @@ describe('the most written sessions', () => {
 });
 
 describe('/top on the session port', () => {
-  it('is absent without a management port', async () => {
-    const kask = await Application.start();
+  it.each([
+    ['without', {}],
+    ['with', { management: { listen_address: '127.0.0.1', listen_port: 0 } }],
+  ])('is absent %s a management port', async (_, settings) => {
+    const kask = await Application.start(settings);
     await kask.http.get('/top').expect(404);
   });
 });

@@ -159,11 +159,8 @@ describe('the document', () => {
 
   it('is served with the base URI, and with only the paths that the port serves', async () => {
     await kask.http.get('/openapi').expect('content-type', 'application/x-yaml');
-    expect(await servedAt(kask.origin)).toEqual(documentWithout('/metrics', '/top'));
-    const others = Object.keys(document.paths).filter(
-      (name) => !/^(\/(healthz|metrics|top|openapi)|x-)/.test(name),
-    );
-    expect(await servedAt(kask.management)).toEqual(documentWithout(...others));
+    for (const origin of [kask.origin, kask.management])
+      expect(await servedAt(origin)).toEqual(await documentWithPathsAt(origin));
   });
 
   it('declares no body for a response to HEAD', () => {
@@ -308,7 +305,7 @@ describe('openapi_spec', () => {
 
   it('is ignored if the file is missing', async () => {
     const own = await Application.start({ openapi_spec: '/nowhere/openapi.yaml' });
-    expect(await servedAt(own.origin)).toEqual(documentWithout('/top'));
+    expect(await servedAt(own.origin)).toEqual(await documentWithPathsAt(own.origin));
   });
 });
 
@@ -335,9 +332,14 @@ async function servedAt(origin: string): Promise<unknown> {
   return resolved(parse((await exchange(origin, { target: '/openapi' })).body.toString()));
 }
 
-function documentWithout(...routes: string[]): OpenapiDocument {
-  const paths = Object.entries(document.paths).filter(([route]) => !routes.includes(route));
-  return { ...document, paths: Object.fromEntries(paths) };
+/** Requests each path of the document, and returns the document without those that the origin lacks. */
+async function documentWithPathsAt(origin: string): Promise<OpenapiDocument> {
+  const paths = { ...document.paths };
+  for (const route of Object.keys(paths).filter((name) => name !== OTHER_METHODS)) {
+    const { status, body } = await exchange(origin, { target: route.replace(/\{\w+\}/g, 'absent') });
+    if (status === 404 && body.includes('nothing at this path')) delete paths[route];
+  }
+  return { ...document, paths };
 }
 
 /** The key of an operation in the document: methods that a path does not have are in `x-other-methods`. */

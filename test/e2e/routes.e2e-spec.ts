@@ -1,5 +1,7 @@
 import fc from 'fast-check';
 import type { FastifyInstance, RouteOptions } from 'fastify';
+import { isBasePath } from '../../src/config/addresses.js';
+import { RoutePortsService } from '../../src/http/route-ports.service.js';
 import { Application } from '../harness/service/application.js';
 import { scrape } from '../harness/monitoring/metrics.js';
 import { exchange } from '../harness/http/raw-http.js';
@@ -117,9 +119,8 @@ describe.each(['/sessions/v1/', '/healthzs/', '/'])('with the base URI %s', (bas
       Promise.all(
         [kask.origin, kask.management].map(async (origin) => (await ask(method, path, origin)).status),
       );
-    for (const path of ['/metrics', '/top']) expect(await statuses('GET', path)).toEqual([404, 200]);
+    expect(await statuses('GET', '/metrics')).toEqual([404, 200]);
     expect(await statuses('PUT', '/metrics')).toEqual([404, 405]);
-    expect(await statuses('PUT', '/top')).toEqual(base === '/' ? [201, 404] : [404, 405]);
     expect(await statuses('GET', '/%6detrics')).toEqual([404, 200]);
     expect(await statuses('PUT', '/openapi')).toEqual([405, 405]);
     expect(await statuses('PUT', '/healthz')).toEqual([200, 200]);
@@ -173,6 +174,14 @@ describe('every route of the application', () => {
       for (const method of [methods].flat().filter((each) => each !== 'CONNECT'))
         if ((await exchange(kask.origin, { method, target, headers })).status !== status) open.add(target);
     expect([...open].sort()).toEqual(PUBLIC);
+  });
+
+  // The settings are checked before Nest knows the routes, so `isBasePath` has to name these paths itself.
+  it('that reserves its path is refused as a base URI', () => {
+    const ports = kask.app.get(RoutePortsService);
+    const reserved = routes.map(({ url }) => url).filter((url) => ports.isReserved(url));
+    expect(reserved).toContain('/metrics');
+    expect(reserved.filter((url) => isBasePath(`${url}/`))).toEqual([]);
   });
 
   // The router prefers `notes` to `:key`, which hides the session `notes`. `:id/echo` gets keys that no hook has checked.

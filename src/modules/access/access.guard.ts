@@ -55,7 +55,8 @@ export class AccessGuard implements CanActivate {
     const client = this.clients.identifyClient(raw);
     const peer = raw.socket.remoteAddress;
     if (client.identity === '') throw this.refuse(client, 'not_authorized', peer);
-    if (!permission || !client.permissions?.allows(permission, session))
+    // An identity grants nothing on the management port, where a client could forge the header of a proxy.
+    if (!permission || isOnManagementPort(raw) || !client.permissions?.allows(permission, session))
       throw this.refuse(client, 'forbidden', peer);
     return true;
   }

@@ -1,8 +1,9 @@
 import { Module } from '@nestjs/common';
+import { HttpServerModule } from '../../http/http-server.module.js';
 import { DocsPageController } from './docs-page.controller.js';
 import { OpenapiController } from './openapi.controller.js';
 
-@Module({ controllers: [OpenapiController] })
+@Module({ imports: [HttpServerModule], controllers: [OpenapiController] })
 export class DocsModule {}
 
 /** Only imported if `docs_page` is on. */

@@ -1,11 +1,12 @@
 import { readFileSync } from 'node:fs';
-import { Controller, Get, Header, Req } from '@nestjs/common';
+import { Controller, Get, Header, type OnModuleInit, Req } from '@nestjs/common';
 import type { FastifyRequest } from 'fastify';
 import { installedFile } from '../../config/build-info.js';
 import { readText } from '../../config/files/files.js';
 import { Settings } from '../../config/settings.js';
-import { MANAGEMENT_PATHS } from '../../http/base-uris.service.js';
-import { isOnManagementPort } from '../../http/connections/connections.service.js';
+import { portOf } from '../../http/connections/connections.service.js';
+import { type Port, RoutePortsService } from '../../http/route-ports.service.js';
+import { ServedOn } from '../../http/served-on.decorator.js';
 import { Public } from '../access/access.decorators.js';
 
 /** test/e2e/openapi.e2e-spec.ts compares this document with the running service. */
@@ -14,27 +15,33 @@ const OWN_DOCUMENT = installedFile('openapi/kask.yaml');
 /** Serves the OpenAPI document: our own, or the one that `openapi_spec` names. */
 @Controller('openapi')
 @Public()
-export class OpenapiController {
-  private readonly documents: Record<'main' | 'management', string>;
+export class OpenapiController implements OnModuleInit {
+  private documents!: Record<Port, string>;
 
-  constructor({ openapi_spec, base_uri, management }: Settings) {
-    const given = openapi_spec && readText(openapi_spec);
-    // Our own document replaces a file that cannot be read. The settings have warned about that file.
-    const documentWith = (isServed: (path: string) => boolean): string =>
-      withBaseUri(
-        typeof given === 'string' ? given : filterPaths(readFileSync(OWN_DOCUMENT, 'utf8'), isServed),
-        base_uri,
-      );
-    this.documents = {
-      main: documentWith((path) => path !== '/top' && !(management && path === '/metrics')),
-      management: documentWith((path) => MANAGEMENT_PATHS.includes(path)),
-    };
+  constructor(
+    private readonly settings: Settings,
+    private readonly ports: RoutePortsService,
+  ) {}
+
+  onModuleInit(): void {
+    this.documents = { main: this.buildDocument('main'), management: this.buildDocument('management') };
   }
 
   @Get()
+  @ServedOn('both')
   @Header('Content-Type', 'application/x-yaml')
   serve(@Req() { raw }: FastifyRequest): string {
-    return this.documents[isOnManagementPort(raw) ? 'management' : 'main'];
+    return this.documents[portOf(raw)];
+  }
+
+  private buildDocument(port: Port): string {
+    const { openapi_spec, base_uri } = this.settings;
+    const given = openapi_spec && readText(openapi_spec);
+    if (typeof given === 'string') return withBaseUri(given, base_uri);
+    // Kask's own document also replaces a file that cannot be read. The settings have warned about that file.
+    const document = withBaseUri(readFileSync(OWN_DOCUMENT, 'utf8'), base_uri);
+    // OpenAPI writes the parameter `:id` as `{id}`.
+    return filterPaths(document, (path) => this.ports.servesPath(port, path.replace(/\{(\w+)\}/g, ':$1')));
   }
 }
 

@@ -12,6 +12,7 @@ import { HealthCheck, type HealthCheckResult, HealthCheckService } from '@nestjs
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { type BuildInfo, buildInfo } from '../../config/build-info.js';
 import { isOnManagementPort } from '../../http/connections/connections.service.js';
+import { ServedOn } from '../../http/served-on.decorator.js';
 import { Public } from '../access/access.decorators.js';
 import { ReadinessService } from './readiness.service.js';
 import { type StorageState, StorageHealthIndicator } from './storage.health.js';
@@ -37,12 +38,14 @@ export class HealthController {
 
   /** Always 200, like the Go service. The state of the storage is that of the last probe. */
   @All()
+  @ServedOn('both', { ignoresBody: true })
   describe(@Req() request: FastifyRequest): BuildInfo & { storage: StorageState } {
     return { ...buildInfo, storage: this.storageStateFor(request) };
   }
 
   /** 200 if the process answers. An outage of Cassandra must not restart every pod, so the storage is not checked. */
   @All('live')
+  @ServedOn('both', { ignoresBody: true })
   @HealthCheck()
   live(): Promise<HealthCheckResult> {
     return this.health.check([]);
@@ -50,6 +53,7 @@ export class HealthController {
 
   /** 200 if the service should get requests, 503 with the reasons otherwise. */
   @All('ready')
+  @ServedOn('both', { ignoresBody: true })
   @HealthCheck()
   ready(@Req() request: FastifyRequest): Promise<HealthCheckResult> {
     return this.health.check([

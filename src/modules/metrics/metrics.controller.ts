@@ -1,12 +1,14 @@
 import { Controller, Get, Res } from '@nestjs/common';
 import { PrometheusController } from '@willsoto/nestjs-prometheus';
 import type { FastifyReply } from 'fastify';
+import { ServedOn } from '../../http/served-on.decorator.js';
 import { Requires } from '../access/access.decorators.js';
 
 /** The controller of the library, with the permission that it requires. */
 @Controller()
 export class MetricsController extends PrometheusController {
   @Get()
+  @ServedOn('management-or-main')
   @Requires('metrics')
   override index(@Res({ passthrough: true }) reply: FastifyReply): Promise<string> {
     return super.index(reply);

@@ -3,22 +3,16 @@ import { HttpAdapterHost } from '@nestjs/core';
 import type { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
-import { Settings } from '../../config/settings.js';
 import { parseRequestId } from '../../logging/request-id.js';
-import {
-  BaseUrisService,
-  ENDPOINTS,
-  HEALTH_PATHS,
-  MANAGEMENT_PATHS,
-  parsePath,
-} from '../../http/base-uris.service.js';
+import { BaseUrisService, parsePath } from '../../http/base-uris.service.js';
 import { configureParsers, prepareBody } from '../../http/body-parsing.js';
-import { ConnectionsService, isOnManagementPort } from '../../http/connections/connections.service.js';
+import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { discardRestOfBody } from '../../http/connections/unread-body.js';
 import { closeAfter, HEADERS } from '../../http/headers.js';
 import { ProblemFilter } from '../../http/problems/problem.filter.js';
 import { ProblemException, RouteNotFoundException } from '../../http/problems/problem.exception.js';
 import { assertMethodAllowed, validateRequest } from '../../http/request-rules.js';
+import { RoutePortsService } from '../../http/route-ports.service.js';
 import { SessionAddressService } from '../sessions/session-address.service.js';
 import { RequestRecorderService } from './request-recorder.service.js';
 
@@ -40,7 +34,7 @@ export class RequestHooksService implements OnModuleInit {
     private readonly recorder: RequestRecorderService,
     private readonly sessionAddresses: SessionAddressService,
     private readonly problems: ProblemFilter,
-    private readonly settings: Settings,
+    private readonly ports: RoutePortsService,
     private readonly logger: PinoLogger,
   ) {}
 
@@ -54,7 +48,7 @@ export class RequestHooksService implements OnModuleInit {
       this.begin(request, reply, () => this.refuse(request, reply));
     fastify.decorate('refuseMalformedUrl', refuse);
     adapter.setOnRequestHook((request, reply, done) =>
-      HAS_PATH.test(request.url) && !isUnlisted(request)
+      HAS_PATH.test(request.url) && this.ports.allowsMiddleware(request)
         ? this.begin(request, reply, done)
         : refuse(request, reply),
     );
@@ -74,7 +68,7 @@ export class RequestHooksService implements OnModuleInit {
 
   private begin(request: FastifyRequest, reply: FastifyReply, next: () => void): void {
     reply.headers(HEADERS);
-    request.sessionBaseUri = this.baseUris.ofSessionRequest(request);
+    request.sessionBaseUri = this.baseUris.findForSessionRequest(request);
     this.recorder.begin(request, reply);
     const request_id = parseRequestId(request.headers);
     if (request_id === undefined) next();
@@ -88,7 +82,7 @@ export class RequestHooksService implements OnModuleInit {
       throw NO_MEMORY;
     }
     if (request.sessionBaseUri) request.session = this.sessionAddresses.of(request, request.sessionBaseUri);
-    else this.requireRoute(request);
+    else this.assertRouteServed(request);
   }
 
   /** Checks and refuses a request without middleware or further hooks. Fastify runs none if it cannot decode the URL. */
@@ -103,34 +97,22 @@ export class RequestHooksService implements OnModuleInit {
   }
 
   /** Throws the 400, 404 or 405 of a request that is not for a session. */
-  private requireRoute(request: FastifyRequest): void {
+  private assertRouteServed(request: FastifyRequest): void {
     const route = request.routeOptions.url;
     const hasRoute = route !== undefined && !this.baseUris.isSessionRoute(route);
-    const path = hasRoute ? route : decoded(parsePath(request.url));
-    if (this.isServedOnPort(request, path)) {
-      if (hasRoute && !isUnlisted(request)) return;
-      // The routes of sessions do not count here. With the base URI `/`, they also match the path of an endpoint.
-      if (ENDPOINTS.includes(path)) assertMethodAllowed(request, path);
-      else if (path.startsWith('/') && !this.baseUris.of(path)) assertMethodAllowed(request);
-    }
+    if (hasRoute && this.ports.servesRoute(request)) return;
+    const path = hasRoute ? route : decodePath(parsePath(request.url));
+    if (this.ports.hidesPath(request, path)) throw new RouteNotFoundException();
+    // `Allow` must not list the methods of the route `:key`, which also matches a reserved path if the base URI
+    // is `/`.
+    if (this.ports.isReserved(path)) assertMethodAllowed(request, path);
+    else if (path.startsWith('/') && !this.baseUris.find(path)) assertMethodAllowed(request);
     throw new RouteNotFoundException();
   }
-
-  private isServedOnPort({ raw }: FastifyRequest, path: string): boolean {
-    if (isOnManagementPort(raw)) return MANAGEMENT_PATHS.includes(path);
-    return !this.settings.management || path !== '/metrics';
-  }
-}
-
-/** Whether a request on the management port is neither a health check nor a read of a listed path. */
-function isUnlisted(request: FastifyRequest): boolean {
-  if (!isOnManagementPort(request.raw)) return false;
-  const paths = ['GET', 'HEAD'].includes(request.method) ? MANAGEMENT_PATHS : HEALTH_PATHS;
-  return !paths.includes(request.routeOptions.url ?? '');
 }
 
 /** Decodes a path as the router does. Throws the 400 if its percent-encoding is not valid UTF-8. */
-function decoded(path: string): string {
+function decodePath(path: string): string {
   try {
     return decodeURI(path);
   } catch {

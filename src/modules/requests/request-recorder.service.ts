@@ -2,11 +2,11 @@ import { Injectable } from '@nestjs/common';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
-import { MANAGEMENT_PATHS } from '../../http/base-uris.service.js';
 import {
   ClientDisconnectedException,
   RouteNotFoundException,
 } from '../../http/problems/problem.exception.js';
+import { RoutePortsService } from '../../http/route-ports.service.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { parseRequestId } from '../../logging/request-id.js';
 import { SessionHashService } from '../../logging/session-hash.service.js';
@@ -46,6 +46,7 @@ export class RequestRecorderService {
     private readonly metrics: RequestMetrics,
     private readonly sessionHash: SessionHashService,
     private readonly tracer: TracerService,
+    private readonly ports: RoutePortsService,
     { logger }: PinoLogger,
   ) {
     this.logger = logger;
@@ -87,8 +88,9 @@ export class RequestRecorderService {
 
   private log(reply: FastifyReply, outcome: Outcome): void {
     const { route, status, durationMs } = outcome;
+    const isForOperators = route !== UNMATCHED && this.ports.isOperatorRoute(reply.request);
     // Probes and scrapes repeat every few seconds, and ReadinessService logs why a process is not ready.
-    if (MANAGEMENT_PATHS.includes(route) && !(status >= 500 && reply.failure)) return;
+    if (isForOperators && !(status >= 500 && reply.failure)) return;
     const level = levelOf(reply, outcome);
     if (!this.logger.isLevelEnabled(level)) return;
     const { method, trace, session, sessionBaseUri, headers } = reply.request;

@@ -1,5 +1,5 @@
 import { Controller, Get } from '@nestjs/common';
-import { RouteConstraints } from '@nestjs/platform-fastify';
+import { ServedOn } from '../../http/served-on.decorator.js';
 import { Requires } from '../access/access.decorators.js';
 import { RecentWritesService, type Top } from '../namespaces/recent-writes.service.js';
 
@@ -8,7 +8,7 @@ export class TopController {
   constructor(private readonly writes: RecentWritesService) {}
 
   @Get()
-  @RouteConstraints({ port: 'management' })
+  @ServedOn('management')
   @Requires('metrics')
   show(): Top {
     return this.writes.top();

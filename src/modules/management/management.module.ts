@@ -4,4 +4,4 @@ import { TopController } from './top.controller.js';
 
 /** Only imported if there is a management port. */
 @Module({ imports: [NamespacesModule], controllers: [TopController] })
-export class TopModule {}
+export class ManagementModule {}

@@ -1,0 +1,77 @@
+import { Injectable } from '@nestjs/common';
+import { HttpAdapterHost } from '@nestjs/core';
+import type { FastifyAdapter } from '@nestjs/platform-fastify';
+import type { FastifyRequest } from 'fastify';
+import { Settings } from '../config/settings.js';
+import { isOnManagementPort, portOf } from './connections/connections.service.js';
+import type { Ports } from './served-on.decorator.js';
+
+export type Port = ReturnType<typeof portOf>;
+
+/**
+ * Decides which port serves a route, from its `@ServedOn`. Both ports share one router, so the router also
+ * finds routes that the port of a request must not serve. The management port has no TLS, and therefore never
+ * serves a route without a declaration.
+ *
+ * A path here is the pattern of a route, such as `/notes/:id`. All paths are known from `onModuleInit` on.
+ */
+@Injectable()
+export class RoutePortsService {
+  private readonly paths = { main: new Set<string>(), management: new Set<string>() };
+  private readonly reservedPaths = new Set<string>();
+
+  constructor(
+    private readonly settings: Settings,
+    adapterHost: HttpAdapterHost<FastifyAdapter>,
+  ) {
+    // Nest adds the routes before `onModuleInit`, and a testing module gets its adapter after this constructor.
+    adapterHost.init$.subscribe(() => {
+      const fastify = adapterHost.httpAdapter?.getInstance();
+      fastify?.addHook('onRoute', ({ url, config }) => this.add(url, config?.servedOn));
+    });
+  }
+
+  /** Whether the port of a request serves the route that the router has found for it. */
+  servesRoute({ raw, routeOptions }: FastifyRequest): boolean {
+    return this.resolvePorts(routeOptions.config.servedOn).includes(portOf(raw));
+  }
+
+  /** Whether a port serves a path with at least one method. */
+  servesPath(port: Port, path: string): boolean {
+    return this.paths[port].has(path);
+  }
+
+  /** Whether middleware may see a request. Middleware can answer any path, and declares no port. */
+  allowsMiddleware(request: FastifyRequest): boolean {
+    return !isOnManagementPort(request.raw) || this.servesRoute(request);
+  }
+
+  /** Whether the port of a request answers 404 for a path, whichever methods the router has for that path. */
+  hidesPath({ raw }: FastifyRequest, path: string): boolean {
+    return (isOnManagementPort(raw) || this.isReserved(path)) && !this.servesPath(portOf(raw), path);
+  }
+
+  /**
+   * Whether a path is never a session key, even with the base URI `/`. A declared route reserves its path if
+   * the main port can serve it. The valid keys therefore do not depend on whether there is a management port.
+   */
+  isReserved(path: string): boolean {
+    return this.reservedPaths.has(path);
+  }
+
+  /** Whether the router has found a route with `@ServedOn` for a request. */
+  isOperatorRoute({ routeOptions }: FastifyRequest): boolean {
+    return routeOptions.config.servedOn !== undefined;
+  }
+
+  private add(path: string, declared: Ports | undefined): void {
+    for (const port of this.resolvePorts(declared)) this.paths[port].add(path);
+    if (declared && declared !== 'management') this.reservedPaths.add(path);
+  }
+
+  private resolvePorts(declared: Ports | undefined): Port[] {
+    if (declared === 'both') return ['main', 'management'];
+    if (declared === 'management-or-main') return [this.settings.management ? 'management' : 'main'];
+    return [declared ?? 'main'];
+  }
+}
