@@ -15,7 +15,7 @@ export async function bootstrap(options: AppOptions): Promise<INestApplication> 
   const app = await NestFactory.create(
     AppModule.register(options),
     createFastifyAdapter(settings),
-    // Errors are thrown, and runCommandLine reports them.
+    // Nest throws an error of the start instead of ending the process, so that runCommandLine can report it.
     // Only JSON is parsed: Nest's parser for forms would take `curl -d '{…}'` for a form without known fields.
     { bufferLogs: true, autoFlushLogs: false, abortOnError: false, bodyParser: false },
   );
@@ -25,23 +25,33 @@ export async function bootstrap(options: AppOptions): Promise<INestApplication> 
   return app;
 }
 
-/** The place for `app.useGlobalGuards`, `app.useGlobalPipes` and the like. The tests call this function too. */
+/**
+ * Installs the logger and the global pipes. Calls such as `app.useGlobalGuards` belong here, because the
+ * tests call this function too.
+ */
 export async function configure(app: INestApplication): Promise<void> {
   app.useLogger(new FrameworkLogger(await app.resolve(PinoLogger), app.get(PARAMS_PROVIDER_TOKEN)));
   app.flushLogs();
-  // Not `forbidNonWhitelisted`: it answers with names from the body, which may be session keys.
+  // `forbidNonWhitelisted` stays off: its error quotes names from the body, which may be session keys.
   app.useGlobalPipes(new ValidationPipe({ transform: true, whitelist: true }));
 }
 
-/** Replaces `app.listen`, which knows neither the management port nor the mode of a Unix socket. Resolves with the origins. */
+/**
+ * Initializes the application, opens its ports, and resolves with their origins. Replaces `app.listen`, which
+ * can neither open the management port nor set the mode of a Unix socket.
+ */
 export async function listen(app: INestApplication): ReturnType<ServersService['listen']> {
   await app.init();
   return app.get(ServersService).listen();
 }
 
 /**
- * Closes the application after a signal, with its lifecycle hooks, and resolves with the exit code: 1 if requests were cut off.
- * `app.enableShutdownHooks()` does no harm, but knows no second signal, time limit or exit code.
+ * Closes the application after a signal, and resolves with the exit code: 1 if requests were cut off, and
+ * otherwise 0. The lifecycle hooks get `shutdown_delay_ms`, which a second signal ends early, and then at
+ * most `shutdown_timeout_ms`.
+ *
+ * Kask does not rely on `app.enableShutdownHooks()`, which has no second signal, time limit or exit code.
+ * Calling it as well does no harm.
  */
 export async function stop(
   app: INestApplication,
@@ -54,7 +64,7 @@ export async function stop(
   const timeout = Promise.race([second, sleep(delayMs, undefined, { ref: false })]).then(() =>
     sleep(timeoutMs, 'timeout'),
   );
-  const outcome = await Promise.race([(app as NestApplication).close(signals.signal), timeout]);
-  if (outcome === 'timeout') logger.warn('shutdown timed out: the storage was not closed');
+  const result = await Promise.race([(app as NestApplication).close(signals.signal), timeout]);
+  if (result === 'timeout') logger.warn('shutdown timed out: the storage was not closed');
   return shutdown.requestsCutOff > 0 ? 1 : 0;
 }

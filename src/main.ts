@@ -15,7 +15,7 @@ async function serve({ source, signals }: CommandContext): Promise<number> {
     log.logger.fatal({ reason: stackWithoutMessage(error) }, 'uncaught exception');
     void log.end().finally(() => process.exit(ExitCode.internalError));
   });
-  // Renewal hooks and log rotation send SIGHUP to ask for a reload. In a terminal, the signal means that the terminal has
+  // Certificate renewal hooks and log rotation send SIGHUP to ask for a reload. In a terminal, the signal means that the terminal has
   // closed, and the process has to end.
   if (![0, 1, 2].some(isatty))
     process.on('SIGHUP', () => log.logger.info('SIGHUP ignored: reloads need no signal'));
@@ -24,9 +24,10 @@ async function serve({ source, signals }: CommandContext): Promise<number> {
     // `bootstrap` calls NestFactory. It has a file of its own, so that the other commands start without loading Nest.
     const { bootstrap, stop } = await import('./application.js');
     const starting = bootstrap({ settings, source, log });
-    const early = await Promise.race([signals.first, starting.then(() => undefined)]);
-    if (!early) return await stop(await starting, { signal: await signals.first, second: signals.second });
-    log.logger.info({ signal: early }, 'stopped before listening');
+    const earlySignal = await Promise.race([signals.first, starting.then(() => undefined)]);
+    if (!earlySignal)
+      return await stop(await starting, { signal: await signals.first, second: signals.second });
+    log.logger.info({ signal: earlySignal }, 'stopped before listening');
     return ExitCode.ok;
   } finally {
     await log.end();

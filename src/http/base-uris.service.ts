@@ -7,12 +7,18 @@ import { RoutePortsService } from './route-ports.service.js';
 
 declare module 'fastify' {
   interface FastifyRequest {
-    /** Set by RequestHooksService if the request is for a session, even an invalid one. */
+    /**
+     * The base URI of a request for a session, even if its key is invalid. Undefined for other requests.
+     * RequestHooksService sets it.
+     */
     sessionBaseUri?: string;
   }
 }
 
-/** The base URIs of all namespaces. SessionsController is mounted at each of them. */
+/**
+ * Distinguishes the paths of sessions from other paths, by the base URIs of all namespaces.
+ * SessionsController is mounted at each base URI.
+ */
 @Injectable()
 export class BaseUrisService {
   private readonly all: readonly string[];
@@ -26,19 +32,27 @@ export class BaseUrisService {
     this.showsPaths = settings.problem_instance === 'path';
   }
 
-  /** Returns the base URI with which a path or a route begins. Base URIs cannot be nested. */
+  /**
+   * Returns the base URI with which a path begins, or undefined if there is none or the path is reserved. At
+   * most one base URI matches, because they cannot be nested.
+   */
   find(path: string): string | undefined {
     return this.ports.isReserved(path) ? undefined : this.all.find((each) => path.startsWith(each));
   }
 
-  /** Whether a route of Fastify is `:key` after a base URI, or is below that. */
+  /**
+   * Whether the pattern of a route is `:key` directly after a base URI, or continues it as `:key/ttl` does.
+   */
   isSessionRoute(route: string): boolean {
     return this.all.some((each) => `${route}/`.startsWith(`${each}:key/`));
   }
 
   /**
-   * Returns nothing on the management port, and if the router has found a route that is not for sessions. A request without a
-   * route is for a session too if it is below a base URI: it is then counted, and gets the error of an invalid key.
+   * Returns the base URI of a request for a session. Returns undefined on the management port, and if the
+   * router has found a route that is not for sessions.
+   *
+   * A request below a base URI counts as a request for a session even if it matches no route. It then appears
+   * in the metrics of sessions, and gets the error of an invalid key.
    */
   findForSessionRequest({ raw, url, routeOptions }: FastifyRequest): string | undefined {
     const route = routeOptions.url;
@@ -48,8 +62,10 @@ export class BaseUrisService {
   }
 
   /**
-   * The `instance` of a problem document. A path is only shown if `problem_instance` allows it, because it contains the
-   * session key; if a client has a wrong base URI, any path may contain one.
+   * Returns the member `instance` of a problem document (RFC 9457 section 3.1.5). This is the path of the
+   * request only if the path is reserved, or with `problem_instance: path`. Otherwise `:key` replaces the
+   * session key. A path outside the base URIs becomes `/`, because it contains a key too if the client has a
+   * wrong base URI.
    */
   problemInstance({ url }: FastifyRequest): string {
     const path = parsePath(url);

@@ -4,8 +4,12 @@ import { ProblemException } from './problems/problem.exception.js';
 import { sendContinue } from './request-rules.js';
 import { discardBody, hasBody } from './connections/unread-body.js';
 
-/** The limit for every body but the value of a session. */
+/**
+ * Maximum size of every request body except the value of a session. Fastify reads such a body before the
+ * guard runs, so this also limits the memory that a request of an unknown client takes.
+ */
 export const MAX_BODY_BYTES = 64 * 1024;
+/** The methods whose body a route may read. The body of any other method is discarded. */
 export const METHODS_WITH_BODY = ['POST', 'PUT', 'PATCH', 'DELETE'];
 
 const NOT_JSON = new ProblemException('unsupported_media_type', 'The body has to be application/json');
@@ -35,17 +39,14 @@ export function prepareBody(request: FastifyRequest, reply: FastifyReply, connec
     return sendContinue(reply.raw);
   }
   const hasMethodWithBody = METHODS_WITH_BODY.includes(method);
-  // Without this, Fastify would parse the body for some content types, and refuse a malformed Content-Type.
+  // Hides the Content-Type from Fastify, which would parse some types, and refuse a malformed header.
   if (hasMethodWithBody) raw.headers['content-type'] = undefined;
-  // Node would keep an unread body until the response is sent, with 200 bytes for each piece. The limit of its length
-  // applies only after the response, which the client would lose otherwise.
+  // Node would keep an unread body in memory until the response is sent, with 200 bytes for each chunk. The
+  // length of a discarded body is limited only after the response: closing earlier could lose the response.
   if (!hasMethodWithBody || request.routeOptions.config.ignoresBody) discardBody(raw, connection);
 }
 
-/**
- * Whether Fastify parses the body. It parses neither the value of a session nor the body of a health check, which succeeds with
- * any body, as with the Go service.
- */
+/** Whether Fastify parses the body: not for the value of a session, nor for a route with `ignoresBody`. */
 function isParsed({ method, routeOptions, sessionBaseUri }: FastifyRequest): boolean {
   if (!METHODS_WITH_BODY.includes(method)) return false;
   const { url, config } = routeOptions;

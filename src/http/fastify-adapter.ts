@@ -14,7 +14,10 @@ declare module 'fastify' {
   }
 }
 
-/** A route with `@RouteConstraints({ port: 'management' })` does not exist on the main port. */
+/**
+ * Lets the router match a route on one port only (Fastify's reference, Routes, "Constraints").
+ * `@ServedOn('management')` uses it, so that on the main port the same path can match the route of a session.
+ */
 const PORT_CONSTRAINT = {
   name: 'port',
   storage: <Handler>() => {
@@ -39,7 +42,7 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
   };
   const adapter = new FastifyAdapter(options);
   const fastify = adapter.getInstance();
-  // Health checks answer every method.
+  // Fastify routes only the common methods by default, but health checks answer every method.
   for (const method of METHODS)
     fastify.addHttpMethod(method, { hasBody: METHODS_WITH_BODY.includes(method), overrideExisting: true });
   return adapter;

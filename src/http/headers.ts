@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http';
 
 /** Headers of every response: sessions must not be cached, nor interpreted as a page or a script. */
-export const HEADERS: Readonly<Record<string, string>> = {
+export const COMMON_HEADERS: Readonly<Record<string, string>> = {
   'cache-control': 'no-store',
   'x-content-type-options': 'nosniff',
 };

@@ -9,7 +9,7 @@ import { BaseUrisService } from './base-uris.service.js';
 import { RoutePortsService } from './route-ports.service.js';
 import { ServersService } from './servers.service.js';
 
-/** The servers and their connections, and error responses. */
+/** Provides the HTTP servers, their connections, the rules for paths and ports, and error responses. */
 @Module({
   imports: [SettingsModule, LoggingModule],
   providers: [

@@ -4,13 +4,16 @@ import { portOf } from './connections/connections.service.js';
 import { closeAfter } from './headers.js';
 import { ProblemException } from './problems/problem.exception.js';
 
-/** The default of Envoy and Apache. Each field costs much more memory than its bytes. */
+/**
+ * Maximum number of header fields in a request. Each field takes much more memory than its bytes. 100 is the
+ * default of Envoy and Apache.
+ */
 export const MAX_HEADER_FIELDS = 100;
 
-/** In the order of the header `Allow`. */
+/** The methods that the header `Allow` can list, in the order in which it lists them. */
 const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'];
 
-/** A name, an address or an address in brackets, and a port (RFC 9110 section 4.2.3). */
+/** The characters of a valid Host header: a name or an IP address, and a port (RFC 9110 section 7.2). */
 const HOST = /^[\w.~!$&'()*+,;=%:[\]-]*$/;
 
 /**
@@ -22,7 +25,7 @@ export function validateRequest(
   { raw: response }: FastifyReply,
 ): void {
   const hasTooManyFields = request.rawHeaders.length > 2 * MAX_HEADER_FIELDS;
-  const violation = framingViolation(request, url) ?? hostViolation(request);
+  const violation = findFramingViolation(request, url) ?? findHostViolation(request);
   if (hasTooManyFields || violation !== undefined) {
     closeAfter(response);
     throw hasTooManyFields
@@ -33,7 +36,12 @@ export function validateRequest(
   if (request.headers.upgrade !== undefined) closeAfter(response);
 }
 
-/** Throws the 405 if the URL of the request, or else the given route, has other methods but not that of the request. */
+/**
+ * Throws a 405 with the header `Allow` if the URL of a request has routes, but none for its method. Returns
+ * if the URL has no route at all.
+ *
+ * @param route A pattern such as `/notes/:id`. If given, only its methods count, and the URL is ignored.
+ */
 export function assertMethodAllowed({ server, method, url, raw }: FastifyRequest, route?: string): void {
   const constraints = { port: portOf(raw) };
   const allowed = METHODS.filter((each) =>
@@ -46,26 +54,33 @@ export function assertMethodAllowed({ server, method, url, raw }: FastifyRequest
   throw new ProblemException('method_not_allowed', `${method} is not allowed; ${allow} are`, { allow });
 }
 
-/** Asks for the body if the client waits for that. A client of HTTP/1.0 would take the 100 for the response (RFC 9110 section 10.1.1). */
+/**
+ * Sends `100 Continue` if the client waits for it before sending the body. A client of HTTP/1.0 gets none,
+ * because it would take the 100 for the final response (RFC 9110 section 10.1.1).
+ */
 export function sendContinue(response: ServerResponse): void {
   const { headers, httpVersion } = response.req;
   if (headers.expect?.toLowerCase() === '100-continue' && httpVersion !== '1.0') response.writeContinue();
 }
 
-function framingViolation({ httpVersion, headers }: IncomingMessage, target: string): string | undefined {
+/** Returns why the version, target or transfer coding is refused, or undefined if all are valid. */
+function findFramingViolation({ httpVersion, headers }: IncomingMessage, target: string): string | undefined {
   // Node also accepts `HTTP/2.0`, and a request line without a version as in HTTP/0.9.
   if (httpVersion !== '1.1' && httpVersion !== '1.0') return 'The request is neither HTTP/1.1 nor HTTP/1.0';
   // RFC 9112 section 3.2 allows no fragment. A proxy may remove the fragment, and so ask for another key than its client did.
   if (target.includes('#')) return 'The request target has a fragment';
-  // RFC 9112 section 6.1. Node undoes `chunked` only, ignores an empty list, and accepts codings in HTTP/1.0.
+  // RFC 9112 section 6.1. Node decodes `chunked` only, ignores an empty list, and accepts codings in HTTP/1.0.
   const coding = headers['transfer-encoding'];
   if (coding === undefined) return undefined;
   if (coding.toLowerCase() !== 'chunked') return 'The only supported transfer coding is chunked';
   return httpVersion === '1.0' ? 'HTTP/1.0 does not support transfer codings' : undefined;
 }
 
-/** HTTP/1.1 requires one Host, and no version allows more (RFC 9112 section 3.2). `headers` has only the first of several. */
-function hostViolation({ httpVersion, rawHeaders, headers }: IncomingMessage): string | undefined {
+/**
+ * Returns why the Host header is refused, or undefined if it is valid. HTTP/1.1 requires one Host, and no
+ * version allows more (RFC 9112 section 3.2). Only `rawHeaders` shows a repeated Host.
+ */
+function findHostViolation({ httpVersion, rawHeaders, headers }: IncomingMessage): string | undefined {
   const hosts = rawHeaders.filter((name, i) => i % 2 === 0 && name.toLowerCase() === 'host').length;
   if (hosts > 1) return 'The request has more than one Host header';
   if (hosts === 0) return httpVersion === '1.1' ? 'The request has no Host header' : undefined;

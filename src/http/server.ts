@@ -15,19 +15,26 @@ import { MAX_HEADER_FIELDS } from './request-rules.js';
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 
 /**
- * Maximum connections that wait to be accepted; the kernel has a limit of its own, mostly 4,096. PHP clients open one for
- * each request, and retry only after a second if it is dropped.
+ * Maximum number of connections that wait to be accepted. It equals the usual limit of the kernel, because
+ * PHP clients open a connection for each request, and retry a dropped connection only after a second.
  */
 const BACKLOG = 4_096;
 
-/** Each check wakes an idle process. With a longer interval, more connections would be closed at once, which delays other requests. */
+/**
+ * How often connections are checked against their time limits. A shorter interval would wake an idle process
+ * more often. A longer one would close more connections at once, which delays other requests.
+ */
 export const CHECK_CONNECTIONS_EVERY_MS = 1_000;
 
-/** The mode of a Unix socket is 0660: a proxy that runs as another user connects as a member of the group. */
+/**
+ * The umask that gives a Unix socket the mode 0660, so that a proxy that runs as another user can connect as
+ * a member of the group.
+ */
 const SOCKET_UMASK = 0o117;
 
 /**
- * Times are in milliseconds, and begin with the first byte of a request, or with the connection if it is the first request.
+ * Options of both servers. The timeouts are in milliseconds. They begin with the first byte of a request or,
+ * for a connection's first request, when the connection opens.
  */
 const OPTIONS: ServerOptions & { optimizeEmptyRequests: boolean } = {
   headersTimeout: 10_000,
@@ -35,12 +42,13 @@ const OPTIONS: ServerOptions & { optimizeEmptyRequests: boolean } = {
   connectionsCheckingInterval: CHECK_CONNECTIONS_EVERY_MS,
   // validateRequest checks the Host, so that the response is a problem document and is counted.
   requireHostHeader: false,
-  // Since 24.12, a request without a body emits no `end` or `close` with this option, which saves CPU time.
+  // Since Node.js 24.12, a request without a body emits no `end` or `close` with this option, which saves CPU time.
   optimizeEmptyRequests: true,
   // Node would set a timer after each response; ConnectionsService closes idle connections.
   keepAliveTimeout: 0,
 };
 
+/** Creates an HTTP server, or with `tls` an HTTPS server. ServersService adds the handler of requests. */
 export function createServer(tls?: TlsOptions): Server {
   const server = tls
     ? createHttpsServer({ ...OPTIONS, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, ...tls })
@@ -57,24 +65,28 @@ export function createServer(tls?: TlsOptions): Server {
 
 type Address = Partial<Pick<Settings, 'listen_address' | 'listen_port' | 'listen_socket'>>;
 
-/** Resolves with the origin that the server listens on. */
+/**
+ * Listens on the Unix socket if the address has one, and otherwise on the TCP port. Resolves with the origin,
+ * such as `https://127.0.0.1:8080` or `unix:/run/kask.sock`. Rejects with an error whose `code` is that of
+ * the system, such as EADDRINUSE.
+ */
 export async function listenOn(server: Server, address: Address): Promise<string> {
   const { listen_address: host = 'localhost', listen_port: port, listen_socket: path } = address;
   if (path === undefined) {
-    server.listen({ port, host: await hostToBind(host), backlog: BACKLOG });
+    server.listen({ port, host: await resolveHost(host), backlog: BACKLOG });
   } else {
     await removeStaleSocket(path);
-    // Node creates the socket at once. A later chmod would leave it open to others for a moment.
+    // Node creates the socket at once. A later chmod would leave it open to other users for a moment.
     const umask = process.umask(SOCKET_UMASK);
     server.listen({ path, backlog: BACKLOG });
     process.umask(umask);
   }
   await once(server, 'listening');
-  return originOf(server);
+  return formatOrigin(server);
 }
 
 /** Chooses the address as the Go service does: an IPv4 address of a name, if it has one. */
-async function hostToBind(host: string): Promise<string | undefined> {
+async function resolveHost(host: string): Promise<string | undefined> {
   // Without a host, Node.js listens on IPv4 and IPv6, and on IPv4 alone if the system lacks IPv6.
   if (isEveryAddress(host)) return undefined;
   return host === 'localhost' ? '127.0.0.1' : (await lookup(host, { order: 'ipv4first' })).address;
@@ -102,7 +114,7 @@ function socketError(code: string, reason: string): Error {
   return Object.assign(new StartError(`listen_socket: ${reason}`), { code });
 }
 
-function originOf(server: Server): string {
+function formatOrigin(server: Server): string {
   const address = server.address() as AddressInfo | string;
   if (typeof address === 'string') return `unix:${address}`;
   const host = address.family === 'IPv6' ? `[${address.address}]` : address.address;

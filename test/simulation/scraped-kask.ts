@@ -61,12 +61,15 @@ export class ScrapedKask extends Kask {
 
   private async count<T>(method: string, request: Promise<T>, statusOf: (result: T) => number): Promise<T> {
     const start = performance.now();
-    this.requests.begin();
+    this.requests.beginSessionRequest();
     const status = await request.then(statusOf, (error: StorageError) =>
       error.kind === 'timeout' ? 504 : 503,
     );
     const durationMs = performance.now() - start;
-    this.requests.end({ method, code: durationMs < MEDIAWIKI_TIMEOUT_MS ? status : 499 }, durationMs / 1_000);
+    this.requests.endSessionRequest(
+      { method, code: durationMs < MEDIAWIKI_TIMEOUT_MS ? status : 499 },
+      durationMs / 1_000,
+    );
     return request;
   }
 }

@@ -4,7 +4,7 @@ import type { Logger } from 'pino';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import type { CloseReason } from './close-reasons.js';
 import type { ConnectionsService } from './connections.service.js';
-import { HEADERS } from '../headers.js';
+import { COMMON_HEADERS } from '../headers.js';
 import { ProblemException, PROBLEM_CONTENT_TYPE } from '../problems/problem.exception.js';
 
 const TIMEOUT = 'ERR_HTTP_REQUEST_TIMEOUT';
@@ -88,7 +88,7 @@ function responseText(problem: ProblemException): string {
     `HTTP/1.1 ${problem.getStatus()} ${STATUS_CODES[problem.getStatus()]}`,
     `content-type: ${PROBLEM_CONTENT_TYPE}`,
     `content-length: ${Buffer.byteLength(document)}`,
-    ...Object.entries(HEADERS).map(([name, value]) => `${name}: ${value}`),
+    ...Object.entries(COMMON_HEADERS).map(([name, value]) => `${name}: ${value}`),
     'connection: close',
   ];
   return `${head.join('\r\n')}\r\n\r\n${document}`;

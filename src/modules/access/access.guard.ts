@@ -16,13 +16,16 @@ import type { RequestedSession } from './permissions.js';
 /** Maximum characters of a refused identity in the log: a forwarded header may contain thousands. */
 const MAX_LOGGED_IDENTITY = 512;
 
-/** RFC 9110 section 15.5.2 requires a challenge in each 401. No registered scheme describes client certificates. */
+/**
+ * The challenge that RFC 9110 section 15.5.2 requires in each 401. The scheme is Kask's own, because no
+ * registered scheme describes client certificates.
+ */
 const CHALLENGE = { 'www-authenticate': 'Client-Certificate' };
 
 /** A refusal that AccessGuard has already counted and logged. */
 export class AccessDeniedException extends ProblemException {}
 
-/** Checks the identity of the client and the permission that a route requires, before the request body is read. */
+/** Checks the identity of the client and the permission that a route requires, before the value of a session is read. */
 @Injectable()
 export class AccessGuard implements CanActivate {
   /** Undefined with `authentication: none`, which allows everything to every client. */
@@ -40,7 +43,10 @@ export class AccessGuard implements CanActivate {
     for (const problem of ['not_authorized', 'forbidden']) refused.inc({ problem }, 0);
   }
 
-  /** Throws the 401 of an unknown client, and the 403 of a client without the permission, or without access to the session. */
+  /**
+   * Returns true or throws an AccessDeniedException: 401 if the client has no identity, and 403 if it lacks
+   * the permission or may not use the session.
+   */
   canActivate(context: ExecutionContext): boolean {
     if (!this.clients) return true;
     const route = [context.getHandler(), context.getClass()];
@@ -54,19 +60,22 @@ export class AccessGuard implements CanActivate {
 
     const client = this.clients.identifyClient(raw);
     const peer = raw.socket.remoteAddress;
-    if (client.identity === '') throw this.refuse(client, 'not_authorized', peer);
+    if (client.identity === '') throw this.recordRefusal(client, 'not_authorized', peer);
     // An identity grants nothing on the management port, where a client could forge the header of a proxy.
     if (!permission || isOnManagementPort(raw) || !client.permissions?.allows(permission, session))
-      throw this.refuse(client, 'forbidden', peer);
+      throw this.recordRefusal(client, 'forbidden', peer);
     return true;
   }
 
+  /** Replaces the permissions of all clients, also on open connections. */
   reload(settings: Settings): void {
     this.clients?.reload(settings);
   }
 
-  /** Counts each refusal, and logs the first one of a client on a connection. */
-  private refuse(
+  /**
+   * Counts a refusal, and returns the exception to throw. Logs only a client's first refusal on a connection.
+   */
+  private recordRefusal(
     client: Client,
     problem: 'not_authorized' | 'forbidden',
     peer: string | undefined,

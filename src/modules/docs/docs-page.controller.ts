@@ -2,7 +2,10 @@ import { readFileSync } from 'node:fs';
 import { Controller, Get, Header } from '@nestjs/common';
 import { Public } from '../access/access.decorators.js';
 
-/** Allows no inline script or style, no other origin, and no form that the browser submits by itself. */
+/**
+ * The page's policy. It allows no inline script or style, no other origin, and no form submission, because
+ * scripts of this origin can read and write sessions.
+ */
 const CONTENT_SECURITY_POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; " +
   "base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
@@ -11,10 +14,10 @@ const CONTENT_SECURITY_POLICY =
 @Controller('docs')
 @Public()
 export class DocsPageController {
-  private readonly html = read('page.html');
-  private readonly script = read('page.js');
-  private readonly swaggerCss = read('swagger-ui-dist/swagger-ui.css');
-  private readonly swaggerScript = read('swagger-ui-dist/swagger-ui-bundle.js');
+  private readonly html = readAsset('page.html');
+  private readonly script = readAsset('page.js');
+  private readonly swaggerCss = readAsset('swagger-ui-dist/swagger-ui.css');
+  private readonly swaggerScript = readAsset('swagger-ui-dist/swagger-ui-bundle.js');
 
   @Get()
   @Header('Content-Type', 'text/html; charset=utf-8')
@@ -43,7 +46,10 @@ export class DocsPageController {
   }
 }
 
-/** All responses share the Buffer. A string would be copied for each of them. */
-function read(name: string): Buffer {
+/**
+ * Reads a file beside this module as a Buffer, which all responses share. A string would be copied for each
+ * response.
+ */
+function readAsset(name: string): Buffer {
   return readFileSync(new URL(name, import.meta.url));
 }

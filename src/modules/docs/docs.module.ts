@@ -6,6 +6,6 @@ import { OpenapiController } from './openapi.controller.js';
 @Module({ imports: [HttpServerModule], controllers: [OpenapiController] })
 export class DocsModule {}
 
-/** Only imported if `docs_page` is on. */
+/** Serves Swagger UI. AppModule imports this module only if `docs_page` is on. */
 @Module({ controllers: [DocsPageController] })
 export class DocsPageModule {}

@@ -9,10 +9,13 @@ import { type Port, RoutePortsService } from '../../http/route-ports.service.js'
 import { ServedOn } from '../../http/served-on.decorator.js';
 import { Public } from '../access/access.decorators.js';
 
-/** test/e2e/openapi.e2e-spec.ts compares this document with the running service. */
+/** The file of Kask's OpenAPI document. test/e2e/openapi.e2e-spec.ts compares it with the running service. */
 const OWN_DOCUMENT = installedFile('openapi/kask.yaml');
 
-/** Serves the OpenAPI document: our own, or the one that `openapi_spec` names. */
+/**
+ * Serves the file that `openapi_spec` names, or else Kask's own OpenAPI document with only the paths that the
+ * port of the request serves.
+ */
 @Controller('openapi')
 @Public()
 export class OpenapiController implements OnModuleInit {
@@ -45,7 +48,10 @@ export class OpenapiController implements OnModuleInit {
   }
 }
 
-/** Removes other paths, with the lines that are indented below them. Parsing the YAML would slow down the start. */
+/**
+ * Removes each path that `isKept` rejects from an OpenAPI document, with the lines indented below it. Works
+ * on the text, because parsing the YAML would slow down the start.
+ */
 function filterPaths(document: string, isKept: (path: string) => boolean): string {
   return document.replace(/^ {2}(\/\S*):\n(?: {4}.*\n|\n)*/gm, (item, path: string) =>
     isKept(path) ? item : '',
@@ -53,8 +59,9 @@ function filterPaths(document: string, isKept: (path: string) => boolean): strin
 }
 
 /**
- * Replaces `/sessions/v1/` before `{key}` in the paths of our document. In a template for the Go service, replaces `{{- .BaseURI -}}`, in any spacing
- * that Go allows: a dash removes the white space on its side.
+ * Returns an OpenAPI document with the base URI filled in. In Kask's own document, it replaces
+ * `/sessions/v1/` before `{key}`. In a template for the Go service, it replaces `{{- .BaseURI -}}` in any
+ * spacing that Go's text/template allows: a dash removes the white space on its side.
  */
 export function withBaseUri(document: string, baseUri: string): string {
   return document

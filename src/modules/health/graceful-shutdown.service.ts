@@ -11,7 +11,7 @@ import { ReadinessService } from './readiness.service.js';
  */
 @Injectable()
 export class GracefulShutdownService implements BeforeApplicationShutdown {
-  /** Requests that were still running at the end of the time limit. */
+  /** The number of requests that were still running when the time for draining ended. */
   requestsCutOff = 0;
   private readonly delay = new AbortController();
 
@@ -22,7 +22,10 @@ export class GracefulShutdownService implements BeforeApplicationShutdown {
     private readonly logger: PinoLogger,
   ) {}
 
-  /** There is no delay without a signal, as when a test closes the application. */
+  /**
+   * Serves for `shutdown_delay_ms`, and then drains the main port. Skips the delay if no signal caused the
+   * shutdown, as when a test closes the application.
+   */
   async beforeApplicationShutdown(signal?: string): Promise<void> {
     const { shutdown_delay_ms: delay_ms, shutdown_timeout_ms: timeoutMs } = this.settings;
     this.readiness.shutDown();

@@ -25,7 +25,10 @@ class HealthReportFilter implements ExceptionFilter<ServiceUnavailableException>
   }
 }
 
-/** Answers every method, because load balancers also send OPTIONS and others. */
+/**
+ * Serves the health checks. They answer every method, because load balancers also send OPTIONS and others.
+ * They accept any body, as the Go service does.
+ */
 @Controller('healthz')
 @Public()
 @UseFilters(HealthReportFilter)
@@ -36,14 +39,16 @@ export class HealthController {
     private readonly storage: StorageHealthIndicator,
   ) {}
 
-  /** Always 200, like the Go service. The state of the storage is that of the last probe. */
+  /**
+   * Returns the version, and the state of the storage from recent probes. Always 200, like the Go service.
+   */
   @All()
   @ServedOn('both', { ignoresBody: true })
   describe(@Req() request: FastifyRequest): BuildInfo & { storage: StorageState } {
     return { ...buildInfo, storage: this.storageStateFor(request) };
   }
 
-  /** 200 if the process answers. An outage of Cassandra must not restart every pod, so the storage is not checked. */
+  /** Answers 200 if the process answers. An outage of Cassandra must not restart every pod, so the storage is not checked. */
   @All('live')
   @ServedOn('both', { ignoresBody: true })
   @HealthCheck()
@@ -51,7 +56,7 @@ export class HealthController {
     return this.health.check([]);
   }
 
-  /** 200 if the service should get requests, 503 with the reasons otherwise. */
+  /** Answers 200 if the service should get requests, 503 with the reasons otherwise. */
   @All('ready')
   @ServedOn('both', { ignoresBody: true })
   @HealthCheck()
@@ -62,7 +67,10 @@ export class HealthController {
     ]);
   }
 
-  /** A reason can name nodes, tables and the role, and the session port answers strangers. */
+  /**
+   * Returns the state of the storage, with the reason for an outage only on the management port. A reason can
+   * name nodes, tables and the Cassandra role, and the main port answers health checks of unknown clients.
+   */
   private storageStateFor({ raw }: FastifyRequest): StorageState {
     const { state } = this.storage;
     return state.up || isOnManagementPort(raw)

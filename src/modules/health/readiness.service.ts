@@ -8,7 +8,10 @@ import type { Gauge } from 'prom-client';
 import { Settings } from '../../config/settings.js';
 import { ConnectionsService } from '../../http/connections/connections.service.js';
 
-/** `depool_file` is checked, not watched for changes: after a missed change the service would stay depooled. */
+/**
+ * How often Kask checks whether `depool_file` exists. It polls because a file watcher can miss a change,
+ * after which the service would stay depooled.
+ */
 const CHECK_EVERY_MS = 500;
 
 /**
@@ -19,7 +22,7 @@ const CHECK_EVERY_MS = 500;
 export class ReadinessService implements OnApplicationBootstrap {
   private isShuttingDown = false;
   private isDepooled = false;
-  /** Why `depool_file` could not be checked, so that it is logged once. */
+  /** The error code of the last check of `depool_file`, kept so that a lasting error is logged only once. */
   private failure: string | undefined;
 
   constructor(
@@ -36,22 +39,23 @@ export class ReadinessService implements OnApplicationBootstrap {
     const { depool_file: file } = this.settings;
     if (file === undefined) return;
     await this.checkFile(file);
-    void this.watchFile(file);
+    void this.pollFile(file);
   }
 
+  /** Makes the process unready for good, and ends keep-alive so that clients move to other processes. */
   shutDown(): void {
     this.isShuttingDown = true;
     this.connections.disableKeepAlive();
   }
 
-  /** The health indicator of this process for Terminus. */
+  /** Returns Terminus's result under the name `key`: up, or down with the reason. */
   isHealthy(key: string): HealthIndicatorResult {
     const service = this.indicators.check(key);
     if (this.isShuttingDown) return service.down({ reason: 'shutting down' });
     return this.isDepooled ? service.down({ reason: 'depooled' }) : service.up();
   }
 
-  private async watchFile(file: string): Promise<void> {
+  private async pollFile(file: string): Promise<void> {
     while (!this.isShuttingDown) {
       await sleep(CHECK_EVERY_MS, undefined, { ref: false });
       await this.checkFile(file);

@@ -7,37 +7,50 @@ import type { Gauge } from 'prom-client';
 import { SessionStore } from '../storage/session.store.js';
 import { describeProbeError, StorageError } from '../storage/storage-error.js';
 
-const INTERVAL_MS = 1_000;
-/** How long the start waits for the first result. */
+/** How often the storage is probed. */
+const PROBE_EVERY_MS = 1_000;
+/** How long the start waits for the first probe. After that, the ports open and the process is not ready. */
 const FIRST_RESULT_MS = 900;
-/** On a busy host, connecting and the first statements take seconds. For this long after the start, that is no error. */
+/**
+ * How long after the start a slow storage is logged as information instead of an error. On a busy host,
+ * connecting and the first statements take seconds.
+ */
 const SLOW_START_MS = 30_000;
-/** How many equal results in a row change the state. */
+/** How many equal results in a row change the state to up or to down, so that one probe cannot change it. */
 const CHANGE_AFTER = { up: 2, down: 3 };
-/** An outage is logged again after REPEAT_LOG_MS. A new reason is logged sooner, but not at once, because reasons may alternate. */
+/** How often a lasting outage is logged again. */
 const REPEAT_LOG_MS = 60_000;
+/** Minimum time before an outage is logged with a new reason. Reasons may alternate with every probe. */
 const REPEAT_LOG_WITH_NEW_REASON_MS = 10_000;
 
 export type StorageState = { up: true } | { up: false; reason: string };
 
 /**
- * The health indicator of the Cassandra cluster, or of the embedded store. It probes once a second, so that the load on the
- * cluster does not depend on the number of health checks.
+ * Decides whether the storage, Cassandra or the embedded store, counts as up for readiness.
+ *
+ * Health checks must not add load to the storage, so they only read `state`. This class probes the storage
+ * once a second, with at most one probe running. The first result sets the state. After that, only several
+ * equal results in a row change it (CHANGE_AFTER), as with the thresholds of a Kubernetes probe.
+ *
+ * A timeout or an overload never changes the state from up to down: a slow cluster is slow for all processes,
+ * and they would become unready together. The gauge `kask_storage_up` follows every single probe.
  */
 @Injectable()
 export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplicationShutdown {
-  /** The state for readiness. */
+  /** The state that readiness reports. It can lag behind the latest probe. */
   state: StorageState = { up: false, reason: 'storage has not answered yet' };
   private latest: StorageState | undefined;
   private equalResults = 0;
   private timer: NodeJS.Timeout | undefined;
-  private isRunning = false;
+  private isProbing = false;
   /**
    * Until this time of `performance.now()`, a slow storage is not logged as an error. Set to 0 as soon as the storage is up, or
    * fails for another reason than slowness.
    */
   private startEndsAt = performance.now() + SLOW_START_MS;
-  /** What was logged last, and when. The reason is empty if the storage was up. */
+  /**
+   * The last logged state, and its time of `performance.now()`. The reason is empty if the storage was up.
+   */
   private logged = { reason: '', at: 0, isStarting: false };
 
   constructor(
@@ -47,15 +60,16 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     private readonly indicators: HealthIndicatorService,
   ) {}
 
+  /** Returns Terminus's result under the name `key`. A caller passes `state` to replace the reason. */
   isHealthy(key: string, state = this.state): HealthIndicatorResult {
     const indicator = this.indicators.check(key);
     return state.up ? indicator.up() : indicator.down({ reason: state.reason });
   }
 
-  /** Runs before the servers listen, so that the service is ready from its first response on. */
+  /** Probes before the servers listen, so that with a healthy storage the first readiness check succeeds. */
   async onApplicationBootstrap(): Promise<void> {
     await Promise.race([this.probe(), sleep(FIRST_RESULT_MS, undefined, { ref: false })]);
-    this.timer = setInterval(() => void this.probe(), INTERVAL_MS).unref();
+    this.timer = setInterval(() => void this.probe(), PROBE_EVERY_MS).unref();
   }
 
   onApplicationShutdown(): void {
@@ -63,20 +77,19 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
   }
 
   private async probe(): Promise<void> {
-    if (this.isRunning) return;
-    this.isRunning = true;
+    if (this.isProbing) return;
+    this.isProbing = true;
     try {
       await this.store.probe();
       this.update({ up: true });
     } catch (error) {
       const isSlow = error instanceof StorageError && error.isTimeoutOrOverload;
       if (!isSlow) this.startEndsAt = 0;
-      // A slow cluster is slow for all processes. If they became unready together, nothing would serve the site.
       if (this.state.up && isSlow) this.up.set(0);
       else this.update({ up: false, reason: describeProbeError(error) });
     }
     if (this.state.up) this.startEndsAt = 0;
-    this.isRunning = false;
+    this.isProbing = false;
     this.log(this.state, performance.now());
   }
 
@@ -90,6 +103,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     if (isFirst || !isChange || isConfirmed) this.state = result;
   }
 
+  /** Logs each change of the state at once, and a lasting outage again at intervals. */
   private log(state: StorageState, now: number): void {
     const reason = state.up ? '' : state.reason;
     const { reason: previous, at } = this.logged;

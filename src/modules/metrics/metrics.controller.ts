@@ -4,7 +4,7 @@ import type { FastifyReply } from 'fastify';
 import { ServedOn } from '../../http/served-on.decorator.js';
 import { Requires } from '../access/access.decorators.js';
 
-/** The controller of the library, with the permission that it requires. */
+/** Adds a port and a permission to the library's controller. PrometheusModule gives it the path /metrics. */
 @Controller()
 export class MetricsController extends PrometheusController {
   @Get()

@@ -5,8 +5,9 @@ import { processMetrics } from './process.metrics.js';
 import { requestMetrics, RequestMetrics } from './request.metrics.js';
 
 /**
- * Each sample wakes the process; at the default of 10 ms, sampling is most of what an idle process does. The metrics of the
- * event loop lag include this interval, so the dashboard subtracts it.
+ * How often the lag of the event loop is sampled. Each sample wakes the process: at the default of 10 ms,
+ * sampling is most of what an idle process does. The reported lag includes this interval, so the dashboard
+ * subtracts it.
  */
 const EVENT_LOOP_SAMPLING_MS = 500;
 

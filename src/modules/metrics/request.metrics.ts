@@ -7,7 +7,7 @@ import {
 } from '@willsoto/nestjs-prometheus';
 import type { Counter, Gauge, Histogram } from 'prom-client';
 
-/** The statuses of each method, besides those of all methods. */
+/** The statuses that a request for a session can get, by method, in addition to COMMON_STATUSES. */
 const STATUSES = {
   GET: [200, 404],
   HEAD: [200, 404],
@@ -16,6 +16,7 @@ const STATUSES = {
   PATCH: [204, 404, 415],
   DELETE: [202, 204],
 };
+/** The statuses that every method can get. 499 means that the client has disconnected. */
 const COMMON_STATUSES = [400, 401, 403, 429, 499, 500, 503, 504];
 
 /** The label `route` of a request that matches no route. */
@@ -45,7 +46,7 @@ export const requestMetrics = [
   }),
 ];
 
-/** Counts all requests by their route. The other metrics, which the objectives use, cover only sessions. */
+/** Counts all requests by their route. The other metrics, which the service level objectives use, cover only sessions. */
 @Injectable()
 export class RequestMetrics {
   constructor(
@@ -65,16 +66,19 @@ export class RequestMetrics {
       for (const code of STATUSES[method]) durations.zero({ code, method });
   }
 
-  count(labels: { route: string; code: number; method: string }): void {
+  /**
+   * Counts any finished request. `route` is a pattern or UNMATCHED, never a path, which may contain a key.
+   */
+  countByRoute(labels: { route: string; code: number; method: string }): void {
     this.routes.inc(labels);
   }
 
-  /** Begins a request for a session. */
-  begin(): void {
+  /** Counts a request as in flight until `endSessionRequest`. */
+  beginSessionRequest(): void {
     this.inFlight.inc();
   }
 
-  end(labels: { code: number; method: string }, seconds: number): void {
+  endSessionRequest(labels: { code: number; method: string }, seconds: number): void {
     this.inFlight.dec();
     this.requests.inc(labels);
     this.durations.observe(labels, seconds);

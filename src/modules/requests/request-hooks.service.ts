@@ -8,7 +8,7 @@ import { BaseUrisService, parsePath } from '../../http/base-uris.service.js';
 import { configureParsers, prepareBody } from '../../http/body-parsing.js';
 import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { discardRestOfBody } from '../../http/connections/unread-body.js';
-import { closeAfter, HEADERS } from '../../http/headers.js';
+import { closeAfter, COMMON_HEADERS } from '../../http/headers.js';
 import { ProblemFilter } from '../../http/problems/problem.filter.js';
 import { ProblemException, RouteNotFoundException } from '../../http/problems/problem.exception.js';
 import { assertMethodAllowed, validateRequest } from '../../http/request-rules.js';
@@ -17,13 +17,21 @@ import { SessionAddressService } from '../sessions/session-address.service.js';
 import { RequestRecorderService } from './request-recorder.service.js';
 
 const MALFORMED_URL = new ProblemException('bad_request');
-/** The router also matches other targets, such as `*healthz`. Nest would then answer 404, and skip our checks. */
+/**
+ * Matches a request target that is a path, or an absolute URL with a path (RFC 9112 section 3.2). The router
+ * also matches other targets, such as `*healthz`, for which Nest would answer 404 without Kask's checks.
+ */
 const HAS_PATH = /^(\/|https?:\/\/[^/?]+\/)/i;
 const NO_MEMORY = new ProblemException('unavailable', 'Too many large headers are in transit');
 
 /**
- * Hooks of Fastify for all requests. Unlike guards and interceptors, hooks also run for requests without a route. Nest calls no
- * lifecycle hooks of a request-scoped provider, so this class must not depend on one.
+ * Adds the Fastify hooks that every request passes. Unlike guards and interceptors, hooks also run for a
+ * request without a route. In the order in which they run:
+ * - `onRequest`, before middleware, sets the common headers and begins to record the request.
+ * - `preParsing`, before the guard, checks the rules of HTTP, and then the session key or the route.
+ * - `onSend` reserves memory for the response, and discards the unread part of the request body.
+ *
+ * This class must not depend on a request-scoped provider: Nest would then not call `onModuleInit`.
  */
 @Injectable()
 export class RequestHooksService implements OnModuleInit {
@@ -60,14 +68,15 @@ export class RequestHooksService implements OnModuleInit {
     });
     fastify.addHook('onSend', (request, reply, payload, done) => {
       const connection = this.connections.of(request.raw);
-      // Values are in Buffers, and have a budget of their own.
+      // The value of a session is a Buffer, for which BufferBudgetService has reserved memory.
       if (typeof payload === 'string') connection.reserveText(payload.length);
       discardRestOfBody(reply, connection, done);
     });
   }
 
+  /** Begins to record a request, and calls `next` in a context that adds the request ID to each log line. */
   private begin(request: FastifyRequest, reply: FastifyReply, next: () => void): void {
-    reply.headers(HEADERS);
+    reply.headers(COMMON_HEADERS);
     request.sessionBaseUri = this.baseUris.findForSessionRequest(request);
     this.recorder.begin(request, reply);
     const request_id = parseRequestId(request.headers);
@@ -75,6 +84,9 @@ export class RequestHooksService implements OnModuleInit {
     else this.logger.runInContext(next, { bindings: { request_id } });
   }
 
+  /**
+   * Throws a ProblemException if a request must not reach the guard. Sets `request.session` for a session.
+   */
   private check(request: FastifyRequest, reply: FastifyReply): void {
     validateRequest(request, reply);
     if (!this.connections.of(request.raw).reserveHead(request.raw)) {
@@ -85,7 +97,10 @@ export class RequestHooksService implements OnModuleInit {
     else this.assertRouteServed(request);
   }
 
-  /** Checks and refuses a request without middleware or further hooks. Fastify runs none if it cannot decode the URL. */
+  /**
+   * Answers a request with the error of `check`, or else with 400, and runs no middleware. This is the path
+   * of a malformed target, and of a request on the management port for a route that the port does not serve.
+   */
   private refuse(request: FastifyRequest, reply: FastifyReply): void {
     let error: unknown = MALFORMED_URL;
     try {
@@ -96,7 +111,10 @@ export class RequestHooksService implements OnModuleInit {
     discardRestOfBody(reply, this.connections.of(request.raw), () => this.problems.send(error, reply));
   }
 
-  /** Throws the 400, 404 or 405 of a request that is not for a session. */
+  /**
+   * Checks a request that is not for a session. Unless its port serves its route, throws 400 for a malformed
+   * path, 405 if the port serves the path with other methods, and otherwise 404.
+   */
   private assertRouteServed(request: FastifyRequest): void {
     const route = request.routeOptions.url;
     const hasRoute = route !== undefined && !this.baseUris.isSessionRoute(route);

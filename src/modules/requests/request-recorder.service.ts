@@ -22,11 +22,14 @@ declare module 'fastify' {
   }
 }
 
-/** Not a status of HTTP, but proxies use it for the same case: the client disconnected before the end of the response. */
+/**
+ * The status that is recorded if the client disconnects before the end of the response. HTTP does not define
+ * 499, but proxies use it for the same case.
+ */
 const CLIENT_DISCONNECTED = 499;
 
-interface Outcome {
-  /** The pattern, such as `/notes/:id`, or UNMATCHED. */
+interface RequestSummary {
+  /** The pattern of the route, such as `/notes/:id`, or UNMATCHED. */
   route: string;
   status: number;
   durationMs: number;
@@ -39,8 +42,8 @@ interface Outcome {
 @Injectable()
 export class RequestRecorderService {
   private readonly logger: Logger;
-  /** One limit for each message and level, so that errors of clients do not suppress errors of the service. */
-  private readonly lines = new Map<string, RateLimitedLogger>();
+  /** A rate limit for each message and level, so that errors of clients do not suppress those of Kask. */
+  private readonly rateLimits = new Map<string, RateLimitedLogger>();
 
   constructor(
     private readonly metrics: RequestMetrics,
@@ -52,12 +55,15 @@ export class RequestRecorderService {
     this.logger = logger;
   }
 
-  /** Has to be called first for each request, before any middleware. */
+  /**
+   * Records a request when its response or its connection ends. Call it before any middleware, which may
+   * answer the request itself.
+   */
   begin(request: FastifyRequest, reply: FastifyReply): void {
     const startedAt = performance.now();
     if (request.sessionBaseUri) {
       request.trace = this.tracer.begin(request.headers, startedAt);
-      this.metrics.begin();
+      this.metrics.beginSessionRequest();
     }
     // The hook `onResponse` does not run if the client disconnects.
     reply.raw.once('close', () => this.end(reply, performance.now() - startedAt));
@@ -66,15 +72,15 @@ export class RequestRecorderService {
   private end(reply: FastifyReply, durationMs: number): void {
     const { method, sessionBaseUri } = reply.request;
     const status = isDisconnected(reply) ? CLIENT_DISCONNECTED : reply.statusCode;
-    const outcome = { route: routeOf(reply), status, durationMs };
-    this.metrics.count({ route: outcome.route, code: status, method });
-    if (sessionBaseUri) this.endSessionRequest(reply, outcome);
-    this.log(reply, outcome);
+    const summary = { route: routeLabel(reply), status, durationMs };
+    this.metrics.countByRoute({ route: summary.route, code: status, method });
+    if (sessionBaseUri) this.endSessionRequest(reply, summary);
+    this.log(reply, summary);
   }
 
-  private endSessionRequest(reply: FastifyReply, { status, durationMs }: Outcome): void {
+  private endSessionRequest(reply: FastifyReply, { status, durationMs }: RequestSummary): void {
     const { method, trace, session, sessionBaseUri, raw } = reply.request;
-    this.metrics.end({ code: status, method }, durationMs / 1000);
+    this.metrics.endSessionRequest({ code: status, method }, durationMs / 1000);
     trace?.end({
       method,
       route: reply.request.routeOptions.url ?? `${sessionBaseUri}:key`,
@@ -86,16 +92,16 @@ export class RequestRecorderService {
     });
   }
 
-  private log(reply: FastifyReply, outcome: Outcome): void {
-    const { route, status, durationMs } = outcome;
+  private log(reply: FastifyReply, summary: RequestSummary): void {
+    const { route, status, durationMs } = summary;
     const isForOperators = route !== UNMATCHED && this.ports.isOperatorRoute(reply.request);
     // Probes and scrapes repeat every few seconds, and ReadinessService logs why a process is not ready.
     if (isForOperators && !(status >= 500 && reply.failure)) return;
-    const level = levelOf(reply, outcome);
+    const level = chooseLogLevel(reply, summary);
     if (!this.logger.isLevelEnabled(level)) return;
     const { method, trace, session, sessionBaseUri, headers } = reply.request;
     const msg = sessionBaseUri ? 'session request' : 'request outside base_uri';
-    if (level !== 'debug' && !this.limitOf(`${level} ${msg}`).mayLog()) return;
+    if (level !== 'debug' && !this.getOrCreateRateLimit(`${level} ${msg}`).mayLog()) return;
     const isCutOff = status === CLIENT_DISCONNECTED;
     this.logger[level]({
       msg,
@@ -110,15 +116,15 @@ export class RequestRecorderService {
     });
   }
 
-  private limitOf(kind: string): RateLimitedLogger {
-    const limit = this.lines.get(kind) ?? new RateLimitedLogger(this.logger);
-    this.lines.set(kind, limit);
+  private getOrCreateRateLimit(kind: string): RateLimitedLogger {
+    const limit = this.rateLimits.get(kind) ?? new RateLimitedLogger(this.logger);
+    this.rateLimits.set(kind, limit);
     return limit;
   }
 }
 
-/** The router also finds routes that the port of the request does not serve. */
-function routeOf({ request, failure }: FastifyReply): string {
+/** Returns the pattern of the route, or UNMATCHED if there is none or the port does not serve it. */
+function routeLabel({ request, failure }: FastifyReply): string {
   return failure?.problem instanceof RouteNotFoundException
     ? UNMATCHED
     : (request.routeOptions.url ?? UNMATCHED);
@@ -132,10 +138,17 @@ function isDisconnected({ raw, failure }: FastifyReply): boolean {
 }
 
 /**
- * Expected outcomes have level `debug`: success, a route's own 404 as for a missing session, and a renewal over the budget, which a later page repeats.
- * AccessGuard logs what it refuses.
+ * Chooses the log level of a request: `error` for a server error, `warn` for a client's error or
+ * disconnection, and `debug` for these expected results:
+ * - success;
+ * - a 404 that a route returns itself, as for an absent session;
+ * - a renewal over the write budget, which the client repeats on a later page view;
+ * - a refusal by AccessGuard, which logs it itself.
  */
-function levelOf({ request, failure }: FastifyReply, { route, status }: Outcome): 'debug' | 'warn' | 'error' {
+function chooseLogLevel(
+  { request, failure }: FastifyReply,
+  { route, status }: RequestSummary,
+): 'debug' | 'warn' | 'error' {
   if (status >= 500) return 'error';
   if (status === CLIENT_DISCONNECTED) return 'warn';
   const isValid = request.sessionBaseUri ? request.session !== undefined : route !== UNMATCHED;
