@@ -1,10 +1,11 @@
+import { stub } from '../../test/harness/stub.js';
 import { Settings } from '../config/settings.js';
 import type { CommandContext } from './command-line.js';
 import * as doctor from './doctor.js';
 import * as namespace from './namespace.js';
 
 const settings = Object.assign(new Settings(), { storage: 'third' });
-const context = { source: { load: () => ({ settings, warnings: [] }) } } as unknown as CommandContext;
+const context = stub<CommandContext>({ source: { load: () => ({ settings, warnings: [] }) } });
 
 it.each([
   ['doctor', () => doctor.run(context)],

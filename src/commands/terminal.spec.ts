@@ -1,3 +1,4 @@
+import { stub } from '../../test/harness/stub.js';
 import { fail, ok } from '../config/check-result.js';
 import { Terminal } from './terminal.js';
 
@@ -7,7 +8,13 @@ function printed(
   use: (terminal: Terminal) => void,
 ): string {
   let text = '';
-  const stream = { ...output, write: (part: string) => (text += part) } as unknown as NodeJS.WriteStream;
+  const stream = stub<NodeJS.WriteStream>({
+    ...output,
+    write: (part) => {
+      text += String(part);
+      return true;
+    },
+  });
   use(new Terminal(stream, environment));
   return text;
 }

@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Provider } from '@nestjs/common';
 import type { TestingModule } from '@nestjs/testing';
@@ -27,7 +27,6 @@ afterEach(async () => {
   jest.useRealTimers();
   delete process.env.KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE;
 });
-afterAll(() => rmSync(certificates.directory, { recursive: true }));
 
 async function start(provider: Provider, settings?: object): Promise<TestingModule> {
   const providers = [provider, ...tlsValidityMetrics, ...storageMetrics];

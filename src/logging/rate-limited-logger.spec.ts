@@ -1,4 +1,5 @@
 import type { Logger } from 'pino';
+import { stub } from '../../test/harness/stub.js';
 import { RateLimitedLogger } from './rate-limited-logger.js';
 
 beforeEach(() => jest.useFakeTimers());
@@ -6,7 +7,7 @@ afterEach(() => jest.useRealTimers());
 
 it('logs fifty lines a second, and how many more there were', () => {
   const warn = jest.fn();
-  const limited = new RateLimitedLogger({ warn } as unknown as Logger);
+  const limited = new RateLimitedLogger(stub<Logger>({ warn }));
   const line = { msg: 'garbage' };
   for (let i = 0; i < 1_000; i++) limited.warn(line);
   expect(warn.mock.calls).toEqual(new Array(50).fill([line]));

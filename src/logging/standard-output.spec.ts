@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process';
-import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { closeSync, constants, openSync, readSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { temporaryDirectory } from '../../test/harness/system/temporary-directory.js';
 import { StandardOutput } from './standard-output.js';
 
 /** More lines than a pipe holds. */
@@ -16,7 +16,7 @@ describe('StandardOutput', () => {
   let writer: number;
   let output: StandardOutput;
   beforeEach(() => {
-    directory = mkdtempSync(path.join(tmpdir(), 'kask-log-output-'));
+    directory = temporaryDirectory();
     fifo = path.join(directory, 'fifo');
     execFileSync('mkfifo', [fifo]);
     openReader();
@@ -26,7 +26,6 @@ describe('StandardOutput', () => {
   afterEach(() => {
     closeReader();
     closeSync(writer);
-    rmSync(directory, { recursive: true });
   });
 
   const openReader = (): number => (reader = openSync(fifo, constants.O_RDONLY | constants.O_NONBLOCK));

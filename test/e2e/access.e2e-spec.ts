@@ -1,4 +1,4 @@
-import { copyFileSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { copyFileSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { type IncomingMessage, request as requestInClear } from 'node:http';
 import { request as requestByTls, type RequestOptions } from 'node:https';
 import { networkInterfaces } from 'node:os';
@@ -435,5 +435,3 @@ describe('a Unix socket', () => {
     expect(readFileSync(listen_socket, 'utf8')).toContain('CERTIFICATE');
   });
 });
-
-afterAll(() => rmSync(certificates.directory, { recursive: true }));

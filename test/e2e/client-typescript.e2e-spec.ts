@@ -1,6 +1,6 @@
 import { createPrivateKey } from 'node:crypto';
 import { once } from 'node:events';
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { createServer, type RequestListener, type Server } from 'node:http';
 import net, { type AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -194,7 +194,6 @@ describe('KaskClient with a refused certificate', () => {
     const tls = { cert, key, client_ca: authority.certificate, client_auth: 'required' };
     ({ origin } = await Application.start({ tls }));
   });
-  afterAll(() => rmSync(directory, { recursive: true }));
 
   it.each([
     ['has expired', { days: -1 }, /The client certificate expired at \d{4}-/],
@@ -221,7 +220,6 @@ describe('KaskClient with TLS', () => {
       authorization: { clients: { client: { may: ['read', 'write'] } } },
     });
   });
-  afterAll(() => rmSync(certificates.directory, { recursive: true }));
 
   it('authenticates with its certificate and does not show the private key', async () => {
     const client = clientOf(kask.origin, { tls });

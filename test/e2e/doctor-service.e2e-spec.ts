@@ -1,7 +1,6 @@
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { types } from 'cassandra-driver';
 import { checkService } from '../../src/commands/doctor/service.js';
@@ -13,15 +12,15 @@ import { createCertificates } from '../harness/http/certificates.js';
 import { eventually } from '../harness/poll.js';
 import { Application } from '../harness/service/application.js';
 import { freePort } from '../harness/system/free-ports.js';
+import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
 const { eachQuorum, localQuorum } = types.consistencies;
 const NO_QUORUM = Buffer.concat([short(localQuorum), int(2), int(1)]);
 const READY = 'ok service: ready';
 
-const directory = mkdtempSync(path.join(tmpdir(), 'kask-doctor-'));
+const directory = temporaryDirectory();
 const certificates = createCertificates();
 const tls = { cert: certificates.serverCertificate, key: certificates.serverKey };
-afterAll(() => [directory, certificates.directory].forEach((each) => rmSync(each, { recursive: true })));
 
 let settings: object;
 

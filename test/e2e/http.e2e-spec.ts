@@ -1,4 +1,4 @@
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { Application } from '../harness/service/application.js';
 import { createCertificates } from '../harness/http/certificates.js';
 import { KaskProcess } from '../harness/service/kask.js';
@@ -57,7 +57,6 @@ describe('with TLS', () => {
     const tls = { cert: certificates.serverCertificate, key: certificates.serverKey };
     secure = await Application.start({ tls });
   });
-  afterAll(() => rmSync(certificates.directory, { recursive: true }));
 
   it('serves sessions', async () => {
     const target = `${BASE}key`;

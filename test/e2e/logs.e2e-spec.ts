@@ -1,6 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { types } from 'cassandra-driver';
 import { OPCODE } from '../harness/cassandra/frames.js';
@@ -13,15 +12,14 @@ import { exchange, RawConnection } from '../harness/http/raw-http.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
 import { controlTimers, noticeChangedFiles } from '../harness/jest/timers.js';
+import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
 /** Part of every key and value in these tests. No encoding changes it. */
 const MARK = 'MARKEDSESSIONKEY';
 const VALUE = 'MARKEDSESSIONVALUE';
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
 
-let directory: string;
-beforeAll(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-logs-'))));
-afterAll(() => rmSync(directory, { recursive: true }));
+const directory = temporaryDirectory();
 
 /** Sends a request and returns its only log line, which follows the response. */
 async function logged(kask: Application, method: string, key: string, headers = {}): Promise<LogLine> {

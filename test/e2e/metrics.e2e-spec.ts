@@ -1,6 +1,5 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { METHODS } from 'node:http';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Application } from '../harness/service/application.js';
 import { createCertificates } from '../harness/http/certificates.js';
@@ -8,6 +7,7 @@ import { type Metric, section } from '../harness/monitoring/documented-metrics.j
 import { tally } from '../harness/monitoring/metrics.js';
 import { exchange, LAST_CHUNK, type RawRequest } from '../harness/http/raw-http.js';
 import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
+import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
 const BASE = '/sessions/v1/';
 /** Existing dashboards expect these. */
@@ -20,7 +20,7 @@ interface Sample {
   value: number;
 }
 
-const directory = mkdtempSync(path.join(tmpdir(), 'kask-metrics-'));
+const directory = temporaryDirectory();
 const certificates = createCertificates({ addresses: ['127.0.0.1'] });
 const ca = readFileSync(certificates.ca);
 
@@ -39,10 +39,6 @@ const COMPLETE = {
   namespaces: { locks: { keys: ['*:lock'], write_bytes_per_second: 1_000 } },
   tls: { cert: certificates.serverCertificate, key: certificates.serverKey },
 };
-
-afterAll(() => {
-  for (const each of [directory, certificates.directory]) rmSync(each, { recursive: true });
-});
 
 async function scrape(service: Application): Promise<string> {
   return (await exchange(service.origin, { target: '/metrics' }, ca)).body.toString();

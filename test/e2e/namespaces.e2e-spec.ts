@@ -1,5 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { LogKey } from '../../src/logging/session-hash.service.js';
 import { Application } from '../harness/service/application.js';
@@ -7,6 +6,7 @@ import { KaskProcess } from '../harness/service/kask.js';
 import { scrape } from '../harness/monitoring/metrics.js';
 import { exchange, RawConnection, requestBytes } from '../harness/http/raw-http.js';
 import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
+import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
 const NAMESPACES = {
   sessions: { keys: ['*:MWSession:*'] },
@@ -16,8 +16,7 @@ const NAMESPACES = {
 const ALICE = 'enwiki:MWSession:alice';
 const management = { listen_address: '127.0.0.1', listen_port: 0 };
 
-const directory = mkdtempSync(path.join(tmpdir(), 'kask-namespaces-'));
-afterAll(() => rmSync(directory, { recursive: true }));
+const directory = temporaryDirectory();
 
 async function send(service: Application, method: string, key: string, body?: string): Promise<number> {
   const answer = await fetch(service.url(key), { method, body });

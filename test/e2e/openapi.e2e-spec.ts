@@ -1,11 +1,11 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
 import { PROBLEM_CONTENT_TYPE, PROBLEMS } from '../../src/http/problems/problem.exception.js';
 import { Application } from '../harness/service/application.js';
 import { exchange, type RawAnswer, type RawRequest } from '../harness/http/raw-http.js';
+import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
 const SOURCE = readFileSync(path.resolve(__dirname, '../../openapi/kask.yaml'), 'utf8');
 const BASE = '/sessions/v1/';
@@ -293,14 +293,13 @@ describe('the examples', () => {
 
 describe('openapi_spec', () => {
   it('is served instead, with the base URI filled in', async () => {
-    const directory = mkdtempSync(path.join(tmpdir(), 'kask-openapi-'));
+    const directory = temporaryDirectory();
     const openapi_spec = path.join(directory, 'openapi.yaml');
     writeFileSync(openapi_spec, '"{{- .BaseURI -}}{key}": {}\n"{{.BaseURI}}other": {}\n');
     const own = await Application.start({ base_uri: 'v9', openapi_spec });
     const { headers, body } = await exchange(own.origin, { target: '/openapi' });
     expect(headers['content-type']).toBe('application/x-yaml');
     expect(body.toString()).toBe('"/v9/{key}": {}\n"/v9/other": {}\n');
-    rmSync(directory, { recursive: true });
   });
 
   it('is ignored if the file is missing', async () => {

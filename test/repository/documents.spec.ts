@@ -1,14 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { descriptionsIn } from '../../scripts/docs/settings.js';
 import { problemsOf } from '../../scripts/docs/http.js';
@@ -16,6 +7,7 @@ import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
 import { fencesOf } from '../harness/guides/manual-blocks.js';
 import { SettingsSource } from '../../src/config/reader/settings-source.js';
 import { REPOSITORY } from '../harness/repository.js';
+import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
 const documents = [
   'README.md',
@@ -96,12 +88,11 @@ it('generated parts are up to date', () => {
 });
 
 it('the description of a setting is found in any file but a test', () => {
-  const folder = mkdtempSync(path.join(tmpdir(), 'kask-documents-'));
+  const folder = temporaryDirectory();
   mkdirSync(path.join(folder, 'new'));
   writeFileSync(path.join(folder, 'new/a.ts'), 'class A {\n/** The text. */\n@IsFlag() on = true }');
   writeFileSync(path.join(folder, 'new/b.spec.ts'), 'class A { on = true }');
   const descriptions = descriptionsIn(folder);
-  rmSync(folder, { recursive: true });
   expect([...descriptions]).toEqual([['A.on', 'The text.']]);
 });
 
@@ -147,13 +138,11 @@ describe('the settings on a page', () => {
       .filter(({ info }) => info === 'yaml')
       .map(({ line, text }) => [`${page}:${line}`, text] as const),
   );
-  let directory: string;
+  const directory = temporaryDirectory();
   beforeAll(() => {
-    directory = mkdtempSync(path.join(tmpdir(), 'kask-documents-'));
     for (const name of ['keys', 'keys2'])
       new KeyFileWriter().write(path.join(directory, name), ['value a', `row ${name}`]);
   });
-  afterAll(() => rmSync(directory, { recursive: true }));
 
   it.each(examples)('are valid in %s', (_, yaml) => {
     const file = path.join(directory, 'config.yaml');

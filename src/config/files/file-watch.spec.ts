@@ -1,22 +1,12 @@
-import {
-  chmodSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chmodSync, readFileSync, renameSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { controlTimers, noticeChangedFiles } from '../../../test/harness/jest/timers.js';
+import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import { FileWatch } from './file-watch.js';
 
 describe('FileWatch', () => {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-watch-'));
+  const directory = temporaryDirectory();
   const at = (name: string) => path.join(directory, name);
-  afterAll(() => rmSync(directory, { recursive: true }));
   controlTimers();
 
   it('reports a change since its construction, and each later one', () => {

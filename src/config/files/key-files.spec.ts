@@ -1,8 +1,8 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { inspect } from 'node:util';
 import { REPOSITORY } from '../../../test/harness/repository.js';
+import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import { parseEncryptionKeys, readLogSecret } from './key-files.js';
 
 const secret = (fill: number): string => Buffer.alloc(32, fill).toString('base64');
@@ -74,9 +74,7 @@ describe('an encryption key file', () => {
 });
 
 describe('a log key file', () => {
-  let directory: string;
-  beforeAll(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-log-key-'))));
-  afterAll(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory();
 
   it.each([
     [Buffer.alloc(32, 0xff), 32, []],

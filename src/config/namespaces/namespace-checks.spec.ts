@@ -1,22 +1,20 @@
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import { resolveNamespaces, type NamespaceConfig } from './namespaces.js';
 import { InvalidSettings, SettingsSource } from '../reader/settings-source.js';
 
 const UNTIL = '2027-02-01T12:00:00Z';
 
-let directory: string;
+const directory = temporaryDirectory();
 beforeAll(() => {
-  directory = mkdtempSync(join(tmpdir(), 'kask-namespaces-'));
   const secret = (): string => randomBytes(32).toString('base64');
   const row = `row first: ${secret()}`;
   write('keys1', `value a: ${secret()}\n${row}`);
   write('keys2', `value b: ${secret()}\nrow second: ${secret()}`);
   write('same-rows', `value c: ${secret()}\n${row}`);
 });
-afterAll(() => rmSync(directory, { recursive: true }));
 
 function write(name: string, content: string): string {
   const file = join(directory, name);

@@ -1,6 +1,6 @@
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import { allSettings } from './schema.js';
 import { describeSettings, InvalidSettings, SettingsSource } from './settings-source.js';
 import { CassandraSettings } from '../sections/cassandra-settings.js';
@@ -10,9 +10,7 @@ import { EmbeddedSettings, isAuthenticationRequired, Settings } from '../setting
 const CLIENT = 'authorization: {clients: {"spiffe://a/b": {may: [read]}}}';
 const OPEN_TO_ALL = expect.stringMatching(/^authentication: none: every client/) as string;
 
-let directory: string;
-beforeAll(() => (directory = mkdtempSync(join(tmpdir(), 'kask-settings-'))));
-afterAll(() => rmSync(directory, { recursive: true }));
+const directory = temporaryDirectory();
 
 function write(content: string | Buffer, name = 'config.yaml', mode = 0o600): string {
   const file = join(directory, name);

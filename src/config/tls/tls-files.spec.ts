@@ -1,14 +1,14 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tls from 'node:tls';
 import { CertificateAuthority } from '../../../test/harness/http/certificates.js';
+import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import { InvalidSettings, SettingsSource } from '../reader/settings-source.js';
 import { serverContextOptions } from './tls-context.js';
 import { serverValidities } from './tls-files.js';
 
-let directory: string;
+const directory = temporaryDirectory();
 const file = (name: string) => join(directory, name);
 
 /** A self-signed certificate, `NAME.crt`, and its key, `NAME.key`. */
@@ -24,7 +24,6 @@ function makeList(name: string, authority: CertificateAuthority, days?: number):
 }
 
 beforeAll(() => {
-  directory = mkdtempSync(join(tmpdir(), 'kask-tls-'));
   const one = makeIdentity('one');
   const two = makeIdentity('two');
   makeIdentity('rsa', 2048);
@@ -54,7 +53,6 @@ beforeAll(() => {
   makeList('long', two);
   mkdirSync(file('folder'));
 });
-afterAll(() => rmSync(directory, { recursive: true }));
 afterEach(() => jest.restoreAllMocks());
 
 function load(yaml: string, env: NodeJS.ProcessEnv = {}): { faults: string[]; warnings: string[] } {

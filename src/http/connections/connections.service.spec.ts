@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import type { RequestListener, Server, ServerResponse } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -13,6 +13,7 @@ import { eventually } from '../../../test/harness/poll.js';
 import { createCertificates } from '../../../test/harness/http/certificates.js';
 import { RawConnection } from '../../../test/harness/http/raw-http.js';
 import { clientHello } from '../../../test/harness/http/tls-records.js';
+import { stub } from '../../../test/harness/stub.js';
 import type { HttpConnection } from './connection.js';
 import { ConnectionLimits } from './connection-limits.js';
 import { ConnectionsService } from './connections.service.js';
@@ -30,7 +31,7 @@ function fakeConnection() {
   const methods = { destroy: jest.fn(), end: jest.fn() };
   const state = { writable: true, writableLength: 0, bytesRead: 0 };
   const socket = Object.assign(new EventEmitter(), state, methods);
-  const connection = createConnections().of({ socket: socket as unknown as Socket });
+  const connection = createConnections().of({ socket: stub<Socket>(socket) });
   const send = () => {
     socket.bytesRead++;
     const methods = { setHeader: jest.fn() };
@@ -38,7 +39,7 @@ function fakeConnection() {
       writableEnded: false,
       req: { complete: true },
     });
-    connection.begin(response as unknown as ServerResponse);
+    connection.begin(stub<ServerResponse>(response));
     return { response };
   };
   return { socket, connection, send };
@@ -228,7 +229,6 @@ describe('a TLS handshake', () => {
     server.close();
     server.closeAllConnections();
   });
-  afterAll(() => rmSync(files.directory, { recursive: true }));
 
   async function openTcp() {
     const client = connect((server.address() as AddressInfo).port, host);

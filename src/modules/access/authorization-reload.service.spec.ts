@@ -1,8 +1,9 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { PinoLogger } from 'nestjs-pino';
 import { Gauge } from 'prom-client';
+import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
+import { stub } from '../../../test/harness/stub.js';
 import type { Settings } from '../../config/settings.js';
 import { SettingsSource } from '../../config/reader/settings-source.js';
 import type { ConnectionsService } from '../../http/connections/connections.service.js';
@@ -13,13 +14,10 @@ const allow = (may: string): string => `authorization: {clients: {"spiffe://a/b"
 
 let directory: string;
 beforeEach(() => {
-  directory = mkdtempSync(path.join(tmpdir(), 'kask-authorization-'));
+  directory = temporaryDirectory();
   jest.useFakeTimers();
 });
-afterEach(() => {
-  jest.useRealTimers();
-  rmSync(directory, { recursive: true });
-});
+afterEach(() => jest.useRealTimers());
 
 /** Changes the file while the service starts. Returns the settings that the guard gets, and the metric. */
 async function change(before: string, after: string) {
@@ -29,14 +27,14 @@ async function change(before: string, after: string) {
   const { settings } = source.load();
   writeFileSync(file, after);
   let applied: Settings | undefined;
-  const guard = { reload: (reloaded: Settings) => (applied = reloaded) } as unknown as AccessGuard;
-  const connections = { closeAuthenticated: jest.fn() } as unknown as ConnectionsService;
-  const errors: object[] = [];
-  const logger = {
+  const guard = stub<AccessGuard>({ reload: (reloaded: Settings) => (applied = reloaded) });
+  const connections = stub<ConnectionsService>({ closeAuthenticated: jest.fn() });
+  const errors: unknown[] = [];
+  const logger = stub<PinoLogger>({
     info: jest.fn(),
     warn: jest.fn(),
-    error: (line: object) => errors.push(line),
-  } as unknown as PinoLogger;
+    error: (line) => errors.push(line),
+  });
   const gauge = new Gauge({ name: 'refused', help: 'refused', labelNames: ['file'], registers: [] });
   const reload = new AuthorizationReloadService(source, guard, connections, settings, logger, gauge);
   reload.onApplicationBootstrap();

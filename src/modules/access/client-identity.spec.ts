@@ -1,4 +1,5 @@
 import type { IncomingMessage } from 'node:http';
+import { stub } from '../../../test/harness/stub.js';
 import { Settings } from '../../config/settings.js';
 import { ClientIdentification } from './client-identity.js';
 
@@ -20,10 +21,12 @@ function connect({ subjectAltName, listen_socket, authorization = AUTHORIZATION,
   const clients = new ClientIdentification(Object.assign(new Settings(), { authorization, listen_socket }));
   const request = { socket: { ...socket, getPeerX509Certificate } };
   const identifyClient = (forwarded?: string) =>
-    clients.identifyClient({
-      ...request,
-      headers: { 'x-forwarded-client-cert': forwarded },
-    } as unknown as IncomingMessage);
+    clients.identifyClient(
+      stub<IncomingMessage>({
+        ...request,
+        headers: { 'x-forwarded-client-cert': forwarded },
+      }),
+    );
   return { identifyClient, clients, getPeerX509Certificate };
 }
 

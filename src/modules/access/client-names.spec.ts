@@ -1,4 +1,4 @@
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { createCertificates } from '../../../test/harness/http/certificates.js';
 import { selectIdentities, parseCertificateNames, parseForwardedHeader } from './client-names.js';
 
@@ -55,13 +55,9 @@ describe('parseForwardedHeader', () => {
   ])('rejects %j', (header) => expect(parseForwardedHeader(header)).toBeUndefined());
 
   it('reads only the certificate if there is one, but none that a name contains', () => {
-    const { directory, clientCertificate } = createCertificates();
+    const { clientCertificate } = createCertificates();
     const pair = `Cert="${encodeURIComponent(readFileSync(clientCertificate, 'utf8'))}"`;
-    rmSync(directory, { recursive: true });
-    expect(parseForwardedHeader(`Hash=0a;${pair};URI=;DNS=a;DNS=forged`)).toEqual({
-      uris: [],
-      dns: ['client'],
-    });
+    expect(parseForwardedHeader(`Hash=0a;${pair};URI=;DNS=a;DNS=forged`)).toEqual({ uris: [], dns: ['client'] });
     expect(parseForwardedHeader(`Hash=0a;URI=;DNS=a;${pair}`)).toBeUndefined();
   });
 

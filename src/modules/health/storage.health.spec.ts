@@ -1,6 +1,7 @@
 import { HealthIndicatorService } from '@nestjs/terminus';
 import type { PinoLogger } from 'nestjs-pino';
 import { Gauge } from 'prom-client';
+import { stub } from '../../../test/harness/stub.js';
 import { StorageError } from '../storage/storage-error.js';
 import type { SessionStore } from '../storage/session.store.js';
 import { StorageHealthIndicator } from './storage.health.js';
@@ -19,15 +20,11 @@ describe('StorageHealthIndicator', () => {
     store.probe.mockClear().mockImplementation(succeed);
     lines = [];
     up = new Gauge({ name: 'up', help: 'Up', registers: [] });
-    const log = (line: object): void => void lines.push(line);
-    const error = (line: object): void => log({ ...line, isError: true });
-    const logger = { error, info: log } as unknown as PinoLogger;
-    probe = new StorageHealthIndicator(
-      store as unknown as SessionStore,
-      up,
-      logger,
-      new HealthIndicatorService(),
-    );
+    const logger = stub<PinoLogger>({
+      info: (line) => lines.push(line as object),
+      error: (line) => lines.push({ ...(line as object), isError: true }),
+    });
+    probe = new StorageHealthIndicator(stub<SessionStore>(store), up, logger, new HealthIndicatorService());
   });
   afterEach(() => {
     probe.onApplicationShutdown();
@@ -45,11 +42,11 @@ describe('StorageHealthIndicator', () => {
     const error = new StorageError('unavailable', 'away', { cause: new Error('node 1 refused') });
     store.probe.mockRejectedValue(error);
     const other = new StorageHealthIndicator(
-      store as unknown as SessionStore,
+      stub<SessionStore>(store),
       up,
-      {
+      stub<PinoLogger>({
         error: jest.fn(),
-      } as unknown as PinoLogger,
+      }),
       new HealthIndicatorService(),
     );
     await other.onApplicationBootstrap();

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { stub } from '../../../test/harness/stub.js';
 import { LogKey, type SessionHashService } from '../../logging/session-hash.service.js';
 import { RecentWritesService } from './recent-writes.service.js';
 
@@ -12,12 +13,12 @@ beforeEach(() => {
   now = 0;
   jest.spyOn(performance, 'now').mockImplementation(() => now);
   logKey = new LogKey(Buffer.alloc(32, 1));
-  const sessionHash = {
+  const sessionHash = stub<SessionHashService>({
     hash: (key: string) => logKey?.hash(key),
     get id() {
       return logKey?.id;
     },
-  } as unknown as SessionHashService;
+  });
   writes = new RecentWritesService(sessionHash);
 });
 

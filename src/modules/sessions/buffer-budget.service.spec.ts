@@ -1,5 +1,6 @@
 import { EventEmitter } from 'node:events';
 import type { FastifyReply } from 'fastify';
+import { stub } from '../../../test/harness/stub.js';
 import { Settings } from '../../config/settings.js';
 import type { ConnectionsService } from '../../http/connections/connections.service.js';
 import { BufferBudgetService } from './buffer-budget.service.js';
@@ -15,16 +16,16 @@ describe('BufferBudgetService', () => {
     jest.useFakeTimers();
     closed = [];
     const settings = Object.assign(new Settings(), { max_value_bytes: 8 * MEBIBYTE });
-    const connections = { of: (request: { connection: unknown }) => request.connection };
-    budget = new BufferBudgetService(settings, connections as unknown as ConnectionsService);
+    const connections = stub<ConnectionsService>({ of: ({ socket }) => ({ evict: () => socket.destroy() }) });
+    budget = new BufferBudgetService(settings, connections);
   });
 
   /** A request that waits for its client to send the body or to read the response, or for the storage. */
   function started(waitsFor: 'body' | 'reader' | 'storage' = 'reader'): FastifyReply {
-    const connection = { evict: () => closed.push(reply) };
-    const req = { complete: waitsFor !== 'body', connection };
+    const socket = { destroy: jest.fn().mockImplementation(() => closed.push(reply)) };
+    const req = { complete: waitsFor !== 'body', socket };
     const raw = Object.assign(new EventEmitter(), { req, writableEnded: waitsFor === 'reader' });
-    const reply = { raw } as unknown as FastifyReply;
+    const reply = stub<FastifyReply>({ raw });
     return reply;
   }
 

@@ -1,9 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { CookieJar } from '../http/cookie-jar.js';
 import { originOf } from '../mediawiki/mediawiki.js';
@@ -12,6 +10,7 @@ import { mediaWikiRelease } from '../mediawiki/release.js';
 import { REPOSITORY } from '../repository.js';
 import type { Service } from '../service/service.js';
 import { ProcessReaper } from '../system/process-reaper.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 const PAGE = path.join(REPOSITORY, 'test/harness/clients/php-website.php');
 
@@ -85,7 +84,7 @@ export class Website {
     const args = ['-d', 'display_errors=1', '-S', '127.0.0.1:0', PAGE];
     const startWorker = () => spawn(php, args, { stdio: ['ignore', 'ignore', 'pipe'] });
     const [fast, slow] = [startWorker(), startWorker()];
-    const reaper = new ProcessReaper(mkdtempSync(path.join(tmpdir(), 'kask-php-website-')));
+    const reaper = new ProcessReaper(temporaryDirectory());
     reaper.watch([fast.pid as number, slow.pid as number]);
     return new Website(await originOf(fast), await originOf(slow), reaper);
   }

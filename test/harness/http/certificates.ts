@@ -6,11 +6,11 @@ import {
   sign,
   X509Certificate,
 } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { AsnParser, AsnSerializer, OctetString } from '@peculiar/asn1-schema';
 import * as x509 from '@peculiar/asn1-x509';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 /** The PEM files of a certificate and its private key. */
 export interface KeyPair {
@@ -73,9 +73,9 @@ const RSA_WITH_SHA256 = new x509.AlgorithmIdentifier({
   parameters: null,
 });
 
-/** Writes certificates to a new temporary directory. The caller removes it. */
+/** Writes certificates to a new temporary directory. */
 export function createCertificates(server: ServerIdentity = {}): Certificates {
-  const folder = mkdtempSync(path.join(tmpdir(), 'kask-certificates-'));
+  const folder = temporaryDirectory();
   const authority = CertificateAuthority.create(path.join(folder, 'ca'), 'Kask test CA');
   const stranger = CertificateAuthority.create(path.join(folder, 'stranger'), 'Unrelated CA');
   const serverPair = authority.issueServer('server', server);

@@ -8,14 +8,21 @@ AsyncLocalStorage.prototype.run = function (...args) {
   return run.apply(this, args);
 };
 
-/**
- * Disables the AsyncLocalStorage that Jest creates for each suite and leaves enabled. Before Node.js 24, each enabled one slows
- * every promise of the later suites in the same worker.
- */
+/** Cleans up after each test file, when all of its hooks have run. */
 export default class Environment extends TestEnvironment {
+  #afterTestFile = [];
+
+  async setup() {
+    await super.setup();
+    this.global.afterTestFile = this.#afterTestFile;
+  }
+
   async teardown() {
+    // Jest creates an AsyncLocalStorage for each suite and leaves it enabled. Before Node.js 24, each enabled
+    // one slows every promise of the later suites in the same worker.
     for (const storage of storages) storage.disable();
     storages.clear();
+    for (const cleanUp of this.#afterTestFile.splice(0)) cleanUp();
     await super.teardown();
   }
 }

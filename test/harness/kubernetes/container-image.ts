@@ -19,6 +19,7 @@ import { nodeRelease } from '../system/node-release.js';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { KaskProcess } from '../service/kask.js';
 import { REPOSITORY } from '../repository.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 const IMAGE = 'localhost/kask';
 const BASE = 'localhost/node';
@@ -59,6 +60,7 @@ export class ContainerImage {
   ) {}
 
   static async build(buildArguments: Record<string, string>): Promise<ContainerImage> {
+    // Only the reaper may remove this directory, because the image has to be unmounted first.
     const directory = mkdtempSync(path.join(tmpdir(), 'kask-image-'));
     const storage = await storageIn(directory);
     const leave = `${podmanOn(storage).join(' ')} rm --all --force --time 0; buildah ${storage.join(' ')} umount --all`;
@@ -100,7 +102,7 @@ export class ContainerImage {
   startAs(command: string, settings: Record<string, unknown>): Promise<KaskProcess> {
     const name = `kask-${randomBytes(6).toString('hex')}`;
     const podman = podmanOn(this.storage);
-    const directory = mkdtempSync(path.join(tmpdir(), 'kask-'));
+    const directory = temporaryDirectory();
     // The user of the image has to read it.
     chmodSync(directory, 0o755);
     const documented = command.replace('/etc/kask:', `${directory}:`).split(' ').slice(2);

@@ -1,10 +1,10 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { parseAllDocuments, stringify } from 'yaml';
 import { installFromCondaForge } from '../system/install-once.js';
 import { REPOSITORY } from '../repository.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 const RELEASE = '4.2.0';
 const DIRECTORY = path.join(REPOSITORY, `.cache/helm-${RELEASE}`);
@@ -76,7 +76,7 @@ export function notes(values: object, files: string[] = []): string {
 }
 
 function helm(args: string[], values: object, files: string[]): string {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-helm-'));
+  const directory = temporaryDirectory();
   const own = path.join(directory, 'values.yaml');
   writeFileSync(own, stringify(values, { version: '1.1' }));
   const given = [...files, own].flatMap((file) => ['--values', file]);
@@ -86,7 +86,6 @@ function helm(args: string[], values: object, files: string[]): string {
     env: { HOME: directory, KUBECONFIG: '/dev/null' },
     maxBuffer: 16 * 1024 * 1024,
   });
-  rmSync(directory, { recursive: true });
   if (status !== 0) throw new Refused(stderr);
   return stdout;
 }

@@ -1,7 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { closeSync, mkdtempSync, openSync, readFileSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { eventually, Hopeless } from '../poll.js';
 import { CertificateAuthority, type KeyPair } from '../http/certificates.js';
@@ -11,6 +10,7 @@ import { KubernetesApi } from './api.js';
 import { Kubelet } from './kubelet.js';
 import { Operator, type OperatorOptions } from './operator.js';
 import { fetchKubernetes, programPath } from './programs.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 /** `deploy` has the rights of Wikimedia's deploy role in each namespace from `createNamespace`. */
 export type User = 'admin' | 'deploy';
@@ -43,7 +43,7 @@ const CONTROLLERS = 'deployment,replicaset,job,endpointslice,disruption,servicea
 export class KubernetesCluster {
   readonly api: KubernetesApi;
   readonly kubelet: Kubelet;
-  private readonly directory = mkdtempSync(path.join(tmpdir(), 'kask-kubernetes-'));
+  private readonly directory = temporaryDirectory();
   private readonly reaper = new ProcessReaper(this.directory);
   private readonly groups = new Set<number>();
   private readonly tokens: Record<User, string> = { admin: randomUUID(), deploy: randomUUID() };

@@ -1,10 +1,10 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { ChartRelease, Secrets } from './chart-release.js';
 import { EnvoyProcess } from './envoy.js';
 import { KaskProcess } from '../service/kask.js';
 import { REPOSITORY } from '../repository.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
 
@@ -26,12 +26,11 @@ export class Pod {
     readonly address: string,
     readonly kask: KaskProcess,
     private readonly envoy: EnvoyProcess,
-    private readonly directory: string,
   ) {}
 
   static async start(release: ChartRelease, options: PodOptions): Promise<Pod> {
     const { address, cassandra, secrets } = options;
-    const directory = mkdtempSync(path.join(tmpdir(), 'kask-pod-'));
+    const directory = temporaryDirectory();
     const { config, env } = release.mount(directory, secrets);
     release.mount(directory, secrets, release.sidecar);
     const proxy = path.join(directory, 'etc/envoy/envoy.yaml');
@@ -46,12 +45,11 @@ export class Pod {
         env: { ...env, ...place, KASK_SHUTDOWN_DELAY_MS: '0', ...options.env },
       },
     );
-    return new Pod(release, address, kask, await EnvoyProcess.start(proxy), directory);
+    return new Pod(release, address, kask, await EnvoyProcess.start(proxy));
   }
 
   async stop(): Promise<void> {
     await Promise.all([this.kask.stop(), this.envoy.stop()]);
-    rmSync(this.directory, { recursive: true });
   }
 
   /** Returns the targets that Prometheus discovers for the pod (`kubernetes_sd_configs` with `role: pod`): one for each port. */

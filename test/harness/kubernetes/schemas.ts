@@ -1,10 +1,10 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { stringify } from 'yaml';
 import type { Manifest } from './helm.js';
 import { pythonProgram } from '../system/python-program.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 /** Validates manifests with the schemas of Kubernetes releases. */
 export class KubernetesSchemas {
@@ -16,12 +16,11 @@ export class KubernetesSchemas {
 
   /** Returns the violations. Ignores kinds that are defined by extensions. */
   faults(manifests: Manifest[], kubernetes: string): string[] {
-    const directory = mkdtempSync(path.join(tmpdir(), 'kask-manifests-'));
+    const directory = temporaryDirectory();
     const file = path.join(directory, 'manifests.yaml');
     writeFileSync(file, manifests.map((each) => `---\n${stringify(each, { version: '1.1' })}`).join(''));
     const args = ['--strict', '--quiet', '--no-warn', '--kubernetes-version', kubernetes, file];
     const { status, stdout, stderr, error } = spawnSync(this.program, args, { encoding: 'utf8' });
-    rmSync(directory, { recursive: true });
     if (error) throw error;
     const lines = `${stdout}${stderr}`.split('\n').filter((line) => line !== '');
     return status === 0 ? [] : lines;

@@ -1,13 +1,13 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { type MediaWikiRelease, mediaWikiRelease } from './release.js';
 import { runPhp } from '../clients/php.js';
 import { REPOSITORY } from '../repository.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 const SETTINGS = path.join(import.meta.dirname, 'settings.php');
 const CLIENT_CALLS = path.join(import.meta.dirname, 'rest-bag-o-stuff.php');
@@ -71,7 +71,7 @@ export class MediaWiki {
 
   static async install(): Promise<MediaWiki> {
     const release = await mediaWikiRelease();
-    const wiki = new MediaWiki(release, mkdtempSync(path.join(tmpdir(), 'kask-wiki-')));
+    const wiki = new MediaWiki(release, temporaryDirectory());
     await wiki.runInstaller().catch((error: unknown) => {
       void wiki.remove();
       throw error;

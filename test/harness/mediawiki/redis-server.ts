@@ -1,10 +1,8 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import { freePort } from '../system/free-ports.js';
 import { ProcessReaper } from '../system/process-reaper.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 /** A Redis server that stores nothing on disk. */
 export class RedisServer {
@@ -14,7 +12,7 @@ export class RedisServer {
   ) {}
 
   static async start(): Promise<RedisServer> {
-    const directory = mkdtempSync(path.join(tmpdir(), 'kask-redis-'));
+    const directory = temporaryDirectory();
     const port = await freePort();
     const settings = ['--bind', '127.0.0.1', '--port', String(port), '--save', '', '--dir', directory];
     const server = spawn('redis-server', settings, { stdio: ['ignore', 'pipe', 'ignore'] });

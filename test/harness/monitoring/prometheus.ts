@@ -1,12 +1,12 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { stringify } from 'yaml';
 import { eventually, Hopeless } from '../poll.js';
 import { freePort } from '../system/free-ports.js';
 import { ProcessReaper } from '../system/process-reaper.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 const START_MS = 60_000;
 
@@ -37,7 +37,7 @@ export class Prometheus {
 
   /** Scrapes the targets, and those of additional entries of `scrape_configs`. */
   static async start(targets: Target[], rules: string, jobs: object[] = []): Promise<Prometheus> {
-    const directory = mkdtempSync(path.join(tmpdir(), 'kask-prometheus-'));
+    const directory = temporaryDirectory();
     writeFileSync(path.join(directory, 'rules.yml'), rules);
     writeFileSync(path.join(directory, 'prometheus.yml'), configuration(targets, jobs));
     const port = await freePort();

@@ -1,9 +1,9 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import type { Sample } from './prometheus.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 export interface Evaluation {
   /** The path of the rule file. */
@@ -56,11 +56,11 @@ export async function evaluate({
 }
 
 async function test(content: object): Promise<string> {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-promtool-'));
+  const directory = temporaryDirectory();
   const file = path.join(directory, 'test.yml');
   writeFileSync(file, JSON.stringify(content));
-  const { stdout, stderr } = await promisify(execFile)('promtool', ['test', 'rules', file])
-    .catch((error: { stdout: string; stderr: string }) => error)
-    .finally(() => rmSync(directory, { recursive: true }));
+  const { stdout, stderr } = await promisify(execFile)('promtool', ['test', 'rules', file]).catch(
+    (error: { stdout: string; stderr: string }) => error,
+  );
   return stdout + stderr;
 }

@@ -1,14 +1,14 @@
 import { spawn } from 'node:child_process';
 import { createSocket } from 'node:dgram';
-import { existsSync, mkdtempSync, readFileSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { eventually } from '../poll.js';
 import { ProcessReaper } from '../system/process-reaper.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 /** An rsyslog that listens for UDP. */
 export class Rsyslog {
-  private readonly directory = mkdtempSync(path.join(tmpdir(), 'kask-rsyslog-'));
+  private readonly directory = temporaryDirectory();
   private readonly reaper = new ProcessReaper(this.directory);
 
   constructor(private readonly port: number) {}

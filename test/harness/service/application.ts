@@ -1,6 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
 import type { Server } from 'node:http';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { INestApplication, ModuleMetadata } from '@nestjs/common';
 import { Test, type TestingModuleBuilder } from '@nestjs/testing';
@@ -13,6 +11,7 @@ import { createFastifyAdapter } from '../../../src/http/fastify-adapter.js';
 import { ServersService } from '../../../src/http/servers.service.js';
 import { createLogger } from '../../../src/logging/logger.js';
 import { Service, writeConfig } from './service.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 /** nestjs-pino keeps the first logger of a test file, with its `service_name`. A later application changes its output and level. */
 let writeLog: (line: string) => void;
@@ -34,10 +33,7 @@ export class Application extends Service {
   private static running: Application | undefined;
   app!: INestApplication<Server>;
 
-  private constructor(
-    private readonly directory: string,
-    settings: object,
-  ) {
+  private constructor(directory: string, settings: object) {
     const embedded = { path: path.join(directory, 'data') };
     super(writeConfig(directory, { storage: 'embedded', embedded, ...settings }));
   }
@@ -46,7 +42,7 @@ export class Application extends Service {
   static async start(settings: object = {}, { use, ...changes }: Changes = {}): Promise<Application> {
     await Application.stopRunning();
     resetMetrics();
-    const kask = new Application(mkdtempSync(path.join(tmpdir(), 'kask-')), settings);
+    const kask = new Application(temporaryDirectory(), settings);
     Application.running = kask;
     writeLog = (line) => (kask.stdout += line);
     kask.app = await create(new SettingsSource(kask.configFile, {}), changes);
@@ -69,7 +65,6 @@ export class Application extends Service {
     Application.running = undefined;
     // There is no application if its start has failed.
     if (this.app) await close(this.app);
-    rmSync(this.directory, { recursive: true });
   }
 }
 

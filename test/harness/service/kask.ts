@@ -1,11 +1,10 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { REPOSITORY } from '../repository.js';
 import { type Config, Service, writeConfig } from './service.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
 
@@ -53,7 +52,7 @@ export class KaskProcess extends Service {
 
   /** Starts the service without waiting until it listens. */
   static spawn(settings: Record<string, unknown>, options: KaskOptions = {}): KaskProcess {
-    const directory = options.directory ?? mkdtempSync(path.join(tmpdir(), 'kask-'));
+    const directory = options.directory ?? temporaryDirectory();
     const config = writeConfig(directory, settings);
     const program = options.program?.(config.file) ?? [MAIN, '--config', config.file];
     const command = [...(options.under ?? []), ...program, ...(options.args ?? [])];

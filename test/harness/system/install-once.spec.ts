@@ -1,11 +1,10 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { appendFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { installOnce } from './install-once.js';
+import { temporaryDirectory } from './temporary-directory.js';
 
-const cache = mkdtempSync(path.join(tmpdir(), 'kask-install-'));
-afterAll(() => rmSync(cache, { recursive: true }));
+const cache = temporaryDirectory();
 
 it('keeps one complete installation after a failed one and two parallel ones', async () => {
   const directory = path.join(cache, 'tool');

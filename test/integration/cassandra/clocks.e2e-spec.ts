@@ -1,5 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import request from 'supertest';
 import {
@@ -12,6 +11,7 @@ import { KaskProcess } from '../../harness/service/kask.js';
 import { metric } from '../../harness/monitoring/metrics.js';
 import { readiness, untilReady } from '../../harness/service/readiness.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(120_000);
 
@@ -19,7 +19,7 @@ const SHIFTED_CLOCK = path.join(REPOSITORY, 'test/harness/service/shifted-clock.
 const PATIENCE_MS = 30_000;
 
 describe('a service with a wrong clock', () => {
-  let directory: string;
+  const directory = temporaryDirectory();
   let file: string;
   let keyspace: TestKeyspace;
   let kask: KaskProcess;
@@ -40,7 +40,6 @@ describe('a service with a wrong clock', () => {
     ).status;
 
   beforeAll(async () => {
-    directory = mkdtempSync(path.join(tmpdir(), 'kask-clocks-'));
     file = path.join(directory, 'shift-ms');
     shift(0);
     keyspace = await uniqueKeyspace();
@@ -53,7 +52,6 @@ describe('a service with a wrong clock', () => {
   afterAll(async () => {
     await Promise.all([kask?.stop(), other?.stop()]);
     await keyspace?.drop();
-    rmSync(directory, { recursive: true });
   });
 
   it('measures the offset of a correct clock', async () => {

@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Client } from 'cassandra-driver';
 import request from 'supertest';
@@ -12,6 +11,7 @@ import {
 } from '../../harness/cassandra/shared-cluster.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(120_000);
 
@@ -37,11 +37,10 @@ afterAll(async () => {
   await client.shutdown();
   await keyspace.drop();
 });
-beforeEach(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-encryption-'))));
+beforeEach(() => (directory = temporaryDirectory()));
 afterEach(async () => {
   await Promise.all(services.splice(0).map((service) => service.stop()));
   await client.execute(`TRUNCATE ${keyspace.name}."values"`);
-  rmSync(directory, { recursive: true });
 });
 
 const keyFile = (name: string): string => path.join(directory, name);

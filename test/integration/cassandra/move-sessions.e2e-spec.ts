@@ -1,5 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Client } from 'cassandra-driver';
 import { register } from 'prom-client';
@@ -20,6 +19,7 @@ import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
 import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { type Pair, type Service, Users } from '../../harness/storage/users-of-two-services.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(300_000);
 
@@ -115,7 +115,7 @@ const client = new Client({
   protocolOptions: { port, ...PROTOCOL },
   localDataCenter: datacenter,
 });
-const directory = mkdtempSync(path.join(tmpdir(), 'kask-moves-'));
+const directory = temporaryDirectory();
 const stops: (() => Promise<void>)[] = [];
 /** The keyspace `sessions` of the page. */
 let first: TestKeyspace;
@@ -134,7 +134,6 @@ afterAll(async () => {
   await client.shutdown();
   await first.drop();
   await second.drop();
-  rmSync(directory, { recursive: true });
 });
 
 /** Starts the whole application in this process, which takes a fraction of the CPU time of a new one. */

@@ -1,4 +1,3 @@
-import { rmSync } from 'node:fs';
 import request, { type Response } from 'supertest';
 import { CassandraCluster } from '../../harness/cassandra/cluster.js';
 import { CASSANDRA_VERSION } from '../../harness/cassandra/jars.js';
@@ -58,7 +57,6 @@ async function refusal(service: Service): Promise<string> {
 
 async function shutDown(): Promise<void> {
   await cluster?.stop();
-  if (certificates) rmSync(certificates.directory, { recursive: true, force: true });
 }
 
 describe('a cluster with passwords, mutual TLS, and certificates that carry names', () => {

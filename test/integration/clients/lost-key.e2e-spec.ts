@@ -1,7 +1,5 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { Readable } from 'node:stream';
 import { buildLoginExample } from '../../harness/clients/client-package.js';
@@ -12,6 +10,7 @@ import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
 import { coreClient, kaskExtension, MediaWiki, originOf } from '../../harness/mediawiki/mediawiki.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { WikiUser } from '../../harness/mediawiki/wiki-user.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(180_000);
 
@@ -22,7 +21,7 @@ interface User {
 }
 
 describe('a user whose session has a missing encryption key', () => {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-lost-key-'));
+  const directory = temporaryDirectory();
   const keyFile = path.join(directory, 'keys');
   const reaper = new ProcessReaper(directory);
   const writer = new KeyFileWriter();

@@ -1,11 +1,11 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { installNodeClient, nodeClientBlock } from '../../harness/clients/client-package.js';
 import { installOnce } from '../../harness/system/install-once.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(300_000);
 
@@ -30,9 +30,8 @@ function directoriesOf(names: string[], prefix: string): Record<string, string> 
 }
 
 describe('kask-client in a CommonJS application of Nest 11', () => {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-nest-'));
+  const directory = temporaryDirectory();
   const cwd = path.join(directory, 'shop');
-  afterAll(() => rmSync(directory, { recursive: true }));
 
   it('answers 503 in an outage with the filter of the README, and keeps the cookie', async () => {
     installNodeClient(directory, { ...(await nestPackages()), ...directoriesOf(OTHERS, REPOSITORY) });

@@ -1,10 +1,9 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, mkdtempSync, readFileSync } from 'node:fs';
+import { copyFileSync, readFileSync } from 'node:fs';
 import { createServer as createPlainServer, type ServerResponse } from 'node:http';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { TLSSocket } from 'node:tls';
 import { CertificateAuthority, type ClientIdentity } from '../../harness/http/certificates.js';
@@ -16,6 +15,7 @@ import { fetchPhp85, runPhp } from '../../harness/clients/php.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { privately } from '../../harness/system/small-disk.js';
 import { freePort } from '../../harness/system/free-ports.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(120_000);
 
@@ -24,7 +24,7 @@ const SECONDS_PER_DAY = 86_400;
 
 type Step = 'read' | 'write' | 'idle' | [fileToCopy: string, target: string];
 
-const directory = mkdtempSync(path.join(tmpdir(), 'kask-php-connections-'));
+const directory = temporaryDirectory();
 const reaper = new ProcessReaper(directory);
 const authority = CertificateAuthority.create(path.join(directory, 'ca'), 'Kask CA');
 const stranger = CertificateAuthority.create(path.join(directory, 'stranger'), 'Unrelated CA');
@@ -102,7 +102,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
   }
 
   it("trusts the system's authorities only without a CA file", async () => {
-    const system = mkdtempSync(path.join(directory, 'system-'));
+    const system = temporaryDirectory();
     const hash = await runPhp(['-r', 'echo openssl_x509_parse("file://$argv[1]")["hash"];', ca]);
     for (const name of [`${hash}.0`, 'ca-certificates.crt']) copyFileSync(ca, path.join(system, name));
     const mount = ['sh', '-c', 'mount --bind "$0" /etc/ssl/certs && exec "$@"', system];

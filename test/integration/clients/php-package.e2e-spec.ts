@@ -1,22 +1,14 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { createFreshClone } from '../../harness/guides/fresh-clone.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(120_000);
 
@@ -40,7 +32,7 @@ it.each([
       response.end(JSON.stringify({ packages: {}, 'metadata-url': '/p2/%package%.json' }));
     });
     await once(registry.listen(0, '127.0.0.1'), 'listening');
-    const home = mkdtempSync(path.join(tmpdir(), 'kask-composer-'));
+    const home = temporaryDirectory();
     try {
       const url = `http://127.0.0.1:${(registry.address() as AddressInfo).port}`;
       const repositories = { 'packagist.org': { type: 'composer', url } };
@@ -59,13 +51,12 @@ it.each([
       expect(existsSync(path.join(cwd, 'vendor/kask/session-handler'))).toBe(isInstalled);
     } finally {
       registry.close();
-      rmSync(home, { recursive: true });
     }
   },
 );
 
 describe('the PHP client, installed as the README says, after the clone is deleted', () => {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-composer-'));
+  const directory = temporaryDirectory();
   const shop = path.join(directory, 'shop');
   let kask: KaskProcess;
 
@@ -78,10 +69,7 @@ describe('the PHP client, installed as the README says, after the clone is delet
     run('sh', '-ec', blockOf('Install'));
     rmSync(clone, { recursive: true });
   });
-  afterAll(async () => {
-    await kask?.stop();
-    rmSync(directory, { recursive: true });
-  });
+  afterAll(() => kask?.stop());
 
   /** The code below a heading of the README, with the URL of the running service. */
   function blockOf(heading: string): string {

@@ -1,10 +1,9 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { CookieJar } from '../../harness/http/cookie-jar.js';
 import { ProcessReaper } from '../../harness/system/process-reaper.js';
@@ -15,6 +14,7 @@ import { runPhp } from '../../harness/clients/php.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { requestCounts } from '../../harness/monitoring/metrics.js';
 import { freePort } from '../../harness/system/free-ports.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(120_000);
 
@@ -52,7 +52,7 @@ const call = (handler: Handler, ...calls: Call[]): Promise<unknown[]> =>
   callEach(...calls.map((each): [Handler, ...Call] => [handler, ...each]));
 
 describe('the example application', () => {
-  const reaper = new ProcessReaper(mkdtempSync(path.join(tmpdir(), 'kask-php-')));
+  const reaper = new ProcessReaper(temporaryDirectory());
   let data: string;
   let kask: KaskProcess;
   let application: ChildProcess;
@@ -81,7 +81,7 @@ describe('the example application', () => {
   const keyOf = (cookies: CookieJar): string => `example:${cookies.get('PHPSESSID')}`;
 
   beforeAll(async () => {
-    data = mkdtempSync(path.join(tmpdir(), 'kask-embedded-'));
+    data = temporaryDirectory();
     kask = await start(await freePort());
     const args = ['-d', 'display_errors=0', '-S', '127.0.0.1:0', `${CLIENT}/example/index.php`];
     application = spawn('php', args, {
@@ -94,7 +94,6 @@ describe('the example application', () => {
   afterAll(async () => {
     application?.kill('SIGKILL');
     await kask?.stop();
-    await new ProcessReaper(data).finish();
     await reaper.finish();
   });
 

@@ -1,8 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer, type Server } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { createServer as createTlsServer } from 'node:tls';
 import { stringify } from 'yaml';
@@ -22,6 +21,7 @@ import { KaskProcess } from '../../harness/service/kask.js';
 import { untilReady } from '../../harness/service/readiness.js';
 import { patiently } from '../../harness/poll.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 const NODE_NAME = 'sessionstore1001.eqiad.test';
 const FORBIDDEN = 'Cassandra does not allow the consistency level EACH_QUORUM';
@@ -37,11 +37,10 @@ interface Run {
   failures: string[];
 }
 
-const directory = mkdtempSync(path.join(tmpdir(), 'kask-doctor-'));
+const directory = temporaryDirectory();
 const authority = CertificateAuthority.create(directory, 'CA of nodes');
 const expired = authority.issueClient('node', NODE_NAME, { usage: 'serverAuth', days: -1 });
 const stranger = authority.issueClient('stranger');
-afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 async function doctor(settings: Record<string, unknown>): Promise<Run> {
   const kask = KaskProcess.spawn(settings, { args: ['doctor'] });
@@ -185,10 +184,7 @@ describe('kask doctor and a cluster with passwords, TLS and guardrails', () => {
     await cluster.createSessionTables('sessions', ['values', 'anonymous']);
     await cluster.createServiceRole('sessions', ['values']);
   });
-  afterAll(async () => {
-    await cluster?.stop();
-    if (certificates) rmSync(certificates.directory, { recursive: true, force: true });
-  });
+  afterAll(() => cluster?.stop());
 
   const settings = (other: object = {}, tls: object = {}) => ({
     cassandra: {

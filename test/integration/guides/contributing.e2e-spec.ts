@@ -1,8 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { pipeline } from 'node:stream';
 import request from 'supertest';
@@ -16,11 +15,12 @@ import { REPOSITORY } from '../../harness/repository.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { freePorts } from '../../harness/system/free-ports.js';
 import { ProcessReaper } from '../../harness/system/process-reaper.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(600_000);
 
 const read = (file: string) => readFileSync(path.join(REPOSITORY, file), 'utf8');
-const directory = mkdtempSync(path.join(tmpdir(), 'kask-contributing-'));
+const directory = temporaryDirectory();
 const reaper = new ProcessReaper(directory);
 const terminals: ChildProcess[] = [];
 

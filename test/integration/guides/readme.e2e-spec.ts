@@ -1,5 +1,4 @@
-import { mkdtempSync, readFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
 import { readable } from '../../../scripts/readable-log.js';
@@ -10,6 +9,7 @@ import { KaskProcess } from '../../harness/service/kask.js';
 import { fencesOf, printed } from '../../harness/guides/manual-blocks.js';
 import { untilReady } from '../../harness/service/readiness.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(600_000);
 
@@ -23,7 +23,7 @@ function commandsOf(heading: string): string[] {
 }
 
 describe('README.md', () => {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-readme-'));
+  const directory = temporaryDirectory();
   const reaper = new ProcessReaper(directory);
   beforeAll(() => {
     createFreshClone(directory);

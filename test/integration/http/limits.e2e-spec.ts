@@ -1,4 +1,4 @@
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../../harness/poll.js';
@@ -93,7 +93,6 @@ describe('connections above the limit', () => {
     // The others are closed after the handshake timeout.
     await untilClosedFor('tls', 15, ca);
     for (const each of halfOpen) each.destroy();
-    rmSync(certificates.directory, { recursive: true });
   });
 
   it('of open files: the service warns, and lowers its own limit', async () => {

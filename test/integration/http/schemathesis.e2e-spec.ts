@@ -1,12 +1,12 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { parse } from 'yaml';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { pythonProgram } from '../../harness/system/python-program.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 const execute = promisify(execFile);
 
@@ -21,12 +21,10 @@ const SETTINGS = {
 };
 
 let schemathesis: string;
-let directory: string;
+const directory = temporaryDirectory();
 beforeAll(async () => {
   schemathesis = await pythonProgram('schemathesis==4.32.5', 'schemathesis');
-  directory = mkdtempSync(path.join(tmpdir(), 'kask-schemathesis-'));
 });
-afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 /** Stops at the first failure. Omits the check for 405: health endpoints accept any method. */
 async function runSchemathesis(kask: KaskProcess): Promise<{ status: number; summary: string }> {

@@ -1,16 +1,6 @@
-import {
-  copyFileSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { copyFileSync, mkdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { X509Certificate } from 'node:crypto';
 import https from 'node:https';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls';
@@ -19,13 +9,14 @@ import { CertificateAuthority, type KeyPair } from '../../harness/http/certifica
 import { Application } from '../../harness/service/application.js';
 import { KaskProcess, type LogLine } from '../../harness/service/kask.js';
 import type { Service } from '../../harness/service/service.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(180_000);
 
 const TAKEN_UP = 'TLS files reloaded';
 const NOT_TAKEN_UP = 'changed TLS files are invalid, and the previous ones stay in use';
 
-const directory = mkdtempSync(path.join(tmpdir(), 'kask-tls-'));
+const directory = temporaryDirectory();
 const servers = CertificateAuthority.create(path.join(directory, 'servers'), 'Authority of servers');
 const clients = CertificateAuthority.create(path.join(directory, 'clients'), 'Authority of clients');
 const others = CertificateAuthority.create(path.join(directory, 'others'), 'Authority of other clients');
@@ -41,8 +32,6 @@ async function start(tls: Record<string, unknown> = {}): Promise<void> {
   const settings = { cert: server.certificate, key: server.key, ...tls };
   kask = await Application.start({ tls: settings, authentication: 'none' });
 }
-
-afterAll(() => rmSync(directory, { recursive: true }));
 
 function shows(pair: KeyPair): Pick<ConnectionOptions, 'cert' | 'key'> {
   return { cert: readFileSync(pair.certificate), key: readFileSync(pair.key) };

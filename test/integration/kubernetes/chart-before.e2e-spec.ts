@@ -1,5 +1,4 @@
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { allSettings } from '../../../src/config/reader/schema.js';
 import { Settings } from '../../../src/config/settings.js';
@@ -13,6 +12,7 @@ import {
   render,
   type RenderOptions,
 } from '../../harness/kubernetes/helm.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 // Downloads Helm the first time.
 beforeAll(fetchHelm, 300_000);
@@ -220,12 +220,11 @@ describe('without the defaults in values.yaml, as after `helm upgrade --reuse-va
     monitoring: { serviceMonitor: enabled, prometheusRule: enabled, dashboard: enabled },
     schema: enabled,
   };
-  const copy = path.join(mkdtempSync(path.join(tmpdir(), 'kask-chart-')), 'kask');
+  const copy = path.join(temporaryDirectory(), 'kask');
   beforeAll(() => {
     cpSync(CHART, copy, { recursive: true, dereference: true });
     writeFileSync(path.join(copy, 'values.yaml'), '{}');
   });
-  afterAll(() => rmSync(path.dirname(copy), { recursive: true }));
 
   it.each<[given: string, values: object, files: string[]]>([
     ['the values of an old release', {}, productionValues('sessionstore', 'eqiad')],

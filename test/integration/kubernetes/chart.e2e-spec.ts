@@ -1,9 +1,8 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { get } from 'node:https';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { parse } from 'yaml';
@@ -33,6 +32,7 @@ import {
 import { KubernetesSchemas } from '../../harness/kubernetes/schemas.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { Application } from '../../harness/service/application.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 import { describeSettings, SettingsSource } from '../../../src/config/reader/settings-source.js';
 
 const OPEN = expect.stringContaining('authentication: none: every client') as string;
@@ -56,9 +56,7 @@ beforeAll(async () => {
   await EnvoyProcess.fetch();
   certificates = createCertificates({ names: ['sessionstore.example.org'] });
 }, 300_000);
-afterAll(() => rmSync(certificates.directory, { recursive: true }));
-beforeEach(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-chart-'))));
-afterEach(() => rmSync(directory, { recursive: true }));
+beforeEach(() => (directory = temporaryDirectory()));
 
 const rendered = new Map<string, ChartRelease>();
 

@@ -1,6 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { createCertificates } from '../../harness/http/certificates.js';
 import { ChartRelease } from '../../harness/kubernetes/chart-release.js';
@@ -8,6 +7,7 @@ import { EnvoyProcess } from '../../harness/kubernetes/envoy.js';
 import { fetchHelm } from '../../harness/kubernetes/helm.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { KaskProcess } from '../../harness/service/kask.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
 const IPV4 = '192.0.2.1';
@@ -17,12 +17,11 @@ const ADD_IPV6 = 'ip address add 2001:db8::1/128 dev lo nodad';
 const DUAL_STACK = `${ADD_IPV4} && ${ADD_IPV6}`;
 const WITHOUT_IPV6 = 'echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6';
 
-const directory = mkdtempSync(path.join(tmpdir(), 'kask-families-'));
+const directory = temporaryDirectory();
 const certificates = createCertificates({ names: ['sessionstore.example.org'] });
 
 // Downloads Helm and Envoy the first time.
 beforeAll(() => Promise.all([fetchHelm(), EnvoyProcess.fetch()]), 300_000);
-afterAll(() => [directory, certificates.directory].forEach((each) => rmSync(each, { recursive: true })));
 
 /** Returns a command that runs its arguments in a network of their own, after a script that sets it up. */
 function inNewNetwork(script: string): string[] {
@@ -61,7 +60,7 @@ describe.each([
       management: { enabled: true },
       mesh: { enabled: true, certs },
     });
-    const files = mkdtempSync(path.join(directory, 'pod-'));
+    const files = temporaryDirectory();
     const { config, env } = release.mount(files);
     release.mount(files, {}, release.sidecar);
     const program = () => [MAIN, '--config', config];

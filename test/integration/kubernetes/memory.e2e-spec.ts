@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { imageRuntime } from '../../../bench/peers.js';
@@ -55,7 +55,6 @@ beforeAll(async () => {
   await fetchHelm();
   ({ node } = await imageRuntime());
 });
-afterAll(() => rmSync(certificates.directory, { recursive: true }));
 afterEach(async () => {
   for (const socket of sockets.splice(0)) socket.destroy();
   await kask.kill();

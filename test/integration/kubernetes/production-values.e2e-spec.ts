@@ -1,5 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { stringify } from 'yaml';
 import { CassandraCluster } from '../../harness/cassandra/cluster.js';
@@ -12,6 +11,7 @@ import { KubernetesSchemas } from '../../harness/kubernetes/schemas.js';
 import { Pod } from '../../harness/kubernetes/pod.js';
 import { Prometheus } from '../../harness/monitoring/prometheus.js';
 import { exchange } from '../../harness/http/raw-http.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(300_000);
 /** The port that clients, the load balancer and the prober use, and the path of the sessions. */
@@ -25,7 +25,7 @@ const CASES = DEPLOYMENTS.flatMap((deployment) =>
 /** The Secret of the sidecar, which cert-manager creates. */
 const SIDECAR_SECRET = 'kask-production-tls-proxy-certs';
 
-let directory: string;
+const directory = temporaryDirectory();
 let certificates: Certificates;
 let cluster: CassandraCluster;
 const pods: Pod[] = [];
@@ -34,16 +34,12 @@ const pods: Pod[] = [];
 beforeAll(async () => {
   await fetchHelm();
   await EnvoyProcess.fetch();
-  directory = mkdtempSync(path.join(tmpdir(), 'kask-production-'));
   cluster = await startCassandra();
   certificates = createCertificates({ addresses: CASES.map((_, i) => podAddress(i)) });
 });
 afterAll(async () => {
   await Promise.all(pods.map((pod) => pod.stop()));
-  const nodes = cluster?.certificates?.directory;
   await cluster?.stop();
-  for (const each of [directory, certificates?.directory, nodes])
-    if (each) rmSync(each, { recursive: true, force: true });
 });
 
 /** Starts a node in each datacenter. The values contain neither the CA nor the name of their certificates. */

@@ -2,7 +2,6 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { type Certificates, createCertificates } from '../../harness/http/certificates.js';
-import { ProcessReaper } from '../../harness/system/process-reaper.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { MediaWiki } from '../../harness/mediawiki/mediawiki.js';
@@ -28,10 +27,7 @@ beforeAll(async () => {
   wiki = await MediaWiki.install();
   certificates = createCertificates({ addresses: ['127.0.0.1'] });
 }, 300_000);
-afterAll(async () => {
-  await wiki?.remove();
-  await new ProcessReaper(certificates.directory).finish();
-});
+afterAll(() => wiki?.remove());
 
 /** Returns the block of code below a heading in docs/use/mediawiki.md. */
 function documented(heading: string, language = 'php'): string {

@@ -1,5 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
 import { CertificateAuthority } from '../../harness/http/certificates.js';
@@ -9,6 +8,7 @@ import { kaskExtension, MediaWiki } from '../../harness/mediawiki/mediawiki.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { openBackend, type SessionBackend } from '../../harness/storage/session-backend.js';
 import { WikiUser } from '../../harness/mediawiki/wiki-user.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(120_000);
 
@@ -34,7 +34,7 @@ const DOCUMENTED = new Set(
 const EXAMPLES = [...DOCUMENTED].map((json, index) => [json, `example-${index}`] as const);
 
 describe('MediaWiki on Cassandra, with mutual TLS', () => {
-  let directory: string;
+  const directory = temporaryDirectory();
   let authority: CertificateAuthority;
   let wiki: MediaWiki;
   let backend: SessionBackend;
@@ -59,7 +59,6 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
   }
 
   beforeAll(async () => {
-    directory = mkdtempSync(path.join(tmpdir(), 'kask-mutual-tls-'));
     authority = CertificateAuthority.create(directory, 'Wiki CA');
     const { certificate: cert, key } = authority.issueServer('server', { addresses: ['127.0.0.1'] });
     wiki = await MediaWiki.install();
@@ -82,7 +81,6 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
     await wiki?.remove();
     await kask?.stop();
     await backend?.close();
-    rmSync(directory, { recursive: true });
   });
 
   it('logs a user in, saves an edit, and logs the user out', async () => {

@@ -1,6 +1,5 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -17,6 +16,7 @@ import { exchange } from '../../harness/http/raw-http.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
 import { openBackend, type SessionBackend } from '../../harness/storage/session-backend.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(300_000);
 
@@ -71,7 +71,7 @@ describe('promtool', () => {
     async (name) => {
       const guide = readFileSync(path.join(REPOSITORY, 'docs/run/monitoring.md'), 'utf8');
       const example = fencesOf(guide).find(({ text }) => text.includes(name))!;
-      const directory = mkdtempSync(path.join(tmpdir(), 'kask-scrape-'));
+      const directory = temporaryDirectory();
       const file = path.join(directory, 'prometheus.yml');
       // Debian builds Prometheus without Kubernetes discovery, so only the rest of that example can be checked.
       writeFileSync(
@@ -80,15 +80,13 @@ describe('promtool', () => {
           key === 'kubernetes_sd_configs' ? undefined : value,
         ),
       );
-      await promisify(execFile)('promtool', ['check', 'config', file]).finally(() =>
-        rmSync(directory, { recursive: true }),
-      );
+      await promisify(execFile)('promtool', ['check', 'config', file]);
     },
   );
 });
 
 describe('a Prometheus that scrapes the service', () => {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-observability-'));
+  const directory = temporaryDirectory();
   const certificates = createCertificates({ addresses: ['127.0.0.1'] });
   const ca = readFileSync(certificates.ca);
   let backend: SessionBackend;
@@ -141,8 +139,6 @@ describe('a Prometheus that scrapes the service', () => {
     await kask?.stop();
     await embedded?.stop();
     await backend?.close();
-    rmSync(certificates.directory, { recursive: true });
-    rmSync(directory, { recursive: true });
   });
 
   const unknownMetrics = async (): Promise<string[]> => {

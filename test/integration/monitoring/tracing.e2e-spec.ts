@@ -1,5 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import request from 'supertest';
 import {
@@ -11,6 +10,7 @@ import { eventually } from '../../harness/poll.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { OtlpReceiver } from '../../harness/monitoring/otlp-receiver.js';
 import { EmbeddedStore } from '../../harness/storage/embedded-store.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(120_000);
 
@@ -27,17 +27,13 @@ const REMOTE_PARENT = 0x301;
 
 const store = EmbeddedStore.forEachTest();
 let receiver: OtlpReceiver;
-let directory: string;
+const directory = temporaryDirectory();
 beforeAll(async () => {
-  directory = mkdtempSync(path.join(tmpdir(), 'kask-tracing-'));
   writeFileSync(path.join(directory, 'log-key'), 'a secret of more than thirty-two bytes');
   receiver = await OtlpReceiver.start();
 });
 afterEach(() => void (receiver.status = 200));
-afterAll(async () => {
-  await receiver.stop();
-  rmSync(directory, { recursive: true });
-});
+afterAll(() => receiver.stop());
 
 const embedded = (tracing: object, env: Record<string, string> = {}): Promise<KaskProcess> =>
   store.start({ tracing: { endpoint: receiver.endpoint, ...tracing } }, { env });

@@ -1,16 +1,6 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -24,6 +14,7 @@ import { pythonProgram } from '../../harness/system/python-program.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { requestCounts } from '../../harness/monitoring/metrics.js';
 import { WikiUser } from '../../harness/mediawiki/wiki-user.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(180_000);
 
@@ -85,7 +76,7 @@ describe('docker-compose.yml', () => {
 
 describe('Prometheus', () => {
   it('accepts its configuration and the rules', async () => {
-    const directory = mkdtempSync(path.join(tmpdir(), 'kask-compose-'));
+    const directory = temporaryDirectory();
     for (const mount of services['prometheus']?.volumes ?? []) {
       const [file = '', place = ''] = mount.split(':');
       cpSync(path.join(REPOSITORY, file), path.join(directory, path.basename(place)));
@@ -93,7 +84,6 @@ describe('Prometheus', () => {
     const { stdout } = await execute('promtool', ['check', 'config', path.join(directory, 'prometheus.yml')]);
     expect(stdout).toMatch(/SUCCESS: .*prometheus\.yml is valid/);
     expect(stdout).toMatch(/SUCCESS: \d+ rules found/);
-    rmSync(directory, { recursive: true });
   });
 });
 
@@ -171,7 +161,7 @@ describe('the service', () => {
 describe('the wiki', () => {
   const NAME = 'Ada';
   const PASSWORD = 'correct horse battery staple';
-  let directory: string;
+  const directory = temporaryDirectory();
   let reaper: ProcessReaper;
   let kask: KaskProcess;
   let served: ChildProcess;
@@ -179,7 +169,6 @@ describe('the wiki', () => {
   let leftByInstaller: string[];
 
   beforeAll(async () => {
-    directory = mkdtempSync(path.join(tmpdir(), 'kask-compose-wiki-'));
     reaper = new ProcessReaper(directory);
     kask = await KaskProcess.start({ storage: 'embedded' });
     mkdirSync(path.join(directory, 'tmp'));

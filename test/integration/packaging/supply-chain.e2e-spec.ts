@@ -1,11 +1,11 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 interface LockedPackage {
   version: string;
@@ -35,8 +35,7 @@ jest.setTimeout(180_000);
 describe('the supply chain', () => {
   let directory: string;
   const at = (...names: string[]): string => path.join(directory, ...names);
-  beforeEach(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-supply-'))));
-  afterEach(() => rmSync(directory, { recursive: true }));
+  beforeEach(() => (directory = temporaryDirectory()));
 
   describe('an installation', () => {
     it('loads only prebuilt native code', async () => {

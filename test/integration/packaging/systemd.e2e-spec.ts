@@ -1,23 +1,22 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
 import { createLogger } from '../../../src/logging/logger.js';
 import { fencesOfPage, listingOf } from '../../harness/guides/manual-blocks.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 const UNIT = readFileSync(path.join(REPOSITORY, 'ops/systemd/kask.service'), 'utf8');
 
 function analyze(args: string[], unit = UNIT, name = 'kask.service') {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-unit-'));
+  const directory = temporaryDirectory();
   const file = path.join(directory, name);
   // systemd-analyze requires that the program exists.
   writeFileSync(file, unit.replaceAll(/(?<=^ExecStart=)\S+/gm, process.execPath));
   const { error, status, stdout, stderr } = spawnSync('systemd-analyze', [...args, file], {
     encoding: 'utf8',
   });
-  rmSync(directory, { recursive: true });
   if (error) throw error;
   return { status, stdout, stderr };
 }

@@ -1,7 +1,6 @@
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { minifySync } from '@swc/core';
 import { installNodeClient, nodeClientBlock } from '../../harness/clients/client-package.js';
@@ -10,6 +9,7 @@ import { CookieJar } from '../../harness/http/cookie-jar.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { freePort } from '../../harness/system/free-ports.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(180_000);
 
@@ -23,7 +23,7 @@ const DEPENDENCIES = [
 ];
 
 describe('the package kask-client, installed from a fresh clone as the README says', () => {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-packages-'));
+  const directory = temporaryDirectory();
   const at = (...names: string[]): string => path.join(directory, 'shop', ...names);
   let kask: KaskProcess;
 
@@ -39,10 +39,7 @@ describe('the package kask-client, installed from a fresh clone as the README sa
     installNodeClient(directory, Object.fromEntries(packages));
     kask = await startKask(await freePort());
   });
-  afterAll(async () => {
-    await kask?.stop();
-    rmSync(directory, { recursive: true });
-  });
+  afterAll(() => kask?.stop());
 
   const blockOf = (heading: string): string => nodeClientBlock(heading, kask.origin);
 
@@ -200,14 +197,10 @@ describe('the package kask-client, installed from a fresh clone as the README sa
 });
 
 it('publishes the code of kask-client from a fresh clone with the command in CONTRIBUTING.md', () => {
-  const clone = mkdtempSync(path.join(tmpdir(), 'kask-publish-'));
-  try {
-    createFreshClone(clone);
-    const [command] = /(?<=`)[^`\n]*npm publish[^`]*/.exec(
-      readFileSync(path.join(clone, 'CONTRIBUTING.md'), 'utf8'),
-    )!;
-    expect(runInClone(clone, `npm ci && ${command} --dry-run --json`)).toContain('"dist/kask-client.js"');
-  } finally {
-    rmSync(clone, { recursive: true });
-  }
+  const clone = temporaryDirectory();
+  createFreshClone(clone);
+  const [command] = /(?<=`)[^`\n]*npm publish[^`]*/.exec(
+    readFileSync(path.join(clone, 'CONTRIBUTING.md'), 'utf8'),
+  )!;
+  expect(runInClone(clone, `npm ci && ${command} --dry-run --json`)).toContain('"dist/kask-client.js"');
 });

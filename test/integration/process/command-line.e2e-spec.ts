@@ -1,12 +1,12 @@
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import net from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { parse } from 'yaml';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { freePort } from '../../harness/system/free-ports.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 const MAIN = path.resolve(__dirname, '../../../dist/main.js');
 
@@ -37,15 +37,13 @@ async function listen(): Promise<{ server: net.Server; port: number }> {
 }
 
 describe('the command line', () => {
-  let directory: string;
+  const directory = temporaryDirectory();
   let file: string;
   let embedded: Record<string, unknown>;
   beforeAll(() => {
-    directory = mkdtempSync(path.join(tmpdir(), 'kask-cli-'));
     file = path.join(directory, 'config.yaml');
     embedded = { storage: 'embedded', embedded: { path: path.join(directory, 'data') } };
   });
-  afterAll(() => rmSync(directory, { recursive: true }));
 
   it.each([
     ['--version', /^kask \d+\.\d+\.\d+ \(node v\d+/],

@@ -1,4 +1,4 @@
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import fc from 'fast-check';
 import { eventually } from '../../harness/poll.js';
@@ -69,7 +69,6 @@ async function statusesOf(origin: string, sent: Buffer, ca?: Buffer): Promise<nu
 }
 
 const certificates = createCertificates({ addresses: ['127.0.0.1'] });
-afterAll(() => rmSync(certificates.directory, { recursive: true }));
 
 describe.each([
   ['without authentication', {}],

@@ -1,15 +1,12 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import request from 'supertest';
 import { freePort } from '../../harness/system/free-ports.js';
 import { KaskProcess } from '../../harness/service/kask.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 describe('a service that cannot write its log', () => {
   let directory: string;
-  beforeEach(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-log-output-'))));
-  afterEach(() => rmSync(directory, { recursive: true }));
+  beforeEach(() => (directory = temporaryDirectory()));
 
   it.each([
     ['the disk is full', 'exec "$@" > /dev/full'],

@@ -1,21 +1,18 @@
 import { spawnSync } from 'node:child_process';
-import { appendFileSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import http from 'node:http';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Application } from '../../harness/service/application.js';
 import { metric, untilInFlight } from '../../harness/monitoring/metrics.js';
 import { RawConnection, requestBytes } from '../../harness/http/raw-http.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 describe('pool and depool', () => {
   let directory: string;
   let kask: Application;
-  beforeEach(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-pool-'))));
-  afterEach(async () => {
-    await kask.stop();
-    rmSync(directory, { recursive: true });
-  });
+  beforeEach(() => (directory = temporaryDirectory()));
+  afterEach(() => kask.stop());
 
   const start = async (depool_file: string | undefined = path.join(directory, 'depooled')): Promise<void> => {
     kask = await Application.start({ depool_file });

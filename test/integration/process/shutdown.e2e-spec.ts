@@ -1,21 +1,19 @@
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import net from 'node:net';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import request from 'supertest';
 import { createCertificates } from '../../harness/http/certificates.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { untilInFlight } from '../../harness/monitoring/metrics.js';
 import { RawConnection, requestBytes } from '../../harness/http/raw-http.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 const SHUTTING_DOWN = 'shutting down: not ready, still serving';
 
 let directory: string;
 let kask: KaskProcess;
-beforeEach(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-shutdown-'))));
-afterEach(() => rmSync(directory, { recursive: true }));
+beforeEach(() => (directory = temporaryDirectory()));
 
 const start = async (settings: Record<string, unknown> = {}): Promise<KaskProcess> =>
   (kask = await KaskProcess.start({ storage: 'embedded', embedded: { path: directory }, ...settings }));
@@ -146,7 +144,6 @@ it.each(['http', 'https'])(
     expect(await finish()).toBe(201);
     expect(await kask.exited).toBe(0);
     expect(kask.logs().at(-1)).toMatchObject({ msg: SHUTTING_DOWN });
-    rmSync(certificates.directory, { recursive: true });
   },
 );
 

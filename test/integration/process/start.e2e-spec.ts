@@ -1,17 +1,16 @@
-import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { symlinkSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readable } from '../../../scripts/readable-log.js';
 import { freePort } from '../../harness/system/free-ports.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { REPOSITORY } from '../../harness/repository.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
 
 let directory: string;
-beforeEach(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-start-'))));
-afterEach(() => rmSync(directory, { recursive: true, force: true }));
+beforeEach(() => (directory = temporaryDirectory()));
 
 describe('the service', () => {
   const embedded = () => ({ storage: 'embedded', embedded: { path: path.join(directory, 'data') } });
