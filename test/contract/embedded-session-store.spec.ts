@@ -1,8 +1,6 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import { openEmbeddedStore } from '../harness/storage/storage-module.js';
 import { TABLES } from '../harness/storage/stored-sessions.js';
+import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 import { MOVING, sessionsIn } from './encrypted-and-moving-sessions.js';
 import { type OpenStore, rowsContract, sessionStoreContract } from './session-store-contract.js';
 import { undecryptableRowsContract } from './undecryptable-rows-contract.js';
@@ -13,11 +11,10 @@ sessionStoreContract('the embedded store, during a move', async () => sessionsIn
 undecryptableRowsContract('the embedded store', open);
 
 async function open(): Promise<OpenStore> {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kask-contract-'));
+  const directory = temporaryDirectory();
   const store = await openEmbeddedStore(directory, { storage: 'embedded' });
   const close = async (): Promise<void> => {
     await store.inner.onApplicationShutdown();
-    rmSync(directory, { recursive: true });
   };
   return { store, tables: TABLES, expiryToleranceMs: 20, close };
 }

@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openEmbeddedStore } from '../../../test/harness/storage/storage-module.js';
 import {
@@ -9,6 +6,7 @@ import {
   type Sessions,
 } from '../../../test/harness/storage/stored-sessions.js';
 import type { StoreClient } from '../../../test/harness/storage/store-client.js';
+import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import type { EmbeddedSessionStore } from './embedded/embedded-session.store.js';
 
 const DAY = { ttlSeconds: 86_400 };
@@ -26,7 +24,7 @@ describe('SessionRepository', () => {
   let passedMs: number;
 
   beforeEach(async () => {
-    directory = mkdtempSync(path.join(tmpdir(), 'kask-moves-'));
+    directory = temporaryDirectory();
     embedded = await openEmbeddedStore(directory);
     processes = await SessionProcesses.on(embedded);
     passedMs = 0;
@@ -37,7 +35,6 @@ describe('SessionRepository', () => {
     jest.restoreAllMocks();
     processes.close();
     await embedded.inner.onApplicationShutdown();
-    rmSync(directory, { recursive: true });
   });
 
   const open = (places: Places, settings = {}): Sessions => processes.open(places, settings);

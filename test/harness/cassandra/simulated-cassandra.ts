@@ -12,6 +12,7 @@ import { rowId } from '../../../src/modules/storage/session.store.js';
 import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';
 import { TABLES } from '../storage/stored-sessions.js';
 import { StoreClient } from '../storage/store-client.js';
+import { stub } from '../stub.js';
 
 const TTL_SECONDS = 86_400;
 
@@ -42,7 +43,7 @@ export class SimulatedCassandra {
 
   /** Each process of the service has a store of its own. */
   openStore(): StoreClient {
-    const service = this as unknown as CassandraService;
+    const service = stub<CassandraService>(this);
     const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
     const events = new Counter({ name: 'events', help: 'events', labelNames: ['event'], registers: [] });
     const outcomes = new Counter({ name: 'reads', help: 'reads', labelNames: ['outcome'], registers: [] });
@@ -62,7 +63,7 @@ export class SimulatedCassandra {
       confirmation,
       pendingDeletes,
       timestamps,
-      {} as CassandraProbeService,
+      stub<CassandraProbeService>({}),
     );
     return new StoreClient(store, contexts);
   }

@@ -1,8 +1,7 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
+import { rmSync } from 'node:fs';
 import { KaskProcess, type KaskOptions } from '../service/kask.js';
 import type { Service } from '../service/service.js';
+import { temporaryDirectory } from '../system/temporary-directory.js';
 
 /** A directory for the embedded store, and the services that a test starts with it. */
 export class EmbeddedStore {
@@ -21,7 +20,7 @@ export class EmbeddedStore {
   }
 
   open(): this {
-    this.directory = mkdtempSync(path.join(tmpdir(), 'kask-embedded-'));
+    this.directory = temporaryDirectory();
     return this;
   }
 

@@ -1,6 +1,7 @@
-import { type Host, types } from 'cassandra-driver';
+import { types } from 'cassandra-driver';
 import { register } from 'prom-client';
 import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
+import { stub } from '../../../../test/harness/stub.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 
@@ -26,13 +27,13 @@ async function query(node: FakeNode): Promise<types.Row> {
   const now = types.Long.fromNumber(trueTime() + node.aheadMs);
   await sleep(node.delayMs ?? 1);
   if (node.isDown) throw new Error('down');
-  return { get: () => now } as unknown as types.Row;
+  return stub<types.Row>({ get: () => now });
 }
 
 async function start(): Promise<void> {
   const cassandra = {
-    connectedHosts: () => nodes as unknown as Host[],
-    queryNode: (host: Host) => query(host as unknown as FakeNode),
+    connectedHosts: () => nodes,
+    queryNode: query,
   };
   const module = await cassandraModule(undefined, lines)
     .overrideProvider(CassandraService)

@@ -1,4 +1,5 @@
 import type { Client } from 'cassandra-driver';
+import { stub } from '../../../../test/harness/stub.js';
 import { assertSessionTables } from './session-table.js';
 
 const NAMES = ['kask.values'];
@@ -9,7 +10,7 @@ function cluster(columns: string[]): Client {
     const [column_name, type, kind] = column.split(' ');
     return { get: (name: string) => ({ column_name, type, kind })[name] };
   });
-  return { execute: () => Promise.resolve({ rows }) } as unknown as Client;
+  return stub<Client>({ execute: () => Promise.resolve({ rows }) });
 }
 
 async function explanation(client: Client): Promise<string> {

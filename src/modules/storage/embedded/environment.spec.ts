@@ -1,12 +1,11 @@
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { open } from 'lmdb';
+import { temporaryDirectory } from '../../../../test/harness/system/temporary-directory.js';
 import { openEnvironment } from './environment.js';
 
 let directory: string;
-beforeEach(() => (directory = mkdtempSync(path.join(tmpdir(), 'kask-environment-'))));
-afterEach(() => rmSync(directory, { recursive: true }));
+beforeEach(() => (directory = temporaryDirectory()));
 
 function expectRefusal(reason: string): void {
   const line = `^the embedded store in .*${reason}.*\\(embedded\\.path has to name a directory .*\\)$`;

@@ -1,5 +1,6 @@
 import { EventEmitter } from 'node:events';
 import type { PinoLogger } from 'nestjs-pino';
+import { stub } from '../../../../../test/harness/stub.js';
 import { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../../config/settings.js';
 import { DatacenterDownError } from '../cassandra-errors.js';
@@ -48,12 +49,13 @@ beforeEach(() => {
   jest.useFakeTimers();
   client = new FakeClient();
   find.mockReset().mockResolvedValue({ contacts: [REMOTE], addresses: [] });
-  open = jest.spyOn(ClusterClient, 'open').mockResolvedValue(client as unknown as ClusterClient);
+  open = jest.spyOn(ClusterClient, 'open').mockResolvedValue(stub<ClusterClient>(client));
   logger = { debug: jest.fn(), info: jest.fn(), warn: jest.fn(), error: jest.fn() };
   const cassandra = Object.assign(new CassandraSettings(), { local_dc: 'eqiad' });
-  connection = new ClusterConnectionService(Object.assign(new Settings(), { cassandra }), {
-    logger,
-  } as unknown as PinoLogger);
+  connection = new ClusterConnectionService(
+    Object.assign(new Settings(), { cassandra }),
+    stub<PinoLogger>({ logger }),
+  );
 });
 afterEach(() => jest.restoreAllMocks().useRealTimers());
 

@@ -1,5 +1,6 @@
 import { EventEmitter } from 'node:events';
 import { type Client, errors, type QueryOptions, types } from 'cassandra-driver';
+import { stub } from '../../../../../test/harness/stub.js';
 import type { BoundStatement, Statement } from '../statements.js';
 import { Coordinators } from './coordinators.js';
 
@@ -128,9 +129,9 @@ beforeEach(() => {
   driver = Object.assign(new EventEmitter(), {
     hosts: { values: () => nodes },
     execute: (cql: string, values: unknown[], options: QueryOptions) =>
-      (options.host as unknown as FakeNode).execute(cql, values, options),
+      nodes.find(({ address }) => address === options.host?.address)!.execute(cql, values, options),
   });
-  client = new Coordinators(driver as unknown as Client, {
+  client = new Coordinators(stub<Client>(driver), {
     datacenter: 'eqiad',
     probe: PROBE,
     isMember: (host) => host.isUp(),
