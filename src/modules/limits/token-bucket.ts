@@ -1,10 +1,16 @@
-/** After a pause, writes may use the budget of this many seconds at once. */
+/**
+ * The size of the bucket, in seconds of its rate. A short burst of writes after a quiet time is not refused.
+ */
 const BURST_SECONDS = 10;
 
-/** Limits the bytes written per second, on average. A token is a byte. */
+/**
+ * Limits the bytes written per second, on average. The bucket fills at a constant rate until it is full, and
+ * each write takes its bytes out. A write may take more than the bucket contains; later writes then wait
+ * until that debt is repaid.
+ */
 export class TokenBucket {
   private readonly burst: number;
-  /** Negative after a value that is larger than the burst. */
+  /** The bytes in the bucket at the time `filledAt`. A negative number is a debt. */
   private available: number;
   private filledAt = performance.now();
 
@@ -13,13 +19,16 @@ export class TokenBucket {
     this.available = this.burst;
   }
 
-  /** How long a value of this size has to wait. A value larger than the burst waits for a full budget. */
+  /**
+   * Returns the seconds until the bucket contains these bytes, or 0 if it does now. A value that is larger
+   * than the bucket needs only a full bucket.
+   */
   secondsUntil(bytes: number): number {
     this.refill();
     return Math.max(0, Math.min(bytes, this.burst) - this.available) / this.bytesPerSecond;
   }
 
-  /** @param bytes a negative number gives the bytes of a failed write back to the budget */
+  /** Takes bytes without checking that they are available. A negative number gives bytes back. */
   take(bytes: number): void {
     this.refill();
     this.available -= bytes;

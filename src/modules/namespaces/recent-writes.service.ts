@@ -2,14 +2,22 @@ import { randomBytes } from 'node:crypto';
 import { Injectable } from '@nestjs/common';
 import { LogKey, SessionHashService } from '../../logging/session-hash.service.js';
 
-/** Writes are counted in the current window and the one before. */
+/**
+ * The length of a window. Writes are counted in the current window and the one before, so a report does not
+ * start from nothing when a window ends.
+ */
 const WINDOW_MS = 600_000;
+/**
+ * How many sessions a window tracks, which bounds its memory. The least recently written session is dropped
+ * first, so those that are written often stay.
+ */
 const MAX_SESSIONS_PER_WINDOW = 8_192;
+/** The number of sessions in a report, which an operator reads in a terminal. */
 const MAX_SHOWN = 50;
 
 /** The sessions that are rewritten most. */
 export interface Top {
-  /** RFC 3339. */
+  /** When the counted period began, in the format of RFC 3339. */
   since: string;
   /** The secret behind the hashes. */
   hashed_with: 'log_key_file' | 'a secret of this process';
@@ -50,10 +58,11 @@ export class RecentWritesService {
 
   constructor(private readonly sessionHash: SessionHashService) {}
 
+  /** Counts a successful write. `bytes` is the size of its value. */
   record(key: string, bytes: number, namespace: string): void {
     this.rotate();
     const { current } = this;
-    const id = this.idOf(key, namespace);
+    const id = this.createId(key, namespace);
     const session = current.sessions.get(id) ?? { writes: 0, bytes: 0 };
     for (const counts of [session, current]) {
       counts.writes++;
@@ -65,6 +74,9 @@ export class RecentWritesService {
       current.sessions.delete(current.sessions.keys().next().value!);
   }
 
+  /**
+   * Returns the totals of both windows, and the sessions with more than one write, the most written first.
+   */
   top(): Top {
     this.rotate();
     const { previous, current } = this;
@@ -88,7 +100,7 @@ export class RecentWritesService {
     };
   }
 
-  private idOf(key: string, namespace: string): string {
+  private createId(key: string, namespace: string): string {
     return `${this.sessionHash.hash(key) ?? this.processKey.hash(key)} ${namespace}`;
   }
 

@@ -93,7 +93,8 @@ export class RequestHooksService implements OnModuleInit {
       closeAfter(reply.raw);
       throw NO_MEMORY;
     }
-    if (request.sessionBaseUri) request.session = this.sessionAddresses.of(request, request.sessionBaseUri);
+    if (request.sessionBaseUri)
+      request.session = this.sessionAddresses.parse(request, request.sessionBaseUri);
     else this.assertRouteServed(request);
   }
 
@@ -121,8 +122,8 @@ export class RequestHooksService implements OnModuleInit {
     if (hasRoute && this.ports.servesRoute(request)) return;
     const path = hasRoute ? route : decodePath(parsePath(request.url));
     if (this.ports.hidesPath(request, path)) throw new RouteNotFoundException();
-    // `Allow` must not list the methods of the route `:key`, which also matches a reserved path if the base URI
-    // is `/`.
+    // `Allow` must not list the methods of the route `:key`, which also matches a reserved path if the base
+    // URI is `/`.
     if (this.ports.isReserved(path)) assertMethodAllowed(request, path);
     else if (path.startsWith('/') && !this.baseUris.find(path)) assertMethodAllowed(request);
     throw new RouteNotFoundException();

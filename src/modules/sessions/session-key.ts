@@ -1,6 +1,9 @@
 import { ProblemException } from '../../http/problems/problem.exception.js';
 
-/** Below the limits of the stores: 65,535 bytes in Cassandra, 1,978 in LMDB. */
+/**
+ * The longest session key, in bytes of UTF-8. It is below the limits of both stores: 65,535 bytes in
+ * Cassandra, and 1,978 in LMDB.
+ */
 const MAX_KEY_BYTES = 1024;
 
 const QUERY = new ProblemException('bad_request', 'A query string is not allowed here');
@@ -17,20 +20,29 @@ const BAD_UTF8 = new ProblemException('bad_request', 'The key is not valid UTF-8
 const NUL = new ProblemException('bad_request', 'The key contains a NUL character');
 const TOO_LONG = new ProblemException('bad_request', `The key is longer than ${MAX_KEY_BYTES} bytes`);
 
-/** Checks a key that the router has decoded. Like all problems in this file, the one that it throws does not contain the key. */
+/**
+ * Throws a ProblemException if a decoded key is empty (404), too long or contains NUL (400). No problem in
+ * this file contains the key.
+ */
 export function validateKey(key: string): void {
   if (key === '') throw NO_KEY;
   if (key.includes('\0')) throw NUL;
   if (Buffer.byteLength(key) > MAX_KEY_BYTES) throw TOO_LONG;
 }
 
-/** The router takes `a?b` for the key `a`. An empty query string is accepted, as by the Go service that Kask replaces. */
+/**
+ * Throws the 400 if a request target has a query string: the router would take `a?b` for the key `a`. An
+ * empty query string is accepted, as by the Go service.
+ */
 export function assertNoQuery(target: string): void {
   if (/\?./s.test(target)) throw QUERY;
 }
 
-/** Explains why the router has found no route for the path after the base URI. */
-export function problemOfUnroutedKey(segment: string): Error {
+/**
+ * Returns the error that explains why the router has found no route. `segment` is the path after the base
+ * URI, still percent-encoded.
+ */
+export function explainUnroutedKey(segment: string): Error {
   if (segment.includes('/')) return SEVERAL_SEGMENTS;
   try {
     decodeURIComponent(segment);

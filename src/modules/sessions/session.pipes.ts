@@ -22,14 +22,16 @@ const PATCH_WITH_BODY = new ProblemException(
 );
 
 /**
- * Passes the request to one of the pipes below. One pipe parses both the headers and the body,
- * because Nest runs the pipes of different parameters concurrently: invalid headers must be refused before the body is asked for.
+ * Passes the request to one of the pipes below. One pipe parses both the headers and the body, because Nest
+ * runs the pipes of different parameters concurrently: invalid headers must be refused before the body is
+ * asked for.
  */
 export const Parsed = createParamDecorator((_: unknown, context: ExecutionContext) => context);
 
 /**
- * Parses the value and `Kask-TTL` of a POST or PUT. Rejects with a ProblemException for an invalid TTL, a precondition or an empty body
- * (400), and for a value that exceeds `max_value_bytes` (413), the write budget (429) or the buffer budget (503).
+ * Parses the value and `Kask-TTL` of a POST or PUT. Rejects with a ProblemException for an invalid TTL, a
+ * precondition or an empty body (400), and for a value that exceeds `max_value_bytes` (413) or the buffer
+ * budget (503). Rejects with an OverBudgetError above the write budget (429).
  */
 @Injectable()
 export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>> {
@@ -48,7 +50,10 @@ export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>
   }
 }
 
-/** Parses `Kask-TTL` of a PATCH. Rejects with a ProblemException for an invalid TTL or a precondition (400), and for a body (413, 415). */
+/**
+ * Parses `Kask-TTL` of a PATCH. Rejects with a ProblemException for an invalid TTL or a precondition (400),
+ * and for a body (413, 415).
+ */
 @Injectable()
 export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Renewal>> {
   constructor(private readonly bodies: RequestBodiesService) {}
@@ -64,7 +69,10 @@ export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Rene
   }
 }
 
-/** Parses `Kask-Final` of a DELETE. Rejects with a ProblemException for an invalid header or a precondition (400), or too large a body (413). */
+/**
+ * Parses `Kask-Final` of a DELETE. Rejects with a ProblemException for an invalid header or a precondition
+ * (400), or too large a body (413).
+ */
 @Injectable()
 export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Deletion>> {
   constructor(private readonly bodies: RequestBodiesService) {}
@@ -83,14 +91,17 @@ export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Del
 }
 
 /**
- * A client that sends a precondition relies on it, so its write is refused instead of executed unconditionally (RFC 9110 section
- * 13.1.1).
+ * Throws the 400 for a conditional request, which Kask does not support. A client that sends a precondition
+ * relies on it, so the write must not run unconditionally (RFC 9110 section 13.1.1).
  */
 function assertNoPreconditions(headers: IncomingHttpHeaders): void {
   if (headers['if-match'] !== undefined || headers['if-none-match'] !== undefined) throw CONDITIONAL;
 }
 
-/** Throws the 400 if the header has no valid TTL. */
+/**
+ * Returns the seconds of `Kask-TTL`, or the default TTL without that header. Throws the 400 for an invalid
+ * TTL. 0 (no expiry) is valid only if it is the default too.
+ */
 function parseTtl(headers: IncomingHttpHeaders, { default_ttl, max_ttl }: NamespaceConfig): number {
   const text = headers[TTL_HEADER];
   if (text === undefined) return default_ttl;

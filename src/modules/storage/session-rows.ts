@@ -2,7 +2,10 @@ import { EncryptedRow, ROW_PREFIX } from './encryption/encrypted-row.js';
 import { type EncryptionKeyFile, UNENCRYPTED } from './encryption/encryption-keys.service.js';
 import type { Row } from './session.store.js';
 
-/** The present or the previous place of the sessions of a namespace. */
+/**
+ * A table and a key file in which a namespace keeps sessions. During a move, a namespace has two places: the
+ * present and the previous one.
+ */
 export interface Place {
   readonly table: string;
   /** Undefined if the sessions are not encrypted. */
@@ -21,12 +24,13 @@ export interface SessionRow extends Row, Pick<Place, 'writtenFrom'> {
 }
 
 /** Returns the rows that may contain a session, in the order of the places. */
-export function listRows(session: string, places: readonly Place[]): SessionRow[] {
-  const isReserved = session.startsWith(ROW_PREFIX) && places.some(({ keyFile }) => keyFile);
+export function listRows(sessionKey: string, places: readonly Place[]): SessionRow[] {
+  // A client must not reach the encrypted row of another session by sending the key of that row.
+  const isReserved = sessionKey.startsWith(ROW_PREFIX) && places.some(({ keyFile }) => keyFile);
   const rows: SessionRow[] = [];
   for (const { table, keyFile, writtenFrom } of places) {
-    if (keyFile) rows.push(new EncryptedRow(session, { table, writtenFrom, ...keyFile.keys }));
-    else if (!isReserved) rows.push(new PlainRow(session, table, writtenFrom));
+    if (keyFile) rows.push(new EncryptedRow(sessionKey, { table, writtenFrom, ...keyFile.keys }));
+    else if (!isReserved) rows.push(new PlainRow(sessionKey, table, writtenFrom));
   }
   return rows;
 }

@@ -2,9 +2,15 @@ import { makeCounterProvider, makeHistogramProvider } from '@willsoto/nestjs-pro
 import { reloadRefusedMetric } from '../../config/reload.metrics.js';
 import type { DeleteResult, Session } from './session.store.js';
 
+/** The values of the label `operation`: the methods of SessionStore. */
 export const OPERATIONS = ['get', 'set', 'renew', 'delete'] as const;
+/**
+ * The values of the label `result`. LoadSheddingService counts `rejected`, for requests that never reach the
+ * store.
+ */
 export const RESULTS = ['ok', 'pending', 'miss', 'unavailable', 'timeout', 'too_large', 'error', 'rejected'];
 export type Operation = (typeof OPERATIONS)[number];
+/** The value with which any operation of a store resolves. */
 export type OperationResult = Session | DeleteResult | void;
 
 /** Returns the label `result` for an operation that has not failed. */

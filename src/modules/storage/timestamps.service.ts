@@ -1,13 +1,28 @@
 import { Injectable } from '@nestjs/common';
 
-/** Minimum gap between timestamps, in microseconds. Allows 19 renewals between two writes, and 50,000 writes a second. */
-const STEP = 20;
-/** A timestamp more than this many microseconds ahead comes from a wrong clock, and does not advance later timestamps. */
-const MAX_AHEAD = 2_000;
-/** Timestamps keep increasing while the system clock is set back by at most this many microseconds. */
-const MAX_ADJUSTMENT = 1_000_000;
+/**
+ * The least gap between two timestamps. A renewal adds one microsecond to the timestamp of its value, so the
+ * gap has room for 19 renewals before the next write. Timestamps run ahead of the clock only above 50,000
+ * requests a second.
+ */
+const STEP_MICROS = 20;
+/**
+ * How far `earliest` may be ahead and still advance the following timestamps. A later time comes from the
+ * wrong clock of another process, which must not spread to other sessions.
+ */
+const MAX_AHEAD_MICROS = 2_000;
+/**
+ * The largest step back of the system clock across which timestamps keep increasing. After a larger step they
+ * follow the clock, because they would otherwise win against the writes of other processes for a long time.
+ */
+const MAX_ADJUSTMENT_MICROS = 1_000_000;
 
-/** Timestamps for writes, in microseconds since the epoch. They follow the system clock, also if it jumps (ADR 0006). */
+/**
+ * Issues the timestamps by which Cassandra orders writes, in microseconds since the epoch. The system clock
+ * counts only milliseconds, so two writes could get the same time, and the earlier one could win. Each
+ * timestamp is therefore the time of the clock, or one step after the previous timestamp if that is later.
+ * Timestamps follow a large jump of the clock, because all processes have to agree on the time (ADR 0006).
+ */
 @Injectable()
 export class TimestampsService {
   private last = 0;
@@ -16,13 +31,13 @@ export class TimestampsService {
   next(earliest = 0): number {
     const now = this.now();
     const next = Math.max(now, earliest);
-    this.last = next - now > MAX_AHEAD ? now : next;
+    this.last = next - now > MAX_AHEAD_MICROS ? now : next;
     return next;
   }
 
-  /** Returns the next timestamp without using it. */
+  /** Returns the timestamp that `next()` would return, without advancing the sequence. */
   now(): number {
     const clock = Date.now() * 1000;
-    return this.last - clock > MAX_ADJUSTMENT ? clock : Math.max(this.last + STEP, clock);
+    return this.last - clock > MAX_ADJUSTMENT_MICROS ? clock : Math.max(this.last + STEP_MICROS, clock);
   }
 }

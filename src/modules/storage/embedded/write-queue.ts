@@ -13,8 +13,13 @@ interface Resolvers {
 }
 
 /**
- * Passes changes to LMDB in the order of the calls, as many in a transaction as the disk has room for. LMDB's
- * own queue would put all of them into one transaction, and concurrent logouts would not fit on a full disk.
+ * Commits the changes of the embedded store. A commit waits for the disk, so changes have to share commits.
+ * LMDB's own queue would put all of them into one transaction, and concurrent logouts would then not fit on a
+ * nearly full disk.
+ *
+ * One transaction runs at a time. It takes waiting changes until DiskSpace reports that it is full, and the
+ * rest wait for the next one (group commit). Changes always apply in the order of the calls. A change that
+ * throws fails alone. A failed commit fails all changes, including the waiting ones.
  */
 export class WriteQueue {
   private readonly waiting = new Map<Change<unknown>, Resolvers>();
@@ -22,7 +27,10 @@ export class WriteQueue {
 
   constructor(private readonly environment: Environment) {}
 
-  /** Resolves with the result of the change when it is on disk. Each call needs a function of its own. */
+  /**
+   * Resolves with the result of the change when it is on disk. The function identifies the change in the
+   * queue, so each call needs a new one.
+   */
   write<T>(change: Change<T>): Promise<T> {
     return new Promise<unknown>((resolve, reject) => {
       this.waiting.set(change, { resolve, reject });
@@ -66,7 +74,10 @@ export class WriteQueue {
   }
 }
 
-/** The error of lmdb says only that the commit failed. Its cause is a promise that rejects. */
+/**
+ * Throws the cause of a failed commit. The error of lmdb says only that the commit failed, and has the cause
+ * in a promise that rejects.
+ */
 async function rethrowCause(error: Error & { commitError?: Promise<never> }): Promise<never> {
   await error.commitError;
   throw error;
