@@ -58,7 +58,7 @@ export async function readCluster(settings: Settings): Promise<ClusterState> {
   const tables = listTables(settings).map(parseTable);
   const read = withOperatorClient(cassandra, 'reading', async ({ client, ...cluster }) => {
     const hosts = client.members().filter((host) => !local_dc || host.datacenter === local_dc);
-    const offsets = await Promise.all(hosts.map((host) => measureClockOffset(client, host)));
+    const offsets = await Promise.all(hosts.map((host) => measureNodeClock(client, host)));
     const commitLogSyncs = await Promise.all(hosts.map((host) => readCommitLogSync(client, host)));
     const schema = await readLiveSchema(client, tables);
     const systemAuth = cassandra.authentication && (await readKeyspace(client, 'system_auth'));
@@ -68,7 +68,7 @@ export async function readCluster(settings: Settings): Promise<ClusterState> {
   return withTimeout<ClusterState>(read, READ_TIMEOUT_MS, reason).catch((error: unknown) => ({ error }));
 }
 
-async function measureClockOffset(client: Client, host: Host): Promise<number | undefined> {
+async function measureNodeClock(client: Client, host: Host): Promise<number | undefined> {
   const query = async (cql: string) =>
     (await client.execute(cql, [], { host, readTimeout: NODE_TIMEOUT_MS })).first();
   let offset: number | undefined;
