@@ -73,9 +73,10 @@ export class Driver extends EventEmitter {
       return cql.includes('.columns')
         ? Promise.resolve({ rows: SCHEMA })
         : Promise.reject(new Error('not in the model'));
-    const cell = cql.startsWith('SELECT') ? undefined : { value, timestamp: timestamp as number };
-    return (host as unknown as Host).connection
-      .execute({ key, consistency: consistency!, cell }, readTimeout!)
+    const cell = cql.startsWith('SELECT') ? undefined : { value, timestamp: Number(timestamp) };
+    return this.all
+      .find(({ address }) => address === host.address)!
+      .connection.execute({ key, consistency: consistency!, cell }, readTimeout!)
       .then((found) => (cell ? WRITTEN : resultSet(cql, key, found)));
   }
 }

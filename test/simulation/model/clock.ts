@@ -3,6 +3,7 @@ import timers from 'node:timers/promises';
 import type { Random } from './random.js';
 
 const EPOCH_MS = Date.UTC(2027, 0);
+const realRandom = Math.random;
 
 /** A process of the operating system. Its timers wait while it is paused, and end with it. */
 export class Actor {
@@ -44,6 +45,8 @@ export class Clock {
   /** A binary heap, the next timer first. */
   private readonly queue: Timer[] = [];
   private orders = 0;
+  /** Set by `standStill`: the work that has to end before the next timer fires. */
+  private realWork: Promise<void> | undefined;
 
   after(delayMs: number, actor: Actor, run: () => void): Timer {
     return this.add(new Timer(actor, run), delayMs);
@@ -65,6 +68,19 @@ export class Clock {
     };
   }
 
+  /**
+   * Stops virtual time during work that needs the real event loop, as Nest does to create providers. Then
+   * calls `onDone`, still before the next timer. If the work fails, `runUntil` rejects. Call this at most
+   * once from the callback of a timer, whose actor has to use promises.
+   *
+   * The work gets the real `Math.random`. Nest draws its IDs from it in batches that outlast a simulation,
+   * so the seeded numbers would depend on earlier simulations.
+   */
+  standStill<T>(work: () => Promise<T>, onDone: (result: T) => void): void {
+    const restore = replace(Math, 'random', realRandom);
+    this.realWork = work().finally(restore).then(onDone);
+  }
+
   /** Replaces the timers, clocks and random numbers of Node.js until the condition holds. No real timer fires meanwhile. */
   async runUntil(isOver: () => boolean, random: Random): Promise<void> {
     const restore = this.replaceGlobals(random);
@@ -73,7 +89,12 @@ export class Clock {
       const afterPromises = (): void => process.nextTick(step);
       const step = (): void => {
         try {
-          while (!isOver()) if (this.fireNext()) return void Promise.resolve().then(afterPromises);
+          while (!isOver()) {
+            if (!this.fireNext()) continue;
+            (this.realWork ?? Promise.resolve()).then(afterPromises, reject);
+            this.realWork = undefined;
+            return;
+          }
           resolve();
         } catch (error) {
           reject(error instanceof Error ? error : new Error(String(error)));
