@@ -23,12 +23,15 @@ export function testbed(faults: readonly Fault[], changes?: Partial<Schedule>): 
   return { seed: 1, processes: 1, ...layout, ...users, faults, ...changes };
 }
 
-/** The clients of `test/faults` wait for 20 s. */
+/** Returns the schedule for an event of `test/faults`, whose clients wait 20 s for a response. */
 function event(...faults: Fault[]): Schedule {
   return testbed(faults, { clientTimeoutMs: 20_000 });
 }
 
-/** The events that `test/faults` runs on real nodes, under the same names. docs/change/simulation.md has both results. */
+/**
+ * The events that `test/faults` runs on real nodes, under the same names. docs/change/simulation.md has both
+ * results.
+ */
 export const CASES = {
   'one-frozen': event(eqiad('nodes frozen', [5, 15], { nodes: [1] })),
   'two-frozen': event(eqiad('nodes frozen', [5, 35], { nodes: [2, 3] })),

@@ -4,12 +4,16 @@ import { Connection } from './model/connection.js';
 import type { Cell } from './model/node.js';
 import type { ServiceOptions } from './service.js';
 
-/** With Kask's options for the driver, and the default of `connect_timeout_ms`. */
+/**
+ * The heartbeat interval that Kask sets for the driver, and its timeout: the default `connect_timeout_ms`.
+ */
 const HEARTBEAT = { idleMs: 5_000, timeoutMs: 5_000 };
+/** The rows of `system_schema.columns` for the session table. */
 const SCHEMA = [
   new Map(Object.entries({ column_name: 'key', type: 'text', kind: 'partition_key' })),
   new Map(Object.entries({ column_name: 'value', type: 'blob', kind: 'regular' })),
 ];
+/** The result set of a write. */
 const WRITTEN = { rows: [], first: () => null };
 
 interface Host {
@@ -18,10 +22,13 @@ interface Host {
   readonly connection: Connection;
 }
 
-/** By CQL text. */
+/** Caches the columns of each SELECT by its CQL text, so that the text is parsed only once. */
 const selectedColumns = new Map<string, { name: string }[]>();
 
-/** Takes the place of ClusterClient and cassandra-driver. It has only the members that the storage classes use. */
+/**
+ * Takes the place of ClusterClient and cassandra-driver. It has only the members that the storage classes
+ * use.
+ */
 export class Driver extends EventEmitter {
   readonly datacenter: string;
   readonly hosts = { values: () => this.all };
@@ -67,6 +74,10 @@ export class Driver extends EventEmitter {
     return Promise.resolve();
   }
 
+  /**
+   * Runs a statement on the node in `options.host`. Without a host, only the query for the table's columns
+   * succeeds.
+   */
   execute(cql: string, [key, value]: [string, Buffer?], options: QueryOptions): Promise<object> {
     const { host, consistency, timestamp, readTimeout } = options;
     if (!host)
@@ -77,11 +88,11 @@ export class Driver extends EventEmitter {
     return this.all
       .find(({ address }) => address === host.address)!
       .connection.execute({ key, consistency: consistency!, cell }, readTimeout!)
-      .then((found) => (cell ? WRITTEN : resultSet(cql, key, found)));
+      .then((found) => (cell ? WRITTEN : createResultSet(cql, key, found)));
   }
 }
 
-function resultSet(cql: string, key: string, cell: Cell | undefined): object {
+function createResultSet(cql: string, key: string, cell: Cell | undefined): object {
   const rows = cell?.value
     ? [{ key, value: cell.value, ttl: 1, written: { toNumber: () => cell.timestamp } }]
     : [];

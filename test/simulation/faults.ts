@@ -4,11 +4,18 @@ import { Node, type Surroundings } from './model/node.js';
 import type { Site } from './site.js';
 import type { Users } from './users.js';
 
-/** The requests a second that three nodes of the model sustain for the plain client, while no other datacenter has load. */
+/**
+ * The requests a second that three nodes of the model sustain for the plain client, while no other datacenter
+ * has load.
+ */
 export const CAPACITY = 350;
+/** The one-way delay that the fault `link slow` adds between datacenters. */
 const SLOW_LINK_MS = 400;
+/** The shortest and longest time for which a flapping node stays frozen, or running. */
 const FLAP_MS = [500, 4_000] as const;
-/** After a loss of power, the processes start this long after the nodes, and the users return this long after the processes. */
+/**
+ * The delay between the steps after a loss of power: the nodes start, the processes start, the users return.
+ */
 const POWER_UP_MS = 5_000;
 
 export interface Fault {
@@ -24,7 +31,7 @@ export interface Fault {
 }
 
 /** The parts that a fault affects. */
-export interface Target extends Surroundings {
+export interface FaultTarget extends Surroundings {
   readonly fault: Fault;
   readonly cluster: Cluster;
   readonly nodes: Node[];
@@ -33,9 +40,13 @@ export interface Target extends Surroundings {
   readonly users: Users;
 }
 
+/** Ends a fault. */
 type Repair = () => void;
 
-/** Each function starts a fault. A local fault excuses failed requests in its datacenter; the others do not. */
+/**
+ * The kinds of faults. Each function starts a fault, and returns the function that ends it. Seeds choose from
+ * this list by position, so adding or moving an entry changes their schedules.
+ */
 export const FAULTS = {
   'nodes killed': local((target) => all(target.nodes.map((node) => kill(node, target)))),
   'nodes frozen': local(freeze),
@@ -76,14 +87,15 @@ export const FAULTS = {
       network,
     }) => network.obstruct((one) => one === pod),
   ),
-} satisfies Record<string, (target: Target) => Repair>;
+} satisfies Record<string, (target: FaultTarget) => Repair>;
 
 export function describeFault({ kind, datacenter, nodes, load }: Fault): string {
   const detail = nodes?.join(', ') ?? (load && `${Math.round(load * 100)} % of the capacity`);
   return `${datacenter}: ${kind}${detail ? ` (${detail})` : ''}`;
 }
 
-function local(start: (target: Target) => Repair): (target: Target) => Repair {
+/** Marks a fault as local: while it lasts, failed requests in its datacenter break no rule. */
+function local(start: (target: FaultTarget) => Repair): (target: FaultTarget) => Repair {
   return (target) => all([target.site.markUnhealthy(), start(target)]);
 }
 
@@ -95,12 +107,12 @@ function isAmong(endpoint: Endpoint, endpoints: readonly Endpoint[]): boolean {
   return endpoints.includes(endpoint);
 }
 
-function crossesLink({ fault: { datacenter } }: Target): (one: Endpoint, other: Endpoint) => boolean {
+function crossesLink({ fault: { datacenter } }: FaultTarget): (one: Endpoint, other: Endpoint) => boolean {
   return (one, other) => one.datacenter === datacenter && other.datacenter !== datacenter;
 }
 
-/** Of two faults that kill the same node, the first repair restarts it. */
-function kill(node: Node, { cluster }: Target): Repair {
+/** Kills a node. If two faults kill the same node, the first fault to end restarts it. */
+function kill(node: Node, { cluster }: FaultTarget): Repair {
   node.kill();
   cluster.noticeChange();
   return () => {
@@ -109,18 +121,19 @@ function kill(node: Node, { cluster }: Target): Repair {
   };
 }
 
-function freeze({ nodes, clock, cluster }: Target): Repair {
+function freeze({ nodes, clock, cluster }: FaultTarget): Repair {
   const thaw = all(nodes.map(({ actor }) => clock.pause(actor)));
   cluster.noticeChange();
   return all([thaw, () => cluster.noticeChange()]);
 }
 
-function darken({ network, nodes }: Target): Repair {
+/** Blocks all traffic to and from the nodes, without closing their connections. */
+function darken({ network, nodes }: FaultTarget): Repair {
   return network.obstruct((one) => isAmong(one, nodes));
 }
 
 /** Freezes and thaws the nodes every few seconds. */
-function flap(target: Target): Repair {
+function flap(target: FaultTarget): Repair {
   const { clock, random } = target;
   const times = random.fork();
   let thaw: Repair | undefined;
@@ -132,8 +145,11 @@ function flap(target: Target): Repair {
   return () => (timer.clear(), thaw?.());
 }
 
-/** Machines without power close no connections. */
-function losePower(target: Target): Repair {
+/**
+ * Kills the nodes and processes of a datacenter, and sends its users elsewhere. The network is blocked first,
+ * because machines without power close no connections.
+ */
+function losePower(target: FaultTarget): Repair {
   const { site, nodes, clock } = target;
   const restart = all([darken(target), ...nodes.map((node) => kill(node, target))]);
   const bringUsersBack = all([sendUsersAway(target), site.markUnhealthy()]);
@@ -145,7 +161,7 @@ function losePower(target: Target): Repair {
   };
 }
 
-function sendUsersAway({ users, otherSite }: Target): Repair {
+function sendUsersAway({ users, otherSite }: FaultTarget): Repair {
   users.detours.push(otherSite);
   return () => users.detours.pop();
 }

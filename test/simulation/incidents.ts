@@ -4,15 +4,23 @@ import { prolong, record, type Series } from './recording.js';
 
 /** Times in seconds. The simulation has short phases, and `recordIncident` prolongs them. */
 const MINUTE = 60;
+/** When the incident begins. */
 const START = 4 * MINUTE;
-/** The operator sends the clients away after this time, and lets them return when the hints have arrived. */
+/** How long the operator takes to send the clients away. They return when the hints have arrived. */
 const RESPONSE = 6 * MINUTE;
-/** Both are longer than the ten minutes up to which Kask counts the backlog of an outage. */
+/**
+ * How long the outage lasts: longer than the ten minutes up to which Kask counts the backlog of an outage.
+ */
 const OUTAGE = 11 * MINUTE;
+/** How long the hints are delayed after the outage. This also exceeds those ten minutes. */
 const HINTS = 11 * MINUTE;
+/** How long the simulation continues after the last fault. */
 const RECOVERY = 5 * MINUTE;
 
-/** The same phases in the recording, in minutes. It ends after the six hours in which an alert on an objective can follow. */
+/**
+ * The lengths of the phases in the prolonged recording: before, during and after the outage. The last phase
+ * exceeds the six hours in which an alert on an objective can still fire.
+ */
 export const MINUTES = { start: 60, outage: 150, end: 12 * 60 };
 
 const LATE_HINTS = codfw('hints late', [START, OUTAGE + HINTS]);

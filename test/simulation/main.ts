@@ -7,10 +7,10 @@ import {
   describeFaults,
   describeLayout,
   describeTimeLine,
-  describeVerdict,
+  describeConclusion,
 } from './report.js';
 import { type Schedule, generateSchedule } from './schedule.js';
-import { type Counts, noCounts, type Result, simulate, wrongAnswers } from './simulation.js';
+import { type Counts, noCounts, type SimulationResult, simulate, wrongAnswers } from './simulation.js';
 
 const USAGE = `Usage: npm run simulate -- [SEEDS]
 
@@ -20,12 +20,13 @@ Runs schedules of faults for Kask and for a plain client. Exits with 1 if Kask b
   310047          the time line of one seed
   calibration     the events that also run on real nodes
   pause-then-cut  the time line of one of those events`;
+/** How many of the seeds in which Kask does worst the summary lists. */
 const LISTED_SEEDS = 5;
 
 interface Comparison {
   readonly schedule: Schedule;
-  readonly kask: Result;
-  readonly plain: Result;
+  readonly kask: SimulationResult;
+  readonly plain: SimulationResult;
 }
 
 async function compare(schedule: Schedule): Promise<Comparison> {
@@ -41,7 +42,7 @@ async function printTimeLine(schedule: Schedule): Promise<void> {
       describeLayout(schedule),
       describeTimeLine(kask),
       describeCounts(kask, plain),
-      describeVerdict(kask, plain),
+      describeConclusion(kask, plain),
     ].join('\n\n'),
   );
 }

@@ -4,13 +4,26 @@ import { Kask } from './kask.js';
 import type { Schedule } from './schedule.js';
 import { simulate, wrongAnswers } from './simulation.js';
 
+/** The load of a busy process. */
 const POD = { perSecond: [110, 0], sessions: 300 };
-/** In seconds. Before the surge, the new processes confirm their first reads. */
+/**
+ * The start and duration of the surge, in seconds. It starts after new processes have confirmed their first
+ * reads.
+ */
 const SURGE = { at: 22, lasts: 10 };
 const [START_MS, END_MS] = [SURGE.at * 1_000, (SURGE.at + SURGE.lasts) * 1_000];
 
-/** Raises the load to a multiple of the capacity. `shares` has the part of the capacity that each process has served meanwhile. */
-async function surge(times: number, { processes = 4, usualPerSecond = 100, faults = [] as Fault[] } = {}) {
+interface SurgeOptions {
+  processes?: number;
+  usualPerSecond?: number;
+  faults?: Fault[];
+}
+
+/**
+ * Raises the load to a multiple of the capacity. `shares` has the part of the capacity that each process has
+ * served meanwhile.
+ */
+async function surge(times: number, { processes = 4, usualPerSecond = 100, faults = [] }: SurgeOptions = {}) {
   const served = new Map<Kask, number>();
   class Counting extends Kask {
     override get = (key: string) => this.count(super.get(key));

@@ -5,8 +5,11 @@ import type { Cell } from './model/node.js';
 import type { Service, ServiceOptions } from './service.js';
 
 const { localQuorum, eachQuorum } = types.consistencies;
+/** How long the client waits for a node to answer a statement. */
 const TIMEOUT_MS = 12_000;
-/** gocql sends heartbeats on busy connections too, and gives up after six have timed out. */
+/**
+ * The heartbeats of gocql, which sends them on busy connections too, and gives up after six have timed out.
+ */
 const HEARTBEAT = { idleMs: 0, timeoutMs: 6 * TIMEOUT_MS };
 
 /** Acts like the Go service: round robin, remote nodes only if no local one is connected, and no retry. */
@@ -24,7 +27,10 @@ export class PlainClient implements Service {
     return (await this.execute({ key, consistency: localQuorum }))?.value;
   }
 
-  /** The Go service has no renewals. These are the statements of Kask, so that both put the same load on the nodes. */
+  /**
+   * The Go service has no renewals. These are the statements of Kask, so that both put the same load on the
+   * nodes.
+   */
   async renew(key: string): Promise<Buffer | undefined> {
     const { value, timestamp = 0 } = (await this.execute({ key, consistency: localQuorum })) ?? {};
     if (value)

@@ -4,9 +4,10 @@ import { ScrapedKask } from './scraped-kask.js';
 import type { ServiceOptions } from './service.js';
 import { simulate } from './simulation.js';
 
+/** The interval between two scrapes of a process. */
 export const SCRAPE_SECONDS = 30;
-/** `prolong` continues the trend of so many scrapes. */
-const TREND = 3;
+/** The number of scrape intervals over which `prolong` averages the growth of a series. */
+const TREND_SCRAPES = 3;
 
 /** A series with one value for each scrape. A value is missing while its process is down. */
 export interface Series {
@@ -16,7 +17,10 @@ export interface Series {
   readonly values: (number | undefined)[];
 }
 
-/** Returns what Prometheus scrapes during a schedule. A process is depooled while its users are sent elsewhere. */
+/**
+ * Returns what Prometheus scrapes during a schedule. A process is depooled while its users are sent
+ * elsewhere.
+ */
 export async function record(schedule: Schedule): Promise<Series[]> {
   const all = new Map<string, Series>();
   class Target extends ScrapedKask {
@@ -64,7 +68,8 @@ export function prolong(series: Series, { at, by }: { at: number; by: number }):
   const before = Array.from({ length: index }, (_, i) => series.values[i]);
   const last = before.at(-1);
   const grows = /_(total|count|bucket|sum)\{|^kask_pending_deletes/.test(series.name);
-  const step = grows && last ? Math.max(last - (before.at(-1 - TREND) ?? last), 0) / TREND : 0;
+  const step =
+    grows && last ? Math.max(last - (before.at(-1 - TREND_SCRAPES) ?? last), 0) / TREND_SCRAPES : 0;
   const inserted = Array.from({ length: by / SCRAPE_SECONDS }, (_, i) => last && last + (i + 1) * step);
   let gain = inserted.length * step;
   const after = series.values.slice(index).map((value) => {

@@ -1,6 +1,6 @@
 import { describeFault } from './faults.js';
 import type { Schedule } from './schedule.js';
-import { type Counts, type Result, SLOW_MS, wrongAnswers } from './simulation.js';
+import { type Counts, type SimulationResult, SLOW_MS, wrongAnswers } from './simulation.js';
 
 const ROWS: Record<keyof Counts, string> = {
   requests: 'reads and writes',
@@ -14,7 +14,9 @@ const ROWS: Record<keyof Counts, string> = {
 };
 const WHY_SLOW = `Failed requests do not count as slow. Kask's slow ones wait in a surge, or ask another datacenter: in a fallback,
 and to confirm reads after each start and outage. A run lasts until that has ended, so Kask gets more requests.`;
-/** Bad answers are summed up for this long, or until the next other line. */
+/**
+ * The longest period whose equal bad answers share a line of the time line. Any other event ends it early.
+ */
 const SUMMED_MS = 5_000;
 const BAD_ANSWER = /^\w+: (failed|absent|outdated|alive|undone)$/;
 
@@ -29,8 +31,8 @@ export function describeCounts(kask: Counts, plain: Counts): string {
   );
 }
 
-export function describeVerdict(kask: Result, plain: Result): string {
-  const bad = (result: Result) => result.failed + wrongAnswers(result);
+export function describeConclusion(kask: SimulationResult, plain: SimulationResult): string {
+  const bad = (result: SimulationResult) => result.failed + wrongAnswers(result);
   const rules =
     kask.violations.length > 0 ? `has broken a rule: ${kask.violations.join('; ')}` : 'has kept all rules';
   return `Kask ${rules}. Failed or wrong answers: ${bad(kask)}, against ${bad(plain)} of the plain client.`;
@@ -50,7 +52,7 @@ export function describeLayout(schedule: Schedule): string {
   );
 }
 
-export function describeTimeLine({ timeLine }: Result): string {
+export function describeTimeLine({ timeLine }: SimulationResult): string {
   const lines: { at: number; text: string; count?: number }[] = [];
   for (const { at, text } of timeLine.toSorted((a, b) => a.at - b.at)) {
     const recent = lines.slice(lines.findLastIndex((line) => !line.count) + 1);

@@ -6,19 +6,24 @@ import { Random } from './model/random.js';
 export interface Schedule extends Layout {
   /** Decides the requests and everything else that is random. */
   readonly seed: number;
-  /** In each datacenter. */
+  /** The number of processes of the service in each datacenter. */
   readonly processes: number;
+  /** The number of sessions that the users of each datacenter have at the start. */
   readonly sessions: number;
-  /** In the order of `datacenters`. */
+  /** The requests a second in each datacenter, in the order of `datacenters`. */
   readonly perSecond: readonly number[];
   readonly clientTimeoutMs: number;
   readonly faults: readonly Fault[];
 }
 
+/** How long MediaWiki waits for a response. */
 export const MEDIAWIKI_TIMEOUT_MS = 3_000;
 const KINDS = Object.keys(FAULTS) as Fault['kind'][];
-/** Pauses, outages that end before or after the failure detector has noticed them, and outages of minutes. */
-const SECONDS = [
+/**
+ * The ranges for the duration of a fault: pauses, and outages that end before or after the failure detector
+ * notices them. A range that is listed more often is chosen more often.
+ */
+const DURATIONS_SECONDS = [
   [1, 4],
   [1, 4],
   [4, 20],
@@ -28,11 +33,15 @@ const SECONDS = [
   [20, 60],
   [20, 60],
 ] as const;
-const LONG = { share: 0.02, seconds: [180, 720] } as const;
-/** Surges have most of the requests, so they are short. */
+/** The share of faults that last for minutes, and the range of their duration. */
+const LONG_FAULTS = { share: 0.02, seconds: [180, 720] } as const;
+/** The longest surge. Surges are short because they cause most of the requests, and so of the CPU time. */
 const MAX_SURGE_SECONDS = 12;
 
-/** Returns up to three faults. Each begins during the previous one, or soon after its end. */
+/**
+ * Returns the schedule of a seed, with up to three faults. Each fault begins during the previous one, or soon
+ * after its end.
+ */
 export function generateSchedule(seed: number): Schedule {
   const random = new Random(seed);
   const datacenters = ['eqiad', 'codfw', 'drmrs'].slice(0, random.pick([2, 2, 2, 3]));
@@ -61,7 +70,7 @@ export function generateSchedule(seed: number): Schedule {
 
 function randomFault(random: Random, nodesPerDatacenter: number): Omit<Fault, 'datacenter' | 'at'> {
   const kind = random.pick(KINDS);
-  const [min, max] = random.next() < LONG.share ? LONG.seconds : random.pick(SECONDS);
+  const [min, max] = random.next() < LONG_FAULTS.share ? LONG_FAULTS.seconds : random.pick(DURATIONS_SECONDS);
   const lasts = Math.round(random.between(min, max));
   if (kind === 'surge')
     return { kind, lasts: Math.min(lasts, MAX_SURGE_SECONDS), load: random.pick([0.5, 0.8, 1.5, 3, 10]) };

@@ -54,6 +54,7 @@ export class ScrapedKask extends Kask {
     return this.count('DELETE', super.delete(key, isFinal), (isEverywhere) => (isEverywhere ? 204 : 202));
   }
 
+  /** Records a request in the HTTP metrics, with the status 499 if MediaWiki would have given up on it. */
   private async count<T>(method: string, request: Promise<T>, toStatus: (result: T) => number): Promise<T> {
     const start = performance.now();
     const requests = this.application.get(RequestMetrics);

@@ -13,7 +13,9 @@ export interface Service {
   /** Resolves with whether all datacenters have acknowledged the delete. */
   delete(key: string, isFinal: boolean): Promise<boolean>;
   shutDown(): Promise<void>;
-  /** Describes how the process differs from one on a quiet day. */
+  /**
+   * Describes what has not returned to normal, such as "has pending deletes"; `undefined` if everything has.
+   */
   abnormality(): string | undefined;
 }
 

@@ -4,7 +4,7 @@ import { Kask } from './kask.js';
 import { PlainClient } from './plain-client.js';
 import { describeTimeLine } from './report.js';
 import { type Schedule, generateSchedule } from './schedule.js';
-import { type Result, simulate, wrongAnswers } from './simulation.js';
+import { type SimulationResult, simulate, wrongAnswers } from './simulation.js';
 
 const [ONE, TWO] = [{ nodes: [1] }, { nodes: [1, 2] }];
 const IDLE = { perSecond: [0, 0] };
@@ -15,7 +15,7 @@ function light(faults: readonly Fault[], changes?: Partial<Schedule>): Schedule 
 }
 
 /** Throws with the time line if Kask breaks a rule. */
-async function run(schedule: Schedule): Promise<Result & { wrong: number; fallbacks: number }> {
+async function run(schedule: Schedule): Promise<SimulationResult & { wrong: number; fallbacks: number }> {
   const result = await simulate(schedule, Kask);
   if (result.violations.length > 0) throw new Error(describeTimeLine(result));
   const fallbacks = result.timeLine.filter(({ text }) => /^eqiad.*using a remote/.test(text)).length;

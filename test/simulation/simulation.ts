@@ -7,21 +7,30 @@ import { Random } from './model/random.js';
 import type { Schedule } from './schedule.js';
 import type { ServiceClass } from './service.js';
 import { Site } from './site.js';
-import { type Answer, type Outcome, Users } from './users.js';
+import { type Answer, type Verdict, Users } from './users.js';
 
-/** The processes start in this time. */
+/** When the users send their first requests. The processes need the time before to start and become ready. */
 const FIRST_REQUEST_MS = 3_000;
-/** A request is slow if it takes as long as a round trip to another datacenter. */
+/** The latency from which a request counts as slow: one round trip to another datacenter. */
 export const SLOW_MS = 30;
-/** Once the local nodes have been healthy for this long, no read or write may fail. */
+/**
+ * How long the service may take to recover after its local nodes and processes are healthy again. A read or
+ * write that fails later breaks rule 1 of docs/change/simulation.md.
+ */
 const GRACE_MS = 5_000;
-/** After the last fault, the load goes on for at least `min`, and until all hints have arrived and all processes are normal. */
+/**
+ * How long the load continues after the last fault. Between these bounds, the run ends as soon as all hints
+ * have arrived and all processes are back to normal.
+ */
 const AFTERMATH_MS = { min: 20_000, max: 3_600_000 };
 
-/** Logouts count only in `failedLogouts`, because the plain client cannot log out while any datacenter is down. */
-export type Counts = Record<Exclude<Outcome, 'ok'> | 'requests' | 'slow' | 'failedLogouts', number>;
+/**
+ * The numbers of reads and writes, by verdict. Logouts count only in `failedLogouts`, because the plain
+ * client cannot log out while any datacenter is down.
+ */
+export type Counts = Record<Exclude<Verdict, 'ok'> | 'requests' | 'slow' | 'failedLogouts', number>;
 
-export interface Result extends Counts {
+export interface SimulationResult extends Counts {
   /** The rules that the service has broken. */
   readonly violations: string[];
   /** Faults, log lines and bad answers. `at` is in milliseconds. */
@@ -36,13 +45,21 @@ export function wrongAnswers({ absent, outdated, alive, undone }: Counts): numbe
   return absent + outdated + alive + undone;
 }
 
-/** Runs a schedule under virtual time. The same schedule always gives the same result. Only one can run at a time. */
-export function simulate(schedule: Schedule, Service: ServiceClass): Promise<Result> {
+/**
+ * Runs a schedule under virtual time. The same schedule always gives the same result. Only one can run at a
+ * time.
+ */
+export function simulate(schedule: Schedule, Service: ServiceClass): Promise<SimulationResult> {
   return new Simulation(schedule, Service).run();
 }
 
+/**
+ * One run of a schedule. It builds the model, starts and ends the faults, and checks the three rules of
+ * docs/change/simulation.md. The model, the users and each fault have their own random numbers, so a change
+ * in the service does not change the times of requests or faults.
+ */
 class Simulation {
-  private readonly result: Result = { ...noCounts(), violations: [], timeLine: [] };
+  private readonly result: SimulationResult = { ...noCounts(), violations: [], timeLine: [] };
   private readonly clock = new Clock();
   private readonly random: Random;
   private readonly surroundings: Surroundings & { cluster: Cluster };
@@ -75,7 +92,7 @@ class Simulation {
     );
   }
 
-  async run(): Promise<Result> {
+  async run(): Promise<SimulationResult> {
     const { clock, schedule } = this;
     clock.after(FIRST_REQUEST_MS, clock.world, () => this.users.forEach((users) => users.start()));
     for (const fault of schedule.faults) this.plan(fault);
@@ -111,21 +128,21 @@ class Simulation {
     });
   }
 
-  private record({ operation, outcome, site, sentAt }: Answer): void {
+  private record({ operation, verdict, site, sentAt }: Answer): void {
     const { result } = this;
-    if (operation === 'logout') return void (result.failedLogouts += Number(outcome === 'failed'));
+    if (operation === 'logout') return void (result.failedLogouts += Number(verdict === 'failed'));
     result.requests++;
-    if (outcome !== 'failed' && this.clock.now - sentAt >= SLOW_MS) result.slow++;
-    if (outcome === 'ok') return;
-    result[outcome]++;
-    result.timeLine.push({ at: sentAt, text: `${site.datacenter}: ${outcome}` });
-    if (outcome === 'undone') this.violate('a final logout that got 204 was undone');
-    if (outcome === 'failed' && site.isHealthySince(sentAt - GRACE_MS))
+    if (verdict !== 'failed' && this.clock.now - sentAt >= SLOW_MS) result.slow++;
+    if (verdict === 'ok') return;
+    result[verdict]++;
+    result.timeLine.push({ at: sentAt, text: `${site.datacenter}: ${verdict}` });
+    if (verdict === 'undone') this.violate('a final logout that got 204 was undone');
+    if (verdict === 'failed' && site.isHealthySince(sentAt - GRACE_MS))
       this.violate(`a request failed in ${site.datacenter}, although its nodes and processes were healthy`);
   }
 
   private endIfNormal(deadline: number): void {
-    // A process without users waits for its first reads.
+    // Sites without users are left out: a new process returns to normal only after it has confirmed reads.
     const abnormal = this.sites
       .filter((_, i) => this.schedule.perSecond[i]! > 0)
       .flatMap(({ pods }) => pods)

@@ -2,11 +2,12 @@ import { Actor } from './model/clock.js';
 import type { Endpoint } from './model/network.js';
 import type { Service, ServiceClass, ServiceOptions } from './service.js';
 
-/** `shutdown_delay_ms`: requests that have begun end in this time. */
+/** How long a replaced process keeps running to finish its requests: the default of `shutdown_delay_ms`. */
 const DRAIN_MS = 5_000;
+/** How often a deployment checks whether the new process is ready. */
 const ROLLOUT_CHECK_MS = 1_000;
 
-/** A process of the service, and the place in which it runs. */
+/** A process of the service. `service` is missing until the process has started. */
 export interface Pod extends Endpoint {
   service?: Service;
 }
@@ -18,7 +19,7 @@ export interface SiteOptions extends Omit<ServiceOptions, 'endpoint'> {
 
 /** The processes of the service in one datacenter, behind a load balancer that follows their readiness. */
 export class Site {
-  /** Without those that are draining. */
+  /** The processes behind the load balancer. A process that is draining is no longer among them. */
   pods: Pod[] = [];
   /** When the last fault ended that has affected the nodes or processes of this datacenter. */
   private healedAt = -Infinity;
@@ -49,6 +50,7 @@ export class Site {
     };
   }
 
+  /** Returns whether the datacenter has had no local fault and no overloaded node since a virtual time. */
   isHealthySince(time: number): boolean {
     const nodes = this.options.cluster.nodesIn(this.datacenter);
     return (

@@ -3,16 +3,29 @@ import type { Surroundings } from './model/node.js';
 import type { Service } from './service.js';
 import type { Site } from './site.js';
 
+/** How many of the most recently ended sessions the users still ask for. */
 const RECENT_LOGOUTS = 60;
-/** Timestamps do not order writes that arrive closer together. */
+/**
+ * The shortest interval between two writes of a session. Timestamps do not order writes that arrive closer
+ * together, so the users could not know which value to expect.
+ */
 const CLOCK_RESOLUTION_MS = 3;
 
-/** `failed` includes a client's timeout. `alive` is a session after its logout, and `undone` one after a final logout with 204. */
-export type Outcome = 'ok' | 'failed' | 'absent' | 'outdated' | 'alive' | 'undone';
+/**
+ * The judgement of one answer:
+ *
+ * - `ok`: the answer is right.
+ * - `failed`: an error, or no answer before the client's timeout.
+ * - `absent`: a session that should exist was not found.
+ * - `outdated`: the value is older than the last acknowledged write.
+ * - `alive`: a session was found after its logout.
+ * - `undone`: a session was found after a final logout that got 204.
+ */
+export type Verdict = 'ok' | 'failed' | 'absent' | 'outdated' | 'alive' | 'undone';
 
 export interface Answer {
   readonly operation: 'read' | 'write' | 'logout';
-  readonly outcome: Outcome;
+  readonly verdict: Verdict;
   readonly site: Site;
   readonly sentAt: number;
 }
@@ -28,17 +41,25 @@ export interface UsersOptions extends Surroundings {
 
 interface Session {
   readonly key: string;
-  /** Values are numbers that increase with each write. This is the last one that was acknowledged. */
+  /** The last acknowledged value, or 0 if there is none. Values are numbers that increase with each write. */
   version: number;
-  /** Whether a write is on its way to a process. Once it has arrived, a further write or logout may overlap it, and has to win. */
+  /**
+   * Whether a write is on its way to a process. Once it has arrived, a further write or logout may overlap
+   * it, and has to win.
+   */
   isBusy: boolean;
+  /** How far the logout has come. While it is only `sent`, a read may find the session or not. */
   logout?: 'sent' | 'acknowledged' | 'final';
 }
 
-/** The clients of one datacenter. Each answer is checked against what was acknowledged before its request began. */
+/**
+ * The clients of one datacenter. Each answer is checked against what was acknowledged before its request
+ * began.
+ */
 export class Users {
-  /** Set by faults: the sites to which the users were sent, the present one last, and additional requests a second. */
+  /** The sites to which faults have sent these users. The last site gets the requests. */
   readonly detours: Site[] = [];
+  /** The additional requests a second during a surge. */
   surgePerSecond = 0;
   private readonly sessions: Session[] = [];
   private readonly loggedOut: Session[] = [];
@@ -51,7 +72,7 @@ export class Users {
     while (this.sessions.length < options.sessions) {
       const session = { ...this.newSession(), version: this.counter };
       const cell = { value: encode(session.version), timestamp: 0 };
-      for (const node of options.cluster.replicasOf(session.key).flat()) node.store(session.key, cell);
+      for (const node of options.cluster.findReplicas(session.key).flat()) node.store(session.key, cell);
       this.sessions.push(session);
     }
   }
@@ -66,7 +87,10 @@ export class Users {
     });
   }
 
-  /** The mix of `test/faults/load.ts`. Every request draws the same two numbers, so that all services get the same requests. */
+  /**
+   * Sends one request from the same mix as `test/faults/load.ts`. Each call draws exactly two random numbers,
+   * so that all services get the same requests.
+   */
   private sendNext(): void {
     const { random, sites } = this.options;
     const [kind, which] = [random.next(), random.next()];
@@ -102,9 +126,9 @@ export class Users {
     if (session.isBusy) return this.read(session, 'get');
     session.isBusy = true;
     let hasArrived = false;
-    const onEnd = (outcome: Outcome): void => {
+    const onEnd = (verdict: Verdict): void => {
       if (!hasArrived) session.isBusy = false;
-      if (outcome === 'ok') session.version = Math.max(session.version, version);
+      if (verdict === 'ok') session.version = Math.max(session.version, version);
     };
     this.send({ operation: 'write', onEnd }, (service) => {
       const { clock } = this.options;
@@ -114,7 +138,7 @@ export class Users {
     });
   }
 
-  /** Every second logout is final. */
+  /** Deletes a session. Every second logout is final. */
   private logOut(session: Session): void {
     const isFinal = this.loggedOut.push(session) % 2 === 0;
     this.sessions.splice(this.sessions.indexOf(session), 1);
@@ -128,7 +152,10 @@ export class Users {
     });
   }
 
-  /** After a final logout with 204, a slow page writes the session again, and any datacenter is asked for it. */
+  /**
+   * Tries to undo a final logout that got 204: writes the session again, as a slow page would, or reads it at
+   * the given site.
+   */
   private useOldCookie(session: Session, site: Site): void {
     if (session.logout !== 'final') return this.read(session, 'get');
     if (this.counter % 3 === 0) this.write(session);
@@ -136,18 +163,18 @@ export class Users {
   }
 
   private send(
-    request: { operation: Answer['operation']; site?: Site; onEnd?: (outcome: Outcome) => void },
-    call: (service: Service) => Promise<Outcome>,
+    request: { operation: Answer['operation']; site?: Site; onEnd?: (verdict: Verdict) => void },
+    call: (service: Service) => Promise<Verdict>,
   ): void {
     const { clock, clientTimeoutMs, onAnswer } = this.options;
     const { operation, site = this.detours.at(-1) ?? this.home, onEnd } = request;
     const sentAt = clock.now;
     if (this.surgePerSecond > 0) site.markUnhealthy()();
-    const end = (outcome: Outcome): void => {
+    const end = (verdict: Verdict): void => {
       if (!timeout.run) return;
       timeout.clear();
-      onEnd?.(outcome);
-      onAnswer({ operation, outcome, site, sentAt });
+      onEnd?.(verdict);
+      onAnswer({ operation, verdict, site, sentAt });
     };
     const timeout = clock.after(clientTimeoutMs, clock.world, () => end('failed'));
     const { actor, service } = site.nextPod() ?? {};

@@ -2,24 +2,38 @@ import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers/promises';
 import type { Random } from './random.js';
 
+/**
+ * The value of `Date.now()` at virtual time 0. The date is arbitrary, but fixed so that runs repeat exactly.
+ */
 const EPOCH_MS = Date.UTC(2027, 0);
 const realRandom = Math.random;
 
-/** A process of the operating system. Its timers wait while it is paused, and end with it. */
+/** A simulated operating system process. Its timers wait while it is paused, and never fire after it ends. */
 export class Actor {
   isAlive = true;
+  /** The number of pauses in effect. Faults can overlap, so there can be several. */
   pauses = 0;
+  /** The timers that became due during a pause. */
   overdue: Timer[] = [];
 
-  /** `usesPromises` is false for the model's own actors, which saves the wait for promise callbacks after each timer. */
+  /**
+   * `usesPromises` is false for the model's own actors, which saves the wait for promise callbacks after each
+   * timer.
+   */
   constructor(readonly usesPromises = false) {}
 }
 
+/** A scheduled callback. It also stands in for the object that `setTimeout` returns. */
 export class Timer {
+  /** The virtual time at which the timer is due. */
   at = 0;
+  /** A sequence number. Timers that are due at the same time fire in the order in which they were set. */
   order = 0;
   intervalMs: number | undefined = undefined;
-  /** Node.js runs overdue timers before it reads its sockets. */
+  /**
+   * Whether the timer delivers a network message. After a pause, messages come last, because Node.js runs
+   * overdue timers before it reads its sockets.
+   */
   isMessage = false;
 
   constructor(
@@ -36,10 +50,17 @@ export class Timer {
   }
 }
 
-/** Virtual time, in milliseconds. It jumps from one timer to the next. */
+/**
+ * Virtual time, in milliseconds, for a discrete-event simulation. Faults last minutes, which is too long to
+ * wait for, so the clock jumps from one timer to the next. Code takes no virtual time to run.
+ *
+ * Each timer belongs to an actor. A timer that Kask's code sets belongs to the actor whose callback is
+ * running. The promise callbacks that a timer causes all run before the next timer fires, so the order of
+ * events never depends on the speed of the machine.
+ */
 export class Clock {
   now = 0;
-  /** Owns the faults and everything else that cannot fail. */
+  /** The actor that is never paused or killed. It runs the faults, the users and the delivery of hints. */
   readonly world = new Actor();
   private running = this.world;
   /** A binary heap, the next timer first. */
@@ -58,7 +79,7 @@ export class Clock {
     return timer;
   }
 
-  /** Returns a function that ends the pause. */
+  /** Suspends the timers of an actor, as SIGSTOP does. Returns a function that ends the pause. */
   pause(actor: Actor): () => void {
     actor.pauses++;
     return () => {
@@ -81,7 +102,10 @@ export class Clock {
     this.realWork = work().finally(restore).then(onDone);
   }
 
-  /** Replaces the timers, clocks and random numbers of Node.js until the condition holds. No real timer fires meanwhile. */
+  /**
+   * Fires timers until `isOver` returns true. Meanwhile, the global timers, clocks and `Math.random` are
+   * replaced, so only one clock can run at a time. Rejects if the callback of a timer throws.
+   */
   async runUntil(isOver: () => boolean, random: Random): Promise<void> {
     const restore = this.replaceGlobals(random);
     await new Promise<void>((resolve, reject) => {
@@ -104,7 +128,7 @@ export class Clock {
     }).finally(restore);
   }
 
-  /** Returns whether promise callbacks may be waiting. */
+  /** Advances to the next timer and fires it. Returns whether promise callbacks may be waiting. */
   private fireNext(): boolean {
     const timer = this.removeFirst();
     const { actor, run } = timer;
@@ -175,6 +199,7 @@ function isBefore(a: Timer, b: Timer): boolean {
   return a.at < b.at || (a.at === b.at && a.order < b.order);
 }
 
+/** Replaces a property, and returns a function that restores it. */
 function replace(target: object, name: string, value: unknown): () => void {
   const original = Object.getOwnPropertyDescriptor(target, name)!;
   Object.defineProperty(target, name, { value, configurable: true, writable: true });

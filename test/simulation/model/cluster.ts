@@ -3,20 +3,26 @@ import { type Cell, isNewer, Node, type Surroundings } from './node.js';
 
 const { one, eachQuorum } = types.consistencies;
 const { unavailableException, readTimeout, writeTimeout } = types.responseErrorCodes;
+/** The replication factor in each datacenter. */
 const REPLICAS = 3;
+/** The majority of the replicas in one datacenter. */
 const QUORUM = 2;
-/** The defaults of Cassandra, and the `speculative_retry` that we recommend. */
+/** How long a coordinator waits for replicas: Cassandra's default read and write request timeouts. */
 const TIMEOUT_MS = { read: 5_000, write: 2_000 };
+/**
+ * How long a read waits before the coordinator also asks the third replica. This is the upper bound of the
+ * `speculative_retry` that Kask recommends, MIN(99p,50ms).
+ */
 const SPECULATIVE_RETRY_MS = 50;
 
 export interface Layout {
   readonly datacenters: readonly string[];
   readonly nodesPerDatacenter: number;
-  /** From each node to each other one. */
+  /** How many hints a node delivers to each other node in a second. */
   readonly hintsPerSecond: number;
 }
 
-/** Writes the cell, or reads if there is none. */
+/** A statement: a write of `cell`, or a read if `cell` is missing. */
 export interface Query {
   readonly key: string;
   readonly consistency: types.consistencies;
@@ -29,21 +35,35 @@ export interface Reply {
   readonly cell?: Cell;
 }
 
+/** The state of a statement while its coordinator waits for replicas. */
 interface Coordination extends Query {
   readonly coordinator: Node;
   /** By datacenter, the replicas that the coordinator considers alive. */
   readonly alive: Node[][];
-  /** The part of `alive` that counts for the consistency level. */
+  /**
+   * The groups of live replicas that count for the consistency level. Each group has to give enough answers.
+   */
   readonly awaited: Node[][];
+  /** The virtual time at which the statement times out. */
   readonly expiresAt: number;
-  /** Only the first call counts. */
+  /** Answers the client, and frees the coordinator's thread. Calls after the first are ignored. */
   readonly reply: (reply: Reply) => void;
 }
 
-/** Cassandra with three replicas in each datacenter. docs/change/simulation.md compares it with real nodes. */
+/**
+ * A model of how Cassandra coordinates statements, with three replicas in each datacenter. It shows when a
+ * fault makes a statement fail, wait, or return an old value.
+ *
+ * A coordinator answers Unavailable if its failure detector reports too few live replicas. Otherwise it asks
+ * replicas, and waits until the consistency level is met or the statement times out. A write that times out
+ * is not rolled back. A replica that misses a write gets it later, from a hint or from a read repair.
+ *
+ * Source: the chapter "Dynamo" of Cassandra's documentation. docs/change/simulation.md compares the model
+ * with real nodes.
+ */
 export class Cluster {
   readonly nodes: Node[];
-  /** By datacenter and range of tokens. */
+  /** The replicas of each token range, indexed by datacenter and then by range. */
   private readonly replicas: Node[][][];
 
   constructor(
@@ -69,18 +89,19 @@ export class Cluster {
     return this.nodes.filter((node) => node.datacenter === datacenter);
   }
 
-  /** By datacenter. */
-  replicasOf(key: string): Node[][] {
+  /** Returns the replicas of a key, as one list for each datacenter. */
+  findReplicas(key: string): Node[][] {
     let token = 0;
     for (let i = 0; i < key.length; i++) token = (token * 31 + key.charCodeAt(i)) % 65_521;
     return this.replicas.map((ranges) => ranges[token % ranges.length]!);
   }
 
-  /** Has to be called after a node was stopped, started, paused or resumed. */
+  /** Updates all failure detectors. Call this after a node is stopped, started, paused or resumed. */
   noticeChange(): void {
     for (const node of this.nodes) for (const other of this.nodes) if (other !== node) node.watch(other);
   }
 
+  /** Coordinates a statement. Calls `send` once with the reply, unless the coordinator is killed first. */
   execute(coordinator: Node, query: Query, send: (reply: Reply) => void): void {
     coordinator.inThread(() => {
       const { clock } = this.surroundings;
@@ -95,9 +116,11 @@ export class Cluster {
         coordinator.releaseThread();
         send(result);
       };
-      const alive = this.replicasOf(key).map((replicas) => replicas.filter((node) => coordinator.sees(node)));
-      const awaited = this.awaited(alive, query, coordinator);
-      if (awaited.some((replicas) => replicas.length < needed(query)))
+      const alive = this.findReplicas(key).map((replicas) =>
+        replicas.filter((node) => coordinator.considersAlive(node)),
+      );
+      const awaited = this.selectAwaited(alive, query, coordinator);
+      if (awaited.some((replicas) => replicas.length < requiredAnswers(query)))
         return reply({ error: unavailableException });
       const coordination = {
         key,
@@ -114,23 +137,26 @@ export class Cluster {
     });
   }
 
-  private awaited(alive: Node[][], { consistency }: Query, { datacenter }: Node): Node[][] {
+  private selectAwaited(alive: Node[][], { consistency }: Query, { datacenter }: Node): Node[][] {
     if (consistency === eachQuorum) return alive;
     return [consistency === one ? alive.flat() : alive[this.layout.datacenters.indexOf(datacenter)]!];
   }
 
-  /** In each other datacenter, one random replica forwards the write. A replica that does not acknowledge it gets a hint. */
+  /**
+   * Sends a write to all live replicas. In each remote datacenter, one random replica forwards it. The
+   * coordinator stores a hint for each replica that has not acknowledged the write by the timeout.
+   */
   private write(coordination: Coordination, cell: Cell): void {
     const { clock, network, random } = this.surroundings;
     const { coordinator, key, alive, awaited, reply } = coordination;
     const done: Node[] = [];
     const hints = clock.after(TIMEOUT_MS.write, coordinator.actor, () => {
-      for (const node of this.replicasOf(key).flat())
+      for (const node of this.findReplicas(key).flat())
         if (!done.includes(node)) coordinator.addHint(node, key, cell);
     });
     const acknowledge = (replica: Node): void => {
       if (done.push(replica) === alive.length * REPLICAS) hints.clear();
-      if (awaited.every((group) => countOf(group, done) >= needed(coordination))) reply({});
+      if (awaited.every((group) => countAmong(group, done) >= requiredAnswers(coordination))) reply({});
     };
     const writeAll = (from: Node, replicas: Node[]): void => {
       for (const replica of replicas)
@@ -148,7 +174,10 @@ export class Cluster {
     }
   }
 
-  /** Asks a quorum, and the third replica after a delay. Cassandra does not replace a slow replica at EACH_QUORUM. */
+  /**
+   * Asks a quorum, and the third replica after a delay. Cassandra does not replace a slow replica at
+   * EACH_QUORUM.
+   */
   private read(coordination: Coordination): void {
     const { clock, random } = this.surroundings;
     const { coordinator, key, consistency, awaited } = coordination;
@@ -179,7 +208,9 @@ export class Cluster {
         : undefined;
   }
 
-  /** Answers with the latest cell, after all replicas that were read have it. */
+  /**
+   * Blocking read repair: writes the newest cell to the replicas that answered without it, and then replies.
+   */
   private repair(coordination: Coordination, answers: Map<Node, Cell | undefined>): void {
     const { coordinator: from, key, reply } = coordination;
     let cell: Cell | undefined;
@@ -194,7 +225,7 @@ export class Cluster {
     if (repairs === 0) reply({ cell });
   }
 
-  /** Lets a replica run a task, and answer the coordinator. */
+  /** Sends a task to a replica. Calls `onAnswer` when the replica's answer reaches the coordinator. */
   private ask(
     { coordinator, expiresAt }: Coordination,
     { from, replica, task, onAnswer }: { from: Node; replica: Node; task: () => void; onAnswer: () => void },
@@ -211,11 +242,12 @@ export class Cluster {
   }
 }
 
-function needed({ consistency }: Query): number {
+/** Returns how many replicas of each awaited group have to answer. */
+function requiredAnswers({ consistency }: Query): number {
   return consistency === one ? 1 : QUORUM;
 }
 
-function countOf(nodes: readonly Node[], among: readonly Node[]): number {
+function countAmong(nodes: readonly Node[], among: readonly Node[]): number {
   let count = 0;
   for (const node of nodes) if (among.includes(node)) count++;
   return count;

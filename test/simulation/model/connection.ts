@@ -6,8 +6,12 @@ import type { Cell, Node, Surroundings } from './node.js';
 
 export interface ConnectionOptions extends Surroundings {
   readonly cluster: Cluster;
-  /** The driver sends a heartbeat after `idleMs` without a request, and closes the connection if no answer comes in `timeoutMs`. */
+  /**
+   * The driver sends a heartbeat after `idleMs` without a request, and closes the connection if no answer
+   * comes in `timeoutMs`.
+   */
   readonly heartbeat: { readonly idleMs: number; readonly timeoutMs: number };
+  /** Called after the connection closes or reopens. */
   readonly onChange?: (connection: Connection) => void;
 }
 
@@ -16,12 +20,18 @@ interface Request {
   readonly reject: (error: Error) => void;
 }
 
-/** The connection of a driver to a node. It opens again by itself. */
+/**
+ * A driver's connection to one node. If the node is killed, the connection closes as soon as the network
+ * delivers the reset. If the node is frozen or unreachable, the connection stays open until a heartbeat times
+ * out. It reopens within a second after the node answers again.
+ */
 export class Connection {
-  /** The process of the node at the other end. */
+  /** The node's process that accepted the connection; `undefined` while the connection is closed. */
   private peer: Actor | undefined;
   private readonly requests = new Set<Request>();
+  /** When the last request or successful heartbeat was sent. */
   private sentAt = -Infinity;
+  /** When the unanswered heartbeat was sent; Infinity if there is none. */
   private heartbeatAt = Infinity;
 
   /** Returns a connection to each node. */
@@ -43,7 +53,10 @@ export class Connection {
     return this.peer !== undefined;
   }
 
-  /** Rejects with the errors of cassandra-driver. */
+  /**
+   * Sends a statement, and resolves with the cell that a read finds. Rejects as cassandra-driver does: with a
+   * ResponseError, an OperationTimedOutError (up to a second after `timeoutMs`), or a socket error.
+   */
   execute(query: Query, timeoutMs: number): Promise<Cell | undefined> {
     const { client, node, requests } = this;
     const { clock, network, cluster } = this.options;
@@ -64,6 +77,7 @@ export class Connection {
     });
   }
 
+  /** Runs once a second: times out requests, simulates the heartbeat, and reconnects. */
   private check(): void {
     const { clock, heartbeat, onChange } = this.options;
     for (const request of this.requests)

@@ -1,6 +1,6 @@
 import type { Actor, Clock } from './clock.js';
 
-/** Each way, in milliseconds. */
+/** The one-way latency within a datacenter, and between two datacenters. */
 const LATENCY_MS = { local: 0.2, remote: 15 };
 
 /** A Cassandra node, or a process of the service. */
@@ -10,7 +10,9 @@ export interface Endpoint {
   readonly actor: Actor;
 }
 
-/** Delays the messages between some pairs of endpoints, in both directions. A delay of Infinity blocks them. */
+/**
+ * Delays the messages between some pairs of endpoints, in both directions. A delay of Infinity blocks them.
+ */
 interface Obstacle {
   affects(one: Endpoint, other: Endpoint): boolean;
   delayMs: number;
@@ -21,11 +23,12 @@ export class Network {
   /** Called after a path was blocked or opened. */
   onChange = (): void => undefined;
   private obstacles: Obstacle[] = [];
+  /** The messages that wait for a blocked path to open. */
   private held: { from: Endpoint; to: Endpoint; receiver: Actor; receive: () => void }[] = [];
 
   constructor(private readonly clock: Clock) {}
 
-  /** The message is lost if the receiver ends before it arrives. */
+  /** Calls `receive` when the message arrives. The message is lost if the receiving process ends first. */
   send(from: Endpoint, to: Endpoint, receive: () => void): void {
     const latencyMs = this.latencyMs(from, to);
     if (latencyMs === Infinity) this.held.push({ from, to, receiver: to.actor, receive });
@@ -36,7 +39,7 @@ export class Network {
     return this.latencyMs(from, to) < Infinity;
   }
 
-  /** Returns a function that removes the obstacle. */
+  /** Delays the matching paths, or by default blocks them. Returns a function that removes the obstacle. */
   obstruct(affects: Obstacle['affects'], delayMs = Infinity): () => void {
     const obstacle = { affects, delayMs };
     this.obstacles.push(obstacle);

@@ -2,24 +2,32 @@ import { Actor, type Clock } from './clock.js';
 import type { Endpoint, Network } from './network.js';
 import type { Random } from './random.js';
 
-/** The mean CPU time to coordinate a statement, or to execute it as a replica. */
+/**
+ * The mean CPU time to coordinate a statement, or to execute it as a replica. CAPACITY in `faults.ts` follows
+ * from this value.
+ */
 const TASK_MS = 2.5;
-/** `native_transport_max_threads`. A statement blocks its thread until it ends. */
+/**
+ * How many statements a node coordinates at a time: the default of `native_transport_max_threads`. A
+ * statement blocks its thread until it ends.
+ */
 const THREADS = 128;
-/** A node that takes longer to begin a task counts as overloaded. */
+/** The wait for the CPU above which a node counts as overloaded. Failed requests then break no rule. */
 const OVERLOADED_MS = 250;
-/** The failure detector convicts a node after this time, and gossip reports its return after the second one. */
+/** The shortest and longest time until the failure detector marks an unreachable node as down. */
 const CONVICTION_MS = [19_000, 28_000] as const;
+/** The shortest and longest time until gossip marks a node as up after its return. */
 const RETURN_MS = [500, 2_000] as const;
-/** The delivery of hints starts within this time after a return. */
+/** The longest time from marking a node as up to its first hint. Cassandra dispatches hints every 10 s. */
 const HINTS_START_MS = 10_000;
 
-/** A row has a single value. A tombstone has none. */
+/** The content of a row, with its write timestamp in microseconds. A cell without a value is a tombstone. */
 export interface Cell {
   readonly value: Buffer | undefined;
   readonly timestamp: number;
 }
 
+/** The parts that everything in one simulation shares. */
 export interface Surroundings {
   readonly clock: Clock;
   readonly network: Network;
@@ -28,14 +36,20 @@ export interface Surroundings {
 
 /** A node's knowledge of another node. */
 interface Peer {
+  /** Whether the other node really answers. Until `noticedAt`, the failure detector reports the opposite. */
   isReachable: boolean;
-  /** When the failure detector notices the last change. */
+  /** The virtual time at which the failure detector notices the last change of `isReachable`. */
   noticedAt: number;
+  /** The virtual time from which hints may be delivered. */
   hintsFrom: number;
+  /** The writes that the other node has missed, the oldest first. */
   readonly hints: { key: string; cell: Cell }[];
 }
 
-/** The latest timestamp wins. Of two equal ones, the tombstone wins. */
+/**
+ * Returns whether `cell` replaces `other`. As in Cassandra, the later timestamp wins, and a tombstone wins a
+ * tie.
+ */
 export function isNewer(cell: Cell | undefined, other: Cell | undefined): boolean {
   if (!cell || !other) return cell !== undefined;
   return (
@@ -43,12 +57,17 @@ export function isNewer(cell: Cell | undefined, other: Cell | undefined): boolea
   );
 }
 
-/** A Cassandra node: its rows and hints, which survive a restart, and its CPU, threads and failure detector. */
+/**
+ * A Cassandra node. Its rows and hints survive a restart. It has one CPU that runs tasks in the order of
+ * their arrival, so latency grows with load. Its failure detector notices each change of another node only
+ * after a delay. Until then, the node waits for dead replicas, or ignores replicas that have returned.
+ */
 export class Node implements Endpoint {
   actor = new Actor();
   readonly rows = new Map<string, Cell>();
   /** For each connected client, the function that closes its connection. */
   readonly clients = new Map<Endpoint, () => void>();
+  /** The latest virtual time at which the node is known to be overloaded. It can lie in the future. */
   overloadedAt = -Infinity;
   /** The number of faults that hold back the hints for this node. */
   hintPauses = 0;
@@ -73,25 +92,27 @@ export class Node implements Endpoint {
   }
 
   /** Whether the failure detector of this node considers the other one alive. */
-  sees(other: Node): boolean {
+  considersAlive(other: Node): boolean {
     const peer = this.peers.get(other);
     return !peer || peer.isReachable === this.surroundings.clock.now >= peer.noticedAt;
   }
 
-  /** Has to be called after each change of a node or the network. */
+  /**
+   * Checks whether the other node is reachable. After a change, chooses when the failure detector notices it.
+   */
   watch(other: Node): void {
     const { clock, random } = this.surroundings;
     const peer = this.peer(other);
     const isReachable = other.answers(this);
     if (isReachable === peer.isReachable) return;
-    const isNoticed = this.sees(other) === isReachable;
+    const isNoticed = this.considersAlive(other) === isReachable;
     const [min, max] = isReachable ? RETURN_MS : CONVICTION_MS;
     peer.isReachable = isReachable;
     peer.noticedAt = isNoticed ? clock.now : clock.now + random.between(min, max);
     peer.hintsFrom = peer.noticedAt + random.between(0, HINTS_START_MS);
   }
 
-  /** The kernel closes the connections of a process that ends. */
+  /** Ends the node's process, and closes the connections of its clients, as the kernel would. */
   kill(): void {
     this.actor.isAlive = false;
     for (const [client, close] of this.clients) this.surroundings.network.send(this, client, close);
@@ -105,7 +126,10 @@ export class Node implements Endpoint {
     for (const peer of this.peers.values()) peer.noticedAt = 0;
   }
 
-  /** Runs a task after those that came earlier. Cassandra drops the message of a request that has timed out. */
+  /**
+   * Queues a task for the CPU. Drops the task if it would start after `expiresAt`, as Cassandra drops the
+   * messages of a request that has timed out.
+   */
   compute(task: () => void, expiresAt = Infinity): void {
     const { clock, random } = this.surroundings;
     const start = Math.max(clock.now, this.busyUntil);
@@ -128,6 +152,7 @@ export class Node implements Endpoint {
     if (next) this.inThread(next);
   }
 
+  /** Stores the cell, unless the row already has a newer one. */
   store(key: string, cell: Cell): void {
     if (isNewer(cell, this.rows.get(key))) this.rows.set(key, cell);
   }
@@ -136,6 +161,7 @@ export class Node implements Endpoint {
     this.peer(target).hints.push({ key, cell });
   }
 
+  /** Delivers up to `count` hints to each node that can receive them. Hints cost no CPU time in the model. */
   deliverHints(count: number): void {
     for (const [target, { hints, isReachable, hintsFrom }] of this.peers) {
       const isDue = hints.length > 0 && isReachable && this.surroundings.clock.now >= hintsFrom;

@@ -1,4 +1,7 @@
-/** Pseudo-random numbers that depend only on the seed. */
+/**
+ * Pseudo-random numbers that depend only on the seed. The algorithm is a 32-bit SplitMix: a counter advances
+ * by 2^32 divided by the golden ratio, and each of its values is hashed.
+ */
 export class Random {
   private state: number;
 
@@ -6,13 +9,14 @@ export class Random {
     this.state = mix(seed);
   }
 
-  /** From 0 to below 1, like `Math.random`. */
+  /** Returns a number from 0 to below 1, like `Math.random`. */
   readonly next = (): number => mix((this.state = (this.state + 0x9e3779b9) | 0)) / 2 ** 32;
 
   between(min: number, max: number): number {
     return min + this.next() * (max - min);
   }
 
+  /** Returns a random item, or `undefined` for an empty list. */
   pick<T>(items: readonly T[]): T {
     return items[Math.floor(this.next() * items.length)] as T;
   }
