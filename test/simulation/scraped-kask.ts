@@ -58,12 +58,15 @@ export class ScrapedKask extends Kask {
   private async count<T>(method: string, request: Promise<T>, toStatus: (result: T) => number): Promise<T> {
     const start = performance.now();
     const requests = this.application.get(RequestMetrics);
-    requests.begin();
+    requests.beginSessionRequest();
     const status = await request.then(toStatus, (error: StorageError) =>
       error.kind === 'timeout' ? 504 : 503,
     );
     const durationMs = performance.now() - start;
-    requests.end({ method, code: durationMs < MEDIAWIKI_TIMEOUT_MS ? status : 499 }, durationMs / 1_000);
+    requests.endSessionRequest(
+      { method, code: durationMs < MEDIAWIKI_TIMEOUT_MS ? status : 499 },
+      durationMs / 1_000,
+    );
     return request;
   }
 }
