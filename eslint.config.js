@@ -1,5 +1,7 @@
 import tseslint from 'typescript-eslint';
 
+const NO_HTTP = 'Storage and limits know nothing of HTTP. ProblemFilter turns their errors into responses.';
+
 export default tseslint.config(
   { ignores: ['dist', 'data', '.cache', 'coverage', 'clients/*/dist'] },
   {
@@ -16,6 +18,8 @@ export default tseslint.config(
       '@typescript-eslint/no-extraneous-class': 'off',
       '@typescript-eslint/only-throw-error': 'error',
       '@typescript-eslint/switch-exhaustiveness-check': 'error',
+      // Prettier wraps code, but not comments. The pattern exempts each line without a comment.
+      'max-len': ['error', { code: 110, ignorePattern: String.raw`^(?!\s*(/?\*|//)|.* // )|eslint-disable` }],
     },
   },
   {
@@ -31,6 +35,24 @@ export default tseslint.config(
           selector:
             ':matches(FunctionDeclaration, :not(MethodDefinition[kind="constructor"]) > FunctionExpression)[params.length>3]',
           message: 'More than three positional arguments: use an options object.',
+        },
+      ],
+    },
+  },
+  {
+    files: ['src/modules/{storage,namespaces,limits}/**/*.ts'],
+    rules: {
+      'no-restricted-imports': [
+        'error',
+        {
+          patterns: [
+            { regex: '^(node:)?http[s2]?$|fastify', message: NO_HTTP },
+            {
+              group: ['@nestjs/common'],
+              importNamePattern: '^Http|Exception$|^Controller$',
+              message: NO_HTTP,
+            },
+          ],
         },
       ],
     },

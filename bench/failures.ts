@@ -50,7 +50,10 @@ const FAILURES: Failure[] = [
   },
 ];
 
-/** Each failure hits each node once. All services get their requests at the same time, so that they meet the same failure. */
+/**
+ * Each failure hits each node once. All services get their requests at the same time, so that they meet the
+ * same failure.
+ */
 export async function compareFailures(peers: Peer[], cluster: CassandraCluster): Promise<string[][]> {
   const services = await Promise.all(peers.map((start) => start()));
   for (let key = 0; key < SESSIONS; key++)
@@ -75,7 +78,10 @@ export async function compareFailures(peers: Peer[], cluster: CassandraCluster):
   return lines;
 }
 
-/** Starts requests at a constant rate, however long the answers take. Resolves with the outcomes for each service. */
+/**
+ * Starts requests at a constant rate, however long the answers take. Resolves with the outcomes for each
+ * service.
+ */
 export async function underLoad(
   clients: (() => Promise<Outcome>)[],
   action: () => Promise<void>,

@@ -101,7 +101,10 @@ export async function measure(peer: KaskProcess, traffic: Traffic, seconds: numb
   };
 }
 
-/** Returns the items in a random order. Each order is equally likely, which a sort with a random comparison does not achieve. */
+/**
+ * Returns the items in a random order. Each order is equally likely, which a sort with a random comparison
+ * does not achieve.
+ */
 export function shuffled<T>(items: readonly T[]): T[] {
   const result: T[] = [];
   for (const item of items) result.splice(randomInt(result.length + 1), 0, item);
@@ -129,7 +132,8 @@ async function attack(options: string[]): Promise<void> {
     '-max-body=0',
     '-insecure',
     '-http2=false',
-    // A closed connection blocks its port for a minute. With one address for all attacks, vegeta would wait for free ports.
+    // A closed connection blocks its port for a minute. With one address for all attacks, vegeta would wait
+    // for free ports.
     `-laddr=127.255.${randomInt(1, 255)}.${randomInt(1, 255)}`,
     `-targets=${TARGETS}`,
     `-output=${RESULTS}`,

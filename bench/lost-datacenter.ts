@@ -12,8 +12,8 @@ const WARM_UP_MS = 20_000;
 const OUTAGE_MS = 60_000;
 
 /**
- * Kills all local nodes, and starts them a minute later. Requests are counted until Kask has returned from the other datacenter.
- * The first peer is Kask.
+ * Kills all local nodes, and starts them a minute later. Requests are counted until Kask has returned from
+ * the other datacenter. The first peer is Kask.
  */
 export async function compareLostDatacenter(peers: Peer[], cluster: CassandraCluster): Promise<string[][]> {
   const services = await Promise.all(peers.map((start) => start()));
@@ -37,7 +37,10 @@ export async function compareLostDatacenter(peers: Peer[], cluster: CassandraClu
   return [failed, ['', 'wrong answers', ...wrong], p99];
 }
 
-/** Has sessions of its own. An answer is wrong if a session is absent, or older than a write that was acknowledged before the read. */
+/**
+ * Has sessions of its own. An answer is wrong if a session is absent, or older than a write that was
+ * acknowledged before the read.
+ */
 class CheckingClient {
   private readonly acknowledged = new Map<number, number>();
   private readonly inWrites = new Set<number>();

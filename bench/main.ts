@@ -29,8 +29,9 @@ Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later. The surg
 const ROUNDS = 5;
 const STARTS = 3;
 /**
- * V8 optimizes code that runs often: after 15 seconds of full load, a request still needs twice the CPU time of one after 45. In
- * production a process runs for days. Each attack opens new connections, so that their code is warm too.
+ * V8 optimizes code that runs often: after 15 seconds of full load, a request still needs twice the CPU time
+ * of one after 45. In production a process runs for days. Each attack opens new connections, so that their
+ * code is warm too.
  */
 const WARM_UP = { attacks: 9, attacksWithTls: 6, seconds: 5 };
 
@@ -154,8 +155,9 @@ async function warmUp([kask, ...references]: KaskProcess[], traffic: Traffic): P
 }
 
 /**
- * Measures all services in each round, in random order: disturbances of the machine then affect all of them. Only one gets requests
- * at a time, because services change each other's CPU time through the caches of the processor.
+ * Measures all services in each round, in random order: disturbances of the machine then affect all of them.
+ * Only one gets requests at a time, because services change each other's CPU time through the caches of the
+ * processor.
  */
 async function measureRounds(
   services: KaskProcess[],
@@ -179,7 +181,9 @@ async function compareStarts(peers: Peer[]): Promise<string[]> {
   return lineOf('start', { title: 'first answer, ms', digits: 0 }, medians);
 }
 
-/** Returns the time from the start of a process to its first answer from Cassandra: that a session is absent. */
+/**
+ * Returns the time from the start of a process to its first answer from Cassandra: that a session is absent.
+ */
 async function firstAnswerMs(start: Peer): Promise<number> {
   const startedAt = performance.now();
   const service = await start();

@@ -31,7 +31,10 @@ export async function imageRuntime(): Promise<Runtime> {
   return { node: await nodeRelease(version), version, options };
 }
 
-/** With optimized code and a periodic commit log, as in production. The small nodes of the tests would be a bottleneck. */
+/**
+ * With optimized code and a periodic commit log, as in production. The small nodes of the tests would be a
+ * bottleneck.
+ */
 export async function startCassandra(
   datacenters: Datacenters,
   { optimizes = true } = {},
@@ -42,7 +45,8 @@ export async function startCassandra(
     yaml: { commitlog_sync: 'periodic', commitlog_sync_period: '10s' },
   });
   await cluster.createSessionTables(KEYSPACE);
-  // With the defaults, healthy nodes wait longer for a frozen replica each time, whichever service sends the read.
+  // With the defaults, healthy nodes wait longer for a frozen replica each time, whichever service sends the
+  // read.
   await cluster.execute(alterRetryOptions(KEYSPACE));
   return cluster;
 }

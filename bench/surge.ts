@@ -12,7 +12,10 @@ const PROCESSES = 8;
 const PERIOD_SECONDS = 5;
 const PERIODS = 8;
 const WARM_UP = { perSecond: 600, nodesSeconds: 60, serviceSeconds: 30 };
-/** Takes 15 of every 20 ms, and ends with its parent. Stopping a node with signals would cost more with each of its threads. */
+/**
+ * Takes 15 of every 20 ms, and ends with its parent. Stopping a node with signals would cost more with each
+ * of its threads.
+ */
 const BUSY_LOOP = `for (const parent = process.ppid, cell = new Int32Array(new SharedArrayBuffer(4)); process.ppid === parent; ) {
   for (const end = performance.now() + 15; performance.now() < end; );
   Atomics.wait(cell, 0, 0, 5);
@@ -20,7 +23,10 @@ const BUSY_LOOP = `for (const parent = process.ppid, cell = new Int32Array(new S
 /** `fetch` would need most of a core for the surge. */
 const agent = new Agent({ keepAlive: true });
 
-/** Sends twice the load that slowed nodes sustain for the reference to each peer, in a random order. Needs root. */
+/**
+ * Sends twice the load that slowed nodes sustain for the reference to each peer, in a random order. Needs
+ * root.
+ */
 export async function compareSurge(
   peers: Peer[],
   reference: Peer,
@@ -45,7 +51,10 @@ export async function compareSurge(
   ]);
 }
 
-/** Returns the last of rising rates at which no request fails, in one of two tries. A closed load finds only half of that. */
+/**
+ * Returns the last of rising rates at which no request fails, in one of two tries. A closed load finds only
+ * half of that.
+ */
 export async function measureCapacity(reference: Peer, cluster: CassandraCluster): Promise<number> {
   const services = await startWarm(reference, WARM_UP.nodesSeconds);
   let capacity = 100;

@@ -2,8 +2,9 @@ import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { readable } from './readable-log.js';
 
-// Runs the built service for a developer. Its log lines are readable in a terminal, and stay JSON when they are redirected.
-// The arguments are those of `node`, because `nest start` passes options such as --inspect, which are meant for the service.
+// Runs the built service for a developer. Its log lines are readable in a terminal, and stay JSON when they
+// are redirected. The arguments are those of `node`, because `nest start` passes options such as --inspect,
+// which are meant for the service.
 const isTerminal = process.stdout.isTTY;
 const service = spawn(process.execPath, process.argv.slice(2), {
   env: { ...process.env, KASK_CONFIG: process.env.KASK_CONFIG || 'config/embedded.yaml' },

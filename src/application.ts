@@ -16,7 +16,8 @@ export async function bootstrap(options: AppOptions): Promise<INestApplication> 
     AppModule.register(options),
     createFastifyAdapter(settings),
     // Nest throws an error of the start instead of ending the process, so that runCommandLine can report it.
-    // Only JSON is parsed: Nest's parser for forms would take `curl -d '{…}'` for a form without known fields.
+    // Only JSON is parsed: Nest's parser for forms would take `curl -d '{…}'` for a form without known
+    // fields.
     { bufferLogs: true, autoFlushLogs: false, abortOnError: false, bodyParser: false },
   );
   await configure(app);

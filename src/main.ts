@@ -15,13 +15,14 @@ async function serve({ source, signals }: CommandContext): Promise<number> {
     log.logger.fatal({ reason: stackWithoutMessage(error) }, 'uncaught exception');
     void log.end().finally(() => process.exit(ExitCode.internalError));
   });
-  // Certificate renewal hooks and log rotation send SIGHUP to ask for a reload. In a terminal, the signal means that the terminal has
-  // closed, and the process has to end.
+  // Certificate renewal hooks and log rotation send SIGHUP to ask for a reload. In a terminal, the signal
+  // means that the terminal has closed, and the process has to end.
   if (![0, 1, 2].some(isatty))
     process.on('SIGHUP', () => log.logger.info('SIGHUP ignored: reloads need no signal'));
 
   try {
-    // `bootstrap` calls NestFactory. It has a file of its own, so that the other commands start without loading Nest.
+    // `bootstrap` calls NestFactory. It has a file of its own, so that the other commands start without
+    // loading Nest.
     const { bootstrap, stop } = await import('./application.js');
     const starting = bootstrap({ settings, source, log });
     const earlySignal = await Promise.race([signals.first, starting.then(() => undefined)]);
@@ -34,8 +35,8 @@ async function serve({ source, signals }: CommandContext): Promise<number> {
   }
 }
 
-// Without a listener, SIGUSR1 opens the debugger of Node.js, through which every local user can read the sessions.
-// Node.js 20 lacks --disable-sigusr1. The option --inspect still works.
+// Without a listener, SIGUSR1 opens the debugger of Node.js, through which every local user can read the
+// sessions. Node.js 20 lacks --disable-sigusr1. The option --inspect still works.
 process.on('SIGUSR1', () => undefined);
 
 // Stack traces name the TypeScript files, but only for modules that are loaded after this call.

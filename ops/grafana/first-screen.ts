@@ -181,7 +181,10 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
   ],
 };
 
-/** Failures are 5xx, and 499 after more than a second, as in rules.yml. Users also notice refusals, except those of renewals. */
+/**
+ * Failures are 5xx, and 499 after more than a second, as in rules.yml. Users also notice refusals, except
+ * those of renewals.
+ */
 function failures(by: string, window = ''): string {
   const rate = (...series: string[]): string =>
     `sum by (${by}) (${series.map((each) => `rate(${each}${window})`).join(' or ')})`;

@@ -11,7 +11,9 @@ const DEPLOYMENT = 'job="$job", kubernetes_namespace="$namespace"';
 const DATACENTERS = '0 * group by (datacenter) (last_over_time(up[1d]))';
 
 export type Panel = stats.PanelBuilder | timeseries.PanelBuilder;
-/** Green is healthy, blue is intended, yellow and orange need attention, and red hurts users. Grey is unknown. */
+/**
+ * Green is healthy, blue is intended, yellow and orange need attention, and red hurts users. Grey is unknown.
+ */
 export type Colour = 'green' | 'blue' | 'yellow' | 'orange' | 'red' | 'dark-red' | 'purple' | typeof GREY;
 export const GREY = '#595959';
 
@@ -52,7 +54,10 @@ interface GraphOptions extends Options {
   empty?: string;
 }
 
-/** The present value for each datacenter. A range query would keep showing the last value of a process that has died. */
+/**
+ * The present value for each datacenter. A range query would keep showing the last value of a process that
+ * has died.
+ */
 export function stat(title: string, options: StatOptions): Panel {
   const { query, colours, words = {}, warning, missing } = options;
   const [base, ...steps] = colours;

@@ -67,7 +67,10 @@ export function problems(): string[] {
   return problemsOf([...operations, api.paths['x-other-methods'] as unknown as Operation, onSessions[0]!]);
 }
 
-/** Lists the responses that have a problem type, by status. If responses have the same types, the last one is listed. */
+/**
+ * Lists the responses that have a problem type, by status. If responses have the same types, the last one is
+ * listed.
+ */
 export function problemsOf(described: Pick<Operation, 'responses'>[]): string[] {
   const responses = described
     .flatMap((operation) => Object.entries(operation.responses))

@@ -44,7 +44,9 @@ function describe(path: string): string {
   return `- \`${path}\` (${type}${presence})\\\n${comment}`;
 }
 
-/** Returns the comment of each property of the classes in a folder and its subfolders, by `Class.property`. */
+/**
+ * Returns the comment of each property of the classes in a folder and its subfolders, by `Class.property`.
+ */
 export function descriptionsIn(folder: string): Map<string, string | undefined> {
   const files = readdirSync(folder, { recursive: true, encoding: 'utf8' });
   const sources = files.filter((file) => /(?<!\.spec)\.ts$/.test(file));

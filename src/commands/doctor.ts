@@ -20,7 +20,10 @@ import { checkSessions } from './doctor/sessions.js';
 import { checkVerification } from './doctor/verification.js';
 import { ExitCode, Terminal } from './terminal.js';
 
-/** The time limit of each check. The checks run at the same time, so it is also the time limit of the whole command. */
+/**
+ * The time limit of each check. The checks run at the same time, so it is also the time limit of the whole
+ * command.
+ */
 const TIMEOUT_MS = 25_000;
 
 interface Check {
@@ -45,7 +48,10 @@ const CHECKS: readonly Check[] = [
   { name: 'commit log', storage: 'cassandra', run: checkCommitLog },
 ];
 
-/** Checks the running process, the certificates and the storage of a service with these settings. Invalid settings throw. */
+/**
+ * Checks the running process, the certificates and the storage of a service with these settings. Invalid
+ * settings throw.
+ */
 export async function run({ source }: CommandContext): Promise<number> {
   const { settings, warnings } = source.load();
   const terminal = new Terminal();

@@ -5,8 +5,8 @@ import { type CommandContext, UsageError } from './command-line.js';
 import { ExitCode } from './terminal.js';
 
 /**
- * Prints the hash under which logs show a session. Reads the key from standard input, because every user of a machine can
- * read arguments. The key must not be percent-encoded; one newline at its end is ignored.
+ * Prints the hash under which logs show a session. Reads the key from standard input, because every user of a
+ * machine can read arguments. The key must not be percent-encoded; one newline at its end is ignored.
  */
 export async function run({ source }: CommandContext): Promise<number> {
   const { log_key_file } = source.load().settings;

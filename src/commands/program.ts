@@ -5,13 +5,17 @@ import { findLikelySpelling } from '../config/reader/unknown-names.js';
 import type { Task } from './command-line.js';
 import type { Replicas } from './schema.js';
 
-/** The default configuration file is the first of these that exists. The image of the Go service uses the second path. */
+/**
+ * The default configuration file is the first of these that exists. The image of the Go service uses the
+ * second path.
+ */
 const CONFIG_FILES = ['/etc/kask/config.yaml', '/etc/mediawiki-services-kask/config.yaml'];
 
 /**
  * Runs the task of a command. Each task imports its module, because most commands start
  * faster without Nest and the driver of Cassandra.
- * @param options.handlesSignals whether the task ends by itself at a signal. By default, the first signal ends the process.
+ * @param options.handlesSignals whether the task ends by itself at a signal. By default, the first signal
+ * ends the process.
  */
 export type Run = (task: Task, options?: { handlesSignals: boolean }) => Promise<void>;
 
@@ -41,8 +45,9 @@ export function createProgram(run: Run, serve: Task): Command {
 }
 
 /**
- * Accepts the command lines of the Go service. Its options can have a single dash. The command for its image begins with the path
- * of the program, which is removed here, because our image already has the program as its entry point.
+ * Accepts the command lines of the Go service. Its options can have a single dash. The command for its image
+ * begins with the path of the program, which is removed here, because our image already has the program as
+ * its entry point.
  */
 export function normalizeArguments(given: string[]): string[] {
   const args = /^([^-].*\/|\/)?kask$/.test(given[0] ?? '') ? given.slice(1) : given;

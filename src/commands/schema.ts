@@ -90,7 +90,10 @@ class SchemaCommand {
     return terminal.counts.fail > 0 ? ExitCode.faults : ExitCode.ok;
   }
 
-  /** Creates only missing keyspaces and tables, so that a role that may not create them can run `schema apply` if all exist. */
+  /**
+   * Creates only missing keyspaces and tables, so that a role that may not create them can run `schema apply`
+   * if all exist.
+   */
   private async createMissing(schemas: readonly SessionSchema[]): Promise<void> {
     const label = (what: string, name: string) => (schemas.length > 1 ? `${what} ${name}` : what);
     for (const schema of schemas) {
@@ -105,8 +108,8 @@ class SchemaCommand {
   private async create(what: string, statement: string): Promise<void> {
     const { terminal } = this;
     const { client } = this.cluster;
-    // Commands that run at the same time have to use the same node, and a retry must not use another one: two nodes that
-    // create the same table would give it two ids.
+    // Commands that run at the same time have to use the same node, and a retry must not use another one: two
+    // nodes that create the same table would give it two ids.
     const [host] = client
       .nodes()
       .filter((each) => client.isUp(each))

@@ -18,7 +18,9 @@ const COLOURS = { ok: 'green', warn: 'yellow', fail: 'red' } as const;
 const CLEAR_LINE = '\r\x1b[K';
 const INDENT = ' '.repeat(6);
 
-/** Prints the output of a command: with colours and progress on a terminal, as plain lines everywhere else. */
+/**
+ * Prints the output of a command: with colours and progress on a terminal, as plain lines everywhere else.
+ */
 export class Terminal {
   readonly isTerminal: boolean;
   /** Counts the results that were printed. */
@@ -54,7 +56,8 @@ export class Terminal {
   /** Shows text on the last line of a terminal until the next line is printed. */
   showProgress(text: string): void {
     if (!this.isTerminal) return;
-    // A terminal of unknown size reports 0 columns. CLEAR_LINE clears only one line, so the text must not wrap.
+    // A terminal of unknown size reports 0 columns. CLEAR_LINE clears only one line, so the text must not
+    // wrap.
     const columns = this.output.columns || 80;
     this.output.write(CLEAR_LINE + this.styled('dim', text.slice(0, columns - 1)));
   }

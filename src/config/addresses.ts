@@ -1,6 +1,7 @@
 import { isIP } from 'node:net';
 
-// A label of a host name as in RFC 1123. Underscores are allowed too, because the names of containers contain them.
+// A label of a host name as in RFC 1123. Underscores are allowed too, because the names of containers contain
+// them.
 const LABEL = '[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?';
 const NAME = new RegExp(`^(?=.{1,254}$)${LABEL}(?:\\.${LABEL})*\\.?$`);
 const MAX_PORT = 65_535;
@@ -29,7 +30,10 @@ export function parseHostAndPort(text: string): { host: string; port?: number } 
   return isHost(host) && port <= MAX_PORT ? { host, port } : undefined;
 }
 
-/** Parses `udp://host:port`. Refuses names other than `localhost`, because a connected socket would not follow a change in DNS. */
+/**
+ * Parses `udp://host:port`. Refuses names other than `localhost`, because a connected socket would not follow
+ * a change in DNS.
+ */
 export function parseSyslogAddress(text: string): { host: string; port: number } | undefined {
   const [, daemon = ''] = /^udp:\/\/(.+)$/.exec(text) ?? [];
   const { host = '', port } = parseHostAndPort(daemon.replace(/^localhost:/, '127.0.0.1:')) ?? {};
@@ -55,12 +59,18 @@ export function isLocalhostOrIp(host: string): boolean {
   return name.toLowerCase() === 'localhost' || isIP(name) !== 0;
 }
 
-/** Returns an address as Node.js expects it: an IPv6 address without brackets, and every address for an empty text. */
+/**
+ * Returns an address as Node.js expects it: an IPv6 address without brackets, and every address for an empty
+ * text.
+ */
 export function listenAddress(text: string): string {
   return text.replace(/^\[(.*:.*)\]$/, '$1') || '0.0.0.0';
 }
 
-/** Whether a `listen_address` stands for all addresses. As in the Go service, either spelling covers both IPv4 and IPv6. */
+/**
+ * Whether a `listen_address` stands for all addresses. As in the Go service, either spelling covers both IPv4
+ * and IPv6.
+ */
 export function isEveryAddress(address: string): boolean {
   return address === '0.0.0.0' || address === '::';
 }

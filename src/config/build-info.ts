@@ -1,6 +1,9 @@
 import { readFileSync } from 'node:fs';
 
-/** Version of the running service. Dashboards of the Go service expect these names, so `go_version` is that of Node.js. */
+/**
+ * Version of the running service. Dashboards of the Go service expect these names, so `go_version` is that of
+ * Node.js.
+ */
 export const buildInfo = {
   version: (read('package.json') as { version: string }).version,
   ...readBuild(),

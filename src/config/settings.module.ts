@@ -7,7 +7,10 @@ export const APP_OPTIONS = Symbol('APP_OPTIONS');
 
 const inject = [{ token: APP_OPTIONS, optional: true }];
 
-/** Provides the settings to all modules, and their source for reloads. Without `AppModule.register`, they are the defaults. */
+/**
+ * Provides the settings to all modules, and their source for reloads. Without `AppModule.register`, they are
+ * the defaults.
+ */
 @Global()
 @Module({
   providers: [

@@ -30,15 +30,16 @@ export class TlsSettings {
   client_ca?: string;
 
   /**
-   * Certificate revocation lists, one for each authority in `tls.client_ca`, including intermediate ones. When a list has
-   * expired, Kask refuses all clients of its authority.
+   * Certificate revocation lists, one for each authority in `tls.client_ca`, including intermediate ones.
+   * When a list has expired, Kask refuses all clients of its authority.
    */
   @IsText({ expected: 'the path of a PEM file', refusesEmpty: true })
   client_crl?: string;
 
   /**
-   * Whether clients need a certificate from an authority in `tls.client_ca`. With `required`, the TLS handshake fails without
-   * a valid one. With `optional`, such a client is accepted, but has no identity. Default: none.
+   * Whether clients need a certificate from an authority in `tls.client_ca`. With `required`, the TLS
+   * handshake fails without a valid one. With `optional`, such a client is accepted, but has no identity.
+   * Default: none.
    */
   @IsOneOf(['none', 'optional', 'required'], { refusesEmpty: true })
   client_auth?: 'none' | 'optional' | 'required';
@@ -50,8 +51,8 @@ export class TlsSettings {
 
 export class ManagementSettings {
   /**
-   * Address of a second port without TLS, which serves `/metrics`, `/healthz`, `/openapi` and `/top`. The first port then has
-   * no `/metrics`.
+   * Address of a second port without TLS, which serves `/metrics`, `/healthz`, `/openapi` and `/top`. The
+   * first port then has no `/metrics`.
    */
   @IsText({
     expected: 'a host name or IP address without a port',
@@ -68,8 +69,8 @@ export class ManagementSettings {
 
 export class LimitsSettings {
   /**
-   * Maximum number of open client connections. Each one takes 15 KiB of memory, or 70 KiB with TLS. At the limit, a new
-   * connection replaces one of the least recently used.
+   * Maximum number of open client connections. Each one takes 15 KiB of memory, or 70 KiB with TLS. At the
+   * limit, a new connection replaces one of the least recently used.
    */
   @IsWholeNumber({ min: 1, max: 1000000 })
   connections = 4000;
@@ -77,8 +78,9 @@ export class LimitsSettings {
 
 export class EmbeddedSettings {
   /**
-   * Directory of the embedded store, on a local disk. Kask creates it if it is missing. `cassandra.keyspace` and `cassandra.table`
-   * also name the table in this store. If you change either, Kask no longer finds the existing sessions.
+   * Directory of the embedded store, on a local disk. Kask creates it if it is missing. `cassandra.keyspace`
+   * and `cassandra.table` also name the table in this store. If you change either, Kask no longer finds the
+   * existing sessions.
    */
   @IsText({ expected: 'the path of a directory' })
   path = './data';
@@ -118,15 +120,19 @@ export class TracingSettings {
   })
   endpoint!: string;
 
-  /** Share of requests to trace. If a request has a `traceparent` header, that header decides instead. Default: 0.01. */
+  /**
+   * Share of requests to trace. If a request has a `traceparent` header, that header decides instead.
+   * Default: 0.01.
+   */
   @IsFraction()
   sample_ratio?: number;
 }
 
 /**
- * The validated, frozen settings, which any provider can inject. A property is named as in the file, and its initial value is the
- * default. An environment variable, such as `KASK_TLS_CERT` for `tls.cert`, takes precedence over the file.
- * `npm run docs` copies the description of each setting to docs/run/configuration.md.
+ * The validated, frozen settings, which any provider can inject. A property is named as in the file, and its
+ * initial value is the default. An environment variable, such as `KASK_TLS_CERT` for `tls.cert`, takes
+ * precedence over the file. `npm run docs` copies the description of each setting to
+ * docs/run/configuration.md.
  */
 export class Settings {
   /** Value of `appname` in every log line. */
@@ -134,8 +140,8 @@ export class Settings {
   service_name = 'kask';
 
   /**
-   * Path that precedes every session key. A missing `/` at either end is added. With `/`, the keys `healthz`, `metrics` and
-   * `openapi` cannot be used.
+   * Path that precedes every session key. A missing `/` at either end is added. With `/`, the keys `healthz`,
+   * `metrics` and `openapi` cannot be used.
    */
   @IsText(basePath)
   base_uri = '/v1/';
@@ -153,7 +159,8 @@ export class Settings {
   listen_port = 8080;
 
   /**
-   * Unix socket to listen on instead of `listen_address`, without TLS. Its owner and group can connect (mode 0660).
+   * Unix socket to listen on instead of `listen_address`, without TLS. Its owner and group can connect (mode
+   * 0660).
    */
   @IsText({ expected: 'the path of a Unix socket', refusesEmpty: true })
   listen_socket?: string;
@@ -166,8 +173,8 @@ export class Settings {
   default_ttl = 86400;
 
   /**
-   * Longest TTL that a client may set. If this is not set and `default_ttl` is longer, `default_ttl` is the limit. Keep the limit
-   * within `gc_grace_seconds` of the table.
+   * Longest TTL that a client may set. If this is not set and `default_ttl` is longer, `default_ttl` is the
+   * limit. Keep the limit within `gc_grace_seconds` of the table.
    */
   @IsWholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
   max_ttl = 864000;
@@ -186,7 +193,9 @@ export class Settings {
   @IsText({ expected: 'the path of a file' })
   openapi_spec?: string;
 
-  /** Whether to serve Swagger UI at `/docs`. For development only, because it allows requests from a browser. */
+  /**
+   * Whether to serve Swagger UI at `/docs`. For development only, because it allows requests from a browser.
+   */
   @IsFlag()
   docs_page = false;
 
@@ -194,8 +203,8 @@ export class Settings {
   tls?: TlsSettings;
 
   /**
-   * Whether clients must identify themselves. Default: required if there is `tls.client_ca` or a section `authorization`, even an
-   * empty one, else none.
+   * Whether clients must identify themselves. Default: required if there is `tls.client_ca` or a section
+   * `authorization`, even an empty one, else none.
    */
   @IsOneOf(['none', 'required'], { refusesEmpty: true })
   authentication?: 'none' | 'required';
@@ -221,20 +230,26 @@ export class Settings {
   @IsSection(PreviousSettings)
   previous?: PreviousSettings;
 
-  /** Secret for the hashes by which log lines identify sessions. Without this secret, log lines do not identify sessions. */
+  /**
+   * Secret for the hashes by which log lines identify sessions. Without this secret, log lines do not
+   * identify sessions.
+   */
   @IsText({ expected: 'the path of a file with a secret of at least 32 bytes' })
   log_key_file?: string;
 
   @IsSection(CassandraSettings)
   cassandra = new CassandraSettings();
 
-  /** Maximum size of a session. By default, Cassandra refuses more than 16 MiB. A higher limit needs more memory. */
+  /**
+   * Maximum size of a session. By default, Cassandra refuses more than 16 MiB. A higher limit needs more
+   * memory.
+   */
   @IsWholeNumber({ min: 1, max: 104857600, unit: 'bytes' })
   max_value_bytes = 8388608;
 
   /**
-   * Time to respond to a request after it has arrived completely. It should be shorter than the timeout of the clients, which is
-   * 3 seconds in MediaWiki.
+   * Time to respond to a request after it has arrived completely. It should be shorter than the timeout of
+   * the clients, which is 3 seconds in MediaWiki.
    */
   @IsWholeNumber({ ...milliseconds, min: 100 })
   request_timeout_ms = 2500;
@@ -243,7 +258,8 @@ export class Settings {
   limits = new LimitsSettings();
 
   /**
-   * Groups of sessions, at most 32. The namespace `other` has all other sessions; only its TTLs and limits can be set.
+   * Groups of sessions, at most 32. The namespace `other` has all other sessions; only its TTLs and limits
+   * can be set.
    */
   @IsNamedSections(NamespaceSettings, {
     expected: 'a letter and up to 63 letters, digits, `_` and `-`',
@@ -251,20 +267,22 @@ export class Settings {
   })
   namespaces?: Record<string, NamespaceSettings>;
 
-  /** The process is not ready while this file exists. `kask depool` creates it, and `kask pool` removes it. */
+  /**
+   * The process is not ready while this file exists. `kask depool` creates it, and `kask pool` removes it.
+   */
   @IsText({ expected: 'the path of a file that need not exist' })
   depool_file?: string;
 
   /**
-   * How long to keep serving after the signal to stop. `/healthz/ready` fails during this time, so that load balancers stop
-   * sending requests.
+   * How long to keep serving after the signal to stop. `/healthz/ready` fails during this time, so that load
+   * balancers stop sending requests.
    */
   @IsWholeNumber({ ...milliseconds, min: 0 })
   shutdown_delay_ms = 5000;
 
   /**
-   * How long the shutdown may take after `shutdown_delay_ms`. Running requests get 70 % of this time. In Kubernetes,
-   * `terminationGracePeriodSeconds` must be longer than both settings together.
+   * How long the shutdown may take after `shutdown_delay_ms`. Running requests get 70 % of this time. In
+   * Kubernetes, `terminationGracePeriodSeconds` must be longer than both settings together.
    */
   @IsWholeNumber({ ...milliseconds, min: 0 })
   shutdown_timeout_ms = 20000;

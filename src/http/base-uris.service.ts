@@ -57,7 +57,8 @@ export class BaseUrisService {
   findForSessionRequest({ raw, url, routeOptions }: FastifyRequest): string | undefined {
     const route = routeOptions.url;
     if (isOnManagementPort(raw) || (route !== undefined && !this.isSessionRoute(route))) return undefined;
-    // The router also matches `/se%73sions/`. Kask refuses that form, because it would evade the path rules of a proxy.
+    // The router also matches `/se%73sions/`. Kask refuses that form, because it would evade the path rules
+    // of a proxy.
     return this.find(parsePath(url));
   }
 
@@ -75,7 +76,10 @@ export class BaseUrisService {
   }
 }
 
-/** Returns the path of a request target, still percent-encoded. Proxies may send `http://host/path` (RFC 9112 section 3.2.2). */
+/**
+ * Returns the path of a request target, still percent-encoded. Proxies may send `http://host/path` (RFC 9112
+ * section 3.2.2).
+ */
 export function parsePath(target: string): string {
   const path = target.startsWith('/') ? target : target.replace(/^https?:\/\/[^/?]*\/?/i, '/');
   const query = path.indexOf('?');

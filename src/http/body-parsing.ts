@@ -15,8 +15,8 @@ export const METHODS_WITH_BODY = ['POST', 'PUT', 'PATCH', 'DELETE'];
 const NOT_JSON = new ProblemException('unsupported_media_type', 'The body has to be application/json');
 
 /**
- * Lets Fastify parse JSON for `@Body()`. Fastify parses before the guards run, so the value of a session is left to a pipe, which
- * runs after them.
+ * Lets Fastify parse JSON for `@Body()`. Fastify parses before the guards run, so the value of a session is
+ * left to a pipe, which runs after them.
  */
 export function configureParsers(fastify: FastifyInstance): void {
   // ValidationPipe would accept any text for a DTO whose fields are optional.
@@ -24,7 +24,10 @@ export function configureParsers(fastify: FastifyInstance): void {
   fastify.addContentTypeParser('*', (request, _body, done) => done(isParsed(request) ? NOT_JSON : null));
 }
 
-/** Decides whether Fastify reads the body of a request, a pipe of SessionsController reads it, or the body is discarded. */
+/**
+ * Decides whether Fastify reads the body of a request, a pipe of SessionsController reads it, or the body is
+ * discarded.
+ */
 export function prepareBody(request: FastifyRequest, reply: FastifyReply, connection: HttpConnection): void {
   const { raw, method } = request;
   if (isParsed(request)) {

@@ -28,12 +28,15 @@ const PORT_CONSTRAINT = {
   validate: () => undefined,
 };
 
-/** Creates Fastify on our own server. ServersService connects the two, and handles the errors of connections. */
+/**
+ * Creates Fastify on our own server. ServersService connects the two, and handles the errors of connections.
+ */
 export function createFastifyAdapter(settings: Settings): FastifyAdapter {
   const options: FastifyServerOptions = {
     serverFactory: () => createServer(settings.tls && serverTlsOptions(settings.tls)),
     clientErrorHandler: () => undefined,
-    // Fastify's own answers to a malformed URL and to a long parameter quote the path, and so the session key.
+    // Fastify's own answers to a malformed URL and to a long parameter quote the path, and so the session
+    // key.
     frameworkErrors: (_error, request: FastifyRequest, reply: FastifyReply) =>
       request.server.refuseMalformedUrl(request, reply),
     routerOptions: { maxParamLength: maxHeaderSize, constraints: { port: PORT_CONSTRAINT } },

@@ -17,8 +17,9 @@ const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'];
 const HOST = /^[\w.~!$&'()*+,;=%:[\]-]*$/;
 
 /**
- * Checks the rules of HTTP that Node leaves to the application, and throws a ProblemException if the request breaks one. Such a
- * request closes its connection: a proxy may have read it in another way, and request smuggling would follow.
+ * Checks the rules of HTTP that Node leaves to the application, and throws a ProblemException if the request
+ * breaks one. Such a request closes its connection: a proxy may have read it in another way, and request
+ * smuggling would follow.
  */
 export function validateRequest(
   { raw: request, url }: FastifyRequest,
@@ -67,9 +68,11 @@ export function sendContinue(response: ServerResponse): void {
 function findFramingViolation({ httpVersion, headers }: IncomingMessage, target: string): string | undefined {
   // Node also accepts `HTTP/2.0`, and a request line without a version as in HTTP/0.9.
   if (httpVersion !== '1.1' && httpVersion !== '1.0') return 'The request is neither HTTP/1.1 nor HTTP/1.0';
-  // RFC 9112 section 3.2 allows no fragment. A proxy may remove the fragment, and so ask for another key than its client did.
+  // RFC 9112 section 3.2 allows no fragment. A proxy may remove the fragment, and so ask for another key than
+  // its client did.
   if (target.includes('#')) return 'The request target has a fragment';
-  // RFC 9112 section 6.1. Node decodes `chunked` only, ignores an empty list, and accepts codings in HTTP/1.0.
+  // RFC 9112 section 6.1. Node decodes `chunked` only, ignores an empty list, and accepts codings in
+  // HTTP/1.0.
   const coding = headers['transfer-encoding'];
   if (coding === undefined) return undefined;
   if (coding.toLowerCase() !== 'chunked') return 'The only supported transfer coding is chunked';

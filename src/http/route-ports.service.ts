@@ -24,7 +24,8 @@ export class RoutePortsService {
     private readonly settings: Settings,
     adapterHost: HttpAdapterHost<FastifyAdapter>,
   ) {
-    // Nest adds the routes before `onModuleInit`, and a testing module gets its adapter after this constructor.
+    // Nest adds the routes before `onModuleInit`, and a testing module gets its adapter after this
+    // constructor.
     adapterHost.init$.subscribe(() => {
       const fastify = adapterHost.httpAdapter?.getInstance();
       fastify?.addHook('onRoute', ({ url, config }) => this.add(url, config?.servedOn));

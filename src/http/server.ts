@@ -42,7 +42,8 @@ const OPTIONS: ServerOptions & { optimizeEmptyRequests: boolean } = {
   connectionsCheckingInterval: CHECK_CONNECTIONS_EVERY_MS,
   // validateRequest checks the Host, so that the response is a problem document and is counted.
   requireHostHeader: false,
-  // Since Node.js 24.12, a request without a body emits no `end` or `close` with this option, which saves CPU time.
+  // Since Node.js 24.12, a request without a body emits no `end` or `close` with this option, which saves CPU
+  // time.
   optimizeEmptyRequests: true,
   // Node would set a timer after each response; ConnectionsService closes idle connections.
   keepAliveTimeout: 0,
@@ -53,11 +54,11 @@ export function createServer(tls?: TlsOptions): Server {
   const server = tls
     ? createHttpsServer({ ...OPTIONS, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, ...tls })
     : createHttpServer(OPTIONS);
-  // Node 24 and 26 answer 431 if a request has more fields than this, but Node 20 silently drops them. Keeping one field more
-  // than the limit lets validateRequest see that there were too many.
+  // Node 24 and 26 answer 431 if a request has more fields than this, but Node 20 silently drops them.
+  // Keeping one field more than the limit lets validateRequest see that there were too many.
   server.maxHeadersCount = MAX_HEADER_FIELDS + 1;
-  // Node would send 100 before the request is checked, and a bare 417 for an expectation that it does not know. A server
-  // may ignore such an expectation (RFC 9110 section 10.1.1).
+  // Node would send 100 before the request is checked, and a bare 417 for an expectation that it does not
+  // know. A server may ignore such an expectation (RFC 9110 section 10.1.1).
   for (const event of ['checkContinue', 'checkExpectation'])
     server.on(event, (request, response) => server.emit('request', request, response));
   return server;
@@ -92,7 +93,10 @@ async function resolveHost(host: string): Promise<string | undefined> {
   return host === 'localhost' ? '127.0.0.1' : (await lookup(host, { order: 'ipv4first' })).address;
 }
 
-/** Removes the socket of a killed process. Throws EADDRINUSE if another process listens there, and ENOTSOCK for another file. */
+/**
+ * Removes the socket of a killed process. Throws EADDRINUSE if another process listens there, and ENOTSOCK
+ * for another file.
+ */
 async function removeStaleSocket(path: string): Promise<void> {
   const file = lstatSync(path, { throwIfNoEntry: false });
   if (!file) return;

@@ -21,9 +21,9 @@ function createPinoParams(options?: { log: Log }): Params {
   // The URL of a request to a wrong path contains its session key.
   const serializers = { req: ({ method }: { method: string }) => ({ method }) };
   const customProps = ({ headers }: IncomingMessage) => ({ request_id: parseRequestId(headers) });
-  // The middleware of nestjs-pino is off, because it costs CPU time: RequestRecorderService logs requests, and RequestHooksService adds
-  // `request_id` to other lines. To turn it on, put `{*all}` in `forRoutes`: on Fastify, the default route of nestjs-pino matches
-  // nothing.
+  // The middleware of nestjs-pino is off, because it costs CPU time: RequestRecorderService logs requests,
+  // and RequestHooksService adds `request_id` to other lines. To turn it on, put `{*all}` in `forRoutes`: on
+  // Fastify, the default route of nestjs-pino matches nothing.
   return { pinoHttp: { logger, serializers, customProps }, forRoutes: [] };
 }
 

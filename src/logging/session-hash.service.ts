@@ -14,7 +14,10 @@ const ID_DIGITS = 4;
  */
 const HASH_DIGITS = 16;
 
-/** Turns session keys into hashes that logs may show. Only an operator with the secret can find a session by its hash. */
+/**
+ * Turns session keys into hashes that logs may show. Only an operator with the secret can find a session by
+ * its hash.
+ */
 export class LogKey {
   /** Identifies the secret, because hashes from different secrets cannot be compared. */
   readonly id: string;
@@ -32,8 +35,9 @@ export class LogKey {
   }
 
   /**
-   * Hashes the secret followed by the text, which takes a quarter of the time of an HMAC. An HMAC would only be safer if logs
-   * showed all digits of a hash: a reader of the logs could then compute the hashes of longer keys (length extension).
+   * Hashes the secret followed by the text, which takes a quarter of the time of an HMAC. An HMAC would only
+   * be safer if logs showed all digits of a hash: a reader of the logs could then compute the hashes of
+   * longer keys (length extension).
    */
   private digits(text: string, count: number): string {
     return hash('sha256', this.#secret + text).slice(0, count);

@@ -13,8 +13,9 @@ const EMPTY = Buffer.alloc(0);
 const NEWLINE = Buffer.from('\n');
 
 /**
- * Writes log lines to standard output without ever blocking the process. Lines that cannot be written, because the disk is full
- * or the reader is gone or slow, are dropped. The destination of pino would end the process on such an error, or hang at its exit.
+ * Writes log lines to standard output without ever blocking the process. Lines that cannot be written,
+ * because the disk is full or the reader is gone or slow, are dropped. The destination of pino would end the
+ * process on such an error, or hang at its exit.
  */
 export class StandardOutput {
   /** Number of lines that were lost, in whole or in part. */
@@ -81,7 +82,8 @@ function nonBlocking(fd: number): number {
     // Opening a pipe as a socket makes it non-blocking.
     new Socket({ fd, readable: false, writable: true });
   } catch {
-    // The descriptor stays as it is. It belongs to a file, which does not block for long, or to the terminal of another user.
+    // The descriptor stays as it is. It belongs to a file, which does not block for long, or to the terminal
+    // of another user.
   }
   return fd;
 }

@@ -11,8 +11,9 @@ const SEVERITIES: Record<number, number> = { 60: 2, 50: 3, 40: 4, 30: 6, 20: 7, 
 const MAX_WAITING_BYTES = 1024 * 1024;
 
 /**
- * Sends each log line to a syslog daemon in a datagram (RFC 5426). The daemon adds TLS and a queue if it forwards the lines.
- * pino-socket does not fit: it stops for good after a refused datagram, and queues without a limit for TCP.
+ * Sends each log line to a syslog daemon in a datagram (RFC 5426). The daemon adds TLS and a queue if it
+ * forwards the lines. pino-socket does not fit: it stops for good after a refused datagram, and queues
+ * without a limit for TCP.
  */
 export class SyslogOutput {
   /** Number of lines that are known to be lost. */
@@ -55,7 +56,8 @@ export class SyslogOutput {
     const socket = await (this.socket ??= this.connect());
     if (socket.getSendQueueSize() > MAX_WAITING_BYTES) throw new Error('the network is too slow');
     socket.send(message, (error: NodeJS.ErrnoException | null) => {
-      // The kernel reports the refusal of the previous datagram instead of sending this one, so both are lost.
+      // The kernel reports the refusal of the previous datagram instead of sending this one, so both are
+      // lost.
       if (error) this.drop(error, error.code === 'ECONNREFUSED' ? 2 : 1);
     });
   }

@@ -75,7 +75,10 @@ export function describeHttpContract(
     return connection;
   }
 
-  /** Returns the answer to these bytes, after which the service has to close the connection without another one. */
+  /**
+   * Returns the answer to these bytes, after which the service has to close the connection without another
+   * one.
+   */
   async function onlyAnswer(bytes: string | Buffer): Promise<Answer> {
     const connection = await open(bytes);
     const answer = parsedLast(await connection.answer());
@@ -457,7 +460,8 @@ export function describeHttpContract(
       const part = chunk(Buffer.alloc(1_048_576));
       for (let sent = 0; sent < 256 && !connection.closed; sent++) {
         await connection.deliver(part);
-        // Lets the client read. If every write succeeds at once, the reset would arrive before the first read.
+        // Lets the client read. If every write succeeds at once, the reset would arrive before the first
+        // read.
         await new Promise(setImmediate);
       }
       expect((await residentBytes()) - before).toBeLessThan(128 * 1_048_576);
@@ -773,7 +777,10 @@ interface Answer {
   body: unknown;
 }
 
-/** An answer as the functions below describe it: without headers of the connection, and with a parsed problem document. */
+/**
+ * An answer as the functions below describe it: without headers of the connection, and with a parsed problem
+ * document.
+ */
 export function parsed({ status, headers, body }: RawAnswer): Answer {
   const isProblem = headers['content-type'] === 'application/problem+json' && body.length > 0;
   const text = body.toString('latin1');

@@ -188,7 +188,8 @@ describe('a forwarded identity', () => {
   });
   const remote = { listen_address: ELSEWHERE };
 
-  // For each of CERTIFICATES, the status without and with the header. 404 admits the client, and 0 is a failed handshake.
+  // For each of CERTIFICATES, the status without and with the header. 404 admits the client, and 0 is a
+  // failed handshake.
   it.each([
     ['a socket', { listen_socket: socketPath }, '401/404'],
     ['loopback', {}, '401/404'],

@@ -278,7 +278,10 @@ describe('KaskClient with a failing server', () => {
   let connections: number;
   afterEach(() => server?.close().closeAllConnections());
 
-  /** Starts a server that answers each request with the next listener. The last one answers all further requests. */
+  /**
+   * Starts a server that answers each request with the next listener. The last one answers all further
+   * requests.
+   */
   async function serve(responses: RequestListener[], port = 0): Promise<string> {
     server?.close().closeAllConnections();
     [requests, connections] = [[], 0];

@@ -165,7 +165,8 @@ it.each([
   ['fails', DISCONNECTED],
 ])('a service that %s requests starts the series of the alerts and panels at 0', async (_, settings) => {
   const kask = await Application.start(settings);
-  // No alert or panel needs the methods that Kask refuses, or the durations of other requests than successful reads.
+  // No alert or panel needs the methods that Kask refuses, or the durations of other requests than successful
+  // reads.
   const isNeeded = ({ name, labels: { code = '', method = '', route } }: Sample): boolean => {
     // Of the requests by route, the dashboard shows those with a wrong path.
     if (route !== undefined) return route === 'unmatched' && code === '404';

@@ -22,7 +22,10 @@ const COMMON_HEADERS = {
 /** Headers of the connection, and those that the document describes by other means. */
 const UNDOCUMENTED_HEADERS = ['content-type', 'content-length', 'date', 'connection', 'keep-alive'];
 
-/** A test cannot make the service return these without Cassandra. Documents of errors are compared with the table of problems. */
+/**
+ * A test cannot make the service return these without Cassandra. Documents of errors are compared with the
+ * table of problems.
+ */
 const NOT_PRODUCED = / (202|408|500|504)$|^(get|head) .* 429$/i;
 
 type Schema = Record<string, unknown>;

@@ -184,7 +184,8 @@ describe('every route of the application', () => {
     expect(reserved.filter((url) => isBasePath(`${url}/`))).toEqual([]);
   });
 
-  // The router prefers `notes` to `:key`, which hides the session `notes`. `:id/echo` gets keys that no hook has checked.
+  // The router prefers `notes` to `:key`, which hides the session `notes`. `:id/echo` gets keys that no hook
+  // has checked.
   it.each(BASE_URIS)('that contains %s continues with :key', (baseUri) => {
     const urls = routes.map(({ url }) => url).filter((url) => url.includes(baseUri));
     expect(urls).toContain(`${baseUri}:key`);

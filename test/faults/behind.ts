@@ -13,7 +13,9 @@ import { Users } from './users.js';
 /** Creates about 30 sessions, ends 15, and changes most of the others. */
 const OUTAGE = { perSecond: 50, requests: 1_500 };
 const AFTER_RETURN = { perSecond: 20, requests: 1_000 };
-/** The share of the measured capacity that is offered. The rest is a margin for a machine whose speed varies. */
+/**
+ * The share of the measured capacity that is offered. The rest is a margin for a machine whose speed varies.
+ */
 const HIGH_LOAD = 0.8;
 const HIGH_LOAD_SECONDS = 8;
 const CAPACITY_REQUESTS = 2_000;
@@ -62,7 +64,10 @@ export const BEHIND_SCENARIOS: Scenario[] = [
   },
 ];
 
-/** After the outage, no request in eqiad fails and no session is absent. Only a hit that Kask skips on busy nodes can be outdated. */
+/**
+ * After the outage, no request in eqiad fails and no session is absent. Only a hit that Kask skips on busy
+ * nodes can be outdated.
+ */
 function returningUsers(outage: (testbed: Testbed, users: Users) => Promise<void>) {
   return (testbed: Testbed) =>
     testbed.withoutHints(async () => {
@@ -121,7 +126,10 @@ async function compareHighLoads(testbed: Testbed): Promise<void> {
   }
 }
 
-/** Parts the nodes of the datacenters. Resolves when they see each other again, and Kask in eqiad makes second reads. */
+/**
+ * Parts the nodes of the datacenters. Resolves when they see each other again, and Kask in eqiad makes second
+ * reads.
+ */
 async function cutDuring(testbed: Testbed, action: () => Promise<unknown>): Promise<void> {
   const { cluster, eqiad, codfw, services } = testbed;
   await cluster.partition(eqiad, codfw);

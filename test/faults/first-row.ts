@@ -20,7 +20,10 @@ const GREEN = Object.fromEntries(
   FIRST_ROW.map(({ title }) => [title, expect.stringMatching(/^green/) as string]),
 );
 
-/** Calibrates test/integration/monitoring/incidents.e2e-spec.ts, which expects the same tiles of the simulation. */
+/**
+ * Calibrates test/integration/monitoring/incidents.e2e-spec.ts, which expects the same tiles of the
+ * simulation.
+ */
 export const FIRST_ROW_SCENARIO: Scenario = {
   name: 'first-row',
   title: 'The first row of the dashboard shows each incident, and its end',

@@ -23,7 +23,10 @@ interface Session {
 /** The requests for a session, by the state of the network between the datacenters. */
 type Case = Partial<Record<'parted' | 'healed', (session: Session) => Promise<void>>>;
 
-/** Writes sessions on both sides of a partition. With right clocks, the last write sets the value and the expiry everywhere. */
+/**
+ * Writes sessions on both sides of a partition. With right clocks, the last write sets the value and the
+ * expiry everywhere.
+ */
 export class LastWrites {
   private readonly cases: Record<string, Case> = {
     'twice-then-once': {
@@ -112,7 +115,10 @@ export class LastWrites {
     return { key, value: body.toString(), ttlHours: Math.round(Number(headers.get('kask-ttl')) / HOUR) };
   }
 
-  /** Repeats a request that fails, because only an acknowledged write has to win. The load checks that requests do not fail. */
+  /**
+   * Repeats a request that fails, because only an acknowledged write has to win. The load checks that
+   * requests do not fail.
+   */
   private untilAnswered(
     statuses: number[],
     datacenter: Datacenter,
@@ -128,8 +134,9 @@ export class LastWrites {
 }
 
 /**
- * Records the next write and returns its value. Of two writes with the same timestamp, Cassandra prefers the later expiry and the
- * greater value. Both decrease here, so that only the timestamp lets the later write win.
+ * Records the next write and returns its value. Of two writes with the same timestamp, Cassandra prefers the
+ * later expiry and the greater value. Both decrease here, so that only the timestamp lets the later write
+ * win.
  */
 function nextValue(session: Session, ttlSeconds?: number): string {
   const countdown = 99 - session.writes++;

@@ -14,7 +14,10 @@ export interface Sample {
   /** Start of the request, by `performance.now()`. */
   at: number;
   durationMs: number;
-  /** For example `GET 503 unavailable`, or `DELETE 202 delete_pending`. Undefined if the answer was the expected one. */
+  /**
+   * For example `GET 503 unavailable`, or `DELETE 202 delete_pending`. Undefined if the answer was the
+   * expected one.
+   */
   failure?: string;
 }
 
@@ -34,8 +37,8 @@ const SATURATING_CLIENTS = 8;
 const TICK_MS = 5;
 
 /**
- * Clients in one datacenter that start requests at a constant rate, however long the answers take. Each answer is
- * checked against the writes and logouts that were acknowledged before its request began.
+ * Clients in one datacenter that start requests at a constant rate, however long the answers take. Each
+ * answer is checked against the writes and logouts that were acknowledged before its request began.
  */
 export class Load {
   readonly samples: Sample[] = [];

@@ -67,7 +67,10 @@ export class LogoutRace {
     return sessions;
   }
 
-  /** Logs a session out while pages write and renew it. A slow page reads it before the logout and writes it afterwards. */
+  /**
+   * Logs a session out while pages write and renew it. A slow page reads it before the logout and writes it
+   * afterwards.
+   */
   async race(session: RacedSession): Promise<void> {
     const { pagesIn } = session;
     const isFoundBySlowPage = await this.exists(session, pagesIn);

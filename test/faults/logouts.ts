@@ -17,9 +17,9 @@ const CLOCK_SHIFTS_MS = { eqiad: [ALMOST_AN_HOUR_MS, -300], codfw: [2_000, -ALMO
 const LOGOUTS_PER_PHASE = 15;
 
 /**
- * Races logouts against writes and renewals from processes with wrong clocks, while nodes are killed and the datacenters are
- * parted. Sessions that are deleted with `Kask-Final: true` stay deleted. Some of the others have to come back: that shows that
- * the scenario can find the fault.
+ * Races logouts against writes and renewals from processes with wrong clocks, while nodes are killed and the
+ * datacenters are parted. Sessions that are deleted with `Kask-Final: true` stay deleted. Some of the others
+ * have to come back: that shows that the scenario can find the fault.
  */
 export async function runLogouts(testbed: Testbed): Promise<void> {
   const shifted: Record<Datacenter, KaskProcess[]> = { eqiad: [], codfw: [] };

@@ -26,8 +26,8 @@ const HEALTHY_MS = 5_000;
 const QUIET_MS = 5_000;
 
 /**
- * Sends requests before, during and after a fault, which resolves when its cause is gone. Checks the answers, and then that the
- * latest values and the logouts are kept.
+ * Sends requests before, during and after a fault, which resolves when its cause is gone. Checks the answers,
+ * and then that the latest values and the logouts are kept.
  */
 export async function underLoad(
   testbed: Testbed,

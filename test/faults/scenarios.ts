@@ -13,7 +13,9 @@ import { withWikiUsers } from './wiki-users.js';
 
 const { localQuorum, quorum } = types.consistencies;
 const NODE_FAILURE_MS = 15_000;
-/** After this time every node knows that the others are gone, and the short TTLs of `LastWrites` have ended. */
+/**
+ * After this time every node knows that the others are gone, and the short TTLs of `LastWrites` have ended.
+ */
 const OUTAGE_MS = 30_000;
 /** Long enough for the users to meet a write that the local nodes lack. */
 const AFTER_RETURN_MS = 15_000;

@@ -28,7 +28,9 @@ export class ServicePool {
     return kask;
   }
 
-  /** Shuts a process down as a rolling update does. Node.js warns of leaked event listeners on standard error. */
+  /**
+   * Shuts a process down as a rolling update does. Node.js warns of leaked event listeners on standard error.
+   */
   async stop(kask: KaskProcess): Promise<void> {
     expect([await kask.stop(), kask.stderr]).toEqual([0, '']);
     this.processes.splice(this.processes.indexOf(kask), 1);
@@ -65,13 +67,19 @@ export class ServicePool {
     await patiently(async () => expect(states).toContain(await this.state()));
   }
 
-  /** Returns the URL of a session at the next ready process. If none is ready, uses the newest, because older ones may be draining. */
+  /**
+   * Returns the URL of a session at the next ready process. If none is ready, uses the newest, because older
+   * ones may be draining.
+   */
   url(session: string): string {
     const candidates = this.ready.size > 0 ? [...this.ready] : this.processes.slice(-1);
     return (candidates[this.requests++ % candidates.length] as KaskProcess).url(session);
   }
 
-  /** Returns the warnings, errors and changes of the failover state that running and stopped processes logged since a time. */
+  /**
+   * Returns the warnings, errors and changes of the failover state that running and stopped processes logged
+   * since a time.
+   */
   problemsSince(time: number): LogLine[] {
     return [...this.stopped, ...this.processes]
       .flatMap((kask) => kask.logs())

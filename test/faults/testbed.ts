@@ -9,7 +9,10 @@ import { GoReference } from './go-reference.js';
 import { type Datacenter, DATACENTERS } from './load.js';
 import { ServicePool } from './service-pool.js';
 
-/** `npm run faults` runs all scenarios, with the Go reference beside Kask. The full test suite runs some, and needs no Go. */
+/**
+ * `npm run faults` runs all scenarios, with the Go reference beside Kask. The full test suite runs some, and
+ * needs no Go.
+ */
 export const RUNS_ALL = process.env.KASK_TEST_FAULTS === 'all';
 
 const NODES = 3;
@@ -45,7 +48,8 @@ export class Testbed {
       partitions: true,
       jmx: true,
       isPolite: true,
-      // A coordinator waits half of this time for a replica that hangs, until it has calculated the table's speculative_retry.
+      // A coordinator waits half of this time for a replica that hangs, until it has calculated the table's
+      // speculative_retry.
       yaml: { read_request_timeout: '2000ms', ...AUTH_CACHES },
     });
     const testbed = new Testbed(cluster);
@@ -66,8 +70,8 @@ export class Testbed {
   }
 
   /**
-   * Ends the failures that a failed scenario may have left, and replaces the processes that are not in their normal state: they
-   * would need minutes to return to it.
+   * Ends the failures that a failed scenario may have left, and replaces the processes that are not in their
+   * normal state: they would need minutes to return to it.
    */
   async reset(): Promise<void> {
     const { cluster } = this;
@@ -106,7 +110,10 @@ export class Testbed {
     await forAll(nodes, (node) => untilServes(node, types.consistencies.localQuorum));
   }
 
-  /** A read at ALL gives each replica every write that another one has. Hints do the same, but a client cannot see when they are done. */
+  /**
+   * A read at ALL gives each replica every write that another one has. Hints do the same, but a client cannot
+   * see when they are done.
+   */
   async repairReplicas(sessions: readonly { key: string }[]): Promise<void> {
     const select = `SELECT value FROM ${KEYSPACE}."values" WHERE key = ?`;
     const options = { prepare: true, consistency: types.consistencies.all };
@@ -120,7 +127,10 @@ export class Testbed {
     return withClient(this.eqiad[1].address, { authentication: true, role: SERVICE_ROLE }, use);
   }
 
-  /** Keeps codfw from delivering hints during an action. After a real outage, their delivery takes minutes or hours. */
+  /**
+   * Keeps codfw from delivering hints during an action. After a real outage, their delivery takes minutes or
+   * hours.
+   */
   async withoutHints(action: () => Promise<void>): Promise<void> {
     await forAll(this.codfw, (node) => this.cluster.nodetool(node, 'pausehandoff'));
     try {

@@ -7,7 +7,10 @@ import { Users } from './users.js';
 
 jest.setTimeout(900_000);
 
-/** The scenarios of `npm run test:all` and `.ci/run`. They neither start nor overload a node, so a slow machine passes them too. */
+/**
+ * The scenarios of `npm run test:all` and `.ci/run`. They neither start nor overload a node, so a slow
+ * machine passes them too.
+ */
 const DEFAULT_SCENARIOS = ['pause-then-cut', 'one-frozen', 'datacenters-parted', 'behind-after-cut'];
 const SCENARIOS = [
   ...CALIBRATION_SCENARIOS,
@@ -15,7 +18,10 @@ const SCENARIOS = [
   FIRST_ROW_SCENARIO,
   ...OTHER_SCENARIOS,
 ].filter(({ name }) => RUNS_ALL || DEFAULT_SCENARIOS.includes(name));
-/** New nodes need the CPU to compile their code. On a slow machine, a failure at that time makes the remaining replicas time out. */
+/**
+ * New nodes need the CPU to compile their code. On a slow machine, a failure at that time makes the remaining
+ * replicas time out.
+ */
 const WARM_UP = { perSecond: 50, requests: 1_500 };
 
 describe('two datacenters under load', () => {

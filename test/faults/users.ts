@@ -5,7 +5,10 @@ import { type Datacenter, Load, type Sample } from './load.js';
 import { printSamples } from './report.js';
 import { forAll, type Testbed } from './testbed.js';
 
-/** For each service in a datacenter. At 50, the six nodes and their clients can fill two cores before any failure. */
+/**
+ * For each service in a datacenter. At 50, the six nodes and their clients can fill two cores before any
+ * failure.
+ */
 export const REQUESTS_PER_SECOND = 20;
 
 export interface Visit {

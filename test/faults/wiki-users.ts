@@ -8,12 +8,14 @@ const VISITOR = { name: 'Bob', password: 'another long password' };
 /** Leaves the cores to the nodes most of the time. */
 const PAGE_INTERVAL_MS = 500;
 
-/** Runs a fault while one user stays logged in, and another one logs in, edits and logs out again and again. */
+/**
+ * Runs a fault while one user stays logged in, and another one logs in, edits and logs out again and again.
+ */
 type UseWikiDuring = (fault: () => Promise<void>) => Promise<void>;
 
 /**
- * Runs a scenario with a wiki in eqiad, and checks that its users saw no error. The wiki has the client of MediaWiki's core, which
- * logs a user out after a single failed read.
+ * Runs a scenario with a wiki in eqiad, and checks that its users saw no error. The wiki has the client of
+ * MediaWiki's core, which logs a user out after a single failed read.
  */
 export async function withWikiUsers(
   { services }: Testbed,

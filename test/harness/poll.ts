@@ -20,7 +20,10 @@ export async function eventually<T>(
   }
 }
 
-/** For costly attempts, such as a scrape or a login, which would take the CPU from the nodes that are waited for. */
+/**
+ * For costly attempts, such as a scrape or a login, which would take the CPU from the nodes that are waited
+ * for.
+ */
 export function patiently<T>(attempt: () => T | Promise<T>, timeoutMs = BOOT_TIMEOUT_MS): Promise<T> {
   return eventually(attempt, timeoutMs, 1_000);
 }

@@ -60,8 +60,8 @@ export async function record(schedule: Schedule): Promise<Series[]> {
 }
 
 /**
- * Inserts `by` seconds before the time `at`, in which the series continues its trend. Hours of an outage would take minutes to simulate.
- * Later values keep the gain until the series falls, as after a restart.
+ * Inserts `by` seconds before the time `at`, in which the series continues its trend. Hours of an outage
+ * would take minutes to simulate. Later values keep the gain until the series falls, as after a restart.
  */
 export function prolong(series: Series, { at, by }: { at: number; by: number }): Series {
   const index = at / SCRAPE_SECONDS;

@@ -12,14 +12,18 @@ export type ClientTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'pass
 
 /** For the TCP and TLS handshakes together. TCP repeats a lost packet after one second. */
 const CONNECT_TIMEOUT_MS = 1_200;
-/** Shorter than the idle timeout of the service, 72 s: it could close a connection just when a request is sent. */
+/**
+ * Shorter than the idle timeout of the service, 72 s: it could close a connection just when a request is
+ * sent.
+ */
 const IDLE_TIMEOUT_MS = 60_000;
 /** The error codes if the server closes the connection during or after the TLS handshake. */
 const CLOSED = /^(ECONNRESET|EPIPE|ERR_SSL_.*_ALERT_.*)$/;
 
 /** Persistent connections to the service. `fetch` in Node.js does not support client certificates. */
 export class Connections {
-  // Private fields: inspect() does not show them. A socket contains the path of its request, and with it the session key.
+  // Private fields: inspect() does not show them. A socket contains the path of its request, and with it the
+  // session key.
   readonly #protocol: typeof http | typeof https;
   readonly #options: http.RequestOptions & { agent: http.Agent };
   readonly #certificate: string | Buffer | undefined;
@@ -54,12 +58,18 @@ export class Connections {
     this.#options.agent.destroy();
   }
 
-  /** A firewall that has forgotten one connection has usually forgotten the other idle ones, and each would fail one more call. */
+  /**
+   * A firewall that has forgotten one connection has usually forgotten the other idle ones, and each would
+   * fail one more call.
+   */
   #closeIdle(): void {
     for (const socket of Object.values(this.#options.agent.freeSockets).flat()) socket?.destroy();
   }
 
-  /** Returns a sentence to append to the error of a new connection, or ''. The service sends no reason when it refuses a certificate. */
+  /**
+   * Returns a sentence to append to the error of a new connection, or ''. The service sends no reason when it
+   * refuses a certificate.
+   */
   #certificateHint(error: unknown): string {
     if (!this.#certificate || !CLOSED.test((error as NodeJS.ErrnoException).code ?? '')) return '';
     const expiry = new Date(new X509Certificate(this.#certificate).validTo);
@@ -69,7 +79,10 @@ export class Connections {
   }
 }
 
-/** Ends a request without a connection after the timeout. Returns whether the service may have received the request. */
+/**
+ * Ends a request without a connection after the timeout. Returns whether the service may have received the
+ * request.
+ */
 function watchConnection(request: ClientRequest): () => boolean {
   let isConnected = false;
   request.once('socket', (socket) => {

@@ -37,7 +37,10 @@ export class KaskUnavailable extends KaskError {
   }
 }
 
-/** The service rejected the request: forbidden, too large or invalid. Only `over_budget` (429) may succeed after `retryAfterMs`. */
+/**
+ * The service rejected the request: forbidden, too large or invalid. Only `over_budget` (429) may succeed
+ * after `retryAfterMs`.
+ */
 export class KaskRefused extends KaskError {
   override name = 'KaskRefused';
 }

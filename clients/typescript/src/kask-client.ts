@@ -34,7 +34,10 @@ export interface WriteOptions extends CallOptions {
 }
 
 export interface DeleteOptions extends CallOptions {
-  /** Closes the key: writes to it have no effect for at least three hours. For logouts, if the key is never used again. */
+  /**
+   * Closes the key: writes to it have no effect for at least three hours. For logouts, if the key is never
+   * used again.
+   */
   final?: boolean;
 }
 
@@ -88,8 +91,8 @@ export class KaskClient {
   }
 
   /**
-   * Deletes a session. Succeeds if it is absent. `pending` means that it is deleted in the datacenter of the service, which repeats the
-   * delete until the others have acknowledged it.
+   * Deletes a session. Succeeds if it is absent. `pending` means that it is deleted in the datacenter of the
+   * service, which repeats the delete until the others have acknowledged it.
    */
   async delete(key: string, options: DeleteOptions = {}): Promise<{ pending: boolean }> {
     if (isMalformed(key)) return { pending: false };
@@ -135,7 +138,10 @@ export class KaskClient {
   }
 }
 
-/** Kask refuses a key that is too long, has a NUL or is not UTF-8. It may come from a cookie, and has no session. */
+/**
+ * Kask refuses a key that is too long, has a NUL or is not UTF-8. It may come from a cookie, and has no
+ * session.
+ */
 function isMalformed(key: string): boolean {
   return Buffer.byteLength(key) > MAX_KEY_BYTES || key.includes('\0') || /\p{Surrogate}/u.test(key);
 }

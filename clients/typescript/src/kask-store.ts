@@ -9,8 +9,8 @@ export { UNSIGNED } from './signer.js';
 export interface KaskStoreOptions {
   client: KaskClient;
   /**
-   * Signs the stored sessions. A session without a valid signature counts as absent. In a list, the first secret signs and all are
-   * accepted. `UNSIGNED` stands for sessions without a signature.
+   * Signs the stored sessions. A session without a valid signature counts as absent. In a list, the first
+   * secret signs and all are accepted. `UNSIGNED` stands for sessions without a signature.
    */
   secret: Secrets;
   /** Prefix of the keys, different for each application. Default `sess:`. */
@@ -19,7 +19,10 @@ export interface KaskStoreOptions {
   ttl?: number;
   /** Default JSON. */
   serializer?: Serializer;
-  /** Whether `destroy` closes the key, which makes a logout final. Default true. Must be false if `genid` can return an id again. */
+  /**
+   * Whether `destroy` closes the key, which makes a logout final. Default true. Must be false if `genid` can
+   * return an id again.
+   */
   final?: boolean;
 }
 
@@ -31,14 +34,16 @@ export interface Serializer {
 type Done = (error?: unknown) => void;
 
 /**
- * A renewal leaves the old expiry in the value, so only the TTL has the new one. The TTL also outlasts the old expiry without a renewal:
- * writes and reads round up to seconds, and writes take time. A renewal therefore adds this margin to the TTL, and a read subtracts it.
+ * A renewal leaves the old expiry in the value, so only the TTL has the new one. The TTL also outlasts the
+ * old expiry without a renewal: writes and reads round up to seconds, and writes take time. A renewal
+ * therefore adds this margin to the TTL, and a read subtracts it.
  */
 const RENEWAL_MARGIN_SECONDS = 3;
 
 /**
- * Stores sessions of express-session in Kask. Errors are passed to the callback, and express-session then fails the request. If the store
- * emitted `disconnect` instead, express-session would treat the user as logged out.
+ * Stores sessions of express-session in Kask. Errors are passed to the callback, and express-session then
+ * fails the request. If the store emitted `disconnect` instead, express-session would treat the user as
+ * logged out.
  */
 export class KaskStore extends Store {
   // Private fields: applications may log a request together with its store.
@@ -79,14 +84,17 @@ export class KaskStore extends Store {
     callbackify(() => this.#renew(sid, session))(done);
   }
 
-  /** A pending delete is a success: the session is gone for the application, and Kask deletes it in the other datacenters. */
+  /**
+   * A pending delete is a success: the session is gone for the application, and Kask deletes it in the other
+   * datacenters.
+   */
   override destroy(sid: string, done: Done = ignore): void {
     callbackify(() => this.#delete(sid, this.#final))(done);
   }
 
   /**
-   * Creates a new session for the request. If the old one could not be deleted, express-session must neither store the new one nor set a
-   * cookie. It does neither for a request without a session id.
+   * Creates a new session for the request. If the old one could not be deleted, express-session must neither
+   * store the new one nor set a cookie. It does neither for a request without a session id.
    */
   override regenerate(request: Express.Request, done: Done): void {
     const oldId = request.sessionID;
@@ -112,7 +120,8 @@ export class KaskStore extends Store {
     const ttlEnd = askedAt + stored.ttl * 1000;
     const expiry = Math.max(writtenExpiry, ttlEnd - RENEWAL_MARGIN_SECONDS * 1000);
     if (expiry <= askedAt) return null;
-    // `session.save()` passes this expiry to `set`. The written one may have passed, and `set` would then delete the session.
+    // `session.save()` passes this expiry to `set`. The written one may have passed, and `set` would then
+    // delete the session.
     session.cookie.expires = new Date(expiry);
     if (expiry <= ttlEnd) this.#storedUntil.set(session, expiry);
     return session;

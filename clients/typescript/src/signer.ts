@@ -1,6 +1,9 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 
-/** In a list of secrets, stands for values without a signature. A symbol, so that no missing variable can turn signatures off. */
+/**
+ * In a list of secrets, stands for values without a signature. A symbol, so that no missing variable can turn
+ * signatures off.
+ */
 export const UNSIGNED = Symbol('unsigned');
 
 type Secret = string | typeof UNSIGNED;
@@ -12,7 +15,10 @@ const SCHEME = 'hmac-sha256.';
 /** The scheme, 44 characters of Base64 and a dot. */
 const HEADER_BYTES = 57;
 
-/** Signs values with HMAC-SHA256 over key and value. The section "Signed sessions" of docs/run/security.md has the format. */
+/**
+ * Signs values with HMAC-SHA256 over key and value. The section "Signed sessions" of docs/run/security.md has
+ * the format.
+ */
 export class Signer {
   readonly #secrets: readonly Secret[];
 

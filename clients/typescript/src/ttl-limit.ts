@@ -3,12 +3,18 @@ import { KaskRefused } from './errors.js';
 /** The limit is forgotten after this time, so that a raised `max_ttl` needs no restart of the application. */
 const REMEMBER_MS = 60_000;
 
-/** Shortens TTLs to Kask's `max_ttl`, which it learns from a refused request. TTLs are in seconds; undefined is Kask's default. */
+/**
+ * Shortens TTLs to Kask's `max_ttl`, which it learns from a refused request. TTLs are in seconds; undefined
+ * is Kask's default.
+ */
 export class TtlLimit {
   #known?: { maxTtl: number; until: number };
   #warnedOf?: number;
 
-  /** Sends a request, and repeats it with `max_ttl` if the TTL is too long. A margin that does not fit causes no warning. */
+  /**
+   * Sends a request, and repeats it with `max_ttl` if the TTL is too long. A margin that does not fit causes
+   * no warning.
+   */
   async send(
     wanted: number | undefined,
     request: (ttl?: number) => Promise<unknown>,

@@ -33,7 +33,9 @@ import { connectionFix } from '../connection-fix.js';
 const READ_TIMEOUT_MS = 10_000;
 /** Time limit for one query about the clock or the settings of a node. */
 const NODE_TIMEOUT_MS = 2_000;
-/** How often the clock of each node is read. The first reading is slow, because its code is not compiled yet. */
+/**
+ * How often the clock of each node is read. The first reading is slow, because its code is not compiled yet.
+ */
 const CLOCK_READINGS = 3;
 
 /** The state of the cluster for several checks, or the error that prevents reading it. */

@@ -44,7 +44,10 @@ export async function checkNodes(
   ];
 }
 
-/** Returns the addresses of all nodes that the service would use, and a failure for each host without an address. */
+/**
+ * Returns the addresses of all nodes that the service would use, and a failure for each host without an
+ * address.
+ */
 export async function findNodes(cassandra: CassandraSettings, { schema, ignored = [] }: ClusterState) {
   const unresolved: CheckResult[] = [];
   const resolve = (host: string) =>

@@ -3,7 +3,10 @@ import { RENEWALS_STAY_MS } from '../../config/sections/namespace-settings.js';
 import { longestTtl, resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 
-/** Reports when each `previous` can be removed: when all sessions that were written or renewed there have expired. */
+/**
+ * Reports when each `previous` can be removed: when all sessions that were written or renewed there have
+ * expired.
+ */
 export function checkPrevious(settings: Settings): CheckResult[] {
   const { namespaces = {} } = settings;
   const neededUntil = new Map<string, number>();

@@ -11,7 +11,10 @@ import type { ClusterState } from './cluster.js';
 const FIX = 'follow docs/run/install.md#replicate-the-roles; ALTER KEYSPACE alone can lock out all roles';
 const REMOVE = 'follow docs/run/backup-and-restore.md#the-datacenter-does-not-come-back';
 
-/** Checks that Cassandra can verify the password and the permissions of Kask while a node or a datacenter is down. */
+/**
+ * Checks that Cassandra can verify the password and the permissions of Kask while a node or a datacenter is
+ * down.
+ */
 export async function checkRoles(
   _settings: Settings,
   cluster: Promise<ClusterState>,

@@ -34,8 +34,8 @@ interface Readiness {
 }
 
 /**
- * Reports the readiness, the failover state and the pending deletes of the process that runs on this machine. A process that
- * does not listen is only a warning, because doctor also runs before the first start.
+ * Reports the readiness, the failover state and the pending deletes of the process that runs on this machine.
+ * A process that does not listen is only a warning, because doctor also runs before the first start.
  */
 export async function checkService(settings: Settings): Promise<CheckResult[]> {
   const { management, tls } = settings;
@@ -98,7 +98,10 @@ function checkMetrics(metrics: string): CheckResult[] {
   ];
 }
 
-/** Warns if second reads fail now, or have never succeeded. The counters include past outages, so they are read twice. */
+/**
+ * Warns if second reads fail now, or have never succeeded. The counters include past outages, so they are
+ * read twice.
+ */
 async function checkSecondReads(metrics: string, scrape: () => Promise<string>): Promise<CheckResult[]> {
   const before = parseSecondReads(metrics);
   if (!metrics.includes('{state="catching_up"} 1') || before.failed <= USUAL_FAILED_SECOND_READS) return [];

@@ -28,7 +28,9 @@ import { type ClusterState, datacentersWithSessions } from './cluster.js';
 const KEY_BYTES = 1_025;
 /** TTL of the test row, so that the row does not stay in the table if its delete fails. */
 const TTL_SECONDS = 60;
-/** How often each statement is executed. The median duration is reported, because the first attempt is slow. */
+/**
+ * How often each statement is executed. The median duration is reported, because the first attempt is slow.
+ */
 const ATTEMPTS = 5;
 const SEE_REASONS = 'see docs/run/cassandra.md#what-failures-look-like';
 
@@ -48,7 +50,10 @@ interface Table extends TableName {
   statements: TableStatements;
 }
 
-/** Writes, reads and deletes a row in each table of sessions, in the same way as the service. Also tries the fallback. */
+/**
+ * Writes, reads and deletes a row in each table of sessions, in the same way as the service. Also tries the
+ * fallback.
+ */
 export async function checkSessions(
   settings: Settings,
   cluster: Promise<ClusterState>,
@@ -112,7 +117,9 @@ async function tryFallback(tables: readonly Table[], trial: Trial): Promise<Chec
   }
 }
 
-/** Returns a result for each reason why the operation fails, and one for all tables with which it succeeds. */
+/**
+ * Returns a result for each reason why the operation fails, and one for all tables with which it succeeds.
+ */
 async function tryOperation(
   operation: TrialOperation,
   tables: readonly Table[],
@@ -136,7 +143,10 @@ async function tryOperation(
   return [...results, slowest <= slowMs ? ok(what, found) : warn(what, found, fix)];
 }
 
-/** Includes the whole message of Cassandra. That is safe, because the key of the test row belongs to no session. */
+/**
+ * Includes the whole message of Cassandra. That is safe, because the key of the test row belongs to no
+ * session.
+ */
 function describeError(error: unknown): string {
   return error instanceof StorageError ? describeProbeError(error) : explain(error);
 }

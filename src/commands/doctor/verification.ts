@@ -6,7 +6,10 @@ import { connectionFix } from '../connection-fix.js';
 import type { ClusterState } from './cluster.js';
 import { findNodes, logIn, type Login } from './nodes.js';
 
-/** If nodes are not verified, logs in to each of them with verification, and lists what has to change before it can be enabled. */
+/**
+ * If nodes are not verified, logs in to each of them with verification, and lists what has to change before
+ * it can be enabled.
+ */
 export async function checkVerification(
   { cassandra }: Settings,
   cluster: Promise<ClusterState>,

@@ -6,7 +6,10 @@ type NamespaceTables = Pick<NamespaceConfig, 'name' | 'table'> & {
   previous?: Pick<NamespaceConfig, 'table'>;
 };
 
-/** Returns the tables with the sessions of namespaces. Previous ones come first, because reads fall back to them. */
+/**
+ * Returns the tables with the sessions of namespaces. Previous ones come first, because reads fall back to
+ * them.
+ */
 export function tablesToEmpty(namespaces: readonly NamespaceTables[]): string[] {
   const previous = namespaces.flatMap((each) => each.previous?.table ?? []);
   return [...new Set([...previous, ...namespaces.map(({ table }) => table)])];
@@ -41,7 +44,8 @@ function listTableSettings(namespace: NamespaceTables): { setting: string; table
 }
 
 function howToEndOnly({ name, table }: NamespaceTables, shared: { setting: string; table: string }): string {
-  // There is no such advice for `other`, because every namespace that sets no table shares the table of `other`.
+  // There is no such advice for `other`, because every namespace that sets no table shares the table of
+  // `other`.
   if (name === OTHER_NAMESPACE) return '';
   const steps =
     shared.table === table

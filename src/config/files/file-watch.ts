@@ -6,8 +6,9 @@ import { statSync } from 'node:fs';
 const INTERVAL_MS = 1_000;
 
 /**
- * Watches files from its construction on. Create it before reading them, so that no change is missed.
- * This class is not a provider, because the configuration file is read, and so has to be watched, before Nest starts.
+ * Watches files from its construction on. Create it before reading them, so that no change is missed. This
+ * class is not a provider, because the configuration file is read, and so has to be watched, before Nest
+ * starts.
  */
 export class FileWatch {
   /** The versions of the files at the last call of `onChange`, or else at construction. */

@@ -18,7 +18,10 @@ export function readText(file: string): string | FileReadFailure {
   }
 }
 
-/** Returns the path, or its nearest parent that exists. A broken link exists: no directory can be created in its place. */
+/**
+ * Returns the path, or its nearest parent that exists. A broken link exists: no directory can be created in
+ * its place.
+ */
 export function findNearestExisting(path: string): string {
   try {
     lstatSync(path);

@@ -11,7 +11,10 @@ const SAMPLE_SECRET = /^(GZDHyWCWKUbV|7xUK6PMGGIw9)/;
 const KEY_LINE = /^(value|row) ([\w.-]{1,32}): *(\S+)$/;
 const LOST_LINE = /^lost: *([0-9a-f]{16})$/;
 
-/** The result of reading a key file. `keys` is set only if there are no faults. A fault names a line, and never quotes it. */
+/**
+ * The result of reading a key file. `keys` is set only if there are no faults. A fault names a line, and
+ * never quotes it.
+ */
 export interface KeyFile<Keys> {
   keys?: Keys;
   faults: string[];

@@ -26,8 +26,8 @@ const SETTINGS_OF_OTHER = {
 type PlaceSetting = keyof typeof SETTINGS_OF_OTHER;
 
 /**
- * Checks that each session has one namespace and one place, and that no namespace affects the sessions of another. Does nothing if a
- * setting is invalid on its own, because comparisons with it would be misleading.
+ * Checks that each session has one namespace and one place, and that no namespace affects the sessions of
+ * another. Does nothing if a setting is invalid on its own, because comparisons with it would be misleading.
  */
 export function checkNamespaces(settings: Settings, report: ValidationReport): void {
   const { namespaces = {} } = settings;
@@ -87,8 +87,8 @@ function checkClients({ authorization }: Settings, all: NamespaceConfig[], repor
 function checkPath(base_uri: string, all: NamespaceConfig[], report: ValidationReport): void {
   const below = all.filter((each) => each.base_uri === base_uri);
   const [rest, secondRest] = below.filter(({ keys }) => !keys);
-  // Faults name the last namespace with this path. That namespace either sets `base_uri` itself or is `other`, so the setting
-  // that a fault names is the source of the path.
+  // Faults name the last namespace with this path. That namespace either sets `base_uri` itself or is
+  // `other`, so the setting that a fault names is the source of the path.
   const owner = below.at(-1)!;
   const longer = all.findLast((each) => each.base_uri !== base_uri && each.base_uri.startsWith(base_uri));
   if (longer)
@@ -163,8 +163,8 @@ function reasonToSeparate(one: NamespaceConfig, two: NamespaceConfig): string | 
 }
 
 /**
- * Refuses a namespace's table without a keyspace while the service moves to another keyspace. The name would then mean a table in
- * the new keyspace, which does not have the sessions of the namespace.
+ * Refuses a namespace's table without a keyspace while the service moves to another keyspace. The name would
+ * then mean a table in the new keyspace, which does not have the sessions of the namespace.
  */
 function checkKeyspaces({ cassandra, previous, namespaces = {} }: Settings, report: ValidationReport): void {
   const [before, hasKeyspace] = previous?.table?.split('.') ?? [];
@@ -207,8 +207,8 @@ function checkPrevious(namespace: NamespaceConfig, all: NamespaceConfig[], repor
 }
 
 /**
- * Namespaces with different paths must not share a previous table: a row does not record the path of its session, and a move also
- * writes and deletes rows in the previous table.
+ * Namespaces with different paths must not share a previous table: a row does not record the path of its
+ * session, and a move also writes and deletes rows in the previous table.
  */
 function reasonAgainstPaths(one: NamespaceConfig, two: NamespaceConfig): string | undefined {
   if (one.base_uri === two.base_uri) return undefined;

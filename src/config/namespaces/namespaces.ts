@@ -24,7 +24,10 @@ export interface NamespaceConfig
   readonly max_value_bytes: number;
 }
 
-/** Returns every namespace; the last one is `other`. A namespace inherits what it does not set from the service. */
+/**
+ * Returns every namespace; the last one is `other`. A namespace inherits what it does not set from the
+ * service.
+ */
 export function resolveNamespaces(settings: Settings): NamespaceConfig[] {
   const { base_uri, max_value_bytes, default_ttl, max_ttl, namespaces = {} } = settings;
   const { [OTHER_NAMESPACE]: other = new NamespaceSettings(), ...named } = namespaces;

@@ -87,7 +87,10 @@ function checkAccess(settings: Settings, report: ValidationReport): void {
   if (!listen_socket && !isLocal && clientAuth === 'none') report.warnings.push(NO_IDENTITY);
 }
 
-/** Refuses two spellings of one DNS name, because their order in the file would decide which permissions apply. */
+/**
+ * Refuses two spellings of one DNS name, because their order in the file would decide which permissions
+ * apply.
+ */
 function checkClientNames(names: string[], report: ValidationReport): void {
   const identities = names.map(normalizeIdentity);
   for (const [i, identity] of identities.entries())
@@ -148,7 +151,8 @@ function whyUnwritable(directory: string): string | undefined {
     const existing = findNearestExisting(directory);
     const relation = existing === directory ? 'is' : 'is below';
     if (!statSync(existing).isDirectory()) return `${relation} something other than a directory`;
-    // /proc, /sys and others have no blocks. Below /proc Node.js hangs when it creates a directory with its parents.
+    // /proc, /sys and others have no blocks. Below /proc Node.js hangs when it creates a directory with its
+    // parents.
     if (statfsSync(existing).blocks === 0) return `${relation} a directory on no disk`;
     accessSync(existing, constants.W_OK | constants.X_OK);
     return undefined;

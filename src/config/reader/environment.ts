@@ -4,7 +4,10 @@ import { allSettings, type Setting } from './schema.js';
 import { Settings } from '../settings.js';
 import { findLikelySetting } from './unknown-names.js';
 
-/** Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named `kask-cassandra`. */
+/**
+ * Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named
+ * `kask-cassandra`.
+ */
 const SERVICE_LINK = /^(tcp|udp|sctp):\/\//;
 /**
  * Matches `KASK_*` variables that are not settings, but need no warning: Kubernetes sets them for Services,
@@ -17,7 +20,10 @@ export function toVariableName(path: string): string {
   return `KASK_${path.replaceAll('.', '_').toUpperCase()}`;
 }
 
-/** Returns the settings in the environment, by path. An empty variable counts as not set, unless its setting has `refusesEmpty`. */
+/**
+ * Returns the settings in the environment, by path. An empty variable counts as not set, unless its setting
+ * has `refusesEmpty`.
+ */
 export function readEnvironment(env: NodeJS.ProcessEnv, report: ValidationReport): Map<string, RawSetting> {
   const variables = new Map(Object.entries(env).filter(([name, value]) => value && name.startsWith('KASK_')));
   const settings = allSettings(Settings).filter(([path, { section }]) => !section && !path.includes('*'));
@@ -52,7 +58,10 @@ export function secretFile(path: string): string | undefined {
   return process.env[`${toVariableName(path)}_FILE`];
 }
 
-/** Reads the file of a secret setting again. Returns nothing if no file is named, or if it is empty or unusable. */
+/**
+ * Reads the file of a secret setting again. Returns nothing if no file is named, or if it is empty or
+ * unusable.
+ */
 export function readCurrentSecret(path: string): string | undefined {
   const file = secretFile(path);
   const secret = file && readSecret(file);

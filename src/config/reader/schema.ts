@@ -24,15 +24,18 @@ export interface Setting {
   /** Whether an empty list or section counts as set, because it allows less than a missing one. */
   canBeEmpty?: boolean;
   /**
-   * Whether an empty value is a fault, instead of counting as not set. An unset variable of a template must not turn a
-   * protection off, or hide sessions.
+   * Whether an empty value is a fault, instead of counting as not set. An unset variable of a template must
+   * not turn a protection off, or hide sessions.
    */
   refusesEmpty?: boolean;
   /** The type of a section, or of each section below this setting if there are `names`. */
   section?: SectionClass;
   /** Valid names of sections that the operator names. */
   names?: Format;
-  /** Converts the text of the file or the environment. Returns text that it cannot convert, which then fails validation. */
+  /**
+   * Converts the text of the file or the environment. Returns text that it cannot convert, which then fails
+   * validation.
+   */
   convert?: (text: string) => unknown;
 }
 
@@ -54,7 +57,10 @@ export const NUMBER = /^-?(0|[1-9]\d*)(\.\d*)?(e[+-]?\d+)?$/i;
 /** The settings that the decorators of this file have declared, by section class and property name. */
 const schema = new Map<SectionClass, Map<string, Setting>>();
 
-/** Returns the settings of a section by name: those with a decorator of this file, and those with only rules of class-validator. */
+/**
+ * Returns the settings of a section by name: those with a decorator of this file, and those with only rules
+ * of class-validator.
+ */
 export function collectSettings(section: SectionClass): Map<string, Setting> {
   const settings = new Map(schema.get(section));
   const storage = getMetadataStorage();
@@ -64,7 +70,10 @@ export function collectSettings(section: SectionClass): Map<string, Setting> {
   return settings;
 }
 
-/** Describes a setting that has only rules of class-validator. The names of the rules show which type its text is converted to. */
+/**
+ * Describes a setting that has only rules of class-validator. The names of the rules show which type its text
+ * is converted to.
+ */
 function inferSetting(rules: { name?: string; constraints?: unknown[] }[]): Setting {
   const checks = rules.filter(({ name }) => name && name !== 'isOptional');
   const has = (pattern: RegExp): boolean => checks.some(({ name }) => pattern.test(name!));
@@ -74,7 +83,9 @@ function inferSetting(rules: { name?: string; constraints?: unknown[] }[]): Sett
   return { expected: `a value that passes ${words.join(', ')}`, convert, isList: has(/^(isArray|array)/) };
 }
 
-/** Returns every setting and section by its path in the file; `*` stands for a name that the operator chooses. */
+/**
+ * Returns every setting and section by its path in the file; `*` stands for a name that the operator chooses.
+ */
 export function allSettings(section: SectionClass, prefix = ''): [path: string, setting: Setting][] {
   return [...collectSettings(section)].flatMap(([key, setting]) => {
     const path = prefix + key;
@@ -94,13 +105,17 @@ export function IsTimestamp(options: Options = {}) {
   return declare({ ...options, expected }, IsAcceptedText(isTimestamp));
 }
 
-/** Declares a list of strings that each pass `accepts`. An environment variable separates them with commas. */
+/**
+ * Declares a list of strings that each pass `accepts`. An environment variable separates them with commas.
+ */
 export function IsTextList({ accepts = Boolean, ...setting }: TextOptions) {
   const rules = setting.canBeEmpty ? [] : [ArrayNotEmpty()];
   return declare({ ...setting, isList: true }, IsArray(), IsAcceptedText(accepts, { each: true }), ...rules);
 }
 
-/** Declares an integer from `min` to `max`, both included. `unit` is a plural for messages, such as `seconds`. */
+/**
+ * Declares an integer from `min` to `max`, both included. `unit` is a plural for messages, such as `seconds`.
+ */
 export function IsWholeNumber({ min, max, unit, ...options }: NumberOptions) {
   const expected = `a whole number${unit ? ` of ${unit}` : ''} from ${min} to ${max}`;
   return declare({ ...options, expected, convert: toNumber }, IsInt(), Min(min), Max(max));
@@ -122,7 +137,10 @@ export function IsFlag() {
   return declare({ expected: 'true or false', convert: toFlag }, IsIn([true, false]));
 }
 
-/** Declares nested settings. Without a default, `canBeEmpty` or `refusesEmpty`, an empty section stays undefined. */
+/**
+ * Declares nested settings. Without a default, `canBeEmpty` or `refusesEmpty`, an empty section stays
+ * undefined.
+ */
 export function IsSection(section: SectionClass, options: Options = {}) {
   return declare({ ...options, expected: `a section with ${formatSettingNames(section)}`, section });
 }
@@ -161,8 +179,8 @@ function toFlag(text: string): unknown {
 }
 
 /**
- * Checks the format of RFC 3339 section 5.6; a date alone means its midnight in UTC. The day is checked separately, because
- * Date.parse accepts the 31st of February.
+ * Checks the format of RFC 3339 section 5.6; a date alone means its midnight in UTC. The day is checked
+ * separately, because Date.parse accepts the 31st of February.
  */
 function isTimestamp(text: string): boolean {
   const [, date, time = ''] =

@@ -5,7 +5,9 @@ import { formatSettingNames, NUMBER, type SectionClass, type Setting, collectSet
 import { Settings } from '../settings.js';
 import { reportUnknownName } from './unknown-names.js';
 
-/** A part of the file: a string, null, an array, a Map of parts, or undefined if the file does not have it. */
+/**
+ * A part of the file: a string, null, an array, a Map of parts, or undefined if the file does not have it.
+ */
 interface Part {
   path: string;
   content: unknown;
@@ -95,7 +97,8 @@ export class SettingsReader {
 
   private validate(section: object, parent: string): void {
     const settings = collectSettings(section.constructor as SectionClass);
-    // By default class-validator refuses an object without rules, such as a section that contains only sections.
+    // By default class-validator refuses an object without rules, such as a section that contains only
+    // sections.
     for (const { property } of validateSync(section, { forbidUnknownValues: false })) {
       const path = join(parent, property);
       const { expected, secret } = settings.get(property)!;

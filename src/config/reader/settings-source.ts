@@ -79,7 +79,8 @@ function parse(file: string): unknown {
   const text = readText(file);
   if (text instanceof FileReadFailure) throw new InvalidSettings(file, [`${file} ${text.reason}`], []);
   const lineCounter = new LineCounter();
-  // The failsafe schema keeps the source text of each value, as the Go service does: a password of 007 is not 7.
+  // The failsafe schema keeps the source text of each value, as the Go service does: a password of 007 is not
+  // 7.
   const document = parseDocument(text, {
     schema: 'failsafe',
     customTags: ['null'],

@@ -5,7 +5,10 @@ import { Settings } from '../settings.js';
 
 const NESTED = 'nested names: write `a.b: x` as `a: {b: x}`';
 
-/** Reports a name in a section of the file that is not a setting. Ignoring it could open the service, or log all users out. */
+/**
+ * Reports a name in a section of the file that is not a setting. Ignoring it could open the service, or log
+ * all users out.
+ */
 export function reportUnknownName(
   name: string,
   section: { path: string; type: SectionClass },
@@ -29,7 +32,10 @@ export function reportUnknownName(
   report.fault(shown, 'is not a setting', isDotted ? NESTED : expected);
 }
 
-/** Finds the first setting that a name abbreviates, such as `default_ttl` for `ttl`, or else the nearest spelling. */
+/**
+ * Finds the first setting that a name abbreviates, such as `default_ttl` for `ttl`, or else the nearest
+ * spelling.
+ */
 export function findLikelySetting(name: string, paths: readonly string[]): string | undefined {
   const names = paths.map(toSnakeCase);
   const words = toSnakeCase(name).split('_');

@@ -50,7 +50,9 @@ export class ValidationReport {
   }
 }
 
-/** Quotes a value, unless it may be a secret: a key or a PEM in place of its path, or `user:password@host`. */
+/**
+ * Quotes a value, unless it may be a secret: a key or a PEM in place of its path, or `user:password@host`.
+ */
 export function quote(text: string): string {
   return /[\n@]|.{121}|[A-Za-z0-9+/]{43}=|[0-9A-Fa-f]{64}/.test(text)
     ? 'a text that is not shown (it is long, or may contain a secret)'

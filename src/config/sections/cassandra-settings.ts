@@ -18,8 +18,8 @@ export class AuthenticationSettings {
 
 export class CassandraTlsSettings {
   /**
-   * Authorities that sign the certificates of the nodes. Enables TLS. The Kask image contains those of Debian in
-   * `/etc/ssl/certs/ca-certificates.crt`.
+   * Authorities that sign the certificates of the nodes. Enables TLS. The Kask image contains those of Debian
+   * in `/etc/ssl/certs/ca-certificates.crt`.
    */
   @IsText({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
   ca!: string;
@@ -33,8 +33,8 @@ export class CassandraTlsSettings {
   key?: string;
 
   /**
-   * Names to accept in the certificate of a node, besides its address and `cassandra.hosts`. `*.example.org` accepts one label
-   * before `.example.org`.
+   * Names to accept in the certificate of a node, besides its address and `cassandra.hosts`. `*.example.org`
+   * accepts one label before `.example.org`.
    */
   @IsTextList({
     expected: 'a list of host names, whose leftmost label may be `*`',
@@ -43,8 +43,8 @@ export class CassandraTlsSettings {
   server_names?: string[];
 
   /**
-   * Whether the certificates of nodes are verified. With `false`, an attacker in the network can read and change every session.
-   * Default: true. The Go service has the default false.
+   * Whether the certificates of nodes are verified. With `false`, an attacker in the network can read and
+   * change every session. Default: true. The Go service has the default false.
    */
   @IsFlag()
   enable_host_verification?: boolean;
@@ -70,7 +70,10 @@ export class CassandraSettings {
   @IsText(cqlName)
   table = 'values';
 
-  /** The `cluster_name` in `cassandra.yaml` of the nodes. Nodes with another name are refused. Default: any cluster is accepted. */
+  /**
+   * The `cluster_name` in `cassandra.yaml` of the nodes. Nodes with another name are refused. Default: any
+   * cluster is accepted.
+   */
   @IsText({ expected: 'the name of a cluster', refusesEmpty: true })
   cluster_name?: string;
 
@@ -78,7 +81,10 @@ export class CassandraSettings {
   @IsText({ expected: 'the name of a datacenter' })
   local_dc?: string;
 
-  /** Whether another datacenter serves the sessions while `cassandra.local_dc` is down. With `false`, Kask connects only to local nodes, and confirms no reads in other datacenters. */
+  /**
+   * Whether another datacenter serves the sessions while `cassandra.local_dc` is down. With `false`, Kask
+   * connects only to local nodes, and confirms no reads in other datacenters.
+   */
   @IsFlag()
   remote_fallback = true;
 

@@ -19,8 +19,9 @@ export const NOT_ENCRYPTED = 'none';
 const keyFile = { expected: `the path of a key file, or \`${NOT_ENCRYPTED}\`` };
 
 /**
- * How long after `until` renewals leave sessions in the previous place. Another process may still write there, because the write is
- * slow or the clock of that process is behind. A renewal that moves the session and fails halfway would hide that write.
+ * How long after `until` renewals leave sessions in the previous place. Another process may still write
+ * there, because the write is slow or the clock of that process is behind. A renewal that moves the session
+ * and fails halfway would hide that write.
  */
 export const RENEWALS_STAY_MS = 60_000;
 
@@ -33,13 +34,18 @@ export class PreviousSettings {
   @IsText({ ...keyFile, refusesEmpty: true })
   key_file?: string;
 
-  /** Time at which Kask switches its writes to the new table or key file. Restart every process with this setting before then. */
+  /**
+   * Time at which Kask switches its writes to the new table or key file. Restart every process with this
+   * setting before then.
+   */
   @IsTimestamp({ required: true, refusesEmpty: true })
   until!: string;
 }
 
 export class NamespaceSettings {
-  /** Session keys in this namespace. Default: all keys below its `base_uri` that are in no other namespace. */
+  /**
+   * Session keys in this namespace. Default: all keys below its `base_uri` that are in no other namespace.
+   */
   @IsTextList(keyPatterns)
   keys?: string[];
 
@@ -63,7 +69,9 @@ export class NamespaceSettings {
   @IsWholeNumber({ min: 0, max: 630720000, unit: 'seconds' })
   default_ttl?: number;
 
-  /** Longest TTL that a client may set. Default: `max_ttl` of the service, or `default_ttl` if that is longer. */
+  /**
+   * Longest TTL that a client may set. Default: `max_ttl` of the service, or `default_ttl` if that is longer.
+   */
   @IsWholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
   max_ttl?: number;
 

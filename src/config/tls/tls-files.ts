@@ -40,8 +40,8 @@ export function checkCassandraTls(tls: CassandraTlsSettings, report: ValidationR
 }
 
 /**
- * An unusable `ca` prevents the start only if nodes are verified. Settings that were written for the Go service may name a file
- * that exists only in the image of that service.
+ * An unusable `ca` prevents the start only if nodes are verified. Settings that were written for the Go
+ * service may name a file that exists only in the image of that service.
  */
 function checkNodeAuthorities(
   { ca, enable_host_verification: isVerified = true }: CassandraTlsSettings,
@@ -134,8 +134,8 @@ export function parseCertificates(pem: string): X509Certificate[] {
 }
 
 /**
- * Whether a file seems to be the bundle of authorities of an operating system, judged by the number of certificates. Such a
- * bundle always contains some expired certificates, which do no harm.
+ * Whether a file seems to be the bundle of authorities of an operating system, judged by the number of
+ * certificates. Such a bundle always contains some expired certificates, which do no harm.
  */
 export function isBundle(certificates: readonly X509Certificate[]): boolean {
   return certificates.length > 12;
@@ -180,8 +180,8 @@ function checkRevocationLists(authorities: string, pem: string, report: Validati
 }
 
 /**
- * Caches the revocation lists that were parsed last. A long list takes seconds to parse, and both the check of the files and the
- * metric of their expiry need the result.
+ * Caches the revocation lists that were parsed last. A long list takes seconds to parse, and both the check
+ * of the files and the metric of their expiry need the result.
  */
 let lastParsed: { pem: string; lists: RevocationList[] } | undefined;
 

@@ -1,4 +1,7 @@
-/** Why the service closed a connection: the values of the label `reason` of `kask_http_connections_closed_total`. */
+/**
+ * Why the service closed a connection: the values of the label `reason` of
+ * `kask_http_connections_closed_total`.
+ */
 export const CLOSE_REASONS = [
   'idle',
   'full',

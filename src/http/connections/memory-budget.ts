@@ -3,9 +3,15 @@ import type { ServerResponse } from 'node:http';
 export interface BudgetOptions {
   /** Maximum sum of all reservations. */
   readonly maxBytes: number;
-  /** Reservations up to this size are not counted, and never refused: the limit of connections also limits their memory. */
+  /**
+   * Reservations up to this size are not counted, and never refused: the limit of connections also limits
+   * their memory.
+   */
   readonly exemptUpToBytes: number;
-  /** How long a client may keep a reservation, in milliseconds, before its connection may be closed for another client. */
+  /**
+   * How long a client may keep a reservation, in milliseconds, before its connection may be closed for
+   * another client.
+   */
   readonly graceMs: number;
   /** Closes the connection of a slow client. */
   readonly evict: (response: ServerResponse) => void;
@@ -30,9 +36,9 @@ export class MemoryBudget {
   constructor(readonly options: BudgetOptions) {}
 
   /**
-   * Sets the reservation of a request, and closes the connections of the slowest clients to make room. Returns false if there is
-   * still not enough room. An empty budget grants any size, because the storage may have values from before their limit was
-   * lowered.
+   * Sets the reservation of a request, and closes the connections of the slowest clients to make room.
+   * Returns false if there is still not enough room. An empty budget grants any size, because the storage may
+   * have values from before their limit was lowered.
    */
   reserve(response: ServerResponse, bytes: number): boolean {
     // If the client has disconnected, a reservation would never be released.
@@ -73,7 +79,10 @@ export function isInProgress(response: ServerResponse): boolean {
   return response.req.complete && !response.writableEnded;
 }
 
-/** Calls back when the handler of a request has ended its response, which may be after the client has disconnected. */
+/**
+ * Calls back when the handler of a request has ended its response, which may be after the client has
+ * disconnected.
+ */
 export function afterHandler(response: ServerResponse, callback: () => void): void {
   if (response.writableEnded) callback();
   else response.once('prefinish', callback);

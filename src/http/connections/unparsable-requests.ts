@@ -26,7 +26,10 @@ const OTHER_FAULT: Fault = {
   problem: new ProblemException('bad_request', 'The request could not be read as HTTP'),
 };
 
-/** Handles the event `clientError` of a server: failed TLS handshakes, and bytes that Node cannot parse as HTTP. */
+/**
+ * Handles the event `clientError` of a server: failed TLS handshakes, and bytes that Node cannot parse as
+ * HTTP.
+ */
 export function clientErrorHandler(connections: ConnectionsService, logger: Logger) {
   const requestLines = new RateLimitedLogger(logger);
   const handshakeLines = new RateLimitedLogger(logger);
@@ -44,7 +47,8 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
 
     const { problem, reason = 'not_http' } = FAULTS[code] ?? OTHER_FAULT;
     const connection = connections.of({ socket });
-    // Closes without a response: a client that is just sending its first request would mistake the 408 for the answer to it.
+    // Closes without a response: a client that is just sending its first request would mistake the 408 for
+    // the answer to it.
     if (code === TIMEOUT && socket.bytesRead === 0) return connection.close(reason);
     // The fault is in the body of a request, which is answered like any other.
     if (connection.failBody(problem)) return;
@@ -60,8 +64,9 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
 }
 
 /**
- * Returns the IP address of the client. Node.js reports a rejected certificate only after it has closed the TLS socket, which then
- * has no address. The TCP socket, its undocumented `_parent`, keeps the address that ConnectionsService has read from it.
+ * Returns the IP address of the client. Node.js reports a rejected certificate only after it has closed the
+ * TLS socket, which then has no address. The TCP socket, its undocumented `_parent`, keeps the address that
+ * ConnectionsService has read from it.
  */
 function findPeerAddress(socket: Socket & { _parent?: Socket | null }): string | undefined {
   return socket.remoteAddress ?? socket._parent?.remoteAddress;

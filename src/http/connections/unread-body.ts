@@ -16,7 +16,10 @@ const MAX_CHUNKS_PER_READ = 256;
 /** How long a client may go on sending after the last response of its connection, in milliseconds. */
 const LINGER_MS = 5_000;
 
-/** How much of a body is discarded after an early response, as in the Go service. RequestBodiesService allows more. */
+/**
+ * How much of a body is discarded after an early response, as in the Go service. RequestBodiesService allows
+ * more.
+ */
 const MAX_UNREAD_BYTES = 256 * 1024;
 
 declare module 'fastify' {
@@ -33,8 +36,9 @@ interface ClosableConnection {
 }
 
 /**
- * Reads and drops a body that nothing needs, so that the client can finish sending it, and then read the response (RFC 9112
- * section 9.6). Closes the connection after `maxBytes`, or after so many chunks that they would keep the process busy.
+ * Reads and drops a body that nothing needs, so that the client can finish sending it, and then read the
+ * response (RFC 9112 section 9.6). Closes the connection after `maxBytes`, or after so many chunks that they
+ * would keep the process busy.
  */
 export function discardBody(
   request: IncomingMessage,
@@ -68,8 +72,8 @@ export function discardRestOfBody(
   discardBody(request, connection);
   // The end of the body may be among the bytes that Node.js has received, but not parsed yet.
   setImmediate(() => {
-    // While one response waits here, Fastify accepts a second one, such as the error for an aborted body. Writing the second
-    // one would throw, and end the process.
+    // While one response waits here, Fastify accepts a second one, such as the error for an aborted body.
+    // Writing the second one would throw, and end the process.
     if (reply.raw.headersSent) return;
     if (!request.complete) limitRestOfBody(reply, connection);
     callback();
@@ -92,8 +96,9 @@ function limitRestOfBody(reply: FastifyReply, connection: ClosableConnection): v
 }
 
 /**
- * If the response is the last of its connection, closes only the sending side at first (RFC 9112 section 9.6). Node.js would close
- * both, and has no option for this. That resets a client that still sends, which may then never see the response.
+ * If the response is the last of its connection, closes only the sending side at first (RFC 9112 section
+ * 9.6). Node.js would close both, and has no option for this. That resets a client that still sends, which
+ * may then never see the response.
  */
 function lingerOnClose(response: ServerResponse): void {
   const { socket } = response.req;

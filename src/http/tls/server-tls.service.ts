@@ -20,7 +20,10 @@ export function serverTlsOptions({ client_auth = 'none' }: TlsSettings): TlsOpti
   };
 }
 
-/** Gives the server its certificates, key and revocation lists, and reloads them for new connections when the files change. */
+/**
+ * Gives the server its certificates, key and revocation lists, and reloads them for new connections when the
+ * files change.
+ */
 @Injectable()
 export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   private readonly settings: TlsSettings;

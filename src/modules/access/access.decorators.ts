@@ -7,5 +7,8 @@ import type { Permission } from '../../config/sections/authorization-settings.js
  */
 export const Requires = Reflector.createDecorator<Permission>();
 
-/** Opens a route to clients without an identity. With authentication, AccessGuard refuses a route that has neither `@Public` nor `@Requires`. */
+/**
+ * Opens a route to clients without an identity. With authentication, AccessGuard refuses a route that has
+ * neither `@Public` nor `@Requires`.
+ */
 export const Public = Reflector.createDecorator<void, true>({ transform: () => true });

@@ -25,7 +25,10 @@ const CHALLENGE = { 'www-authenticate': 'Client-Certificate' };
 /** A refusal that AccessGuard has already counted and logged. */
 export class AccessDeniedException extends ProblemException {}
 
-/** Checks the identity of the client and the permission that a route requires, before the value of a session is read. */
+/**
+ * Checks the identity of the client and the permission that a route requires, before the value of a session
+ * is read.
+ */
 @Injectable()
 export class AccessGuard implements CanActivate {
   /** Undefined with `authentication: none`, which allows everything to every client. */

@@ -18,7 +18,10 @@ const NEEDS_RESTART = 'a change of authentication requires a restart';
 const WOULD_OPEN =
   'after a restart, these settings would open the service to every client; to keep it closed, set authentication: required';
 
-/** Reloads `authorization` when the settings file changes, so that a permission can be revoked without a restart. */
+/**
+ * Reloads `authorization` when the settings file changes, so that a permission can be revoked without a
+ * restart.
+ */
 @Injectable()
 export class AuthorizationReloadService implements OnApplicationBootstrap, OnApplicationShutdown {
   private retry: NodeJS.Timeout | undefined;
@@ -36,7 +39,8 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
   }
 
   onApplicationBootstrap(): void {
-    // The file is watched even without authentication: an operator who adds clients has to learn that the service is still open.
+    // The file is watched even without authentication: an operator who adds clients has to learn that the
+    // service is still open.
     this.source.watch.follow(() => this.reload());
   }
 
@@ -66,7 +70,8 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
     if (isRequired !== isAuthenticationRequired(previous))
       throw new Error(isRequired ? NEEDS_RESTART : WOULD_OPEN);
     this.settings = settings;
-    // The guard reloads even if `authorization` is unchanged, because the namespaces that it names may have other keys now.
+    // The guard reloads even if `authorization` is unchanged, because the namespaces that it names may have
+    // other keys now.
     this.guard.reload(settings);
     if (isDeepStrictEqual(settings.authorization, previous.authorization)) return;
     this.connections.closeAuthenticated();

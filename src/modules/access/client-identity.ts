@@ -93,8 +93,8 @@ export class ClientIdentification {
   }
 
   /**
-   * Whether a peer without a certificate is a sidecar proxy: it connects by loopback or Unix socket, and has ended TLS for
-   * Kask. On TCP a missing address proves nothing, as a socket loses it when it closes.
+   * Whether a peer without a certificate is a sidecar proxy: it connects by loopback or Unix socket, and has
+   * ended TLS for Kask. On TCP a missing address proves nothing, as a socket loses it when it closes.
    */
   private isLocalProxy(request: IncomingMessage): boolean {
     if (this.settings.tls) return false;
@@ -102,8 +102,9 @@ export class ClientIdentification {
   }
 
   /**
-   * Returns the client that has these names. If `authorization.clients` lists several of them, each has to allow a request. A
-   * revoked DNS name revokes the client even if that name is not an identity, as in a certificate that also has a URI.
+   * Returns the client that has these names. If `authorization.clients` lists several of them, each has to
+   * allow a request. A revoked DNS name revokes the client even if that name is not an identity, as in a
+   * certificate that also has a URI.
    */
   private createClient(names: ClientNames = { uris: [], dns: [] }): Client {
     const identities = selectIdentities(names).sort();

@@ -7,7 +7,10 @@ export interface ClientNames {
   dns: string[];
 }
 
-/** One subject alternative name. Node.js writes `DNS:a, URI:b`, and a name that contains a separator as a JSON string. */
+/**
+ * One subject alternative name. Node.js writes `DNS:a, URI:b`, and a name that contains a separator as a JSON
+ * string.
+ */
 const ALTERNATIVE_NAME = /([^:,]+):("(?:[^"\\]|\\.)*"|[^,"]*)(?:, |$)/gy;
 
 /** One pair of `x-forwarded-client-cert`, with the separator behind it. */
@@ -53,9 +56,9 @@ export function parseCertificateNames({
 }
 
 /**
- * Reads `x-forwarded-client-cert` as Envoy writes it with SANITIZE_SET: one element of semicolon-separated `Key=Value` pairs.
- * Envoy does not quote names, so a name can look like more pairs, or like another element. Only `Cert` is unambiguous, and
- * it comes before the names. Returns undefined for any other format.
+ * Reads `x-forwarded-client-cert` as Envoy writes it with SANITIZE_SET: one element of semicolon-separated
+ * `Key=Value` pairs. Envoy does not quote names, so a name can look like more pairs, or like another element.
+ * Only `Cert` is unambiguous, and it comes before the names. Returns undefined for any other format.
  */
 export function parseForwardedHeader(header: string): ClientNames | undefined {
   const pairs = parsePairs(header);

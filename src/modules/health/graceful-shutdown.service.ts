@@ -6,8 +6,8 @@ import { ServersService } from '../../http/servers.service.js';
 import { ReadinessService } from './readiness.service.js';
 
 /**
- * Reports that the service is not ready, serves until load balancers have noticed, and finishes the running requests. Providers
- * that requests need, such as the store, close after that, in `onApplicationShutdown`.
+ * Reports that the service is not ready, serves until load balancers have noticed, and finishes the running
+ * requests. Providers that requests need, such as the store, close after that, in `onApplicationShutdown`.
  */
 @Injectable()
 export class GracefulShutdownService implements BeforeApplicationShutdown {

@@ -48,7 +48,10 @@ export class HealthController {
     return { ...buildInfo, storage: this.storageStateFor(request) };
   }
 
-  /** Answers 200 if the process answers. An outage of Cassandra must not restart every pod, so the storage is not checked. */
+  /**
+   * Answers 200 if the process answers. An outage of Cassandra must not restart every pod, so the storage is
+   * not checked.
+   */
   @All('live')
   @ServedOn('both', { ignoresBody: true })
   @HealthCheck()

@@ -15,8 +15,8 @@ import { ConnectionsService } from '../../http/connections/connections.service.j
 const CHECK_EVERY_MS = 500;
 
 /**
- * Reports whether load balancers should send requests to this process: not while it shuts down, or while `depool_file` exists.
- * Requests that still arrive are served.
+ * Reports whether load balancers should send requests to this process: not while it shuts down, or while
+ * `depool_file` exists. Requests that still arrive are served.
  */
 @Injectable()
 export class ReadinessService implements OnApplicationBootstrap {

@@ -44,8 +44,8 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
   private timer: NodeJS.Timeout | undefined;
   private isProbing = false;
   /**
-   * Until this time of `performance.now()`, a slow storage is not logged as an error. Set to 0 as soon as the storage is up, or
-   * fails for another reason than slowness.
+   * Until this time of `performance.now()`, a slow storage is not logged as an error. Set to 0 as soon as the
+   * storage is up, or fails for another reason than slowness.
    */
   private startEndsAt = performance.now() + SLOW_START_MS;
   /**

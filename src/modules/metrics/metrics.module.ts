@@ -11,7 +11,10 @@ import { requestMetrics, RequestMetrics } from './request.metrics.js';
  */
 const EVENT_LOOP_SAMPLING_MS = 500;
 
-/** Serves /metrics. Other modules declare their metrics as providers. Labels may only have a bounded number of values. */
+/**
+ * Serves /metrics. Other modules declare their metrics as providers. Labels may only have a bounded number of
+ * values.
+ */
 @Module({
   imports: [
     PrometheusModule.register({

@@ -22,7 +22,10 @@ const COMMON_STATUSES = [400, 401, 403, 429, 499, 500, 503, 504];
 /** The label `route` of a request that matches no route. */
 export const UNMATCHED = 'unmatched';
 
-/** The first two metrics have the names, labels and buckets of the Go service, which existing dashboards expect. */
+/**
+ * The first two metrics have the names, labels and buckets of the Go service, which existing dashboards
+ * expect.
+ */
 export const requestMetrics = [
   makeCounterProvider({
     name: 'http_requests_total',
@@ -46,7 +49,10 @@ export const requestMetrics = [
   }),
 ];
 
-/** Counts all requests by their route. The other metrics, which the service level objectives use, cover only sessions. */
+/**
+ * Counts all requests by their route. The other metrics, which the service level objectives use, cover only
+ * sessions.
+ */
 @Injectable()
 export class RequestMetrics {
   constructor(
@@ -55,7 +61,8 @@ export class RequestMetrics {
     @InjectMetric('kask_http_requests_in_flight') private readonly inFlight: Gauge,
     @InjectMetric('kask_http_route_requests_total') private readonly routes: Counter,
   ) {
-    // Without a sample of 0 before the first request of a kind, `rate` would miss the requests before the next scrape.
+    // Without a sample of 0 before the first request of a kind, `rate` would miss the requests before the
+    // next scrape.
     for (const [method, codes] of Object.entries(STATUSES)) {
       for (const code of [...codes, ...COMMON_STATUSES]) requests.inc({ code, method }, 0);
       durations.zero({ code: 499, method });

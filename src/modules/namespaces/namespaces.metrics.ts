@@ -26,7 +26,10 @@ export class NamespaceMetrics {
     @InjectMetric('kask_namespace_budget_used_bytes_total') readonly budgetUsed: Counter,
   ) {}
 
-  /** Starts the series of a namespace. Without a sample of 0 before the first event, `rate` would miss that event. */
+  /**
+   * Starts the series of a namespace. Without a sample of 0 before the first event, `rate` would miss that
+   * event.
+   */
   initialize({ name: namespace, write_bytes_per_second }: NamespaceConfig): void {
     for (const [operation, results] of Object.entries(RESULTS))
       for (const result of results) this.operations.inc({ namespace, operation, result }, 0);

@@ -36,8 +36,8 @@ interface RequestSummary {
 }
 
 /**
- * Counts and logs each request by the pattern of its route and the status that the client has received. A URL may contain a session
- * key, so none is recorded. Requests for sessions are also timed and traced.
+ * Counts and logs each request by the pattern of its route and the status that the client has received. A URL
+ * may contain a session key, so none is recorded. Requests for sessions are also timed and traced.
  */
 @Injectable()
 export class RequestRecorderService {
@@ -132,7 +132,8 @@ function routeLabel({ request, failure }: FastifyReply): string {
 
 function isDisconnected({ raw, failure }: FastifyReply): boolean {
   const { socket } = raw.req;
-  // Node.js 20 reports a cut-off response as finished. A socket error proves nothing: it may follow the last byte.
+  // Node.js 20 reports a cut-off response as finished. A socket error proves nothing: it may follow the last
+  // byte.
   const isCutOff = socket.destroyed && !socket.errored;
   return isCutOff || !raw.writableFinished || failure?.problem instanceof ClientDisconnectedException;
 }

@@ -236,7 +236,10 @@ describe('SessionRepository', () => {
     expect(await get(sessions, 'bob')).toBe('of bob');
   });
 
-  /** Reads and writes a few sessions in all processes at once. Returns the reads that found a value replaced before they began. */
+  /**
+   * Reads and writes a few sessions in all processes at once. Returns the reads that found a value replaced
+   * before they began.
+   */
   async function staleReads(all: Sessions[]): Promise<unknown[]> {
     const writes: { key: string; value?: string; start: number; end: number }[] = [];
     const stale: unknown[] = [];

@@ -27,13 +27,14 @@ export interface FinishedRequest {
 const METHODS = new Set(['GET', 'HEAD', 'POST', 'PUT', 'DELETE', 'CONNECT', 'OPTIONS', 'TRACE', 'PATCH']);
 
 /**
- * The trace of one request: a span for the request itself, and one for each statement that it sends to Cassandra. Names and
- * attributes must not contain a session key, so spans have neither URLs nor error messages.
+ * The trace of one request: a span for the request itself, and one for each statement that it sends to
+ * Cassandra. Names and attributes must not contain a session key, so spans have neither URLs nor error
+ * messages.
  */
 export class RequestTrace {
   /**
-   * @param epochMs the Unix time at which `performance.now()` was 0. The SDK would read the clock for each span, in whole
-   * milliseconds, and a statement could then seem to end after its request.
+   * @param epochMs the Unix time at which `performance.now()` was 0. The SDK would read the clock for each
+   * span, in whole milliseconds, and a statement could then seem to end after its request.
    */
   constructor(
     private readonly tracer: Tracer,

@@ -43,8 +43,8 @@ const MAX_BATCH_SIZE = 128;
 const BATCH_DELAY_MS = 1_000;
 
 /**
- * The OpenTelemetry SDK, configured by `tracing` and otherwise by the `OTEL_*` variables. The provider is not registered globally,
- * so that no library can export a session key through it.
+ * The OpenTelemetry SDK, configured by `tracing` and otherwise by the `OTEL_*` variables. The provider is not
+ * registered globally, so that no library can export a session key through it.
  */
 export class TracingSdk {
   readonly tracer: Tracer;
@@ -81,7 +81,10 @@ export class TracingSdk {
   }
 }
 
-/** The `code` of an export error is either the HTTP status of the collector's response, or the code of a system error. */
+/**
+ * The `code` of an export error is either the HTTP status of the collector's response, or the code of a
+ * system error.
+ */
 function describeExportError(error: Exception): string | undefined {
   if (typeof error === 'string') return error;
   return typeof error.code === 'number' ? `status ${error.code}` : (error.code ?? error.message);

@@ -24,8 +24,8 @@ export interface NodePlan {
 }
 
 /**
- * Plans nodes on loopback addresses that no other cluster uses: 127.x.y.11, .12, .13 in the first datacenter, and .21, .22, .23
- * in the second. Each node is a rack of its own.
+ * Plans nodes on loopback addresses that no other cluster uses: 127.x.y.11, .12, .13 in the first datacenter,
+ * and .21, .22, .23 in the second. Each node is a rack of its own.
  */
 export async function planNodes(datacenters: Datacenters): Promise<NodePlan[]> {
   for (let attempt = 0; attempt < ATTEMPTS; attempt++) {

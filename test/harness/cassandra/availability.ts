@@ -16,8 +16,8 @@ export function untilServes(node: CassandraNode, consistency: types.consistencie
 }
 
 /**
- * Resolves once the node refuses reads at this consistency level because too few replicas are alive. With authentication, it
- * may already do so because it cannot read the role.
+ * Resolves once the node refuses reads at this consistency level because too few replicas are alive. With
+ * authentication, it may already do so because it cannot read the role.
  */
 export function untilRefuses(node: CassandraNode, consistency: types.consistencies): Promise<void> {
   return patiently(async () => {

@@ -44,8 +44,9 @@ const MEMORY_BYTES = 4 * 1024 ** 3;
 /** As in production. A keyspace with more replicas than nodes would be unavailable. */
 const REPLICAS = 3;
 /**
- * Runs its arguments at the lowest priority. `chrt` is not enough: Linux first divides the CPU among autogroups, and each node has
- * its own. Without CAP_SYS_ADMIN, Linux accepts only one change of an autogroup in 100 ms.
+ * Runs its arguments at the lowest priority. `chrt` is not enough: Linux first divides the CPU among
+ * autogroups, and each node has its own. Without CAP_SYS_ADMIN, Linux accepts only one change of an autogroup
+ * in 100 ms.
  */
 const LOW_PRIORITY = `
 [ -w /proc/self/autogroup ] && for attempt in $(seq 20); do echo 19 >/proc/self/autogroup && break; sleep 0.1; done 2>/dev/null
@@ -136,8 +137,8 @@ export class CassandraCluster {
   }
 
   /**
-   * Drops all packets between two groups of nodes, which notice it within 30 s. Clients reach both groups. With `withClients`, a
-   * client that runs with the `group` of a node reaches only that node's side.
+   * Drops all packets between two groups of nodes, which notice it within 30 s. Clients reach both groups.
+   * With `withClients`, a client that runs with the `group` of a node reaches only that node's side.
    */
   async partition(
     some: readonly CassandraNode[],
@@ -154,8 +155,8 @@ export class CassandraCluster {
   }
 
   /**
-   * Starts an ended node with its data and waits until it accepts clients. Other nodes may consider it down for some more
-   * seconds.
+   * Starts an ended node with its data and waits until it accepts clients. Other nodes may consider it down
+   * for some more seconds.
    */
   async restart(node: CassandraNode): Promise<void> {
     this.spawn(node);
@@ -213,7 +214,10 @@ export class CassandraCluster {
     await this.untilRingAgrees();
   }
 
-  /** Waits until each node knows the tokens of all others and they agree on the schema. Before that, replicas may be missing. */
+  /**
+   * Waits until each node knows the tokens of all others and they agree on the schema. Before that, replicas
+   * may be missing.
+   */
   private async untilRingAgrees(): Promise<void> {
     const check = (address: string) =>
       withClient(address, this.access, (client) => checkRing(client, this.nodes.length));
@@ -226,7 +230,10 @@ export class CassandraCluster {
     watch();
   }
 
-  /** Waits until clients can log in, or are refused because a test has disabled SUPERUSER. It is created some time after the port opens. */
+  /**
+   * Waits until clients can log in, or are refused because a test has disabled SUPERUSER. It is created some
+   * time after the port opens.
+   */
   private async untilServing(node: CassandraNode): Promise<void> {
     await eventually(async () => {
       await node.connect();

@@ -5,8 +5,8 @@ import { type Execution, FrameSplitter, OPCODE, Reader, readExecution } from './
 const RESULT_PREPARED = 4;
 
 /**
- * Forwards connections to a node, and records the statements that are executed (native protocol v4). A client takes the
- * address of its contact point for that of the node, so all its requests pass here.
+ * Forwards connections to a node, and records the statements that are executed (native protocol v4). A client
+ * takes the address of its contact point for that of the node, so all its requests pass here.
  */
 export class CqlProxy {
   readonly executions: Execution[] = [];

@@ -8,7 +8,10 @@ import { REPOSITORY } from '../repository.js';
 /** Short start time and little memory. The fast compiler alone saves a third of the CPU time of a start. */
 const SMALL_AND_FAST = ['-Xms256m', '-Xmx256m', '-Xss256k', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1'];
 
-/** The directory of a class data archive, which saves another third. The JVM ignores an archive of another JDK. */
+/**
+ * The directory of a class data archive, which saves another third. The JVM ignores an archive of another
+ * JDK.
+ */
 export const CLASS_ARCHIVE = path.join(REPOSITORY, `.cache/classes-${CASSANDRA_VERSION}`);
 
 // Packages of the JDK that Cassandra needs to start.
@@ -58,7 +61,8 @@ const PROPERTIES = {
   'cassandra.skip_wait_for_gossip_to_settle': '0',
   'cassandra.skip_paxos_state_rebuild': 'true',
   'cassandra.shutdown_announce_in_ms': '0',
-  // Gossip removes a joining node after half of the quarantine. The quarantine depends on the ring delay, so it is set too.
+  // Gossip removes a joining node after half of the quarantine. The quarantine depends on the ring delay, so
+  // it is set too.
   'cassandra.ring_delay_ms': '1000',
   'cassandra.gossip_quarantine_delay_ms': '120000',
   // Without this setting Cassandra measures it at each start, which takes 3 s of CPU time.
@@ -102,7 +106,10 @@ export function javaArguments(
   ];
 }
 
-/** Returns the program and the arguments that run `nodetool` for a node. It writes its history to the directory `home`. */
+/**
+ * Returns the program and the arguments that run `nodetool` for a node. It writes its history to the
+ * directory `home`.
+ */
 export async function nodetoolCommand(home: string, jmxPort: number): Promise<[string, ...string[]]> {
   const quiet = path.join(home, 'logback.xml');
   writeFileSync(quiet, '<configuration/>');

@@ -55,8 +55,8 @@ export interface NodeOptions {
 }
 
 /**
- * A server that speaks as much of version 4 of the protocol as the driver and the statements of a session need, and breaks
- * its rules when a test asks for it. Rows are kept in a map.
+ * A server that speaks as much of version 4 of the protocol as the driver and the statements of a session
+ * need, and breaks its rules when a test asks for it. Rows are kept in a map.
  */
 export class MisbehavingNode {
   readonly messages: ClientMessage[] = [];

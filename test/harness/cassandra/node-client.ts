@@ -6,8 +6,8 @@ import { CQL_PORT } from './addresses.js';
 const { AllowListPolicy, RoundRobinPolicy } = policies.loadBalancing;
 
 /**
- * Without a version, the driver begins with a newer one. A node can answer that twice, after which the driver uses a stream id for
- * two requests at the same time, and hangs.
+ * Without a version, the driver begins with a newer one. A node can answer that twice, after which the driver
+ * uses a stream id for two requests at the same time, and hangs.
  */
 export const PROTOCOL = { maxVersion: 4 };
 

@@ -87,8 +87,9 @@ function addresses(node: NodePlan): Record<string, unknown> {
 }
 
 /**
- * Writes are acknowledged when they are on disk. With the periodic log of production a killed node loses the last writes, which a
- * cluster of one node cannot restore. commitlog_segment_size keeps its default because half of it is the largest accepted write.
+ * Writes are acknowledged when they are on disk. With the periodic log of production a killed node loses the
+ * last writes, which a cluster of one node cannot restore. commitlog_segment_size keeps its default because
+ * half of it is the largest accepted write.
  */
 function storage(directory: string): Record<string, unknown> {
   return {
@@ -122,8 +123,8 @@ const smallCaches = {
 };
 
 /**
- * Nodes read roles again every 2 s. They read the superuser at QUORUM over all datacenters, and other roles at LOCAL_QUORUM:
- * a service under test should not be superuser.
+ * Nodes read roles again every 2 s. They read the superuser at QUORUM over all datacenters, and other roles
+ * at LOCAL_QUORUM: a service under test should not be superuser.
  */
 const passwordAuthentication = {
   authenticator: 'PasswordAuthenticator',

@@ -4,8 +4,9 @@ import { CQL_PORT, STORAGE_PORT } from './addresses.js';
 import type { CassandraNode } from './node.js';
 
 /**
- * Drops packets between nodes. On loopback all nodes send from 127.0.0.1, so iptables recognizes the sender by the group id of its
- * process. Nodes open a connection in each direction: dropping both directions to port 7000 also affects open connections.
+ * Drops packets between nodes. On loopback all nodes send from 127.0.0.1, so iptables recognizes the sender
+ * by the group id of its process. Nodes open a connection in each direction: dropping both directions to port
+ * 7000 also affects open connections.
  */
 export class Partitions {
   constructor(private readonly chain: string) {}

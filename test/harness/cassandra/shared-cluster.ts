@@ -44,7 +44,10 @@ export async function uniqueKeyspace(tables = ['values']): Promise<TestKeyspace>
 
 let started: CassandraCluster | undefined;
 
-/** Starts one node, or uses the cluster in KASK_TEST_CASSANDRA (`host[,host]`), which must not require a login. */
+/**
+ * Starts one node, or uses the cluster in KASK_TEST_CASSANDRA (`host[,host]`), which must not require a
+ * login.
+ */
 export async function provideCassandra(environment: NodeJS.ProcessEnv): Promise<void> {
   environment.KASK_TEST_CASSANDRA_PORT ??= String(CQL_PORT);
   if (environment.KASK_TEST_CASSANDRA) {

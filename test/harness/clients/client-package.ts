@@ -14,8 +14,8 @@ export function nodeClientBlock(heading: string, origin = 'http://127.0.0.1:8080
 }
 
 /**
- * Creates a CommonJS application in `shop` below `directory`, and installs the client there as its README says.
- * `packages` are the directories of the other dependencies, by name.
+ * Creates a CommonJS application in `shop` below `directory`, and installs the client there as its README
+ * says. `packages` are the directories of the other dependencies, by name.
  */
 export function installNodeClient(directory: string, packages: Record<string, string>): void {
   const dependencies = Object.fromEntries(Object.entries(packages).map(([name, at]) => [name, `file:${at}`]));

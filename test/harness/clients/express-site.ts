@@ -30,7 +30,9 @@ export type SiteOptions = Partial<SessionOptions> & {
 };
 type Action = () => unknown;
 
-/** The storage of a site, which outlasts its restarts. It awaits `beforeWrite` before each write or renewal. */
+/**
+ * The storage of a site, which outlasts its restarts. It awaits `beforeWrite` before each write or renewal.
+ */
 export type Backend = (beforeWrite: () => Promise<void>) => {
   store(options: SiteOptions['kask']): Store;
   close?(): void;
@@ -47,7 +49,8 @@ export const inMemory: Backend = (beforeWrite) => {
 
 export function inKask(url: string): Backend {
   return (beforeWrite) => {
-    // The delay is in the client, so that it also separates a write from a read of the same call to the store.
+    // The delay is in the client, so that it also separates a write from a read of the same call to the
+    // store.
     const client = new KaskClient({ url, timeoutMs: 30_000 });
     const [set, touch] = [client.set.bind(client), client.touch.bind(client)];
     client.set = (...call) => beforeWrite().then(() => set(...call));
@@ -123,7 +126,10 @@ export class ExpressSite {
     return view;
   }
 
-  /** Visits a page, and runs `meanwhile` just before its write or renewal reaches the storage, or afterwards if it sends none. */
+  /**
+   * Visits a page, and runs `meanwhile` just before its write or renewal reaches the storage, or afterwards
+   * if it sends none.
+   */
   async overlap(page: Page, meanwhile: Action): Promise<void> {
     this.delayed = meanwhile;
     await this.visit(page);

@@ -48,7 +48,9 @@ export class CheckedUsers {
     }
   }
 
-  /** In each round, a user logs in, an earlier user changes a session or logs out, and both sessions are read. */
+  /**
+   * In each round, a user logs in, an earlier user changes a session or logs out, and both sessions are read.
+   */
   async visit(datacenter: Datacenter, rounds = 1): Promise<void> {
     for (let round = 0; round < rounds; round++) {
       const user = this.sessions.length;
@@ -76,7 +78,10 @@ export class CheckedUsers {
     this.sessions.fill(undefined);
   }
 
-  /** Returns the counts since the previous call. `pending` counts logouts with 202, `revived` reads of a session after its logout. */
+  /**
+   * Returns the counts since the previous call. `pending` counts logouts with 202, `revived` reads of a
+   * session after its logout.
+   */
   takeCounts(): ReturnType<typeof noCounts> {
     const { counts } = this;
     this.counts = noCounts();

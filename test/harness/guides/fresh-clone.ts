@@ -5,8 +5,8 @@ import ignore from 'ignore';
 import { REPOSITORY } from '../repository.js';
 
 /**
- * Copies the repository without its ignored files, so that the test of a guide cannot rely on an earlier build. Does not run git,
- * because the tests also have to pass in an unpacked archive.
+ * Copies the repository without its ignored files, so that the test of a guide cannot rely on an earlier
+ * build. Does not run git, because the tests also have to pass in an unpacked archive.
  */
 export function createFreshClone(directory: string): void {
   const ignored = ignore()
@@ -19,8 +19,8 @@ export function createFreshClone(directory: string): void {
 }
 
 /**
- * Runs commands of a guide in a fresh clone, and returns their output. A link replaces `npm ci`, which takes a minute.
- * The build in image.e2e-spec.ts runs that command.
+ * Runs commands of a guide in a fresh clone, and returns their output. A link replaces `npm ci`, which takes
+ * a minute. The build in image.e2e-spec.ts runs that command.
  */
 export function runInClone(clone: string, script: string): string {
   const link = `ln -sfn '${path.join(REPOSITORY, 'node_modules')}' node_modules`;

@@ -32,7 +32,9 @@ export const SERVICE_USER = 'nobody';
 /** The password that the operator chooses for the role `admin`. */
 export const ADMIN_PASSWORD = 'a password of the administrator';
 
-/** Makes `cqlsh` exit with 2 after a change of the schema while a node is down. The manual says to ignore it. */
+/**
+ * Makes `cqlsh` exit with 2 after a change of the schema while a node is down. The manual says to ignore it.
+ */
 const SCHEMA_WARNING = 'schema version mismatch detected';
 /** Printed because the `cqlsh` of the tests does not come with the node's release. */
 const VERSION_WARNING = 'cqlsh was built against';
@@ -52,8 +54,9 @@ interface Server {
 }
 
 /**
- * The environment for the commands of the manual. Each datacenter has `kask`, `nodetool`, `cqlsh`, a replacement for `systemctl`,
- * and a Cassandra node with passwords and the settings of install.md. The operator is root, and the service is another user.
+ * The environment for the commands of the manual. Each datacenter has `kask`, `nodetool`, `cqlsh`, a
+ * replacement for `systemctl`, and a Cassandra node with passwords and the settings of install.md. The
+ * operator is root, and the service is another user.
  */
 export class GuideMachine {
   private readonly groups: number[] = [];
@@ -138,7 +141,10 @@ export class GuideMachine {
     return Object.entries(names).reduce((replaced, [name, ours]) => replaced.replaceAll(name, ours), text);
   }
 
-  /** Runs a block of the manual with the operator's variables, expects success and the documented output, and returns the output. */
+  /**
+   * Runs a block of the manual with the operator's variables, expects success and the documented output, and
+   * returns the output.
+   */
   async follow({ script, output }: ManualBlock, datacenter: Datacenter = 'eqiad'): Promise<string> {
     const replicas = [...this.servers.keys()].map((name) => `'${name}': 1`).join(', ');
     const found = await this.run(`${VARIABLES} replicas="${replicas}"\n${script}`, datacenter);
@@ -146,12 +152,18 @@ export class GuideMachine {
     return found;
   }
 
-  /** Pastes a block into an interactive shell without variables, which continues after a failure. Returns the output. */
+  /**
+   * Pastes a block into an interactive shell without variables, which continues after a failure. Returns the
+   * output.
+   */
   paste({ script }: Pick<ManualBlock, 'script'>): Promise<string> {
     return this.run(`HISTFILE= bash --norc --noediting -i <<'PASTED'\n${script}\nexit 0\nPASTED`);
   }
 
-  /** Runs commands in bash, and returns their output. Rejects at the first failure. Background processes end with the machine. */
+  /**
+   * Runs commands in bash, and returns their output. Rejects at the first failure. Background processes end
+   * with the machine.
+   */
   async run(script: string, datacenter: Datacenter = 'eqiad'): Promise<string> {
     const { directory } = this.server(datacenter);
     const file = path.join(directory, 'output');
@@ -208,7 +220,10 @@ function buildKask(clone: string): void {
   runInClone(clone, build.replace('/srv/kask', clone));
 }
 
-/** Copies Node.js and the service's packages, because the originals can be in a directory that only root can enter. */
+/**
+ * Copies Node.js and the service's packages, because the originals can be in a directory that only root can
+ * enter.
+ */
 function copyRuntime(directory: string): void {
   copyFileSync(process.execPath, path.join(directory, 'node'));
   const clone = path.join(directory, 'clone');
@@ -237,7 +252,8 @@ async function writePrograms(directory: string, jmx: number): Promise<void> {
   writeProgram(directory, 'nodetool', `exec '${command.join("' '")}' "$@"`);
   writeProgram(directory, 'cqlsh', await cqlsh(directory));
   writeProgram(directory, 'systemctl', systemctl(directory));
-  // Kask is started through `env node`, also when a guide calls main.js. Its default configuration is outside this machine.
+  // Kask is started through `env node`, also when a guide calls main.js. Its default configuration is outside
+  // this machine.
   const options = `--config '${directory}/etc/config.yaml'`;
   writeProgram(directory, 'node', `main=$1; shift; exec '${directory}/../node' "$main" ${options} "$@"`);
   symlinkSync('../../clone/dist/main.js', path.join(directory, 'bin/kask'));
@@ -261,7 +277,10 @@ case $output in
 esac`;
 }
 
-/** A replacement for `systemctl` with `enable --now`, `daemon-reload` and `restart`. The unit is always the service. */
+/**
+ * A replacement for `systemctl` with `enable --now`, `daemon-reload` and `restart`. The unit is always the
+ * service.
+ */
 function systemctl(directory: string): string {
   return `cd '${directory}'
 stop() { kill "$(cat pid)" && while ps -o stat= -p "$(cat pid)" | grep -q '^[^Z]'; do sleep 0.1; done; }

@@ -1,4 +1,7 @@
-/** Lets the tests of a block advance `setTimeout` and `setInterval`, which also advance by themselves. Clocks and I/O stay real. */
+/**
+ * Lets the tests of a block advance `setTimeout` and `setInterval`, which also advance by themselves. Clocks
+ * and I/O stay real.
+ */
 export function controlTimers(except: FakeableAPI[] = []): void {
   beforeEach(() => {
     jest.useFakeTimers({

@@ -105,8 +105,8 @@ export class ChartRelease {
   }
 
   /**
-   * Writes the files of a container below a directory, and returns the path of the service's configuration and the container's
-   * environment. The container of a hook needs the `volumes` of its own pod.
+   * Writes the files of a container below a directory, and returns the path of the service's configuration
+   * and the container's environment. The container of a hook needs the `volumes` of its own pod.
    */
   mount(
     directory: string,

@@ -77,7 +77,10 @@ export class ContainerImage {
     return (found as { Config: ImageConfig }).Config;
   }
 
-  /** Starts the service in a container. It can write to its embedded store in memory, and with Cassandra to no file. */
+  /**
+   * Starts the service in a container. It can write to its embedded store in memory, and with Cassandra to no
+   * file.
+   */
   start(
     settings: Record<string, unknown>,
     { config = '/etc/kask/config.yaml', command = [] as string[] } = {},
@@ -98,7 +101,10 @@ export class ContainerImage {
     );
   }
 
-  /** Starts the service with a documented `docker run` command, which mounts /etc/kask and ends with the name of the image. */
+  /**
+   * Starts the service with a documented `docker run` command, which mounts /etc/kask and ends with the name
+   * of the image.
+   */
   startAs(command: string, settings: Record<string, unknown>): Promise<KaskProcess> {
     const name = `kask-${randomBytes(6).toString('hex')}`;
     const podman = podmanOn(this.storage);
@@ -128,7 +134,8 @@ export class ContainerImage {
     const [, version = '', suite = ''] = /^ARG BASE_IMAGE=.*:([\d.]+)-(\w+)-slim$/m.exec(dockerfile) ?? [];
     await this.podman('import', await baseOf(version, suite), BASE);
     const given = Object.entries({ BASE_IMAGE: BASE, ...buildArguments });
-    // The default format, OCI, ignores SHELL: a failing command would not fail the build, as it does with Docker.
+    // The default format, OCI, ignores SHELL: a failing command would not fail the build, as it does with
+    // Docker.
     const { stderr } = await execute(
       'buildah',
       [...this.storage, 'bud', '--format=docker', '--isolation=chroot', `--tag=${IMAGE}`]

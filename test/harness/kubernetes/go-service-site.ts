@@ -120,7 +120,10 @@ export class GoServiceSite {
     return this.cluster.api.list<T>(`/${group}/namespaces/${this.operator.namespace}/${resource}`);
   }
 
-  /** The Go service does not answer the startup probe of Kask's chart. Another image has to be in the registry. */
+  /**
+   * The Go service does not answer the startup probe of Kask's chart. Another image has to be in the
+   * registry.
+   */
   private canStart(pod: Pod): boolean {
     if (imageOf(pod) === GO_IMAGE) return pod.spec.containers[0]?.startupProbe === undefined;
     return !this.isStalled && this.operator.read('pushed').split('\n').includes(imageOf(pod));

@@ -12,7 +12,10 @@ export const HELM = path.join(DIRECTORY, 'env/bin/helm');
 
 export const CHART = path.join(REPOSITORY, 'charts/kask');
 
-/** Returns the values files of a production deployment of the Go service, for example `sessionstore` in `eqiad`. */
+/**
+ * Returns the values files of a production deployment of the Go service, for example `sessionstore` in
+ * `eqiad`.
+ */
 export function productionValues(deployment: string, environment: string): string[] {
   const files = [`${deployment}.yaml`, `${deployment}-${environment}.yaml`];
   return files.map((file) => path.join(CHART, 'ci/production', file));

@@ -9,9 +9,9 @@ const INTERVAL_MS = 200;
 const LONG_AGO = '2020-01-01T00:00:00Z';
 
 /**
- * Replaces the kubelets of all nodes, and runs no containers. A scheduled pod becomes ready when the ConfigMaps and Secrets of its
- * volumes exist; the pod of a Job or of `helm test` succeeds. A deleted pod disappears at once. The log of a container is the
- * path at which the API server requests it.
+ * Replaces the kubelets of all nodes, and runs no containers. A scheduled pod becomes ready when the
+ * ConfigMaps and Secrets of its volumes exist; the pod of a Job or of `helm test` succeeds. A deleted pod
+ * disappears at once. The log of a container is the path at which the API server requests it.
  */
 export class Kubelet {
   private readonly conditions = new Map<string, (pod: Pod) => boolean>();
@@ -30,7 +30,10 @@ export class Kubelet {
     this.loop = this.run();
   }
 
-  /** Leaves the pods of a namespace pending while they do not meet the condition. Replaces the previous condition. */
+  /**
+   * Leaves the pods of a namespace pending while they do not meet the condition. Replaces the previous
+   * condition.
+   */
   startOnly(namespace: string, condition: (pod: Pod) => boolean): void {
     this.conditions.set(namespace, condition);
   }

@@ -19,7 +19,9 @@ export interface PodOptions {
   env?: Record<string, string>;
 }
 
-/** The service and its Envoy sidecar, which run as processes with the files and variables of a rendered pod. */
+/**
+ * The service and its Envoy sidecar, which run as processes with the files and variables of a rendered pod.
+ */
 export class Pod {
   private constructor(
     readonly release: ChartRelease,
@@ -34,7 +36,8 @@ export class Pod {
     const { config, env } = release.mount(directory, secrets);
     release.mount(directory, secrets, release.sidecar);
     const proxy = path.join(directory, 'etc/envoy/envoy.yaml');
-    // The pods of a test share the only IPv6 loopback address. ip-families.e2e-spec.ts gives a pod a network of its own.
+    // The pods of a test share the only IPv6 loopback address. ip-families.e2e-spec.ts gives a pod a network
+    // of its own.
     const ipv4Only = readFileSync(proxy, 'utf8').replaceAll(/^ *additional_addresses:\n.*\n/gm, '');
     writeFileSync(proxy, ipv4Only.replaceAll(/\b(0\.0\.0\.0|127\.0\.0\.1)\b/g, address));
     const place = { KASK_LISTEN_ADDRESS: address, KASK_CASSANDRA_HOSTS: cassandra.join(',') };
@@ -52,7 +55,10 @@ export class Pod {
     await Promise.all([this.kask.stop(), this.envoy.stop()]);
   }
 
-  /** Returns the targets that Prometheus discovers for the pod (`kubernetes_sd_configs` with `role: pod`): one for each port. */
+  /**
+   * Returns the targets that Prometheus discovers for the pod (`kubernetes_sd_configs` with `role: pod`): one
+   * for each port.
+   */
   get discovered(): { targets: string[]; labels: Record<string, string> }[] {
     const annotations = Object.entries(this.release.annotations).map(([name, value]) => [
       `__meta_kubernetes_pod_annotation_${name.replaceAll(/\W/g, '_')}`,

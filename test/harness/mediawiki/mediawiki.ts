@@ -167,7 +167,10 @@ export class MediaWiki {
     });
   }
 
-  /** Keeps compiled code for the next process of PHP. Compiling MediaWiki takes most of the time of a first page. */
+  /**
+   * Keeps compiled code for the next process of PHP. Compiling MediaWiki takes most of the time of a first
+   * page.
+   */
   private phpOptions(): string[] {
     const options = ['enable_cli=1', 'optimization_level=0', `file_cache=${this.directory}/cache`];
     return options.map((option) => `-dopcache.${option}`);

@@ -13,8 +13,8 @@ export interface MediaWikiRelease {
 const CACHE = path.join(REPOSITORY, '.cache/mediawiki-1.43');
 
 /**
- * Unpacks MediaWiki 1.43 and PHP 8.4 of Debian 13 into the directory $1. The program `php` in it runs on this machine with the
- * libraries of Debian 13, so the wiki sees the same files as the tests.
+ * Unpacks MediaWiki 1.43 and PHP 8.4 of Debian 13 into the directory $1. The program `php` in it runs on this
+ * machine with the libraries of Debian 13, so the wiki sees the same files as the tests.
  */
 const UNPACK = `
 set -eu

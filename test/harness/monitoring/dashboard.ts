@@ -49,8 +49,8 @@ export function withVariables(expression: string, { namespace = '', rateInterval
 }
 
 /**
- * Returns the tiles of each datacenter, such as `{ eqiad: { 'Nodes down': 'yellow: 1' } }`. A share has only its colour. `results` are
- * those of the queries of FIRST_ROW.
+ * Returns the tiles of each datacenter, such as `{ eqiad: { 'Nodes down': 'yellow: 1' } }`. A share has only
+ * its colour. `results` are those of the queries of FIRST_ROW.
  */
 export function tilesOf(results: Sample[][]): Record<string, Record<string, string>> {
   const tiles: Record<string, Record<string, string>> = {};

@@ -58,7 +58,10 @@ export function metricsIn(expression: string): string[] {
   );
 }
 
-/** The metrics in an expression that neither docs/run/metrics.md nor a recording rule has, and their undocumented labels. */
+/**
+ * The metrics in an expression that neither docs/run/metrics.md nor a recording rule has, and their
+ * undocumented labels.
+ */
 export function undocumentedMetrics(expression: string, recorded: readonly string[]): string[] {
   const known = documentedMetrics();
   return metricsIn(expression).flatMap((name) => {
@@ -69,7 +72,9 @@ export function undocumentedMetrics(expression: string, recorded: readonly strin
   });
 }
 
-/** Label matchers of a metric, such as `code=~"499|5.."`, of which an alternative matches no documented value. */
+/**
+ * Label matchers of a metric, such as `code=~"499|5.."`, of which an alternative matches no documented value.
+ */
 function undocumentedLabels(expression: string, name: string, { values }: DocumentedMetric): string[] {
   const selectors = expression.matchAll(new RegExp(`\\b${name}\\{([^}]*)\\}`, 'g'));
   const matchers = [...selectors].flatMap(([, text = '']) => [...text.matchAll(/(\w+)[!=]~?"([^"]*)"/g)]);

@@ -1,4 +1,5 @@
-// The first row of the dashboard, as the simulation and the real nodes have to show it. The faults are in codfw, and the overload is in eqiad.
+// The first row of the dashboard, as the simulation and the real nodes have to show it. The faults are in
+// codfw, and the overload is in eqiad.
 /** The simulation has two processes in each datacenter, and the real nodes have one. */
 const ALL_PROCESSES = expect.stringMatching(/^green: [12]$/) as string;
 const NORMAL = {

@@ -1,6 +1,9 @@
 import type { Evaluation } from './promtool.js';
 
-/** Values by series, such as `{ 'http_requests_total{code="200"}': 100 }`. A counter has its increase per second. */
+/**
+ * Values by series, such as `{ 'http_requests_total{code="200"}': 100 }`. A counter has its increase per
+ * second.
+ */
 export type Metrics = Record<string, number>;
 
 export interface Scrape {

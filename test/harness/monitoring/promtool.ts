@@ -18,8 +18,8 @@ export interface Evaluation {
 }
 
 /**
- * Evaluates rules over hours of series with the engine of Prometheus, and returns the result of each query. promtool prints a result only
- * if it differs from the expected one, so this function expects nothing.
+ * Evaluates rules over hours of series with the engine of Prometheus, and returns the result of each query.
+ * promtool prints a result only if it differs from the expected one, so this function expects nothing.
  */
 export async function evaluate({
   rules,

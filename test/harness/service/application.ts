@@ -13,7 +13,10 @@ import { createLogger } from '../../../src/logging/logger.js';
 import { Service, writeConfig } from './service.js';
 import { temporaryDirectory } from '../system/temporary-directory.js';
 
-/** nestjs-pino keeps the first logger of a test file, with its `service_name`. A later application changes its output and level. */
+/**
+ * nestjs-pino keeps the first logger of a test file, with its `service_name`. A later application changes its
+ * output and level.
+ */
 let writeLog: (line: string) => void;
 
 /** Modules, controllers and providers beside those of AppModule, and providers to replace. */
@@ -24,10 +27,11 @@ export interface Changes extends ModuleMetadata {
 }
 
 /**
- * Kask in the process of the test, on an empty embedded store unless the settings name another. The log is in `stdout`.
+ * Kask in the process of the test, on an empty embedded store unless the settings name another. The log is in
+ * `stdout`.
  *
- * Only one runs at a time, because the registry of prom-client and the root logger of nestjs-pino are global: `start` stops the
- * previous one, and the last one stops after the tests of a file.
+ * Only one runs at a time, because the registry of prom-client and the root logger of nestjs-pino are global:
+ * `start` stops the previous one, and the last one stops after the tests of a file.
  */
 export class Application extends Service {
   private static running: Application | undefined;

@@ -10,7 +10,10 @@ export const STILL_CONNECTING = 'not connected to Cassandra: no attempt has ende
 
 export type LogLine = Record<string, unknown> & { msg: string; level: string };
 
-/** Kask as a test sees it, in a process of its own or in that of the test. It listens on a free port of 127.0.0.1. */
+/**
+ * Kask as a test sees it, in a process of its own or in that of the test. It listens on a free port of
+ * 127.0.0.1.
+ */
 export abstract class Service {
   stdout = '';
   stderr = '';
@@ -51,8 +54,9 @@ export abstract class Service {
   }
 
   /**
-   * Waits for the result of the first attempt to connect to Cassandra, which a service awaits for only a second before it listens.
-   * A late failure is logged only after ten seconds. Polling the readiness would be faster, but the log needs no TLS options.
+   * Waits for the result of the first attempt to connect to Cassandra, which a service awaits for only a
+   * second before it listens. A late failure is logged only after ten seconds. Polling the readiness would be
+   * faster, but the log needs no TLS options.
    */
   async untilConnectionAttempted(timeoutMs = 60_000): Promise<void> {
     if (!this.logs().some(({ reason }) => reason === STILL_CONNECTING)) return;

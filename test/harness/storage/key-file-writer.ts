@@ -5,7 +5,10 @@ import { renameSync, writeFileSync } from 'node:fs';
 export class KeyFileWriter {
   private readonly secrets = new Map<string, string>();
 
-  /** `lines` are without secrets, such as `value a` or `lost a`. Replaces the file in one step, as Kubernetes does. */
+  /**
+   * `lines` are without secrets, such as `value a` or `lost a`. Replaces the file in one step, as Kubernetes
+   * does.
+   */
   write(file: string, lines: readonly string[]): void {
     const text = lines.map((line) => `${this.complete(line)}\n`).join('');
     writeFileSync(`${file}.new`, text, { mode: 0o600 });

@@ -5,7 +5,10 @@ export type Service = ReturnType<typeof request>;
 /** The services before and after a restart. */
 export type Pair = readonly [Service, Service];
 
-/** Users whose requests reach either of two services. Both have to return the last acknowledged state of each session. */
+/**
+ * Users whose requests reach either of two services. Both have to return the last acknowledged state of each
+ * session.
+ */
 export class Users {
   /** Values by path. Undefined after a logout. */
   private readonly sessions = new Map<string, string | undefined>();
@@ -15,7 +18,10 @@ export class Users {
   /** @param kinds the beginnings of the paths of sessions */
   constructor(private readonly kinds: readonly string[]) {}
 
-  /** Checks the sessions of all earlier steps. Then each service writes, renews and deletes sessions of each kind. */
+  /**
+   * Checks the sessions of all earlier steps. Then each service writes, renews and deletes sessions of each
+   * kind.
+   */
   async use(step: string, [one, two]: Pair): Promise<void> {
     for (const path of this.sessions.keys()) await this.check(step, [one, two], path);
     for (const kind of this.kinds)

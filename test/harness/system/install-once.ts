@@ -3,7 +3,10 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs
 import path from 'node:path';
 import { promisify } from 'node:util';
 
-/** Fills `directory` with `install` unless it exists. A parallel or interrupted installation leaves no incomplete files there. */
+/**
+ * Fills `directory` with `install` unless it exists. A parallel or interrupted installation leaves no
+ * incomplete files there.
+ */
 export async function installOnce(
   directory: string,
   install: (target: string) => Promise<unknown>,

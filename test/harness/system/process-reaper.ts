@@ -3,8 +3,9 @@ import { once } from 'node:events';
 import type { Writable } from 'node:stream';
 
 /**
- * Reads lines of process ids and remembers the last line. When the input ends, it kills these processes, runs the last command and
- * removes the directory. It tries again while a dying process still writes to the directory.
+ * Reads lines of process ids and remembers the last line. When the input ends, it kills these processes, runs
+ * the last command and removes the directory. It tries again while a dying process still writes to the
+ * directory.
  */
 const SCRIPT = `
 pids=
@@ -18,8 +19,9 @@ done
 `;
 
 /**
- * Ends processes and removes their directory when the tests end, even if the tests are killed with SIGKILL: the kernel then closes the
- * pipe to the reaper. A parent-death signal would also fire when the thread that started the process ends.
+ * Ends processes and removes their directory when the tests end, even if the tests are killed with SIGKILL:
+ * the kernel then closes the pipe to the reaper. A parent-death signal would also fire when the thread that
+ * started the process ends.
  */
 export class ProcessReaper {
   private readonly child: ChildProcess;

@@ -7,7 +7,9 @@ export interface SystemCall {
   text: string;
 }
 
-/** Returns a command that writes system calls to a file. `delays` makes calls last longer, in microseconds. */
+/**
+ * Returns a command that writes system calls to a file. `delays` makes calls last longer, in microseconds.
+ */
 export function tracing(calls: string[], file: string, delays: Record<string, number> = {}): string[] {
   const delayed = Object.entries(delays).flatMap(([call, us]) => ['-e', `inject=${call}:delay_exit=${us}`]);
   // With seccomp, other calls are not slowed down.

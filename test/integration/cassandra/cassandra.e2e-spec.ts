@@ -79,7 +79,8 @@ describe('a table of the Go service', () => {
   }
 
   it('makes the service ready at once', async () => {
-    // The service waits about a second for the connection and for the first probe. A start that exceeds this is repeated.
+    // The service waits about a second for the connection and for the first probe. A start that exceeds this
+    // is repeated.
     const answer = await eventually(async () => {
       const service = await startProcess();
       const first = await readiness(service);
@@ -93,7 +94,8 @@ describe('a table of the Go service', () => {
 
   it('takes the first write after KaskProcess.start, even if connecting is slow', async () => {
     const proxy = await CqlProxy.start(hosts[0] as string, port);
-    // The service listens after one second. Connecting takes longer, because it needs more than three round trips.
+    // The service listens after one second. Connecting takes longer, because it needs more than three round
+    // trips.
     proxy.delayMs = 400;
     try {
       const service = await startProcess({ hosts: ['127.0.0.1'], port: proxy.port });

@@ -45,7 +45,9 @@ const ANONYMOUS_TABLE = 'namespaces: { anonymous: { base_uri: /anonymous/v1/, ta
 interface Recipe {
   before: string;
   after: string;
-  /** The settings of the move in the other direction. Of two recipes that undo each other, only one has them. */
+  /**
+   * The settings of the move in the other direction. Of two recipes that undo each other, only one has them.
+   */
   back?: string;
   moves: string[];
   stays: string[];

@@ -49,7 +49,10 @@ function startKask(port: number): Promise<KaskProcess> {
   });
 }
 
-/** Runs `use` with a server that accepts reads and writes. Returns the common name of the client of each connection. */
+/**
+ * Runs `use` with a server that accepts reads and writes. Returns the common name of the client of each
+ * connection.
+ */
 async function connectionsOf(
   use: (url: string) => Promise<void>,
   beforeResponse?: (response: ServerResponse) => unknown,
@@ -88,7 +91,10 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
   const inputOf = (options: object, steps: Step[] = ['read', 'write']): string =>
     JSON.stringify({ client, options: { url: kask.url(''), ca, ...app, ...options }, steps });
 
-  /** Starts one PHP worker. Returns a function that requests a page, and resolves with "ok" or an error message. */
+  /**
+   * Starts one PHP worker. Returns a function that requests a page, and resolves with "ok" or an error
+   * message.
+   */
   async function startWorker(program: string, ...args: string[]) {
     const worker = spawn(program, [...args, '-S', '127.0.0.1:0', PAGE], {
       env: { ...process.env, MW_INSTALL_PATH: release.directory },

@@ -291,7 +291,9 @@ describe('KaskSessionHandler', () => {
       await call(other, ['write', id, ADA]);
     });
 
-    /** Runs a page with a `$handler` and the `$id` of Ada's session. Returns the id with which the page ends. */
+    /**
+     * Runs a page with a `$handler` and the `$id` of Ada's session. Returns the id with which the page ends.
+     */
     function runPage(code: string): Promise<string> {
       const script = `require '${CLIENT}/autoload.php';
         $handler = new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', '${SECRET}');

@@ -11,7 +11,10 @@ describe('the embedded store', () => {
   const store = EmbeddedStore.forEachTest();
   let acknowledged = 0;
 
-  /** Writes and deletes a session until the service dies. Returns its last acknowledged state, and that of the request in flight. */
+  /**
+   * Writes and deletes a session until the service dies. Returns its last acknowledged state, and that of the
+   * request in flight.
+   */
   async function change(url: string, state: string): Promise<string[]> {
     for (;;) {
       const body = Math.random() < 0.3 ? undefined : `${Math.random()} `.repeat(1 + Math.random() * 400);

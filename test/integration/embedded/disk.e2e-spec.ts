@@ -158,7 +158,9 @@ describe('the embedded store and its disk', () => {
       return response.status;
     }
 
-    /** Sends requests with new long keys until a whole round fails, and returns the keys that were accepted. */
+    /**
+     * Sends requests with new long keys until a whole round fails, and returns the keys that were accepted.
+     */
     async function untilFull(send: (key: string) => Promise<number>): Promise<string[]> {
       const keys: string[] = [];
       for (const atOnce of [8, 1]) {

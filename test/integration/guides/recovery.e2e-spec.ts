@@ -29,7 +29,9 @@ let machine: GuideMachine;
 let users: CheckedUsers;
 const followed = new Set<string>();
 
-/** Runs the blocks below a heading of the manual: all, or those that contain `command`. Returns their output. */
+/**
+ * Runs the blocks below a heading of the manual: all, or those that contain `command`. Returns their output.
+ */
 async function follow(heading: string, datacenter: Datacenter, command = ''): Promise<string> {
   const blocks = BLOCKS.filter((block) => block.heading === heading && block.script.includes(command));
   expect(blocks).not.toEqual([]);
@@ -98,7 +100,10 @@ async function loseCodfwWithSlowHints(): Promise<void> {
   await users.logIn('eqiad', 600);
 }
 
-/** Waits as the guide says, and then stops the delivery, so that later hints cannot hide a check that passes too early. */
+/**
+ * Waits as the guide says, and then stops the delivery, so that later hints cannot hide a check that passes
+ * too early.
+ */
 async function untilHintsAreDelivered(): Promise<void> {
   await patiently(async () => expect(await follow(WITH_DATA, 'eqiad', 'find')).toBe(''), WAIT_MS);
   await machine.run('nodetool pausehandoff', 'eqiad');
@@ -113,7 +118,10 @@ async function eraseCodfw(): Promise<void> {
   await machine.run('rm -r /var/lib/cassandra/{data,commitlog,hints,saved_caches}', 'codfw');
 }
 
-/** Checks all sessions in codfw through a process without a fallback, so that eqiad cannot hide what codfw lacks. */
+/**
+ * Checks all sessions in codfw through a process without a fallback, so that eqiad cannot hide what codfw
+ * lacks.
+ */
 async function returnToCodfw(): Promise<void> {
   await untilNoDeleteIsPending();
   await follow(RETURN, 'codfw', 'kask pool');
@@ -141,7 +149,10 @@ async function expectPastingChangesNothing(): Promise<void> {
   expect(await state()).toBe(before);
 }
 
-/** A node that starts empty can create the built-in superuser again. The first login can find the role in the node's cache. */
+/**
+ * A node that starts empty can create the built-in superuser again. The first login can find the role in the
+ * node's cache.
+ */
 function expectSuperuserDisabled(datacenter: Datacenter): Promise<void> {
   const logIn = () => machine.run('cqlsh -u cassandra OWN_ADDRESS -e "LIST ROLES"', datacenter);
   return eventually(() => expect(logIn()).rejects.toThrow('cassandra is not permitted to log in'));

@@ -30,7 +30,10 @@ describe('the page', () => {
     expect(tab.violations).toEqual([]);
   });
 
-  /** Unfolds an operation, fills in its fields and executes it. Resolves with the response that the page shows. */
+  /**
+   * Unfolds an operation, fills in its fields and executes it. Resolves with the response that the page
+   * shows.
+   */
   async function execute(operationId: string, key: string, value?: string): Promise<Locator> {
     const operation = tab.page.locator(`#operations-sessions-${operationId}`);
     await operation.locator('.opblock-summary-control').click();

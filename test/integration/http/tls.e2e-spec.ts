@@ -297,7 +297,9 @@ describe.each([['TLSv1.2'], ['TLSv1.3']] as const)('a %s session', (maxVersion) 
   });
 });
 
-/** A folder like a mounted Secret in Kubernetes: all files change at once when a symbolic link is replaced. */
+/**
+ * A folder like a mounted Secret in Kubernetes: all files change at once when a symbolic link is replaced.
+ */
 class Mount {
   private versions = 0;
   constructor(readonly folder: string) {

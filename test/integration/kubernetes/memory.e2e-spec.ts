@@ -42,7 +42,10 @@ const ATTACKS: Record<string, Attack> = {
   'unfinished values of 64 KiB': () => upload(65_536).slice(0, -1),
   'writes of the largest value': upload,
 };
-/** Unread responses come only from a part of the connections: from all, they would fill the TCP buffers of the machine. */
+/**
+ * Unread responses come only from a part of the connections: from all, they would fill the TCP buffers of the
+ * machine.
+ */
 const ALL: Attack[] = [...Object.values(ATTACKS), () => text({ target: LARGE_KEY }).repeat(8)];
 
 const certificates = createCertificates({ addresses: ['127.0.0.1'] });

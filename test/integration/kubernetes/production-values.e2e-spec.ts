@@ -75,8 +75,9 @@ async function startPod(release: ChartRelease): Promise<Pod> {
     address: podAddress(pods.length),
     cassandra: cluster.contactPoints,
     secrets: { [SIDECAR_SECRET]: certificate },
-    // After waiting for a silent datacenter, a logout has a fifth of this time for the local one. The default leaves half a
-    // second, which is too short for 20 logouts while other suites take the CPU. logout.e2e-spec.ts tests that short limit.
+    // After waiting for a silent datacenter, a logout has a fifth of this time for the local one. The default
+    // leaves half a second, which is too short for 20 logouts while other suites take the CPU.
+    // logout.e2e-spec.ts tests that short limit.
     env: { KASK_REQUEST_TIMEOUT_MS: '10000' },
   });
   pods.push(pod);

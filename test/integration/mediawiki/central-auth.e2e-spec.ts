@@ -38,7 +38,10 @@ const nameOf = async (user: WikiUser): Promise<string | undefined> =>
 const browserWith = (cookies: Record<string, string>): WikiUser =>
   new WikiUser(wiki, new CookieJar(new Map(Object.entries(cookies))));
 
-/** Returns the browser, and the same browser on another wiki of the cookie domain, where its session has expired. */
+/**
+ * Returns the browser, and the same browser on another wiki of the cookie domain, where its session has
+ * expired.
+ */
 async function logIn(): Promise<[here: WikiUser, elsewhere: WikiUser]> {
   const cookies = new CookieJar();
   const user = new WikiUser(wiki, cookies);

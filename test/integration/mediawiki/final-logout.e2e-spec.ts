@@ -75,7 +75,10 @@ async function changesOf(action: () => Promise<unknown>): Promise<string[]> {
   return changes.map(({ method, status }) => `${method} ${status}`);
 }
 
-/** Returns the user that a copy of the cookies is logged in as. MediaWiki would delete those of an absent session. */
+/**
+ * Returns the user that a copy of the cookies is logged in as. MediaWiki would delete those of an absent
+ * session.
+ */
 async function nameOf(browser: WikiUser): Promise<string | undefined> {
   type UserInfo = { query: { userinfo: { id: number; name: string } } };
   const { query } = await browser.twin().callApi<UserInfo>({ action: 'query', meta: 'userinfo' });

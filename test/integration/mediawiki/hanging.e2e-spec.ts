@@ -48,7 +48,10 @@ const serve = (client: typeof kaskExtension): Promise<void> =>
 const nameOf = async (browser: WikiUser): Promise<string | undefined> =>
   (await browser.read('Special:BlankPage')).userName;
 
-/** Leaves at most `limit` requests with these methods unanswered. Returns the result, and the number of timeouts. */
+/**
+ * Leaves at most `limit` requests with these methods unanswered. Returns the result, and the number of
+ * timeouts.
+ */
 async function whileHanging<Result>(
   methods: RegExp,
   action: () => Promise<Result>,

@@ -9,7 +9,9 @@ const KEY = 'testwiki:MWSession:g1mvh4akca3ajnqr21fb70suul3peqlj';
 /** Error codes of BagOStuff. */
 const [UNREACHABLE, UNEXPECTED] = [2, 3];
 
-/** With `?calls=get set other:get`, a page only calls these methods of the session store, or of another store. */
+/**
+ * With `?calls=get set other:get`, a page only calls these methods of the session store, or of another store.
+ */
 const CALLS_IN_PAGE = `$wgObjectCaches['other'] = $wgObjectCaches['sessions'];
 if ( isset( $_GET['jobRunner'] ) ) define( 'MEDIAWIKI_JOB_RUNNER', true );
 $wgExtensionFunctions[] = static function () {

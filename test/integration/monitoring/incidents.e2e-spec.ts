@@ -1,5 +1,5 @@
-// Simulates incidents with the real storage classes and metrics, and evaluates the rules and the dashboard with the engine of Prometheus.
-// The scenario `first-row` of test/faults shows the same tiles on real nodes.
+// Simulates incidents with the real storage classes and metrics, and evaluates the rules and the dashboard
+// with the engine of Prometheus. The scenario `first-row` of test/faults shows the same tiles on real nodes.
 import path from 'node:path';
 import { FIRST_ROW, tilesOf, withVariables } from '../../harness/monitoring/dashboard.js';
 import { HEALTHY, TILES } from '../../harness/monitoring/expected-tiles.js';
@@ -11,12 +11,18 @@ import { SCRAPE_SECONDS, type Series } from '../../simulation/recording.js';
 
 jest.setTimeout(600_000);
 
-/** One Prometheus that scrapes both datacenters, and one in each. The label `kubernetes_namespace` keeps their series apart. */
+/**
+ * One Prometheus that scrapes both datacenters, and one in each. The label `kubernetes_namespace` keeps their
+ * series apart.
+ */
 const SERVERS = ['shared', 'eqiad', 'codfw'] as const;
 type Server = (typeof SERVERS)[number];
 
 const LOST = ['page KaskDatacenterLost', 'page KaskLogoutsAtRisk'];
-/** A Prometheus of one datacenter cannot know that its clients are served elsewhere. The guide names the silence. */
+/**
+ * A Prometheus of one datacenter cannot know that its clients are served elsewhere. The guide names the
+ * silence.
+ */
 const LEFT = [...LOST, 'page KaskRequestsVanished'];
 const NODE = ['ticket KaskNodeUnhealthy codfw'];
 const FAILURES = ['page KaskRequestsFail eqiad'];
@@ -137,7 +143,10 @@ it.each([
   expect(tilesOf(results).eqiad?.Storage).toBe(shown);
 });
 
-/** Adds the labels of the targets. Leaves out most series that stay 0 and the buckets that no rule reads, which would take minutes. */
+/**
+ * Adds the labels of the targets. Leaves out most series that stay 0 and the buckets that no rule reads,
+ * which would take minutes.
+ */
 function asScraped(recorded: Series[]): Map<string, Series['values']> {
   const needed = recorded.filter(({ name, values }) => {
     if (/_sum\{|le="(?!(0.01|0.025|1)")/.test(name)) return false;

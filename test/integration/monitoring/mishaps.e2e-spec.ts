@@ -1,4 +1,5 @@
-// Evaluates the rules and the first row for whole sites. ops/prometheus/rules.test.yml tests the thresholds of single rules.
+// Evaluates the rules and the first row for whole sites. ops/prometheus/rules.test.yml tests the thresholds
+// of single rules.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { FIRST_ROW, tilesOf, withVariables } from '../../harness/monitoring/dashboard.js';

@@ -73,7 +73,8 @@ describe('promtool', () => {
       const example = fencesOf(guide).find(({ text }) => text.includes(name))!;
       const directory = temporaryDirectory();
       const file = path.join(directory, 'prometheus.yml');
-      // Debian builds Prometheus without Kubernetes discovery, so only the rest of that example can be checked.
+      // Debian builds Prometheus without Kubernetes discovery, so only the rest of that example can be
+      // checked.
       writeFileSync(
         file,
         stringify(parse(example.text), (key, value: unknown) =>

@@ -37,7 +37,8 @@ const { services } = parse(readFileSync(COMPOSE, 'utf8'), { merge: true }) as {
   services: Record<string, Service>;
 };
 
-// The images cannot be pulled here, so the tests run the programs of this machine with the configuration of each service.
+// The images cannot be pulled here, so the tests run the programs of this machine with the configuration of
+// each service.
 describe('docker-compose.yml', () => {
   it('is valid', async () => {
     const check = await pythonProgram('check-jsonschema==0.39.0', 'check-jsonschema');

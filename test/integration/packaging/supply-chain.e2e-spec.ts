@@ -140,7 +140,9 @@ describe('the supply chain', () => {
       return { code, lines: Object.fromEntries(lines) };
     }
 
-    /** Starts a registry that gives the same answer to all requests, except for the metadata of some packages. */
+    /**
+     * Starts a registry that gives the same answer to all requests, except for the metadata of some packages.
+     */
     async function startRegistry(
       status: number,
       body: string,

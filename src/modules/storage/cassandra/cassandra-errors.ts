@@ -46,8 +46,8 @@ const PERMANENT_CODES = new Set<number>([
 ]);
 
 /**
- * Matches the messages for a value above one of Cassandra's limits: half a commit log segment, the size of a frame or a message,
- * or a guardrail. Wordings differ between versions.
+ * Matches the messages for a value above one of Cassandra's limits: half a commit log segment, the size of a
+ * frame or a message, or a guardrail. Wordings differ between versions.
  */
 const TOO_LARGE =
   /oversized mutation|mutation of .+ is too large|request is too big|cql message of size .+ exceeds|guardrail column_\w*value_size violated/i;
@@ -90,7 +90,10 @@ export class MixedUpAnswerError extends Error {
   }
 }
 
-/** The nodes of a datacenter answer Unavailable, or none is connected. Another datacenter may execute the statement. */
+/**
+ * The nodes of a datacenter answer Unavailable, or none is connected. Another datacenter may execute the
+ * statement.
+ */
 export class DatacenterDownError extends StorageError {
   constructor(reason: string, cause: unknown, detail?: string) {
     super('unavailable', reason, { cause, detail });
@@ -103,8 +106,9 @@ export function isConnectionLoss(error: unknown): boolean {
 }
 
 /**
- * Converts an error of the driver into a StorageError. An error that is not the fault of the cluster is returned unchanged.
- * The message of a server may contain a session key, so reasons are texts of our own, and details only its safe part.
+ * Converts an error of the driver into a StorageError. An error that is not the fault of the cluster is
+ * returned unchanged. The message of a server may contain a session key, so reasons are texts of our own, and
+ * details only its safe part.
  */
 export function toStorageError(error: Error): Error {
   if (error instanceof errors.NoHostAvailableError) return convertNodeErrors(error);
@@ -131,7 +135,10 @@ function unavailable(error: Error, reason: string | undefined, code?: StorageErr
   return new StorageError('unavailable', reason, { cause: error, code, detail, isTimeoutOrOverload });
 }
 
-/** Returns the messages of all nodes, for probes and logs. They may contain the key if a request for a session has failed. */
+/**
+ * Returns the messages of all nodes, for probes and logs. They may contain the key if a request for a session
+ * has failed.
+ */
 export function explain(error: unknown): string {
   const reason = joinNodeMessages(error);
   const isUnverified = nodeErrors(error).some((each) =>
@@ -182,8 +189,8 @@ function isTtlTooLong({ message }: Error): boolean {
 }
 
 /**
- * Returns whether the node cannot read `system_auth`. It then answers with the error codes of a missing permission and of a
- * wrong password; only the message differs.
+ * Returns whether the node cannot read `system_auth`. It then answers with the error codes of a missing
+ * permission and of a wrong password; only the message differs.
  */
 function cannotReadRoles({ message }: Error): boolean {
   return ROLES_UNREADABLE.test(message);

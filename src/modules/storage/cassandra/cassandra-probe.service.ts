@@ -14,9 +14,9 @@ import { probeDelete, probeRow } from './statements.js';
 const MAX_CLOCK_OFFSET_MS = 60_000;
 
 /**
- * Checks that this process can use the cluster. Until its first success, it checks every table, permission and the clock, so
- * that a rollout stops at the first process with a fault. After that, it reads one row: a fault of one namespace must not
- * make all running processes unready.
+ * Checks that this process can use the cluster. Until its first success, it checks every table, permission
+ * and the clock, so that a rollout stops at the first process with a fault. After that, it reads one row: a
+ * fault of one namespace must not make all running processes unready.
  */
 @Injectable()
 export class CassandraProbeService {
@@ -39,8 +39,8 @@ export class CassandraProbeService {
       else await this.checkEverything();
       this.hasSucceeded = true;
     } catch (error) {
-      // The nodes of stalled connections may just be slow, so this counts as a timeout. If they are gone, the driver closes
-      // the connections after a failed heartbeat.
+      // The nodes of stalled connections may just be slow, so this counts as a timeout. If they are gone, the
+      // driver closes the connections after a failed heartbeat.
       if (this.cassandra.isStalled) throw new StorageError('timeout', 'Cassandra did not answer in time');
       // If a table is missing or wrong, this throws an error that says so.
       if (error instanceof StorageError && !error.isTimeoutOrOverload)
@@ -64,7 +64,10 @@ export class CassandraProbeService {
     await this.cassandra.run({ statement: 'get', row: probeRow(table) }, this.contexts.create());
   }
 
-  /** Tests the permission MODIFY with a delete that removes nothing, and that does not wait for other datacenters. */
+  /**
+   * Tests the permission MODIFY with a delete that removes nothing, and that does not wait for other
+   * datacenters.
+   */
   private async write(table: string): Promise<void> {
     const { key, timestamp } = probeDelete();
     await this.cassandra.run(

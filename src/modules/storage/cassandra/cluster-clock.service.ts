@@ -19,11 +19,11 @@ const SELECT_NOW = 'SELECT toUnixTimestamp(now()) AS now FROM system.local';
 export type ClockState = 'ok' | 'warning' | 'error';
 
 /**
- * Compares the system clock with the clocks of the nodes, for the log and a metric. Writes of a process that is behind lose
- * against older writes; writes of a process that is ahead win against newer ones.
+ * Compares the system clock with the clocks of the nodes, for the log and a metric. Writes of a process that
+ * is behind lose against older writes; writes of a process that is ahead win against newer ones.
  *
- * The readiness of a running process does not depend on it: if the clocks of most nodes are wrong, every process sees an
- * offset, and all of them would stop serving although they agree with each other.
+ * The readiness of a running process does not depend on it: if the clocks of most nodes are wrong, every
+ * process sees an offset, and all of them would stop serving although they agree with each other.
  */
 @Injectable()
 export class ClusterClockService implements OnApplicationBootstrap, OnApplicationShutdown {
@@ -74,7 +74,10 @@ export class ClusterClockService implements OnApplicationBootstrap, OnApplicatio
   }
 }
 
-/** Returns how far the system clock is ahead of that of a node, in milliseconds, or nothing if the node does not answer quickly. */
+/**
+ * Returns how far the system clock is ahead of that of a node, in milliseconds, or nothing if the node does
+ * not answer quickly.
+ */
 export async function measureClockOffset(
   queryNode: (cql: string) => Promise<types.Row>,
   maxRoundTripMs = MAX_ROUND_TRIP_MS,
@@ -88,8 +91,8 @@ export async function measureClockOffset(
 }
 
 /**
- * Returns the median, so that one node with a wrong clock does not matter. With an even number of offsets, returns the one of the
- * middle two that is closer to zero.
+ * Returns the median, so that one node with a wrong clock does not matter. With an even number of offsets,
+ * returns the one of the middle two that is closer to zero.
  */
 export function medianOffset(readings: readonly (number | undefined)[]): number | undefined {
   const offsets = readings.filter((offset) => offset !== undefined).sort((a, b) => a - b);

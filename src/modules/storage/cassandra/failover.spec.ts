@@ -3,7 +3,8 @@ import { StorageError } from '../storage-error.js';
 import { DatacenterDownError, toStorageError } from './cassandra-errors.js';
 import { Failover } from './failover.js';
 
-// test/simulation shows what clients get. These tests have the limits and the races that its schedules do not meet.
+// test/simulation shows what clients get. These tests have the limits and the races that its schedules do not
+// meet.
 
 type Behaviour = 'answers' | 'down' | 'times out' | 'hangs';
 

@@ -260,7 +260,8 @@ export class Failover {
     ]);
     // The results are outdated if the datacenter in use has changed while the probes ran.
     if (this.remote !== remote) return;
-    // The coordinator checks permissions before it asks any replica, so its refusal says nothing about replication.
+    // The coordinator checks permissions before it asks any replica, so its refusal says nothing about
+    // replication.
     if (!remote && isMissingGrant(failure?.cause)) return;
     this.failedProbes = failure ? this.failedProbes + 1 : 0;
     if (remote) this.afterProbeInFallback(!localFailure, !failure);

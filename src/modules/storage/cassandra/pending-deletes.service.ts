@@ -62,7 +62,9 @@ const SCOPES = ['locally', 'everywhere'] as const;
 type Scope = (typeof SCOPES)[number];
 
 interface PendingDeleteOptions extends StatementContext {
-  /** Microseconds since the epoch, or FINAL. All attempts use it, so that none of them deletes a later write. */
+  /**
+   * Microseconds since the epoch, or FINAL. All attempts use it, so that none of them deletes a later write.
+   */
   readonly timestamp: number;
 }
 
@@ -187,8 +189,9 @@ export class PendingDeletesService implements OnApplicationShutdown {
   }
 
   /**
-   * Returns the row and timestamp for an attempt. A final delete gets a timestamp CLOSED_SECONDS after each attempt, not after
-   * the first one, because a datacenter that is cut off accepts writes until the delete arrives.
+   * Returns the row and timestamp for an attempt. A final delete gets a timestamp CLOSED_SECONDS after each
+   * attempt, not after the first one, because a datacenter that is cut off accepts writes until the delete
+   * arrives.
    */
   private stamp(row: Row, timestamp: number): Pick<StatementRequest, 'row' | 'timestamp'> {
     return { row, timestamp: timestamp === FINAL ? this.timestamps.now() + CLOSED_SECONDS * 1e6 : timestamp };
@@ -202,7 +205,8 @@ export class PendingDeletesService implements OnApplicationShutdown {
       await this.cassandra.run({ statement: 'deleteLocally', ...request }, context);
       entry.deletedIn = datacenter;
     } catch (error) {
-      // Cassandra refuses a delete without a quorum before it writes. At consistency level ONE it deletes at every replica that is up.
+      // Cassandra refuses a delete without a quorum before it writes. At consistency level ONE it deletes at
+      // every replica that is up.
       if (isWorthRepeating(error) && error.kind === 'unavailable')
         await this.cassandra.run({ statement: 'deleteAtOne', ...request }, context);
       throw error;

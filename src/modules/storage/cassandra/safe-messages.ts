@@ -1,7 +1,7 @@
 /**
- * The beginnings of messages that cannot contain a session key or value. Other messages of Cassandra can quote both, also in
- * hexadecimal. Each pattern therefore starts at the first character, and has no wildcard in a place where Cassandra prints
- * data. The first match counts.
+ * The beginnings of messages that cannot contain a session key or value. Other messages of Cassandra can
+ * quote both, also in hexadecimal. Each pattern therefore starts at the first character, and has no wildcard
+ * in a place where Cassandra prints data. The first match counts.
  */
 const SAFE_BEGINNINGS = [
   /^Guardrail replica_disk_usage violated: Write request failed because disk usage exceeds failure threshold/,
@@ -23,7 +23,10 @@ const SAFE_BEGINNINGS = [
   /^Server (timeout|failure) during (read|write) query at consistency [A-Z_]+/,
 ];
 
-/** Returns the part of a node's message that may be logged for any statement, or undefined if the message is unknown. */
+/**
+ * Returns the part of a node's message that may be logged for any statement, or undefined if the message is
+ * unknown.
+ */
 export function extractSafePart(message: string): string | undefined {
   for (const pattern of SAFE_BEGINNINGS) {
     const match = pattern.exec(message);

@@ -5,7 +5,10 @@ import { parseTable, qualified, type TableName } from './statements.js';
 /** The query for the columns of a table. It needs no permission, because every role may read the schema. */
 const SELECT_COLUMNS =
   'SELECT column_name, type, kind FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?';
-/** The query is not prepared, so that the node's cache of prepared statements is left to the statements of sessions. */
+/**
+ * The query is not prepared, so that the node's cache of prepared statements is left to the statements of
+ * sessions.
+ */
 const UNPREPARED = { prepare: false };
 
 /** Throws a StorageError that names a table if it is missing or has other columns. */

@@ -12,8 +12,9 @@ const CONSISTENCY_NAMES: Partial<Record<types.consistencies, string>> = {
 };
 
 /**
- * The span of one statement, however many nodes were asked. Names follow the conventions of OpenTelemetry for Cassandra
- * (https://opentelemetry.io/docs/specs/semconv/database/cassandra/), or begin with `kask.` where there is none.
+ * The span of one statement, however many nodes were asked. Names follow the conventions of OpenTelemetry for
+ * Cassandra (https://opentelemetry.io/docs/specs/semconv/database/cassandra/), or begin with `kask.` where
+ * there is none.
  */
 export class StatementTrace implements RequestObserver {
   private readonly span: Span;

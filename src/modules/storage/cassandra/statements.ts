@@ -38,8 +38,8 @@ export interface BoundStatement {
   readonly key: string;
   readonly values: unknown[];
   /**
-   * The write time, in microseconds since the epoch. Each attempt sends the same one, so a write that two nodes execute
-   * has the effect of one. Reads do not need it.
+   * The write time, in microseconds since the epoch. Each attempt sends the same one, so a write that two
+   * nodes execute has the effect of one. Reads do not need it.
    */
   readonly timestamp?: number;
   readonly observer?: RequestObserver;
@@ -87,8 +87,8 @@ export function statementsFor(table: string): TableStatements {
 export const REPLICATION_PROBE_KEY = `${PROBE_KEY}\0`;
 
 /**
- * Returns the key and timestamp of a delete that removes no session. The timestamp has to be the present time: Cassandra does not
- * drop an expired SSTable while an overlapping one contains an older timestamp.
+ * Returns the key and timestamp of a delete that removes no session. The timestamp has to be the present
+ * time: Cassandra does not drop an expired SSTable while an overlapping one contains an older timestamp.
  */
 export function probeDelete(): { key: string; timestamp: number } {
   return { key: REPLICATION_PROBE_KEY, timestamp: Date.now() * 1_000 };
@@ -103,8 +103,9 @@ export function probeRow(table: string): Row {
 }
 
 /**
- * Returns whether a result can be the answer to this request. Every read selects the key, so that a mixed-up answer never
- * gives one user the session of another. The answer to a write must not look like an absent row either.
+ * Returns whether a result can be the answer to this request. Every read selects the key, so that a mixed-up
+ * answer never gives one user the session of another. The answer to a write must not look like an absent row
+ * either.
  */
 export function isAnswerTo(
   { statement: { columns }, key }: BoundStatement,
@@ -117,12 +118,15 @@ export function isAnswerTo(
 
 /**
  * The consistency levels are constants of the design (ADR 0003):
- * - Reads and writes at LOCAL_QUORUM share at least one replica in the local datacenter, so a user reads what they wrote.
- * - Deletes at EACH_QUORUM take effect in every datacenter before the logout is answered. Cassandra refuses them while a
- *   datacenter has no quorum. The same delete at LOCAL_QUORUM or ONE then still goes to every replica that is up.
+ * - Reads and writes at LOCAL_QUORUM share at least one replica in the local datacenter, so a user reads what
+ *   they wrote.
+ * - Deletes at EACH_QUORUM take effect in every datacenter before the logout is answered. Cassandra refuses
+ *   them while a datacenter has no quorum. The same delete at LOCAL_QUORUM or ONE then still goes to every
+ *   replica that is up.
  * - `getEverywhere` only confirms the answer of a read at LOCAL_QUORUM. No request depends on its success.
  *
- * The TTL is a bound value. If it were part of the CQL text, each TTL would need a prepared statement of its own.
+ * The TTL is a bound value. If it were part of the CQL text, each TTL would need a prepared statement of its
+ * own.
  */
 function sessionStatements(table: string): Record<StatementName, Template> {
   const name = qualified(parseTable(table));

@@ -77,7 +77,10 @@ export class DiskSpace {
 
   constructor(private readonly environment: Environment) {}
 
-  /** Whether further writes have to wait for the next transaction. A delete must not fail because of other writes. */
+  /**
+   * Whether further writes have to wait for the next transaction. A delete must not fail because of other
+   * writes.
+   */
   get isTransactionFull(): boolean {
     if (this.reservedBytes === 0) return false;
     return (
@@ -85,7 +88,10 @@ export class DiskSpace {
     );
   }
 
-  /** Reserves space for a value and for the deletes that go with it. Throws a StorageError if the disk is full. */
+  /**
+   * Reserves space for a value and for the deletes that go with it. Throws a StorageError if the disk is
+   * full.
+   */
   reserveForValue(valueBytes: number, deletes = 0): void {
     const bytes = this.reservedBytes + this.usage.perWrite * (1 + deletes) + valueBytes;
     if (!this.leavesRoomForDeletes(bytes, valueBytes)) throw diskFull();
@@ -101,7 +107,10 @@ export class DiskSpace {
     this.reservedBytes = bytes;
   }
 
-  /** Restores the tail of the file as far as the disk allows. No commit may run meanwhile, because LMDB writes to the tail. */
+  /**
+   * Restores the tail of the file as far as the disk allows. No commit may run meanwhile, because LMDB writes
+   * to the tail.
+   */
   restoreTail(): void {
     try {
       const missing = TAIL_BYTES - this.tailBytes(this.environment.sessions.getStats() as FileStats);
@@ -120,8 +129,8 @@ export class DiskSpace {
     const { page, perWrite, room, keptFree, usedPageBytes, freePageBytes, closing } = this.usage;
     const left = room - bytes;
     if (left >= TAIL_BYTES + keptFree + closing) return true;
-    // LMDB cannot reuse the pages that the latest commits have freed, and a large value needs adjacent pages. So free pages count
-    // only with a margin, and the file may grow all the same.
+    // LMDB cannot reuse the pages that the latest commits have freed, and a large value needs adjacent pages.
+    // So free pages count only with a margin, and the file may grow all the same.
     const spare = freePageBytes - closing - 4 * perWrite - 2 * bytes;
     if (left >= TAIL_BYTES) return spare >= 0;
     // The file must not grow into its tail, so the value has to fit into the free pages. In the worst case
@@ -144,8 +153,8 @@ export class DiskSpace {
       usedPageBytes += page * (tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages);
     return {
       page,
-      // A write copies each page on its path through the tree, may split or merge it, and changes the list of free pages. Long
-      // keys make the tree deep.
+      // A write copies each page on its path through the tree, may split or merge it, and changes the list of
+      // free pages. Long keys make the tree deep.
       perWrite: page * Math.max(16, 8 + 2 * file.treeDepth),
       room: bavail * bsize + Math.max(0, this.tailBytes(file)),
       keptFree: Math.min(KEPT_FREE_BYTES, blocks * bsize * KEPT_FREE_SHARE),

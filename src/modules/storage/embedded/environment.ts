@@ -20,14 +20,15 @@ const BINARY = { keyEncoding: 'binary', encoding: 'binary' } as const;
 const OPTIONS: RootDatabaseOptions & { permissionsMode: number } = {
   ...BINARY,
   maxDbs: 1,
-  // Address space, not disk or memory. A file that outgrows its map is mapped again, and the old map stays in memory.
+  // Address space, not disk or memory. A file that outgrows its map is mapped again, and the old map stays in
+  // memory.
   mapSize: 64 * 1024 ** 3,
   noSubdir: false, // By default, LMDB takes a directory with a dot in its name for a file.
   permissionsMode: 0o600, // The keys in the file give access to sessions.
   // By default, a commit is readable, and its promise resolves, before it is on disk.
   overlappingSync: false,
-  // By default, lmdb creates a promise in each turn of the event loop. When a commit fails, its rejection is unhandled and ends
-  // the process.
+  // By default, lmdb creates a promise in each turn of the event loop. When a commit fails, its rejection is
+  // unhandled and ends the process.
   eventTurnBatching: false,
 };
 
@@ -35,7 +36,10 @@ const OPTIONS: RootDatabaseOptions & { permissionsMode: number } = {
 export interface Environment {
   directory: string;
   root: RootDatabase<Buffer, Buffer>;
-  /** The rows of all tables. The version of an entry is its expiry, in milliseconds since the epoch, or Infinity. */
+  /**
+   * The rows of all tables. The version of an entry is its expiry, in milliseconds since the epoch, or
+   * Infinity.
+   */
   sessions: Database<Buffer, Buffer>;
 }
 
@@ -108,8 +112,8 @@ function lock(root: RootDatabase<Buffer, Buffer>, directory: string): Environmen
       );
     checkFormat(root);
     const sessions = root.openDB({ name: 'sessions', useVersions: true, ...BINARY });
-    // Registers this process as a reader. This comes last, because opening a database would undo the registration. The
-    // transaction ends at once, so that it keeps no old page in use.
+    // Registers this process as a reader. This comes last, because opening a database would undo the
+    // registration. The transaction ends at once, so that it keeps no old page in use.
     root.useReadTransaction().done();
     return { directory, root, sessions };
   });

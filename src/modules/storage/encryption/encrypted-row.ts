@@ -9,8 +9,8 @@ import {
 } from './encryption-keys.service.js';
 
 /**
- * Begins the keys of encrypted rows. A session whose own key begins with it has no unencrypted row: otherwise, a client could read and
- * write encrypted rows by their keys.
+ * Begins the keys of encrypted rows. A session whose own key begins with it has no unencrypted row:
+ * otherwise, a client could read and write encrypted rows by their keys.
  */
 export const ROW_PREFIX = 'kask:row:';
 const ALGORITHM = 'aes-256-gcm';
@@ -23,9 +23,9 @@ const VALUE_OFFSET = HEADER_BYTES + NONCE_BYTES;
 const OVERHEAD_BYTES = VALUE_OFFSET + TAG_BYTES;
 
 /**
- * A stored value cannot be decrypted. With the reason `unknown_key`, another process may have the key, so the client gets a 500
- * and the user stays logged in. With the other reasons, no process can decrypt the value. Its session then counts as absent,
- * because errors would prevent a new login (ADR 0009).
+ * A stored value cannot be decrypted. With the reason `unknown_key`, another process may have the key, so the
+ * client gets a 500 and the user stays logged in. With the other reasons, no process can decrypt the value.
+ * Its session then counts as absent, because errors would prevent a new login (ADR 0009).
  */
 export class DecryptionError extends Error {
   override readonly name = 'DecryptionError';

@@ -8,7 +8,10 @@ import { type NamedSecret, readEncryptionKeys } from '../../../config/files/key-
 import { NOT_ENCRYPTED } from '../../../config/sections/namespace-settings.js';
 import { StartError } from '../../../config/start-error.js';
 
-/** The start of every encrypted value. The first byte occurs in no UTF-8 text, and the second is the number of the format. */
+/**
+ * The start of every encrypted value. The first byte occurs in no UTF-8 text, and the second is the number of
+ * the format.
+ */
 export const MAGIC = Buffer.from([0xff, 0x01]);
 /** Size of the id by which a stored value names its encryption key. */
 const ID_BYTES = 8;

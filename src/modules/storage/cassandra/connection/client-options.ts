@@ -18,7 +18,10 @@ import './driver-streams.js';
  */
 const PROTOCOL_VERSION = 4;
 
-/** Options for every client of the driver. The password file and the files of TLS are read for each connection. */
+/**
+ * Options for every client of the driver. The password file and the files of TLS are read for each
+ * connection.
+ */
 export function connectionOptions(settings: CassandraSettings): DseClientOptions {
   const { port, authentication, connect_timeout_ms: timeoutMs } = settings;
   return {
@@ -40,8 +43,8 @@ export function connectionOptions(settings: CassandraSettings): DseClientOptions
 }
 
 /**
- * Discards the contents of a CQL set. The only sets that the driver reads for Kask are the tokens of the nodes. Kask does not
- * route by token, and sorting those of 90 nodes would block the process for a second.
+ * Discards the contents of a CQL set. The only sets that the driver reads for Kask are the tokens of the
+ * nodes. Kask does not route by token, and sorting those of 90 nodes would block the process for a second.
  */
 class EmptySet extends Set {
   constructor() {
@@ -87,7 +90,8 @@ export function cassandraTlsOptions(settings: CassandraSettings) {
         const ca = isVerified ? readFileSync(tls.ca, 'utf8') : readIfPossible(tls.ca);
         const [cert, key] = [tls.cert, tls.key].map((file) => file && readFileSync(file, 'utf8'));
         const files = [ca, cert, key].join();
-        // Parsing a bundle of authorities blocks the process for tens of milliseconds, and unreachable nodes are tried often.
+        // Parsing a bundle of authorities blocks the process for tens of milliseconds, and unreachable nodes
+        // are tried often.
         if (files === last?.files) return last.context;
         // Throws for a file without a certificate, which createSecureContext would accept.
         if (isVerified) new X509Certificate(String(ca));
@@ -114,15 +118,17 @@ function readIfPossible(file: string): string[] {
 }
 
 /**
- * Returns an error unless the certificate names the address of the node, or one of `names`. Nodes announce addresses, but
- * their certificates usually contain names, so the configuration decides which names are acceptable (RFC 9525, section 6).
+ * Returns an error unless the certificate names the address of the node, or one of `names`. Nodes announce
+ * addresses, but their certificates usually contain names, so the configuration decides which names are
+ * acceptable (RFC 9525, section 6).
  */
 export function checkNodeIdentity(
   address: string,
   names: readonly string[],
   { subjectaltname }: Pick<PeerCertificate, 'subjectaltname'>,
 ): Error | undefined {
-  // The subject is left out, because Node.js would accept its common name, which is no identity (RFC 9525, section 6.3).
+  // The subject is left out, because Node.js would accept its common name, which is no identity (RFC 9525,
+  // section 6.3).
   const certificate = { subjectaltname, subject: {} } as PeerCertificate;
   for (const name of [address, ...names])
     if (!checkServerIdentity(resolveWildcard(name, subjectaltname), certificate)) return undefined;
@@ -134,8 +140,8 @@ export function checkNodeIdentity(
 }
 
 /**
- * For a configured name such as `*.example.org`, returns the name in the certificate that matches it. Returns `name` itself if it
- * has no wildcard, or if nothing matches.
+ * For a configured name such as `*.example.org`, returns the name in the certificate that matches it. Returns
+ * `name` itself if it has no wildcard, or if nothing matches.
  */
 function resolveWildcard(name: string, subjectaltname = ''): string {
   if (!name.startsWith('*.')) return name;

@@ -45,8 +45,9 @@ export interface ClusterClientOptions extends Pick<SearchOptions, 'onMismatch'> 
 }
 
 /**
- * A client of the driver that uses only members: nodes that have reported the expected cluster and datacenter on their current
- * connection (ADR 0024). A caller that chooses the `host` of a statement has to choose a member. Emits `memberUp` and `memberDown`.
+ * A client of the driver that uses only members: nodes that have reported the expected cluster and datacenter
+ * on their current connection (ADR 0024). A caller that chooses the `host` of a statement has to choose a
+ * member. Emits `memberUp` and `memberDown`.
  */
 export class ClusterClient extends Client {
   /**
@@ -71,9 +72,10 @@ export class ClusterClient extends Client {
   }
 
   /**
-   * Returns a client that is connected to the addresses that the nodes announce. The driver keeps a contact point as the
-   * address of the first node. If that address balances over several nodes, each new connection would reach another one,
-   * perhaps in another datacenter. A second client therefore starts from a node that the first one has found.
+   * Returns a client that is connected to the addresses that the nodes announce. The driver keeps a contact
+   * point as the address of the first node. If that address balances over several nodes, each new connection
+   * would reach another one, perhaps in another datacenter. A second client therefore starts from a node that
+   * the first one has found.
    */
   static async open(settings: CassandraSettings, options: ClusterClientOptions): Promise<ClusterClient> {
     const { address, announcedAddress } = options.contact;
@@ -89,7 +91,10 @@ export class ClusterClient extends Client {
     return new ClusterClient(settings, options, [other]).connectAndAwaitMembers();
   }
 
-  /** Returns the nodes of all datacenters. A left-over row of `system.peers` has no datacenter, and is not a node. */
+  /**
+   * Returns the nodes of all datacenters. A left-over row of `system.peers` has no datacenter, and is not a
+   * node.
+   */
   nodes(): Host[] {
     return this.hosts.values().filter(({ datacenter }) => Boolean(datacenter));
   }
@@ -209,7 +214,10 @@ export class ClusterClient extends Client {
   }
 }
 
-/** Chooses the nodes for the driver's own queries, so that it reads the list of nodes from a member. Local ones come first. */
+/**
+ * Chooses the nodes for the driver's own queries, so that it reads the list of nodes from a member. Local
+ * ones come first.
+ */
 class MembersPolicy extends policies.loadBalancing.RoundRobinPolicy {
   private owner!: ClusterClient;
   private turn = 0;

@@ -48,8 +48,9 @@ const MAX_OVERDUE_ANSWERS = 1_024;
 const NOT_CONNECTED = 'not connected to Cassandra';
 
 /**
- * Connects to Cassandra in the background, so that the service can start before the cluster. The driver reconnects to the
- * nodes by itself. While no local one is up, a new client also searches `cassandra.hosts`, whose addresses may have changed (ADR 0024).
+ * Connects to Cassandra in the background, so that the service can start before the cluster. The driver
+ * reconnects to the nodes by itself. While no local one is up, a new client also searches `cassandra.hosts`,
+ * whose addresses may have changed (ADR 0024).
  */
 @Injectable()
 export class ClusterConnectionService implements OnModuleInit, OnApplicationShutdown {
@@ -77,7 +78,10 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   });
   /** Faults that have been logged since a local node was lost. Each attempt to connect would repeat them. */
   private readonly logged = new Set<string>();
-  /** The keyspaces of the session tables. Until they have been read, every datacenter is assumed to have replicas. */
+  /**
+   * The keyspaces of the session tables. Until they have been read, every datacenter is assumed to have
+   * replicas.
+   */
   private keyspaces: LiveKeyspace[] | undefined;
   private readonly keyspacesTimer = setInterval(() => void this.readKeyspaces(), KEYSPACES_MS).unref();
 
@@ -110,7 +114,10 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     return this.client.datacenter;
   }
 
-  /** Returns the other datacenters that may get statements. A datacenter without replicas, as for analytics, cannot serve. */
+  /**
+   * Returns the other datacenters that may get statements. A datacenter without replicas, as for analytics,
+   * cannot serve.
+   */
   remoteDatacenters(): string[] {
     const nodes = this.client?.nodes().filter((host) => this.client?.uses(host)) ?? [];
     return listDatacenters(nodes).filter(
@@ -150,7 +157,10 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     return this.client!;
   }
 
-  /** Tries to open a new client, and resolves after the first attempt. Further attempts follow until a local node is connected. */
+  /**
+   * Tries to open a new client, and resolves after the first attempt. Further attempts follow until a local
+   * node is connected.
+   */
   private async search(outage: AbortSignal, attempt = 0): Promise<void> {
     try {
       const client = await this.openClient(outage, attempt);
@@ -172,7 +182,8 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   protected async openClient(signal: AbortSignal, attempt: number): Promise<ClusterClient> {
     signal.throwIfAborted();
     const { settings, connection, client: previous } = this;
-    // The nodes of the previous client are tried only if that client is closed. An open client reconnects to them by itself.
+    // The nodes of the previous client are tried only if that client is closed. An open client reconnects to
+    // them by itself.
     const known = previous?.isClosed ? previous.nodes().filter((host) => previous.uses(host)) : [];
     const hosts = [...settings.hosts, ...known.map(parseIpAddress)];
     const connected = previous?.members().map(parseIpAddress) ?? [];
@@ -211,19 +222,21 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     const local = contacts.filter(
       ({ datacenter }) => datacenter === (client?.datacenter ?? this.settings.local_dc),
     );
-    // A client with remote connections is replaced only for a local node of its cluster that it does not know.
+    // A client with remote connections is replaced only for a local node of its cluster that it does not
+    // know.
     const usable = client?.members().length
       ? local.filter((contact) => client.isUndiscoveredNode(contact))
       : [...new Set([...local, ...contacts])];
     if (usable.length === 0) throw new Error(`no node in ${client?.datacenter} is up`);
-    // After a failure the next contact point has its turn, because the first one may belong to a cluster without our tables.
+    // After a failure the next contact point has its turn, because the first one may belong to a cluster
+    // without our tables.
     return usable[attempt % usable.length]!;
   }
 
   /**
-   * Prepares the statements now. The driver would do it at their first use, on a node of its choice, and no hedge helps if that
-   * node hangs. The driver has no method that only prepares: without values, `execute` prepares a statement and then rejects,
-   * before it sends it.
+   * Prepares the statements now. The driver would do it at their first use, on a node of its choice, and no
+   * hedge helps if that node hangs. The driver has no method that only prepares: without values, `execute`
+   * prepares a statement and then rejects, before it sends it.
    */
   private async prepare(client: ClusterClient): Promise<void> {
     const statements = this.tables.flatMap((table) => Object.values(statementsFor(table)));
@@ -247,7 +260,8 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
       if (datacenter === client.datacenter) this.logged.clear();
       if (this.isConnectedTo(client.datacenter) || !this.outage.signal.aborted) return;
       const { signal } = (this.outage = new AbortController());
-      // The search for a new client waits, so that the driver can reconnect first: the driver needs only one login for each node.
+      // The search for a new client waits, so that the driver can reconnect first: the driver needs only one
+      // login for each node.
       setTimeout(() => void this.search(signal), RETRY_MS).unref();
     });
     this.onMemberUp(client);

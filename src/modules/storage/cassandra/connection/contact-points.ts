@@ -4,7 +4,9 @@ import { Client, type ClientOptions, errors, type Host, policies, type QueryOpti
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { ConnectionError } from '../cassandra-errors.js';
 
-/** How long the last nodes may take to answer once others have. A node that hangs must not delay the service. */
+/**
+ * How long the last nodes may take to answer once others have. A node that hangs must not delay the service.
+ */
 export const STRAGGLER_MS = 250;
 /**
  * The delay before a contact point or a node's identity is tried again, and before a search for a new client.
@@ -45,8 +47,9 @@ export interface SearchOptions {
 }
 
 /**
- * Returns the nodes that answer, and the addresses of each host, both in the order of `cassandra.hosts`. Rejects if no node of
- * `cassandra.cluster_name` answers. Tries all hosts at the same time: the driver would wait for each silent one in turn.
+ * Returns the nodes that answer, and the addresses of each host, both in the order of `cassandra.hosts`.
+ * Rejects if no node of `cassandra.cluster_name` answers. Tries all hosts at the same time: the driver would
+ * wait for each silent one in turn.
  */
 export async function findContactPoints(
   { hosts, port, cluster_name }: CassandraSettings,
@@ -145,19 +148,24 @@ export async function probeContactPoint(address: string, connection: ClientOptio
   }
 }
 
-/** Connects a client, and avoids two faults of the driver (4.10). `contactPoints` is the array in the options of the client. */
+/**
+ * Connects a client, and avoids two faults of the driver (4.10). `contactPoints` is the array in the options
+ * of the client.
+ */
 export async function connectOnce(client: Client, contactPoints: string[]): Promise<void> {
   try {
     await client.connect();
   } catch (error) {
-    // If the first queries fail, the driver leaves their connection open, and has no public method to close it.
+    // If the first queries fail, the driver leaves their connection open, and has no public method to close
+    // it.
     (
       client as { controlConnection?: { connection?: { close(): void } } }
     ).controlConnection?.connection?.close();
     throw error;
   }
-  // When no node is left, the driver starts again from the contact points. Each time it leaves a connection open, and an
-  // early error on the new one ends the process with an unhandled rejection. Without contact points, it waits for its nodes.
+  // When no node is left, the driver starts again from the contact points. Each time it leaves a connection
+  // open, and an early error on the new one ends the process with an unhandled rejection. Without contact
+  // points, it waits for its nodes.
   contactPoints.length = 0;
 }
 

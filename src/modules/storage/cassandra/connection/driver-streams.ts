@@ -10,13 +10,14 @@ const streamIds = (StreamIdStack as { prototype: StreamIds }).prototype;
 const { pop } = streamIds;
 
 /**
- * Makes the driver send no request on stream 0. If a request has waited too long, Cassandra reports it on that stream, whatever
- * the stream of the request was (CASSANDRA-21508). The driver would take the error for the answer to another request, and the real
- * answer to that one for the answer to a third.
+ * Makes the driver send no request on stream 0. If a request has waited too long, Cassandra reports it on
+ * that stream, whatever the stream of the request was (CASSANDRA-21508). The driver would take the error for
+ * the answer to another request, and the real answer to that one for the answer to a third.
  */
 streamIds.pop = function (): number | null {
   let id = pop.call(this);
-  // This is a loop, because each error on stream 0 makes the driver put the id 0 on its stack of free ids once more.
+  // This is a loop, because each error on stream 0 makes the driver put the id 0 on its stack of free ids
+  // once more.
   while (id === 0) {
     this.inUse--;
     id = pop.call(this);

@@ -88,8 +88,9 @@ export class Coordinator {
   }
 
   /**
-   * Executes the request on this node, without a retry. May settle long after the deadline, a time of `performance.now()`. Rejects
-   * with a NoHostAvailableError or a BusyConnectionError if the request was not sent.
+   * Executes the request on this node, without a retry. May settle long after the deadline, a time of
+   * `performance.now()`. Rejects with a NoHostAvailableError or a BusyConnectionError if the request was not
+   * sent.
    */
   async execute(request: BoundStatement, deadline: number): Promise<types.Row | undefined> {
     if (!this.isAvailable) throw new errors.NoHostAvailableError({ [this.address]: 'down or stalled' });

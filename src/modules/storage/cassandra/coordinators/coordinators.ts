@@ -109,7 +109,9 @@ export class Coordinators {
     }
   }
 
-  /** Returns the nodes in the order in which they are tried: in round robin, with deprioritized nodes last. */
+  /**
+   * Returns the nodes in the order in which they are tried: in round robin, with deprioritized nodes last.
+   */
   private queryPlan(): Coordinator[] {
     const turn = this.requests++;
     const nodes = this.available();

@@ -4,8 +4,8 @@ import type { Statement } from '../statements.js';
 /** The percentage of answers that may be slower than the hedge delay: the delay is the 98th percentile. */
 const SLOW_PERCENT = 2;
 /**
- * The limits of the hedge delay. The minimum is longer than a pause of a garbage collector. The maximum keeps the delay short
- * after an outage, while the slow answers from that outage still count in the percentile.
+ * The limits of the hedge delay. The minimum is longer than a pause of a garbage collector. The maximum keeps
+ * the delay short after an outage, while the slow answers from that outage still count in the percentile.
  */
 const DELAY_MS = { min: 10, max: 250 };
 /** The number of answers between two calculations of the hedge delay. */

@@ -95,17 +95,19 @@ export class RequestExecution {
 
   private hedge(): void {
     const { hedgePolicy, plan, request } = this.planned;
-    // A coordinator forwards a write to one random node of each other datacenter. If that node hangs, the coordinator seems slow,
-    // but may choose another remote node the next time. A request for all datacenters may therefore go to the same coordinator
-    // again.
+    // A coordinator forwards a write to one random node of each other datacenter. If that node hangs, the
+    // coordinator seems slow, but may choose another remote node the next time. A request for all datacenters
+    // may therefore go to the same coordinator again.
     const node =
       this.nextNode() ?? (hedgePolicy.isEachQuorum ? plan[this.attempts.length % plan.length] : undefined);
     if (!node || this.isPastDeadline) return this.scheduleHedge(Infinity);
     this.hedgeDelayMs *= hedgePolicy.budget.backoff;
     this.scheduleHedge(this.hedgeDelayMs);
-    // An earlier fault may have used up the tokens. A node that hangs must not fail requests while another one is responsive.
+    // An earlier fault may have used up the tokens. A node that hangs must not fail requests while another
+    // one is responsive.
     const needsNoToken = this.attempts.at(-1)!.node.hangs && node.isResponsive;
-    // If the next node is hardly quicker, all are busy. Near their capacity, a few hedges would tip them into an overload.
+    // If the next node is hardly quicker, all are busy. Near their capacity, a few hedges would tip them into
+    // an overload.
     const isQuicker = node.lastAnswer.durationMs <= (performance.now() - this.attempts[0]!.sentAt) / 2;
     if (!needsNoToken && !(isQuicker && hedgePolicy.takeToken())) return;
     this.options.onHedge?.(request.statement);
@@ -148,7 +150,10 @@ export class RequestExecution {
     this.sendTo(node);
   }
 
-  /** Returns the next untried node, and prefers a responsive one. A node can begin to hang after the plan is made. */
+  /**
+   * Returns the next untried node, and prefers a responsive one. A node can begin to hang after the plan is
+   * made.
+   */
   private nextNode(): Coordinator | undefined {
     const untried = this.planned.plan.filter((node) => this.attempts.every((each) => each.node !== node));
     return untried.find((node) => node.isResponsive) ?? untried[0];

@@ -22,8 +22,9 @@ export const RECOMMENDED_REPLICAS = 3;
 const LAST_EXPIRY_MS = 2 ** 31 * 1000;
 
 /**
- * Compares the schema of a cluster with the recommended one. A result is a failure if sessions cannot be stored or a logout may
- * not take effect. Other differences are warnings, such as the options of the table that the Go service uses.
+ * Compares the schema of a cluster with the recommended one. A result is a failure if sessions cannot be
+ * stored or a logout may not take effect. Other differences are warnings, such as the options of the table
+ * that the Go service uses.
  */
 export function checkSchema(
   live: LiveSchema,

@@ -50,7 +50,8 @@ export function sessionSchemas(settings: Settings, { replicas, release }: Cluste
     return {
       ...parseTable(name),
       replicas,
-      // The other options are not worth a change of a table that is soon dropped, and old releases lack some of them.
+      // The other options are not worth a change of a table that is soon dropped, and old releases lack some
+      // of them.
       options: isPrevious || !isSupported(release) ? [grace] : [grace, compaction, ...OPTIONS],
       ttlSeconds,
       isPrevious,
@@ -141,7 +142,10 @@ const OPTIONS: readonly TableOption[] = [
   },
 ];
 
-/** Returns statements that create what is missing, with the reasons as comments. Existing tables stay as they are. */
+/**
+ * Returns statements that create what is missing, with the reasons as comments. Existing tables stay as they
+ * are.
+ */
 export function buildCreateStatements(schema: SessionSchema): { keyspace: string; table: string } {
   const { keyspace, replicas, options } = schema;
   const assignments = options.map(
