@@ -57,7 +57,10 @@ describe('parseForwardedHeader', () => {
   it('reads only the certificate if there is one, but none that a name contains', () => {
     const { clientCertificate } = createCertificates();
     const pair = `Cert="${encodeURIComponent(readFileSync(clientCertificate, 'utf8'))}"`;
-    expect(parseForwardedHeader(`Hash=0a;${pair};URI=;DNS=a;DNS=forged`)).toEqual({ uris: [], dns: ['client'] });
+    expect(parseForwardedHeader(`Hash=0a;${pair};URI=;DNS=a;DNS=forged`)).toEqual({
+      uris: [],
+      dns: ['client'],
+    });
     expect(parseForwardedHeader(`Hash=0a;URI=;DNS=a;${pair}`)).toBeUndefined();
   });
 

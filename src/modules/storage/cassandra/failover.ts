@@ -87,7 +87,8 @@ interface DatacenterResult<T> {
  * - The replication probe is a write at EACH_QUORUM through the local nodes, once a second. It shows whether
  *   writes reach every datacenter.
  * - The backlog estimates how many seconds the delivery of hints still needs; Kask does not see the hints
- *   themselves. It grows by one for each second of an outage, and shrinks by one for each second afterwards.
+ *   themselves. It grows by one a second in `isolated`, and in a fallback while the local nodes fail.
+ *   Otherwise it shrinks. One number stands for the hints in both directions.
  * - A datacenter is down if it has had no connection for a second, or its nodes report that they have no
  *   quorum (`DatacenterDownError`).
  * - Nodes are silent if they keep their connections but stop answering, as after a loss of power. Nodes whose
@@ -106,10 +107,12 @@ interface DatacenterResult<T> {
  *
  * Transitions:
  * - Any state to `remote`: a statement finds the local nodes down, or silent while there is no backlog, and
- *   another datacenter answers it. The backlog restarts at its minimum.
+ *   another datacenter answers it. The backlog restarts at its minimum, and now measures the outage of the
+ *   local nodes.
  * - `remote` to `catching_up`: the local nodes answer probes, and the backlog has passed or all remote nodes
  *   are slow. Or the local nodes answer a statement that has failed remotely, or waited there for a second.
- * - `local` or `catching_up` to `isolated`: three replication probes in a row fail.
+ * - `local` or `catching_up` to `isolated`: three replication probes in a row fail, counting those of a
+ *   fallback that has just ended.
  * - `isolated` to `catching_up`: a replication probe succeeds.
  * - `catching_up` to `local`: the backlog has passed, and second reads have found no missed write for
  *   `MIN_CATCH_UP`. A new process needs only the reads, not the time. Without another datacenter, the state
@@ -196,16 +199,19 @@ export class Failover {
     let timer: NodeJS.Timeout | undefined;
     let next: Promise<DatacenterResult<T>> | undefined;
     return new Promise<DatacenterResult<T>>((resolve, reject) => {
-      const askNext = async (reason: string): Promise<void> =>
-        resolve({ ...(await (next ??= this.askNext(executeIn, asked))), reason });
+      const answerFromNext = async (reason: string): Promise<void> => {
+        next ??= this.askNext(executeIn, asked);
+        resolve({ ...(await next), reason });
+      };
       const onError = (error: Error): void => {
         if (!this.isWorthAskingNext(asked, error)) return reject(error);
-        askNext(error.message).catch((other: Error) =>
+        answerFromNext(error.message).catch((other: Error) =>
           reject(other instanceof DatacenterDownError ? error : other),
         );
       };
       timer = setInterval(() => {
-        if (this.takesTooLong(asked, sentAt)) askNext('no answer for a second').catch(() => undefined);
+        // A failure of `next` is ignored while this datacenter may still answer. `onError` sees it later.
+        if (this.takesTooLong(asked, sentAt)) answerFromNext('no answer for a second').catch(() => undefined);
       }, FALLBACK_CHECK_INTERVAL_MS);
       executeIn(datacenter).then((result) => resolve({ result, datacenter }), onError);
     }).finally(() => clearInterval(timer));

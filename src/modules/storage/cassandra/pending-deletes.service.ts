@@ -14,9 +14,9 @@ import type { StatementRequest } from './statements.js';
 import { TimestampsService } from '../timestamps.service.js';
 
 /**
- * The placeholder for the timestamp of a final delete, which also cancels the writes of the next hours (ADR
- * 0023). It is infinite, so that no plain delete replaces a pending final one. `stamp` converts it to a real
- * time.
+ * The placeholder for the timestamp of a final delete, which a client can ask for at a logout. Such a delete
+ * closes its key: its timestamp is hours ahead, so it also cancels later writes (ADR 0023). The placeholder
+ * is infinite, so that no plain delete replaces a pending final one. `stamp` converts it to a real time.
  */
 export const FINAL = Infinity;
 
@@ -27,8 +27,8 @@ export const FINAL = Infinity;
 const EACH_DATACENTER_SHARE = 0.8;
 /**
  * The time limit of a request's attempt at EACH_QUORUM while other deletes are pending. It is short, because
- * a datacenter is then probably unreachable. It is not the default, because it makes requests fail on busy
- * nodes.
+ * a datacenter is then probably unreachable. It does not apply at other times, because busy nodes would miss
+ * it, and the repeats would overload them.
  */
 const TIMEOUT_WHILE_PENDING_MS = 300;
 
@@ -76,8 +76,8 @@ interface PendingDelete {
   /** The number of failed repeats, which decides the order within a round. */
   readonly failures: Record<Scope, number>;
   /**
-   * The last datacenter that has acknowledged the delete at LOCAL_QUORUM: `local`, or the name of a remote
-   * one.
+   * The datacenter that was in use when the last successful delete at LOCAL_QUORUM began: `local`, or the
+   * name of a remote one.
    */
   deletedIn?: string;
 }
@@ -230,7 +230,11 @@ export class PendingDeletesService implements OnApplicationShutdown {
     this.events.inc({ event: 'added' });
     this.keyCharacters += key.length;
     while (this.pending.size > MAX_PENDING || this.keyCharacters > MAX_KEY_CHARACTERS) this.dropOldest();
-    if (this.pending.size > 1) return entry;
+    if (this.pending.size === 1) this.startRounds();
+    return entry;
+  }
+
+  private startRounds(): void {
     this.remindedAt = performance.now();
     this.logger.warn({
       msg: 'a delete is pending until every datacenter acknowledges it',
@@ -241,7 +245,6 @@ export class PendingDeletesService implements OnApplicationShutdown {
       this.timer = this.logger.runInContext(() =>
         setInterval(() => this.startRound(), ROUND_INTERVAL_MS).unref(),
       );
-    return entry;
   }
 
   private dropOldest(): void {

@@ -14,10 +14,10 @@ const TIMEOUT_MS = 1_000;
  */
 const DEADLINE_SHARE = 0.5;
 /**
- * How many second reads may run at a time. `usual` is enough for 80 reads a second between datacenters that
- * are 60 ms apart, but would overload busy nodes. With busy nodes, the limit depends on whether the first
- * read found a session (a hit) or none (a miss). Both share one count, so the last slot is reserved for
- * misses: a wrong miss logs a user out.
+ * How many second reads may run at a time. `usual` leaves room for bursts at 80 reads a second between
+ * datacenters that are 60 ms apart, but would overload busy nodes. With busy nodes, the limit depends on
+ * whether the first read found a session (a hit) or none (a miss). Both share one count, so a slow hit leaves
+ * the last slot to a miss: a wrong miss logs a user out.
  */
 const MAX_RUNNING = { usual: 16, busy: { hits: 3, misses: 4 } };
 /** The duration of a first read above which its second read has the `busy` limit. */
@@ -30,7 +30,7 @@ const STARTUP_READS = 80;
 /**
  * How long a second read still counts as running after a timeout or an overload error. While a replica hangs,
  * the read blocks a thread of its coordinator, and local reads need the same threads. Cassandra frees the
- * thread after its `read_request_timeout` of five seconds, which is `TIMEOUT_MS` plus this time.
+ * thread after its `read_request_timeout` of five seconds, of which the read has usually spent `TIMEOUT_MS`.
  */
 const BLOCKED_AFTER_TIMEOUT_MS = 4_000;
 /**
@@ -41,7 +41,7 @@ const RECENT_WRITE_MS = 5_000;
 /**
  * The difference below which two write times belong to the same write. A renewal writes the value again with
  * its write time plus one microsecond, so a renewal that is still on its way would otherwise look like an
- * old, missed write.
+ * old, missed write. The value allows for a thousand renewals.
  */
 const SAME_WRITE_MICROS = 1_000;
 
@@ -137,6 +137,7 @@ function compare(local: ReadResult, merged: ReadResult): SecondReadOutcome {
   if (!merged) return local ? 'deleted' : 'same';
   const { writtenAt = 0 } = merged;
   // A first read that began before `catching_up` may not have selected the write time. It counts as `same`.
-  if (local && writtenAt - (local.writtenAt ?? writtenAt) < SAME_WRITE_MICROS) return 'same';
+  if (local && (local.writtenAt === undefined || writtenAt < local.writtenAt + SAME_WRITE_MICROS))
+    return 'same';
   return Date.now() - writtenAt / 1_000 > RECENT_WRITE_MS ? 'missed_write' : 'recent_write';
 }

@@ -62,6 +62,7 @@ export class HedgePolicy {
 
   constructor({ consistency, columns }: Pick<Statement, 'consistency' | 'columns'>) {
     this.isEachQuorum = consistency === types.consistencies.eachQuorum;
+    // Only a read has columns. The replication probe is a delete, and shares the budget of the deletes.
     this.budget = this.isEachQuorum && !columns ? BUDGETS.eachQuorumDelete : BUDGETS.standard;
     this.delayMs = this.budget.firstDelayMs;
     this.tokens = this.budget.maxTokens;
@@ -85,9 +86,12 @@ export class HedgePolicy {
 
   /** Sets the delay to the upper end of the bucket that contains the percentile, and ages the histogram. */
   private calculateDelay(): void {
-    let slower = (this.buckets.reduce((sum, count) => sum + count, 0) * SLOW_PERCENT) / 100;
+    const allowedSlow = (this.buckets.reduce((sum, count) => sum + count, 0) * SLOW_PERCENT) / 100;
     let bucket = BUCKETS - 1;
-    while (bucket > 0 && (slower -= this.buckets[bucket] as number) >= 0) bucket--;
+    for (let slow = 0; bucket > 0; bucket--) {
+      slow += this.buckets[bucket] as number;
+      if (slow > allowedSlow) break;
+    }
     const percentileMs = FIRST_BUCKET_MS * 2 ** ((bucket + 1) / BUCKETS_PER_DOUBLING);
     this.delayMs = Math.min(Math.max(percentileMs, DELAY_MS.min), DELAY_MS.max);
     for (let i = 0; i < BUCKETS; i++) (this.buckets[i] as number) *= HISTOGRAM_DECAY;

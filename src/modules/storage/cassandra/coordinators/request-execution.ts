@@ -6,7 +6,7 @@ import type { HedgePolicy } from './hedge-policy.js';
 
 /**
  * The number of error responses after which a request is not retried, because further nodes would probably
- * refuse it too. Connection errors do not count.
+ * refuse it too. Connection errors do not count, and hedges go on while an attempt is open.
  */
 const MAX_REFUSALS = 3;
 
@@ -44,7 +44,8 @@ interface PlannedRequest {
  *
  * The first node of the plan gets the request. A further node gets it in two cases:
  * - Retry: an attempt fails with an error that another node may not have. The next node follows at once,
- *   without a token of the hedge budget. Any other error rejects the request immediately.
+ *   without a token of the hedge budget, until `MAX_REFUSALS` nodes have refused. Any other error rejects the
+ *   request immediately.
  * - Hedge: the hedge delay passes without a result. If the node that was asked last hangs and the next is
  *   responsive, the hedge is always sent. Otherwise it needs a token, and a next node whose last answer took
  *   at most half as long as this request has waited. Sent or not, another hedge is considered after a longer
@@ -100,6 +101,7 @@ export class RequestExecution {
     // may therefore go to the same coordinator again.
     const node =
       this.nextNode() ?? (hedgePolicy.isEachQuorum ? plan[this.attempts.length % plan.length] : undefined);
+    // An infinite delay ends the hedging, and sets the timer to the deadline.
     if (!node || this.isPastDeadline) return this.scheduleHedge(Infinity);
     this.hedgeDelayMs *= hedgePolicy.budget.backoff;
     this.scheduleHedge(this.hedgeDelayMs);
