@@ -41,12 +41,14 @@ export default tseslint.config(
   },
   {
     files: ['src/modules/{storage,namespaces,limits}/**/*.ts'],
+    ignores: ['**/*.spec.ts'],
     rules: {
       'no-restricted-imports': [
         'error',
         {
           patterns: [
             { regex: '^(node:)?http[s2]?$|fastify', message: NO_HTTP },
+            { group: ['node:net'], importNames: ['Socket'], message: NO_HTTP },
             {
               group: ['@nestjs/common'],
               importNamePattern: '^Http|Exception$|^Controller$',

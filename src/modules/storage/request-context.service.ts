@@ -13,8 +13,8 @@ export interface RequestContext {
   /** The time of arrival, by `performance.now()`. It orders the requests of this process. */
   readonly arrivedAt: number;
   /**
-   * The time of arrival by the system clock, in microseconds since the epoch. It orders the writes of all
-   * processes in Cassandra.
+   * The time of arrival by the system clock, in microseconds since the epoch. A write has this timestamp in
+   * Cassandra. CassandraSessionStore explains those of renewals and deletes.
    */
   readonly timestamp: number;
   /**
@@ -32,7 +32,11 @@ export interface RequestContext {
 }
 
 interface RequestContextOptions extends Pick<RequestContext, 'trace'> {
-  /** How long the request may wait for the limits and the storage. The default follows from the settings. */
+  /**
+   * How long the request may wait for the limits and the storage. The default is `storageTimeoutMs`, which
+   * leaves time for the response and applies `cassandra.query_timeout_ms`. Another value is used as it is,
+   * and should be below `shutdown_timeout_ms`.
+   */
   readonly timeoutMs?: number;
 }
 

@@ -157,6 +157,14 @@ describe('SessionRepository', () => {
       expect(await get(sessions)).toBe('second');
     });
 
+    it('shortens the TTL of an older row that was written while the request waited', async () => {
+      const timestamp = (Date.now() - 1) * 1_000;
+      await set(openEarly(places), 'old place');
+      const run = jest.spyOn(cassandra, 'run');
+      await open(places).set(KEY, Buffer.from('new place'), { ttlSeconds: 60, timestamp });
+      expect(run.mock.calls.flatMap(([{ values }]) => values?.[1] ?? [])).toEqual([60, 55]);
+    });
+
     it('never undoes a delete by a renewal', async () => {
       const [early, sessions] = [openEarly(places), open(places)];
       const before = open(places.previous!);
