@@ -1,13 +1,11 @@
 import { makeCounterProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric } from '../../config/reload.metrics.js';
 import type { DeleteResult, Session } from './session.store.js';
+import { StorageError } from './storage-error.js';
 
 /** The values of the label `operation`: the methods of SessionStore. */
 export const OPERATIONS = ['get', 'set', 'renew', 'delete'] as const;
-/**
- * The values of the label `result`. LoadSheddingService counts `rejected`, for requests that never reach the
- * store.
- */
+/** The values of the label `result`. `rejected` means that a request got no slot in an overload. */
 export const RESULTS = ['ok', 'pending', 'miss', 'unavailable', 'timeout', 'too_large', 'error', 'rejected'];
 export type Operation = (typeof OPERATIONS)[number];
 /** The value with which any operation of a store resolves. */
@@ -17,6 +15,12 @@ export type OperationResult = Session | DeleteResult | void;
 export function classifyResult(operation: Operation, result: OperationResult): DeleteResult | 'miss' {
   if (result === 'pending') return result;
   return result || operation === 'set' ? 'ok' : 'miss';
+}
+
+/** Returns the label `result` for an operation that has failed. */
+export function classifyError(error: unknown): string {
+  if (!(error instanceof StorageError)) return 'error';
+  return error.code === 'rejected' ? error.code : error.kind;
 }
 
 export const storageMetrics = [

@@ -13,6 +13,7 @@ import { TimestampsService } from '../../../src/modules/storage/timestamps.servi
 import { TABLES } from '../storage/stored-sessions.js';
 import { StoreClient } from '../storage/store-client.js';
 import { stub } from '../stub.js';
+import { NO_LIMIT } from './cassandra-module.js';
 
 const TTL_SECONDS = 86_400;
 
@@ -22,6 +23,7 @@ const TTL_SECONDS = 86_400;
  */
 export class SimulatedCassandra {
   readonly defaultTable = TABLES[0];
+  readonly lastLocalStatement = { sentAt: 0, durationMs: 0 };
   readonly failover = { confirmsReads: false };
   /** By `rowId`. */
   readonly rows = new Map<string, { value: Buffer | undefined; timestamp: number }>();
@@ -53,6 +55,7 @@ export class SimulatedCassandra {
       service,
       timestamps,
       contexts,
+      NO_LIMIT,
       new Settings(),
       events,
       logger,

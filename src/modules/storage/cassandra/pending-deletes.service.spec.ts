@@ -30,6 +30,7 @@ const hang: Answer = async (attempt) => {
 describe('PendingDeletesService', () => {
   let answers: Partial<Record<StatementName, Answer>>;
   let attempts: Attempt[];
+  let lastLocalStatement: CassandraService['lastLocalStatement'];
   let logs: LoggedLine[];
   let deletes: PendingDeletesService;
 
@@ -37,6 +38,7 @@ describe('PendingDeletesService', () => {
     answers = { delete: refuse };
     attempts = [];
     logs = [];
+    lastLocalStatement = { sentAt: 0, durationMs: 0 };
     const run = (request: StatementRequest, { deadline }: StatementContext) => {
       const { statement, row, timestamp } = request;
       const atMs = performance.now();
@@ -46,7 +48,7 @@ describe('PendingDeletesService', () => {
     };
     const module = await cassandraModule(Object.assign(new Settings(), { shutdown_timeout_ms: 400 }), logs)
       .overrideProvider(CassandraService)
-      .useValue({ run, failover: {} })
+      .useValue({ run, failover: {}, lastLocalStatement })
       .compile();
     deletes = module.get(PendingDeletesService);
     jest.useFakeTimers();

@@ -5,11 +5,18 @@ import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../config/settings.js';
 import { stackWithoutMessage } from '../../../logging/error-stack.js';
-import { RequestContextService } from '../request-context.service.js';
-import { CLOSED_SECONDS, type DeleteResult, type Row, rowId } from '../session.store.js';
+import { type RequestContext, RequestContextService } from '../request-context.service.js';
+import { CLOSED_SECONDS, type DeleteResult, type Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
+import { type RepeatScope, StorageScheduler } from '../storage-scheduler.js';
 import { isMissingGrant } from './cassandra-errors.js';
 import { CassandraService, type StatementContext } from './cassandra.service.js';
+import {
+  PENDING_DELETE_EVENTS,
+  type PendingDelete,
+  type PendingDeleteEvent,
+  PendingDeleteList,
+} from './pending-delete-list.js';
 import type { StatementRequest } from './statements.js';
 import { TimestampsService } from '../timestamps.service.js';
 
@@ -26,11 +33,13 @@ export const FINAL = Infinity;
  */
 const EACH_DATACENTER_SHARE = 0.8;
 /**
- * The time limit of a request's attempt at EACH_QUORUM while other deletes are pending. It is short, because
- * a datacenter is then probably unreachable. It does not apply at other times, because busy nodes would miss
- * it, and the repeats would overload them.
+ * The time limit of a request's attempt at EACH_QUORUM after the previous attempt has failed. It is short,
+ * because a datacenter is then probably unreachable. A multiple of the local latency is added: busy local
+ * nodes would otherwise miss every limit, and each miss costs them more statements.
  */
-const TIMEOUT_WHILE_PENDING_MS = 300;
+const TIMEOUT_AFTER_FAILURE = { ms: 300, localLatencies: 2 };
+/** The latency below which the local nodes count as having no queue. */
+const QUICK_MS = 100;
 
 /**
  * The interval between rounds of repeats. It needs no backoff, because a round ends as soon as a whole group
@@ -39,14 +48,11 @@ const TIMEOUT_WHILE_PENDING_MS = 300;
 const ROUND_INTERVAL_MS = 1_000;
 /** How many deletes a round sends first. The group is small, because it fails in every round of an outage. */
 const FIRST_GROUP_SIZE = 8;
-/** How many deletes each later group sends at once. It is larger, to finish soon after an outage. */
-const GROUP_SIZE = 64;
 /**
- * The maximum number of pending deletes. Together with `MAX_KEY_CHARACTERS`, it keeps their heap below 50 MB.
+ * How many deletes each later group has, and so the most that run at once if the limit has room. It is
+ * larger, to finish soon after an outage.
  */
-const MAX_PENDING = 100_000;
-/** The maximum total length of the keys of pending deletes. Long keys reach it before `MAX_PENDING`. */
-const MAX_KEY_CHARACTERS = 8_000_000;
+const GROUP_SIZE = 64;
 /** The minimum interval between repeated log lines about pending deletes, and about dropped ones. */
 const LOG_INTERVAL_MS = 60_000;
 /** The longest time for which the last round delays a shutdown. */
@@ -59,7 +65,6 @@ const MAX_SHUTDOWN_SHARE = 0.25;
  * during a fallback. `everywhere` is at EACH_QUORUM.
  */
 const SCOPES = ['locally', 'everywhere'] as const;
-type Scope = (typeof SCOPES)[number];
 
 interface PendingDeleteOptions extends StatementContext {
   /**
@@ -68,18 +73,9 @@ interface PendingDeleteOptions extends StatementContext {
   readonly timestamp: number;
 }
 
-interface PendingDelete {
-  readonly row: Row;
-  readonly timestamp: number;
-  /** When the first delete of this row failed, as a time of `performance.now()`. */
-  readonly since: number;
-  /** The number of failed repeats, which decides the order within a round. */
-  readonly failures: Record<Scope, number>;
-  /**
-   * The datacenter that was in use when the last successful delete at LOCAL_QUORUM began: `local`, or the
-   * name of a remote one.
-   */
-  deletedIn?: string;
+/** The delete that a client has asked for. A session has several rows during a move. */
+interface RequestedDelete extends Pick<PendingDeleteOptions, 'timestamp'> {
+  readonly rows: readonly Row[];
 }
 
 /**
@@ -90,16 +86,17 @@ interface PendingDelete {
  * delivery.
  *
  * A delete takes these steps:
- * 1. It runs at EACH_QUORUM. If that succeeds, it is done.
+ * 1. It waits for a slot of the concurrency limit, and runs at EACH_QUORUM. If that succeeds, it is done. If
+ *    it gets no slot, the request fails, and the delete is deferred: it becomes pending without an attempt.
  * 2. If Cassandra is unavailable or times out, the delete becomes pending. The same request runs it at
  *    LOCAL_QUORUM, so that the logout takes effect in the datacenter in use. If that is unavailable too, it
  *    runs at ONE, but the request fails.
  * 3. Each second, a round repeats the pending deletes at EACH_QUORUM. A separate round repeats step 2 for
- *    those that the datacenter in use has not acknowledged.
+ *    those that the datacenter in use has not acknowledged, and makes the first attempt for deferred ones.
  *
  * These rules always hold:
  * - Only a success at EACH_QUORUM completes a pending delete.
- * - A row has at most one pending delete: that with the latest timestamp.
+ * - Repeats wait for a slot too, except at shutdown, so a backlog cannot overload the nodes.
  * - Cassandra deletes only the writes up to a delete's timestamp. Repeats keep the timestamp, so they never
  *   remove a later session. Only a final delete (`FINAL`), which is meant to do so, gets a new one each time.
  * - Pending deletes are kept only in the memory of this process, because session keys are credentials. They
@@ -110,13 +107,15 @@ interface PendingDelete {
  */
 @Injectable()
 export class PendingDeletesService implements OnApplicationShutdown {
-  /** The pending deletes by `rowId`, the oldest first. */
-  private readonly pending = new Map<string, PendingDelete>();
-  private keyCharacters = 0;
+  private readonly pending = new PendingDeleteList((event) => this.onEvent(event));
+  /** The deletes whose request has not ended. A shutdown does not wait for those whose client has gone. */
+  private readonly inProgress = new Set<RequestedDelete>();
+  /** Whether the attempt at EACH_QUORUM that has ended last has failed. */
+  private hasEachQuorumFailed = false;
   private readonly shutdownMs: number;
   private timer: NodeJS.Timeout | undefined;
   /** The scopes whose round has not ended yet. */
-  private readonly running = new Set<Scope>();
+  private readonly running = new Set<RepeatScope>();
   private isStopped = false;
   private lastReason = '';
   private remindedAt = 0;
@@ -126,12 +125,13 @@ export class PendingDeletesService implements OnApplicationShutdown {
     private readonly cassandra: CassandraService,
     private readonly timestamps: TimestampsService,
     private readonly contexts: RequestContextService,
+    private readonly scheduler: StorageScheduler,
     settings: Settings,
     @InjectMetric('kask_pending_deletes_total') private readonly events: Counter<'event'>,
     private readonly logger: PinoLogger,
   ) {
     this.shutdownMs = Math.min(MAX_SHUTDOWN_MS, settings.shutdown_timeout_ms * MAX_SHUTDOWN_SHARE);
-    for (const event of ['added', 'done', 'dropped']) events.inc({ event }, 0);
+    for (const event of PENDING_DELETE_EVENTS) events.inc({ event }, 0);
   }
 
   get count(): number {
@@ -140,8 +140,29 @@ export class PendingDeletesService implements OnApplicationShutdown {
 
   /** Returns the age of the oldest pending delete, or 0 if there is none. */
   oldestSeconds(): number {
-    const [oldest] = this.pending.values();
+    const { oldest } = this.pending;
     return oldest ? (performance.now() - oldest.since) / 1000 : 0;
+  }
+
+  /**
+   * Calls `attempt` when a client's delete gets a slot. If it gets none in time, defers the delete, and
+   * rejects with a StorageError.
+   */
+  attemptOrDefer(
+    requested: RequestedDelete,
+    { arrivedAt, deadline }: RequestContext,
+    attempt: () => Promise<DeleteResult>,
+  ): Promise<DeleteResult> {
+    this.inProgress.add(requested);
+    const result = this.scheduler.runDelete(deadline, async (rejection) => {
+      // If the local nodes have been quick meanwhile, the slots are only waiting for another datacenter. That
+      // must not fail a logout.
+      const { sentAt, durationMs } = this.cassandra.lastLocalStatement;
+      if (!rejection || (sentAt > arrivedAt && durationMs < QUICK_MS)) return attempt();
+      this.defer(requested, rejection.message);
+      throw rejection;
+    });
+    return result.finally(() => this.inProgress.delete(requested));
   }
 
   /**
@@ -152,20 +173,18 @@ export class PendingDeletesService implements OnApplicationShutdown {
    */
   async delete(row: Row, { timestamp, deadline, trace }: PendingDeleteOptions): Promise<DeleteResult> {
     const start = performance.now();
-    const maxMs = this.pending.size > 0 ? TIMEOUT_WHILE_PENDING_MS : Infinity;
+    const localMs = TIMEOUT_AFTER_FAILURE.localLatencies * this.cassandra.lastLocalStatement.durationMs;
+    const maxMs = this.hasEachQuorumFailed ? TIMEOUT_AFTER_FAILURE.ms + localMs : Infinity;
     const eachDeadline = start + Math.min((deadline - start) * EACH_DATACENTER_SHARE, maxMs);
     try {
-      await this.cassandra.run(
-        { statement: 'delete', ...this.stamp(row, timestamp) },
-        { deadline: eachDeadline, trace },
-      );
+      await this.deleteEverywhere({ row, timestamp }, { deadline: eachDeadline, trace });
+      return 'ok';
     } catch (error) {
       if (!isWorthRepeating(error)) throw error;
-      await this.deleteLocally(this.add(row, timestamp, error), { deadline, trace });
+      this.lastReason = error.message;
+      await this.deleteLocally(this.pending.add(row, timestamp), { deadline, trace });
       return 'pending';
     }
-    this.acknowledge(row, timestamp);
-    return 'ok';
   }
 
   /**
@@ -175,6 +194,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
   async onApplicationShutdown(): Promise<void> {
     this.isStopped = true;
     clearInterval(this.timer);
+    for (const requested of this.inProgress) this.defer(requested, 'the process is stopping');
     if (this.pending.size === 0) return;
     this.logger.warn({ msg: 'trying pending deletes a last time', pending: this.pending.size });
     const attempts = Promise.all(SCOPES.map((scope) => this.repeatAll(scope)));
@@ -197,6 +217,21 @@ export class PendingDeletesService implements OnApplicationShutdown {
     return { row, timestamp: timestamp === FINAL ? this.timestamps.now() + CLOSED_SECONDS * 1e6 : timestamp };
   }
 
+  /** Deletes the row at EACH_QUORUM, which completes its pending delete. */
+  private async deleteEverywhere(
+    { row, timestamp }: Pick<PendingDelete, 'row' | 'timestamp'>,
+    context: StatementContext,
+  ): Promise<void> {
+    try {
+      await this.cassandra.run({ statement: 'delete', ...this.stamp(row, timestamp) }, context);
+    } catch (error) {
+      this.hasEachQuorumFailed = true;
+      throw error;
+    }
+    this.hasEachQuorumFailed = false;
+    this.pending.acknowledge(row, timestamp);
+  }
+
   /** Deletes the row in the datacenter in use. Rejects unless a quorum acknowledges, even if ONE succeeds. */
   private async deleteLocally(entry: PendingDelete, context: StatementContext): Promise<void> {
     const request = this.stamp(entry.row, entry.timestamp);
@@ -213,25 +248,16 @@ export class PendingDeletesService implements OnApplicationShutdown {
     }
   }
 
-  /**
-   * Makes a delete pending, starts the rounds if it is the first, and returns the row's entry. If the row
-   * already has an entry, the later timestamp and the earlier age are kept.
-   */
-  private add({ table, key }: Row, timestamp: number, error: StorageError): PendingDelete {
-    this.lastReason = error.message;
-    // Copies only the table and the key, because an EncryptedRow would also keep its session key in memory.
-    const row = { table, key };
-    const previous = this.pending.get(rowId(row));
-    if (previous && previous.timestamp > timestamp) return previous;
-    const since = previous?.since ?? performance.now();
-    const entry = { row, timestamp, since, failures: { locally: 0, everywhere: 0 } };
-    this.pending.set(rowId(row), entry);
-    if (previous) return entry;
-    this.events.inc({ event: 'added' });
-    this.keyCharacters += key.length;
-    while (this.pending.size > MAX_PENDING || this.keyCharacters > MAX_KEY_CHARACTERS) this.dropOldest();
-    if (this.pending.size === 1) this.startRounds();
-    return entry;
+  private defer({ rows, timestamp }: RequestedDelete, reason: string): void {
+    this.lastReason = reason;
+    for (const row of rows) this.pending.add(row, timestamp, { isDeferred: true });
+  }
+
+  private onEvent(event: PendingDeleteEvent): void {
+    this.events.inc({ event });
+    if (event === 'added' && this.pending.size === 1) this.startRounds();
+    if (event === 'done' && this.pending.size === 0) this.endRounds();
+    if (event === 'dropped') this.logDropped();
   }
 
   private startRounds(): void {
@@ -247,10 +273,12 @@ export class PendingDeletesService implements OnApplicationShutdown {
       );
   }
 
-  private dropOldest(): void {
-    const [oldest] = this.pending.values();
-    this.forget(oldest!.row);
-    this.events.inc({ event: 'dropped' });
+  private endRounds(): void {
+    clearInterval(this.timer);
+    this.logger.info({ msg: 'no delete is pending any more' });
+  }
+
+  private logDropped(): void {
     const now = performance.now();
     if (now - this.droppedLoggedAt < LOG_INTERVAL_MS) return;
     this.droppedLoggedAt = now;
@@ -258,25 +286,6 @@ export class PendingDeletesService implements OnApplicationShutdown {
       msg: 'too many deletes are pending: the oldest are given up',
       most: this.pending.size,
     });
-  }
-
-  /** Records a success at EACH_QUORUM. A pending delete of the row with a later timestamp stays pending. */
-  private acknowledge(row: Row, timestamp: number): void {
-    const entry = this.pending.get(rowId(row));
-    if (entry && entry.timestamp <= timestamp) this.remove(entry);
-  }
-
-  private remove({ row }: PendingDelete): void {
-    this.forget(row);
-    this.events.inc({ event: 'done' });
-    if (this.pending.size > 0) return;
-    clearInterval(this.timer);
-    this.logger.info({ msg: 'no delete is pending any more' });
-  }
-
-  private forget(row: Row): void {
-    this.pending.delete(rowId(row));
-    this.keyCharacters -= row.key.length;
   }
 
   /**
@@ -297,8 +306,11 @@ export class PendingDeletesService implements OnApplicationShutdown {
    * fails, because the outage probably continues, except at shutdown. Deletes with the fewest failures come
    * first, so that rows whose replicas stay down do not block the others.
    */
-  private async repeatAll(scope: Scope): Promise<void> {
-    const entries = scope === 'locally' ? this.notDeletedLocally() : [...this.pending.values()];
+  private async repeatAll(scope: RepeatScope): Promise<void> {
+    const entries =
+      scope === 'locally'
+        ? this.notDeletedLocally()
+        : this.pending.filter(({ isDeferred }) => !isDeferred || this.isStopped);
     entries.sort((a, b) => a.failures[scope] - b.failures[scope]);
     for (let size = this.isStopped ? GROUP_SIZE : FIRST_GROUP_SIZE; entries.length > 0; size = GROUP_SIZE) {
       const results = await Promise.all(entries.splice(0, size).map((entry) => this.repeat(entry, scope)));
@@ -307,19 +319,30 @@ export class PendingDeletesService implements OnApplicationShutdown {
   }
 
   /** Returns whether the attempt has succeeded. Never rejects. */
-  private async repeat(entry: PendingDelete, scope: Scope): Promise<boolean> {
-    const { row, timestamp } = entry;
-    const context = this.contexts.create();
+  private async repeat(entry: PendingDelete, scope: RepeatScope): Promise<boolean> {
+    // The other round, or a later request, may have completed the delete since this round began.
+    if (!this.pending.has(entry.row)) return true;
+    const attempt = () => this.attemptRepeat(entry, scope);
     try {
-      if (scope === 'locally') await this.deleteLocally(entry, context);
-      else await this.cassandra.run({ statement: 'delete', ...this.stamp(row, timestamp) }, context);
+      await (this.isStopped ? attempt() : this.scheduler.runRepeat(scope, attempt));
+      return true;
     } catch (error) {
       entry.failures[scope]++;
       this.lastReason = error instanceof StorageError ? error.message : stackWithoutMessage(error);
       return false;
     }
-    if (scope === 'everywhere') this.acknowledge(row, timestamp);
-    return true;
+  }
+
+  /**
+   * Sends one repeat. A deferred delete goes to all datacenters at once if that is likely to succeed, so that
+   * it costs overloaded nodes one statement instead of two.
+   */
+  private attemptRepeat(entry: PendingDelete, scope: RepeatScope): Promise<void> {
+    const isEverywhere =
+      scope === 'everywhere' || (entry.isDeferred && !this.hasEachQuorumFailed && !this.isStopped);
+    entry.isDeferred = false;
+    const context = this.contexts.create();
+    return isEverywhere ? this.deleteEverywhere(entry, context) : this.deleteLocally(entry, context);
   }
 
   /**
@@ -327,7 +350,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
    * datacenter, they include those of the previous one, because the new one may still have these sessions.
    */
   private notDeletedLocally(): PendingDelete[] {
-    return [...this.pending.values()].filter(({ deletedIn }) => deletedIn !== this.datacenter);
+    return this.pending.filter(({ deletedIn }) => deletedIn !== this.datacenter);
   }
 
   private get datacenter(): string {

@@ -13,6 +13,8 @@ const MAX_REFUSALS = 3;
 export interface ExecutionOptions {
   /** Converts the error with which a request rejects. */
   convertError: (error: Error) => Error;
+  /** Returns whether the process is at its concurrency limit, so that a hedge would delay other requests. */
+  isAtLimit?: () => boolean;
   onHedge?: (statement: Statement) => void;
   onRetry?: () => void;
 }
@@ -47,9 +49,9 @@ interface PlannedRequest {
  *   without a token of the hedge budget, until `MAX_REFUSALS` nodes have refused. Any other error rejects the
  *   request immediately.
  * - Hedge: the hedge delay passes without a result. If the node that was asked last hangs and the next is
- *   responsive, the hedge is always sent. Otherwise it needs a token, and a next node whose last answer took
- *   at most half as long as this request has waited. Sent or not, another hedge is considered after a longer
- *   delay.
+ *   responsive, the hedge is always sent. Otherwise it needs a token, room in the concurrency limit, and a
+ *   next node whose last answer took at most half as long as this request has waited. Sent or not, another
+ *   hedge is considered after a longer delay.
  *
  * The request settles once: with the first result, or with an error when all attempts have failed or the
  * deadline has passed. No retry or hedge starts after the deadline. Each node is asked once, except by hedges
@@ -111,7 +113,7 @@ export class RequestExecution {
     // If the next node is hardly quicker, all are busy. Near their capacity, a few hedges would tip them into
     // an overload.
     const isQuicker = node.lastAnswer.durationMs <= (performance.now() - this.attempts[0]!.sentAt) / 2;
-    if (!needsNoToken && !(isQuicker && hedgePolicy.takeToken())) return;
+    if (!needsNoToken && !(isQuicker && !this.options.isAtLimit?.() && hedgePolicy.takeToken())) return;
     this.options.onHedge?.(request.statement);
     request.observer?.hedged(node.address);
     this.sendTo(node);

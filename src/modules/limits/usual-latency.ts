@@ -1,0 +1,43 @@
+/**
+ * The period for which the quickest answer is recorded. A queue that grows in an overload of a few percent
+ * raises the latency by more than MAX_GROWTH in this time.
+ */
+const PERIOD_MS = 4_000;
+/**
+ * The factor by which the quickest answer may become slower from one period to the next, and still count as
+ * steady.
+ */
+const MAX_GROWTH = 1.1;
+
+/**
+ * Estimates how long the storage takes for a request that meets no queue.
+ *
+ * A slow storage looks like an overloaded one, but does not get quicker if it gets fewer requests. The
+ * difference shows earlier: its latency was steady while it served all requests, whereas the latency of an
+ * overloaded storage grows until requests have to wait in Kask.
+ *
+ * So the estimate rises only after two periods in a row in which the limit held back no request, and the
+ * quickest answer took about the same time. Any quicker answer lowers it at once. It therefore cannot rise
+ * with the queue that the limit is to prevent.
+ */
+export class UsualLatency {
+  /** The estimate, in milliseconds. */
+  ms = 0;
+  private periodEndsAt = 0;
+  /** The quickest answers of this period and the one before; 0 for a period that does not count. */
+  private quickestMs = { current: 0, previous: 0 };
+
+  /** Records an answer. `isLimited` says whether the limit is holding back requests. */
+  record(durationMs: number, { isLimited }: { isLimited: boolean }): void {
+    if (performance.now() >= this.periodEndsAt) this.endPeriod();
+    this.ms = Math.min(this.ms, durationMs);
+    this.quickestMs.current = isLimited ? 0 : Math.min(this.quickestMs.current, durationMs);
+  }
+
+  private endPeriod(): void {
+    const { current, previous } = this.quickestMs;
+    if (current > this.ms && current <= previous * MAX_GROWTH) this.ms = current;
+    this.quickestMs = { current: Infinity, previous: current };
+    this.periodEndsAt = performance.now() + PERIOD_MS;
+  }
+}
