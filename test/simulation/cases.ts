@@ -1,5 +1,6 @@
-import type { Fault } from './faults.js';
+import { CAPACITY, type Fault } from './faults.js';
 import { MEDIAWIKI_TIMEOUT_MS, type Schedule } from './schedule.js';
+import type { Traffic } from './wiki.js';
 
 type Seconds = [at: number, lasts: number];
 
@@ -55,4 +56,35 @@ export const CASES = {
     eqiad('hints late', [5, 127]),
   ),
   'behind-after-power-loss': event(eqiad('power lost', [5, 65]), eqiad('hints late', [5, 125])),
+} satisfies Record<string, Schedule>;
+
+/** When a flood begins, in seconds. By then, the new processes have confirmed their first reads. */
+export const FLOOD_AT = 22;
+/** The cases end after this aftermath at the latest, because a service that has collapsed costs CPU time. */
+const BOUNDED = { maxAftermathSeconds: 180 };
+
+/** Returns a schedule in which a flood raises the load of a wiki to a multiple of the capacity. */
+export function flood(
+  traffic: Traffic,
+  { times, lasts, wikiLoad = 0.2 }: { times: number; lasts: number; wikiLoad?: number },
+): Schedule {
+  const fault = eqiad('flood', [FLOOD_AT, lasts], { traffic, load: times - wikiLoad });
+  return testbed([fault], { ...BOUNDED, processes: 4, perSecond: [5, 0], wikiLoad });
+}
+
+/** Events in which the remedies of a service, or the reactions of MediaWiki, can keep an outage going. */
+export const RECOVERY_CASES = {
+  'final-deletes': flood('final deletes', { times: 1.2, lasts: 20 }),
+  'expired-cookies': flood('expired cookies', { times: 2, lasts: 25 }),
+  'wiki-users': flood('wiki users', { times: 1.2, lasts: 40, wikiLoad: 0.33 }),
+  'datacenter-returns': testbed(
+    [codfw('nodes killed', [5, 300]), eqiad('many logouts', [5, 300], { load: 20 / CAPACITY })],
+    { ...BOUNDED, processes: 8, perSecond: [30, 0] },
+  ),
+  'slow-then-pause': testbed([eqiad('nodes slow', [0, 120]), eqiad('nodes frozen', [60, 3])], {
+    ...BOUNDED,
+    datacenters: ['eqiad'],
+    perSecond: [60],
+  }),
+  crawlers: flood('crawlers', { times: 10, lasts: 15, wikiLoad: 0.33 }),
 } satisfies Record<string, Schedule>;

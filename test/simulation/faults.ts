@@ -3,6 +3,7 @@ import type { Endpoint } from './model/network.js';
 import { Node, type Surroundings } from './model/node.js';
 import type { Site } from './site.js';
 import type { Users } from './users.js';
+import type { Traffic, Wiki } from './wiki.js';
 
 /**
  * The requests a second that three nodes of the model sustain for the plain client, while no other datacenter
@@ -11,6 +12,8 @@ import type { Users } from './users.js';
 export const CAPACITY = 350;
 /** The one-way delay that the fault `link slow` adds between datacenters. */
 const SLOW_LINK_MS = 400;
+/** The one-way delay that the fault `nodes slow` adds between the nodes and the processes. */
+const SLOW_NODE_MS = 300;
 /** The shortest and longest time for which a flapping node stays frozen, or running. */
 const FLAP_MS = [500, 4_000] as const;
 /**
@@ -26,8 +29,10 @@ export interface Fault {
   readonly lasts: number;
   /** For a fault of nodes: their numbers in the datacenter, from 1. The default is all nodes. */
   readonly nodes?: readonly number[];
-  /** For a surge: the additional requests, as a share of CAPACITY. */
+  /** For a surge, a flood or many logouts: the additional requests, as a share of CAPACITY. */
   readonly load?: number;
+  /** For a flood: what it consists of. */
+  readonly traffic?: Traffic;
 }
 
 /** The parts that a fault affects. */
@@ -38,16 +43,17 @@ export interface FaultTarget extends Surroundings {
   readonly site: Site;
   readonly otherSite: Site;
   readonly users: Users;
+  readonly wiki: Wiki;
 }
 
 /** Ends a fault. */
 type Repair = () => void;
 
 /**
- * The kinds of faults. Each function starts a fault, and returns the function that ends it. Seeds choose from
- * this list by position, so adding or moving an entry changes their schedules.
+ * The faults from which a seed chooses first. It chooses by position,
+ * so adding or moving an entry changes their schedules.
  */
-export const FAULTS = {
+export const BASIC_FAULTS = {
   'nodes killed': local((target) => all(target.nodes.map((node) => kill(node, target)))),
   'nodes frozen': local(freeze),
   'nodes dark': local(darken),
@@ -89,9 +95,27 @@ export const FAULTS = {
   ),
 } satisfies Record<string, (target: FaultTarget) => Repair>;
 
-export function describeFault({ kind, datacenter, nodes, load }: Fault): string {
+/** The kinds of faults. Each function starts a fault, and returns the function that ends it. */
+export const FAULTS = {
+  ...BASIC_FAULTS,
+  flood: ({ wiki, users, random, fault: { traffic = 'wiki users', load = 1 } }) => {
+    users.floods++;
+    return all([wiki.start(traffic, load * CAPACITY, random), () => users.floods--]);
+  },
+  // Unlike a flood, this load is meant to be far below the capacity, so it excuses no failure.
+  'many logouts': ({ wiki, random, fault: { load = 0.05 } }) =>
+    wiki.start('plain deletes', load * CAPACITY, random),
+  'nodes slow': ({ network, nodes }) =>
+    network.obstruct((one, other) => isAmong(one, nodes) && !(other instanceof Node), SLOW_NODE_MS),
+} satisfies Record<string, (target: FaultTarget) => Repair>;
+
+export function isOverload({ kind }: Fault): boolean {
+  return kind === 'surge' || kind === 'flood';
+}
+
+export function describeFault({ kind, datacenter, nodes, load, traffic }: Fault): string {
   const detail = nodes?.join(', ') ?? (load && `${Math.round(load * 100)} % of the capacity`);
-  return `${datacenter}: ${kind}${detail ? ` (${detail})` : ''}`;
+  return `${datacenter}: ${kind}${traffic ? ` of ${traffic}` : ''}${detail ? ` (${detail})` : ''}`;
 }
 
 /** Marks a fault as local: while it lasts, failed requests in its datacenter break no rule. */

@@ -1,27 +1,34 @@
 import { parseArgs } from 'node:util';
-import { CASES } from './cases.js';
+import { CASES, RECOVERY_CASES } from './cases.js';
 import { Kask } from './kask.js';
 import { PlainClient } from './plain-client.js';
+import { recoversLate } from './recovery.js';
 import {
   describeCounts,
   describeFaults,
   describeLayout,
   describeTimeLine,
   describeConclusion,
+  describeRecovery,
+  listBrokenRules,
+  RECOVERY_HEADER,
 } from './report.js';
 import { type Schedule, generateSchedule } from './schedule.js';
 import { type Counts, noCounts, type SimulationResult, simulate, wrongAnswers } from './simulation.js';
 
 const USAGE = `Usage: npm run simulate -- [SEEDS]
 
-Runs schedules of faults for Kask and for a plain client. Exits with 1 if Kask breaks a rule. SEEDS is one of:
+Runs schedules of faults for Kask and for a plain client. Exits with 1 if Kask breaks a rule, unless it only
+recovers late. SEEDS is one of:
 
   1-100           a summary of these seeds (the default)
   310047          the time line of one seed
   calibration     the events that also run on real nodes
-  pause-then-cut  the time line of one of those events`;
+  recovery        floods, and other events from which it is hard to recover
+  pause-then-cut  the time line of one event of those two lists`;
 /** How many of the seeds in which Kask does worst the summary lists. */
 const LISTED_SEEDS = 5;
+const EVENTS: Record<string, Schedule> = { ...CASES, ...RECOVERY_CASES };
 
 interface Comparison {
   readonly schedule: Schedule;
@@ -42,6 +49,7 @@ async function printTimeLine(schedule: Schedule): Promise<void> {
       describeLayout(schedule),
       describeTimeLine(kask),
       describeCounts(kask, plain),
+      `${RECOVERY_HEADER}\n${describeRecovery('Kask', kask, plain)}`,
       describeConclusion(kask, plain),
     ].join('\n\n'),
   );
@@ -57,6 +65,17 @@ async function printCalibration(): Promise<void> {
   }
 }
 
+async function printRecovery(): Promise<void> {
+  const broken: string[] = [];
+  console.log(RECOVERY_HEADER);
+  for (const [name, schedule] of Object.entries(RECOVERY_CASES)) {
+    const { kask, plain } = await compare(schedule);
+    console.log(describeRecovery(name, kask, plain));
+    broken.push(...listBrokenRules(kask, plain).map((rule) => `${name}: ${rule}`));
+  }
+  console.log(`\n${broken.join('\n') || 'Kask has kept all rules.'}`);
+}
+
 async function printSummary(first: number, last: number): Promise<void> {
   const all: Comparison[] = [];
   for (let seed = first; seed <= last; seed++) {
@@ -70,8 +89,14 @@ async function printSummary(first: number, last: number): Promise<void> {
   printWorst(all, 'failed requests', ({ failed }) => failed);
   const broken = all.filter(({ kask }) => kask.violations.length > 0);
   console.log(`\nKask has broken a rule in ${broken.length} of ${all.length} schedules.`);
-  for (const { schedule, kask } of broken)
-    console.log(`  seed ${schedule.seed}: ${kask.violations.join('; ')}`);
+  for (const { schedule, kask, plain } of broken)
+    console.log(`  seed ${schedule.seed}: ${listBrokenRules(kask, plain).join('; ')}`);
+  const late = all.filter(({ kask, plain }) => kask.violations.length === 0 && recoversLate(kask, plain));
+  console.log(`\nKask has only recovered late in ${late.length} of the other schedules.`);
+  for (const { schedule, kask, plain } of late)
+    console.log(
+      `  seed ${schedule.seed}, ${listBrokenRules(kask, plain).join('; ')}: ${describeFaults(schedule)}`,
+    );
 }
 
 function printWorst(all: readonly Comparison[], title: string, count: (counts: Counts) => number): void {
@@ -97,10 +122,13 @@ const { positionals, values } = parseArgs({ strict: false });
 const [seeds = '1-100', ...others] = [...positionals, ...Object.keys(values).map((name) => `--${name}`)];
 const [, first, last] = /^(\d{1,9})(?:-(\d{1,9}))?$/.exec(seeds) ?? [];
 const isKnown =
-  Object.hasOwn(CASES, seeds) || seeds === 'calibration' || Number(first) <= Number(last ?? first);
+  Object.hasOwn(EVENTS, seeds) ||
+  ['calibration', 'recovery'].includes(seeds) ||
+  Number(first) <= Number(last ?? first);
 if (!isKnown || others.length > 0) {
   console.error(USAGE);
   process.exitCode = seeds === '--help' ? 0 : 64;
 } else if (last) await printSummary(Number(first), Number(last));
 else if (seeds === 'calibration') await printCalibration();
-else await printTimeLine(first ? generateSchedule(Number(first)) : CASES[seeds as keyof typeof CASES]);
+else if (seeds === 'recovery') await printRecovery();
+else await printTimeLine(first ? generateSchedule(Number(first)) : EVENTS[seeds]!);

@@ -1,4 +1,5 @@
 import { types } from 'cassandra-driver';
+import { EPOCH_MS } from './model/clock.js';
 import type { Query } from './model/cluster.js';
 import { Connection } from './model/connection.js';
 import type { Cell } from './model/node.js';
@@ -52,7 +53,7 @@ export class PlainClient implements Service {
   abnormality(): undefined {}
 
   private cell(value: Buffer | undefined): Cell {
-    return { value, timestamp: this.options.clock.now * 1_000 };
+    return { value, timestamp: (EPOCH_MS + this.options.clock.now) * 1_000 };
   }
 
   private execute(query: Query): Promise<Cell | undefined> {

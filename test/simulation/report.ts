@@ -1,6 +1,7 @@
 import { describeFault } from './faults.js';
+import { recoversLate, type Served } from './recovery.js';
 import type { Schedule } from './schedule.js';
-import { type Counts, type SimulationResult, SLOW_MS, wrongAnswers } from './simulation.js';
+import { countIsolations, type Counts, type SimulationResult, SLOW_MS, wrongAnswers } from './simulation.js';
 
 const ROWS: Record<keyof Counts, string> = {
   requests: 'reads and writes',
@@ -33,8 +34,8 @@ export function describeCounts(kask: Counts, plain: Counts): string {
 
 export function describeConclusion(kask: SimulationResult, plain: SimulationResult): string {
   const bad = (result: SimulationResult) => result.failed + wrongAnswers(result);
-  const rules =
-    kask.violations.length > 0 ? `has broken a rule: ${kask.violations.join('; ')}` : 'has kept all rules';
+  const broken = listBrokenRules(kask, plain);
+  const rules = broken.length > 0 ? `has broken a rule: ${broken.join('; ')}` : 'has kept all rules';
   return `Kask ${rules}. Failed or wrong answers: ${bad(kask)}, against ${bad(plain)} of the plain client.`;
 }
 
@@ -66,4 +67,44 @@ export function describeTimeLine({ timeLine }: SimulationResult): string {
       return `${(at / 1_000).toFixed(1).padStart(7)} s  ${answers ?? (/^[A-Z]/.test(text) ? text : `  ${text}`)}`;
     })
     .join('\n');
+}
+
+const seconds = (ms: number) => (ms === Infinity ? 'never' : (ms / 1_000).toFixed(ms < 9_995 ? 2 : 0));
+const percent = ({ sent, served }: Served['views']) => (sent > 0 ? ((100 * served) / sent).toFixed(1) : '-');
+
+/** The columns of the table on recovery. docs/change/simulation.md explains them. */
+const RECOVERY_COLUMNS: Record<string, (result: SimulationResult) => string | number> = {
+  'recovery s': ({ recoveryMs }) => seconds(recoveryMs),
+  'views %': ({ served }) => percent(served.views),
+  'edits %': ({ served }) => percent(served.edits),
+  'reads %': ({ served }) => percent(served.reads),
+  'writes %': ({ served }) => percent(served.writes),
+  deletes: ({ deletes }) => deletes.received,
+  dropped: ({ deletes }) => deletes.dropped,
+  statements: ({ deletes }) => (deletes.statements / (deletes.received || 1)).toFixed(2),
+  'p50 s': ({ deletes }) => seconds(deletes.localMs.p50),
+  'p99 s': ({ deletes }) => seconds(deletes.localMs.p99),
+  'later s': ({ deletes }) => seconds(deletes.laterLocalMs.p99),
+  'backlog s': ({ deletes }) => seconds(deletes.backlogMs),
+  isolated: countIsolations,
+};
+const RECOVERY_TITLE_WIDTH = 18;
+export const RECOVERY_HEADER = [''.padEnd(RECOVERY_TITLE_WIDTH), ...Object.keys(RECOVERY_COLUMNS)].join('  ');
+
+/** Returns two rows for the table under RECOVERY_HEADER. */
+export function describeRecovery(title: string, kask: SimulationResult, plain: SimulationResult): string {
+  const row = (name: string, result: SimulationResult) =>
+    [
+      name.padEnd(RECOVERY_TITLE_WIDTH),
+      ...Object.entries(RECOVERY_COLUMNS).map(([column, format]) =>
+        `${format(result)}`.padStart(column.length),
+      ),
+    ].join('  ');
+  return `${row(title, kask)}\n${row('  plain client', plain)}`;
+}
+
+/** Returns the rules that Kask has broken, including the one that depends on the plain client. */
+export function listBrokenRules(kask: SimulationResult, plain: SimulationResult): string[] {
+  const late = `recovery took ${seconds(kask.recoveryMs)} s, against ${seconds(plain.recoveryMs)} s`;
+  return [...kask.violations, ...(recoversLate(kask, plain) ? [late] : [])];
 }

@@ -1,6 +1,7 @@
-import { type Fault, FAULTS } from './faults.js';
+import { BASIC_FAULTS, CAPACITY, type Fault } from './faults.js';
 import type { Layout } from './model/cluster.js';
 import { Random } from './model/random.js';
+import { TRAFFIC, type Traffic } from './wiki.js';
 
 /** A cluster, its load, and the faults that happen to it. */
 export interface Schedule extends Layout {
@@ -12,13 +13,17 @@ export interface Schedule extends Layout {
   readonly sessions: number;
   /** The requests a second in each datacenter, in the order of `datacenters`. */
   readonly perSecond: readonly number[];
+  /** The steady load of wiki users in the first datacenter, as a share of CAPACITY. The default is none. */
+  readonly wikiLoad?: number;
+  /** How long the service has to return to normal after the last fault. The default is an hour. */
+  readonly maxAftermathSeconds?: number;
   readonly clientTimeoutMs: number;
   readonly faults: readonly Fault[];
 }
 
 /** How long MediaWiki waits for a response. */
 export const MEDIAWIKI_TIMEOUT_MS = 3_000;
-const KINDS = Object.keys(FAULTS) as Fault['kind'][];
+const KINDS = Object.keys(BASIC_FAULTS) as Fault['kind'][];
 /**
  * The ranges for the duration of a fault: pauses, and outages that end before or after the failure detector
  * notices them. A range that is listed more often is chosen more often.
@@ -37,9 +42,19 @@ const DURATIONS_SECONDS = [
 const LONG_FAULTS = { share: 0.02, seconds: [180, 720] } as const;
 /** The longest surge. Surges are short because they cause most of the requests, and so of the CPU time. */
 const MAX_SURGE_SECONDS = 12;
+/**
+ * The share of the schedules with a surge that get a flood in its place, and the highest load of a flood.
+ * Floods replace surges so that they add little CPU time.
+ */
+const FLOODS = { share: 0.7, maxLoad: 3 };
+/**
+ * The share of the other schedules that get a long outage with many logouts, and its duration. Few do,
+ * because each has thousands of deletes.
+ */
+const LONG_OUTAGES = { share: 0.03, seconds: [120, 300] } as const;
 
 /**
- * Returns the schedule of a seed, with up to three faults. Each fault begins during the previous one, or soon
+ * Returns the schedule of a seed, with up to three basic faults. Each begins during the previous one, or soon
  * after its end.
  */
 export function generateSchedule(seed: number): Schedule {
@@ -55,7 +70,7 @@ export function generateSchedule(seed: number): Schedule {
     at += random.between(0, fault.lasts + 20);
   }
   const perSecond = random.pick([2, 2, 3, 3, 5, 5, 10]);
-  return {
+  const schedule = {
     seed,
     datacenters,
     nodesPerDatacenter,
@@ -66,6 +81,34 @@ export function generateSchedule(seed: number): Schedule {
     clientTimeoutMs: MEDIAWIKI_TIMEOUT_MS,
     faults,
   };
+  const chance = random.next();
+  if (faults.some(({ kind }) => kind === 'surge'))
+    return chance < FLOODS.share ? withFloods(schedule, random) : schedule;
+  return chance < LONG_OUTAGES.share ? withLongOutage(schedule, random) : schedule;
+}
+
+/** Replaces each surge with a flood of a random kind. */
+function withFloods(schedule: Schedule, random: Random): Schedule {
+  const faults = schedule.faults.map((fault): Fault => {
+    if (fault.kind !== 'surge') return fault;
+    const traffic = random.pick(Object.keys(TRAFFIC) as Traffic[]);
+    return { ...fault, kind: 'flood', traffic, load: Math.min(fault.load!, FLOODS.maxLoad) };
+  });
+  return { ...schedule, faults };
+}
+
+/** Adds an outage of the second datacenter, during which many users of the first one log out. */
+function withLongOutage(schedule: Schedule, random: Random): Schedule {
+  const [healthy, lost] = schedule.datacenters as [string, string];
+  const time = { at: schedule.faults[0]!.at, lasts: Math.round(random.between(...LONG_OUTAGES.seconds)) };
+  const kind = random.pick(['nodes killed', 'link cut', 'power lost'] as const);
+  const faults: Fault[] = [
+    { ...time, kind, datacenter: lost },
+    { ...time, kind: 'many logouts', datacenter: healthy, load: random.pick([10, 20]) / CAPACITY },
+    ...schedule.faults,
+  ];
+  // Slow hints would prolong the run by many minutes.
+  return { ...schedule, faults, processes: random.pick([2, 8]), hintsPerSecond: 1_000 };
 }
 
 function randomFault(random: Random, nodesPerDatacenter: number): Omit<Fault, 'datacenter' | 'at'> {

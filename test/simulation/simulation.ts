@@ -1,13 +1,16 @@
-import { describeFault, type Fault, FAULTS } from './faults.js';
+import { type DeleteResults, Deletes } from './deletes.js';
+import { CAPACITY, describeFault, type Fault, FAULTS } from './faults.js';
 import { Clock } from './model/clock.js';
 import { Cluster } from './model/cluster.js';
 import { Network } from './model/network.js';
 import type { Surroundings } from './model/node.js';
 import { Random } from './model/random.js';
+import { Recovery, type Served } from './recovery.js';
 import type { Schedule } from './schedule.js';
 import type { ServiceClass } from './service.js';
-import { Site } from './site.js';
+import { type Pod, Site } from './site.js';
 import { type Answer, type Verdict, Users } from './users.js';
+import { Wiki } from './wiki.js';
 
 /** When the users send their first requests. The processes need the time before to start and become ready. */
 const FIRST_REQUEST_MS = 3_000;
@@ -20,7 +23,7 @@ export const SLOW_MS = 30;
 const GRACE_MS = 5_000;
 /**
  * How long the load continues after the last fault. Between these bounds, the run ends as soon as all hints
- * have arrived and all processes are back to normal.
+ * have arrived, all processes are back to normal, and requests have stopped failing.
  */
 const AFTERMATH_MS = { min: 20_000, max: 3_600_000 };
 
@@ -31,7 +34,11 @@ const AFTERMATH_MS = { min: 20_000, max: 3_600_000 };
 export type Counts = Record<Exclude<Verdict, 'ok'> | 'requests' | 'slow' | 'failedLogouts', number>;
 
 export interface SimulationResult extends Counts {
-  /** The rules that the service has broken. */
+  /** How long failures of reads and writes have outlasted their cause. */
+  readonly recoveryMs: number;
+  readonly served: Served;
+  readonly deletes: DeleteResults;
+  /** The rules that the service has broken, except that on recovery: see `recoversLate`. */
   readonly violations: string[];
   /** Faults, log lines and bad answers. `at` is in milliseconds. */
   readonly timeLine: { at: number; text: string }[];
@@ -45,6 +52,11 @@ export function wrongAnswers({ absent, outdated, alive, undone }: Counts): numbe
   return absent + outdated + alive + undone;
 }
 
+/** Returns how often a process has entered the state `isolated`. */
+export function countIsolations({ timeLine }: SimulationResult): number {
+  return timeLine.filter(({ text }) => text.includes('replication fails')).length;
+}
+
 /**
  * Runs a schedule under virtual time. The same schedule always gives the same result. Only one can run at a
  * time.
@@ -54,17 +66,24 @@ export function simulate(schedule: Schedule, Service: ServiceClass): Promise<Sim
 }
 
 /**
- * One run of a schedule. It builds the model, starts and ends the faults, and checks the three rules of
+ * One run of a schedule. It builds the model, starts and ends the faults, and checks rules 1 to 4 of
  * docs/change/simulation.md. The model, the users and each fault have their own random numbers, so a change
  * in the service does not change the times of requests or faults.
  */
 class Simulation {
-  private readonly result: SimulationResult = { ...noCounts(), violations: [], timeLine: [] };
+  private readonly result: Omit<SimulationResult, 'recoveryMs' | 'served' | 'deletes'> = {
+    ...noCounts(),
+    violations: [],
+    timeLine: [],
+  };
   private readonly clock = new Clock();
   private readonly random: Random;
   private readonly surroundings: Surroundings & { cluster: Cluster };
   private readonly sites: Site[];
   private readonly users: Users[];
+  private readonly wikis: Wiki[];
+  private readonly deletes: Deletes;
+  private readonly recovery: Recovery;
   private isOver = false;
 
   constructor(
@@ -80,15 +99,22 @@ class Simulation {
     const sites = (this.sites = datacenters.map(
       (name) => new Site(name, { ...surroundings, Service, processes, log }),
     ));
+    this.deletes = new Deletes(clock, surroundings.cluster);
+    this.recovery = new Recovery(clock, schedule.faults);
     const options = {
       ...surroundings,
       sites,
       sessions,
       clientTimeoutMs,
       onAnswer: (answer: Answer) => this.record(answer),
+      onDelete: (key: string, pod: Pod) => this.deletes.receive(key, pod),
     };
     this.users = sites.map(
       (site, i) => new Users(site, { ...options, random: random.fork(), perSecond: perSecond[i]! }),
+    );
+    this.wikis = this.users.map(
+      (users, i) =>
+        new Wiki(datacenters[i]!, { ...surroundings, users, onPage: (page) => this.recovery.count(page) }),
     );
   }
 
@@ -96,12 +122,20 @@ class Simulation {
     const { clock, schedule } = this;
     clock.after(FIRST_REQUEST_MS, clock.world, () => this.users.forEach((users) => users.start()));
     for (const fault of schedule.faults) this.plan(fault);
+    const { wikiLoad, maxAftermathSeconds = AFTERMATH_MS.max / 1_000 } = schedule;
+    if (wikiLoad)
+      clock.after(FIRST_REQUEST_MS, clock.world, () =>
+        this.wikis[0]!.start('wiki users', wikiLoad * CAPACITY, this.random.fork()),
+      );
     const healedAt = Math.max(0, ...schedule.faults.map(({ at, lasts }) => (at + lasts) * 1_000));
     clock.after(healedAt + AFTERMATH_MS.min, clock.world, () =>
-      clock.every(1_000, clock.world, () => this.endIfNormal(healedAt + AFTERMATH_MS.max)),
+      clock.every(1_000, clock.world, () => this.endIfNormal(healedAt + maxAftermathSeconds * 1_000)),
     );
     await clock.runUntil(() => this.isOver, this.random.fork());
-    return this.result;
+    const deletes = this.deletes.summarize(healedAt);
+    if (deletes.dropped > 0) this.violate('a delete was dropped, although its process is alive');
+    const { recoveryMs, served } = this.recovery;
+    return { ...this.result, recoveryMs, served, deletes };
   }
 
   private plan(fault: Fault): void {
@@ -116,6 +150,7 @@ class Simulation {
       site: sites[i]!,
       otherSite: sites[(i + 1) % sites.length]!,
       users: this.users[i]!,
+      wiki: this.wikis[i]!,
     };
     const target = { ...surroundings, ...parts, random: this.random.fork() };
     clock.after(fault.at * 1_000, clock.world, () => {
@@ -128,9 +163,11 @@ class Simulation {
     });
   }
 
-  private record({ operation, verdict, site, sentAt }: Answer): void {
+  private record(answer: Answer): void {
+    const { operation, verdict, site, sentAt } = answer;
     const { result } = this;
     if (operation === 'logout') return void (result.failedLogouts += Number(verdict === 'failed'));
+    this.recovery.record(answer);
     result.requests++;
     if (verdict !== 'failed' && this.clock.now - sentAt >= SLOW_MS) result.slow++;
     if (verdict === 'ok') return;
@@ -151,7 +188,8 @@ class Simulation {
         return abnormality ? `${name} still ${abnormality}` : [];
       });
     const hasHints = this.surroundings.cluster.nodes.some((node) => node.hasHints);
-    this.isOver = (abnormal.length === 0 && !hasHints) || this.clock.now >= deadline;
+    this.isOver =
+      (abnormal.length === 0 && !hasHints && this.recovery.isComplete) || this.clock.now >= deadline;
     if (!this.isOver) return;
     for (const violation of abnormal) this.violate(violation);
     this.log('END');

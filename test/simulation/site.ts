@@ -34,6 +34,11 @@ export class Site {
     this.startMissing();
   }
 
+  /** The virtual time at which the last local fault has ended, or Infinity while one lasts. */
+  get unhealthyUntil(): number {
+    return this.faults > 0 ? Infinity : this.healedAt;
+  }
+
   /** Returns the next ready process, or any process if none is ready. */
   nextPod(): Pod | undefined {
     const ready = this.pods.filter(({ service }) => service?.isReady);
@@ -53,9 +58,7 @@ export class Site {
   /** Returns whether the datacenter has had no local fault and no overloaded node since a virtual time. */
   isHealthySince(time: number): boolean {
     const nodes = this.options.cluster.nodesIn(this.datacenter);
-    return (
-      this.faults === 0 && this.healedAt < time && nodes.every(({ overloadedAt }) => overloadedAt < time)
-    );
+    return this.unhealthyUntil < time && nodes.every(({ overloadedAt }) => overloadedAt < time);
   }
 
   startMissing(): void {

@@ -1,7 +1,7 @@
 import type { Cluster } from './model/cluster.js';
 import type { Surroundings } from './model/node.js';
 import type { Service } from './service.js';
-import type { Site } from './site.js';
+import type { Pod, Site } from './site.js';
 
 /** How many of the most recently ended sessions the users still ask for. */
 const RECENT_LOGOUTS = 60;
@@ -9,7 +9,7 @@ const RECENT_LOGOUTS = 60;
  * The shortest interval between two writes of a session. Timestamps do not order writes that arrive closer
  * together, so the users could not know which value to expect.
  */
-const CLOCK_RESOLUTION_MS = 3;
+export const CLOCK_RESOLUTION_MS = 3;
 
 /**
  * The judgement of one answer:
@@ -37,6 +37,17 @@ export interface UsersOptions extends Surroundings {
   readonly perSecond: number;
   readonly clientTimeoutMs: number;
   readonly onAnswer: (answer: Answer) => void;
+  /** Called when a process receives a delete. */
+  readonly onDelete: (key: string, pod: Pod) => void;
+}
+
+interface Request {
+  readonly operation: Answer['operation'];
+  /** The default is the site that serves these users at the moment. */
+  readonly site?: Site;
+  /** The key of a logout. */
+  readonly deletedKey?: string;
+  readonly onEnd?: (verdict: Verdict) => void;
 }
 
 interface Session {
@@ -61,6 +72,8 @@ export class Users {
   readonly detours: Site[] = [];
   /** The additional requests a second during a surge. */
   surgePerSecond = 0;
+  /** The number of floods that the wiki of these users is sending. */
+  floods = 0;
   private readonly sessions: Session[] = [];
   private readonly loggedOut: Session[] = [];
   private counter = 0;
@@ -71,8 +84,7 @@ export class Users {
   ) {
     while (this.sessions.length < options.sessions) {
       const session = { ...this.newSession(), version: this.counter };
-      const cell = { value: encode(session.version), timestamp: 0 };
-      for (const node of options.cluster.findReplicas(session.key).flat()) node.store(session.key, cell);
+      options.cluster.preload(session.key, encode(session.version));
       this.sessions.push(session);
     }
   }
@@ -143,7 +155,7 @@ export class Users {
     const isFinal = this.loggedOut.push(session) % 2 === 0;
     this.sessions.splice(this.sessions.indexOf(session), 1);
     session.logout = 'sent';
-    this.send({ operation: 'logout' }, async (service) => {
+    this.send({ operation: 'logout', deletedKey: session.key }, async (service) => {
       const overlapsWrite = session.isBusy;
       const isEverywhere = await service.delete(session.key, isFinal);
       if (isEverywhere && isFinal && service.closesKeys) session.logout = 'final';
@@ -162,14 +174,12 @@ export class Users {
     else this.read(session, 'get', site.pods.length > 0 ? site : undefined);
   }
 
-  private send(
-    request: { operation: Answer['operation']; site?: Site; onEnd?: (verdict: Verdict) => void },
-    call: (service: Service) => Promise<Verdict>,
-  ): void {
-    const { clock, clientTimeoutMs, onAnswer } = this.options;
-    const { operation, site = this.detours.at(-1) ?? this.home, onEnd } = request;
+  /** Runs `call` in the next process of the site. A rejection or a timeout gives the verdict `failed`. */
+  send(request: Request, call: (service: Service) => Promise<Verdict>): void {
+    const { clock, clientTimeoutMs, onAnswer, onDelete } = this.options;
+    const { operation, site = this.detours.at(-1) ?? this.home, deletedKey, onEnd } = request;
     const sentAt = clock.now;
-    if (this.surgePerSecond > 0) site.markUnhealthy()();
+    if (this.surgePerSecond > 0 || this.floods > 0) site.markUnhealthy()();
     const end = (verdict: Verdict): void => {
       if (!timeout.run) return;
       timeout.clear();
@@ -177,14 +187,15 @@ export class Users {
       onAnswer({ operation, verdict, site, sentAt });
     };
     const timeout = clock.after(clientTimeoutMs, clock.world, () => end('failed'));
-    const { actor, service } = site.nextPod() ?? {};
-    if (!actor || !service) return end('failed');
+    const pod = site.nextPod();
+    const service = pod?.service;
+    if (!pod || !service) return end('failed');
     // A paused process does not see a request whose client has given up.
-    clock.after(
-      0,
-      actor,
-      () => void (timeout.run && call(service).then(end, () => end('failed'))),
-    ).isMessage = true;
+    clock.after(0, pod.actor, () => {
+      if (!timeout.run) return;
+      if (deletedKey) onDelete(deletedKey, pod);
+      call(service).then(end, () => end('failed'));
+    }).isMessage = true;
   }
 }
 

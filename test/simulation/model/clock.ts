@@ -5,7 +5,7 @@ import type { Random } from './random.js';
 /**
  * The value of `Date.now()` at virtual time 0. The date is arbitrary, but fixed so that runs repeat exactly.
  */
-const EPOCH_MS = Date.UTC(2027, 0);
+export const EPOCH_MS = Date.UTC(2027, 0);
 const realRandom = Math.random;
 
 /** A simulated operating system process. Its timers wait while it is paused, and never fire after it ends. */

@@ -6,7 +6,7 @@ const { unavailableException, readTimeout, writeTimeout } = types.responseErrorC
 /** The replication factor in each datacenter. */
 const REPLICAS = 3;
 /** The majority of the replicas in one datacenter. */
-const QUORUM = 2;
+export const QUORUM = 2;
 /** How long a coordinator waits for replicas: Cassandra's default read and write request timeouts. */
 const TIMEOUT_MS = { read: 5_000, write: 2_000 };
 /**
@@ -63,6 +63,8 @@ interface Coordination extends Query {
  */
 export class Cluster {
   readonly nodes: Node[];
+  /** Called when a coordinator gets a DELETE statement. */
+  onDelete?: (key: string) => void;
   /** The replicas of each token range, indexed by datacenter and then by range. */
   private readonly replicas: Node[][][];
 
@@ -96,6 +98,12 @@ export class Cluster {
     return this.replicas.map((ranges) => ranges[token % ranges.length]!);
   }
 
+  /** Puts a value on all replicas, as if it had been written long before the run. */
+  preload(key: string, value: Buffer): void {
+    const cell = { value, timestamp: 0 };
+    for (const node of this.findReplicas(key).flat()) node.store(key, cell);
+  }
+
   /** Updates all failure detectors. Call this after a node is stopped, started, paused or resumed. */
   noticeChange(): void {
     for (const node of this.nodes) for (const other of this.nodes) if (other !== node) node.watch(other);
@@ -103,6 +111,7 @@ export class Cluster {
 
   /** Coordinates a statement. Calls `send` once with the reply, unless the coordinator is killed first. */
   execute(coordinator: Node, query: Query, send: (reply: Reply) => void): void {
+    if (query.cell && !query.cell.value) this.onDelete?.(query.key);
     coordinator.inThread(() => {
       const { clock } = this.surroundings;
       const { key, consistency, cell } = query;

@@ -12,7 +12,7 @@ const TASK_MS = 2.5;
  * statement blocks its thread until it ends.
  */
 const THREADS = 128;
-/** The wait for the CPU above which a node counts as overloaded. Failed requests then break no rule. */
+/** The wait for the CPU above which a node counts as overloaded. Rule 1 then excuses failed requests. */
 const OVERLOADED_MS = 250;
 /** The shortest and longest time until the failure detector marks an unreachable node as down. */
 const CONVICTION_MS = [19_000, 28_000] as const;
@@ -71,6 +71,8 @@ export class Node implements Endpoint {
   overloadedAt = -Infinity;
   /** The number of faults that hold back the hints for this node. */
   hintPauses = 0;
+  /** Called for each tombstone that the node gets, even if the row has a newer cell. */
+  onTombstone?: (key: string, cell: Cell) => void;
   private readonly peers = new Map<Node, Peer>();
   private busyUntil = 0;
   private threads = 0;
@@ -154,6 +156,7 @@ export class Node implements Endpoint {
 
   /** Stores the cell, unless the row already has a newer one. */
   store(key: string, cell: Cell): void {
+    if (!cell.value) this.onTombstone?.(key, cell);
     if (isNewer(cell, this.rows.get(key))) this.rows.set(key, cell);
   }
 
