@@ -81,7 +81,7 @@ export function generateSchedule(seed: number): Schedule {
     clientTimeoutMs: MEDIAWIKI_TIMEOUT_MS,
     faults,
   };
-  const chance = random.next();
+  const chance = 1 - random.next();
   if (faults.some(({ kind }) => kind === 'surge'))
     return chance < FLOODS.share ? withFloods(schedule, random) : schedule;
   return chance < LONG_OUTAGES.share ? withLongOutage(schedule, random) : schedule;

@@ -151,6 +151,13 @@ describe('the simulation', () => {
     },
   );
 
+  it('times the recovery from the end of a flood, although the nodes stay overloaded', async () => {
+    const schedule = light([eqiad('flood', [5, 3], { traffic: 'reads', load: 5 })]);
+    const { recoveryMs, violations } = await simulate(schedule, PlainClient);
+    expect(recoveryMs).toBeGreaterThan(3_000);
+    expect(violations).toEqual([]);
+  });
+
   it('replays a seed exactly', async () => {
     expect(await simulate(generateSchedule(1), Kask)).toEqual(await simulate(generateSchedule(1), Kask));
   });
@@ -158,13 +165,14 @@ describe('the simulation', () => {
   it.each<[string, object]>([
     ['a request failed in eqiad', { set: () => Promise.reject(new Error('failed')) }],
     ['a final logout that got 204 was undone', { closesKeys: true }],
+    ['a delete was dropped', { delete: () => Promise.reject(new Error('failed')) }],
     ['eqiad process 1 still limps', { abnormality: () => 'limps' }],
   ])('reports that %s', async (violation, defect) => {
     class Defective extends PlainClient {
       readonly defect = Object.assign(this, defect);
     }
     const schedule = testbed([eqiad('hints late', [0, 600])], {
-      perSecond: [violation.includes('logout') ? 10 : 0.1, 0],
+      perSecond: [/logout|delete/.test(violation) ? 10 : 0.1, 0],
     });
     expect((await simulate(schedule, Defective)).violations).toEqual([expect.stringContaining(violation)]);
   });
