@@ -60,7 +60,7 @@ export const CASES = {
 
 /** When a flood begins, in seconds. By then, the new processes have confirmed their first reads. */
 export const FLOOD_AT = 22;
-/** The cases end after this aftermath at the latest, because a service that has collapsed costs CPU time. */
+/** Limits the aftermath of a case, because a service that has collapsed costs CPU time. */
 const BOUNDED = { maxAftermathSeconds: 180 };
 
 /** Returns a schedule in which a flood raises the load of a wiki to a multiple of the capacity. */
@@ -76,10 +76,10 @@ export function flood(
 export const RECOVERY_CASES = {
   'final-deletes': flood('final deletes', { times: 1.2, lasts: 20 }),
   'expired-cookies': flood('expired cookies', { times: 2, lasts: 25 }),
-  'wiki-users': flood('wiki users', { times: 1.2, lasts: 40, wikiLoad: 0.33 }),
+  'wiki-users': { ...flood('wiki users', { times: 1.2, lasts: 40, wikiLoad: 0.33 }), processes: 8 },
   'datacenter-returns': testbed(
     [codfw('nodes killed', [5, 300]), eqiad('many logouts', [5, 300], { load: 20 / CAPACITY })],
-    { ...BOUNDED, processes: 8, perSecond: [30, 0] },
+    { processes: 8, perSecond: [30, 0] },
   ),
   'slow-then-pause': testbed([eqiad('nodes slow', [0, 120]), eqiad('nodes frozen', [60, 3])], {
     ...BOUNDED,
