@@ -10,8 +10,11 @@ type Name = keyof typeof RECOVERY_CASES;
 const REPEATS_PER_SECOND = 111;
 /** The time for gossip and the drivers to notice that the nodes have returned. */
 const RETURN_MS = 3_000;
-/** How much later than with the plain client a delete may apply, and still be about as soon. */
-const LOGOUT_MARGIN = { factor: 1.5, ms: 1_000 };
+/**
+ * How many times as long as with the plain client a delete may take to apply. The slowest may take longer,
+ * because new deletes overtake the backlog.
+ */
+const LOGOUT_FACTORS = { p50: 1.5, p99: 2.5 };
 /** The real time that a test may take. A service that has collapsed is slow to simulate. */
 const TIMEOUT_MS = 300_000;
 const FLOODS = ['final-deletes', 'expired-cookies', 'wiki-users', 'crawlers'] as const;
@@ -44,10 +47,9 @@ describe.each(['final-deletes', 'expired-cookies', 'wiki-users', 'datacenter-ret
 it.each(['final-deletes', 'expired-cookies', 'wiki-users'] as const)(
   'applies deletes locally about as soon as the plain client: %s',
   (name) => {
-    const { factor, ms } = LOGOUT_MARGIN;
     for (const percentile of ['p50', 'p99'] as const)
       expect(kask[name].deletes.localMs[percentile]).toBeLessThan(
-        factor * plain[name].deletes.localMs[percentile] + ms,
+        LOGOUT_FACTORS[percentile] * plain[name].deletes.localMs[percentile],
       );
   },
 );

@@ -10,7 +10,7 @@ export interface PendingDelete {
   readonly since: number;
   /** The number of failed repeats, which decides the order within a round. */
   readonly failures: Record<RepeatScope, number>;
-  /** Whether the delete has not been sent to Cassandra yet, because it got no slot. */
+  /** Whether the delete got no slot during its request, and its first attempt has not ended yet. */
   isDeferred: boolean;
   /**
    * The datacenter that was in use when the last successful delete at LOCAL_QUORUM began: `local`, or the

@@ -1,7 +1,12 @@
 import { register } from 'prom-client';
-import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
+import {
+  cassandraModule,
+  type LoggedLine,
+  NO_LIMIT,
+} from '../../../../test/harness/cassandra/cassandra-module.js';
 import { rowOf } from '../../../../test/harness/storage/stored-sessions.js';
 import { Settings } from '../../../config/settings.js';
+import { RequestContextService } from '../request-context.service.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService, type StatementContext } from './cassandra.service.js';
 import { FINAL, PendingDeletesService } from './pending-deletes.service.js';
@@ -31,6 +36,7 @@ describe('PendingDeletesService', () => {
   let answers: Partial<Record<StatementName, Answer>>;
   let attempts: Attempt[];
   let lastLocalStatement: CassandraService['lastLocalStatement'];
+  let contexts: RequestContextService;
   let logs: LoggedLine[];
   let deletes: PendingDeletesService;
 
@@ -51,10 +57,12 @@ describe('PendingDeletesService', () => {
       .useValue({ run, failover: {}, lastLocalStatement })
       .compile();
     deletes = module.get(PendingDeletesService);
+    contexts = module.get(RequestContextService);
     jest.useFakeTimers();
   });
   afterEach(() => {
     jest.useRealTimers();
+    jest.restoreAllMocks();
     expect(JSON.stringify(logs)).not.toContain('MWSession');
   });
 
@@ -129,6 +137,19 @@ describe('PendingDeletesService', () => {
       expect(attempts[1]).toMatchObject({ statement: 'deleteLocally', timeoutMs: 500 });
     });
 
+    it('waits only briefly for all datacenters after a failure, longer on busy nodes, and fully after a success', async () => {
+      await remove('first');
+      await remove('second');
+      lastLocalStatement.durationMs = 400;
+      answers = {};
+      await remove('third');
+      await remove('fourth');
+      const timeouts = attempts
+        .filter(({ statement }) => statement === 'delete')
+        .map(({ timeoutMs }) => timeoutMs);
+      expect(timeouts).toEqual([2_000, 300, 1_100, 2_000]);
+    });
+
     it.each([new TypeError('a bug'), new StorageError('too_large', 'too large')])(
       'is not repeated after %s',
       async (error) => {
@@ -137,6 +158,45 @@ describe('PendingDeletesService', () => {
         expect(await metric('kask_pending_deletes')).toBe(0);
       },
     );
+  });
+
+  describe('a delete that gets no slot', () => {
+    const rejection = new StorageError('unavailable', 'no slot');
+    const request = () =>
+      deletes.attemptOrDefer({ rows: [rowOf(KEY)], timestamp: 7 }, contexts.create(), () =>
+        Promise.resolve('pending'),
+      );
+    beforeEach(() => {
+      jest.spyOn(NO_LIMIT, 'runDelete').mockImplementation((_, execute) => execute(rejection));
+    });
+
+    it('fails, and applies later with one statement and its own timestamp', async () => {
+      answers = {};
+      await expect(request()).rejects.toBe(rejection);
+      await jest.advanceTimersByTimeAsync(5_000);
+      expect(attempts).toMatchObject([{ statement: 'delete', timestamp: 7 }]);
+      expect(deletes.count).toBe(0);
+    });
+
+    it('applies locally, and stays pending, if another datacenter is down', async () => {
+      await expect(request()).rejects.toBe(rejection);
+      await jest.advanceTimersByTimeAsync(2_000);
+      expect([keysOf('deleteLocally'), deletes.count]).toEqual([new Set([KEY]), 1]);
+    });
+
+    it('is attempted all the same if the local nodes have been quick since its arrival', async () => {
+      lastLocalStatement.sentAt = performance.now() + 1;
+      expect(await request()).toBe('pending');
+    });
+
+    it('is sent at shutdown if it still waits', async () => {
+      for (const method of ['runDelete', 'runRepeat'] as const)
+        jest.spyOn(NO_LIMIT, method).mockReturnValue(new Promise(() => undefined));
+      answers = {};
+      void request();
+      await deletes.onApplicationShutdown();
+      expect([keysOf('delete'), deletes.count]).toEqual([new Set([KEY]), 0]);
+    });
   });
 
   describe('a pending delete', () => {

@@ -330,6 +330,8 @@ export class PendingDeletesService implements OnApplicationShutdown {
       entry.failures[scope]++;
       this.lastReason = error instanceof StorageError ? error.message : stackWithoutMessage(error);
       return false;
+    } finally {
+      entry.isDeferred = false;
     }
   }
 
@@ -340,7 +342,6 @@ export class PendingDeletesService implements OnApplicationShutdown {
   private attemptRepeat(entry: PendingDelete, scope: RepeatScope): Promise<void> {
     const isEverywhere =
       scope === 'everywhere' || (entry.isDeferred && !this.hasEachQuorumFailed && !this.isStopped);
-    entry.isDeferred = false;
     const context = this.contexts.create();
     return isEverywhere ? this.deleteEverywhere(entry, context) : this.deleteLocally(entry, context);
   }

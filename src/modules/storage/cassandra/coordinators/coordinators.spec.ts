@@ -90,6 +90,7 @@ let nodes: FakeNode[];
 let driver: EventEmitter;
 let client: Coordinators;
 let hedges: string[];
+let isAtLimit: boolean;
 let retries: number;
 let healthChanges: string[];
 
@@ -131,11 +132,13 @@ beforeEach(() => {
     execute: (cql: string, values: unknown[], options: QueryOptions) =>
       nodes.find(({ address }) => address === options.host?.address)!.execute(cql, values, options),
   });
+  isAtLimit = false;
   client = new Coordinators(stub<Client>(driver), {
     datacenter: 'eqiad',
     probe: PROBE,
     isMember: (host) => host.isUp(),
     convertError: (error) => error,
+    isAtLimit: () => isAtLimit,
     onHedge: ({ name }) => hedges.push(name),
     onRetry: () => retries++,
     onHealthChange: (address, isDeprioritized, reason) =>
@@ -421,6 +424,17 @@ describe('a request to a node that does not answer', () => {
     await pass(250);
     expect(await Promise.all(results)).toEqual(Array(120).fill('row'));
     expect(healthChanges).toEqual([`${first.address} deprioritized: another node answered first`]);
+  });
+
+  it('is hedged at the concurrency limit only once its node hangs', async () => {
+    const [first] = connect(3);
+    first.answer = hang;
+    isAtLimit = true;
+    const result = execute();
+    await pass(499);
+    expect(hedges).toEqual([]);
+    await pass(250);
+    expect(await result).toBe('row');
   });
 
   it('is hedged without a token past a second node that hangs', async () => {
