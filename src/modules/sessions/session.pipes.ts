@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { createParamDecorator, type ExecutionContext, Injectable, type PipeTransform } from '@nestjs/common';
 import type { FastifyReply } from 'fastify';
 import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
-import { ProblemException } from '../../http/problems/problem.exception.js';
+import { ClientDisconnectedException, ProblemException } from '../../http/problems/problem.exception.js';
 import { RequestBodiesService } from './request-bodies.service.js';
 import { requireSession } from './session-param.decorator.js';
 import type { Deletion, Renewal, Write } from './sessions.service.js';
@@ -82,7 +82,10 @@ export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Del
     const { headers } = reply.request;
     const { namespace } = requireSession(reply.request);
     // The body has no meaning, but a request that turns out to be malformed must change nothing.
-    await this.bodies.read(reply, namespace);
+    await this.bodies.read(reply, namespace).catch((error: unknown) => {
+      // A logout that has arrived completely applies even if its client has gone.
+      if (!(error instanceof ClientDisconnectedException && reply.request.raw.complete)) throw error;
+    });
     assertNoPreconditions(headers);
     const final = headers[FINAL_HEADER] ?? 'false';
     if (final !== 'true' && final !== 'false') throw NOT_BOOLEAN;
