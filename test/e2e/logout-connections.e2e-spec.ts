@@ -29,7 +29,7 @@ afterEach(() => jest.restoreAllMocks());
 describe.each([
   ['a sidecar proxy', { authorization }],
   ['TLS', { tls }],
-  ['mTLS', { tls: { ...tls, client_ca: authority.certificate }, authorization }],
+  ['mTLS', { tls: { ...tls, client_ca: authority.certificate, client_auth: 'optional' }, authorization }],
 ])('a logout with %s', (_, settings) => {
   beforeAll(async () => void (kask = await Application.start(settings)));
 
