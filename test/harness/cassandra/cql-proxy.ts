@@ -12,6 +12,17 @@ export class CqlProxy {
   readonly executions: Execution[] = [];
   /** Delays the answers of the node. While it is set, the end of a connection is not answered either. */
   delayMs = 0;
+  /**
+   * The capacity of the node. Further EXECUTE frames of all connections wait in one queue, as in an overloaded
+   * node, also if their client has given up. Other frames, such as heartbeats, pass at once.
+   */
+  executionsPerSecond = Infinity;
+  /** Is called when a statement goes to the node. `executions` also has those that still wait. */
+  onForwarded?: (execution: Execution) => void;
+  /** Each function forwards one EXECUTE frame, the oldest first. */
+  private readonly waiting: (() => void)[] = [];
+  /** The earliest time for the next frame that arrives, by `performance.now()`. */
+  private freeAt = 0;
   private readonly statements = new Map<string, string>();
   private readonly sockets = new Set<Socket>();
 
@@ -23,7 +34,7 @@ export class CqlProxy {
   }
 
   static async start(host: string, port: number): Promise<CqlProxy> {
-    const server = createServer({ allowHalfOpen: true });
+    const server = createServer({ allowHalfOpen: true, noDelay: true });
     const proxy = new CqlProxy(server, { host, port });
     await once(server.listen(0, '127.0.0.1'), 'listening');
     return proxy;
@@ -35,6 +46,11 @@ export class CqlProxy {
 
   get connections(): number {
     return this.sockets.size / 2;
+  }
+
+  /** Makes new statements wait, as during a long garbage collection of the node. */
+  pause(durationMs: number): void {
+    this.freeAt = Math.max(this.freeAt, performance.now()) + durationMs;
   }
 
   /** Closes all connections. New ones are accepted. */
@@ -49,14 +65,20 @@ export class CqlProxy {
   }
 
   private forward(client: Socket): void {
-    const node = connect(this.node);
+    const node = connect({ ...this.node, noDelay: true });
     const preparing = new Map<number, string>();
-    const requests = new FrameSplitter((frame) => this.readRequest(frame, preparing));
-    const answers = new FrameSplitter((frame) => this.readAnswer(frame, preparing));
-    client.on('data', (chunk: Buffer) => {
-      requests.read(chunk);
-      node.write(chunk);
+    const requests = new FrameSplitter((frame) => {
+      const execution = this.readRequest(frame, preparing);
+      if (!execution) return void node.write(frame);
+      this.executions.push(execution);
+      this.enqueue(() => {
+        if (node.destroyed) return;
+        node.write(frame);
+        this.onForwarded?.(execution);
+      });
     });
+    const answers = new FrameSplitter((frame) => this.readAnswer(frame, preparing));
+    client.on('data', (chunk: Buffer) => requests.read(chunk));
     node.on('data', (chunk: Buffer) => {
       answers.read(chunk);
       if (this.delayMs === 0) client.write(chunk);
@@ -75,12 +97,22 @@ export class CqlProxy {
     }
   }
 
-  private readRequest(frame: Buffer, preparing: Map<number, string>): void {
+  private enqueue(send: () => void): void {
+    const now = performance.now();
+    const waitMs = Math.max(this.freeAt - now, 0);
+    this.freeAt = now + waitMs + 1_000 / this.executionsPerSecond;
+    if (waitMs === 0 && this.waiting.length === 0) return send();
+    this.waiting.push(send);
+    // Timers of different lengths can fire out of order, so each one takes the oldest frame.
+    setTimeout(() => this.waiting.shift()!(), waitMs).unref();
+  }
+
+  private readRequest(frame: Buffer, preparing: Map<number, string>): Execution | undefined {
     const body = new Reader(frame);
     const opcode = frame.readUInt8(4);
     if (opcode === OPCODE.prepare) preparing.set(frame.readInt16BE(2), String(body.bytes(body.int32())));
-    if (opcode === OPCODE.execute)
-      this.executions.push(readExecution(body, (id) => this.statements.get(id.toString('hex')) ?? ''));
+    if (opcode !== OPCODE.execute) return undefined;
+    return readExecution(body, (id) => this.statements.get(id.toString('hex')) ?? '');
   }
 
   private readAnswer(frame: Buffer, preparing: Map<number, string>): void {
