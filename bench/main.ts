@@ -17,14 +17,16 @@ import {
   goReferences,
   imageRuntime,
   kaskOnCassandra,
+  type Nodes,
   type Peer,
   startCassandra,
 } from './peers.js';
+import { compareRecovery, TROUBLES } from './recovery.js';
 import { lineOf, linesOf, median, table } from './report.js';
 import { type Row, ROWS } from './rows.js';
 import { compareSurge } from './surge.js';
 
-const DESCRIPTION = `Compares the service with a Go service of the same interface: on one Cassandra node, while nodes fail, and in a surge.
+const DESCRIPTION = `Compares the service with a Go service of the same interface: on one Cassandra node, while nodes fail, and in and after an overload.
 Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later. The surge needs root.`;
 const ROUNDS = 5;
 const STARTS = 3;
@@ -44,10 +46,11 @@ await program
       'start',
       'failures',
       'datacenter',
+      ...TROUBLES.map(({ name }) => name),
       'surge',
     ]),
   )
-  .option('--baseline <folder>', 'another build of Kask, which gets the surge too')
+  .option('--baseline <folder>', 'another build of Kask, which gets the overloads too')
   .action((names: string[]) => run((name) => names.length === 0 || names.includes(name)))
   .parseAsync();
 
@@ -75,8 +78,23 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
         ...(await onCluster(datacenters, (cluster) => compare(peersOn(cluster).slice(0, 2), cluster))),
       );
   if (failures.length > 0) parts.push(table(['Failure of local nodes', 'Measure', 'Kask', 'Go'], failures));
+  const { baseline } = program.opts<{ baseline?: string }>();
+  const troubles = TROUBLES.filter(({ name }) => isChosen(name));
+  if (troubles.length > 0) {
+    const peers = [
+      (nodes: Nodes) => kaskOnCassandra(runtime, nodes),
+      (nodes: Nodes) => goReferences(reference, nodes)[0]!,
+    ];
+    if (baseline) peers.push((nodes) => kaskOnCassandra(runtime, nodes, baseline));
+    // The proxies limit the node, so its optimizing compiler would only take CPU time from the services.
+    const lines = await onCluster(
+      { [DATACENTER]: 1 },
+      (cluster) => compareRecovery(troubles, peers, cluster),
+      { optimizes: false },
+    );
+    parts.push(table(['Trouble', 'Measure', 'Kask', 'Go', ...(baseline ? ['Baseline'] : [])], lines));
+  }
   if (isChosen('surge')) {
-    const { baseline } = program.opts<{ baseline?: string }>();
     const compareOn = (cluster: CassandraCluster) => {
       const peers = peersOn(cluster).slice(0, 2);
       if (baseline) peers.push(kaskOnCassandra(runtime, cluster, baseline));

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import type { Datacenters } from '../test/harness/cassandra/addresses.js';
+import { CQL_PORT, type Datacenters } from '../test/harness/cassandra/addresses.js';
 import { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import { alterRetryOptions } from '../test/harness/cassandra/retry-options.js';
 import type { KeyPair } from '../test/harness/http/certificates.js';
@@ -13,6 +13,12 @@ const KEYSPACE = 'kask_bench';
 
 /** Starts a service that is measured. With a key pair, it speaks TLS. */
 export type Peer = (tls?: KeyPair) => Promise<KaskProcess>;
+
+/** The addresses of a cluster, or of a proxy in front of it. */
+export interface Nodes {
+  contactPoints: string[];
+  port?: number;
+}
 
 interface Runtime {
   /** The path of the binary of Node.js. */
@@ -52,8 +58,11 @@ export async function startCassandra(
 }
 
 /** The Go reference, with its default settings and with one thread, as Kask has. */
-export function goReferences(program: string, { contactPoints }: CassandraCluster): Peer[] {
-  const flags = [`-hosts=${contactPoints.join()}`, `-dc=${DATACENTER}`, `-keyspace=${KEYSPACE}`];
+export function goReferences(program: string, { contactPoints, port = CQL_PORT }: Nodes): Peer[] {
+  const hosts = contactPoints.map((host) => `${host}:${port}`);
+  const flags = [`-hosts=${hosts.join()}`, `-dc=${DATACENTER}`, `-keyspace=${KEYSPACE}`];
+  // CqlProxy reads only version 4 of the protocol.
+  if (port !== CQL_PORT) flags.push('-protocol=4');
   const environments: Record<string, string>[] = [{}, { GOMAXPROCS: '1' }];
   return environments.map((env) => (tls) => {
     const files = tls ? [`-cert=${tls.certificate}`, `-key=${tls.key}`] : [];
@@ -64,11 +73,11 @@ export function goReferences(program: string, { contactPoints }: CassandraCluste
 /** @param checkout a folder with a build of Kask */
 export function kaskOnCassandra(
   { node, options }: Runtime,
-  { contactPoints }: CassandraCluster,
+  { contactPoints, port = CQL_PORT }: Nodes,
   checkout = REPOSITORY,
 ): Peer {
   const program = (file: string) => [node, path.resolve(checkout, 'dist/main.js'), '--config', file];
-  const cassandra = { hosts: contactPoints, keyspace: KEYSPACE, local_dc: DATACENTER };
+  const cassandra = { hosts: contactPoints, port, keyspace: KEYSPACE, local_dc: DATACENTER };
   return (tls) =>
     KaskProcess.start(
       { cassandra, ...(tls && { tls: { cert: tls.certificate, key: tls.key } }) },

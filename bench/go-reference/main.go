@@ -28,6 +28,7 @@ type options struct {
 	password   string
 	baseURI    string
 	ttl        int
+	protocol   int
 	cert       string
 	key        string
 }
@@ -41,6 +42,7 @@ func main() {
 	flag.StringVar(&given.password, "password", "", "password of the role")
 	flag.StringVar(&given.baseURI, "base-uri", "/sessions/v1/", "prefix of keys")
 	flag.IntVar(&given.ttl, "ttl", 86400, "TTL of sessions in seconds")
+	flag.IntVar(&given.protocol, "protocol", 0, "version of the native protocol; 0 negotiates it")
 	flag.StringVar(&given.cert, "cert", "", "certificate (PEM); with it the service speaks TLS")
 	flag.StringVar(&given.key, "key", "", "private key of the certificate (PEM)")
 	flag.Parse()

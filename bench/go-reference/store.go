@@ -23,6 +23,7 @@ type store struct {
 
 func openStore(given options) (*store, error) {
 	cluster := gocql.NewCluster(strings.Split(given.hosts, ",")...)
+	cluster.ProtoVersion = given.protocol
 	cluster.Timeout = 12 * time.Second
 	cluster.ConnectTimeout = 5 * time.Second
 	cluster.Authenticator = gocql.PasswordAuthenticator{Username: given.username, Password: given.password}
