@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { Agent, request } from 'node:http';
+import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CQL_PORT } from '../test/harness/cassandra/addresses.js';
 import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
@@ -80,7 +81,13 @@ export async function compareRecovery(
     const trials: Trial[][] = [];
     while (trials.length < troubles.length) trials.push(await Promise.all(peers.map(start)));
     console.error('measuring the recovery …');
-    return (await Promise.all(troubles.map((trouble, i) => compare(trouble, trials[i]!)))).flat();
+    // The proxies and clients run in this process, so a long stall of it is a trouble of its own.
+    const stalls = monitorEventLoopDelay();
+    stalls.enable();
+    const lines = await Promise.all(troubles.map((trouble, i) => compare(trouble, trials[i]!)));
+    stalls.disable();
+    console.error(`the proxies and clients stalled for at most ${(stalls.max / 1e6).toFixed(0)} ms`);
+    return lines.flat();
   } finally {
     await Promise.all(proxies.map((proxy) => proxy.stop()));
   }
