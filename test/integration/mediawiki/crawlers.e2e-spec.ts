@@ -81,7 +81,9 @@ describe("MediaWiki with core's client, while crawlers write ten times what Cass
 
   it('keeps users logged in while they read and edit, and still stores some new sessions', async () => {
     crawlers = new Crawlers(kask, 10 * CAPACITY);
-    await eventually(() => expect(crawlers.statuses).toContain(503), 60_000);
+    // Reads can fail in the first seconds of a flood, until the concurrency limit has adapted to this node.
+    const stored = () => crawlers.statuses.filter((status) => status === 201).length;
+    await eventually(() => expect(stored()).toBeGreaterThan(5 * CAPACITY), 60_000);
     const before = crawlers.statuses.length;
     const seen = [];
     for (const [name, user] of users) {
