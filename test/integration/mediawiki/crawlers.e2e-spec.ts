@@ -81,7 +81,7 @@ describe("MediaWiki with core's client, while crawlers write ten times what Cass
 
   it('keeps users logged in while they read and edit, and still stores some new sessions', async () => {
     crawlers = new Crawlers(kask, 10 * CAPACITY);
-    // Reads can fail in the first seconds of a flood, until the concurrency limit has adapted to this node.
+    // The users begin in a steady flood: on a busy machine, a read at its very start can fail.
     const stored = () => crawlers.statuses.filter((status) => status === 201).length;
     await eventually(() => expect(stored()).toBeGreaterThan(5 * CAPACITY), 60_000);
     const before = crawlers.statuses.length;
