@@ -11,10 +11,10 @@ const REPEATS_PER_SECOND = 111;
 /** The time for gossip and the drivers to notice that the nodes have returned. */
 const RETURN_MS = 3_000;
 /**
- * How many times as long as with the plain client a delete may take to apply. The slowest may take longer,
- * because new deletes overtake the backlog.
+ * How many times as long as with the plain client a delete may take to apply. Kask needs longer, because
+ * reads and writes keep their share meanwhile.
  */
-const LOGOUT_FACTORS = { p50: 1.5, p99: 2.5 };
+const LOGOUT_FACTOR = 2;
 /** The real time that a test may take. A service that has collapsed is slow to simulate. */
 const TIMEOUT_MS = 300_000;
 const FLOODS = ['final-deletes', 'expired-cookies', 'wiki-users', 'crawlers'] as const;
@@ -24,32 +24,35 @@ const plain = {} as Record<Name, SimulationResult>;
 const share = ({ sent, served }: Served['views']) => served / sent;
 
 beforeAll(async () => {
-  for (const name of [...FLOODS, 'datacenter-returns'] as const) {
+  for (const name of [...FLOODS, 'datacenter-returns', 'slow-then-pause'] as const) {
     kask[name] = await simulate(RECOVERY_CASES[name], Kask);
     // The plain client needs minutes to recover from the crawlers, so it sets no useful bound there.
     if (name !== 'crawlers') plain[name] = await simulate(RECOVERY_CASES[name], PlainClient);
   }
 }, TIMEOUT_MS);
 
-describe.each(['final-deletes', 'expired-cookies', 'wiki-users', 'datacenter-returns'] as const)(
-  '%s',
-  (name) => {
-    it('recovers within ten seconds, or as soon as the plain client', () => {
-      expect(kask[name].recoveryMs).toBeLessThanOrEqual(Math.max(RECOVERY_MS, plain[name].recoveryMs));
-    });
+describe.each([
+  'final-deletes',
+  'expired-cookies',
+  'wiki-users',
+  'datacenter-returns',
+  'slow-then-pause',
+] as const)('%s', (name) => {
+  it('recovers within ten seconds, or as soon as the plain client', () => {
+    expect(kask[name].recoveryMs).toBeLessThanOrEqual(Math.max(RECOVERY_MS, plain[name].recoveryMs));
+  });
 
-    it('drops no delete, and returns to normal', () => {
-      expect(kask[name].violations).toEqual([]);
-    });
-  },
-);
+  it('drops no delete, and returns to normal', () => {
+    expect(kask[name].violations).toEqual([]);
+  });
+});
 
 it.each(['final-deletes', 'expired-cookies', 'wiki-users'] as const)(
-  'applies deletes locally about as soon as the plain client: %s',
+  'applies deletes locally within twice the time of the plain client: %s',
   (name) => {
     for (const percentile of ['p50', 'p99'] as const)
       expect(kask[name].deletes.localMs[percentile]).toBeLessThan(
-        LOGOUT_FACTORS[percentile] * plain[name].deletes.localMs[percentile],
+        LOGOUT_FACTOR * plain[name].deletes.localMs[percentile],
       );
   },
 );
