@@ -6,6 +6,7 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { SessionStore } from '../storage/session.store.js';
 import { describeProbeError, StorageError } from '../storage/storage-error.js';
+import { ReadinessService } from './readiness.service.js';
 
 /** How often the storage is probed. */
 const PROBE_EVERY_MS = 1_000;
@@ -58,6 +59,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     @InjectMetric('kask_storage_up') private readonly up: Gauge,
     private readonly logger: PinoLogger,
     private readonly indicators: HealthIndicatorService,
+    private readonly readiness: ReadinessService,
   ) {}
 
   /** Returns Terminus's result under the name `key`. A caller passes `state` to replace the reason. */
@@ -101,6 +103,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     const isChange = result.up !== this.state.up;
     const isConfirmed = this.equalResults >= CHANGE_AFTER[result.up ? 'up' : 'down'];
     if (isFirst || !isChange || isConfirmed) this.state = result;
+    this.readiness.setStorageDown(!this.state.up);
   }
 
   /** Logs each change of the state at once, and a lasting outage again at intervals. */
