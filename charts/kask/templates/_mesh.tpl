@@ -114,6 +114,33 @@ additional_addresses:
 {{- end }}
 
 {{/*
+Limits how long a client uses one connection, from (mesh). Envoy does not forward the "Connection: close" of a process that
+is not ready, and verifies a client certificate only when a connection begins.
+
+After max_connection_duration, Envoy asks the client to reconnect: in the next response, or with HTTP/2's GOAWAY. That fails
+no request. After a further drain_timeout, Envoy closes the connection as soon as no request runs, which fails a request that
+is just being sent.
+
+- Without client certificates, drain_timeout is an hour, as long as Envoy keeps an idle connection by default.
+- With client certificates, the three times add up to the 60 s after which a client of a removed authority has no access
+  (docs/run/threat-model.md). request_timeout stops a client that begins a request in time and completes it later; the
+  service has the same limit. By default Envoy would wait a second before it closes, and discard a request that arrives
+  in that second (delayed_close_timeout).
+
+http1_safe_max_connection_duration is no substitute: it lets each idle connection send one more request, up to an hour later.
+*/}}
+{{- define "kask.mesh.connectionLifetime" -}}
+common_http_protocol_options: {max_connection_duration: 15s}
+{{- if eq .client_auth "required" }}
+drain_timeout: 15s
+request_timeout: 30s
+delayed_close_timeout: 0s
+{{- else }}
+drain_timeout: 3600s
+{{- end }}
+{{- end }}
+
+{{/*
 The Envoy configuration. Envoy terminates TLS and forwards requests over HTTP/1.1 without TLS. Paths contain session keys:
 Envoy forwards them unchanged, and the log format omits them, unlike the default format.
 */}}
@@ -212,6 +239,7 @@ static_resources:
                 set_current_client_cert_details: {cert: true}
                 {{- end }}
                 http_protocol_options: {accept_http_10: true}
+                {{- include "kask.mesh.connectionLifetime" $mesh | nindent 16 }}
                 access_log:
                   - name: envoy.access_loggers.stdout
                     filter:
