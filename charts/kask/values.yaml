@@ -64,6 +64,7 @@ main_app:
 config: {}
 
 # Additional port without TLS for metrics and health checks. The session port then serves no metrics.
+# Recommended: on the session port, the probes of a pod that lacks CPU time can fail.
 management:
   enabled: false
   listen_address: 0.0.0.0

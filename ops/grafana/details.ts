@@ -59,10 +59,15 @@ export const DETAILS: Record<string, Panel[]> = {
   ],
   Processes: [
     graph('CPU', {
-      description: 'CPU cores in use. JavaScript runs on one core, so 1 is close to the maximum.',
+      description:
+        'CPU cores in use. JavaScript runs on one core, so 1 is close to the maximum. A saturated process, whose connections wait for CPU time, has a second line at 1.',
       unit: 'none',
       width: 6,
-      series: { '{{instance}}': 'rate(process_cpu_seconds_total)' },
+      series: {
+        '{{instance}}': 'rate(process_cpu_seconds_total)',
+        '{{instance}} is saturated': 'kask_http_saturated > 0',
+      },
+      runbook: 'kask-lacks-cpu-time',
     }),
     graph('Event loop lag', {
       description: '99th percentile of the event loop delay, without the sampling interval of 500 ms.',

@@ -17,8 +17,9 @@ const HANDSHAKE_TIMEOUT_MS = 10_000;
 /**
  * Maximum number of connections that wait to be accepted. It equals the usual limit of the kernel, because
  * PHP clients open a connection for each request, and retry a dropped connection only after a second.
+ * AcceptQueue lowers it during an overload.
  */
-const BACKLOG = 4_096;
+export const BACKLOG = 4_096;
 
 /**
  * How often connections are checked against their time limits. A shorter interval would wake an idle process

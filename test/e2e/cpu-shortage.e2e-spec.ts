@@ -1,0 +1,97 @@
+import { once } from 'node:events';
+import type { Server } from 'node:http';
+import { connect, type Socket } from 'node:net';
+import { SHORT_BACKLOG } from '../../src/http/connections/accept-queue.js';
+import { READS_PER_TURN } from '../../src/http/connections/read-pacer.js';
+import { requestBytes } from '../harness/http/raw-http.js';
+import { metric } from '../harness/monitoring/metrics.js';
+import { eventually } from '../harness/poll.js';
+import { Application } from '../harness/service/application.js';
+
+const PROBE = requestBytes({ method: 'GET', target: '/healthz' });
+
+let kask: Application;
+let server: Server;
+/** The time of `performance.now()`, which only the tests advance. */
+let now: number;
+const sockets: Socket[] = [];
+
+beforeEach(async () => {
+  kask = await Application.start({}, { use: (app) => (server = app.getHttpServer() as Server) });
+  now = Math.ceil(performance.now());
+  jest.spyOn(performance, 'now').mockImplementation(() => now);
+});
+
+afterEach(() => {
+  jest.restoreAllMocks();
+  for (const socket of sockets.splice(0)) socket.destroy();
+});
+
+const saturated = () => metric(kask, 'kask_http_saturated');
+
+function open(count: number): Socket[] {
+  const opened = Array.from({ length: count }, () => connect(Number(new URL(kask.origin).port), '127.0.0.1'));
+  sockets.push(...opened);
+  return opened;
+}
+
+async function probe(connections: Socket[]): Promise<void> {
+  for (const socket of connections) socket.write(PROBE);
+  await Promise.all(connections.map((socket) => once(socket, 'data')));
+}
+
+describe('the queue of new connections', () => {
+  // Simulates the CPU time of a connection.
+  beforeEach(() => void server.on('connection', () => (now += 100)));
+
+  /**
+   * Opens connections at once, and counts those that the kernel has queued when the server accepts the tenth.
+   */
+  async function countQueued(count: number): Promise<number> {
+    const opened = open(count);
+    for (let i = 0; i < 10; i++) await once(server, 'connection');
+    return opened.filter(({ connecting }) => !connecting).length;
+  }
+
+  it('takes a burst of 500, and loses none of them when it is shortened', async () => {
+    expect(await countQueued(500)).toBe(500);
+    await probe(sockets);
+  });
+
+  it('is short once it has stayed occupied', async () => {
+    await probe(open(10));
+    expect(await countQueued(3 * SHORT_BACKLOG)).toBeLessThan(2 * SHORT_BACKLOG);
+  });
+
+  it('is long again after the overload', async () => {
+    await probe(open(10));
+    jest.restoreAllMocks();
+    await eventually(async () => expect(await saturated()).toBe(0));
+    expect(await countQueued(3 * SHORT_BACKLOG)).toBe(3 * SHORT_BACKLOG);
+  });
+});
+
+describe('many busy connections', () => {
+  let busy: Socket[];
+  beforeEach(() => probe((busy = open(8 * READS_PER_TURN))));
+
+  it('are all served, and leave turns of the event loop for new connections', async () => {
+    for (const socket of busy) socket.on('data', () => socket.write(PROBE));
+    await probe(busy);
+    await Promise.all(busy.map((socket) => once(socket, 'data')));
+    let requests = 0;
+    server.on('request', () => requests++);
+    await probe(open(20));
+    expect(requests).toBeLessThan(2 * 20 * READS_PER_TURN);
+    expect(await saturated()).toBe(1);
+  });
+
+  it('lose no logout whose client has gone while its connection was paused', async () => {
+    await kask.http.put(kask.path('key')).send('value').expect(201);
+    await probe(busy);
+    const last = busy.at(-1)!;
+    last.write(requestBytes({ method: 'DELETE', target: kask.path('key') }), () => last.destroy());
+    jest.restoreAllMocks();
+    await eventually(() => kask.http.get(kask.path('key')).expect(404));
+  });
+});
