@@ -9,6 +9,7 @@ import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import { CertificateAuthority, type KeyPair } from '../test/harness/http/certificates.js';
 import { KaskProcess } from '../test/harness/service/kask.js';
 import { peakMib } from '../test/harness/system/process-memory.js';
+import { compareCpuShortage } from './cpu-shortage.js';
 import { compareFailures } from './failures.js';
 import { buildPrograms, type Figures, measure, preload, send, shuffled, type Traffic } from './load.js';
 import { compareLostDatacenter } from './lost-datacenter.js';
@@ -44,6 +45,7 @@ await program
     new Argument('[rows...]', 'all by default').choices([
       ...ROWS.map(({ name }) => name),
       'start',
+      'cpu',
       'failures',
       'datacenter',
       ...TROUBLES.map(({ name }) => name),
@@ -67,6 +69,18 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
   if (isChosen('start') || ROWS.some(({ name }) => isChosen(name))) {
     const lines = await onCluster({ [DATACENTER]: 1 }, (cluster) => compareLoads(peersOn(cluster), isChosen));
     parts.push(table(['Load', 'Measure', 'Kask', 'Go', 'Kask / Go'], lines));
+  }
+  if (isChosen('cpu')) {
+    const { baseline } = program.opts<{ baseline?: string }>();
+    const lines = await onCluster({ [DATACENTER]: 1 }, (cluster) =>
+      compareCpuShortage([
+        ...peersOn(cluster).slice(0, 2),
+        ...(baseline ? [kaskOnCassandra(runtime, cluster, baseline)] : []),
+      ]),
+    );
+    parts.push(
+      table(['A quarter of a core', 'Measure', 'Kask', 'Go', ...(baseline ? ['Baseline'] : [])], lines),
+    );
   }
   const failures: string[][] = [];
   for (const [name, datacenters, compare] of [

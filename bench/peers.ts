@@ -11,8 +11,8 @@ import { REPOSITORY } from '../test/harness/repository.js';
 export const DATACENTER = 'eqiad';
 const KEYSPACE = 'kask_bench';
 
-/** Starts a service that is measured. With a key pair, it speaks TLS. */
-export type Peer = (tls?: KeyPair) => Promise<KaskProcess>;
+/** Starts a service that is measured. With a key pair, it speaks TLS. Only Kask uses `settings`. */
+export type Peer = (tls?: KeyPair, settings?: object) => Promise<KaskProcess>;
 
 /** The addresses of a cluster, or of a proxy in front of it. */
 export interface Nodes {
@@ -78,9 +78,9 @@ export function kaskOnCassandra(
 ): Peer {
   const program = (file: string) => [node, path.resolve(checkout, 'dist/main.js'), '--config', file];
   const cassandra = { hosts: contactPoints, port, keyspace: KEYSPACE, local_dc: DATACENTER };
-  return (tls) =>
+  return (tls, settings) =>
     KaskProcess.start(
-      { cassandra, ...(tls && { tls: { cert: tls.certificate, key: tls.key } }) },
+      { cassandra, ...settings, ...(tls && { tls: { cert: tls.certificate, key: tls.key } }) },
       { program, env: { NODE_OPTIONS: options } },
     );
 }
