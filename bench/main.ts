@@ -28,7 +28,7 @@ import { type Row, ROWS } from './rows.js';
 import { compareSurge } from './surge.js';
 
 const DESCRIPTION = `Compares the service with a Go service of the same interface: on one Cassandra node, while nodes fail, and in and after an overload.
-Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later. The surge needs root.`;
+Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later. The rows surge and cpu need root.`;
 const ROUNDS = 5;
 const STARTS = 3;
 /**

@@ -1,5 +1,5 @@
 import { CASES, codfw, eqiad, testbed } from './cases.js';
-import type { Fault } from './faults.js';
+import { CAPACITY, type Fault } from './faults.js';
 import { Kask } from './kask.js';
 import { PlainClient } from './plain-client.js';
 import { describeTimeLine } from './report.js';
@@ -123,6 +123,15 @@ describe('Kask', () => {
       eqiad('nodes dark', [8, 30]),
     ];
     await run(testbed(faults, { perSecond: [12, 0] }));
+  });
+
+  it('fails no logout in a fallback over a slow link', async () => {
+    const faults = [
+      eqiad('many logouts', [10, 40], { load: 5 / CAPACITY }),
+      eqiad('nodes killed', [15, 35]),
+      codfw('link slow', [22, 28]),
+    ];
+    expect(await run(light(faults))).toMatchObject({ failed: 0, failedLogouts: 0 });
   });
 
   it('slows no more than 100 reads of each process in a deployment', async () => {

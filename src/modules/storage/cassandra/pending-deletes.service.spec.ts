@@ -180,7 +180,7 @@ describe('PendingDeletesService', () => {
 
     it('applies locally, and stays pending, if another datacenter is down', async () => {
       await expect(request()).rejects.toBe(rejection);
-      await jest.advanceTimersByTimeAsync(2_000);
+      await jest.advanceTimersByTimeAsync(1_000);
       expect([keysOf('deleteLocally'), deletes.count]).toEqual([new Set([KEY]), 1]);
     });
 
@@ -195,7 +195,7 @@ describe('PendingDeletesService', () => {
       answers = {};
       void request();
       await deletes.onApplicationShutdown();
-      expect([keysOf('delete'), deletes.count]).toEqual([new Set([KEY]), 0]);
+      expect([statements(), deletes.count]).toEqual([['delete'], 0]);
     });
   });
 

@@ -34,12 +34,18 @@ export const FINAL = Infinity;
 const EACH_DATACENTER_SHARE = 0.8;
 /**
  * The time limit of a request's attempt at EACH_QUORUM after the previous attempt has failed. It is short,
- * because a datacenter is then probably unreachable. A multiple of the local latency is added: busy local
- * nodes would otherwise miss every limit, and each miss costs them more statements.
+ * because a datacenter is then probably unreachable. Except in a fallback, a multiple of the local latency is
+ * added: busy local nodes would otherwise miss every limit, and each miss costs them more statements.
  */
 const TIMEOUT_AFTER_FAILURE = { ms: 300, localLatencies: 2 };
 /** The latency below which the local nodes count as having no queue. */
 const QUICK_MS = 100;
+/**
+ * How many deletes may be in progress during a fallback before further ones need a slot. Each delete then
+ * crosses the link up to three times, which the concurrency limit would mistake for an overload. The number
+ * suffices for 25 logouts a second over a very slow link.
+ */
+const UNLIMITED_IN_FALLBACK = 64;
 
 /**
  * The interval between rounds of repeats. It needs no backoff, because a round ends as soon as a whole group
@@ -154,14 +160,16 @@ export class PendingDeletesService implements OnApplicationShutdown {
     attempt: () => Promise<DeleteResult>,
   ): Promise<DeleteResult> {
     this.inProgress.add(requested);
-    const result = this.scheduler.runDelete(deadline, async (rejection) => {
+    const onTurn = async (rejection?: StorageError): Promise<DeleteResult> => {
       // If the local nodes have been quick meanwhile, the slots are only waiting for another datacenter. That
       // must not fail a logout.
       const { sentAt, durationMs } = this.cassandra.lastLocalStatement;
       if (!rejection || (sentAt > arrivedAt && durationMs < QUICK_MS)) return attempt();
       this.defer(requested, rejection.message);
       throw rejection;
-    });
+    };
+    const needsSlot = !this.cassandra.failover.remote || this.inProgress.size > UNLIMITED_IN_FALLBACK;
+    const result = needsSlot ? this.scheduler.runDelete(deadline, onTurn) : onTurn();
     return result.finally(() => this.inProgress.delete(requested));
   }
 
@@ -173,7 +181,10 @@ export class PendingDeletesService implements OnApplicationShutdown {
    */
   async delete(row: Row, { timestamp, deadline, trace }: PendingDeleteOptions): Promise<DeleteResult> {
     const start = performance.now();
-    const localMs = TIMEOUT_AFTER_FAILURE.localLatencies * this.cassandra.lastLocalStatement.durationMs;
+    const { failover, lastLocalStatement } = this.cassandra;
+    const localMs = failover.remote
+      ? 0
+      : TIMEOUT_AFTER_FAILURE.localLatencies * lastLocalStatement.durationMs;
     const maxMs = this.hasEachQuorumFailed ? TIMEOUT_AFTER_FAILURE.ms + localMs : Infinity;
     const eachDeadline = start + Math.min((deadline - start) * EACH_DATACENTER_SHARE, maxMs);
     try {
@@ -308,9 +319,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
    */
   private async repeatAll(scope: RepeatScope): Promise<void> {
     const entries =
-      scope === 'locally'
-        ? this.notDeletedLocally()
-        : this.pending.filter(({ isDeferred }) => !isDeferred || this.isStopped);
+      scope === 'locally' ? this.notDeletedLocally() : this.pending.filter(({ isDeferred }) => !isDeferred);
     entries.sort((a, b) => a.failures[scope] - b.failures[scope]);
     for (let size = this.isStopped ? GROUP_SIZE : FIRST_GROUP_SIZE; entries.length > 0; size = GROUP_SIZE) {
       const results = await Promise.all(entries.splice(0, size).map((entry) => this.repeat(entry, scope)));
@@ -340,10 +349,10 @@ export class PendingDeletesService implements OnApplicationShutdown {
    * it costs overloaded nodes one statement instead of two.
    */
   private attemptRepeat(entry: PendingDelete, scope: RepeatScope): Promise<void> {
-    const isEverywhere =
-      scope === 'everywhere' || (entry.isDeferred && !this.hasEachQuorumFailed && !this.isStopped);
-    const context = this.contexts.create();
-    return isEverywhere ? this.deleteEverywhere(entry, context) : this.deleteLocally(entry, context);
+    const locally = () => this.deleteLocally(entry, this.contexts.create());
+    const everywhere = () => this.deleteEverywhere(entry, this.contexts.create());
+    if (scope === 'everywhere') return everywhere();
+    return entry.isDeferred && !this.hasEachQuorumFailed ? everywhere().catch(locally) : locally();
   }
 
   /**

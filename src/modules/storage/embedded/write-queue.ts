@@ -55,7 +55,7 @@ export class WriteQueue {
   /** @param onDeleteLost is called when the queue gives up a delete that it has kept */
   constructor(
     private readonly environment: Environment,
-    private readonly onDeleteLost: (reason: string) => void,
+    private readonly onDeleteLost: (reason: string) => void = () => undefined,
   ) {}
 
   /**
