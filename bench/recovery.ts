@@ -198,7 +198,9 @@ function percentServed(outcomes: Outcome[]): string {
   return String(Math.floor((100 * outcomes.filter(({ hasFailed }) => !hasFailed).length) / outcomes.length));
 }
 
-/** Returns when the first STABLE_SECONDS without a failure begin. The outcomes are in the order of sending. */
+/**
+ * Returns when the first STABLE_SECONDS without a failure begin. The outcomes are in the order of sending.
+ */
 function recoverySeconds(outcomes: Outcome[], perSecond: number): string {
   let first = 0;
   for (const [i, { hasFailed }] of outcomes.entries()) {

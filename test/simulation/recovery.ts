@@ -2,7 +2,9 @@ import { type Fault, isOverload } from './faults.js';
 import type { Clock } from './model/clock.js';
 import type { Answer } from './users.js';
 
-/** How long after the cause of an overload reads and writes may fail, unless the plain client needs longer. */
+/**
+ * How long after the cause of an overload reads and writes may fail, unless the plain client needs longer.
+ */
 export const RECOVERY_MS = 10_000;
 
 export type Served = Record<'views' | 'edits' | 'reads' | 'writes', { sent: number; served: number }>;

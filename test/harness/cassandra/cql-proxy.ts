@@ -13,8 +13,8 @@ export class CqlProxy {
   /** Delays the answers of the node. While it is set, the end of a connection is not answered either. */
   delayMs = 0;
   /**
-   * The capacity of the node. Further EXECUTE frames of all connections wait in one queue, as in an overloaded
-   * node, also if their client has given up. Other frames, such as heartbeats, pass at once.
+   * The capacity of the node. Further EXECUTE frames of all connections wait in one queue, as in an
+   * overloaded node, also if their client has given up. Other frames, such as heartbeats, pass at once.
    */
   executionsPerSecond = Infinity;
   /** Is called when a statement goes to the node. `executions` also has those that still wait. */
