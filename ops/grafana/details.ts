@@ -60,12 +60,12 @@ export const DETAILS: Record<string, Panel[]> = {
   Processes: [
     graph('CPU', {
       description:
-        'CPU cores in use. JavaScript runs on one core, so 1 is close to the maximum. A saturated process, whose connections wait for CPU time, has a second line at 1.',
+        'CPU cores in use. JavaScript runs on one core, so 1 is close to the maximum. The line "saturated" is at 1 while the connections of any process wait for CPU time.',
       unit: 'none',
       width: 6,
       series: {
         '{{instance}}': 'rate(process_cpu_seconds_total)',
-        '{{instance}} is saturated': 'kask_http_saturated > 0',
+        saturated: 'max(kask_http_saturated)',
       },
       runbook: 'kask-lacks-cpu-time',
     }),
