@@ -152,7 +152,9 @@ export class PendingDeletesService implements OnApplicationShutdown {
 
   /**
    * Calls `attempt` when a client's delete gets a slot. If it gets none in time, defers the delete, and
-   * rejects with a StorageError.
+   * rejects with a StorageError. A delete runs without a slot in two cases in which load is not the cause of
+   * the delay: during a fallback, up to UNLIMITED_IN_FALLBACK, and if the local nodes were quick while it
+   * waited.
    */
   attemptOrDefer(
     requested: RequestedDelete,
@@ -266,12 +268,12 @@ export class PendingDeletesService implements OnApplicationShutdown {
 
   private onEvent(event: PendingDeleteEvent): void {
     this.events.inc({ event });
-    if (event === 'added' && this.pending.size === 1) this.startRounds();
-    if (event === 'done' && this.pending.size === 0) this.endRounds();
+    if (event === 'added' && this.pending.size === 1) this.scheduleRounds();
+    if (event === 'done' && this.pending.size === 0) this.cancelRounds();
     if (event === 'dropped') this.logDropped();
   }
 
-  private startRounds(): void {
+  private scheduleRounds(): void {
     this.remindedAt = performance.now();
     this.logger.warn({
       msg: 'a delete is pending until every datacenter acknowledges it',
@@ -284,7 +286,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
       );
   }
 
-  private endRounds(): void {
+  private cancelRounds(): void {
     clearInterval(this.timer);
     this.logger.info({ msg: 'no delete is pending any more' });
   }
