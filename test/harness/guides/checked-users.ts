@@ -99,8 +99,12 @@ export class CheckedUsers {
     const expected = this.sessions[user];
     const { status, body } = await this.send(datacenter, user, { method: 'GET' });
     if (status !== 200 && status !== 404) this.counts.failed++;
-    else if (status === 404 && expected) this.counts.absent++;
-    else if (status === 200 && body !== expected) this.counts[expected ? 'outdated' : 'revived']++;
+    else if ((status === 200 ? body : undefined) !== expected) {
+      const fault = status === 404 ? 'absent' : expected ? 'outdated' : 'revived';
+      this.counts[fault]++;
+      process.stdout.write(`${fault} in ${datacenter}: user ${user} of ${this.sessions.length}
+`);
+    }
   }
 
   private async send(

@@ -87,6 +87,9 @@ export class GuideMachine {
       yaml: {
         ...(parse(listingOf('install.md', 'Settings for roles', 'yaml')) as object),
         client_encryption_options: optionalTls(home),
+        // A node that pauses on a busy machine drops the writes that are older than this. Tests that turn
+        // hints off would then miss these writes.
+        write_request_timeout: '20s',
       },
       jvmIn: (name) => {
         const { ports, jvmOptions } = servers.get(name) as Server;

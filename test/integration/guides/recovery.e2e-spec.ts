@@ -14,6 +14,8 @@ const EMPTY = 'The datacenter comes back empty';
 const GONE = 'The datacenter does not come back';
 const RETURN = 'Let the clients return';
 const WAIT_MS = 120_000;
+/** Beside other suites, a node can pause for longer than the default time limit of a statement. */
+const PATIENT_DOCTOR = 'KASK_REQUEST_TIMEOUT_MS=10000 kask doctor';
 const EXPECTED_WARNINGS = [
   // The configuration and the role of install.md.
   /authentication: none|cluster_name: not set|commitlog_sync cannot be read/,
@@ -112,6 +114,10 @@ async function untilHintsAreDelivered(): Promise<void> {
 async function startCodfw(): Promise<void> {
   await machine.cluster.restart(machine.node('codfw'));
   await untilCodfwIs('UN');
+  await patiently(async () => {
+    const cluster = await machine.run('nodetool describecluster', 'eqiad');
+    expect(cluster.match(/^\s+([\da-f-]{36}|UNREACHABLE): \[/gm)).toHaveLength(1);
+  }, WAIT_MS);
 }
 
 async function eraseCodfw(): Promise<void> {
@@ -160,7 +166,7 @@ function expectSuperuserDisabled(datacenter: Datacenter): Promise<void> {
 
 /** Expects a clean `doctor` and no wrong answer, and prints the counts. */
 async function expectRecovered(datacenters: readonly Datacenter[] = BOTH): Promise<void> {
-  const reports = await Promise.all(datacenters.map((each) => machine.run('kask doctor', each)));
+  const reports = await Promise.all(datacenters.map((each) => machine.run(PATIENT_DOCTOR, each)));
   const warnings = reports.join('').match(/^warn.*/gm) ?? [];
   await Promise.all(datacenters.map(expectSuperuserDisabled));
   await users.checkAll('eqiad');
