@@ -70,7 +70,7 @@ management:
   listen_address: 0.0.0.0
   port: 9090
 
-# Each secret is either set here or read from an existing Secret.
+# Each secret is either set here or read from an existing Secret. The values `key` and `…Key` name keys of that Secret.
 secrets:
   cassandra:
     username: ''
@@ -84,6 +84,7 @@ secrets:
     existingSecret: ''
     certKey: tls.crt
     keyKey: tls.key
+    # Needs config.tls.client_auth.
     clientCaKey: ''
     clientCrlKey: ''
   # Replaces main_app.certs.cassandra.
@@ -96,6 +97,7 @@ secrets:
   encryption:
     keys: ''
     existingSecret: ''
+    # Empty if the existing Secret contains only `files`.
     key: keys
     # Key files for `key_file` in config.namespaces and config.previous, by name: the content, or the key in the existing
     # Secret. Their path is /etc/kask-encryption/NAME.

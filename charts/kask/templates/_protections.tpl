@@ -44,6 +44,76 @@
 {{- end }}
 
 {{/*
+Fails if a value in `secrets` asks for a protection that would be off. "kask.secretFiles" skips each file that lacks its Secret or
+its key, so the pods would otherwise start without that protection. A setting or a variable of the operator can replace the file.
+*/}}
+{{- define "kask.refuseUnusedSecrets" -}}
+{{- $secrets := .Values.secrets }}
+{{- $certs := .Values.main_app.certs | default dict }}
+{{- $defaults := (include "kask.defaultValues" . | fromYaml).secrets }}
+{{- $config := include "kask.config" . | fromYaml }}
+{{- $env := print (toJson .Values.main_app.env) (include "kask.credentialsEnv" .) }}
+{{- /* `name` is the value that names a key of the existing Secret. `content` is the file itself, if the values contain it. */}}
+{{- range list
+  (dict "section" "cassandra" "name" "passwordKey" "setting" "cassandra.authentication.password")
+  (dict "section" "cassandra" "name" "usernameKey" "setting" "cassandra.authentication.username")
+  (dict "section" "tls" "name" "certKey" "setting" "tls.cert")
+  (dict "section" "tls" "name" "keyKey" "setting" "tls.key")
+  (dict "section" "tls" "name" "clientCaKey" "setting" "tls.client_ca" "content" ($certs.kask).client_ca)
+  (dict "section" "tls" "name" "clientCrlKey" "setting" "tls.client_crl" "content" ($certs.kask).client_crl)
+  (dict "section" "cassandraTls" "name" "caKey" "setting" "cassandra.tls.ca")
+  (dict "section" "cassandraTls" "name" "certKey" "setting" "cassandra.tls.cert" "content" ($certs.cassandra).cert)
+  (dict "section" "cassandraTls" "name" "keyKey" "setting" "cassandra.tls.key" "content" ($certs.cassandra).key)
+  (dict "section" "encryption" "name" "key" "setting" "encryption.key_file" "content" $secrets.encryption.keys)
+  (dict "section" "log" "name" "key" "setting" "log_key_file" "content" $secrets.log.secret) }}
+  {{- $given := get $secrets .section }}
+  {{- $key := get $given .name | default "" }}
+  {{- $default := dig .section .name "" $defaults }}
+  {{- /* An empty `key` beside `files` encrypts only the namespaces that name one of these files. */}}
+  {{- $hasOnlyFiles := and $given.files (not $key) }}
+  {{- $isWanted := or .content (and (not $hasOnlyFiles) (or (ne $key $default) (and $given.existingSecret $key))) }}
+  {{- $setting := $config }}
+  {{- range splitList "." .setting }}{{ $setting = get ($setting | default dict) . }}{{ end }}
+  {{- $isOn := or $setting (contains (print "KASK_" (.setting | replace "." "_" | upper)) $env) }}
+  {{- if and $isWanted (not $isOn) }}
+    {{- $path := printf "secrets.%s.%s" .section .name }}
+    {{- if not (or $given.existingSecret .content) }}
+      {{- fail (printf "%s has no effect without secrets.%s.existingSecret, so Kask would run without %s: name the Secret, or remove %s" $path .section .setting $path) }}
+    {{- else if and $given.existingSecret (not $key) }}
+      {{- fail (printf "%s is empty, so Kask would run without %s: set it to the name of a key in the Secret %q" $path .setting $given.existingSecret) }}
+    {{- else }}
+      {{- fail (printf "the setting %s is empty, so Kask would ignore its file in the Secret: remove the empty setting from all values files" .setting) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- if and $secrets.tls.clientCaKey (eq (include "kask.clientAuth" . | lower) "none") (not (contains "KASK_TLS_CLIENT_AUTH" $env)) }}
+  {{- fail "secrets.tls.clientCaKey needs config.tls.client_auth, or Kask asks no client for a certificate: set client_auth to required or optional" }}
+{{- end }}
+{{- range $name, $given := $secrets.encryption.files }}
+  {{- $file := print "/etc/kask-encryption/" $name }}
+  {{- if not $given }}
+    {{- fail (printf "secrets.encryption.files.%s is empty: set it to the content of the key file, or to its key in the existing Secret" $name) }}
+  {{- else if not (contains (toJson $file) (print (toJson $config) $env)) }}
+    {{- fail (printf "secrets.encryption.files.%s would encrypt nothing: set a key_file in config to %s, or remove the file" $name $file) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Names the empty credentials and certificates, for the notes. The chart accepts them, because the Go service does. */}}
+{{- define "kask.emptyCredentials" -}}
+{{- $app := .Values.main_app }}
+{{- $paths := list }}
+{{- range $path, $section := dict
+  "cassandra.authentication" $app.cassandra.authentication "cassandra.tls" $app.cassandra.tls
+  "certs.cassandra" ($app.certs).cassandra "certs.kask" ($app.certs).kask }}
+  {{- range $name, $value := $section }}
+    {{- if eq (toString $value) "" }}{{ $paths = append $paths (printf "main_app.%s.%s" $path $name) }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- join ", " $paths }}
+{{- end }}
+
+{{/*
 Names the protections that are off, for the notes. The chart cannot refuse every null: values of the Go service's chart use it, only
 null removes a field of a security context, and `--reuse-values` can hide it.
 */}}

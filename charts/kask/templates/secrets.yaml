@@ -1,4 +1,5 @@
 {{- include "kask.defaults" . }}
+{{- include "kask.refuseUnusedSecrets" . }}
 {{- range (include "kask.secretFiles" . | fromYaml).files }}
 {{- if .data }}
 ---

@@ -230,7 +230,7 @@ describe('secrets', () => {
     expect(release.config).toMatchObject({ namespaces });
     expect(release.config).not.toHaveProperty('encryption');
     const encryption = { existingSecret: 'kask-keys', key: '', files: { echostore: 'echo-keys' } };
-    const { pod } = chart({ secrets: { encryption } });
+    const { pod } = chart({ secrets: { encryption }, config: { namespaces } });
     expect(pod.volumes.find(({ name }) => name === 'encryption')?.secret).toMatchObject({
       secretName: 'kask-keys',
       items: [{ key: 'echo-keys', path: 'echostore' }],
@@ -259,6 +259,73 @@ describe('secrets', () => {
     const modes = pod.volumes.flatMap(({ secret }) => (secret ? [secret.defaultMode] : []));
     expect(new Set(modes)).toEqual(new Set([0o440]));
     expect(pod.securityContext).toMatchObject({ fsGroup: 65532 });
+  });
+});
+
+describe('a half-configured protection', () => {
+  const existingSecret = 'existing';
+  const { secrets: defaults } = parse(readFileSync(path.join(CHART, 'values.yaml'), 'utf8')) as {
+    secrets: Record<string, Record<string, unknown>>;
+  };
+  /** The values that name a key of an existing Secret. */
+  const keys = Object.entries(defaults).flatMap(([section, values]) =>
+    Object.keys(values)
+      .filter((name) => /key$/i.test(name))
+      .map((name) => [section, name] as const),
+  );
+
+  it.each(keys)('is refused: secrets.%s.%s without existingSecret', (section, name) => {
+    expect(() => chart({ secrets: { [section]: { [name]: 'other' } } })).toThrow(
+      `secrets.${section}.${name} has no effect without secrets.${section}.existingSecret`,
+    );
+  });
+
+  it.each(keys.filter(([section, name]) => defaults[section]![name]))(
+    'is refused: an empty secrets.%s.%s',
+    (section, name) => {
+      expect(() => chart({ secrets: { [section]: { existingSecret, [name]: '' } } })).toThrow(
+        `secrets.${section}.${name} is empty`,
+      );
+    },
+  );
+
+  it.each<[message: string, secrets: object, others: object]>([
+    ['secrets.encryption.key has no effect', { encryption: { key: '' } }, {}],
+    ['secrets.encryption.files.echo is empty', { encryption: { files: { echo: '' } } }, {}],
+    ['secrets.encryption.files.echo would encrypt nothing', { encryption: { files: { echo: 'a' } } }, {}],
+    ['needs config.tls.client_auth', { tls: { existingSecret, clientCaKey: 'ca.crt' } }, {}],
+    [
+      'secrets.tls.clientCaKey is empty',
+      { tls: { existingSecret } },
+      { main_app: { certs: { kask: { cert: 'a', key: 'b', client_ca: 'c' } } } },
+    ],
+    [
+      'the setting cassandra.tls.cert is empty',
+      { cassandraTls: { existingSecret, certKey: 'a', keyKey: 'b' } },
+      { main_app: { cassandra: { tls: { cert: '', key: '' } } } },
+    ],
+    ['the setting log_key_file is empty', { log: { secret: 'a' } }, { config: { log_key_file: '' } }],
+  ])('is refused: %s', (message, secrets, others) => {
+    expect(() => chart({ secrets, ...others })).toThrow(message);
+  });
+
+  it.each([
+    ['a setting', { cassandra: { tls: { ca: '/ca.crt' } } }],
+    ['a variable', { env: [{ name: 'KASK_CASSANDRA_TLS_CA', value: '/ca.crt' }] }],
+  ])('is accepted if %s completes it', (_, main_app) => {
+    const cassandraTls = { existingSecret, caKey: '', certKey: 'a', keyKey: 'b' };
+    expect(chart({ main_app, secrets: { cassandraTls } }).config).toHaveProperty('cassandra.tls.cert');
+  });
+
+  it('gets a warning in the values of the Go service', () => {
+    const cassandra = { tls: { cert: '', key: '' }, authentication: { password: '' } };
+    const text = notes({ main_app: { cassandra, certs: { cassandra: { ca: '' } } } });
+    expect(/^WARNING: these values are empty.*: (.*)/m.exec(text)?.[1]?.split(', ')).toEqual([
+      'main_app.cassandra.authentication.password',
+      'main_app.cassandra.tls.cert',
+      'main_app.cassandra.tls.key',
+      'main_app.certs.cassandra.ca',
+    ]);
   });
 });
 
@@ -962,6 +1029,7 @@ describe('a number', () => {
         cassandraTls: existing,
         encryption: { files: { [name]: 'a' } },
       },
+      config: { encryption: { key_file: `/etc/kask-encryption/${name}` } },
       mesh: { enabled: true, ...existing },
       schema: { enabled: true },
       test: existing,
