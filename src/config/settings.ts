@@ -234,7 +234,10 @@ export class Settings {
    * Secret for the hashes by which log lines identify sessions. Without this secret, log lines do not
    * identify sessions.
    */
-  @IsText({ expected: 'the path of a file with a secret of at least 32 bytes' })
+  @IsText({
+    expected: 'the path of a file with a secret of at least 32 bytes',
+    emptyWarning: 'is empty: log lines do not identify sessions',
+  })
   log_key_file?: string;
 
   @IsSection(CassandraSettings)

@@ -28,6 +28,11 @@ export interface Setting {
    * not turn a protection off, or hide sessions.
    */
   refusesEmpty?: boolean;
+  /**
+   * The warning for a protection that is in the file, but counts as not set because it is empty. The text
+   * continues the sentence after the name of the setting.
+   */
+  emptyWarning?: string;
   /** The type of a section, or of each section below this setting if there are `names`. */
   section?: SectionClass;
   /** Valid names of sections that the operator names. */
@@ -44,7 +49,7 @@ interface Format {
   accepts: (text: string) => boolean;
 }
 
-type Options = Pick<Setting, 'required' | 'secret' | 'canBeEmpty' | 'refusesEmpty'>;
+type Options = Pick<Setting, 'required' | 'secret' | 'canBeEmpty' | 'refusesEmpty' | 'emptyWarning'>;
 type TextOptions = Options & Pick<Setting, 'expected'> & Partial<Format>;
 type NumberOptions = Options & { min: number; max: number; unit?: string };
 

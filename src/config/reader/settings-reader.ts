@@ -51,6 +51,7 @@ export class SettingsReader {
       };
       const value = this.readValue(setting, child, Reflect.get(section, key) === undefined);
       if (value !== undefined) Reflect.set(section, key, value);
+      else if (setting.emptyWarning && children.has(key)) this.report.warn(child.path, setting.emptyWarning);
       children.delete(key);
     }
     for (const name of children.keys())

@@ -97,15 +97,25 @@ service_name: sessions
     '{}',
     'null',
     'cassandra:\nembedded: ~\nlog: {}\n',
-    'cassandra: {authentication: {username: "", password: ""}, tls: {cert: ~, key: "", server_names: []}}',
     'cassandra: {local_dc: ""}\nopenapi_spec: ""',
-    'cassandra: {tls: {enable_host_verification: false}}',
   ])('without values gives the defaults: %j', (yaml) => {
     const { settings, warnings } = load(yaml);
     expect(settings).toEqual(new Settings());
     expect(settings.cassandra).toBeInstanceOf(CassandraSettings);
     expect(settings.embedded).toBeInstanceOf(EmbeddedSettings);
     expect(warnings).toEqual([]);
+  });
+
+  it.each([
+    ['cassandra: {tls: {cert: "", key: ""}}', ['cassandra.tls.cert', 'cassandra.tls']],
+    ['cassandra: {tls: {cert: ~, key: "", server_names: []}}', ['cassandra.tls.cert', 'cassandra.tls']],
+    ['cassandra: {tls: {enable_host_verification: false}}', ['cassandra.tls']],
+    ['cassandra: {authentication: {username: "", password: ""}}', ['cassandra.authentication']],
+    ['log_key_file: ""', ['log_key_file']],
+  ])('with an empty protection gives the defaults and a warning: %j', (yaml, paths) => {
+    const { settings, warnings } = load(yaml);
+    expect(settings).toEqual(new Settings());
+    expect(warnings.map((warning) => warning.split(' ')[0])).toEqual(paths);
   });
 
   it.each([

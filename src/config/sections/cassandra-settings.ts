@@ -25,7 +25,10 @@ export class CassandraTlsSettings {
   ca!: string;
 
   /** Certificate that Kask presents to the nodes. Requires `cassandra.tls.key`. */
-  @IsText({ expected: 'the path of a PEM file' })
+  @IsText({
+    expected: 'the path of a PEM file',
+    emptyWarning: 'is empty: Kask presents no certificate to Cassandra',
+  })
   cert?: string;
 
   /** Private key of `cassandra.tls.cert`, not encrypted. */
@@ -96,9 +99,14 @@ export class CassandraSettings {
   @IsWholeNumber({ min: 1, max: 600000, unit: 'milliseconds' })
   connect_timeout_ms = 5000;
 
-  @IsSection(AuthenticationSettings)
+  @IsSection(AuthenticationSettings, {
+    emptyWarning: 'has no username and password: Kask does not log in to Cassandra',
+  })
   authentication?: AuthenticationSettings;
 
-  @IsSection(CassandraTlsSettings, { refusesEmpty: true })
+  @IsSection(CassandraTlsSettings, {
+    refusesEmpty: true,
+    emptyWarning: 'has no ca: Kask connects to Cassandra without TLS',
+  })
   tls?: CassandraTlsSettings;
 }
