@@ -22,7 +22,8 @@ export async function bootstrap(options: AppOptions): Promise<INestApplication> 
   );
   await configure(app);
   const origins = await listen(app);
-  log.logger.info({ ...origins, base_uri: settings.base_uri, storage: settings.storage }, 'listening');
+  const { base_uri, storage, docs_page } = settings;
+  log.logger.info({ ...origins, base_uri, storage, docs_page }, 'listening');
   return app;
 }
 

@@ -122,7 +122,7 @@ describe('Work on the Cassandra code', () => {
       PATH: `${bin}:${process.env.PATH}`,
       KASK_CASSANDRA_PORT: String((forwarder.address() as AddressInfo).port),
     });
-    const http = request(await terminal.shows(/Kask listens on (\S+)\. /));
+    const http = request(await terminal.shows(/Open (\S+)\/docs /));
     await patiently(() => http.get('/healthz/ready').expect(200));
     await http.post('/sessions/v1/key').send('value').expect(201);
     expect((await cluster.execute("SELECT key FROM sessions.values WHERE key = 'key'")).rows).toHaveLength(1);

@@ -53,7 +53,7 @@ describe('README.md', () => {
     );
     const shown = kask.stdout.trim().split('\n').map(readable).join('').trimEnd();
     expect(stripVTControlCharacters(shown)).toMatch(
-      printed(started.replace('12:00:00', '…').replaceAll('http://127.0.0.1:8080', kask.origin)),
+      printed(started.replace('12:00:00', '…').replaceAll('127.0.0.1:8080', new URL(kask.origin).host)),
     );
     const script = requests.join('\n').replace('http://127.0.0.1:8080', kask.origin);
     expect(run(script).trimEnd()).toMatch(printed(output));

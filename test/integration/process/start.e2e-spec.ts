@@ -91,16 +91,25 @@ describe('the service', () => {
   });
 });
 
-it('npm start prints the address and how to stop, or JSON if the output is redirected', async () => {
-  const program = () => [process.execPath, '--import', 'tsx', 'scripts/start.ts', MAIN];
-  const env = { KASK_LISTEN_PORT: '0', KASK_EMBEDDED_PATH: path.join(directory, 'data') };
-  const kask = await KaskProcess.start({}, { program, cwd: REPOSITORY, env });
-  const value = kask.stdout.split('\n').map(readable).join('');
-  const { origin } = kask;
-  expect(value).toContain(`Kask listens on ${origin}. Try it at ${origin}/docs. Ctrl-C stops it.`);
-  expect(await kask.stop()).toBe(0);
-  expect(kask.logs().map(({ level }) => level)).toEqual(['WARNING', 'INFO', 'INFO']);
-});
+it.each([
+  ['true', '/docs'],
+  ['false', '/healthz'],
+])(
+  'npm start prints a URL that works, or JSON if the output is redirected (docs_page: %s)',
+  async (KASK_DOCS_PAGE, page) => {
+    const program = () => [process.execPath, '--import', 'tsx', 'scripts/start.ts', MAIN];
+    const env = { KASK_DOCS_PAGE, KASK_LISTEN_PORT: '0', KASK_EMBEDDED_PATH: path.join(directory, 'data') };
+    const kask = await KaskProcess.start({}, { program, cwd: REPOSITORY, env });
+    const value = kask.stdout.split('\n').map(readable).join('');
+    const { origin } = kask;
+    expect(value).toContain(
+      `Kask listens on ${new URL(origin).host}. Open ${origin}${page} to try it. Ctrl-C stops it.`,
+    );
+    expect((await fetch(/http:\S+/.exec(value)![0])).status).toBe(200);
+    expect(await kask.stop()).toBe(0);
+    expect(kask.logs().map(({ level }) => level)).toEqual(['WARNING', 'INFO', 'INFO']);
+  },
+);
 
 /** Returns the option of Node.js that runs a module before the service. */
 function importOf(script: string): string {
