@@ -7,7 +7,8 @@ import { stackWithoutMessage } from './logging/error-stack.js';
 
 /** Runs the service until a signal stops it. Resolves with the exit code. */
 async function serve({ source, signals }: CommandContext): Promise<number> {
-  const { settings, warnings } = source.load();
+  const { loadOrLogFailure, logFailedStart } = await import('./commands/failed-start.js');
+  const { settings, warnings } = await loadOrLogFailure(source);
   const { LogOutputs } = await import('./logging/logger.js');
   const log = new LogOutputs(settings);
   for (const warning of warnings) log.logger.warn(warning);
@@ -20,11 +21,15 @@ async function serve({ source, signals }: CommandContext): Promise<number> {
   if (![0, 1, 2].some(isatty))
     process.on('SIGHUP', () => log.logger.info('SIGHUP ignored: reloads need no signal'));
 
+  const failStart = (error: unknown): never => {
+    logFailedStart(log, error);
+    throw error;
+  };
   try {
     // `bootstrap` calls NestFactory. It has a file of its own, so that the other commands start without
     // loading Nest.
-    const { bootstrap, stop } = await import('./application.js');
-    const starting = bootstrap({ settings, source, log });
+    const { bootstrap, stop } = await import('./application.js').catch(failStart);
+    const starting = bootstrap({ settings, source, log }).catch(failStart);
     const earlySignal = await Promise.race([signals.first, starting.then(() => undefined)]);
     if (!earlySignal)
       return await stop(await starting, { signal: await signals.first, second: signals.second });

@@ -50,7 +50,7 @@ function reportError(error: unknown): number {
  * Returns the message of an error that the operator can correct, and the stack trace of any other. Omits the
  * cause and the other properties, which may contain a session key.
  */
-function describeError(error: unknown): string {
+export function describeError(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const isExpected = [InvalidSettings, UsageError, StartError, StorageError].some(
     (type) => error instanceof type,

@@ -23,7 +23,7 @@ export class LogOutputs implements DestinationStream {
   private readonly stdout = new StandardOutput();
   private readonly syslog: SyslogOutput | undefined;
 
-  constructor(settings: Settings) {
+  constructor(settings: Pick<Settings, 'service_name' | 'log_level' | 'log'>) {
     const { log, service_name } = settings;
     const warn = onceAMinute(({ code, message }: NodeJS.ErrnoException) =>
       this.logger.warn({ msg: 'syslog unavailable', address: log?.syslog?.address, reason: code ?? message }),

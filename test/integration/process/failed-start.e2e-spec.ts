@@ -1,3 +1,5 @@
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -47,5 +49,32 @@ describe('a failed start', () => {
     expect(await kask.exited).toBe(exitCode);
     expect(kask.stderr).toContain(message);
     expect(kask.stdout + kask.stderr).not.toContain('    at ');
+  });
+
+  it.each([
+    ['EADDRNOTAVAIL', { listen_address: '203.0.113.1' }],
+    ['default_ttl', { default_ttl: 'long' }],
+    ['log_level', { log_level: 'loud' }],
+  ])('is in the JSON log and in syslog: %s', async (reason, settings) => {
+    const daemon = createSocket('udp4').unref();
+    await once(daemon.bind(0, '127.0.0.1'), 'listening');
+    const received = once(daemon, 'message');
+    const syslog = { address: `udp://127.0.0.1:${daemon.address().port}` };
+    const kask = store.spawn({ log: { syslog }, log_level: 'fatal', ...settings });
+    await kask.exited;
+    expect(kask.logs()).toMatchObject([
+      { level: 'FATAL', msg: 'start failed', reason: expect.stringContaining(reason) as string },
+    ]);
+    expect(String((await received)[0])).toContain(kask.stdout.trim());
+    daemon.close();
+  });
+
+  it.each([
+    ['the address of syslog is invalid', { log: { syslog: { address: 'nowhere' } } }, []],
+    ['the configuration file is missing', {}, ['--config', 'missing.yaml']],
+  ])('is in the JSON log if %s', async (_, settings, args) => {
+    const kask = store.spawn(settings, { args });
+    expect(await kask.exited).toBe(78);
+    expect(kask.logs()).toMatchObject([{ level: 'FATAL', msg: 'start failed', appname: 'kask' }]);
   });
 });
