@@ -2,7 +2,6 @@ import type { Client, Host } from 'cassandra-driver';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { listTables } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import {
   measureClockOffset,
   clockState,
@@ -27,7 +26,6 @@ import { sessionSchemas } from '../../modules/storage/cassandra/schema/session-s
 import { parseTable } from '../../modules/storage/cassandra/statements.js';
 import { withTimeout } from '../../modules/storage/storage-timeout.js';
 import { ignoredAddressWarning } from '../cassandra-error.js';
-import { connectionFix } from '../connection-fix.js';
 
 /** Time limit for connecting to the cluster and reading its whole state. */
 const READ_TIMEOUT_MS = 10_000;
@@ -85,15 +83,15 @@ async function readCommitLogSync(client: Client, host: Host): Promise<string | u
 }
 
 /**
- * Reports a cluster that cannot be read, a missing `cassandra.cluster_name`, contact points that are all in
- * one datacenter, and addresses that Kask ignores.
+ * Reports a missing `cassandra.cluster_name`, contact points that are all in one datacenter, and addresses
+ * that Kask ignores. `checkNodes` reports a cluster that cannot be read.
  */
 export async function checkCluster(
   { cassandra }: Settings,
   cluster: Promise<ClusterState>,
 ): Promise<CheckResult[]> {
   const { error, name = '', ignored = [] } = await cluster;
-  if (error !== undefined) return [fail('cluster', explain(error), connectionFix(error, cassandra))];
+  if (error !== undefined) return [];
   const what = 'cassandra.cluster_name';
   const fix = `set cluster_name: ${JSON.stringify(name)}`;
   const isSet = cassandra.cluster_name !== undefined;

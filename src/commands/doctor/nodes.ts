@@ -1,8 +1,14 @@
 import type { PeerCertificate } from 'node:tls';
+import { errors } from 'cassandra-driver';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import type { CassandraSettings } from '../../config/sections/cassandra-settings.js';
 import type { Settings } from '../../config/settings.js';
-import { messageOf, nodeErrors } from '../../modules/storage/cassandra/cassandra-errors.js';
+import {
+  explain,
+  innerErrors,
+  messageOf,
+  nodeErrors,
+} from '../../modules/storage/cassandra/cassandra-errors.js';
 import { connectionOptions } from '../../modules/storage/cassandra/connection/client-options.js';
 import {
   resolveAddresses,
@@ -41,7 +47,24 @@ export async function checkNodes(
     ...unresolved,
     ...logins.map((each) => checkLogin(each, cassandra, cluster)),
     ...logins.flatMap(checkCertificate),
+    ...checkClusterError(cluster, logins, cassandra),
   ];
+}
+
+/** Reports why the cluster cannot be read. Omits the nodes whose failed login has a result of its own. */
+function checkClusterError(
+  { error }: ClusterState,
+  logins: Login[],
+  cassandra: CassandraSettings,
+): CheckResult[] {
+  if (error === undefined) return [];
+  const failed = logins.filter((login) => login.error).map(({ address }) => address);
+  if (failed.length === logins.length)
+    return [warn('cluster', 'not checked: Kask cannot connect to any node')];
+  const byNode = error instanceof errors.NoHostAvailableError ? Object.entries(innerErrors(error)) : [];
+  const others = byNode.filter(([address]) => !failed.includes(parseIpAddress({ address })));
+  const unreported = others.length > 0 ? new errors.NoHostAvailableError(Object.fromEntries(others)) : error;
+  return [fail('cluster', explain(unreported), connectionFix(unreported, cassandra))];
 }
 
 /**

@@ -16,9 +16,12 @@ export async function checkVerification(
 ): Promise<CheckResult[]> {
   if (cassandra.tls?.enable_host_verification !== false) return [];
   const { addresses } = await findNodes(cassandra, await cluster);
-  const logins = await Promise.all(addresses.map((each) => logIn(each, cassandra, { mustVerify: true })));
+  const logInToAll = (mustVerify: boolean) =>
+    Promise.all(addresses.map((each) => logIn(each, cassandra, { mustVerify })));
+  const [logins, unverified] = await Promise.all([logInToAll(true), logInToAll(false)]);
+  // `checkNodes` reports the nodes that also fail without verification.
   const changes = logins
-    .filter((login) => login.error && !missingName(login))
+    .filter((login, i) => login.error && !unverified[i]?.error && !missingName(login))
     .map(({ address, error }) =>
       warn(`verification of ${address}`, messageOf(error), connectionFix(error, cassandra)),
     );
@@ -29,7 +32,7 @@ export async function checkVerification(
     changes.push(warn('cassandra.tls.server_names', found, `set server_names: ${names}`));
   }
   // Without the schema, the nodes that are not in `cassandra.hosts` are unknown.
-  const isReady = changes.length === 0 && (await cluster).schema !== undefined;
+  const isReady = logins.every(({ error }) => !error) && (await cluster).schema !== undefined;
   const [found, fix] = isReady
     ? [`false, but all nodes (${logins.length}) would pass verification`, 'remove this line']
     : ['false', 'keep this line for now: correct the other findings, and run kask doctor again'];

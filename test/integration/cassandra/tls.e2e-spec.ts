@@ -16,8 +16,8 @@ const NODE_NAME = 'sessionstore1001.eqiad.test';
 const PASSWORD = 'correct horse battery staple';
 const WRONG_PASSWORD = 'incorrect-donkey';
 const MAX_VALUE_BYTES = 100_000;
-const AS_BEFORE =
-  'to connect without verification, set enable_host_verification: false in cassandra.tls, the default of the Go service';
+const ADVICE =
+  'correct cassandra.tls or the certificate of the node; unlike in the Go service, enable_host_verification is true by default';
 const hasValueGuardrail = !CASSANDRA_VERSION.startsWith('4.');
 
 let cluster: CassandraCluster;
@@ -193,7 +193,7 @@ describe('a cluster with passwords, mutual TLS, and certificates that carry name
     const [address = ''] = cluster.contactPoints;
     expect(await refusal(service)).toBe(
       `not connected to Cassandra: ${address}:9042: the certificate of node ${address} is for DNS:${NODE_NAME}: ` +
-        `neither its address nor a name in cassandra.hosts or cassandra.tls.server_names (${AS_BEFORE})`,
+        `neither its address nor a name in cassandra.hosts or cassandra.tls.server_names (${ADVICE})`,
     );
   });
 
@@ -201,7 +201,7 @@ describe('a cluster with passwords, mutual TLS, and certificates that carry name
     const service = await startProcess({ ...tls({ ca: certificates.strangerCa }), ...login('kask') });
     const reason = await refusal(service);
     expect(reason).toBe(
-      `not connected to Cassandra: ${cluster.contactPoints[0]}:9042: self-signed certificate in certificate chain (${AS_BEFORE})`,
+      `not connected to Cassandra: ${cluster.contactPoints[0]}:9042: self-signed certificate in certificate chain (${ADVICE})`,
     );
     const line = await service.waitForLog((each) => each.reason === reason, 20_000);
     expect(line).toMatchObject({ level: 'ERROR', msg: 'storage does not serve' });

@@ -97,7 +97,6 @@ describe('kask doctor', () => {
       expect.stringMatching(
         /^node 127\.0\.0\.1: .*connect ECONNREFUSED 127\.0\.0\.1:1 -> check the address, the port/,
       ),
-      expect.stringMatching(/^cluster: .*ECONNREFUSED/),
     ]);
   });
 
@@ -108,10 +107,7 @@ describe('kask doctor', () => {
     );
     silent.close();
     expect(status).toBe(1);
-    expect(failures).toEqual([
-      expect.stringMatching(/^node 127\.0\.0\.1: no answer within 5 s -> /),
-      expect.stringMatching(/^cluster: no answer within 10 s/),
-    ]);
+    expect(failures).toEqual([expect.stringMatching(/^node 127\.0\.0\.1: no answer within 5 s -> /)]);
   });
 
   it('reports a missing table and an unknown local_dc', async () => {
@@ -247,10 +243,10 @@ describe('kask doctor and a cluster with passwords, TLS and guardrails', () => {
       [{}, { cert: stranger.certificate, key: stranger.key }],
       /alert .+ -> .*that the node accepts/,
     ],
-  ])('reports %s for the node and for the cluster', async (_name, given, line) => {
+  ])('reports %s once, for the node', async (_name, given, line) => {
     const { failures } = await doctor(settings(...given));
-    expect(failures).toEqual([expect.stringMatching(line), expect.stringMatching(line)]);
-    expect(failures.map((each) => each.split(/[ :]/, 1)[0])).toEqual(['node', 'cluster']);
+    expect(failures).toEqual([expect.stringMatching(line)]);
+    expect(failures.map((each) => each.split(/[ :]/, 1)[0])).toEqual(['node']);
   });
 
   it.each([

@@ -1,5 +1,7 @@
+import { readFileSync } from 'node:fs';
 import { OPCODE } from '../../harness/cassandra/frames.js';
 import { MisbehavingNode } from '../../harness/cassandra/misbehaving-node.js';
+import { createCertificates } from '../../harness/http/certificates.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 
 let node: MisbehavingNode;
@@ -80,9 +82,30 @@ describe.each([
 
 it.each([
   ['belong to another cluster', { cluster_name: 'other' }, /not "other" -> correct .*cluster_name/],
-  ['have no address', { hosts: ['nowhere.invalid'] }, /could be resolved -> correct .*DNS/],
+  ['have no address', { hosts: ['nowhere.invalid'] }, /host nowhere.invalid: .* -> correct .*DNS/],
 ])('doctor says what to correct if all hosts %s', async (_, settings, line) => {
   expect((await run('doctor', settings)).stdout).toMatch(line);
+});
+
+it.each([
+  ['of the only host', { hosts: ['127.0.0.5'] }],
+  ['beside a node of another cluster', { hosts: ['127.0.0.5', '127.0.0.2'], cluster_name: 'sessions' }],
+  ['without verification', { hosts: ['127.0.0.5'], tls: { ca: '/none', enable_host_verification: false } }],
+])('doctor prints a connection fault once: %s', async (_, settings) => {
+  const kask = await run('doctor', settings);
+  expect(kask.stdout.match(/ECONNREFUSED/g)).toHaveLength(1);
+  expect(await kask.exited).toBe(1);
+});
+
+it.each(['doctor', 'schema check'])('%s advises only to correct a wrong authority', async (command) => {
+  const { serverCertificate, serverKey, strangerCa } = createCertificates();
+  await node.stop();
+  node = await MisbehavingNode.start({
+    tls: { cert: readFileSync(serverCertificate), key: readFileSync(serverKey) },
+  });
+  const { stdout } = await run(command, { tls: { ca: strangerCa } });
+  expect(stdout.match(/-> add the authority of the nodes/g)).toHaveLength(1);
+  expect(stdout).not.toContain('enable_host_verification');
 });
 
 it('doctor recommends cluster_name', async () => {

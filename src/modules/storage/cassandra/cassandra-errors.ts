@@ -64,8 +64,9 @@ const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|ONE)\b/;
 /** Messages of OpenSSL for a certificate that does not pass verification. */
 const UNVERIFIED =
   /self-signed certificate|unable to (verify|get)|certificate (has expired|is not yet valid|purpose)|too weak/;
-const HOW_TO_CONNECT_UNVERIFIED =
-  'to connect without verification, set enable_host_verification: false in cassandra.tls, the default of the Go service';
+/** The advice for such a certificate. It names the Go service, which connects with the same settings. */
+const VERIFICATION_ADVICE =
+  'correct cassandra.tls or the certificate of the node; unlike in the Go service, enable_host_verification is true by default';
 
 /** Kask cannot connect to a node, or refuses it. Callers branch on the code; the message is for operators. */
 export class ConnectionError extends Error {
@@ -140,32 +141,28 @@ function unavailable(error: Error, reason: string | undefined, code?: StorageErr
  * has failed.
  */
 export function explain(error: unknown): string {
-  const reason = joinNodeMessages(error);
-  const isUnverified = nodeErrors(error).some((each) =>
-    each instanceof ConnectionError
-      ? each.code === 'wrong_certificate_name'
-      : UNVERIFIED.test(messageOf(each)),
-  );
-  return isUnverified ? `${reason} (${HOW_TO_CONNECT_UNVERIFIED})` : reason;
-}
-
-/**
- * Returns the text of `explain`, with advice if TLS may be missing: a node that requires TLS closes an
- * unencrypted connection without giving a reason.
- */
-export function explainConnectError(error: unknown, { tls }: CassandraSettings): string {
-  const reason = explain(error);
-  const isHungUp = !tls && /ECONNRESET|Socket was closed/.test(reason);
-  return isHungUp ? `${reason} (set cassandra.tls if the nodes require TLS)` : reason;
-}
-
-function joinNodeMessages(error: unknown): string {
   if (!(error instanceof errors.NoHostAvailableError)) return messageOf(error);
   const nodesByMessage = new Map<string, string[]>();
   for (const [node, each] of Object.entries(innerErrors(error)))
     nodesByMessage.set(messageOf(each), [...(nodesByMessage.get(messageOf(each)) ?? []), node]);
   const messages = [...nodesByMessage].map(([message, nodes]) => `${nodes.sort().join(', ')}: ${message}`);
   return messages.length > 0 ? messages.sort().join('; ') : error.message;
+}
+
+/**
+ * Returns the text of `explain`, with advice if a certificate is refused or TLS may be missing. A node that
+ * requires TLS closes an unencrypted connection without giving a reason.
+ */
+export function explainConnectError(error: unknown, { tls }: CassandraSettings): string {
+  const reason = explain(error);
+  const isUnverified = nodeErrors(error).some((each) =>
+    each instanceof ConnectionError
+      ? each.code === 'wrong_certificate_name'
+      : UNVERIFIED.test(messageOf(each)),
+  );
+  if (isUnverified) return `${reason} (${VERIFICATION_ADVICE})`;
+  const isHungUp = !tls && /ECONNRESET|Socket was closed/.test(reason);
+  return isHungUp ? `${reason} (set cassandra.tls if the nodes require TLS)` : reason;
 }
 
 /** Returns whether the role lacks a permission. This lasts until an operator grants it. */
