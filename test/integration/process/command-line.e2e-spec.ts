@@ -62,7 +62,8 @@ describe('the command line', () => {
     const cassandra = { hosts: [], port: 'abc', authentication: { password: 'MARKED' } };
     writeFileSync(file, JSON.stringify({ listen_port: 99999, default_ttl: -1, cassandra }));
     const { status, stdout, stderr } = kask('--config', file);
-    expect({ status, stdout }).toEqual({ status: 78, stdout: '' });
+    expect(status).toBe(78);
+    expect(JSON.parse(stdout)).toMatchObject({ level: 'FATAL', msg: 'start failed' });
     for (const fault of [
       'listen_port',
       'default_ttl',
@@ -73,7 +74,7 @@ describe('the command line', () => {
       'from 1 to 65535',
     ])
       expect(stderr).toContain(fault);
-    expect(stderr).not.toContain('MARKED');
+    expect(stdout + stderr).not.toContain('MARKED');
   });
 
   it('prints all settings with --check-config, without secrets', () => {
