@@ -3,7 +3,7 @@ import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Provider } from '@nestjs/common';
 import type { TestingModule } from '@nestjs/testing';
-import { register } from 'prom-client';
+import { type Gauge, register } from 'prom-client';
 import { CertificateAuthority, createCertificates } from '../../test/harness/http/certificates.js';
 import { KeyFileWriter } from '../../test/harness/storage/key-file-writer.js';
 import { storageTestingModule } from '../../test/harness/storage/storage-module.js';
@@ -39,11 +39,24 @@ async function refused(): Promise<string[]> {
   return text.match(/(?<=file=")\w+(?="} 1)/g) ?? [];
 }
 
-async function expectRefusalWhileEmpty(label: string): Promise<void> {
+/** Checks the gauge while the file is empty, and after an exception in its reload. */
+async function expectRefusals(label: string): Promise<void> {
   const content = readFileSync(file);
   expect(await refused()).toEqual([]);
   writeFileSync(file, '');
   expect(await refused()).toEqual([label]);
+  writeFileSync(file, content);
+  expect(await refused()).toEqual([]);
+  // Every successful reload resets the gauge, so this causes an exception in any of them.
+  const gauge = register.getSingleMetric('kask_reload_refused') as Gauge;
+  const set = gauge.set.bind(gauge);
+  const failing = jest.spyOn(gauge, 'set').mockImplementation((labels: unknown, value?: number) => {
+    if (!value) throw new TypeError('unexpected');
+    set(labels as { file: string }, value);
+  });
+  writeFileSync(file, `${String(content)}\n`);
+  expect(await refused()).toEqual([label]);
+  failing.mockRestore();
   writeFileSync(file, content);
   expect(await refused()).toEqual([]);
 }
@@ -52,7 +65,7 @@ describe('kask_reload_refused', () => {
   it('reports log_key_file', async () => {
     writeFileSync(file, 'x'.repeat(32));
     await start(SessionHashService, { log_key_file: file });
-    await expectRefusalWhileEmpty('log_key');
+    await expectRefusals('log_key');
   });
 
   it('reports a key file, also after another one was reloaded', async () => {
@@ -62,7 +75,7 @@ describe('kask_reload_refused', () => {
       writer.write(each, ['value a', 'row a']);
       keyFiles.open(each);
     }
-    await expectRefusalWhileEmpty('encryption');
+    await expectRefusals('encryption');
     writer.write(file, ['value a', 'row another']);
     writer.write(other, ['value b', 'value a', 'row a']);
     expect(await refused()).toEqual(['encryption']);
@@ -72,19 +85,35 @@ describe('kask_reload_refused', () => {
     writeFileSync(file, 'hunter2');
     process.env.KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE = file;
     await start(CredentialFilesService);
-    await expectRefusalWhileEmpty('cassandra');
+    await expectRefusals('cassandra');
   });
 
   it('reports cassandra.tls.ca, whose previous content stays in use', async () => {
     copyFileSync(certificates.ca, file);
     await start(CredentialFilesService, { cassandra });
-    await expectRefusalWhileEmpty('cassandra');
+    await expectRefusals('cassandra');
     const options = cassandraTlsOptions(cassandra)!;
     const { secureContext } = options;
     writeFileSync(file, 'half');
     expect(options.secureContext).toBe(secureContext);
   });
 });
+
+it.each(['ca', 'key'] as const)(
+  'keeps the previous cassandra.tls.%s if every handshake would fail',
+  (name) => {
+    const { ca, clientCertificate: cert, clientKey: key, directory } = createCertificates();
+    const tls = { ca, cert, key };
+    const options = cassandraTlsOptions({ ...cassandra, tls })!;
+    const { secureContext } = options;
+    const other = CertificateAuthority.create(directory, 'Root').issueAuthority('Other', {
+      keyType: 'ed25519',
+    });
+    const unusable = { ca: other.withTrust({ trust: 'clientAuth' }), key: other.issueClient('kask').key };
+    copyFileSync(unusable[name], tls[name]);
+    expect(options.secureContext).toBe(secureContext);
+  },
+);
 
 it('the metrics of expiry and lifetime follow the certificates for Cassandra', async () => {
   const authority = CertificateAuthority.create(certificates.directory, 'Cassandra');

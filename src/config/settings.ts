@@ -25,13 +25,17 @@ export class TlsSettings {
   @IsText({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
   key!: string;
 
-  /** Authorities that sign the certificates of clients, including their roots. */
+  /**
+   * Authorities that sign the certificates of clients. A root also trusts every authority below it. To trust
+   * only an intermediate authority, mark it with `openssl x509 -addtrust clientAuth`.
+   */
   @IsText({ expected: 'the path of a PEM file', refusesEmpty: true })
   client_ca?: string;
 
   /**
    * Certificate revocation lists, one for each authority in `tls.client_ca`, including intermediate ones.
-   * When a list has expired, Kask refuses all clients of its authority.
+   * When a list has expired, Kask refuses all clients of its authority. Requires the roots in
+   * `tls.client_ca`.
    */
   @IsText({ expected: 'the path of a PEM file', refusesEmpty: true })
   client_crl?: string;

@@ -60,7 +60,10 @@ export class SessionHashService implements OnApplicationShutdown {
     this.watch = new FileWatch([file]);
     const { keys: secret } = readLogSecret(file);
     this.key = secret && new LogKey(secret);
-    this.watch.follow(() => this.reload(file));
+    this.watch.follow(
+      () => this.reload(file),
+      (fault) => this.refuse([fault]),
+    );
   }
 
   /** The id of the secret; undefined without `log_key_file`. */
@@ -82,10 +85,14 @@ export class SessionHashService implements OnApplicationShutdown {
 
   private reload(file: string): void {
     const { keys: secret, faults } = readLogSecret(file);
-    this.isRefused.set({ file: 'log_key' }, secret ? 0 : 1);
-    if (!secret)
-      return this.logger.error({ msg: 'log key not reloaded: the previous one stays in use', faults });
+    if (!secret) return this.refuse(faults);
+    this.isRefused.set({ file: 'log_key' }, 0);
     this.key = new LogKey(secret);
     this.logger.info({ msg: 'log key reloaded', id: this.key.id });
+  }
+
+  private refuse(faults: string[]): void {
+    this.isRefused.set({ file: 'log_key' }, 1);
+    this.logger.error({ msg: 'log key not reloaded: the previous one stays in use', faults });
   }
 }

@@ -1,7 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import type { Settings } from '../../config/settings.js';
-import { parseCertificates, isBundle, type Validity, parseValidity } from '../../config/tls/tls-files.js';
+import {
+  certificateName,
+  parseCertificates,
+  isBundle,
+  type Validity,
+  parseValidity,
+} from '../../config/tls/certificates.js';
 import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
 
 const DAY_MS = 86_400_000;
@@ -48,6 +54,6 @@ function checkFile(setting: string, file: string | undefined): CheckResult[] {
   const certificates = file ? parseCertificates(readFileSync(file, 'utf8')) : [];
   if (isBundle(certificates)) return [ok(setting, `${certificates.length} authorities`)];
   return certificates.map((each) =>
-    checkExpiry(setting, each.subjectAltName ?? each.subject.replaceAll('\n', ', '), parseValidity(each)),
+    checkExpiry(setting, each.subjectAltName ?? certificateName(each), parseValidity(each)),
   );
 }

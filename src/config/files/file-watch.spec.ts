@@ -14,7 +14,10 @@ describe('FileWatch', () => {
     const watch = new FileWatch([at('cert'), at('key')]);
     writeFileSync(at('key'), 'second');
     const contents: string[] = [];
-    watch.follow(() => contents.push(readFileSync(at('cert'), 'utf8') + readFileSync(at('key'), 'utf8')));
+    watch.follow(
+      () => contents.push(readFileSync(at('cert'), 'utf8') + readFileSync(at('key'), 'utf8')),
+      jest.fn(),
+    );
     noticeChangedFiles();
     // Kubernetes replaces a link.
     writeFileSync(at('elsewhere'), 'third');
@@ -32,7 +35,7 @@ describe('FileWatch', () => {
     const { ctimeMs } = statSync(at('secret'));
     while (statSync(at('secret')).ctimeMs === ctimeMs) chmodSync(at('secret'), 0o600);
     const onChange = jest.fn();
-    watch.follow(onChange);
+    watch.follow(onChange, jest.fn());
     noticeChangedFiles();
     watch.close();
     expect(onChange).toHaveBeenCalledTimes(1);

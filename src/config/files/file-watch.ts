@@ -1,4 +1,5 @@
 import { statSync } from 'node:fs';
+import { errorCode } from './files.js';
 
 /**
  * How often the files are polled. Unlike inotify, polling notices when Kubernetes replaces a symbolic link.
@@ -22,8 +23,11 @@ export class FileWatch {
   /**
    * Starts polling, and calls `onChange` after each change. The call waits until the files have been stable
    * for a second, because related files, such as a certificate and its key, are replaced one after the other.
+   *
+   * @param onFailure is called if `onChange` throws, which would otherwise end the process. The fault omits
+   * the message of the exception, which may quote a secret from the file.
    */
-  follow(onChange: () => void): void {
+  follow(onChange: () => void, onFailure: (fault: string) => void): void {
     if (this.files.length === 0) return;
     let previous = this.reported;
     this.timer = setInterval(() => {
@@ -32,7 +36,11 @@ export class FileWatch {
       previous = current;
       if (!isStable || current === this.reported) return;
       this.reported = current;
-      onChange();
+      try {
+        onChange();
+      } catch (error) {
+        onFailure(`the reload failed with ${(error as Error).name} (${errorCode(error)})`);
+      }
     }, INTERVAL_MS).unref();
   }
 

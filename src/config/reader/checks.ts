@@ -14,8 +14,6 @@ const WORLD_READABLE = 0o004;
 
 const OPEN_TO_ALL =
   'authentication: none: every client that reaches the service, directly or through a proxy, can read, replace and delete every session (docs/run/security.md)';
-const NO_IDENTITY =
-  'authentication: required, but no client can identify itself, because tls.client_auth is none and the service does not listen on loopback or a Unix socket: every request will be refused with 401';
 
 /**
  * Checks the rules that involve several settings or files. A setting that is invalid on its own is undefined
@@ -70,21 +68,31 @@ function checkTimeouts(settings: Settings, report: ValidationReport): void {
 }
 
 function checkAccess(settings: Settings, report: ValidationReport): void {
-  const { authorization, listen_socket, listen_address, tls } = settings;
-  const clientAuth = tls?.client_auth ?? 'none';
+  const { authorization, listen_socket, tls } = settings;
   // Kask identifies TLS handshakes by the address of the client, which a Unix socket does not have.
   if (listen_socket && tls) report.fault('listen_socket', 'is set together with tls', 'only one of them');
   if (!isAuthenticationRequired(settings)) {
     if (authorization?.clients)
       report.fault('authentication', 'is none', 'required, because authorization.clients is set');
-    if (clientAuth !== 'required') report.warnings.push(OPEN_TO_ALL);
+    if (tls?.client_auth !== 'required') report.warnings.push(OPEN_TO_ALL);
     return;
   }
   if (!authorization?.clients)
     report.warn('authorization.clients', 'has no client: every request for a session will be refused');
   checkClientNames(Object.keys(authorization?.clients ?? {}), report);
-  const isLocal = isLoopback(listen_address) || isEveryAddress(listen_address);
-  if (!listen_socket && !isLocal && clientAuth === 'none') report.warnings.push(NO_IDENTITY);
+  const reason = whyNoIdentity(settings);
+  if (reason)
+    report.warnings.push(
+      `authentication: required, but no client can identify itself, because ${reason}: every request will be refused with 401`,
+    );
+}
+
+/** With `tls`, only a certificate identifies a client. Without it, only a proxy on this machine does. */
+function whyNoIdentity({ tls, listen_socket, listen_address }: Settings): string | undefined {
+  if (tls)
+    return (tls.client_auth ?? 'none') === 'none' ? 'tls is set and tls.client_auth is none' : undefined;
+  if (listen_socket || isLoopback(listen_address) || isEveryAddress(listen_address)) return undefined;
+  return 'tls.client_auth is none and the service does not listen on loopback or a Unix socket';
 }
 
 /**

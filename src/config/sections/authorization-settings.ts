@@ -31,7 +31,11 @@ export class AuthorizationSettings {
   })
   clients?: Record<string, ClientSettings>;
 
-  /** Proxies whose `x-forwarded-client-cert` is trusted, besides those on loopback and on a Unix socket. */
+  /**
+   * Proxies whose `x-forwarded-client-cert` is trusted, by the name in their client certificate. With `tls`,
+   * Kask trusts no other proxy, not even on loopback. Without `tls`, it trusts every connection from loopback
+   * or a Unix socket instead.
+   */
   @IsTextList({ expected: 'a list of DNS names and URIs', accepts: isIdentity })
   proxies?: string[];
 }

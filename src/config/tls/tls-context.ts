@@ -2,6 +2,7 @@ import { constants } from 'node:crypto';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { errorCode } from '../files/files.js';
 import type { TlsSettings } from '../settings.js';
+import { currentClientAuthorities } from './authorities.js';
 
 /** Contents of the files in the `tls` section, in PEM. */
 export interface TlsFiles {
@@ -45,7 +46,7 @@ export function serverContextOptions(files: TlsFiles, { min_version }: TlsSettin
   return {
     cert,
     key,
-    ca: clientCa,
+    ca: clientCa && currentClientAuthorities(clientCa),
     crl: clientCrl && revocationListBlocks(clientCrl),
     minVersion: min_version === '1.3' ? 'TLSv1.3' : 'TLSv1.2',
     ciphers: CIPHERS,

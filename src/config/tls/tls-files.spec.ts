@@ -38,6 +38,7 @@ beforeAll(() => {
   );
   writeFileSync(file('broken.crt'), readFileSync(file('one.crt'), 'utf8').replace(/\n.{20}/, '\nAAAA'));
   writeFileSync(file('empty.crt'), '');
+  writeFileSync(file('bundle.crt'), readFileSync(file('one.crt'), 'utf8').repeat(13));
   makeList('one', one);
   makeList('two', two);
   // Times from 2050 on are written in another form (RFC 5280 section 4.1.2.5).
@@ -66,7 +67,8 @@ function load(yaml: string, env: NodeJS.ProcessEnv = {}): { faults: string[]; wa
   }
 }
 
-const identity = (cert: string, key: string) => load(`tls: {cert: DIR/${cert}, key: DIR/${key}}`);
+const identity = (cert: string, key: string) =>
+  load(`tls: {cert: DIR/${cert}, key: DIR/${key}, client_ca: DIR/bundle.crt, client_auth: required}`);
 const nodes = (settings: string) => load(`cassandra: {tls: {${settings}}}`);
 const clients = (settings: string) => load(`tls: {cert: DIR/one.crt, key: DIR/one.key, ${settings}}`);
 const VALID = { faults: [], warnings: [] };
@@ -156,7 +158,7 @@ describe('client certificates', () => {
     CA,
     'client_ca: DIR/one.crt, client_auth: Optional',
     `${CA}, client_crl: DIR/both.crl, min_version: 1.3`,
-    'client_auth: none, min_version: "1.2"',
+    `${CA}, min_version: "1.2"`,
     'client_ca: DIR/one.crt, client_auth: required, client_crl: DIR/late.crl',
     'client_ca: DIR/two.crt, client_auth: required, client_crl: DIR/long.crl',
   ])('are configured by %s', (settings) => expect(clients(settings)).toMatchObject(VALID));
@@ -178,14 +180,22 @@ describe('client certificates', () => {
     expect(clients(settings).faults).toEqual([expect.stringMatching(fault)]);
   });
 
+  const NO_IDENTITY = /^authentication: required, but no client can identify itself, because tls is set /;
+
   it.each([
-    ['client_ca: DIR/one.crt', /^tls\.client_ca identifies no client, because tls\.client_auth is none$/],
+    ['', [NO_IDENTITY]],
+    ['client_auth: none', [NO_IDENTITY]],
+    [
+      'client_ca: DIR/one.crt',
+      [NO_IDENTITY, /^tls\.client_ca identifies no client, because tls\.client_auth is none$/],
+    ],
     [
       'client_ca: DIR/one.crt, client_auth: required, client_crl: DIR/past.crl',
-      /^tls\.client_crl has an expired list of CN=one\.example\.org: its clients are refused$/,
+      [/^tls\.client_crl has an expired list of CN=one\.example\.org: its clients are refused$/],
     ],
-  ])('have a warning with %s', (settings, warning) => {
-    expect(clients(settings)).toMatchObject({ faults: [], warnings: [expect.stringMatching(warning)] });
+  ])('have warnings with "%s"', (settings, patterns) => {
+    const warnings = patterns.map((pattern) => expect.stringMatching(pattern) as string);
+    expect(clients(settings)).toMatchObject({ faults: [], warnings });
   });
 });
 
@@ -194,6 +204,14 @@ describe('TLS to Cassandra', () => {
     'is configured by %s',
     (settings) => expect(nodes(settings)).toMatchObject(VALID),
   );
+
+  it('needs an authority that may sign for servers', () => {
+    const authority = makeIdentity('purposes');
+    expect(nodes(`ca: ${authority.withTrust({ trust: 'serverAuth' })}`)).toMatchObject(VALID);
+    expect(nodes(`ca: ${authority.withTrust({ trust: 'clientAuth' })}`).faults).toEqual([
+      expect.stringMatching(/^cassandra\.tls\.ca trusts no authority for servers/),
+    ]);
+  });
 
   it('needs the key of its certificate', () => {
     expect(nodes('ca: DIR/rsa.crt, cert: DIR/one.crt, key: DIR/two.key').faults).toEqual([
@@ -236,8 +254,17 @@ it.each([
   expect(nodes('ca: DIR/both.crt').warnings).toHaveLength(2);
 });
 
+it.each([
+  [['kask.example'], 'DNS:kask.example'],
+  [[], 'serial number 01'],
+])('names an expired certificate without a subject and with the names %j', (names, name) => {
+  const { certificate, key } = makeIdentity('issuer').issueClient('nameless', '', { names, days: -1 });
+  expect(nodes(`ca: DIR/one.crt, cert: ${certificate}, key: ${key}`).warnings).toEqual([
+    expect.stringContaining(`cassandra.tls.cert has a certificate of ${name}`),
+  ]);
+});
+
 it('does not warn about expired authorities in the bundle of a distribution', () => {
-  writeFileSync(file('bundle.crt'), readFileSync(file('one.crt'), 'utf8').repeat(13));
   jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 60 * 86_400_000);
   expect(nodes('ca: DIR/bundle.crt')).toMatchObject(VALID);
 });

@@ -3,7 +3,21 @@ import { createSecureContext } from 'node:tls';
 import type { CassandraTlsSettings } from '../sections/cassandra-settings.js';
 import { readText, FileReadFailure } from '../files/files.js';
 import { type ValidationReport, quote } from '../reader/validation-report.js';
-import { encodedSubject, parseRevocationList, type RevocationList } from './revocation-list.js';
+import { encodedSubject, parseRevocationList, type RevocationList } from './asn1.js';
+import {
+  type Authority,
+  checkClientAuthorities,
+  isRoot,
+  parseAuthorities,
+  trustsServers,
+} from './authorities.js';
+import {
+  certificateName,
+  isBundle,
+  parseCertificates,
+  parseValidity,
+  type Validity,
+} from './certificates.js';
 import type { Settings, TlsSettings } from '../settings.js';
 import {
   secureContextError,
@@ -20,7 +34,7 @@ const NODE_AUTHORITIES =
 
 /** A parser for each kind of PEM file, which throws for any other content. The keys appear in messages. */
 const PARSERS = {
-  certificates: parseCertificates,
+  certificates: parseAuthorities,
   'an unencrypted private key': createPrivateKey,
   'revocation lists': parseRevocationLists,
 };
@@ -51,7 +65,14 @@ function checkNodeAuthorities(
   if (!ca) return;
   const pem = parsePem(ca, 'certificates');
   if (typeof pem === 'string') {
-    if (isVerified) warnAboutDates('cassandra.tls.ca', pem, report);
+    if (!isVerified) return;
+    warnAboutDates('cassandra.tls.ca', pem, report);
+    if (!trustsServers(pem))
+      report.fault(
+        'cassandra.tls.ca',
+        'trusts no authority for servers',
+        'a certificate without trust settings',
+      );
     return;
   }
   const found = `is ${quote(ca)}, which ${pem.reason}`;
@@ -73,7 +94,9 @@ export function readTlsFiles(tls: TlsSettings, report: ValidationReport): TlsFil
     report.fault('tls.client_ca', 'is missing', 'a PEM file for tls.client_auth and tls.client_crl');
   const clientCa = readCertificates('tls.client_ca', client_ca, report);
   const clientCrl = readPem('tls.client_crl', client_crl, { content: 'revocation lists', report });
-  if (clientCa && clientCrl) checkRevocationLists(clientCa, clientCrl, report);
+  const authorities = clientCa && parseAuthorities(clientCa);
+  if (authorities) checkClientAuthorities(authorities, report);
+  if (authorities && clientCrl) checkRevocationLists(authorities, clientCrl, report);
   if (!identity || report.faults.length > faultsBefore) return undefined;
   const files = { ...identity, clientCa, clientCrl };
   const refusal = secureContextError(serverContextOptions(files, tls));
@@ -82,18 +105,8 @@ export function readTlsFiles(tls: TlsSettings, report: ValidationReport): TlsFil
   return undefined;
 }
 
-/** The period in which a certificate or revocation list is valid, as Unix times in milliseconds. */
-export interface Validity {
-  from: number;
-  to: number;
-}
-
 /** For each file, the validity of the certificate or revocation list that expires first. */
 export type FileValidities = [file: string, validity: Validity][];
-
-export function parseValidity({ validFrom, validTo }: X509Certificate): Validity {
-  return { from: Date.parse(validFrom), to: Date.parse(validTo) };
-}
 
 /** Returns the validities of `cert`, and of `client_ca` and `client_crl` if they are set. */
 export function serverValidities({ cert, clientCa, clientCrl }: TlsFiles): FileValidities {
@@ -127,20 +140,6 @@ function firstToExpire(validities: readonly Validity[]): Validity {
   return validities.reduce((first, each) => (each.to < first.to ? each : first));
 }
 
-/** Returns the certificates of a PEM text in their order. Throws if the text has none, or an invalid one. */
-export function parseCertificates(pem: string): X509Certificate[] {
-  const blocks = pem.match(/-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----/gs) ?? [''];
-  return blocks.map((block) => new X509Certificate(block));
-}
-
-/**
- * Whether a file seems to be the bundle of authorities of an operating system, judged by the number of
- * certificates. Such a bundle always contains some expired certificates, which do no harm.
- */
-export function isBundle(certificates: readonly X509Certificate[]): boolean {
-  return certificates.length > 12;
-}
-
 /** Reads a certificate and its private key. Returns undefined unless both are set and usable together. */
 function readIdentity(
   section: string,
@@ -157,9 +156,13 @@ function readIdentity(
   return undefined;
 }
 
+/** Needed because createSecureContext accepts an RSA key with an EC certificate, and handshakes then fail. */
+export function isKeyOfCertificate(key: string, cert: string): boolean {
+  return new X509Certificate(cert).checkPrivateKey(createPrivateKey(key));
+}
+
 function whyUnusable(cert: string, key: string): string | undefined {
-  // createSecureContext accepts an RSA key with an EC certificate, and handshakes then fail.
-  if (!parseCertificates(cert)[0]?.checkPrivateKey(createPrivateKey(key))) return 'do not belong together';
+  if (!isKeyOfCertificate(key, cert)) return 'do not belong together';
   const refusal = secureContextError({ cert, key });
   return refusal && `are refused by OpenSSL (${refusal})`;
 }
@@ -168,11 +171,19 @@ function whyUnusable(cert: string, key: string): string | undefined {
  * Checks that each authority has a current revocation list. Once OpenSSL has a list of any authority, it
  * refuses every client whose authority has none.
  */
-function checkRevocationLists(authorities: string, pem: string, report: ValidationReport): void {
+function checkRevocationLists(authorities: Authority[], pem: string, report: ValidationReport): void {
+  // Node.js makes OpenSSL check the anchor for revocation too, which always fails unless the anchor is a
+  // root.
+  if (authorities.some((each) => each.mark === 'trusted' && !isRoot(each)))
+    return report.fault(
+      'tls.client_crl',
+      'cannot be used with an intermediate authority that is marked as trusted',
+      'the unmarked authority and its root in tls.client_ca, and a list of each: authorities without a list are refused',
+    );
   const lists = parseRevocationLists(pem);
-  for (const { raw, subject } of parseCertificates(authorities)) {
-    const list = lists.find(({ issuer }) => issuer.equals(encodedSubject(raw)));
-    const found = `list of ${subject.replaceAll('\n', ', ')}`;
+  for (const { certificate } of authorities.filter(({ mark }) => mark !== 'rejected')) {
+    const list = lists.find(({ issuer }) => issuer.equals(encodedSubject(certificate.raw)));
+    const found = `list of ${certificateName(certificate)}`;
     if (!list) report.fault('tls.client_crl', `has no ${found}`, 'a list of each authority in tls.client_ca');
     else if (list.nextUpdate < Date.now())
       report.warn('tls.client_crl', `has an expired ${found}: its clients are refused`);
@@ -210,8 +221,9 @@ function readCertificates(
 function warnAboutDates(path: string, pem: string, report: ValidationReport): void {
   const certificates = parseCertificates(pem);
   if (isBundle(certificates)) return;
-  for (const { subject, validFrom, validTo } of certificates) {
-    const certificate = `has a certificate of ${subject.replaceAll('\n', ', ')}`;
+  for (const each of certificates) {
+    const { validFrom, validTo } = each;
+    const certificate = `has a certificate of ${certificateName(each)}`;
     if (Date.parse(validTo) < Date.now()) report.warn(path, `${certificate} that expired on ${validTo}`);
     if (Date.parse(validFrom) > Date.now())
       report.warn(path, `${certificate} that is not valid before ${validFrom}`);

@@ -7,10 +7,17 @@ import type { Counter, Gauge } from 'prom-client';
 import { FileWatch } from '../../config/files/file-watch.js';
 import { Settings, type TlsSettings } from '../../config/settings.js';
 import { ValidationReport } from '../../config/reader/validation-report.js';
+import { nextTrustChange } from '../../config/tls/authorities.js';
 import { serverContextOptions, type TlsFiles } from '../../config/tls/tls-context.js';
 import { serverValidities, readTlsFiles } from '../../config/tls/tls-files.js';
 import { StartError } from '../../config/start-error.js';
 import { ConnectionsService } from '../connections/connections.service.js';
+
+/**
+ * How often the clock is compared with the dates of the trusted authorities. A single timeout would miss a
+ * step of the clock, and cannot be longer than 25 days.
+ */
+const DATE_CHECK_MS = 1_000;
 
 /** The options of the server that never change. ServerTlsService adds the others. */
 export function serverTlsOptions({ client_auth = 'none' }: TlsSettings): TlsOptions {
@@ -29,6 +36,9 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   private readonly settings: TlsSettings;
   private readonly watch: FileWatch;
   private files: TlsFiles;
+  /** When a trusted authority expires or becomes valid next, as Unix time in milliseconds. */
+  private trustChangesAt = Infinity;
+  private dateCheck: NodeJS.Timeout | undefined;
 
   constructor(
     { tls }: Settings,
@@ -52,29 +62,26 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   }
 
   onModuleInit(): void {
-    this.apply();
-    this.watch.follow(() => this.reload());
+    this.apply(this.files);
+    this.watch.follow(
+      () => this.reload(),
+      (fault) => this.refuse([fault]),
+    );
+    this.dateCheck = setInterval(() => this.checkDates(), DATE_CHECK_MS).unref();
   }
 
   onApplicationShutdown(): void {
     this.watch.close();
+    clearInterval(this.dateCheck);
   }
 
   private reload(): void {
     const { files, faults, warnings } = this.read();
-    this.isRefused.set({ file: 'tls' }, files ? 0 : 1);
-    if (!files) {
-      this.reloads.inc({ result: 'failed' });
-      this.logger.error(
-        { reasons: faults },
-        'changed TLS files are invalid, and the previous ones stay in use',
-      );
-      return;
-    }
+    if (!files) return this.refuse(faults);
+    this.isRefused.set({ file: 'tls' }, 0);
     const previous = this.files;
     if (Object.entries(previous).every(([name, pem]) => files[name as keyof TlsFiles] === pem)) return;
-    this.files = files;
-    this.apply();
+    this.apply(files);
     this.reloads.inc({ result: 'ok' });
     for (const warning of warnings) this.logger.warn(warning);
     this.logger.info('TLS files reloaded');
@@ -82,14 +89,33 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     if (isTrustChanged) this.connections.closeAuthenticated();
   }
 
+  private refuse(reasons: string[]): void {
+    this.isRefused.set({ file: 'tls' }, 1);
+    this.reloads.inc({ result: 'failed' });
+    this.logger.error({ reasons }, 'changed TLS files are invalid, and the previous ones stay in use');
+  }
+
+  /** Enforces the dates of trusted intermediate authorities, which OpenSSL ignores. */
+  private checkDates(): void {
+    if (Date.now() < this.trustChangesAt) return;
+    this.apply(this.files);
+    this.logger.warn('an authority in tls.client_ca has expired or become valid');
+    this.connections.closeAuthenticated();
+  }
+
   /**
    * Gives the server a new secure context, and updates the expiry metrics. Each context has its own keys for
    * session tickets, so no client can resume a TLS session that was verified with the previous files.
    */
-  private apply(): void {
+  private apply(files: TlsFiles): void {
+    // All parsing comes first, so that an exception leaves the previous files in use.
+    const validities = serverValidities(files);
+    const trustChangesAt = files.clientCa ? nextTrustChange(files.clientCa) : Infinity;
     const server = this.adapterHost.httpAdapter.getHttpServer() as TlsServer;
-    server.setSecureContext(serverContextOptions(this.files, this.settings));
-    for (const [file, { from, to }] of serverValidities(this.files)) {
+    server.setSecureContext(serverContextOptions(files, this.settings));
+    this.files = files;
+    this.trustChangesAt = trustChangesAt;
+    for (const [file, { from, to }] of validities) {
       this.expiries.set({ file }, to / 1_000);
       this.lifetimes.set({ file }, (to - from) / 1_000);
     }

@@ -41,7 +41,10 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
   onApplicationBootstrap(): void {
     // The file is watched even without authentication: an operator who adds clients has to learn that the
     // service is still open.
-    this.source.watch.follow(() => this.reload());
+    this.source.watch.follow(
+      () => this.reload(),
+      (fault) => this.refuse(fault),
+    );
   }
 
   onApplicationShutdown(): void {
@@ -54,14 +57,18 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
     try {
       this.apply(this.source.load());
       this.loggedReason = undefined;
+      this.isRefused.set({ file: 'settings' }, 0);
     } catch (error) {
-      const reason = error instanceof Error ? error.message : typeof error;
-      if (reason !== this.loggedReason)
-        this.logger.error({ reason }, 'invalid settings: authorization is unchanged');
-      this.loggedReason = reason;
-      this.retry = setTimeout(() => this.reload(), RETRY_MS).unref();
+      this.refuse(error instanceof Error ? error.message : typeof error);
     }
-    this.isRefused.set({ file: 'settings' }, this.loggedReason === undefined ? 0 : 1);
+  }
+
+  private refuse(reason: string): void {
+    if (reason !== this.loggedReason)
+      this.logger.error({ reason }, 'invalid settings: authorization is unchanged');
+    this.loggedReason = reason;
+    this.retry = setTimeout(() => this.reload(), RETRY_MS).unref();
+    this.isRefused.set({ file: 'settings' }, 1);
   }
 
   private apply({ settings, warnings }: ReturnType<SettingsSource['load']>): void {
@@ -69,10 +76,10 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
     const isRequired = isAuthenticationRequired(settings);
     if (isRequired !== isAuthenticationRequired(previous))
       throw new Error(isRequired ? NEEDS_RESTART : WOULD_OPEN);
-    this.settings = settings;
     // The guard reloads even if `authorization` is unchanged, because the namespaces that it names may have
     // other keys now.
     this.guard.reload(settings);
+    this.settings = settings;
     if (isDeepStrictEqual(settings.authorization, previous.authorization)) return;
     this.connections.closeAuthenticated();
     for (const warning of warnings) this.logger.warn(warning);

@@ -6,7 +6,7 @@ import {
   sign,
   X509Certificate,
 } from 'node:crypto';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { AsnParser, AsnSerializer, OctetString } from '@peculiar/asn1-schema';
 import * as x509 from '@peculiar/asn1-x509';
@@ -18,11 +18,18 @@ export interface KeyPair {
   key: string;
 }
 
-/** Subject alternative names of a server. */
+/** The names of a server. */
 export interface ServerIdentity {
   names?: string[];
   addresses?: string[];
+  /** Defaults to the first name or address. An empty text gives an empty subject. */
+  commonName?: string;
 }
+
+export type KeyType = 'ec' | 'rsa' | 'ed25519';
+
+/** The purposes of `openssl x509 -addtrust` and `-addreject`. */
+export type Trust = Partial<Record<'trust' | 'reject', keyof typeof PURPOSES>>;
 
 /** Options of a client certificate. */
 export interface ClientIdentity {
@@ -67,11 +74,17 @@ interface Content {
 const DAYS = 2;
 const DAY_MS = 86_400_000;
 const COMMON_NAME = '2.5.4.3';
-const ECDSA_WITH_SHA256 = new x509.AlgorithmIdentifier({ algorithm: '1.2.840.10045.4.3.2' });
-const RSA_WITH_SHA256 = new x509.AlgorithmIdentifier({
-  algorithm: '1.2.840.113549.1.1.11',
-  parameters: null,
-});
+/** The signature algorithm for each type of key. ECDSA and RSA use SHA-256. */
+const ALGORITHMS = {
+  ec: { algorithm: '1.2.840.10045.4.3.2' },
+  rsa: { algorithm: '1.2.840.113549.1.1.11', parameters: null },
+  ed25519: { algorithm: '1.3.101.112' },
+};
+const PURPOSES = {
+  clientAuth: x509.id_kp_clientAuth,
+  serverAuth: x509.id_kp_serverAuth,
+  anyExtendedKeyUsage: x509.anyExtendedKeyUsage,
+};
 
 /** Writes certificates to a new temporary directory. */
 export function createCertificates(server: ServerIdentity = {}): Certificates {
@@ -95,7 +108,7 @@ export function createCertificates(server: ServerIdentity = {}): Certificates {
   };
 }
 
-/** Issues certificates and revocation lists (RFC 5280) with P-256 keys. Needs no openssl. */
+/** Issues certificates and revocation lists (RFC 5280) with P-256 keys by default. Needs no openssl. */
 export class CertificateAuthority {
   readonly certificate: string;
   private readonly revoked: x509.RevokedCertificate[] = [];
@@ -104,6 +117,7 @@ export class CertificateAuthority {
     private readonly directory: string,
     private readonly name: x509.Name,
     private readonly key: KeyObject,
+    private readonly issuedKeyType: KeyType = 'ec',
   ) {
     this.certificate = path.join(directory, 'ca.pem');
   }
@@ -112,7 +126,7 @@ export class CertificateAuthority {
   static create(directory: string, commonName: string, rsaBits?: number): CertificateAuthority {
     mkdirSync(directory, { recursive: true });
     const { publicKey, privateKey } =
-      rsaBits === undefined ? generateEcKeys() : generateKeyPairSync('rsa', { modulusLength: rsaBits });
+      rsaBits === undefined ? generateKeys('ec') : generateKeyPairSync('rsa', { modulusLength: rsaBits });
     const authority = new CertificateAuthority(directory, nameOf(commonName), privateKey);
     const extensions = [extension(x509.id_ce_basicConstraints, new x509.BasicConstraints({ cA: true }))];
     authority.write(authority.certificate, { commonName, publicKey, extensions, days: DAYS });
@@ -120,12 +134,40 @@ export class CertificateAuthority {
     return authority;
   }
 
-  issueServer(file: string, { names = [], addresses = [] }: ServerIdentity): KeyPair {
+  /** Creates an intermediate authority. `keyType` applies to its own key and to the keys that it issues. */
+  issueAuthority(
+    commonName: string,
+    { days = DAYS, keyType = 'ec' }: { days?: number; keyType?: KeyType } = {},
+  ): CertificateAuthority {
+    const { publicKey, privateKey } = generateKeys(keyType);
+    const directory = mkdtempSync(path.join(this.directory, 'intermediate-'));
+    const authority = new CertificateAuthority(directory, nameOf(commonName), privateKey, keyType);
+    const extensions = [extension(x509.id_ce_basicConstraints, new x509.BasicConstraints({ cA: true }))];
+    this.write(authority.certificate, { commonName, publicKey, extensions, days });
+    return authority;
+  }
+
+  /** Writes the authority as a `TRUSTED CERTIFICATE`, as `openssl x509 -trustout` does. Returns the path. */
+  withTrust({ trust, reject }: Trust): string {
+    const list = (tag: number, purpose?: keyof typeof PURPOSES): number[] => {
+      if (!purpose) return [];
+      const sequence = AsnSerializer.serialize(new x509.ExtendedKeyUsage([PURPOSES[purpose]]));
+      return [tag, ...new Uint8Array(sequence).subarray(1)];
+    };
+    // OpenSSL's X509_CERT_AUX: a SEQUENCE (0x30) with the trusted purposes, and the rejected ones in [0].
+    const lists = [...list(0x30, trust), ...list(0xa0, reject)];
+    const { raw } = new X509Certificate(readFileSync(this.certificate));
+    const file = path.join(this.directory, `trust-${trust}-reject-${reject}.pem`);
+    writePem(file, 'TRUSTED CERTIFICATE', Uint8Array.from([...raw, 0x30, lists.length, ...lists]).buffer);
+    return file;
+  }
+
+  issueServer(file: string, identity: ServerIdentity): KeyPair {
+    const { names = [], addresses = [], commonName = names[0] ?? addresses[0] ?? 'server' } = identity;
     const subjects = [
       ...names.map((dNSName) => ({ dNSName })),
       ...addresses.map((iPAddress) => ({ iPAddress })),
     ];
-    const commonName = names[0] ?? addresses[0] ?? 'server';
     return this.issue(file, { commonName, subjects, usage: 'serverAuth' });
   }
 
@@ -156,11 +198,11 @@ export class CertificateAuthority {
     const signature = this.sign(tbsCertList);
     const list = new x509.CertificateList({ tbsCertList, signatureAlgorithm: this.algorithm, signature });
     const at = path.join(this.directory, `${file}.crl`);
-    writePem(at, 'X509 CRL', list);
+    writePem(at, 'X509 CRL', AsnSerializer.serialize(list));
     return at;
   }
 
-  revoke({ certificate }: KeyPair, entries = 1): void {
+  revoke({ certificate }: KeyPair | CertificateAuthority, entries = 1): void {
     const { raw } = new X509Certificate(readFileSync(certificate));
     const { tbsCertificate } = AsnParser.parse(raw, x509.Certificate);
     const userCertificate = tbsCertificate.serialNumber;
@@ -171,12 +213,12 @@ export class CertificateAuthority {
 
   private issue(file: string, { commonName, subjects, usage, days = DAYS }: Request): KeyPair {
     const at = (extension: string) => path.join(this.directory, `${file}.${extension}`);
-    const { publicKey, privateKey } = generateEcKeys();
-    const purpose = usage === 'clientAuth' ? x509.id_kp_clientAuth : x509.id_kp_serverAuth;
-    const extensions = [extension(x509.id_ce_extKeyUsage, new x509.ExtendedKeyUsage([purpose]))];
+    const { publicKey, privateKey } = generateKeys(this.issuedKeyType);
+    const extensions = [extension(x509.id_ce_extKeyUsage, new x509.ExtendedKeyUsage([PURPOSES[usage]]))];
     if (subjects.length > 0) {
       const names = new x509.SubjectAlternativeName(subjects.map((name) => new x509.GeneralName(name)));
-      extensions.push(extension(x509.id_ce_subjectAltName, names));
+      // Without a subject, the names are critical (RFC 5280 section 4.2.1.6).
+      extensions.push(extension(x509.id_ce_subjectAltName, names, commonName === ''));
     }
     this.write(at('pem'), { commonName, publicKey, extensions, days });
     writeKey(at('key'), privateKey);
@@ -201,35 +243,38 @@ export class CertificateAuthority {
     writePem(
       file,
       'CERTIFICATE',
-      new x509.Certificate({ tbsCertificate, signatureAlgorithm, signatureValue }),
+      AsnSerializer.serialize(new x509.Certificate({ tbsCertificate, signatureAlgorithm, signatureValue })),
     );
   }
 
   private get algorithm(): x509.AlgorithmIdentifier {
-    return this.key.asymmetricKeyType === 'ec' ? ECDSA_WITH_SHA256 : RSA_WITH_SHA256;
+    return new x509.AlgorithmIdentifier(ALGORITHMS[this.key.asymmetricKeyType as KeyType]);
   }
 
   private sign(content: x509.TBSCertificate | x509.TBSCertList): ArrayBuffer {
-    const signature = sign('sha256', Buffer.from(AsnSerializer.serialize(content)), this.key);
+    const hash = this.key.asymmetricKeyType === 'ed25519' ? null : 'sha256';
+    const signature = sign(hash, Buffer.from(AsnSerializer.serialize(content)), this.key);
     return Uint8Array.from(signature).buffer;
   }
 }
 
-function generateEcKeys(): KeyPairKeyObjectResult {
+function generateKeys(type: KeyType): KeyPairKeyObjectResult {
+  if (type === 'rsa') return generateKeyPairSync('rsa', { modulusLength: 2048 });
+  if (type === 'ed25519') return generateKeyPairSync('ed25519');
   return generateKeyPairSync('ec', { namedCurve: 'prime256v1' });
 }
 
 function nameOf(commonName: string): x509.Name {
+  if (commonName === '') return new x509.Name([]);
   const value = new x509.AttributeValue({ utf8String: commonName });
   const attribute = new x509.AttributeTypeAndValue({ type: COMMON_NAME, value });
   return new x509.Name([new x509.RelativeDistinguishedName([attribute])]);
 }
 
-function extension(extnID: string, value: unknown): x509.Extension {
-  return new x509.Extension({ extnID, extnValue: new OctetString(AsnSerializer.serialize(value)) });
+function extension(extnID: string, value: unknown, critical = false): x509.Extension {
+  return new x509.Extension({ extnID, critical, extnValue: new OctetString(AsnSerializer.serialize(value)) });
 }
 
-/** From yesterday, or the day before the expiry if that is in the past. */
 /** Begins 30 days earlier, so that a certificate with few days left is due for renewal. */
 function validity(days: number): { notBefore: Date; notAfter: Date } {
   const at = (offset: number) => new Date(Date.now() + offset * DAY_MS);
@@ -241,8 +286,8 @@ function writeKey(file: string, key: KeyObject): void {
   writeFileSync(file, key.export({ type: 'pkcs8', format: 'pem' }));
 }
 
-function writePem(file: string, label: string, content: x509.Certificate | x509.CertificateList): void {
-  const base64 = Buffer.from(AsnSerializer.serialize(content)).toString('base64');
+function writePem(file: string, label: string, der: ArrayBuffer): void {
+  const base64 = Buffer.from(der).toString('base64');
   const lines = base64.match(/.{1,64}/g) ?? [];
   writeFileSync(file, [`-----BEGIN ${label}-----`, ...lines, `-----END ${label}-----`, ''].join('\n'));
 }

@@ -83,7 +83,10 @@ export class EncryptionKeysService implements OnApplicationShutdown {
     this.initializeReads(keys);
     this.files.set(path, file);
     this.watches.push(watch);
-    watch.follow(() => this.reload(path, file));
+    watch.follow(
+      () => this.reload(path, file),
+      (fault) => this.refuse(path, [fault]),
+    );
     return file;
   }
 
@@ -97,15 +100,11 @@ export class EncryptionKeysService implements OnApplicationShutdown {
     // With another row secret, this process would find no session, and its deletes would miss them.
     if (keys && !keys.row.secret.equals(file.keys.row.secret))
       faults.push('the row secret has changed; use `previous` to change it');
-    if (faults.length > 0) this.refusedPaths.add(path);
-    else this.refusedPaths.delete(path);
+    if (!keys || faults.length > 0) return this.refuse(path, faults);
+    this.refusedPaths.delete(path);
     this.isRefused.set({ file: 'encryption' }, Math.min(1, this.refusedPaths.size));
-    if (!keys || faults.length > 0) {
-      this.logger.error({ msg: 'cannot use the new encryption keys: the old ones stay in use', faults });
-      return;
-    }
-    file.keys = keys;
     this.initializeReads(keys);
+    file.keys = keys;
     const values = keys.values.map(({ name }) => name).join(', ');
     this.logger.info({
       msg: 'encryption keys reloaded',
@@ -113,6 +112,12 @@ export class EncryptionKeysService implements OnApplicationShutdown {
       row: keys.row.name,
       lost: keys.lost.join(', '),
     });
+  }
+
+  private refuse(path: string, faults: string[]): void {
+    this.refusedPaths.add(path);
+    this.isRefused.set({ file: 'encryption' }, 1);
+    this.logger.error({ msg: 'cannot use the new encryption keys: the old ones stay in use', faults });
   }
 
   /** Starts the counters at 0, which also shows that this process has the keys. */

@@ -1,4 +1,3 @@
-import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { auth, type DseClientOptions } from 'cassandra-driver';
@@ -9,6 +8,8 @@ import type {
 } from '../../../../config/sections/cassandra-settings.js';
 import { readCurrentSecret } from '../../../../config/reader/environment.js';
 import { readText } from '../../../../config/files/files.js';
+import { trustsServers } from '../../../../config/tls/authorities.js';
+import { isKeyOfCertificate } from '../../../../config/tls/tls-files.js';
 import { ConnectionError } from '../cassandra-errors.js';
 import './driver-streams.js';
 
@@ -93,9 +94,12 @@ export function cassandraTlsOptions(settings: CassandraSettings) {
         // Parsing a bundle of authorities blocks the process for tens of milliseconds, and unreachable nodes
         // are tried often.
         if (files === last?.files) return last.context;
-        // Throws for a file without a certificate, which createSecureContext would accept.
-        if (isVerified) new X509Certificate(String(ca));
-        last = { files, context: createSecureContext({ ca, cert, key }) };
+        // createSecureContext would accept these files, and every handshake would fail.
+        if (isVerified && !trustsServers(String(ca))) throw new Error('cassandra.tls.ca trusts no server');
+        if (cert && key && !isKeyOfCertificate(key, cert))
+          throw new Error('cassandra.tls.key does not match');
+        // With a partial chain, an intermediate authority is trusted without its root and its siblings.
+        last = { files, context: createSecureContext({ ca, cert, key, allowPartialTrustChain: true }) };
       } catch (error) {
         if (!last) throw error;
       }

@@ -29,7 +29,10 @@ export class CredentialFilesService implements OnApplicationShutdown {
     this.watch = new FileWatch(
       [secretFile(PASSWORD_SETTING), ca, cert, key].filter((file) => file !== undefined),
     );
-    this.watch.follow(() => this.check());
+    this.watch.follow(
+      () => this.check(),
+      (fault) => this.refuse([fault]),
+    );
     isRefused.set({ file: 'cassandra' }, 0);
     this.reportExpiries();
   }
@@ -44,10 +47,14 @@ export class CredentialFilesService implements OnApplicationShutdown {
     if (tls) checkCassandraTls(tls, report);
     if (secretFile(PASSWORD_SETTING) && !readCurrentSecret(PASSWORD_SETTING))
       report.fault(PASSWORD_SETTING, 'is in a file that is empty or cannot be read', 'a password');
-    const { faults } = report;
-    this.isRefused.set({ file: 'cassandra' }, faults.length > 0 ? 1 : 0);
-    if (faults.length > 0) this.logger.error({ msg: 'changed files for Cassandra are invalid', faults });
-    else this.reportExpiries();
+    if (report.faults.length > 0) return this.refuse(report.faults);
+    this.isRefused.set({ file: 'cassandra' }, 0);
+    this.reportExpiries();
+  }
+
+  private refuse(faults: string[]): void {
+    this.isRefused.set({ file: 'cassandra' }, 1);
+    this.logger.error({ msg: 'changed files for Cassandra are invalid', faults });
   }
 
   private reportExpiries(): void {

@@ -39,7 +39,24 @@ export function encodedSubject(der: Buffer): Buffer {
 }
 
 /**
- * Loads the ASN.1 packages on first use, because most configurations have no revocation list. Uses `require`
+ * Parses the bytes that follow the certificate in a `TRUSTED CERTIFICATE` block (X509_CERT_AUX in OpenSSL).
+ * Returns the object identifiers of the trusted and the rejected purposes.
+ */
+export function parseTrustSettings(der: Buffer): { trust?: string[]; reject?: string[] } {
+  if (der.length === 0) return {};
+  const { AsnConvert, AsnProp, AsnPropTypes } = loadParser();
+  const purposes = { type: AsnPropTypes.ObjectIdentifier, repeated: 'sequence', optional: true } as const;
+  class TrustSettings {
+    @AsnProp(purposes) trust?: string[];
+    @AsnProp({ ...purposes, context: 0, implicit: true }) reject?: string[];
+    @AsnProp({ type: AsnPropTypes.Utf8String, optional: true }) alias?: string;
+    @AsnProp({ type: AsnPropTypes.OctetString, optional: true }) keyId?: ArrayBuffer;
+  }
+  return AsnConvert.parse(der, TrustSettings);
+}
+
+/**
+ * Loads the ASN.1 packages on first use, because most configurations do not need them. Uses `require`
  * instead of `import()`, because settings are read synchronously.
  */
 function loadParser(): typeof Schema & typeof X509 {

@@ -1,0 +1,49 @@
+import { X509Certificate } from 'node:crypto';
+
+/**
+ * Matches the position before each PEM block. As in OpenSSL, a block begins only at the start of a line or
+ * after a byte order mark there, so a block that is commented out does not count.
+ */
+const BLOCK_START = /(?<=(?:^|\n)\uFEFF?)(?=-----BEGIN )/;
+
+/** The period in which a certificate or revocation list is valid, as Unix times in milliseconds. */
+export interface Validity {
+  from: number;
+  to: number;
+}
+
+/**
+ * Returns the blocks of a PEM text that OpenSSL reads as certificates, each with the text that follows it.
+ * Throws if there is none.
+ */
+export function certificateBlocks(pem: string): string[] {
+  const blocks = pem
+    .split(BLOCK_START)
+    .filter((block) => /^-----BEGIN (TRUSTED |X509 )?CERTIFICATE-/.test(block));
+  if (blocks.length === 0) throw new Error('no certificate');
+  return blocks;
+}
+
+/** Returns the certificates of a PEM text in their order. Throws if the text has none, or an invalid one. */
+export function parseCertificates(pem: string): X509Certificate[] {
+  return certificateBlocks(pem).map((block) => new X509Certificate(block));
+}
+
+export function parseValidity({ validFrom, validTo }: X509Certificate): Validity {
+  return { from: Date.parse(validFrom), to: Date.parse(validTo) };
+}
+
+/**
+ * Names a certificate in a message. Node.js gives undefined for an empty subject, although its type does not.
+ */
+export function certificateName({ subject, subjectAltName, serialNumber }: X509Certificate): string {
+  return subject ? subject.replaceAll('\n', ', ') : (subjectAltName ?? `serial number ${serialNumber}`);
+}
+
+/**
+ * Whether a file seems to be the bundle of authorities of an operating system, judged by the number of
+ * certificates. Such a bundle always contains some expired certificates, which do no harm.
+ */
+export function isBundle(certificates: readonly X509Certificate[]): boolean {
+  return certificates.length > 12;
+}
