@@ -15,7 +15,9 @@ function pem(name) {
 function ask(method, body) {
   const tls = { servername: SERVER_NAME, ca: pem('ca.crt'), cert: pem('tls.crt'), key: pem('tls.key') };
   return new Promise((resolve, reject) => {
-    const request = client.request(url, { method, ...tls, timeout: 5000 }, async (answer) => {
+    // With a partial chain, ca.crt may be an intermediate authority without its root.
+    const options = { method, ...tls, allowPartialTrustChain: true, timeout: 5000 };
+    const request = client.request(url, options, async (answer) => {
       const parts = [];
       for await (const part of answer) parts.push(part);
       resolve({ status: answer.statusCode, body: Buffer.concat(parts) });

@@ -222,7 +222,15 @@ static_resources:
                     resource_api_version: V3
                 {{- end }}
                 alpn_protocols: [h2, http/1.1]
-                tls_params: {tls_minimum_protocol_version: TLSv1_2}
+                tls_params:
+                  tls_minimum_protocol_version: TLSv1_2
+                  {{- if eq $mesh.client_auth "required" }}
+                  # Envoy's default list refuses clients with an Ed25519 key.
+                  signature_algorithms: [
+                    ecdsa_secp256r1_sha256, ecdsa_secp384r1_sha384, ecdsa_secp521r1_sha512, ed25519,
+                    rsa_pss_rsae_sha256, rsa_pss_rsae_sha384, rsa_pss_rsae_sha512,
+                    rsa_pkcs1_sha256, rsa_pkcs1_sha384, rsa_pkcs1_sha512]
+                  {{- end }}
                 tls_certificate_sds_secret_configs:
                   - name: certificate
                     sds_config:

@@ -31,7 +31,9 @@ export class Connections {
   constructor(url: URL, tls?: ClientTls) {
     const { hostname, port, protocol } = urlToHttpOptions(url);
     this.#protocol = protocol === 'https:' ? https : http;
-    const agent = new this.#protocol.Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, ...tls });
+    // Trusts an intermediate authority in `ca` without its root, as curl does.
+    const trust = { allowPartialTrustChain: tls?.ca !== undefined };
+    const agent = new this.#protocol.Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, ...trust, ...tls });
     this.#options = { hostname, port, agent };
     this.#certificate = [tls?.cert].flat()[0];
   }
