@@ -20,6 +20,22 @@ describe('the embedded store', () => {
     expect((await get(await Application.start(store.settings), key))?.equals(value)).toBe(true);
   });
 
+  it.each([
+    ['in a change', 'write(exit)'],
+    ['while a commit begins', 'write(() => undefined); setImmediate(() => setImmediate(exit))'],
+    ['before a commit', 'write(() => undefined); setImmediate(exit)'],
+  ])('lets the process exit %s', async (_, statements) => {
+    const script = `import { openEnvironment } from './dist/modules/storage/embedded/environment.js';
+      import { WriteQueue } from './dist/modules/storage/embedded/write-queue.js';
+      const queue = new WriteQueue(openEnvironment(process.argv[1]));
+      const write = (change) => queue.write(change);
+      const exit = () => process.exit(42);
+      ${statements}`;
+    const args = ['--input-type=module', '--eval', script, store.directory];
+    const child = spawn(process.execPath, args, { cwd: REPOSITORY, timeout: 30_000, killSignal: 'SIGKILL' });
+    expect(await once(child, 'exit')).toEqual([42, null]);
+  });
+
   describe('a second process', () => {
     it('exits with one line on standard error, and the first one continues', async () => {
       const first = await Application.start(store.settings);

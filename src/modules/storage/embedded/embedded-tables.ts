@@ -30,9 +30,9 @@ export class EmbeddedTables {
   async empty(table: string): Promise<void> {
     const { sessions } = this.environment;
     const remove = (key: Buffer) =>
-      this.writes.write((space) => {
-        space.reserveForDeletes(1);
-        sessions.removeSync(key);
+      this.writes.write((transaction) => {
+        transaction.space.reserveForDeletes(1);
+        transaction.remove(key);
       });
     for (;;) {
       const keys = [...sessions.getKeys({ ...rowRange(table), limit: DELETE_BATCH_SIZE })];

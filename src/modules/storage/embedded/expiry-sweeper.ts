@@ -1,6 +1,6 @@
 import { getLastVersion } from 'lmdb';
 import type { Environment } from './environment.js';
-import type { Change } from './write-queue.js';
+import type { Change } from './transaction.js';
 
 /** How long a step may read. The limit is a time, because rows that are not in memory are slow to read. */
 const STEP_MS = 2;
@@ -68,10 +68,12 @@ export class ExpirySweeper {
   }
 
   private delete(key: Buffer): Promise<boolean> {
-    return this.write((space) => {
-      space.reserveForDeletes(1);
+    return this.write((transaction) => {
+      transaction.space.reserveForDeletes(1);
       // A request may have written the row since the scan.
-      return this.hasExpired(key) && this.sessions.removeSync(key);
+      if (transaction.hasChanged(key) || !this.hasExpired(key)) return false;
+      transaction.remove(key);
+      return true;
     });
   }
 

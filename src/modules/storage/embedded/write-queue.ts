@@ -1,13 +1,7 @@
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { MAX_PENDING_DELETES } from '../../../config/capacity.js';
-import { DiskSpace } from './disk-space.js';
 import type { Environment } from './environment.js';
-
-/**
- * Reads and writes inside a transaction. Other changes share the transaction, so a change may throw only
- * before it writes.
- */
-export type Change<T> = (space: DiskSpace) => T;
+import { type Change, Transaction } from './transaction.js';
 
 interface Resolvers {
   resolve: (result: unknown) => void;
@@ -110,11 +104,12 @@ export class WriteQueue {
   private async commitWaiting(): Promise<void> {
     this.isCommitting = true;
     while (this.waiting.size > 0) {
-      const space = new DiskSpace(this.environment);
+      await nextTurn(); // The requests of this turn of the event loop share the commit.
+      const transaction = new Transaction(this.environment);
       const applied: AppliedChange[] = [];
       try {
-        await this.environment.root.transaction(() => this.applyWaiting(space, applied)).catch(rethrowCause);
-        space.restoreTail();
+        this.applyWaiting(transaction, applied);
+        await transaction.commit();
         for (const { change, resolve, result } of applied) {
           this.forgetDelete(change);
           resolve(result);
@@ -130,12 +125,12 @@ export class WriteQueue {
     this.isCommitting = false;
   }
 
-  private applyWaiting(space: DiskSpace, applied: AppliedChange[]): void {
+  private applyWaiting(transaction: Transaction, applied: AppliedChange[]): void {
     for (const [change, resolvers] of this.waiting) {
-      if (space.isTransactionFull) return;
+      if (transaction.space.isTransactionFull) return;
       this.waiting.delete(change);
       try {
-        applied.push({ ...resolvers, change, result: change(space) });
+        applied.push({ ...resolvers, change, result: transaction.apply(change) });
       } catch (error) {
         this.forgetDelete(change);
         if (resolvers === NO_CALLER) this.onDeleteLost('the disk is full or cannot be read');
@@ -143,13 +138,4 @@ export class WriteQueue {
       }
     }
   }
-}
-
-/**
- * Throws the cause of a failed commit. The error of lmdb says only that the commit failed, and has the cause
- * in a promise that rejects.
- */
-async function rethrowCause(error: Error & { commitError?: Promise<never> }): Promise<never> {
-  await error.commitError;
-  throw error;
 }

@@ -1,0 +1,98 @@
+import { DiskSpace } from './disk-space.js';
+import type { Environment } from './environment.js';
+
+/** Reads and writes inside a transaction, which other changes share. */
+export type Change<T> = (transaction: Transaction) => T;
+
+interface Entry {
+  value: Buffer;
+  /** The expiry, in milliseconds since the epoch, or Infinity. */
+  version: number;
+}
+
+interface Write {
+  key: Buffer;
+  /** Undefined for a delete. */
+  entry?: Entry;
+}
+
+/**
+ * Collects the writes of one commit in memory, and gives them to LMDB as one atomic batch.
+ *
+ * The `transaction` method of lmdb must not be used instead. Its thread waits for a callback on the main
+ * thread, while `process.exit` waits for that thread, so the process would never end. A batch needs no
+ * callback. What a change reads stays true until the commit, because only one process writes to the file, and
+ * WriteQueue runs one transaction at a time.
+ */
+export class Transaction {
+  readonly space: DiskSpace;
+  /** The last write of each key by the completed changes. The keys are decoded as Latin-1. */
+  private readonly writes = new Map<string, Write>();
+  /** The writes of the change that is running. */
+  private staged: Write[] = [];
+
+  constructor(private readonly environment: Environment) {
+    this.space = new DiskSpace(environment);
+  }
+
+  /** Runs a change. If the change throws, none of its writes applies. */
+  apply<T>(change: Change<T>): T {
+    this.staged = [];
+    try {
+      const result = change(this);
+      for (const write of this.staged) this.writes.set(write.key.toString('latin1'), write);
+      return result;
+    } catch (error) {
+      // After a damaged page, LMDB fails all further reads of the same read transaction.
+      this.environment.root.resetReadTxn();
+      throw error;
+    }
+  }
+
+  /** Returns a row as the earlier changes have left it, even if it has expired. */
+  getEntry(key: Buffer): Partial<Entry> | undefined {
+    const write = this.writes.get(key.toString('latin1'));
+    return write ? write.entry : this.environment.sessions.getEntry(key);
+  }
+
+  /** Whether an earlier change has written or deleted the row. */
+  hasChanged(key: Buffer): boolean {
+    return this.writes.has(key.toString('latin1'));
+  }
+
+  /** A TTL of 0 means no expiry. */
+  put(key: Buffer, value: Buffer, ttlSeconds: number): void {
+    const version = ttlSeconds === 0 ? Infinity : Date.now() + ttlSeconds * 1000;
+    this.stage({ key, entry: { value, version } });
+  }
+
+  remove(key: Buffer): void {
+    this.stage({ key });
+  }
+
+  /** Resolves when all writes are on disk. */
+  async commit(): Promise<void> {
+    const { root, sessions } = this.environment;
+    const writeAll = () => {
+      for (const { key, entry } of this.writes.values())
+        void (entry ? sessions.put(key, entry.value, entry.version) : sessions.remove(key));
+    };
+    await root.batch(writeAll).catch(rethrowCause);
+    this.space.restoreTail();
+  }
+
+  private stage(write: Write): void {
+    // Throws if the row is on a damaged page. Only this change then fails, instead of the whole commit.
+    this.environment.sessions.doesExist(write.key);
+    this.staged.push(write);
+  }
+}
+
+/**
+ * Throws the cause of a failed commit. The error of lmdb says only that the commit failed, and has the cause
+ * in a promise that rejects.
+ */
+async function rethrowCause(error: Error & { commitError?: Promise<never> }): Promise<never> {
+  await error.commitError;
+  throw error;
+}
