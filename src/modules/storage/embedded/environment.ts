@@ -17,12 +17,14 @@ const MAGIC_OFFSET = 24;
 const MAGIC = Buffer.from(new Uint32Array([0xbeefc0de, 2]).buffer);
 
 const BINARY = { keyEncoding: 'binary', encoding: 'binary' } as const;
-const OPTIONS: RootDatabaseOptions & { permissionsMode: number } = {
+const OPTIONS: RootDatabaseOptions & { permissionsMode: number; noReadAhead: boolean } = {
   ...BINARY,
   maxDbs: 1,
   // Address space, not disk or memory. A file that outgrows its map is mapped again, and the old map stays in
   // memory.
   mapSize: 64 * 1024 ** 3,
+  // Adjacent rows are scattered over the file. By default, the kernel may read megabytes around each of them.
+  noReadAhead: true,
   noSubdir: false, // By default, LMDB takes a directory with a dot in its name for a file.
   permissionsMode: 0o600, // The keys in the file give access to sessions.
   // By default, a commit is readable, and its promise resolves, before it is on disk.

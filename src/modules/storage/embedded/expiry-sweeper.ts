@@ -10,12 +10,19 @@ const STEP_MS = 2;
  */
 const MAX_DELETES = 250;
 /**
- * The pause between two steps. With STEP_MS, scanning takes about 1 % of the time while few rows have
+ * The pause between two steps. With STEP_MS, scanning takes at most about 1 % of the time while few rows have
  * expired.
  */
 const PAUSE_MS = 200;
 /** The sweep does not pause after a step in which more than this share of the rows had expired. */
 const MAX_EXPIRED_SHARE = 0.05;
+/**
+ * The number of rows that the sweep may read for each write. Writes can then add at most MAX_EXPIRED_SHARE of
+ * the rows before they have paid for a whole scan.
+ */
+const ROWS_PER_WRITE = 1 / MAX_EXPIRED_SHARE;
+/** The largest budget, in rows. It lasts for a few steps, so the reading ends soon after the writes do. */
+const MAX_BUDGET_ROWS = 10_000;
 
 /**
  * Deletes expired rows in the background, from its construction until `stop`.
@@ -24,11 +31,16 @@ const MAX_EXPIRED_SHARE = 0.05;
  * key order, and then starts over. It works in short steps, between which requests are served, and skips the
  * pause while it finds many expired rows. Each delete checks the expiry again in its transaction, so a row
  * that was renewed since the scan is never deleted.
+ *
+ * Only writes need the space of expired rows, so writes set the pace: each one adds to a budget of rows to
+ * read. The sweeper's own deletes count too, so it continues while it finds expired rows. Without a budget, a
+ * step reads one row. An idle store therefore reads little, and still deletes every expired row in the end.
  */
 export class ExpirySweeper {
   private timer = setTimeout(() => void this.step(), PAUSE_MS).unref();
   /** The key at which the next step begins; undefined for the first row. */
   private nextKey: Buffer | undefined;
+  private budgetRows = 0;
   private isStopped = false;
 
   constructor(
@@ -36,6 +48,15 @@ export class ExpirySweeper {
     private readonly write: (change: Change<boolean>) => Promise<boolean>,
     private readonly events: { onDeleted: (rows: number) => void; onError: (error: unknown) => void },
   ) {}
+
+  recordWrite(): void {
+    this.budgetRows = Math.min(this.budgetRows + ROWS_PER_WRITE, MAX_BUDGET_ROWS);
+  }
+
+  /** Grants the largest budget, because the write may have failed for lack of space. */
+  recordFailedWrite(): void {
+    this.budgetRows = MAX_BUDGET_ROWS;
+  }
 
   stop(): void {
     this.isStopped = true;
@@ -60,7 +81,10 @@ export class ExpirySweeper {
     const found = { expired: [] as Buffer[], rows: 0 };
     for (const key of this.sessions.getKeys({ start: this.nextKey })) {
       this.nextKey = key;
-      if (found.rows++ > 0 && (performance.now() > end || found.expired.length === MAX_DELETES)) return found;
+      const isOver = this.budgetRows === 0 || performance.now() > end || found.expired.length === MAX_DELETES;
+      if (found.rows > 0 && isOver) return found;
+      found.rows++;
+      this.budgetRows = Math.max(this.budgetRows - 1, 0);
       if (this.hasExpired(key)) found.expired.push(key);
     }
     this.nextKey = undefined;
