@@ -12,6 +12,7 @@ import {
   readCluster,
   summarizeSchema,
 } from './doctor/cluster.js';
+import { checkEmbeddedFile } from './doctor/embedded.js';
 import { checkNodes } from './doctor/nodes.js';
 import { checkPrevious } from './doctor/previous.js';
 import { checkRoles } from './doctor/roles.js';
@@ -35,6 +36,8 @@ interface Check {
 
 /** All checks, in the order in which their results are printed. */
 const CHECKS: readonly Check[] = [
+  // This check blocks the event loop, so it runs before any other check starts a timer.
+  { name: 'file', storage: 'embedded', run: checkEmbeddedFile },
   { name: 'service', run: checkService },
   { name: 'certificates', run: checkCertificates },
   { name: 'previous', run: checkPrevious },

@@ -216,6 +216,16 @@ describe('the embedded store and its disk', () => {
       expect(await put(kask, 'key', value)).toBe(201);
     }, 60_000);
 
+    it.each([
+      [[], CANNOT_START],
+      [['doctor'], 1],
+    ])('is reported before the first start, with the arguments %j', async (args, exitCode) => {
+      const filled = ['sh', '-c', 'cat /dev/zero >"$0/other" 2>&-; exec "$@"', store.directory];
+      const kask = store.spawn({}, { args, under: [...onSmallDisk(store.directory, 1), ...filled] });
+      expect(await kask.exited).toBe(exitCode);
+      expect(kask.stdout + kask.stderr).toMatch(/data\.mdb.* the disk is full.* free some space/);
+    });
+
     it('leaves files that work on a larger disk', async () => {
       const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
       const keys = await fill(kask);

@@ -1,5 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
 import { Application } from '../../harness/service/application.js';
 import { EmbeddedStore, get, outcome, put } from '../../harness/storage/embedded-store.js';
 import { REPOSITORY } from '../../harness/repository.js';
@@ -34,6 +36,57 @@ describe('the embedded store', () => {
     const args = ['--input-type=module', '--eval', script, store.directory];
     const child = spawn(process.execPath, args, { cwd: REPOSITORY, timeout: 30_000, killSignal: 'SIGKILL' });
     expect(await once(child, 'exit')).toEqual([42, null]);
+  });
+
+  describe('the check of its file', () => {
+    const PAGE_BYTES = 4_096;
+    const file = () => path.join(store.directory, 'data.mdb');
+    const faultLine = () => new RegExp(`${file()}:? is damaged .*move the file away.*runbook.md#`);
+
+    async function doctor(): Promise<{ status: number | null; stdout: string }> {
+      const command = store.spawn({}, { args: ['doctor'] });
+      return { status: await command.exited, stdout: command.stdout };
+    }
+
+    /** Stores sessions, changes the file, and returns its new content. */
+    async function damage(change: (content: Buffer) => Buffer): Promise<Buffer> {
+      const kask = await Application.start(store.settings);
+      await Promise.all(Array.from({ length: 100 }, (_, i) => put(kask, `key${i}`, Buffer.alloc(500))));
+      await put(kask, 'key90', 'the last value');
+      await kask.stop();
+      const content = change(readFileSync(file()));
+      writeFileSync(file(), content);
+      return content;
+    }
+
+    it('creates no store, and does not disturb a running service', async () => {
+      expect((await doctor()).status).toBe(0);
+      expect(readdirSync(store.directory)).toEqual([]);
+      const kask = await Application.start(store.settings);
+      expect(await put(kask, 'key', 'value')).toBe(201);
+      expect((await doctor()).stdout).toContain(`${file()}: all rows can be read`);
+      expect(await put(kask, 'key', 'value')).toBe(201);
+    });
+
+    it('finds a zeroed page, and leaves the file as it is', async () => {
+      const content = await damage((bytes) => {
+        const start = Math.floor(bytes.indexOf('the last value') / PAGE_BYTES) * PAGE_BYTES;
+        return bytes.fill(0, start, start + PAGE_BYTES);
+      });
+      const { status, stdout } = await doctor();
+      expect(stdout).toMatch(faultLine());
+      expect(status).toBe(1);
+      expect(readFileSync(file()).equals(content)).toBe(true);
+    });
+
+    it.each([1, 10])('refuses to start with a file that is cut to %i pages', async (pages) => {
+      const content = await damage((bytes) => bytes.subarray(0, pages * PAGE_BYTES));
+      const kask = store.spawn();
+      expect(await outcome(kask)).toBe(CANNOT_START);
+      expect(kask.stderr).toMatch(faultLine());
+      expect((await doctor()).stdout).toMatch(faultLine());
+      expect(readFileSync(file()).equals(content)).toBe(true);
+    });
   });
 
   describe('a second process', () => {

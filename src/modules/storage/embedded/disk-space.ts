@@ -1,7 +1,7 @@
 import { appendFileSync, statfsSync, statSync } from 'node:fs';
-import path from 'node:path';
 import { StorageError } from '../storage-error.js';
 import type { Environment } from './environment.js';
+import { dataFile } from './file-check.js';
 
 const MEBIBYTE = 1024 * 1024;
 /**
@@ -169,14 +169,8 @@ export class DiskSpace {
   }
 
   private get file(): string {
-    return path.join(this.environment.directory, 'data.mdb');
+    return dataFile(this.environment.directory);
   }
-}
-
-/** Returns the space on the directory's file system that a process without privileges can use. */
-export function readFreeDiskBytes(directory: string): number {
-  const { bavail, bsize } = statfsSync(directory);
-  return bavail * bsize;
 }
 
 function diskFull(): StorageError {

@@ -29,7 +29,9 @@ describe('openEnvironment', () => {
   ])('refuses a data.mdb that consists of %s, and does not change it', (_, content) => {
     const file = path.join(directory, 'data.mdb');
     writeFileSync(file, content);
-    expectRefusal('its data.mdb is not a file of this store');
+    expect(() => openEnvironment(directory)).toThrow(
+      `${file} is not a file of this store: stop Kask and move`,
+    );
     expect(readFileSync(file).equals(content)).toBe(true);
   });
 

@@ -1,8 +1,10 @@
-import { closeSync, existsSync, mkdirSync, openSync, readSync } from 'node:fs';
+import { closeSync, mkdirSync, openSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { type Database, open, type RootDatabase, type RootDatabaseOptions } from 'lmdb';
+import type { CheckResult } from '../../../config/check-result.js';
 import type { Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
+import { checkRows, dataFile, findOpeningFault } from './file-check.js';
 
 /**
  * The version of the format of rows and their keys, which the file stores under FORMAT_KEY. Increase it when
@@ -10,11 +12,6 @@ import { StorageError } from '../storage-error.js';
  */
 const FORMAT = '5';
 const FORMAT_KEY = Buffer.from('format');
-
-/** The position of MAGIC in the file, in bytes. */
-const MAGIC_OFFSET = 24;
-/** The magic number of LMDB and the version of its file layout, in the byte order of this machine. */
-const MAGIC = Buffer.from(new Uint32Array([0xbeefc0de, 2]).buffer);
 
 const BINARY = { keyEncoding: 'binary', encoding: 'binary' } as const;
 const OPTIONS: RootDatabaseOptions & { permissionsMode: number; noReadAhead: boolean } = {
@@ -48,19 +45,20 @@ export interface Environment {
 /**
  * Opens the LMDB file in a directory for this process only, and creates both if they are missing.
  *
- * @throws StorageError with a one-line reason if the file is inaccessible, in use, or of another format
+ * @throws StorageError with a one-line reason if the file is inaccessible, in use, truncated or of another
+ * format, or if the disk is too full to create it
  */
 export function openEnvironment(directory: string): Environment {
   let root: RootDatabase<Buffer, Buffer> | undefined;
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
-    checkMagic(directory);
-    // LMDB also crashes the process if it cannot open its lock file.
-    closeSync(openSync(path.join(directory, 'lock.mdb'), 'a+', OPTIONS.permissionsMode));
-    root = open<Buffer, Buffer>(directory, OPTIONS);
+    assertNoFault(findOpeningFault(directory));
+    root = openRoot(directory);
+    if (isShort(root, directory)) assertNoFault(checkRows(directory));
     return lock(root, directory);
   } catch (error) {
     void root?.close();
+    if (error instanceof StorageError) throw error;
     const reason =
       error instanceof FileRefusedError ? error.message : `cannot be opened: ${(error as Error).message}`;
     throw new StorageError(
@@ -68,6 +66,17 @@ export function openEnvironment(directory: string): Environment {
       `the embedded store in ${directory} ${reason} (embedded.path has to name a directory on a local disk that this service may write to and no other uses)`,
     );
   }
+}
+
+/** Opens the LMDB file without any check, even if another process uses it. */
+export function openRoot(directory: string, options: Partial<typeof OPTIONS> = {}): Environment['root'] {
+  // LMDB crashes the process if it cannot open its lock file.
+  closeSync(openSync(path.join(directory, 'lock.mdb'), 'a+', OPTIONS.permissionsMode));
+  return open<Buffer, Buffer>(directory, { ...OPTIONS, ...options });
+}
+
+export function openSessions(root: Environment['root']): Environment['sessions'] {
+  return root.openDB({ name: 'sessions', useVersions: true, ...BINARY });
 }
 
 /**
@@ -85,16 +94,22 @@ export function rowRange(table: string): { start: Buffer; end: Buffer } {
 /** Kask refuses to use the file. The message continues the sentence "the embedded store in <directory> …". */
 class FileRefusedError extends Error {}
 
-/** Refuses an existing file that is not an LMDB file, because LMDB would crash the process on opening it. */
-function checkMagic(directory: string): void {
-  const file = path.join(directory, 'data.mdb');
-  if (!existsSync(file)) return;
-  const start = Buffer.alloc(MAGIC_OFFSET + MAGIC.length);
-  const descriptor = openSync(file, 'r+');
-  const bytesRead = readSync(descriptor, start);
-  closeSync(descriptor);
-  if (bytesRead > 0 && !start.subarray(MAGIC_OFFSET).equals(MAGIC))
-    throw new FileRefusedError('cannot be opened: its data.mdb is not a file of this store');
+function assertNoFault(result: CheckResult | undefined): void {
+  if (result?.verdict !== 'fail') return;
+  const { what, found, fix } = result;
+  throw new StorageError('unavailable', `${what} ${found}${fix ? `: ${fix}` : ''}`);
+}
+
+/**
+ * Whether the file ends before its last page. It is then probably truncated, but may be intact: LMDB does not
+ * write a page that a transaction has added and freed again.
+ */
+function isShort(root: Environment['root'], directory: string): boolean {
+  // Outside a write transaction, `getStats` would register this process as a reader, which `lock` refuses.
+  const { lastPageNumber, pageSize } = root.transactionSync(
+    () => root.getStats() as { lastPageNumber: number; pageSize: number },
+  );
+  return statSync(dataFile(directory)).size < (lastPageNumber + 1) * pageSize;
 }
 
 /**
@@ -113,7 +128,7 @@ function lock(root: RootDatabase<Buffer, Buffer>, directory: string): Environmen
         `is in use by process ${[...pids].join(', ')}: one service at a time may use it`,
       );
     checkFormat(root);
-    const sessions = root.openDB({ name: 'sessions', useVersions: true, ...BINARY });
+    const sessions = openSessions(root);
     // Registers this process as a reader. This comes last, because opening a database would undo the
     // registration. The transaction ends at once, so that it keeps no old page in use.
     root.useReadTransaction().done();

@@ -1,0 +1,78 @@
+import { spawnSync } from 'node:child_process';
+import { closeSync, existsSync, openSync, readSync, statfsSync, statSync } from 'node:fs';
+import path from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { type CheckResult, fail, ok, warn } from '../../../config/check-result.js';
+
+/** The position of MAGIC in the file, in bytes. */
+const MAGIC_OFFSET = 24;
+/** The magic number of LMDB and the version of its file layout, in the byte order of this machine. */
+const MAGIC = Buffer.from(new Uint32Array([0xbeefc0de, 2]).buffer);
+/** The size of an LMDB file before its first commit: two pages of at least 4 KiB. */
+const MIN_FILE_BYTES = 8_192;
+/**
+ * The free space that the creation of the files requires. They take only a few pages; the rest is a margin.
+ */
+const CREATION_BYTES = 512 * 1024;
+/** The time limit for reading all rows. It leaves time for the other checks of `kask doctor`. */
+const READ_TIMEOUT_MS = 20_000;
+/** The signals with which a process ends when LMDB meets a damaged or missing page. */
+const CRASHES = ['SIGABRT', 'SIGBUS', 'SIGSEGV', 'SIGFPE'];
+
+const REPLACE_FILE =
+  'stop Kask and move the file away, which ends all sessions; see docs/run/runbook.md#the-file-of-an-embedded-store-is-damaged';
+
+export function dataFile(directory: string): string {
+  return path.join(directory, 'data.mdb');
+}
+
+/** Returns the space on the directory's file system that a process without privileges can use. */
+export function readFreeDiskBytes(directory: string): number {
+  const { bavail, bsize } = statfsSync(directory);
+  return bavail * bsize;
+}
+
+/**
+ * Returns a fault on which LMDB would crash the process while it opens the store. Throws if the directory is
+ * missing or the file is inaccessible.
+ */
+export function findOpeningFault(directory: string): CheckResult | undefined {
+  const file = dataFile(directory);
+  const bytes = existsSync(file) ? statSync(file).size : 0;
+  if (bytes > 0 && !hasMagic(file)) return fail(file, 'is not a file of this store', REPLACE_FILE);
+  if (bytes > 0 && bytes < MIN_FILE_BYTES) return fail(file, 'is damaged (truncated)', REPLACE_FILE);
+  // The lock file is sparse, so its size does not show whether it has its disk space.
+  const hasLock = statSync(path.join(directory, 'lock.mdb'), { throwIfNoEntry: false })?.blocks;
+  if ((bytes <= MIN_FILE_BYTES || !hasLock) && readFreeDiskBytes(directory) < CREATION_BYTES)
+    return fail(file, 'cannot be opened, because the disk is full', 'free some space on the disk');
+  return undefined;
+}
+
+/**
+ * Reads all rows of an existing store, and changes none. The service may be running. A child process does the
+ * reading, because LMDB crashes the process on a damaged page. Blocks for at most READ_TIMEOUT_MS.
+ */
+export function checkRows(directory: string): CheckResult {
+  const file = dataFile(directory);
+  const script = fileURLToPath(new URL('read-all-rows.js', import.meta.url));
+  const { status, signal, stdout, error } = spawnSync(process.execPath, [script, directory], {
+    encoding: 'utf8',
+    timeout: READ_TIMEOUT_MS,
+    stdio: ['ignore', 'pipe', 'ignore'],
+  });
+  if (status === 0) return ok(file, 'all rows can be read');
+  if (signal && CRASHES.includes(signal)) return fail(file, `is damaged (${signal})`, REPLACE_FILE);
+  if (status === null) return warn(file, `was not read to its end (${error?.message ?? signal})`);
+  const isDamaged = /^MDB_(CORRUPTED|PAGE_NOTFOUND|BAD_TXN|INVALID|CURSOR_FULL|PROBLEM)/.test(stdout);
+  return isDamaged
+    ? fail(file, `is damaged (${stdout})`, REPLACE_FILE)
+    : fail(file, `cannot be read (${stdout})`);
+}
+
+function hasMagic(file: string): boolean {
+  const start = Buffer.alloc(MAGIC_OFFSET + MAGIC.length);
+  const descriptor = openSync(file, 'r+');
+  readSync(descriptor, start);
+  closeSync(descriptor);
+  return start.subarray(MAGIC_OFFSET).equals(MAGIC);
+}

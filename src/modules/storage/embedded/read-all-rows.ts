@@ -1,0 +1,34 @@
+// The child process of `checkRows`. Its argument is the directory of the store. It exits with 0 if it finds
+// no fault. Otherwise it crashes, or prints the reason and exits with 1.
+import { statSync } from 'node:fs';
+import { ABORT } from 'lmdb';
+import { openRoot, openSessions } from './environment.js';
+import { dataFile } from './file-check.js';
+
+const directory = process.argv[2]!;
+try {
+  // A lock file that root creates would lock the service out.
+  if (process.getuid?.() === 0) {
+    const { uid, gid } = statSync(dataFile(directory));
+    process.setgid?.(gid);
+    process.setuid?.(uid);
+  }
+  const root = openRoot(directory, { noReadAhead: false });
+  const sessions = openSessions(root);
+  // Both reads run in one turn of the event loop, and therefore see the same commit.
+  const { entryCount } = sessions.getStats() as { entryCount: number };
+  let rows = 0;
+  // A row always has an expiry, unless its value begins on a zeroed page.
+  for (const { version } of sessions.getRange({ versions: true })) if (version) rows++;
+  if (rows !== entryCount) throw new Error(`MDB_CORRUPTED: found ${rows} of ${entryCount} rows`);
+  // Only a write reads the list of free pages. This one is never committed.
+  root.transactionSync(() => {
+    root.putSync(Buffer.from('check'), Buffer.alloc(1024 * 1024));
+    root.doesExist(Buffer.from('check')); // Throws if the write has failed.
+    return ABORT;
+  });
+  await root.close();
+} catch (error) {
+  process.stdout.write((error as Error).message);
+  process.exitCode = 1;
+}
