@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { SimulatedCassandra } from '../../../test/harness/cassandra/simulated-cassandra.js';
 import { openEmbeddedStore } from '../../../test/harness/storage/storage-module.js';
 import {
   type Places,
@@ -10,6 +11,7 @@ import { temporaryDirectory } from '../../../test/harness/system/temporary-direc
 import type { EmbeddedSessionStore } from './embedded/embedded-session.store.js';
 
 const DAY = { ttlSeconds: 86_400 };
+const HOUR = { ttlSeconds: 3_600 };
 const MINUTE = { ttlSeconds: 60 };
 const KEY = 'enwiki:MWSession:alice';
 const ONE_ROW = { keys: 'value a, row a' };
@@ -99,6 +101,58 @@ describe('SessionRepository', () => {
       passedMs = 61_000;
       expect(await valueIn(open(ROTATED))).toEqual(ONE);
       expect(await open(ROTATED).renew('absent', DAY)).toBeUndefined();
+    });
+  });
+
+  describe.each(['embedded', 'Cassandra'])('with overlapping requests on the %s store', (kind) => {
+    let store: StoreClient;
+    let moving: Sessions;
+    beforeEach(async () => {
+      store = kind === 'embedded' ? embedded : new SimulatedCassandra().openStore();
+      processes.close();
+      processes = await SessionProcesses.on(store);
+      await open(ONE_ROW).set(KEY, ONE, DAY);
+      const until = new Date(Date.now() + 3_600_000).toISOString();
+      moving = open({ ...ROTATED, previous: { ...ONE_ROW, until } }, { request_timeout_ms: 60_000 });
+      passedMs = 3_600_000;
+    });
+
+    async function expectOlderRowToExpireFirst(): Promise<void> {
+      expect(await valueIn(moving)).toEqual(TWO);
+      expect((await open(ONE_ROW).get(KEY))?.ttlSeconds).toBeLessThan(MINUTE.ttlSeconds);
+    }
+
+    it('lets the older row expire first after concurrent writes', async () => {
+      await Promise.all([moving.set(KEY, ONE, HOUR), moving.set(KEY, TWO, MINUTE)]);
+      await expectOlderRowToExpireFirst();
+    });
+
+    it.each([
+      ['a write', () => moving.set(KEY, ONE, HOUR)],
+      ['a renewal', () => moving.renew(KEY, HOUR)],
+    ])('lets the older row expire first if %s with a longer TTL changes it last', async (_, request) => {
+      const renew = store.inner.renew.bind(store.inner);
+      const spy = jest.spyOn(store.inner, 'renew').mockImplementation(async (row, options) => {
+        if (await store.get(row)) {
+          spy.mockRestore();
+          await moving.set(KEY, TWO, MINUTE);
+        }
+        return renew(row, options);
+      });
+      await request();
+      await expectOlderRowToExpireFirst();
+    });
+
+    it('lets the older row expire first if a write from before `until` ends last', async () => {
+      const set = store.inner.set.bind(store.inner);
+      jest.spyOn(store.inner, 'set').mockImplementationOnce(async (...args) => {
+        passedMs = 3_600_000;
+        await moving.set(KEY, TWO, MINUTE);
+        return set(...args);
+      });
+      passedMs = 1_000;
+      await moving.set(KEY, ONE, HOUR);
+      await expectOlderRowToExpireFirst();
     });
   });
 

@@ -19,28 +19,31 @@ const TTL_SECONDS = 86_400;
 
 /**
  * Keeps the write with the latest timestamp for each row, as Cassandra does. Of two with the same one, the
- * delete wins.
+ * delete wins, or else the longer TTL. Rows never expire.
  */
 export class SimulatedCassandra {
   readonly defaultTable = TABLES[0];
   readonly lastLocalStatement = { sentAt: 0, durationMs: 0 };
   readonly failover = { confirmsReads: false };
   /** By `rowId`. */
-  readonly rows = new Map<string, { value: Buffer | undefined; timestamp: number }>();
+  readonly rows = new Map<string, { value: Buffer | undefined; timestamp: number; ttlSeconds?: number }>();
   /** Called before a request is executed, and again before it is answered. May delay it, or reject. */
   beforeEach: (request: StatementRequest) => Promise<void> | void = () => undefined;
 
   async run(request: StatementRequest): Promise<SelectedColumns | undefined> {
-    const { statement, values: [value] = [], timestamp = 0 } = request;
+    const { statement, values: [value, ttlSeconds] = [], timestamp = 0 } = request;
     const id = rowId(request.row);
     await this.beforeEach(request);
     const row = this.rows.get(id);
     if (!statement.startsWith('get')) {
-      const isLater = !row || timestamp > row.timestamp || (timestamp === row.timestamp && !value);
-      if (isLater) this.rows.set(id, { value, timestamp });
+      const winsTie = !value || (ttlSeconds ?? 0) > (row?.ttlSeconds ?? Infinity);
+      const isLater = !row || timestamp > row.timestamp || (timestamp === row.timestamp && winsTie);
+      if (isLater) this.rows.set(id, { value, timestamp, ttlSeconds });
     }
     await this.beforeEach(request);
-    return row?.value && { value: row.value, ttlSeconds: TTL_SECONDS, writtenAt: row.timestamp };
+    return (
+      row?.value && { value: row.value, ttlSeconds: row.ttlSeconds ?? TTL_SECONDS, writtenAt: row.timestamp }
+    );
   }
 
   /** Each process of the service has a store of its own. */
