@@ -7,10 +7,10 @@ import { NoAnswerError, formatOrigin, requestPage } from '../service-request.js'
 const SEE_OUTAGE = 'after an outage, follow docs/run/backup-and-restore.md#a-lost-datacenter';
 
 const FAILOVER: Record<FailoverState, CheckResult> = {
-  local: ok('failover', 'local: the local nodes serve'),
+  local: ok('failover', 'local: requests go to the local nodes'),
   catching_up: ok(
     'failover',
-    'catching_up: the local nodes serve and may be behind, as after each start or outage',
+    'catching_up: requests go to the local nodes, which may be behind, as after each start or outage',
   ),
   isolated: warn(
     'failover',
