@@ -10,10 +10,18 @@ const MISSING = -2;
 /** Single probes of the storage also fail in an overload, while the process keeps serving. */
 const SERVING = `sum by (datacenter) (kask_pooled * max_over_time(kask_storage_up${NOW}))`;
 const TARGETS = 'count by (datacenter) (up)';
-/** Attempts that `http_requests_total` lacks. Up to one a second may be stray requests, and is no failure. */
-const TURNED_AWAY =
-  `rate(kask_http_route_requests_total{route="unmatched", code="404"}${NOW})` +
-  ` or rate(kask_http_connections_closed_total{reason="client_certificate"}${NOW})`;
+/** The counters of attempts that reach no session: wrong paths and refused client certificates. */
+const TURNED_AWAY_COUNTERS = [
+  'kask_http_route_requests_total{route="unmatched", code="404"}',
+  'kask_http_connections_closed_total{reason="client_certificate"}',
+];
+const TURNED_AWAY = TURNED_AWAY_COUNTERS.map((counter) => `rate(${counter}${NOW})`).join(' or ');
+/**
+ * The attempts that count as failures. Up to one a second may be stray requests, unless an alert has begun.
+ */
+const TURNED_AWAY_FAILURES =
+  `sum by (datacenter) (${TURNED_AWAY}) > 1` +
+  ` or sum by (datacenter) (${TURNED_AWAY}) and on (datacenter) ALERTS{alertname="KaskRequestsFail"}`;
 
 /** What a datacenter shows in the panel "Storage": the last of these states that applies. */
 const STATES = [
@@ -47,7 +55,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       unit: 'percentunit',
       query: whileUp(
         `${VANISHED} * ${during('KaskRequestsVanished')} or ${MISSING} * ${during('KaskSessionsMissing')}` +
-          ` or (${failures('datacenter', NOW)} + (sum by (datacenter) (${TURNED_AWAY}) > 1 or 0 * ${TARGETS}))` +
+          ` or (${failures('datacenter', { window: NOW })} + (${TURNED_AWAY_FAILURES} or 0 * ${TARGETS}))` +
           ` / sum by (datacenter) (rate(http_requests_total${NOW}) or ${TURNED_AWAY})`,
       ),
       words: { [VANISHED]: ['vanished', 'red'], [MISSING]: ['misses', 'red'] },
@@ -136,9 +144,12 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       runbook: 'kaskrequestsfail',
     }),
     graph('Failures by process', {
-      description: 'Failed and refused requests per second. Processes without failures are not listed.',
+      description:
+        'Failed and refused requests per second, including wrong paths and refused client certificates. Processes without failures are not listed.',
       unit: 'reqps',
-      series: { '{{instance}}': `${failures('instance, pod, kubernetes_pod_name')} > 0` },
+      series: {
+        '{{instance}}': `${failures('instance, pod, kubernetes_pod_name', { counters: TURNED_AWAY_COUNTERS })} > 0`,
+      },
       shadesOf: 'red',
       showsMax: true,
       empty: 'No failures',
@@ -183,15 +194,19 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
 
 /**
  * Failures are 5xx, and 499 after more than a second, as in rules.yml. Users also notice refusals, except
- * those of renewals.
+ * those of renewals. `counters` are added to the failures.
  */
-function failures(by: string, window = ''): string {
+function failures(
+  by: string,
+  { window = '', counters = [] }: { window?: string; counters?: string[] },
+): string {
   const rate = (...series: string[]): string =>
     `sum by (${by}) (${series.map((each) => `rate(${each}${window})`).join(' or ')})`;
   return (
     rate(
       'http_requests_total{code=~"5.."}',
       'http_requests_total{code=~"4..", code!~"404|499", method!="PATCH"}',
+      ...counters,
     ) +
     ` + ${rate('http_request_duration_seconds_count{code="499"}')}` +
     ` - ${rate('http_request_duration_seconds_bucket{code="499", le=~"1|1.0"}')}`

@@ -54,7 +54,7 @@ tests:
           values: '0x180',
         }
       - {
-          series: 'kask_access_refused_total{job="kask", datacenter="eqiad", instance="a", problem="forbidden"}',
+          series: 'http_requests_total{job="kask", datacenter="eqiad", instance="a", code="403", method="GET"}',
           values: '0+1x180',
         }
       - { series: 'kask_http_connections{job="kask", datacenter="eqiad", instance="a"}', values: '300x180' }
@@ -1114,14 +1114,6 @@ tests:
           series: 'http_requests_total{job="kask", datacenter="eqiad", instance="a", code="403", method="GET"}',
           values: '0x9 0+600x50',
         }
-      - {
-          series: 'kask_access_refused_total{job="kask", datacenter="eqiad", instance="a", problem="forbidden"}',
-          values: '0x9 0+600x50',
-        }
-      - {
-          series: 'kask_access_refused_total{job="kask", datacenter="eqiad", instance="a", problem="not_authorized"}',
-          values: '0x60',
-        }
     promql_expr_test:
       - {
           eval_time: 12m,
@@ -1323,6 +1315,48 @@ tests:
         exp_samples:
           - { labels: '{alertname="KaskCertificateExpires", severity="ticket"}', value: 1 }
       - eval_time: 340m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskCertificateExpires", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskCertificateExpiresSoon", severity="page"}', value: 1 }
+
+  - name: the certificate of a sidecar reaches its last three days
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x60' }
+      - series: 'envoy_listener_ssl_certificate_expiration_unix_time_seconds{job="kask", datacenter="eqiad", instance="a", envoy_tls_certificate="certificate"}'
+        values: '261000x60'
+      - series: 'envoy_listener_ssl_certificate_expiration_unix_time_seconds{job="kask", datacenter="eqiad", instance="a", envoy_tls_certificate="client_ca"}'
+        values: '31536000x60'
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="KaskCertificateExpires", severity="ticket"}', value: 1 }
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: KaskCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels: { job: kask, datacenter: eqiad, envoy_tls_certificate: certificate, severity: page }
+            exp_annotations:
+              summary: A certificate is about to expire, and then no client can connect
+              description: The certificate of the sidecar expires in 2d 23h 50m 0s.
+              runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
+              dashboard: /d/kask?var-job=kask&var-namespace=
+
+  - name: a sidecar gets a certificate of one hour, its pod is replaced, and the next renewal fails
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x60' }
+      - series: 'envoy_listener_ssl_certificate_expiration_unix_time_seconds{job="kask", datacenter="eqiad", instance="a", envoy_tls_certificate="certificate"}'
+        values: '1200 3660x20 stale'
+      - series: 'envoy_listener_ssl_certificate_expiration_unix_time_seconds{job="kask", datacenter="eqiad", instance="b", envoy_tls_certificate="certificate"}'
+        values: '_x25 3660x35'
+    promql_expr_test:
+      - eval_time: 45m
+        expr: count_over_time(ALERTS{alertstate="firing"}[45m])
+        exp_samples: []
+      - eval_time: 57m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskCertificateExpires", severity="ticket"}', value: 1 }

@@ -118,11 +118,66 @@ groups:
       - record: datacenter:kask_reads_slow:ratio_rate3d
         expr: sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[3d]) / sum_over_time(datacenter:kask_reads:rate5m{job="kask"}[3d])
 
+      # Requests for sessions, and requests with a path that no route matches.
+      - record: job:kask_attempts:rate5m
+        expr: |
+          sum by (job, kubernetes_namespace) (
+            datacenter:kask_requests:rate5m{job="kask"} or rate(kask_http_route_requests_total{job="kask", route="unmatched", code="404"}[5m])
+          )
+      # The rate of refusals or wrong paths that a scanner may cause without a page: 5 % of the traffic. A scanner continues at night
+      # and on weekends, so the average of a week applies if it is higher. Ten more requests in five minutes allow for chance on a
+      # quiet site. The alerts also compare the last two minutes with this rate, so that a single burst ends before they fire.
+      - record: job:kask_scanner_allowance:rate5m
+        expr: |
+          0.05 * (
+            avg_over_time(job:kask_attempts:rate5m{job="kask"}[1w]) > job:kask_attempts:rate5m{job="kask"}
+            or job:kask_attempts:rate5m{job="kask"}
+          ) + 10 / 300
+      # Served and forbidden requests, by the permission that they need.
+      - record: datacenter_permission:kask_requests:rate5m
+        expr: |
+          sum by (job, kubernetes_namespace, datacenter, permission, code) (
+            label_replace(rate(http_requests_total{job="kask", code=~"2..|403|404", method=~"GET|HEAD"}[5m]), "permission", "read", "", "")
+            or label_replace(rate(http_requests_total{job="kask", code=~"2..|403", method=~"POST|PUT|PATCH"}[5m]), "permission", "write", "", "")
+            or label_replace(rate(http_requests_total{job="kask", code=~"2..|403", method="DELETE"}[5m]), "permission", "delete", "", "")
+          )
+
+      # The objectives exclude 401 and 403, but these responses log users out too. The first case is more refusals than a scanner causes.
+      # The second case is one missing permission, because writes and deletes can be too few for the first: over 90 % of them get 403,
+      # and the five minutes before had refusals too. A scanner without a certificate gets 401. A scanner with a certificate does
+      # not count in an idle datacenter, or while more than a tenth of the usual requests of that kind are served.
+      # The last clause keeps the alert firing while most requests of a kind get 403. A quiet site would otherwise page again after each pause.
+      - alert: KaskClientsRefused
+        expr: |
+          (
+            sum by (job, kubernetes_namespace) (rate(http_requests_total{job="kask", code=~"401|403"}[2m])) > job:kask_scanner_allowance:rate5m{job="kask"}
+            and sum by (job, kubernetes_namespace) (rate(http_requests_total{job="kask", code=~"401|403"}[5m])) > job:kask_scanner_allowance:rate5m{job="kask"}
+          ) or sum by (job, kubernetes_namespace) (
+            sum without (code) (datacenter_permission:kask_requests:rate5m{job="kask", code="403"}) > 2 / 300
+            > 0.9 * sum without (code) (datacenter_permission:kask_requests:rate5m{job="kask"})
+            and ignoring (code) datacenter_permission:kask_requests:rate5m{job="kask", code="403"} offset 5m > 0
+            and ignoring (permission) datacenter:kask_requests:rate5m{job="kask"} > ignoring (datacenter) group_left job:kask_scanner_allowance:rate5m{job="kask"}
+            unless sum without (code) (datacenter_permission:kask_requests:rate5m{job="kask", code!="403"})
+            > 0.1 * sum without (code) (avg_over_time(datacenter_permission:kask_requests:rate5m{job="kask", code!="403"}[1d]))
+          ) or sum by (job, kubernetes_namespace) (
+            sum without (code) (avg_over_time(datacenter_permission:kask_requests:rate5m{job="kask", code="403"}[10m]))
+            > 0.5 * sum without (code) (avg_over_time(datacenter_permission:kask_requests:rate5m{job="kask"}[10m]))
+            and on (job, kubernetes_namespace) ALERTS{job="kask", alertstate="firing", alertname="KaskClientsRefused"}
+          )
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: Clients are refused
+          description: '{{ $value | humanize }} requests a second get 401 or 403: over 5 % of all requests, or nearly all reads, writes or deletes.'
+          runbook_url: docs/run/runbook.md#kaskclientsrefused
+          dashboard: *dashboard
       # A burn rate of 14.4 uses 2 % of the 30-day error budget in one hour, and a burn rate of 6 uses 5 % in six hours. The short
       # window ends the alert soon after the last failure. The alert needs more than ten failures, because a high share of few
       # requests is not significant. Each recorded rate counts for 30 s, the evaluation interval.
-      # The budget misses three cases: processes without storage may get no requests, logouts are too few to use it up, and refused
-      # logins do not count. 429 does not page, because the operator has asked for it.
+      # The budget misses four cases: processes without storage may get no requests, logouts are too few to use it up, and neither
+      # refused logins nor wrong paths count. 429 does not page, because the operator has asked for it.
+      # Wrong paths page if they are over a quarter of the requests of a process, as with a wrong base URI. That share takes more than
+      # a minute to build up, so KaskRequestsVanished comes first if all processes have the fault.
       - alert: KaskRequestsFail
         expr: |
           (
@@ -141,6 +196,14 @@ groups:
           ) or (
             sum by (job, kubernetes_namespace, datacenter) (increase(http_requests_total{job="kask", method=~"POST|PUT", code=~"400|413|415"}[5m])) > 10
             > 0.1 * sum by (job, kubernetes_namespace, datacenter) (increase(http_requests_total{job="kask", method=~"POST|PUT"}[5m]))
+          ) or (
+            sum by (job, kubernetes_namespace, datacenter) (
+              sum without (route, code, method) (rate(kask_http_route_requests_total{job="kask", route="unmatched", code="404"}[5m]))
+              > sum without (code, method) (rate(http_requests_total{job="kask"}[5m])) / 3
+            ) > ignoring (datacenter) group_left job:kask_scanner_allowance:rate5m{job="kask"}
+            and sum by (job, kubernetes_namespace, datacenter) (rate(kask_http_route_requests_total{job="kask", route="unmatched", code="404"}[2m]))
+            > ignoring (datacenter) group_left job:kask_scanner_allowance:rate5m{job="kask"}
+            unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertname="KaskRequestsVanished"}[5m])
           )
         for: 2m
         labels: { severity: page }
@@ -421,21 +484,6 @@ groups:
 
   - name: kask-clients
     rules:
-      # The objectives exclude 401 and 403, but these responses log users out too.
-      - alert: KaskClientsRefused
-        expr: |
-          max by (job, kubernetes_namespace) (
-            sum by (job, kubernetes_namespace, datacenter) (rate(kask_access_refused_total{job="kask"}[5m]))
-            / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask"}[5m])) > 0.01
-            and sum by (job, kubernetes_namespace, datacenter) (increase(kask_access_refused_total{job="kask"}[5m])) > 10
-          )
-        for: 5m
-        labels: { severity: page }
-        annotations:
-          summary: Clients are refused
-          description: '{{ $value | humanizePercentage }} of the requests are refused with 401 or 403.'
-          runbook_url: docs/run/runbook.md#kaskclientsrefused
-          dashboard: *dashboard
       # Such a client sends no request, so no other alert sees it. Port scanners and probes show no certificate, and do not count.
       - alert: KaskClientCertificateRefused
         expr: |
@@ -470,6 +518,15 @@ groups:
           description: 'A process uses {{ $value | humanizePercentage }} of limits.connections. At the limit, Kask closes idle connections to accept new ones.'
           runbook_url: docs/run/runbook.md#kaskconnectionsnearlimit
           dashboard: *dashboard
+      # The Unix time when each certificate of the Envoy sidecar expires.
+      - record: datacenter:kask_sidecar_expiry:min
+        expr: min by (job, kubernetes_namespace, datacenter, envoy_tls_certificate) (envoy_listener_ssl_certificate_expiration_unix_time_seconds{job="kask"})
+      # The time that was left just after the last renewal, because Envoy does not export the lifetime of a certificate. The rule repeats
+      # its own value until the next renewal. Before the first renewal it has no value, and the alerts use only their fixed times.
+      - record: datacenter:kask_sidecar_lifetime:seconds
+        expr: |
+          (datacenter:kask_sidecar_expiry:min{job="kask"} > last_over_time(datacenter:kask_sidecar_expiry:min{job="kask"}[1d] offset 1m)) - time()
+          or last_over_time(datacenter:kask_sidecar_lifetime:seconds{job="kask"}[1d]) and datacenter:kask_sidecar_expiry:min{job="kask"}
       # Issuers commonly renew a certificate when a third of its lifetime is left, so both alerts wait for a smaller share. The
       # fixed times keep an authority of ten years from alerting years ahead. Revocation lists are often renewed later.
       - alert: KaskCertificateExpires
@@ -479,12 +536,15 @@ groups:
               kask_tls_expiry_timestamp_seconds{job="kask", file!="client_crl"} - time() < 9 * 86400
               or kask_tls_expiry_timestamp_seconds{job="kask", file="client_crl"} - time() < 2 * 86400
             ) unless kask_tls_expiry_timestamp_seconds{job="kask"} - time() > kask_tls_lifetime_seconds{job="kask"} / 4
+          ) or (
+            datacenter:kask_sidecar_expiry:min{job="kask"} - time() < 9 * 86400
+            unless datacenter:kask_sidecar_expiry:min{job="kask"} - time() > datacenter:kask_sidecar_lifetime:seconds{job="kask"} / 4
           )
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: A certificate has to be renewed
-          description: 'tls.{{ $labels.file }} expires in {{ $value | humanizeDuration }}.'
+          description: '{{ with $labels.file }}tls.{{ . }}{{ else }}The {{ $labels.envoy_tls_certificate }} of the sidecar{{ end }} expires in {{ $value | humanizeDuration }}.'
           runbook_url: docs/run/runbook.md#kaskcertificateexpires
           dashboard: *dashboard
       - alert: KaskCertificateExpiresSoon
@@ -494,12 +554,15 @@ groups:
               kask_tls_expiry_timestamp_seconds{job="kask", file!="client_crl"} - time() < 3 * 86400
               or kask_tls_expiry_timestamp_seconds{job="kask", file="client_crl"} - time() < 43200
             ) unless kask_tls_expiry_timestamp_seconds{job="kask"} - time() > kask_tls_lifetime_seconds{job="kask"} / 10
+          ) or (
+            datacenter:kask_sidecar_expiry:min{job="kask"} - time() < 3 * 86400
+            unless datacenter:kask_sidecar_expiry:min{job="kask"} - time() > datacenter:kask_sidecar_lifetime:seconds{job="kask"} / 10
           )
         for: 1m
         labels: { severity: page }
         annotations:
           summary: A certificate is about to expire, and then no client can connect
-          description: 'tls.{{ $labels.file }} expires in {{ $value | humanizeDuration }}.'
+          description: '{{ with $labels.file }}tls.{{ . }}{{ else }}The {{ $labels.envoy_tls_certificate }} of the sidecar{{ end }} expires in {{ $value | humanizeDuration }}.'
           runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
           dashboard: *dashboard
       - alert: KaskReloadRefused

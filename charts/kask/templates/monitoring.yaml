@@ -2,8 +2,10 @@
 {{- $management := include "kask.managementPort" . }}
 {{- $job := printf "kask-%s-%s" .Release.Namespace .Release.Name }}
 {{- $runbook := .Values.monitoring.prometheusRule.runbook | default "docs/run/runbook.md" }}
+{{- $scrapesSidecar := and (include "kask.sidecarPort" .) .Values.mesh.telemetry.enabled }}
 {{- with .Values.monitoring.serviceMonitor }}
 {{- if .enabled }}
+{{- $datacenter := .datacenter | default (dig "cassandra" "local_dc" "" (include "kask.config" $ | fromYaml)) }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -22,6 +24,11 @@ spec:
       protocol: TCP
       port: {{ $management | default (int $.Values.app.port) }}
       targetPort: {{ ternary "management" "sessions" (ne $management "") }}
+    {{- if $scrapesSidecar }}
+    - name: sidecar
+      protocol: TCP
+      port: {{ int $.Values.mesh.telemetry.port }}
+    {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -53,10 +60,32 @@ spec:
           replacement: {{ $job }}
         - targetLabel: kubernetes_namespace
           replacement: {{ toYaml $.Release.Namespace }}
-        {{- with .datacenter | default (dig "cassandra" "local_dc" "" (include "kask.config" $ | fromYaml)) }}
+        {{- with $datacenter }}
         - targetLabel: datacenter
           replacement: {{ include "kask.text" . | toYaml }}
         {{- end }}
+    {{- if $scrapesSidecar }}
+    # The expiry of the sidecar's certificates. The rules count every target of Kask's job as a process, so this target has
+    # another job, and only the metric gets Kask's.
+    - port: sidecar
+      path: /stats/prometheus
+      interval: {{ .interval }}
+      relabelings:
+        - targetLabel: job
+          replacement: sidecar-of-{{ $job }}
+        - targetLabel: kubernetes_namespace
+          replacement: {{ toYaml $.Release.Namespace }}
+        {{- with $datacenter }}
+        - targetLabel: datacenter
+          replacement: {{ include "kask.text" . | toYaml }}
+        {{- end }}
+      metricRelabelings:
+        - action: keep
+          sourceLabels: [__name__]
+          regex: envoy_listener_ssl_certificate_expiration_unix_time_seconds
+        - targetLabel: job
+          replacement: {{ $job }}
+    {{- end }}
 {{- end }}
 {{- end }}
 {{- with .Values.monitoring.prometheusRule }}

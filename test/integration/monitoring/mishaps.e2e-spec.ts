@@ -2,7 +2,7 @@
 // of single rules.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { FIRST_ROW, tilesOf, withVariables } from '../../harness/monitoring/dashboard.js';
+import { FIRST_ROW, PANELS, tilesOf, withVariables } from '../../harness/monitoring/dashboard.js';
 import {
   type Metrics,
   operations,
@@ -26,6 +26,7 @@ const START = 20;
 const FIRING = 'ALERTS{alertstate="firing"}';
 
 const OK = requests(200);
+const WRONG_PATH = 'kask_http_route_requests_total{route="unmatched",code="404"}';
 const closed = (reason: string) => `kask_http_connections_closed_total{reason="${reason}"}`;
 const undecryptable = (reason: string) => `kask_encryption_decryption_failures_total{reason="${reason}"}`;
 const nodesUp = (eqiad: number, codfw: number): Metrics => ({
@@ -74,9 +75,11 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
   ],
   'three hours without requests': [everywhere({ [OK]: 0 }), ['RequestsVanished'], { lasts: 3 * HOUR }],
   'a wrong path below the base URI': [everywhere({ [OK]: 0, [requests(404)]: 100 }), ['RequestsVanished']],
-  'a wrong base URI in some clients': [
-    everywhere({ 'kask_http_route_requests_total{route="unmatched",code="404"}': 10 }),
-    [],
+  'a wrong base URI in some clients': [everywhere({ [WRONG_PATH]: 10 }), [], failed('red')],
+  'a wrong base URI in all processes': [everywhere({ [OK]: 0, [WRONG_PATH]: 100 }), ['RequestsVanished']],
+  'a wrong base URI in one process': [
+    (scrape) => (scrape.process === 0 ? inEqiad({ [OK]: 0, [WRONG_PATH]: 100 })(scrape) : HEALTHY),
+    ['RequestsFail'],
     failed('red'),
   ],
   'a burst': [({ minute }) => ({ ...HEALTHY, [OK]: minute < START + 10 ? 3_000 : 100 }), []],
@@ -86,11 +89,7 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
     ['ClientCertificateRefused'],
     { lasts: 9, ...failed('red') },
   ],
-  'lost permissions': [
-    everywhere({ [OK]: 0, [requests(403)]: 100, kask_access_refused_total: 100 }),
-    ['ClientsRefused'],
-    failed('red'),
-  ],
+  'lost permissions': [everywhere({ [OK]: 0, [requests(403)]: 100 }), ['ClientsRefused'], failed('red')],
   'refused logins': [
     everywhere({ [requests(429, 'POST')]: 2, [operations('over_budget')]: 2 }),
     ['BudgetRefuses'],
@@ -102,11 +101,7 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
     failed('green'),
   ],
   'logins that are too large': [inEqiad({ [requests(413, 'POST')]: 2 }), ['RequestsFail'], failed('red')],
-  'stray requests to an idle datacenter': [
-    inEqiad({ [OK]: 0, 'kask_http_route_requests_total{route="unmatched",code="404"}': 0.1 }),
-    [],
-    failed('green'),
-  ],
+  'stray requests to an idle datacenter': [inEqiad({ [OK]: 0, [WRONG_PATH]: 0.1 }), [], failed('green')],
   'many writes': [
     everywhere({
       'kask_namespace_budget_used_bytes_total{namespace="other"}': 9,
@@ -233,7 +228,127 @@ describe('with eight processes in each datacenter', () => {
   });
 });
 
-describe('in four weeks with nights, weekends, deployments, a crawler and a switchover', () => {
+describe.each([
+  ['busy', 100],
+  ['quiet', 0.3],
+])('on a %s site with one process in each datacenter', (size, perSecond) => {
+  const END = START + 25;
+  const WRITE = requests(201, 'POST');
+  const DELETE = requests(204, 'DELETE');
+  /** The share of logouts. The quiet site has about one a minute in each process. */
+  const LOGOUTS = size === 'busy' ? 0.002 : 0.05;
+  /** Here and in the cases, the values are shares of `perSecond`. */
+  const USUAL = { [OK]: 0.95 - LOGOUTS, [WRITE]: 0.05, [DELETE]: LOGOUTS };
+  const NOTHING = { [OK]: 0, [WRITE]: 0, [DELETE]: 0 };
+  const onlyEqiad =
+    (shares: Metrics): Site =>
+    ({ datacenter }) =>
+      datacenter === 'eqiad' ? shares : {};
+
+  /** The changes from START on, the page, and the minutes within which it fires. */
+  const FAULTS: Record<string, [Site, string, number]> = {
+    'a wrong base URI on one host': [onlyEqiad({ ...NOTHING, [WRONG_PATH]: 1 }), 'RequestsFail', 5],
+    'no permissions': [() => ({ ...NOTHING, [requests(403)]: 1 }), 'ClientsRefused', 4],
+    'no client certificates': [() => ({ ...NOTHING, [requests(401)]: 1 }), 'ClientsRefused', 4],
+    'no permission to write': [onlyEqiad({ [WRITE]: 0, [requests(403, 'POST')]: 0.05 }), 'ClientsRefused', 9],
+    'no permission to delete': [
+      () => ({ [DELETE]: 0, [requests(403, 'DELETE')]: LOGOUTS }),
+      'ClientsRefused',
+      9,
+    ],
+    'nearly all deletes refused': [
+      () => ({ [DELETE]: 0.02 * LOGOUTS, [requests(403, 'DELETE')]: 0.98 * LOGOUTS }),
+      'ClientsRefused',
+      // On the quiet site, one of the first five deletes succeeds, so the share reaches 90 % later.
+      size === 'busy' ? 9 : 14,
+    ],
+    'refused deletes with a pause': [
+      ({ minute }) => ({
+        [DELETE]: 0,
+        [requests(403, 'DELETE')]: minute > START + 10 && minute < START + 18 ? 0 : LOGOUTS,
+      }),
+      'ClientsRefused',
+      9,
+    ],
+  };
+  const SCANNERS: Record<string, Site> = {
+    'wrong paths': () => ({ [WRONG_PATH]: 0.049 }),
+    'wrong paths on one host': onlyEqiad({ [WRONG_PATH]: 0.098 }),
+    'wrong paths in an idle datacenter': onlyEqiad({ ...NOTHING, [WRONG_PATH]: 0.049 }),
+    'forbidden reads in an idle datacenter': onlyEqiad({ ...NOTHING, [requests(403)]: 0.049 }),
+    'reads without a certificate': () => ({ [requests(401)]: 0.049 }),
+    'deletes without a certificate while no user logs out': () => ({
+      [DELETE]: 0,
+      [requests(401, 'DELETE')]: 0.049,
+    }),
+    'forbidden deletes': () => ({ [requests(403, 'DELETE')]: 0.049 }),
+    'a method that no client uses': () => ({ [requests(403, 'PUT')]: 0.049 }),
+    'one burst': ({ minute }): Metrics =>
+      minute === START + 5 ? { [WRONG_PATH]: 3, [requests(401)]: 3 } : {},
+  };
+
+  const CORRECTED: Site = ({ minute }) => (minute <= START + 10 ? { ...NOTHING, [requests(403)]: 1 } : {});
+
+  /** The series of one case, as a deployment of that name. As in Kask, each counter exists from the start. */
+  function seriesOf(name: string, site: Site) {
+    const metricsAt = (scrape: Scrape): Metrics => {
+      const shares = { ...USUAL, ...(scrape.minute > START && site(scrape)) };
+      const metrics: Metrics = { ...HEALTHY };
+      for (const counter of Object.keys(site({ ...scrape, minute: START + 5 }))) metrics[counter] = 0;
+      for (const [counter, share] of Object.entries(shares)) metrics[counter] = share * perSecond;
+      return metrics;
+    };
+    return [...scrapeSite(metricsAt, { minutes: END, processes: 1, name })];
+  }
+
+  let firingMinutes: Sample[];
+  let firing: Sample[];
+  let failures: Sample[];
+  let row: Sample[][];
+  const alertsOf = (name: string) =>
+    firingMinutes.filter(({ metric }) => metric.kubernetes_namespace === name);
+
+  beforeAll(async () => {
+    const panels = [PANELS.find(({ title }) => title === 'Failures by process')!, ...FIRST_ROW].map(
+      ({ targets }) =>
+        withVariables(targets[0]!.expr, { namespace: 'a wrong base URI on one host', rateInterval: '4m' }),
+    );
+    [firingMinutes = [], firing = [], failures = [], ...row] = await evaluate({
+      rules,
+      intervalSeconds: 60,
+      series: new Map([
+        ...Object.entries(FAULTS).flatMap(([name, [site]]) => seriesOf(name, site)),
+        ...Object.entries(SCANNERS).flatMap(([name, site]) => seriesOf(name, site)),
+        ...seriesOf('corrected', CORRECTED),
+      ]),
+      queries: [`count_over_time(${FIRING}[1d])`, FIRING, ...panels].map((expression) => ({
+        expression,
+        minute: END,
+      })),
+    });
+  });
+
+  it.each(Object.entries(FAULTS))('pages in time, and keeps firing: %s', (name, [, alert, within]) => {
+    expect(namesOf(alertsOf(name))).toEqual([alert]);
+    expect(Number(alertsOf(name)[0]!.value[1])).toBeGreaterThan(END - START - within);
+  });
+
+  it.each(Object.keys(SCANNERS))('fires no alert for a scanner: %s', (name) => {
+    expect(alertsOf(name)).toEqual([]);
+  });
+
+  it('ends the page after the permissions are corrected', () => {
+    expect(namesOf(alertsOf('corrected'))).toEqual(['ClientsRefused']);
+    expect(firing.map(({ metric }) => metric.kubernetes_namespace)).not.toContain('corrected');
+  });
+
+  it('shows the host with a wrong base URI on the dashboard', () => {
+    expect(failures.map(({ metric }) => metric.instance)).toEqual(['eqiad-0']);
+    expect(tilesOf(row)).toMatchObject({ eqiad: failed('red').tiles, codfw: failed('green').tiles });
+  });
+});
+
+describe('in four weeks with nights, weekends, deployments, a crawler, a scanner and a switchover', () => {
   const END = 28 * DAY;
   const isWithin = (minute: number, from: number, hours: number) =>
     minute >= from && minute < from + hours * HOUR;
@@ -246,7 +361,10 @@ describe('in four weeks with nights, weekends, deployments, a crawler and a swit
     'locked-out': (minute) => (isWithin(minute, 19 * DAY, 60) ? 0 : office(minute)),
   };
 
-  function metricsAt({ datacenter, minute }: Scrape, load: number): Metrics {
+  /** From the second day on, a scanner sends about 4 % of the average load, day and night. */
+  function metricsAt({ datacenter, minute }: Scrape, name: string): Metrics {
+    const load = LOADS[name]!(minute);
+    const scanner = minute < DAY ? 0 : 0.02 * (name === 'wiki' ? 940 : 1.5);
     if (minute % DAY === 11 * HOUR + (datacenter === 'eqiad' ? 1 : 31)) return { up: 0 };
     const share = isWithin(minute, 16 * DAY + 9 * HOUR, 6) ? Number(datacenter === 'codfw') : 0.5;
     const crawler = isWithin(minute, 9 * DAY + 10 * HOUR, 3) ? 20 : 1;
@@ -254,6 +372,7 @@ describe('in four weeks with nights, weekends, deployments, a crawler and a swit
       up: 1,
       kask_pooled: Math.ceil(share),
       [OK]: load * share * crawler,
+      [minute < END / 2 ? WRONG_PATH : requests(401, 'DELETE')]: scanner,
       [WRITTEN]: load * share * 100,
     };
   }
@@ -263,8 +382,8 @@ describe('in four weeks with nights, weekends, deployments, a crawler and a swit
     namesOf(begun.filter(({ metric }) => metric.kubernetes_namespace === name));
 
   beforeAll(async () => {
-    const series = Object.entries(LOADS).flatMap(([name, load]) => [
-      ...scrapeSite((scrape) => metricsAt(scrape, load(scrape.minute)), { minutes: END, processes: 1, name }),
+    const series = Object.keys(LOADS).flatMap((name) => [
+      ...scrapeSite((scrape) => metricsAt(scrape, name), { minutes: END, processes: 1, name }),
     ]);
     // With so few evaluations, a short alert would stay pending. So pending alerts count.
     const queries = [{ expression: 'count_over_time(ALERTS{alertstate="pending"}[4w])', minute: END }];

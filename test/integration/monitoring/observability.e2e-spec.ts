@@ -31,6 +31,10 @@ const ONLY_IN_OUTAGES = [
   'instance:kask_unhealthy:info',
   'job:kask_traffic_missing:rate2m',
 ];
+/**
+ * Recorded only from Envoy's metrics, which test/integration/kubernetes/sidecar-alerts.e2e-spec.ts scrapes.
+ */
+const ONLY_WITH_SIDECAR = ['datacenter:kask_sidecar_expiry:min', 'datacenter:kask_sidecar_lifetime:seconds'];
 /** Warnings about metrics of prom-client. */
 const LINT = [
   'nodejs_active_handles_total',
@@ -66,7 +70,7 @@ describe('promtool', () => {
     await promisify(execFile)('promtool', ['check', 'rules', '--lint-fatal', RULES]);
   });
 
-  it.each(['static_configs', 'kubernetes_sd_configs'])(
+  it.each(['static_configs', 'kubernetes_sd_configs', 'sidecar-of-kask', 'probe-of-kask'])(
     "accepts the guide's example with %s",
     async (name) => {
       const guide = readFileSync(path.join(REPOSITORY, 'docs/run/monitoring.md'), 'utf8');
@@ -143,7 +147,7 @@ describe('a Prometheus that scrapes the service', () => {
   });
 
   const unknownMetrics = async (): Promise<string[]> => {
-    const known = new Set([...(await prometheus.metricNames()), ...ONLY_IN_OUTAGES]);
+    const known = new Set([...(await prometheus.metricNames()), ...ONLY_IN_OUTAGES, ...ONLY_WITH_SIDECAR]);
     return asked.flatMap(({ by, expression }) =>
       metricsIn(expression)
         .filter((metric) => !known.has(metric))
