@@ -102,6 +102,19 @@ describe('KaskStore', () => {
     },
   );
 
+  // express-openid-connect destroys this key at a login, and stores the provider's logout under it.
+  it.each([
+    ['ignores a write to a destroyed key by default', {}, false],
+    ['stores a write to a destroyed key with final: false', { final: false }, true],
+  ])('%s', async (_title, options, isStored) => {
+    const logouts = promised(new KaskStore({ client, secret: SECRET, ...options }));
+    const id = `https://provider.example/|${sid}`;
+    const logout = JSON.parse(`{"cookie":{"expires":${Date.now() + HOUR_MS}}}`) as SessionData;
+    await logouts.destroy(id);
+    await logouts.set(id, logout);
+    expect((await logouts.get(id)) !== null).toBe(isStored);
+  });
+
   it('renews a session that the application keeps for long, such as one of a WebSocket', async () => {
     await store.set(sid, sessionOf('ada', HOUR_MS));
     const data = (await store.get(sid)) as SessionData;

@@ -21,7 +21,7 @@ export interface KaskStoreOptions {
   serializer?: Serializer;
   /**
    * Whether `destroy` closes the key, which makes a logout final. Default true. Must be false if `genid` can
-   * return an id again.
+   * return an id again, or if a library uses a destroyed key again, as express-openid-connect does.
    */
   final?: boolean;
 }
