@@ -27,6 +27,8 @@ class KaskBagOStuff extends RESTBagOStuff {
 	private static array $lastWriteFailed = [];
 	/** @var array<string,true> By session ID */
 	private static array $isOutdated = [];
+	/** @var array<string,true> By session ID */
+	private static array $wasRead = [];
 	/** @var array<string,true> Central IDs in the local sessions that were read */
 	private static array $earlierCentralIds = [];
 	private static bool $isUserKnown = false;
@@ -84,6 +86,11 @@ class KaskBagOStuff extends RESTBagOStuff {
 		return self::$lastWriteFailed[$sessionId] ?? false;
 	}
 
+	/** Returns whether Kask has returned a session in this request. A new session or a substitute was not read. */
+	public static function wasRead( string $sessionId ): bool {
+		return isset( self::$wasRead[$sessionId] );
+	}
+
 	/** Returns whether a write of a session was skipped, because it could have changed the stored token. */
 	public static function isOutdated( string $sessionId ): bool {
 		return isset( self::$isOutdated[$sessionId] );
@@ -122,6 +129,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 			return $this->fail( $failure );
 		}
 		if ( $value !== false && self::isSession( $key ) ) {
+			self::$wasRead[self::idOf( $key )] = true;
 			$this->storedLogins[$key] = self::loginOf( $value );
 			if ( is_array( $value ) && isset( $value['data'][self::CENTRAL_ID] ) ) {
 				self::$earlierCentralIds[$value['data'][self::CENTRAL_ID]] = true;

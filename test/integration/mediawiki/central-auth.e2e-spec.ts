@@ -67,7 +67,7 @@ describe('a wiki with CentralAuth', () => {
     proxy.failingWrites = /^global:session:/;
     expect(await new WikiUser(wiki).logIn(wiki.admin.name, wiki.admin.password)).toMatchObject({
       status: 503,
-      text: expect.stringContaining('You cannot log in or create an account at the moment'),
+      text: expect.stringContaining('The wiki cannot complete a login at the moment'),
     });
   });
 

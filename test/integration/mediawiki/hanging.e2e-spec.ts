@@ -117,7 +117,7 @@ describe('while Kask hangs, the extension', () => {
 
   it('gives the reason for a failed login after four timeouts', async () => {
     expect(await whileHanging(/POST|DELETE/, await openLoginForm())).toMatchObject({
-      result: { status: 503, text: expect.stringContaining('You cannot log in') },
+      result: { status: 503, text: expect.stringContaining('The wiki cannot complete a login') },
       timeouts: 4,
     });
   });

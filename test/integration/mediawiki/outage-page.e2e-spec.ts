@@ -10,7 +10,7 @@ jest.setTimeout(120_000);
 
 const CODE = 'kask-sessions-unavailable';
 const REASON = expect.stringContaining('cannot read or store sessions') as string;
-const NO_LOGIN = 'You cannot log in or create an account at the moment';
+const NO_LOGIN = 'The wiki cannot complete a login at the moment';
 const SUBMIT = 'index.php?title=Sandbox&action=submit';
 
 /** Replaces core's session provider with one that finds the user in another cookie. */
@@ -41,6 +41,23 @@ const JOB = `$wgHooks['BeforeInitialize'][] = static function () {
   $session->set( 'upload', 'done' );
   $session->persist();
 };`;
+
+/** Adds a second form to an account creation. The account exists when that form is shown. */
+const SECOND_STEP = `use MediaWiki\\Auth;
+class SecondStep extends Auth\\AbstractSecondaryAuthenticationProvider {
+  public function getAuthenticationRequests( $action, $options ) { return []; }
+  public function beginSecondaryAuthentication( $user, $requests ) {
+    return Auth\\AuthenticationResponse::newAbstain();
+  }
+  public function beginSecondaryAccountCreation( $user, $creator, $requests ) {
+    $ok = wfMessage( 'ok' );
+    return Auth\\AuthenticationResponse::newUI( [ new Auth\\ButtonAuthenticationRequest( 'ok', $ok, $ok ) ], $ok );
+  }
+  public function continueSecondaryAccountCreation( $user, $creator, $requests ) {
+    return Auth\\AuthenticationResponse::newPass();
+  }
+}
+$wgAuthManagerAutoConfig['secondaryauth'][] = [ 'class' => SecondStep::class ];`;
 
 let kask: KaskProcess;
 let proxy: SessionProxy;
@@ -203,6 +220,17 @@ describe('a user with "Keep me logged in"', () => {
   const get = (path: string, cookie = remembered.cookieHeader()): Promise<Response> =>
     fetch(`${wiki.url}/${path}`, { headers: { cookie } });
 
+  /** Gets a page, and returns it with the cookies that it sets and the methods of its requests to Kask. */
+  async function observe(path: string) {
+    const before = proxy.requests.length;
+    const response = await get(path);
+    const html = await response.text();
+    // The server finishes a request, with its deferred writes, before it takes the next one.
+    await get('COPYING', '');
+    const methods = proxy.requests.slice(before).map(({ method }) => method);
+    return { html, status: response.status, cookies: response.headers.getSetCookie(), methods };
+  }
+
   beforeAll(async () => {
     remembered = new WikiUser(wiki);
     await logIn(remembered, { isRemembered: true });
@@ -218,31 +246,43 @@ describe('a user with "Keep me logged in"', () => {
     expect(await remembered.read('Remembered')).toMatchObject({ status: 200, userName: 'Ada' });
   });
 
-  it('can save a form from the outage at the second attempt', async () => {
-    proxy.failure = 504;
-    const editPage = await remembered.read('Twice', { action: 'edit' });
+  it.each([
+    'Sandbox&action=edit',
+    'Main_Page&action=delete',
+    'Special:MovePage/Main_Page',
+    'Special:Preferences',
+  ])('gets the outage page instead of the form of %s, without a write or a cookie', async (title) => {
+    proxy.failingReads = /./;
+    const { html, ...effects } = await observe(`index.php?title=${title}`);
+    expect(effects).toEqual({ status: 503, cookies: [], methods: ['GET'] });
+    expect(html).toContain('If you were logged in, you still are.');
+  });
+
+  it('gets the outage page instead of the form if a new session cannot be stored, and edits afterwards', async () => {
+    await fetch(kask.url(remembered.sessionKey()), { method: 'DELETE' });
+    proxy.failingWrites = /./;
+    expect((await remembered.read('Later', { action: 'edit' })).status).toBe(503);
     endOutage();
-    const refusal = await remembered.save(editPage, 'Typed by Ada.');
-    expect(refusal.text).toMatch(/loss of session data.*Typed by Ada/s);
-    await remembered.save(refusal, 'Typed by Ada.');
-    expect((await remembered.read('Twice')).status).toBe(200);
+    await remembered.edit('Later', 'Saved.');
+    expect(await remembered.read('Later')).toMatchObject({ status: 200, userName: 'Ada' });
+  });
+
+  it('reads an article that quotes the HTML of a form', async () => {
+    await remembered.edit('Quotation', '<input type="hidden" name="wpEditToken">');
+    proxy.failingReads = /./;
+    expect(await remembered.read('Quotation')).toMatchObject({ status: 200, userName: 'Ada' });
   });
 
   // A write could replace the session, and a cookie could undo a logout in another tab.
   it.each([
     'index.php?title=Main_Page',
-    'index.php?title=Sandbox&action=edit',
+    'index.php?title=Main_Page&action=history',
+    'index.php?title=Special:Watchlist',
     USER_INFO,
     'rest.php/v1/page/Main_Page',
   ])('gets %s without a write or a cookie', async (path) => {
-    const before = proxy.requests.length;
     proxy.failingReads = /./;
-    const response = await get(path);
-    await response.text();
-    // The server finishes a request, with its deferred writes, before it takes the next one.
-    await get('COPYING', '');
-    const methods = proxy.requests.slice(before).map(({ method }) => method);
-    expect([response.status, response.headers.getSetCookie(), methods]).toEqual([200, [], ['GET']]);
+    expect(await observe(path)).toMatchObject({ status: 200, cookies: [], methods: ['GET'] });
   });
 
   it('gets no edit token from the API during an outage', async () => {
@@ -446,6 +486,19 @@ describe('the outage page', () => {
     const { status, html } = await visitor.read('Main Page');
     expect([status, visitor.cookieHeader()]).toEqual([200, cookies]);
     expect(html).toContain('"wgUserName":"~');
+  });
+
+  it('says that the account may exist if the last step of its creation fails', async () => {
+    await serve(SECOND_STEP);
+    const [visitor, password] = [new WikiUser(wiki), 'a long password of a new user'];
+    const form = await visitor.read('Special:CreateAccount');
+    const entered = { wpName: 'Grace', wpPassword: password, retype: password };
+    const secondForm = await visitor.submit(form, 'wpCreateaccountToken', entered);
+    proxy.failingWrites = /./;
+    const page = await visitor.submit(secondForm, 'wpCreateaccountToken', { ok: '1' });
+    endOutage();
+    expect((await visitor.logIn('Grace', password)).userName).toBe('Grace');
+    expect(page).toMatchObject({ status: 503, text: expect.stringContaining('it may already exist') });
   });
 
   it('is shown to a bot with a cookie, which stays logged in', async () => {
