@@ -28,7 +28,8 @@ for (const [name, check] of Object.entries(checks)) {
 }
 
 function knownVulnerabilities() {
-  const { answer, why } = npm(['audit', ...FETCH_OPTIONS], root);
+  // If npm is configured to work offline, it reports no vulnerabilities without asking the registry.
+  const { answer, why } = npm(['audit', '--offline=false', ...FETCH_OPTIONS], root);
   if (!answer?.auditReportVersion) return { outcome: 'not checked', detail: why };
   const vulnerable = Object.keys(answer.vulnerabilities);
   if (vulnerable.length > 0) return { outcome: 'failed', detail: vulnerable.join(', ') };

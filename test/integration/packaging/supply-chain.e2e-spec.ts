@@ -70,6 +70,14 @@ describe('the supply chain', () => {
       expect(lines['signatures']).toMatch(/^not checked: ./);
     });
 
+    it('do not pass without a registry if npm is configured to work offline', async () => {
+      const env = jest.replaceProperty(process, 'env', { ...process.env, npm_config_offline: 'true' });
+      const { code, lines } = await releaseChecks('http://127.0.0.1:9/', 'vulnerabilities');
+      env.restore();
+      expect(code).toBe(1);
+      expect(lines['vulnerabilities']).toMatch(/^not checked: ./);
+    });
+
     it.each([
       ['404', 404, ''],
       ['a page of HTML', 200, '<html>log in first</html>'],
