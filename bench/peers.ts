@@ -31,7 +31,7 @@ interface Runtime {
 /** Returns the Node.js of the image. Downloads it the first time. */
 export async function imageRuntime(): Promise<Runtime> {
   const dockerfile = readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8');
-  const [, version] = /^ARG BASE_IMAGE=\S*node:([\d.]+)/m.exec(dockerfile) ?? [];
+  const [, version] = /^FROM \S*node:([\d.]+)/m.exec(dockerfile) ?? [];
   if (!version) throw new Error('The Dockerfile names no release of Node.js');
   const [, options = ''] = /^[^#\n]*\bNODE_OPTIONS="(.*?)"/m.exec(dockerfile) ?? [];
   return { node: await nodeRelease(version), version, options };

@@ -2,8 +2,7 @@ apiVersion: v2
 name: kask
 description: Session storage for a site of Wikipedia's size, on Apache Cassandra
 type: application
-version: 1.0.0
+version: 2.0.0
 appVersion: 2.0.0
 kubeVersion: '>=1.27.0-0'
-home: https://www.mediawiki.org/wiki/Kask
 keywords: [sessions, cassandra, mediawiki]

@@ -131,14 +131,14 @@ export class ContainerImage {
 
   private async make(buildArguments: Record<string, string>): Promise<void> {
     const dockerfile = readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8');
-    const [, version = '', suite = ''] = /^ARG BASE_IMAGE=.*:([\d.]+)-(\w+)-slim$/m.exec(dockerfile) ?? [];
+    const [, version = '', suite = ''] = /^FROM \S+:([\d.]+)-(\w+)-slim /m.exec(dockerfile) ?? [];
     await this.podman('import', await baseOf(version, suite), BASE);
-    const given = Object.entries({ BASE_IMAGE: BASE, ...buildArguments });
+    const given = Object.entries(buildArguments);
     // The default format, OCI, ignores SHELL: a failing command would not fail the build, as it does with
     // Docker.
     const { stderr } = await execute(
       'buildah',
-      [...this.storage, 'bud', '--format=docker', '--isolation=chroot', `--tag=${IMAGE}`]
+      [...this.storage, 'bud', '--format=docker', '--isolation=chroot', `--from=${BASE}`, `--tag=${IMAGE}`]
         .concat(given.map(([name, value]) => `--build-arg=${name}=${value}`))
         .concat(await this.packageSources(), REPOSITORY),
       { maxBuffer: 16_777_216 },

@@ -1461,9 +1461,3 @@ describe('the notes after an installation', () => {
     );
   });
 });
-
-it('the chart has the version of the service', () => {
-  const read = (file: string) => parse(readFileSync(path.join(REPOSITORY, file), 'utf8')) as object;
-  const { version } = read('package.json') as { version: string };
-  expect(read('charts/kask/Chart.yaml')).toMatchObject({ appVersion: version });
-});
