@@ -7,6 +7,7 @@ on:
   schedule:
     - cron: '17 3 * * *'
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
@@ -43,6 +44,39 @@ jobs:
       - run: npm ci
       - run: npm run build
       - run: npx jest test/integration/cassandra/
+
+  compose:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: docker compose up --wait
+      - run: ops/compose/mediawiki/log-in.sh http://localhost:8088
+      # Grafana has no health check, so it may still be starting.
+      - name: Ask Grafana for the dashboard
+        run: |
+          curl --fail --silent --show-error --retry 30 --retry-delay 2 --retry-all-errors \
+            --output dashboard.json http://localhost:3000/api/dashboards/uid/kask
+          jq --exit-status '.dashboard.panels | length > 0' dashboard.json
+      - if: failure()
+        run: docker compose logs
+
+  # Also fails if the registry does not answer. Pull requests skip this job, or a new advisory would block them all.
+  audit:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
+        with:
+          node-version-file: .nvmrc
+      - run: npm ci
+      - run: npm run release:check
 
   # Uses `docker run` instead of `container`, because two steps have to run on the host.
   full:

@@ -31,6 +31,7 @@ const execute = promisify(execFile);
 const COMPOSE = path.join(REPOSITORY, 'docker-compose.yml');
 const MAIN = path.join(REPOSITORY, 'dist/main.js');
 const CONFIG = path.join(REPOSITORY, 'ops/compose/kask.yaml');
+const LOG_IN = path.join(REPOSITORY, 'ops/compose/mediawiki/log-in.sh');
 const CONTRIBUTING = readFileSync(path.join(REPOSITORY, 'CONTRIBUTING.md'), 'utf8');
 const LINKS = [...CONTRIBUTING.matchAll(/http:\/\/localhost:\d+[\w/]*/g)].map(([link]) => new URL(link));
 const { services } = parse(readFileSync(COMPOSE, 'utf8'), { merge: true }) as {
@@ -194,6 +195,10 @@ describe('the wiki', () => {
     expect(await session.text()).toContain('wsUserName');
   });
 
+  it('passes the login check of the CI workflow', async () => {
+    expect((await execute(LOG_IN, [url])).stdout).toContain('"status": "PASS"');
+  });
+
   it('is installed only once', async () => {
     served.kill('SIGKILL');
     const made = statSync(path.join(directory, 'LocalSettings.php')).mtimeMs;
@@ -207,6 +212,11 @@ describe('the wiki', () => {
     await user.logIn(NAME, PASSWORD);
     await kask.stop();
     expect((await user.read('Main Page')).status).toBe(503);
+  });
+
+  it('fails the login check of the CI workflow without the service', async () => {
+    await kask.stop();
+    await expect(execute(LOG_IN, [url])).rejects.toMatchObject({ code: expect.any(Number) });
   });
 
   async function serveWiki(): Promise<string> {
