@@ -115,9 +115,11 @@ it('links lead from the README to every document', () => {
 });
 
 it('each failure in docs/guarantees.md names a test that exists', () => {
-  const rows = read('docs/guarantees.md').match(/^\| \*\*.*/gm) ?? [];
-  expect(rows).not.toEqual([]);
-  for (const row of rows) {
+  const lines = read('docs/guarantees.md').split('\n');
+  const failures = lines.flatMap((line) => /^\| \*\*(.+?)\*\*/.exec(line)?.[1] ?? []);
+  expect(failures).not.toEqual([]);
+  for (const failure of failures) {
+    const row = lines.find((line) => line.startsWith(`| ${failure} `)) ?? '';
     const [, title = '', file = ''] = /\[`?([^\]`]+)`?\]\(\.\.\/(test\/[^)]+)\) *\|$/.exec(row) ?? [];
     expect(read(file)).toContain(title);
   }
