@@ -5,7 +5,7 @@ import { eventually } from '../test/harness/poll.js';
 import type { KaskProcess } from '../test/harness/service/kask.js';
 import { send } from '../test/harness/http/send.js';
 import type { Peer } from './peers.js';
-import { failureLines, type Outcome } from './report.js';
+import { countServed, failureLines, type Outcome, type TimedOutcome, type Timeline } from './report.js';
 
 /** The load of one pod in production. */
 const RATE = 110;
@@ -16,45 +16,22 @@ export const SESSIONS = 300;
 /** Longer than the time limit of Kask, so that its errors count with their duration. */
 export const CLIENT_TIMEOUT_MS = 3_000;
 const WARM_UP_MS = 45_000;
-const FAILURE_MS = 12_000;
+const HEALTHY_MS = 12_000;
 /** For the nodes to notice that one is back, and for the services to use it again. */
 export const RECOVERY_MS = 15_000;
 const TICK_MS = 5;
 
-interface Failure {
-  title: string;
-  /** The requests that start before this resolves are counted. */
-  inject: (cluster: CassandraCluster, node: CassandraNode) => Promise<void>;
-  /** Time after that in which requests are sent, but not counted. */
-  pauseMs?: number;
-}
-
-const FAILURES: Failure[] = [
-  { title: 'none', inject: () => sleep(FAILURE_MS / 3) },
-  {
-    title: 'one is frozen for 12 s',
-    pauseMs: RECOVERY_MS,
-    async inject(cluster, node) {
-      cluster.freeze(node);
-      await sleep(FAILURE_MS);
-      cluster.thaw(node);
-    },
-  },
-  {
-    title: 'one is killed and restarted',
-    async inject(cluster, node) {
-      await cluster.kill(node);
-      await cluster.restart(node);
-      await sleep(RECOVERY_MS);
-    },
-  },
-];
+/** When the node is frozen, and when its timeline ends, in seconds. */
+const FROZEN = { from: 4, to: 16, end: 30 };
 
 /**
  * Each failure hits each node once. All services get their requests at the same time, so that they meet the
  * same failure.
  */
-export async function compareFailures(peers: Peer[], cluster: CassandraCluster): Promise<string[][]> {
+export async function compareFailures(
+  peers: Peer[],
+  cluster: CassandraCluster,
+): Promise<{ lines: string[][]; timeline: Timeline }> {
   const services = await Promise.all(peers.map((start) => start()));
   for (let key = 0; key < SESSIONS; key++)
     await eventually(async () => {
@@ -64,18 +41,56 @@ export async function compareFailures(peers: Peer[], cluster: CassandraCluster):
     (service) => () => request(service, Math.floor(Math.random() * SESSIONS), Math.random() < WRITE_SHARE),
   );
   await underLoad(clients, () => sleep(WARM_UP_MS));
-  const lines: string[][] = [];
-  for (const { title, inject, pauseMs } of FAILURES) {
-    console.error(`measuring the failure: ${title} …`);
-    const outcomes = services.map((): Outcome[] => []);
-    for (const node of cluster.nodes) {
-      const round = await underLoad(clients, () => inject(cluster, node));
-      round.forEach((ofService, i) => outcomes[i]!.push(...ofService));
-      if (pauseMs) await underLoad(clients, () => sleep(pauseMs));
-    }
-    lines.push(...failureLines(title, outcomes));
-  }
-  return lines;
+  const onEachNode = async (inject: typeof freeze) => {
+    const rounds: TimedOutcome[][][] = [];
+    for (const node of cluster.nodes) rounds.push(await underLoad(clients, () => inject(cluster, node)));
+    return services.map((_, i) => rounds.flatMap((round) => round[i]!));
+  };
+  console.error('measuring failures of one node …');
+  const healthy = await underLoad(clients, () => sleep(HEALTHY_MS));
+  const frozen = await onEachNode(freeze);
+  const lines = [
+    ...failureLines('none', healthy),
+    ...failureLines(
+      `one is frozen for ${FROZEN.to - FROZEN.from} s`,
+      frozen.map((all) => all.filter(isSentWhileFrozen)),
+    ),
+    ...failureLines('one is killed and restarted', await onEachNode(killAndRestart)),
+  ];
+  return { lines, timeline: averageFreezes(frozen, cluster.nodes.length) };
+}
+
+async function freeze(cluster: CassandraCluster, node: CassandraNode): Promise<void> {
+  await sleep(FROZEN.from * 1_000);
+  cluster.freeze(node);
+  await sleep((FROZEN.to - FROZEN.from) * 1_000);
+  cluster.thaw(node);
+  await sleep(RECOVERY_MS);
+}
+
+async function killAndRestart(cluster: CassandraCluster, node: CassandraNode): Promise<void> {
+  await cluster.kill(node);
+  await cluster.restart(node);
+  await sleep(RECOVERY_MS);
+}
+
+function isSentWhileFrozen({ sentAtMs }: TimedOutcome): boolean {
+  return sentAtMs >= FROZEN.from * 1_000 && sentAtMs < FROZEN.to * 1_000;
+}
+
+/** Returns the mean timeline of several freezes. `outcomes` has the requests of all of them, by service. */
+function averageFreezes(outcomes: TimedOutcome[][], freezes: number): Timeline {
+  return {
+    title: 'One of three Cassandra nodes is frozen',
+    trouble: FROZEN,
+    sent: [
+      [0, RATE],
+      [FROZEN.end, RATE],
+    ],
+    served: outcomes.map((all) =>
+      countServed(all, { to: FROZEN.end, step: 1 }).map(([second, sum]) => [second, sum / freezes]),
+    ),
+  };
 }
 
 /**
@@ -86,13 +101,15 @@ export async function underLoad(
   clients: (() => Promise<Outcome>)[],
   action: () => Promise<void>,
   perSecond = RATE,
-): Promise<Outcome[][]> {
-  const requests = clients.map((): Promise<Outcome>[] => []);
+): Promise<TimedOutcome[][]> {
+  const requests = clients.map((): Promise<TimedOutcome>[] => []);
   const startedAt = performance.now();
   const timer = setInterval(() => {
-    const due = ((performance.now() - startedAt) * perSecond) / 1_000;
+    const sentAtMs = performance.now() - startedAt;
+    const due = (sentAtMs * perSecond) / 1_000;
     for (const [i, sendNext] of clients.entries())
-      while (requests[i]!.length < due) requests[i]!.push(sendNext());
+      while (requests[i]!.length < due)
+        requests[i]!.push(sendNext().then((outcome) => ({ ...outcome, sentAtMs })));
   }, TICK_MS);
   await action().finally(() => clearInterval(timer));
   return Promise.all(requests.map((ofService) => Promise.all(ofService)));

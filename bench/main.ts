@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -7,6 +7,7 @@ import { format } from 'prettier';
 import type { Datacenters } from '../test/harness/cassandra/addresses.js';
 import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import { CertificateAuthority, type KeyPair } from '../test/harness/http/certificates.js';
+import { REPOSITORY } from '../test/harness/repository.js';
 import { KaskProcess } from '../test/harness/service/kask.js';
 import { peakMib } from '../test/harness/system/process-memory.js';
 import { compareCpuShortage } from './cpu-shortage.js';
@@ -22,13 +23,16 @@ import {
   type Peer,
   startCassandra,
 } from './peers.js';
+import { drawTimelines } from './picture.js';
 import { compareRecovery, TROUBLES } from './recovery.js';
-import { lineOf, linesOf, median, table } from './report.js';
+import { lineOf, linesOf, median, table, type Timeline } from './report.js';
 import { type Row, ROWS } from './rows.js';
 import { compareSurge } from './surge.js';
 
+const PICTURE = 'docs/images/served.svg';
 const DESCRIPTION = `Compares the service with a Go service of the same interface: on one Cassandra node, while nodes fail, and in and after an overload.
-Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later. The rows surge and cpu need root.`;
+Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later. The rows surge and cpu need root.
+A run with the rows failures and surge draws ${PICTURE}.`;
 const ROUNDS = 5;
 const STARTS = 3;
 /**
@@ -83,14 +87,20 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
     );
   }
   const failures: string[][] = [];
-  for (const [name, datacenters, compare] of [
-    ['failures', { [DATACENTER]: 3 }, compareFailures],
-    ['datacenter', { [DATACENTER]: 3, codfw: 1 }, compareLostDatacenter],
-  ] as const)
-    if (isChosen(name))
-      failures.push(
-        ...(await onCluster(datacenters, (cluster) => compare(peersOn(cluster).slice(0, 2), cluster))),
-      );
+  const timelines: Timeline[] = [];
+  if (isChosen('failures')) {
+    const { lines, timeline } = await onCluster({ [DATACENTER]: 3 }, (cluster) =>
+      compareFailures(peersOn(cluster).slice(0, 2), cluster),
+    );
+    failures.push(...lines);
+    timelines.push(timeline);
+  }
+  if (isChosen('datacenter')) {
+    const lines = await onCluster({ [DATACENTER]: 3, codfw: 1 }, (cluster) =>
+      compareLostDatacenter(peersOn(cluster).slice(0, 2), cluster),
+    );
+    failures.push(...lines);
+  }
   if (failures.length > 0) parts.push(table(['Failure of local nodes', 'Measure', 'Kask', 'Go'], failures));
   const { baseline } = program.opts<{ baseline?: string }>();
   const troubles = TROUBLES.filter(({ name }) => isChosen(name));
@@ -115,10 +125,13 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
       return compareSurge(peers, peers[1]!, cluster);
     };
     // The optimizing compiler of slowed nodes would work throughout the run, and double their capacity.
-    const lines = await onCluster({ [DATACENTER]: 3 }, compareOn, { optimizes: false });
+    const { lines, timeline } = await onCluster({ [DATACENTER]: 3 }, compareOn, { optimizes: false });
+    timelines.push(timeline);
     parts.push(table(['Surge', 'Measure', 'Kask', 'Go', ...(baseline ? ['Baseline'] : [])], lines));
   }
   console.log(await format(parts.join('\n\n'), { parser: 'markdown' }));
+  if (isChosen('failures') && isChosen('surge'))
+    writeFileSync(path.join(REPOSITORY, PICTURE), drawTimelines(timelines));
 }
 
 async function onCluster<T>(

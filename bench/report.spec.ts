@@ -1,5 +1,5 @@
 import type { Figures } from './load.js';
-import { failureLines, linesOf } from './report.js';
+import { countServed, failureLines, linesOf } from './report.js';
 
 const figures = (cpuMicros: number, perSecond: number): Figures => ({
   cpuMicros,
@@ -29,5 +29,17 @@ it('counts failed requests, and includes them in the p99', () => {
   expect(failureLines('frozen', [fast, [late, late, ...fast]])).toEqual([
     ['frozen', 'failed requests', '0 of 98', '2 of 100'],
     ['', 'p99, ms', '2', '3000'],
+  ]);
+});
+
+it('counts a request as served in the period of its response, unless it fails', () => {
+  const outcomes = [
+    { sentAtMs: 0, durationMs: 2_500, hasFailed: false },
+    { sentAtMs: 0, durationMs: 10, hasFailed: true },
+    { sentAtMs: 3_900, durationMs: 200, hasFailed: false },
+  ];
+  expect(countServed(outcomes, { to: 4, step: 2 })).toEqual([
+    [1, 0],
+    [3, 0.5],
   ]);
 });

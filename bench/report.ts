@@ -40,6 +40,42 @@ export interface Outcome {
   durationMs: number;
 }
 
+export interface TimedOutcome extends Outcome {
+  /** When the request was sent, in milliseconds after the start of the load. */
+  sentAtMs: number;
+}
+
+/** A rate of requests, at a time after the start of the load. */
+export type Point = [second: number, perSecond: number];
+
+/** The requests before, during and after a failure or a surge. */
+export interface Timeline {
+  title: string;
+  /** The start and the end of the failure or surge, in seconds. */
+  trouble: { from: number; to: number };
+  /** Each rate lasts until the next point. The last point is the end of the timeline. */
+  sent: Point[];
+  /** The curve of Kask first, then that of Go. */
+  served: Point[][];
+}
+
+/**
+ * Returns the rate of successful responses in each period of `step` seconds, with the middle of the period as
+ * its time. A request counts in the period of its response.
+ */
+export function countServed(
+  outcomes: TimedOutcome[],
+  { from = 0, to, step }: { from?: number; to: number; step: number },
+): Point[] {
+  const periods = outcomes
+    .filter(({ hasFailed }) => !hasFailed)
+    .map(({ sentAtMs, durationMs }) => Math.floor(((sentAtMs + durationMs) / 1_000 - from) / step));
+  return Array.from({ length: (to - from) / step }, (_, i) => [
+    from + (i + 0.5) * step,
+    periods.filter((period) => period === i).length / step,
+  ]);
+}
+
 /** Returns the lines of a failure. `outcomes` has the requests of Kask first, then those of Go. */
 export function failureLines(title: string, outcomes: Outcome[][]): string[][] {
   const failed = (all: Outcome[]) => `${all.filter(({ hasFailed }) => hasFailed).length} of ${all.length}`;

@@ -6,11 +6,11 @@ import { KaskProcess } from '../test/harness/service/kask.js';
 import { CLIENT_TIMEOUT_MS, SESSIONS, underLoad, VALUE, WRITE_SHARE } from './failures.js';
 import { shuffled } from './load.js';
 import type { Peer } from './peers.js';
-import { median, type Outcome } from './report.js';
+import { countServed, median, type Outcome, type TimedOutcome, type Timeline } from './report.js';
 
 const PROCESSES = 8;
-const PERIOD_SECONDS = 5;
-const PERIODS = 8;
+/** When the surge starts and ends, and when the ordinary load ends, in seconds. */
+const SURGE = { from: 20, to: 60, end: 80 };
 const WARM_UP = { perSecond: 600, nodesSeconds: 60, serviceSeconds: 30 };
 /**
  * Takes 15 of every 20 ms, and ends with its parent. Stopping a node with signals would cost more with each
@@ -31,31 +31,53 @@ export async function compareSurge(
   peers: Peer[],
   reference: Peer,
   cluster: CassandraCluster,
-): Promise<string[][]> {
+): Promise<{ lines: string[][]; timeline: Timeline }> {
   const capacity = await measureCapacity(reference, cluster);
-  const columns = new Map<Peer, string[]>();
-  for (const peer of shuffled(peers)) {
+  const [ordinary, peak] = [capacity / 2, 2 * capacity];
+  const outcomes: TimedOutcome[][] = [];
+  for (const [i, peer] of shuffled([...peers.entries()])) {
     const services = await startWarm(peer, WARM_UP.serviceSeconds);
-    const outcomes = await whileSlowed(cluster, async () => {
-      await load(services, capacity / 2, 20);
-      return load(services, 2 * capacity, PERIODS * PERIOD_SECONDS);
-    });
-    columns.set(peer, columnOf(outcomes, 2 * capacity));
+    outcomes[i] = await whileSlowed(cluster, () => loadWithSurge(services, ordinary, peak));
     await KaskProcess.killAll();
   }
-  const periods = Array.from({ length: PERIODS }, (_, i) => `from ${i * PERIOD_SECONDS} s`);
-  return ['served a second', ...periods, 'p50 of the served, ms'].map((title, i) => [
-    i === 0 ? `${2 * capacity}/s, twice the capacity` : '',
+  const columns = outcomes.map(summarize);
+  const lines = ['served a second', 'in the worst 5 s', 'p50 of the served, ms'].map((title, i) => [
+    i === 0 ? `${peak}/s, twice the capacity` : '',
     title,
-    ...peers.map((peer) => columns.get(peer)![i]!),
+    ...columns.map((column) => column[i]!.toFixed(0)),
   ]);
+  const timeline: Timeline = {
+    title: 'A surge, on nodes that are slowed on purpose',
+    trouble: SURGE,
+    sent: [
+      [0, ordinary],
+      [SURGE.from, peak],
+      [SURGE.to, ordinary],
+      [SURGE.end, ordinary],
+    ],
+    served: outcomes.map((all) => countServed(all, { to: SURGE.end, step: 2 })),
+  };
+  return { lines, timeline };
+}
+
+/** Sends `ordinary` requests a second, and `peak` during the surge, without a gap between them. */
+async function loadWithSurge(
+  services: KaskProcess[],
+  ordinary: number,
+  peak: number,
+): Promise<TimedOutcome[]> {
+  const throughout = load(services, ordinary, SURGE.end);
+  const delayMs = SURGE.from * 1_000;
+  await sleep(delayMs);
+  const extra = await load(services, peak - ordinary, SURGE.to - SURGE.from);
+  return [...(await throughout), ...extra.map((each) => ({ ...each, sentAtMs: each.sentAtMs + delayMs }))];
 }
 
 /**
  * Returns the last of rising rates at which no request fails, in one of two tries. A closed load finds only
  * half of that.
  */
-export async function measureCapacity(reference: Peer, cluster: CassandraCluster): Promise<number> {
+async function measureCapacity(reference: Peer, cluster: CassandraCluster): Promise<number> {
   const services = await startWarm(reference, WARM_UP.nodesSeconds);
   let capacity = 100;
   await whileSlowed(cluster, async () => {
@@ -70,7 +92,7 @@ export async function measureCapacity(reference: Peer, cluster: CassandraCluster
   return capacity;
 }
 
-export async function startWarm(peer: Peer, seconds: number): Promise<KaskProcess[]> {
+async function startWarm(peer: Peer, seconds: number): Promise<KaskProcess[]> {
   const services: KaskProcess[] = [];
   while (services.length < PROCESSES) services.push(await peer());
   await load(services, WARM_UP.perSecond, seconds);
@@ -79,7 +101,7 @@ export async function startWarm(peer: Peer, seconds: number): Promise<KaskProces
 }
 
 /** Gives the nodes a quarter of the second core, and this process the first one. */
-export async function whileSlowed<T>({ nodes }: CassandraCluster, action: () => Promise<T>): Promise<T> {
+async function whileSlowed<T>({ nodes }: CassandraCluster, action: () => Promise<T>): Promise<T> {
   for (const { pid } of nodes) pin(pid!, '1');
   pin(process.pid, '0');
   const loop = spawn('taskset', ['-c', '1', process.execPath, '-e', BUSY_LOOP]);
@@ -96,7 +118,7 @@ function pin(pid: number, cores: string): void {
   execFileSync('taskset', ['--all-tasks', '--pid', '--cpu-list', cores, String(pid)]);
 }
 
-export async function load(services: KaskProcess[], perSecond: number, seconds: number): Promise<Outcome[]> {
+async function load(services: KaskProcess[], perSecond: number, seconds: number): Promise<TimedOutcome[]> {
   let turn = 0;
   const client = () => send(services[turn++ % services.length]!);
   return (await underLoad([client], () => sleep(seconds * 1_000), perSecond)).flat();
@@ -114,13 +136,12 @@ function send(service: KaskProcess): Promise<Outcome> {
   });
 }
 
-/** A request counts in the period of its response. The outcomes are in the order of the requests. */
-export function columnOf(outcomes: Outcome[], perSecond: number): string[] {
-  const served = outcomes
-    .map((outcome, i) => ({ ...outcome, second: i / perSecond + outcome.durationMs / 1_000 }))
-    .filter(({ hasFailed, second }) => !hasFailed && second < PERIODS * PERIOD_SECONDS);
-  const periods = Array<number>(PERIODS).fill(0);
-  for (const { second } of served) periods[Math.floor(second / PERIOD_SECONDS)]! += 1 / PERIOD_SECONDS;
-  const p50Ms = median(served.map(({ durationMs }) => durationMs));
-  return [served.length / PERIODS / PERIOD_SECONDS, ...periods, p50Ms].map((each) => each.toFixed(0));
+/** Returns the mean and the lowest rate of served requests during the surge, and their median latency. */
+function summarize(outcomes: TimedOutcome[]): number[] {
+  const rates = countServed(outcomes, { ...SURGE, step: 5 }).map(([, perSecond]) => perSecond);
+  const served = outcomes.filter(
+    ({ hasFailed, sentAtMs }) => !hasFailed && sentAtMs >= SURGE.from * 1_000 && sentAtMs < SURGE.to * 1_000,
+  );
+  const mean = rates.reduce((sum, rate) => sum + rate) / rates.length;
+  return [mean, Math.min(...rates), median(served.map(({ durationMs }) => durationMs))];
 }
