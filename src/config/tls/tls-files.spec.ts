@@ -73,7 +73,7 @@ const nodes = (settings: string) => load(`cassandra: {tls: {${settings}}}`);
 const clients = (settings: string) => load(`tls: {cert: DIR/one.crt, key: DIR/one.key, ${settings}}`);
 const VALID = { faults: [], warnings: [] };
 
-it('accepts only the key exchanges that CHANGELOG.md names', () => {
+it('accepts only the key exchanges that replace-the-go-service.md names', () => {
   const files = { cert: readFileSync(file('one.crt'), 'utf8'), key: readFileSync(file('one.key'), 'utf8') };
   // Node.js 20 would reject a post-quantum group, and so hide it from this test.
   jest.spyOn(tls, 'createSecureContext').mockReturnValue({ context: {} });
