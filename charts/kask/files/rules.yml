@@ -17,10 +17,11 @@ groups:
             or rate(kask_namespace_operations_total{job="kask", result="miss"}[2m])
             or rate(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[2m])
           )
-      # The usual traffic, while less than a tenth of it arrives. Usual is what two of four periods had: the last hour, and this time
-      # 1, 7 and 14 days ago. So a burst, a weekend or an earlier outage does not change it. The low quantile of three hours
-      # allows for a late morning and for summer time. One browser that polls every second stays below 1.1.
-      # On the first day, all data before the outage take the place of yesterday.
+      # The usual request rate. It is recorded only while less than a tenth of it arrives.
+      # The usual rate is the second highest of four rates: that of the last hour, and those at this time of day 1, 7 and 14 days ago.
+      # So one burst, weekend or earlier outage does not change it. For the earlier days, the rule takes a low quantile of three hours,
+      # which allows for a late morning and for summer time. On the first day, all data before the outage take the place of yesterday.
+      # The rate must exceed 1.1, so that one browser that polls every second does not count as usual traffic.
       - record: job:kask_traffic_missing:rate2m
         expr: |
           min without (period) (
