@@ -77,6 +77,9 @@ export class Transaction {
       for (const { key, entry } of this.writes.values())
         void (entry ? sessions.put(key, entry.value, entry.version) : sessions.remove(key));
     };
+    // A reader that was killed, as in an interrupted `kask doctor`, keeps LMDB from reusing pages. lmdb
+    // removes such readers only every ten minutes, and each commit would enlarge the file until then.
+    root.readerCheck();
     await root.batch(writeAll).catch(rethrowCause);
     this.space.restoreTail();
   }
