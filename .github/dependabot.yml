@@ -46,3 +46,6 @@ updates:
     ignore:
       # Compose builds this image from the checkout.
       - { dependency-name: '*kask' }
+      # The wiki stays on the release that the tests use. A step such as 1.43 to 1.44 is a major upgrade of MediaWiki.
+      - dependency-name: '*mediawiki'
+        update-types: ['version-update:semver-major', 'version-update:semver-minor']
