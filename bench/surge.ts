@@ -11,6 +11,8 @@ import { countServed, median, type Outcome, type TimedOutcome, type Timeline } f
 const PROCESSES = 8;
 /** When the surge starts and ends, and when the ordinary load ends, in seconds. */
 const SURGE = { from: 20, to: 60, end: 80 };
+/** The rate at which the search for the capacity starts, in requests a second. */
+const FIRST_RATE = 50;
 const WARM_UP = { perSecond: 600, nodesSeconds: 60, serviceSeconds: 30 };
 /**
  * Takes 15 of every 20 ms, and ends with its parent. Stopping a node with signals would cost more with each
@@ -79,9 +81,9 @@ async function loadWithSurge(
  */
 async function measureCapacity(reference: Peer, cluster: CassandraCluster): Promise<number> {
   const services = await startWarm(reference, WARM_UP.nodesSeconds);
-  let capacity = 100;
+  let capacity = 0;
   await whileSlowed(cluster, async () => {
-    for (let rate = capacity; ; rate = Math.round(rate * 1.25)) {
+    for (let rate = FIRST_RATE; ; rate = Math.round(rate * 1.25)) {
       console.error(`trying ${rate} requests a second …`);
       const fails = async () => (await load(services, rate, 15)).some(({ hasFailed }) => hasFailed);
       if ((await fails()) && (await fails())) return;
@@ -89,6 +91,7 @@ async function measureCapacity(reference: Peer, cluster: CassandraCluster): Prom
     }
   });
   await KaskProcess.killAll();
+  if (capacity === 0) throw new Error(`The slowed nodes do not sustain ${FIRST_RATE} requests a second`);
   return capacity;
 }
 
