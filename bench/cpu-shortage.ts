@@ -10,7 +10,8 @@ import { REPOSITORY } from '../test/harness/repository.js';
 import { CertificateAuthority } from '../test/harness/http/certificates.js';
 import type { KaskProcess } from '../test/harness/service/kask.js';
 import { temporaryDirectory } from '../test/harness/system/temporary-directory.js';
-import { CLIENT_TIMEOUT_MS, SESSIONS, VALUE, VALUE_BYTES, WRITE_SHARE } from './failures.js';
+import { CLIENT_TIMEOUT_MS } from './client.js';
+import { SESSIONS, VALUE, VALUE_BYTES, WRITE_SHARE } from './failures.js';
 import { measure, preload, send, type Traffic } from './load.js';
 import type { Peer } from './peers.js';
 

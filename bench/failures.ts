@@ -3,7 +3,7 @@ import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import type { CassandraNode } from '../test/harness/cassandra/node.js';
 import { eventually } from '../test/harness/poll.js';
 import type { KaskProcess } from '../test/harness/service/kask.js';
-import { send } from '../test/harness/http/send.js';
+import { send } from './client.js';
 import type { Peer } from './peers.js';
 import { countServed, failureLines, type Outcome, type TimedOutcome, type Timeline } from './report.js';
 
@@ -13,8 +13,6 @@ export const WRITE_SHARE = 0.25;
 export const VALUE_BYTES = 2_000;
 export const VALUE = Buffer.alloc(VALUE_BYTES, 'session ');
 export const SESSIONS = 300;
-/** Longer than the time limit of Kask, so that its errors count with their duration. */
-export const CLIENT_TIMEOUT_MS = 3_000;
 const WARM_UP_MS = 45_000;
 const HEALTHY_MS = 12_000;
 /** For the nodes to notice that one is back, and for the services to use it again. */
@@ -37,9 +35,7 @@ export async function compareFailures(
     await eventually(async () => {
       if ((await request(services[0]!, key, true)).hasFailed) throw new Error('A session was not stored');
     });
-  const clients = services.map(
-    (service) => () => request(service, Math.floor(Math.random() * SESSIONS), Math.random() < WRITE_SHARE),
-  );
+  const clients = services.map((service) => () => sendRandomRequest(service));
   await underLoad(clients, () => sleep(WARM_UP_MS));
   const onEachNode = async (inject: typeof freeze) => {
     const rounds: TimedOutcome[][][] = [];
@@ -88,7 +84,7 @@ function averageFreezes(outcomes: TimedOutcome[][], freezes: number): Timeline {
       [FROZEN.end, RATE],
     ],
     served: outcomes.map((all) =>
-      countServed(all, { to: FROZEN.end, step: 1 }).map(([second, sum]) => [second, sum / freezes]),
+      countServed(all, { to: FROZEN.end, step: 2 }).map(([second, sum]) => [second, sum / freezes]),
     ),
   };
 }
@@ -115,11 +111,15 @@ export async function underLoad(
   return Promise.all(requests.map((ofService) => Promise.all(ofService)));
 }
 
+/** Reads or writes a random session. */
+export function sendRandomRequest(service: KaskProcess): Promise<Outcome> {
+  return request(service, Math.floor(Math.random() * SESSIONS), Math.random() < WRITE_SHARE);
+}
+
 async function request(service: KaskProcess, key: number, isWrite: boolean): Promise<Outcome> {
-  const write = isWrite && { method: 'POST', body: VALUE };
-  const { status, durationMs } = await send(service.url(`wiki:MWSession:${key}`), {
-    ...write,
-    timeoutMs: CLIENT_TIMEOUT_MS,
-  });
+  const { status, durationMs } = await send(
+    service.url(`wiki:MWSession:${key}`),
+    isWrite ? VALUE : undefined,
+  );
   return { hasFailed: status !== (isWrite ? 201 : 200), durationMs };
 }

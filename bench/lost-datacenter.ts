@@ -3,8 +3,8 @@ import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import { failoverState } from '../test/harness/cassandra/failover-state.js';
 import { patiently } from '../test/harness/poll.js';
 import type { KaskProcess } from '../test/harness/service/kask.js';
-import { send } from '../test/harness/http/send.js';
-import { CLIENT_TIMEOUT_MS, RECOVERY_MS, SESSIONS, underLoad, VALUE_BYTES, WRITE_SHARE } from './failures.js';
+import { send } from './client.js';
+import { RECOVERY_MS, SESSIONS, underLoad, VALUE_BYTES, WRITE_SHARE } from './failures.js';
 import { DATACENTER, type Peer } from './peers.js';
 import { failureLines, type Outcome } from './report.js';
 
@@ -64,10 +64,7 @@ class CheckingClient {
   private async write(key: number): Promise<Outcome> {
     const number = ++this.writes;
     this.inWrites.add(key);
-    const { status, durationMs } = await this.send(key, {
-      method: 'POST',
-      body: Buffer.alloc(VALUE_BYTES, `${number} `),
-    });
+    const { status, durationMs } = await this.send(key, Buffer.alloc(VALUE_BYTES, `${number} `));
     this.inWrites.delete(key);
     if (status === 201) this.acknowledged.set(key, number);
     return { hasFailed: status !== 201, durationMs };
@@ -80,7 +77,7 @@ class CheckingClient {
     return { hasFailed: status !== 200 && status !== 404, isWrong, durationMs };
   }
 
-  private send(key: number, request: RequestInit = {}) {
-    return send(this.service.url(`${this.prefix}:${key}`), { ...request, timeoutMs: CLIENT_TIMEOUT_MS });
+  private send(key: number, value?: Buffer) {
+    return send(this.service.url(`${this.prefix}:${key}`), value);
   }
 }

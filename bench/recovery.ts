@@ -8,7 +8,8 @@ import { CqlProxy } from '../test/harness/cassandra/cql-proxy.js';
 import type { Execution } from '../test/harness/cassandra/frames.js';
 import { eventually } from '../test/harness/poll.js';
 import type { KaskProcess } from '../test/harness/service/kask.js';
-import { CLIENT_TIMEOUT_MS, underLoad, VALUE, WRITE_SHARE } from './failures.js';
+import { CLIENT_TIMEOUT_MS } from './client.js';
+import { underLoad, VALUE, WRITE_SHARE } from './failures.js';
 import type { Nodes, Peer } from './peers.js';
 import type { Outcome } from './report.js';
 

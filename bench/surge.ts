@@ -1,12 +1,11 @@
 import { execFileSync, spawn } from 'node:child_process';
-import { Agent, request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import { KaskProcess } from '../test/harness/service/kask.js';
-import { CLIENT_TIMEOUT_MS, SESSIONS, underLoad, VALUE, WRITE_SHARE } from './failures.js';
+import { sendRandomRequest, underLoad } from './failures.js';
 import { shuffled } from './load.js';
 import type { Peer } from './peers.js';
-import { countServed, median, type Outcome, type TimedOutcome, type Timeline } from './report.js';
+import { countServed, median, type TimedOutcome, type Timeline } from './report.js';
 
 const PROCESSES = 8;
 /** When the surge starts and ends, and when the ordinary load ends, in seconds. */
@@ -22,8 +21,6 @@ const BUSY_LOOP = `for (const parent = process.ppid, cell = new Int32Array(new S
   for (const end = performance.now() + 15; performance.now() < end; );
   Atomics.wait(cell, 0, 0, 5);
 }`;
-/** `fetch` would need most of a core for the surge. */
-const agent = new Agent({ keepAlive: true });
 
 /**
  * Sends twice the load that slowed nodes sustain for the reference to each peer, in a random order. Needs
@@ -123,20 +120,8 @@ function pin(pid: number, cores: string): void {
 
 async function load(services: KaskProcess[], perSecond: number, seconds: number): Promise<TimedOutcome[]> {
   let turn = 0;
-  const client = () => send(services[turn++ % services.length]!);
+  const client = () => sendRandomRequest(services[turn++ % services.length]!);
   return (await underLoad([client], () => sleep(seconds * 1_000), perSecond)).flat();
-}
-
-function send(service: KaskProcess): Promise<Outcome> {
-  const [sentAt, isWrite] = [performance.now(), Math.random() < WRITE_SHARE];
-  const url = service.url(`wiki:MWSession:${Math.floor(Math.random() * SESSIONS)}`);
-  return new Promise((resolve) => {
-    const end = (hasFailed: boolean) => resolve({ hasFailed, durationMs: performance.now() - sentAt });
-    const sent = request(url, { agent, method: isWrite ? 'POST' : 'GET', timeout: CLIENT_TIMEOUT_MS });
-    sent.on('response', (response) => end(response.resume().statusCode! >= 300));
-    sent.on('timeout', () => sent.destroy()).on('error', () => end(true));
-    sent.end(isWrite ? VALUE : undefined);
-  });
 }
 
 /** Returns the mean and the lowest rate of served requests during the surge, and their median latency. */
