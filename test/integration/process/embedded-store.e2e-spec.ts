@@ -100,7 +100,7 @@ describe('the embedded store', () => {
           `^kask: the embedded store in ${store.directory} is in use by process ${process.pid}\\b.*\\n$`,
         ),
       );
-      expect(second.logs().map(({ level }) => level)).toEqual(['WARNING']);
+      expect(second.logs().map(({ level }) => level)).toEqual(['WARNING', 'FATAL']);
       expect(await put(first, 'key', 'after')).toBe(201);
       expect(String(await get(await Application.start(store.settings), 'key'))).toBe('after');
     });
