@@ -17,8 +17,8 @@ const PAUSE_MS = 200;
 /** The sweep does not pause after a step in which more than this share of the rows had expired. */
 const MAX_EXPIRED_SHARE = 0.05;
 /**
- * The number of rows that the sweep may read for each write. Writes can then add at most MAX_EXPIRED_SHARE of
- * the rows before they have paid for a whole scan.
+ * The number of rows that the sweep may read for each write. The budget then allows a whole scan by the time
+ * that writes have added MAX_EXPIRED_SHARE to the number of rows.
  */
 const ROWS_PER_WRITE = 1 / MAX_EXPIRED_SHARE;
 /** The largest budget, in rows. It lasts for a few steps, so the reading ends soon after the writes do. */
