@@ -1,5 +1,6 @@
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import type { HttpConnection } from './connection.js';
 
 /**
  * How many busy connections are read in one turn of the event loop. With a quarter of a core, such a turn
@@ -30,14 +31,16 @@ export class ReadPacer {
   }
 
   /**
-   * Counts a request, and pauses its connection after the response if necessary. Call this for each request.
+   * Counts a request, and pauses its connection after the response if necessary. Call this for each request,
+   * after `connection.begin`.
    */
-  pace(response: ServerResponse): void {
+  pace(response: ServerResponse, connection: HttpConnection): void {
     this.scheduleEndOfTurn();
     if (++this.requestsInTurn <= READS_PER_TURN && !this.hasPaused) return;
     const { socket } = response.req;
     response.once('close', () => {
-      if (!socket.writable) return;
+      // With TLS, the next request may have begun already. A pause would hide that its client has gone.
+      if (!socket.writable || connection.requestsInFlight > 0) return;
       this.paused.push(socket.pause());
       this.scheduleEndOfTurn();
     });
