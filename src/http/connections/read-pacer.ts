@@ -39,7 +39,8 @@ export class ReadPacer {
     if (++this.requestsInTurn <= READS_PER_TURN && !this.hasPaused) return;
     const { socket } = response.req;
     response.once('close', () => {
-      // With TLS, the next request may have begun already. A pause would hide that its client has gone.
+      // With TLS, the next request may have begun already. Node.js does not read a paused socket, so
+      // `isStillConnected` would miss a close.
       if (!socket.writable || connection.requestsInFlight > 0) return;
       this.paused.push(socket.pause());
       this.scheduleEndOfTurn();
