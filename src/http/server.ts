@@ -15,11 +15,11 @@ import { MAX_HEADER_FIELDS } from './request-rules.js';
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 
 /**
- * Maximum number of connections that wait to be accepted. It equals the usual limit of the kernel, because
- * PHP clients open a connection for each request, and retry a dropped connection only after a second.
- * AcceptQueue lowers it during an overload.
+ * Maximum number of connections that wait to be accepted. It equals the usual limit of the kernel: a logout
+ * in this queue applies after a pause or a shortage of CPU time, but one that finds it full is lost
+ * (ADR 0029).
  */
-export const BACKLOG = 4_096;
+const BACKLOG = 4_096;
 
 /**
  * How often connections are checked against their time limits. A shorter interval would wake an idle process

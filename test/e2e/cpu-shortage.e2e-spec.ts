@@ -1,10 +1,8 @@
 import { once } from 'node:events';
 import type { Server } from 'node:http';
 import { connect, type Socket } from 'node:net';
-import { SHORT_BACKLOG } from '../../src/http/connections/accept-queue.js';
 import { READS_PER_TURN } from '../../src/http/connections/read-pacer.js';
 import { requestBytes } from '../harness/http/raw-http.js';
-import { metric } from '../harness/monitoring/metrics.js';
 import { eventually } from '../harness/poll.js';
 import { Application } from '../harness/service/application.js';
 
@@ -27,8 +25,6 @@ afterEach(() => {
   for (const socket of sockets.splice(0)) socket.destroy();
 });
 
-const saturated = () => metric(kask, 'kask_http_saturated');
-
 function open(count: number): Socket[] {
   const opened = Array.from({ length: count }, () => connect(Number(new URL(kask.origin).port), '127.0.0.1'));
   sockets.push(...opened);
@@ -40,35 +36,14 @@ async function probe(connections: Socket[]): Promise<void> {
   await Promise.all(connections.map((socket) => once(socket, 'data')));
 }
 
-describe('the queue of new connections', () => {
+it('queues a burst of 500 connections, also after new connections have waited for seconds', async () => {
   // Simulates the CPU time of a connection.
-  beforeEach(() => void server.on('connection', () => (now += 100)));
-
-  /**
-   * Opens connections at once, and counts those that the kernel has queued when the server accepts the tenth.
-   */
-  async function countQueued(count: number): Promise<number> {
-    const opened = open(count);
-    for (let i = 0; i < 10; i++) await once(server, 'connection');
-    return opened.filter(({ connecting }) => !connecting).length;
-  }
-
-  it('takes a burst of 500, and loses none of them when it is shortened', async () => {
-    expect(await countQueued(500)).toBe(500);
-    await probe(sockets);
-  });
-
-  it('is short once it has stayed occupied', async () => {
-    await probe(open(10));
-    expect(await countQueued(3 * SHORT_BACKLOG)).toBeLessThan(2 * SHORT_BACKLOG);
-  });
-
-  it('is long again after the overload', async () => {
-    await probe(open(10));
-    jest.restoreAllMocks();
-    await eventually(async () => expect(await saturated()).toBe(0));
-    expect(await countQueued(3 * SHORT_BACKLOG)).toBe(3 * SHORT_BACKLOG);
-  });
+  server.on('connection', () => (now += 100));
+  await probe(open(50));
+  const burst = open(500);
+  for (let i = 0; i < 10; i++) await once(server, 'connection');
+  expect(burst.filter(({ connecting }) => connecting)).toHaveLength(0);
+  await probe(burst);
 });
 
 describe('many busy connections', () => {
@@ -83,7 +58,6 @@ describe('many busy connections', () => {
     server.on('request', () => requests++);
     await probe(open(20));
     expect(requests).toBeLessThan(2 * 20 * READS_PER_TURN);
-    expect(await saturated()).toBe(1);
   });
 
   it('lose no logout whose client has gone while its connection was paused', async () => {
