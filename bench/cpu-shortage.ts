@@ -1,36 +1,29 @@
-import { execFile } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import http from 'node:http';
 import https from 'node:https';
-import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createSecureContext } from 'node:tls';
-import { promisify } from 'node:util';
-import { REPOSITORY } from '../test/harness/repository.js';
 import { CertificateAuthority } from '../test/harness/http/certificates.js';
 import type { KaskProcess } from '../test/harness/service/kask.js';
 import { temporaryDirectory } from '../test/harness/system/temporary-directory.js';
 import { CLIENT_TIMEOUT_MS } from './client.js';
-import { SESSIONS, VALUE, VALUE_BYTES, WRITE_SHARE } from './failures.js';
+import { withQuota } from './cpu-quota.js';
+import { VALUE, VALUE_BYTES, WRITE_SHARE } from './failures.js';
 import { measure, preload, send, type Traffic } from './load.js';
+import { offer } from './open-load.js';
 import type { Peer } from './peers.js';
 
-const run = promisify(execFile);
-
-const OPEN_LOAD = path.join(REPOSITORY, '.cache/bench/open-load');
 const PERIOD_SECONDS = 5;
 const PERIODS = 4;
 const LOAD_SECONDS = PERIODS * PERIOD_SECONDS;
-/** How long half of the capacity is sent after the overload. */
-const RECOVERY_SECONDS = 7;
+/** How long half of the capacity is sent after the overload. The quota stays. */
+const RECOVERY_SECONDS = 30;
 /** A slower response does not count as normal service. */
 const NORMAL_MS = 1_000;
 const WARM_UP_SECONDS = 15;
 /** The number of probes of each kind, and of logouts. Each opens a connection. */
 const CHECKS = 40;
 const BURST = 500;
-/** A quarter of the 100 ms for which the kernel grants a quota. */
-const QUOTA_MICROS = 25_000;
+const CORES = 0.25;
 const TRAFFIC: Traffic = { connections: 32, bytes: VALUE_BYTES, writeShare: WRITE_SHARE };
 /** A context for each connection would spread a burst over seconds. */
 const TLS_CLIENT = { rejectUnauthorized: false, secureContext: createSecureContext() };
@@ -44,7 +37,6 @@ type Column = Record<string, string | number>;
  * and on kept connections, with and without TLS. Needs root.
  */
 export async function compareCpuShortage(peers: Peer[]): Promise<string[][]> {
-  await run('go', ['build', '-o', OPEN_LOAD, 'open-load.go'], { cwd: path.join(REPOSITORY, 'bench') });
   const authority = CertificateAuthority.create(temporaryDirectory(), 'Benchmark');
   const lines: string[][] = [];
   for (const tls of [undefined, authority.issueServer('server', { addresses: ['127.0.0.1'] })]) {
@@ -65,11 +57,11 @@ async function compareRow(title: string, services: KaskProcess[], traffic: Traff
   for (const service of services) {
     // Only Kask has a management port, and only Kask compiles its code while it runs.
     await send(service, traffic, service.management ? WARM_UP_SECONDS : 1);
-    const { perSecond } = await withQuota(service, () => measure(service, traffic, 4));
+    const { perSecond } = await withQuota(service, CORES, () => measure(service, traffic, 4));
     rate ??= Math.round(3 * perSecond);
     const column = {
       'capacity, a second': perSecond.toFixed(0),
-      ...(traffic.closesConnections && (await withQuota(service, () => burst(service)))),
+      ...(traffic.closesConnections && (await withQuota(service, CORES, () => burst(service)))),
       ...(await overload(service, { ...traffic, rate })),
     };
     console.error(title, column);
@@ -91,10 +83,11 @@ async function burst(service: KaskProcess): Promise<Column> {
 async function overload(service: KaskProcess, traffic: Traffic & { rate: number }): Promise<Column> {
   const sessions = Array.from({ length: CHECKS }, (_, i) => service.url(`logout:${i}`));
   for (const url of sessions) await statusOf(url, { method: 'POST' });
-  const load = (rate: number, seconds: number) => offer(service, { ...traffic, rate }, seconds);
+  const load = (rate: number, seconds: number) =>
+    offer({ baseUrl: service.url(''), rate, seconds, closesConnections: traffic.closesConnections });
   // The Go reference has no health check, so its 404 counts as an answer.
   const probe = (url: string) => countFailures(async () => [200, 404].includes(await statusOf(url)));
-  const [during, after, ready, scrapes, main] = await withQuota(service, () =>
+  const [during, after, ready, scrapes, main] = await withQuota(service, CORES, () =>
     Promise.all([
       load(traffic.rate, LOAD_SECONDS),
       sleep(LOAD_SECONDS * 1_000).then(() => load(Math.round(traffic.rate / 6), RECOVERY_SECONDS)),
@@ -125,23 +118,6 @@ async function overload(service: KaskProcess, traffic: Traffic & { rate: number 
   };
 }
 
-/**
- * Runs `open-load.go`. The results are in the order of the requests; `sentAt` is in milliseconds from the
- * start.
- */
-async function offer(service: KaskProcess, traffic: Traffic, seconds: number) {
-  const { bytes, writeShare, rate, closesConnections } = traffic;
-  const flags = [
-    ...[`-prefix=${service.url(`wiki:MWSession:${bytes}:`)}`, `-sessions=${SESSIONS}`, `-bytes=${bytes}`],
-    ...[`-write-share=${writeShare}`, `-rate=${rate}`, `-seconds=${seconds}`],
-    ...[`-timeout=${CLIENT_TIMEOUT_MS}ms`, `-close=${closesConnections}`],
-  ];
-  const { stdout } = await run(OPEN_LOAD, flags, { maxBuffer: Infinity });
-  return stdout
-    .split('\n')
-    .map((line) => JSON.parse(line) as { sentAt: number; latencyMs: number; isServed: boolean });
-}
-
 /** Spreads checks over the time of the overload, and returns how many of them resolve with false. */
 async function countFailures(check: (index: number) => Promise<boolean>, count = CHECKS): Promise<number> {
   const checks = Array.from({ length: count }, async (_, i) => {
@@ -160,26 +136,4 @@ function statusOf(url: string, { method = 'GET', timeout = CLIENT_TIMEOUT_MS } =
       .on('error', () => resolve(0))
       .end(method === 'POST' ? VALUE : undefined);
   });
-}
-
-/**
- * Limits the CPU time of a process with a cgroup, as Kubernetes does. The group has the highest weight, so
- * that the load generator cannot take its quota.
- */
-async function withQuota<T>({ pid }: KaskProcess, action: () => Promise<T>): Promise<T> {
-  const [root, files] = existsSync('/sys/fs/cgroup/cgroup.controllers')
-    ? ['/sys/fs/cgroup', { 'cpu.max': QUOTA_MICROS, 'cpu.weight': 10_000 }]
-    : ['/sys/fs/cgroup/cpu', { 'cpu.cfs_quota_us': QUOTA_MICROS, 'cpu.shares': 262_144 }];
-  const group = path.join(root, `kask-bench-${pid}`);
-  const [, previous = '/'] =
-    /^(?:0:|\d+:cpu(?:,cpuacct)?):(.*)/m.exec(readFileSync(`/proc/${pid}/cgroup`, 'utf8')) ?? [];
-  mkdirSync(group);
-  try {
-    for (const [name, value] of Object.entries({ ...files, 'cgroup.procs': pid }))
-      writeFileSync(path.join(group, name), String(value));
-    return await action();
-  } finally {
-    writeFileSync(path.join(root, previous, 'cgroup.procs'), String(pid));
-    rmdirSync(group);
-  }
 }

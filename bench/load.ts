@@ -10,6 +10,7 @@ import { REPOSITORY } from '../test/harness/repository.js';
 const DIRECTORY = path.join(REPOSITORY, '.cache/bench');
 const VEGETA_PACKAGE = 'github.com/tsenart/vegeta/v12@v12.13.0';
 const VEGETA = path.join(DIRECTORY, 'vegeta');
+export const OPEN_LOAD = path.join(DIRECTORY, 'open-load');
 const TARGETS = path.join(DIRECTORY, 'targets');
 const RESULTS = path.join(DIRECTORY, 'results');
 const KEYS = 10_000;
@@ -43,11 +44,12 @@ interface Result {
   latencyMs: number;
 }
 
-/** Builds the load generator and the Go reference, and returns the path of the reference. Needs Go. */
+/** Builds the load generators and the Go reference, and returns the path of the reference. Needs Go. */
 export async function buildPrograms(): Promise<string> {
   mkdirSync(DIRECTORY, { recursive: true });
   const env = { ...process.env, GOBIN: DIRECTORY };
   await run('go', ['install', VEGETA_PACKAGE], { env });
+  await run('go', ['build', '-o', OPEN_LOAD, 'open-load.go'], { cwd: path.join(REPOSITORY, 'bench') });
   return buildGoReference();
 }
 
@@ -156,7 +158,7 @@ async function readResults(): Promise<Result[]> {
 }
 
 /** CPU time of all threads, as counted by the scheduler. */
-function cpuSeconds(pid: number): number {
+export function cpuSeconds(pid: number): number {
   const threads = readdirSync(`/proc/${pid}/task`);
   const times = threads.map((thread) => readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'utf8'));
   return times.reduce((sum, text) => sum + Number(text.split(' ')[0]), 0) / 1e9;

@@ -27,11 +27,13 @@ import { drawTimelines } from './picture.js';
 import { compareRecovery, TROUBLES } from './recovery.js';
 import { lineOf, linesOf, median, table, type Timeline } from './report.js';
 import { type Row, ROWS } from './rows.js';
+import { compareSmallTroubles } from './small-troubles.js';
 import { compareSurge } from './surge.js';
 
 const PICTURE = 'docs/images/served.svg';
 const DESCRIPTION = `Compares the service with a Go service of the same interface: on one Cassandra node, while nodes fail, and in and after an overload.
-Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later. The rows surge and cpu need root.
+Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later. The rows surge, cpu and small-troubles need root,
+and small-troubles also needs micromamba and Python 3, to install Helm and Envoy.
 A run with the rows failures and surge draws ${PICTURE}.`;
 const ROUNDS = 5;
 const STARTS = 3;
@@ -50,13 +52,15 @@ await program
       ...ROWS.map(({ name }) => name),
       'start',
       'cpu',
+      'small-troubles',
       'failures',
       'datacenter',
       ...TROUBLES.map(({ name }) => name),
       'surge',
     ]),
   )
-  .option('--baseline <folder>', 'another build of Kask, which gets the overloads too')
+  .option('--baseline <folder>', 'another build of Kask, which gets the overloads and small troubles too')
+  .option('--cells <pattern>', 'only the small troubles whose "path, trouble" matches, such as "TLS.*outage"')
   .action((names: string[]) => run((name) => names.length === 0 || names.includes(name)))
   .parseAsync();
 
@@ -66,6 +70,14 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
     kaskOnCassandra(runtime, cluster),
     ...goReferences(reference, cluster),
   ];
+  const { baseline, cells = '' } = program.opts<{ baseline?: string; cells?: string }>();
+  const compared = [
+    (nodes: Nodes) => kaskOnCassandra(runtime, nodes),
+    (nodes: Nodes) => goReferences(reference, nodes)[0]!,
+    ...(baseline ? [(nodes: Nodes) => kaskOnCassandra(runtime, nodes, baseline)] : []),
+  ];
+  const comparedOn = (nodes: Nodes) => compared.map((peerOn) => peerOn(nodes));
+  const names = ['Kask', 'Go', ...(baseline ? ['Baseline'] : [])];
   const flags = runtime.options ? ` and \`${runtime.options}\`` : '';
   const parts = [
     `Measured on ${new Date().toISOString().slice(0, 10)} with Node.js ${runtime.version}${flags}.`,
@@ -75,16 +87,15 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
     parts.push(table(['Load', 'Measure', 'Kask', 'Go', 'Kask / Go'], lines));
   }
   if (isChosen('cpu')) {
-    const { baseline } = program.opts<{ baseline?: string }>();
+    const lines = await onCluster({ [DATACENTER]: 1 }, (cluster) => compareCpuShortage(comparedOn(cluster)));
+    parts.push(table(['A quarter of a core', 'Measure', ...names], lines));
+  }
+  if (isChosen('small-troubles')) {
     const lines = await onCluster({ [DATACENTER]: 1 }, (cluster) =>
-      compareCpuShortage([
-        ...peersOn(cluster).slice(0, 2),
-        ...(baseline ? [kaskOnCassandra(runtime, cluster, baseline)] : []),
-      ]),
+      compareSmallTroubles(compared, { cluster, spare: comparedOn(cluster)[1]!, cells: new RegExp(cells) }),
     );
-    parts.push(
-      table(['A quarter of a core', 'Measure', 'Kask', 'Go', ...(baseline ? ['Baseline'] : [])], lines),
-    );
+    const measures = names.flatMap((name) => [`${name}: served, %`, 'lost logouts']);
+    parts.push(table(['Path', 'Trouble', ...measures], lines));
   }
   const failures: string[][] = [];
   const timelines: Timeline[] = [];
@@ -102,32 +113,25 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
     failures.push(...lines);
   }
   if (failures.length > 0) parts.push(table(['Failure of local nodes', 'Measure', 'Kask', 'Go'], failures));
-  const { baseline } = program.opts<{ baseline?: string }>();
   const troubles = TROUBLES.filter(({ name }) => isChosen(name));
   if (troubles.length > 0) {
-    const peers = [
-      (nodes: Nodes) => kaskOnCassandra(runtime, nodes),
-      (nodes: Nodes) => goReferences(reference, nodes)[0]!,
-    ];
-    if (baseline) peers.push((nodes) => kaskOnCassandra(runtime, nodes, baseline));
     // The proxies limit the node, so its optimizing compiler would only take CPU time from the services.
     const lines = await onCluster(
       { [DATACENTER]: 1 },
-      (cluster) => compareRecovery(troubles, peers, cluster),
+      (cluster) => compareRecovery(troubles, compared, cluster),
       { optimizes: false },
     );
-    parts.push(table(['Trouble', 'Measure', 'Kask', 'Go', ...(baseline ? ['Baseline'] : [])], lines));
+    parts.push(table(['Trouble', 'Measure', ...names], lines));
   }
   if (isChosen('surge')) {
     const compareOn = (cluster: CassandraCluster) => {
-      const peers = peersOn(cluster).slice(0, 2);
-      if (baseline) peers.push(kaskOnCassandra(runtime, cluster, baseline));
+      const peers = comparedOn(cluster);
       return compareSurge(peers, peers[1]!, cluster);
     };
     // The optimizing compiler of slowed nodes would work throughout the run, and double their capacity.
     const { lines, timeline } = await onCluster({ [DATACENTER]: 3 }, compareOn, { optimizes: false });
     timelines.push(timeline);
-    parts.push(table(['Surge', 'Measure', 'Kask', 'Go', ...(baseline ? ['Baseline'] : [])], lines));
+    parts.push(table(['Surge', 'Measure', ...names], lines));
   }
   console.log(await format(parts.join('\n\n'), { parser: 'markdown' }));
   if (isChosen('failures') && isChosen('surge'))

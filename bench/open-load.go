@@ -1,4 +1,5 @@
 // Sends requests at a fixed rate, whether or not the service keeps up, and prints one line of JSON for each.
+// It repeats no request.
 //
 // Like a PHP worker, a request that finds no idle connection opens its own. vegeta instead gives each freed
 // connection to its oldest request, which in an overload times out and closes it. A client in Node.js needs more
@@ -20,82 +21,152 @@ import (
 )
 
 var (
-	prefix     = flag.String("prefix", "", "URL of a session, without the number at its end")
-	sessions   = flag.Int("sessions", 1, "number of sessions")
-	valueBytes = flag.Int("bytes", 1, "size of a written value")
-	writeShare = flag.Float64("write-share", 0, "share of writes, from 0 to 1")
-	rate       = flag.Int("rate", 1, "requests a second")
-	seconds    = flag.Int("seconds", 1, "length of the load")
-	timeout    = flag.Duration("timeout", time.Second, "time limit of a request, including its connection")
-	closes     = flag.Bool("close", false, "opens a connection for each request")
-	idle       = make(chan net.Conn, 1<<16)
+	prefix         = flag.String("prefix", "", "URL of a session, without the number at its end")
+	sessions       = flag.Int("sessions", 1, "number of sessions")
+	valueBytes     = flag.Int("bytes", 1, "size of a written value")
+	writeShare     = flag.Float64("write-share", 0, "share of writes, from 0 to 1")
+	logoutPrefix   = flag.String("logout-prefix", "", "like prefix, for the sessions that log out, from number 0")
+	logoutEvery    = flag.Int("logout-every", 0, "makes one of so many requests a final delete; 0 for none")
+	rate           = flag.Int("rate", 1, "requests a second")
+	seconds        = flag.Int("seconds", 1, "length of the load")
+	timeout        = flag.Duration("timeout", time.Second, "time limit of a request, including its connection")
+	connectTimeout = flag.Duration("connect-timeout", time.Second, "time limit of the TCP and TLS handshakes")
+	closes         = flag.Bool("close", false, "opens a connection for each request")
+	cert           = flag.String("cert", "", "client certificate (PEM)")
+	key            = flag.String("key", "", "private key of the certificate (PEM)")
+	nextHost       = flag.String("next-host", "", "host and port to which a load balancer moves new connections")
+	nextAfter      = flag.Duration("next-after", 0, "time from the start at which it does so")
+
+	start     time.Time
+	tlsConfig = &tls.Config{InsecureSkipVerify: true}
+	idle      = make(chan *connection, 1<<16)
 )
+
+// connection is always being read, so that the client notices when the service closes an idle one.
+type connection struct {
+	net.Conn
+	reader *bufio.Reader
+	// readable gets nil when a response begins, or the error that has ended the connection.
+	readable chan error
+}
+
+func (c *connection) watch() *connection {
+	go func() {
+		_, err := c.reader.Peek(1)
+		c.readable <- err
+	}()
+	return c
+}
 
 func main() {
 	flag.Parse()
+	if *cert != "" {
+		tlsConfig.Certificates = []tls.Certificate{must(tls.LoadX509KeyPair(*cert, *key))}
+	}
 	lines := make([]string, *rate**seconds)
 	var running sync.WaitGroup
-	start := time.Now()
+	start = time.Now()
 	for i := range lines {
 		sentAt := start.Add(time.Duration(i) * time.Second / time.Duration(*rate))
 		time.Sleep(time.Until(sentAt))
 		running.Add(1)
 		go func() {
 			defer running.Done()
-			isServed := send(newRequest(), sentAt.Add(*timeout))
-			lines[i] = fmt.Sprintf(`{"sentAt":%d,"latencyMs":%d,"isServed":%t}`,
-				sentAt.Sub(start).Milliseconds(), time.Since(sentAt).Milliseconds(), isServed)
+			status := send(newRequest(i), sentAt.Add(*timeout))
+			lines[i] = fmt.Sprintf(`{"sentAt":%d,"latencyMs":%d,"status":%d}`,
+				sentAt.Sub(start).Milliseconds(), time.Since(sentAt).Milliseconds(), status)
 		}()
 	}
 	running.Wait()
 	fmt.Print(strings.Join(lines, "\n"))
 }
 
-func newRequest() *http.Request {
-	method, value := "GET", ""
-	if rand.Float64() < *writeShare {
+func newRequest(index int) *http.Request {
+	method, url, value := "GET", fmt.Sprint(*prefix, rand.Intn(*sessions)), ""
+	if *logoutEvery > 0 && index%*logoutEvery == 0 {
+		method, url = "DELETE", fmt.Sprint(*logoutPrefix, index / *logoutEvery)
+	} else if rand.Float64() < *writeShare {
 		method, value = "POST", strings.Repeat("s", *valueBytes)
 	}
-	request, err := http.NewRequest(method, fmt.Sprint(*prefix, rand.Intn(*sessions)), strings.NewReader(value))
-	if err != nil {
-		panic(err)
+	request := must(http.NewRequest(method, url, strings.NewReader(value)))
+	if method == "DELETE" {
+		request.Header.Set("Kask-Final", "true")
 	}
 	request.Close = *closes
 	return request
 }
 
-// send reports whether the request has succeeded before the deadline.
-func send(request *http.Request, deadline time.Time) bool {
-	connection, err := connect(request, deadline)
+// send returns the status of the response, or 0 if there is none before the deadline.
+func send(request *http.Request, deadline time.Time) int {
+	c, err := connect(request)
 	if err != nil {
-		return false
+		return 0
 	}
-	connection.SetDeadline(deadline)
+	c.SetDeadline(deadline)
+	response, err := exchange(c, request)
+	if err != nil {
+		c.Close()
+		return 0
+	}
+	if response.Close {
+		c.Close()
+	} else {
+		c.SetDeadline(time.Time{})
+		idle <- c.watch()
+	}
+	return response.StatusCode
+}
+
+func exchange(c *connection, request *http.Request) (*http.Response, error) {
 	// If the write fails, so does the read.
-	request.Write(connection)
-	response, err := http.ReadResponse(bufio.NewReader(connection), request)
+	request.Write(c)
+	if err := <-c.readable; err != nil {
+		return nil, err
+	}
+	response, err := http.ReadResponse(c.reader, request)
 	if err == nil {
 		_, err = io.Copy(io.Discard, response.Body)
 	}
-	if err != nil || response.Close {
-		connection.Close()
-	} else {
-		idle <- connection
-	}
-	return err == nil && response.StatusCode < 300
+	return response, err
 }
 
-func connect(request *http.Request, deadline time.Time) (net.Conn, error) {
-	select {
-	case connection := <-idle:
-		return connection, nil
-	default:
+// connect returns the connection that has been idle longest, or a new one.
+func connect(request *http.Request) (*connection, error) {
+	for {
+		select {
+		case c := <-idle:
+			if len(c.readable) == 0 {
+				return c, nil
+			}
+			c.Close()
+		default:
+			return open(request)
+		}
+	}
+}
+
+func open(request *http.Request) (*connection, error) {
+	host := request.URL.Host
+	if *nextHost != "" && time.Since(start) >= *nextAfter {
+		host = *nextHost
 	}
 	// With one local address, the search for a free port would take most of the CPU time.
 	local := &net.TCPAddr{IP: net.IPv4(127, 254, 0, byte(1+rand.Intn(254)))}
-	dialer := &net.Dialer{Deadline: deadline, LocalAddr: local}
-	if request.URL.Scheme == "http" {
-		return dialer.Dial("tcp", request.URL.Host)
+	dialer := &net.Dialer{Timeout: *connectTimeout, LocalAddr: local}
+	dial := dialer.Dial
+	if request.URL.Scheme == "https" {
+		dial = (&tls.Dialer{NetDialer: dialer, Config: tlsConfig}).Dial
 	}
-	return tls.DialWithDialer(dialer, "tcp", request.URL.Host, &tls.Config{InsecureSkipVerify: true})
+	socket, err := dial("tcp", host)
+	if err != nil {
+		return nil, err
+	}
+	return (&connection{socket, bufio.NewReader(socket), make(chan error, 1)}).watch(), nil
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
 }

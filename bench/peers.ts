@@ -11,8 +11,11 @@ import { REPOSITORY } from '../test/harness/repository.js';
 export const DATACENTER = 'eqiad';
 const KEYSPACE = 'kask_bench';
 
+/** The files of a server. With `clientCa`, it requires a client certificate from that authority. */
+export type ServerTls = KeyPair & { clientCa?: string };
+
 /** Starts a service that is measured. With a key pair, it speaks TLS. Only Kask uses `settings`. */
-export type Peer = (tls?: KeyPair, settings?: object) => Promise<KaskProcess>;
+export type Peer = (tls?: ServerTls, settings?: object) => Promise<KaskProcess>;
 
 /** The addresses of a cluster, or of a proxy in front of it. */
 export interface Nodes {
@@ -66,6 +69,7 @@ export function goReferences(program: string, { contactPoints, port = CQL_PORT }
   const environments: Record<string, string>[] = [{}, { GOMAXPROCS: '1' }];
   return environments.map((env) => (tls) => {
     const files = tls ? [`-cert=${tls.certificate}`, `-key=${tls.key}`] : [];
+    if (tls?.clientCa) files.push(`-client-ca=${tls.clientCa}`);
     return KaskProcess.start({}, { program: () => [program, ...flags, ...files], env });
   });
 }
@@ -80,7 +84,11 @@ export function kaskOnCassandra(
   const cassandra = { hosts: contactPoints, port, keyspace: KEYSPACE, local_dc: DATACENTER };
   return (tls, settings) =>
     KaskProcess.start(
-      { cassandra, ...settings, ...(tls && { tls: { cert: tls.certificate, key: tls.key } }) },
+      { cassandra, ...settings, ...(tls && { tls: tlsSettings(tls) }) },
       { program, env: { NODE_OPTIONS: options } },
     );
+}
+
+function tlsSettings({ certificate, key, clientCa }: ServerTls): object {
+  return { cert: certificate, key, ...(clientCa && { client_ca: clientCa, client_auth: 'required' }) };
 }

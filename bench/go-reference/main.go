@@ -6,6 +6,8 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -31,6 +33,7 @@ type options struct {
 	protocol   int
 	cert       string
 	key        string
+	clientCA   string
 }
 
 func main() {
@@ -45,6 +48,7 @@ func main() {
 	flag.IntVar(&given.protocol, "protocol", 0, "version of the native protocol; 0 negotiates it")
 	flag.StringVar(&given.cert, "cert", "", "certificate (PEM); with it the service speaks TLS")
 	flag.StringVar(&given.key, "key", "", "private key of the certificate (PEM)")
+	flag.StringVar(&given.clientCA, "client-ca", "", "authority (PEM); with it clients need a certificate")
 	flag.Parse()
 	logger := slog.New(slog.NewJSONHandler(os.Stderr, nil))
 	if err := run(given, logger); err != nil {
@@ -82,12 +86,22 @@ func run(given options, logger *slog.Logger) error {
 func serve(server *http.Server, listener net.Listener, given options) error {
 	stopped, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	drained := make(chan struct{})
 	go func() {
+		defer close(drained)
 		<-stopped.Done()
 		limit, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		_ = server.Shutdown(limit)
 	}()
+	if given.clientCA != "" {
+		authority, err := os.ReadFile(given.clientCA)
+		if err != nil {
+			return err
+		}
+		server.TLSConfig = &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool()}
+		server.TLSConfig.ClientCAs.AppendCertsFromPEM(authority)
+	}
 	serveOn := server.Serve
 	if given.cert != "" {
 		serveOn = func(listener net.Listener) error { return server.ServeTLS(listener, given.cert, given.key) }
@@ -95,5 +109,6 @@ func serve(server *http.Server, listener net.Listener, given options) error {
 	if err := serveOn(listener); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
+	<-drained
 	return nil
 }

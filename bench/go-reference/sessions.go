@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -87,7 +88,8 @@ func (s *sessions) set(w http.ResponseWriter, r *http.Request, key string) {
 }
 
 func (s *sessions) delete(w http.ResponseWriter, r *http.Request, key string) {
-	if err := s.store.delete(r.Context(), key); err != nil {
+	// Like the Go service, the reference applies a delete whose client has gone.
+	if err := s.store.delete(context.WithoutCancel(r.Context()), key); err != nil {
 		s.fail(w, r, err)
 		return
 	}

@@ -58,6 +58,17 @@ export class CqlProxy {
     for (const socket of this.sockets) socket.destroy();
   }
 
+  /** Closes all connections, and refuses new ones during an action, as the host of a stopped node does. */
+  async refuseDuring(action: () => Promise<unknown>): Promise<void> {
+    const { port } = this;
+    await this.stop();
+    try {
+      await action();
+    } finally {
+      await once(this.server.listen(port, '127.0.0.1'), 'listening');
+    }
+  }
+
   async stop(): Promise<void> {
     this.server.close();
     this.cut();

@@ -1,15 +1,12 @@
 import { once } from 'node:events';
 import { copyFileSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
-import path from 'node:path';
 import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls';
 import { type Certificates, createCertificates } from '../../harness/http/certificates.js';
-import { ChartRelease } from '../../harness/kubernetes/chart-release.js';
 import { EnvoyProcess } from '../../harness/kubernetes/envoy.js';
 import { fetchHelm } from '../../harness/kubernetes/helm.js';
+import { writeSidecar } from '../../harness/kubernetes/sidecar.js';
 import { eventually } from '../../harness/poll.js';
 import { Application } from '../../harness/service/application.js';
-import { freePorts } from '../../harness/system/free-ports.js';
-import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(60_000);
 const WAIT_MS = 15_000;
@@ -62,29 +59,15 @@ class Client {
 
 /** Starts Envoy. Returns its port for clients, the path of its trusted authorities, and the chart's text. */
 async function startSidecar(client_auth: string): Promise<{ port: number; ca: string; config: string }> {
-  const [port = 0, telemetry, admin] = await freePorts(3);
-  const release = new ChartRelease({
-    mesh: {
-      enabled: true,
-      client_auth,
-      existingSecret: 'tls',
-      public_port: port,
-      upstream_local_port: Number(new URL(kask.origin).port),
-      telemetry: { port: telemetry },
-      admin: { port: admin },
-    },
-  });
-  const directory = temporaryDirectory();
-  const tls = { 'tls.crt': pem('serverCertificate'), 'tls.key': pem('serverKey'), 'ca.crt': pem('ca') };
-  release.mount(directory, { tls }, release.sidecar);
-  const file = path.join(directory, 'etc/envoy/envoy.yaml');
+  const upstreamPort = Number(new URL(kask.origin).port);
+  const { file, port, ca } = await writeSidecar({ client_auth, upstreamPort, certificates });
   const config = readFileSync(file, 'utf8');
   writeFileSync(
     file,
     config.replaceAll(TIMES, (seconds) => String(Number(seconds) / SPEED)),
   );
   envoy = await EnvoyProcess.start(file);
-  return { port, ca: path.join(directory, 'etc/envoy/ssl/ca.crt'), config };
+  return { port, ca, config };
 }
 
 describe('the sidecar without client certificates', () => {

@@ -1,0 +1,58 @@
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import type { KeyPair } from '../test/harness/http/certificates.js';
+import { CLIENT_TIMEOUT_MS } from './client.js';
+import { SESSIONS, VALUE_BYTES, WRITE_SHARE } from './failures.js';
+import { OPEN_LOAD } from './load.js';
+
+/** The limit of our client libraries for the TCP and TLS handshakes together. */
+const CONNECT_TIMEOUT_MS = 1_200;
+
+/** Reads and writes of the sessions that `preload` stores. */
+export interface OpenLoad {
+  /** The URL of a session without its key. */
+  baseUrl: string;
+  /** Requests a second. */
+  rate: number;
+  seconds: number;
+  closesConnections?: boolean;
+  clientCertificate?: KeyPair;
+  /** Makes one of `every` requests a final delete. Their keys are `prefix` and a number, from 0. */
+  logouts?: { prefix: string; every: number };
+  /** The host and port to which a load balancer moves new connections, and when it begins to do so. */
+  next?: { host: string; afterSeconds: number };
+}
+
+export interface OpenOutcome {
+  /** Milliseconds after the start of the load. */
+  sentAt: number;
+  latencyMs: number;
+  /** 0 if there was no complete response. */
+  status: number;
+  isServed: boolean;
+}
+
+/** Runs `open-load.go`. The outcomes are in the order of the requests. */
+export async function offer(load: OpenLoad): Promise<OpenOutcome[]> {
+  const { baseUrl, rate, seconds, closesConnections = false, clientCertificate, logouts, next } = load;
+  const flags = {
+    prefix: baseUrl + encodeURIComponent(`wiki:MWSession:${VALUE_BYTES}:`),
+    sessions: SESSIONS,
+    bytes: VALUE_BYTES,
+    'write-share': WRITE_SHARE,
+    rate,
+    seconds,
+    timeout: `${CLIENT_TIMEOUT_MS}ms`,
+    'connect-timeout': `${CONNECT_TIMEOUT_MS}ms`,
+    close: closesConnections,
+    ...(clientCertificate && { cert: clientCertificate.certificate, key: clientCertificate.key }),
+    ...(logouts && { 'logout-prefix': baseUrl + logouts.prefix, 'logout-every': logouts.every }),
+    ...(next && { 'next-host': next.host, 'next-after': `${next.afterSeconds}s` }),
+  };
+  const args = Object.entries(flags).map(([name, value]) => `-${name}=${value}`);
+  const { stdout } = await promisify(execFile)(OPEN_LOAD, args, { maxBuffer: Infinity });
+  return stdout
+    .split('\n')
+    .map((line) => JSON.parse(line) as Omit<OpenOutcome, 'isServed'>)
+    .map((outcome) => ({ ...outcome, isServed: outcome.status >= 200 && outcome.status < 300 }));
+}

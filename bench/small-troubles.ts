@@ -1,0 +1,298 @@
+import { randomUUID } from 'node:crypto';
+import { rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { CQL_PORT } from '../test/harness/cassandra/addresses.js';
+import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
+import { CqlProxy } from '../test/harness/cassandra/cql-proxy.js';
+import { type Certificates, createCertificates } from '../test/harness/http/certificates.js';
+import { EnvoyProcess } from '../test/harness/kubernetes/envoy.js';
+import { fetchHelm } from '../test/harness/kubernetes/helm.js';
+import { writeSidecar } from '../test/harness/kubernetes/sidecar.js';
+import { eventually } from '../test/harness/poll.js';
+import type { KaskProcess } from '../test/harness/service/kask.js';
+import { temporaryDirectory } from '../test/harness/system/temporary-directory.js';
+import { send } from './client.js';
+import { withQuota } from './cpu-quota.js';
+import { VALUE, VALUE_BYTES } from './failures.js';
+import { cpuSeconds, preload, shuffled } from './load.js';
+import { offer, type OpenLoad, type OpenOutcome } from './open-load.js';
+import type { Nodes, Peer, ServerTls } from './peers.js';
+
+/** The load before a trouble, and after it. */
+const BEFORE_SECONDS = 1;
+const AFTER_SECONDS = 4;
+/** How long Kask gets twice the load of a path first, so that V8 compiles the code of a request. */
+const WARM_UP_SECONDS = 12;
+const LOGOUT_EVERY = 10;
+/** How long the load balancer needs to notice a depooling or a stop: one period of the chart's probe. */
+const NOTICE_SECONDS = 2;
+/** Logouts count as lost once none of them has applied for this long. Kask repeats them every second. */
+const SETTLE_SECONDS = 5;
+
+/** How requests reach a service. At its rate, Kask needs at most half a core. */
+export interface Path {
+  title: string;
+  rate: number;
+  closesConnections?: boolean;
+  /** The program that checks client certificates. Without it, there is no TLS. */
+  mutualTls?: 'service' | 'sidecar';
+}
+
+export const PATHS: Path[] = [
+  { title: 'kept connections', rate: 300 },
+  { title: 'new connections', rate: 300, closesConnections: true },
+  { title: 'kept, mutual TLS', rate: 300, mutualTls: 'service' },
+  { title: 'new, mutual TLS', rate: 100, closesConnections: true, mutualTls: 'service' },
+  { title: 'sidecar, mutual TLS', rate: 300, mutualTls: 'sidecar' },
+];
+
+export interface SmallTrouble {
+  title: string;
+  seconds: number;
+  /** Whether the load balancer moves new connections to a spare process. */
+  movesClients?: boolean;
+  /** Causes the trouble, which lasts until `end` resolves. */
+  inject: (pod: Pod, end: Promise<unknown>) => Promise<unknown>;
+}
+
+/** A stop is the last one, because it ends the process. */
+export const SMALL_TROUBLES: SmallTrouble[] = [
+  { title: 'none', seconds: 0, inject: (_, end) => end },
+  { title: 'the service pauses, 2 s', seconds: 2, inject: ({ service }, end) => pause(service, end) },
+  {
+    title: 'Cassandra pauses, 2 s',
+    seconds: 2,
+    inject: ({ site }, end) => pause(site.cluster.nodes[0]!, end),
+  },
+  {
+    title: 'a tenth of a core, 5 s',
+    seconds: 5,
+    inject: ({ service }, end) => withQuota(service, 0.1, () => end),
+  },
+  {
+    title: 'outage of Cassandra, 12 s',
+    seconds: 12,
+    inject: ({ proxy }, end) => proxy.refuseDuring(() => end),
+  },
+  { title: 'depooling', seconds: 4, movesClients: true, inject: (pod, end) => pod.depool(end) },
+  { title: 'stop', seconds: 4, movesClients: true, inject: (pod) => pod.stop() },
+];
+
+interface SmallTroublesOptions {
+  /** Has one node. */
+  cluster: CassandraCluster;
+  /** A service that needs no warm-up. It takes over clients, and checks the logouts. */
+  spare: Peer;
+  /** Selects cells by the titles of their path and trouble, joined by a comma. */
+  cells: RegExp;
+}
+
+/**
+ * Returns a line for each path and trouble, with the share of served requests and the lost logouts of each
+ * peer. One peer gets requests at a time, in a random order. Needs root.
+ */
+export async function compareSmallTroubles(
+  peers: ((nodes: Nodes) => Peer)[],
+  { cluster, spare, cells }: SmallTroublesOptions,
+): Promise<string[][]> {
+  const site = await Site.open(cluster, spare);
+  const lines: string[][] = [];
+  for (const route of PATHS) {
+    const troubles = SMALL_TROUBLES.filter(({ title }) => cells.test(`${route.title}, ${title}`));
+    if (troubles.length === 0) continue;
+    const pods: Pod[] = [];
+    try {
+      for (const peerOn of peers) pods.push(await Pod.start(peerOn, route, site));
+      for (const [i, trouble] of troubles.entries()) {
+        const figures: string[][] = [];
+        for (const [column, pod] of shuffled([...pods.entries()]))
+          figures[column] = formatCell(await pod.run(trouble));
+        console.error(`${route.title}, ${trouble.title}: ${figures.join(' | ')}`);
+        lines.push([i === 0 ? `${route.title}, ${route.rate}/s` : '', trouble.title, ...figures.flat()]);
+      }
+    } finally {
+      await Promise.all(pods.map((pod) => pod.remove()));
+    }
+  }
+  return lines;
+}
+
+interface Cell {
+  outcomes: OpenOutcome[];
+  /** The keys that have logged out, and those of them whose session is still stored. */
+  logouts: string[];
+  lost: string[];
+}
+
+function formatCell({ outcomes, logouts, lost }: Cell): string[] {
+  const served = outcomes.filter(({ isServed }) => isServed).length / outcomes.length;
+  return [String(Math.floor(100 * served)), lost.length === 0 ? '0' : `${lost.length} of ${logouts.length}`];
+}
+
+async function pause(target: { signal(name: NodeJS.Signals): void }, end: Promise<unknown>): Promise<void> {
+  target.signal('SIGSTOP');
+  await end;
+  target.signal('SIGCONT');
+}
+
+/** The node, the certificates and the spare processes, which all pods share. */
+export class Site {
+  private constructor(
+    readonly cluster: CassandraCluster,
+    readonly certificates: Certificates,
+    readonly spares: { plain: KaskProcess; tls: KaskProcess },
+  ) {}
+
+  static async open(cluster: CassandraCluster, spare: Peer): Promise<Site> {
+    await Promise.all([fetchHelm(), EnvoyProcess.fetch()]);
+    const certificates = createCertificates({ addresses: ['127.0.0.1'] });
+    const spares = { plain: await spare(), tls: await spare(serverTlsOf(certificates)) };
+    await preload(spares.plain, VALUE_BYTES);
+    return new Site(cluster, certificates, spares);
+  }
+
+  async store(keys: string[]): Promise<void> {
+    for (const key of keys) await this.expectStatus([201], key, VALUE);
+  }
+
+  /** Returns the keys that still have a session when no further delete applies. */
+  async remaining(keys: string[]): Promise<string[]> {
+    let left = keys;
+    for (let changedAt = performance.now(); performance.now() - changedAt < SETTLE_SECONDS * 1_000;) {
+      const stored: string[] = [];
+      for (const key of left) if ((await this.expectStatus([200, 404], key)) === 200) stored.push(key);
+      if (stored.length === 0) return [];
+      if (stored.length < left.length) changedAt = performance.now();
+      left = stored;
+      await sleep(500);
+    }
+    return left;
+  }
+
+  private async expectStatus(expected: number[], key: string, value?: Buffer): Promise<number> {
+    const { status } = await send(this.spares.plain.url(key), value);
+    if (!expected.includes(status)) throw new Error(`The spare process has answered ${status}`);
+    return status;
+  }
+}
+
+function serverTlsOf({ serverCertificate, serverKey, ca }: Certificates): ServerTls {
+  return { certificate: serverCertificate, key: serverKey, clientCa: ca };
+}
+
+/** One service on one path, with its own proxy in front of the node, and perhaps the chart's sidecar. */
+export class Pod {
+  service!: KaskProcess;
+  private sidecar?: { envoy: EnvoyProcess; port: number; adminPort: number };
+  private readonly depoolFile = path.join(temporaryDirectory(), 'depooled');
+
+  private constructor(
+    private readonly route: Path,
+    readonly site: Site,
+    readonly proxy: CqlProxy,
+  ) {}
+
+  static async start(peerOn: (nodes: Nodes) => Peer, route: Path, site: Site): Promise<Pod> {
+    const pod = new Pod(route, site, await CqlProxy.start(site.cluster.contactPoints[0]!, CQL_PORT));
+    await pod.startService(peerOn({ contactPoints: ['127.0.0.1'], port: pod.proxy.port }));
+    if (route.mutualTls === 'sidecar') await pod.startSidecar();
+    await pod.warmUp();
+    return pod;
+  }
+
+  /** Sends the load of the path before, during and after a trouble. */
+  async run({ seconds: troubleSeconds, movesClients, inject }: SmallTrouble): Promise<Cell> {
+    const { rate, mutualTls } = this.route;
+    const seconds = BEFORE_SECONDS + troubleSeconds + AFTER_SECONDS;
+    const prefix = `${randomUUID()}-`;
+    const logouts = Array.from({ length: (rate * seconds) / LOGOUT_EVERY }, (_, i) => prefix + i);
+    await this.site.store(logouts);
+    await this.untilServes();
+    const { host } = new URL(this.site.spares[mutualTls ? 'tls' : 'plain'].origin);
+    const next = movesClients ? { host, afterSeconds: BEFORE_SECONDS + NOTICE_SECONDS } : undefined;
+    const [outcomes] = await Promise.all([
+      this.offer({ rate, seconds, logouts: { prefix, every: LOGOUT_EVERY }, next }),
+      sleep(BEFORE_SECONDS * 1_000).then(() => inject(this, sleep(troubleSeconds * 1_000))),
+    ]);
+    // The proxy would otherwise keep every statement of the run.
+    this.proxy.executions.length = 0;
+    return { outcomes, logouts, lost: await this.site.remaining(logouts) };
+  }
+
+  /** The Go reference ignores the file, so only the load balancer acts for it. */
+  async depool(end: Promise<unknown>): Promise<void> {
+    writeFileSync(this.depoolFile, '');
+    await end;
+    rmSync(this.depoolFile);
+  }
+
+  /** Acts as Kubernetes does: runs the chart's preStop hook for the sidecar, and sends SIGTERM. */
+  async stop(): Promise<void> {
+    if (this.sidecar)
+      await send(`http://127.0.0.1:${this.sidecar.adminPort}/healthcheck/fail`, Buffer.from(''));
+    await this.service.stop();
+  }
+
+  async remove(): Promise<void> {
+    await Promise.all([this.service.kill(), this.sidecar?.envoy.stop(), this.proxy.stop()]);
+  }
+
+  /** Starts the service with the limit of connections and the delay of a stop that it has in the chart. */
+  private async startService(start: Peer): Promise<void> {
+    const tls = this.route.mutualTls === 'service' ? serverTlsOf(this.site.certificates) : undefined;
+    this.service = await start(tls, {
+      limits: { connections: tls ? 500 : 1_000 },
+      shutdown_delay_ms: 5_000,
+      depool_file: this.depoolFile,
+      management: { listen_address: '127.0.0.1', listen_port: 0 },
+    });
+  }
+
+  private async startSidecar(): Promise<void> {
+    const { file, ...ports } = await writeSidecar({
+      client_auth: 'required',
+      upstreamPort: Number(new URL(this.service.origin).port),
+      certificates: this.site.certificates,
+    });
+    this.sidecar = { envoy: await EnvoyProcess.start(file), ...ports };
+  }
+
+  /** Prints the CPU time at the rate of the path, which shows whether that rate suits this machine. */
+  private async warmUp(): Promise<void> {
+    const { rate, title } = this.route;
+    await this.untilServes();
+    // Only Kask has a management port, and only Kask compiles its code while it runs.
+    if (this.service.management) {
+      await this.offer({ rate, seconds: 3, logouts: { prefix: randomUUID(), every: LOGOUT_EVERY } });
+      await this.offer({ rate: 2 * rate, seconds: WARM_UP_SECONDS });
+    }
+    const before = cpuSeconds(this.service.pid);
+    await this.offer({ rate, seconds: 2 });
+    console.error(
+      `${title}: a service uses ${((cpuSeconds(this.service.pid) - before) / 2).toFixed(2)} cores`,
+    );
+  }
+
+  /** Waits until the previous trouble is over. */
+  private async untilServes(): Promise<void> {
+    const { management } = this.service;
+    await eventually(async () => {
+      const isReady = !management || (await send(`${management}/healthz/ready`)).status === 200;
+      const [outcome] = await this.offer({ rate: 1, seconds: 1 });
+      if (!isReady || !outcome?.isServed) throw new Error('A service does not serve');
+    });
+  }
+
+  private offer(load: Omit<OpenLoad, 'baseUrl'>): Promise<OpenOutcome[]> {
+    const { closesConnections, mutualTls } = this.route;
+    const { clientCertificate: certificate, clientKey: key } = this.site.certificates;
+    const origin = this.sidecar ? `https://127.0.0.1:${this.sidecar.port}` : this.service.origin;
+    return offer({
+      baseUrl: origin + this.service.path(''),
+      closesConnections,
+      clientCertificate: mutualTls && { certificate, key },
+      ...load,
+    });
+  }
+}
