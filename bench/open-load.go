@@ -20,6 +20,8 @@ import (
 	"time"
 )
 
+const poolSize = 32
+
 var (
 	prefix         = flag.String("prefix", "", "URL of a session, without the number at its end")
 	sessions       = flag.Int("sessions", 1, "number of sessions")
@@ -63,6 +65,9 @@ func main() {
 	if *cert != "" {
 		tlsConfig.Certificates = []tls.Certificate{must(tls.LoadX509KeyPair(*cert, *key))}
 	}
+	if !*closes {
+		fillPool()
+	}
 	lines := make([]string, *rate**seconds)
 	var running sync.WaitGroup
 	start = time.Now()
@@ -79,6 +84,18 @@ func main() {
 	}
 	running.Wait()
 	fmt.Print(strings.Join(lines, "\n"))
+}
+
+// fillPool opens the connections that a client would already have. Otherwise, the load would begin with a burst of
+// handshakes.
+func fillPool() {
+	for range poolSize {
+		c, err := open(newRequest(0))
+		if err != nil {
+			return
+		}
+		idle <- c
+	}
 }
 
 func newRequest(index int) *http.Request {
@@ -147,7 +164,7 @@ func connect(request *http.Request) (*connection, error) {
 
 func open(request *http.Request) (*connection, error) {
 	host := request.URL.Host
-	if *nextHost != "" && time.Since(start) >= *nextAfter {
+	if *nextHost != "" && !start.IsZero() && time.Since(start) >= *nextAfter {
 		host = *nextHost
 	}
 	// With one local address, the search for a free port would take most of the CPU time.

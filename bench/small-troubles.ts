@@ -27,6 +27,8 @@ const WARM_UP_SECONDS = 12;
 const LOGOUT_EVERY = 10;
 /** How long the load balancer needs to notice a depooling or a stop: one period of the chart's probe. */
 const NOTICE_SECONDS = 2;
+/** The longest wait for a service to serve again. The Go driver can take a minute to reconnect. */
+const RETURN_MS = 90_000;
 /** Logouts count as lost once none of them has applied for this long. Kask repeats them every second. */
 const SETTLE_SECONDS = 5;
 
@@ -243,6 +245,7 @@ export class Pod {
     const tls = this.route.mutualTls === 'service' ? serverTlsOf(this.site.certificates) : undefined;
     this.service = await start(tls, {
       limits: { connections: tls ? 500 : 1_000 },
+      ...(tls && { authorization: { clients: { client: { may: ['read', 'write', 'delete'] } } } }),
       shutdown_delay_ms: 5_000,
       depool_file: this.depoolFile,
       management: { listen_address: '127.0.0.1', listen_port: 0 },
@@ -280,8 +283,11 @@ export class Pod {
     await eventually(async () => {
       const isReady = !management || (await send(`${management}/healthz/ready`)).status === 200;
       const [outcome] = await this.offer({ rate: 1, seconds: 1 });
-      if (!isReady || !outcome?.isServed) throw new Error('A service does not serve');
-    });
+      if (!isReady || !outcome?.isServed)
+        throw new Error(
+          `A service does not serve (status ${outcome?.status}):\n${this.service.stdout.slice(-1_000)}`,
+        );
+    }, RETURN_MS);
   }
 
   private offer(load: Omit<OpenLoad, 'baseUrl'>): Promise<OpenOutcome[]> {
