@@ -72,9 +72,7 @@ function returningUsers(outage: (testbed: Testbed, users: Users) => Promise<void
   return (testbed: Testbed) =>
     testbed.withoutHints(async () => {
       const users = await Users.logIn(testbed, 'eqiad');
-      await testbed.repairReplicas(
-        users.loads.flatMap(({ latest }) => [...latest.keys()].map((key) => ({ key }))),
-      );
+      await testbed.repairReplicas(users.sessions);
       await outage(testbed, users);
       users.moveTo('eqiad');
       const before = await secondReads(testbed);

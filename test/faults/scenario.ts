@@ -28,11 +28,14 @@ const QUIET_MS = 5_000;
 /**
  * Sends requests before, during and after a fault, which resolves when its cause is gone. Checks the answers,
  * and then that the latest values and the logouts are kept.
+ *
+ * A fault that needs nodes with all earlier writes calls `catchUp`. Waiting is not enough, because Cassandra
+ * can deliver hints more than 25 seconds after a node is back.
  */
 export async function underLoad(
   testbed: Testbed,
   { allowed, staysLocal }: Expectations,
-  fault: (note: Note) => Promise<void>,
+  fault: (note: Note, catchUp: () => Promise<void>) => Promise<void>,
 ): Promise<void> {
   const datacenters = DATACENTERS.filter((name) => allowed[name]);
   const everybody = await Promise.all(datacenters.map((name) => Users.logIn(testbed, name)));
@@ -41,9 +44,14 @@ export async function underLoad(
   const startedAt = Date.now();
   const note = (event: string, at = Date.now()) =>
     print(`${((at - startedAt) / 1_000).toFixed(1)} s: ${event}`);
+  const catchUp = async () => {
+    await testbed.untilNodesServe();
+    await testbed.repairReplicas(everybody.flatMap((users) => users.sessions));
+    note('replicas repaired');
+  };
   const events = (async () => {
     await sleep(HEALTHY_MS);
-    await fault(note);
+    await fault(note, catchUp);
     await untilQuiet(everybody);
     note('end');
   })();

@@ -50,11 +50,11 @@ export const CALIBRATION_SCENARIOS: Scenario[] = [
   },
   {
     name: 'cut-in-fallback',
-    title: 'The link is cut during a fallback, after the local nodes have their hints',
+    title: 'The link is cut during a fallback, after the local nodes have caught up',
     run: (testbed) =>
-      underLoad(testbed, READS_AND_WRITES, async (note) => {
+      underLoad(testbed, READS_AND_WRITES, async (note, catchUp) => {
         await freeze(testbed.eqiad, 30_000, note);
-        await sleep(25_000);
+        await Promise.all([catchUp(), sleep(25_000)]);
         expect(await testbed.services.eqiad.state()).toBe('remote');
         await cutLink(testbed, 20_000, note);
       }),
@@ -63,10 +63,10 @@ export const CALIBRATION_SCENARIOS: Scenario[] = [
     name: 'cut-then-local-dark',
     title: 'Soon after a cut, one local node goes dark, and then a second',
     run: (testbed) =>
-      underLoad(testbed, READS_AND_WRITES, async (note) => {
+      underLoad(testbed, READS_AND_WRITES, async (note, catchUp) => {
         const [, first, second] = testbed.eqiad;
         await cutLink(testbed, 10_000, note);
-        await sleep(15_000);
+        await Promise.all([catchUp(), sleep(15_000)]);
         await Promise.all([
           freeze([first], 40_000, note),
           sleep(10_000).then(() => freeze([second], 30_000, note)),

@@ -42,6 +42,13 @@ export class Users {
     return this.compared ? [this.load, this.compared] : [this.load];
   }
 
+  /** The stored and the deleted sessions of both services. */
+  get sessions(): { key: string }[] {
+    return this.loads
+      .flatMap(({ latest, deleted }) => [...latest.keys(), ...deleted.keys()])
+      .map((key) => ({ key }));
+  }
+
   /** Sends the users to another datacenter. */
   moveTo(datacenter: Datacenter): void {
     this.datacenter = datacenter;
