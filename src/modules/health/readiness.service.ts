@@ -19,13 +19,12 @@ const CHECK_EVERY_MS = 500;
  * `depool_file` exists. Requests that still arrive are served.
  *
  * A load balancer moves only new connections away from a process that is not ready. So this class also turns
- * keep-alive off in these states, and while the storage is down.
+ * keep-alive off in these states.
  */
 @Injectable()
 export class ReadinessService implements OnApplicationBootstrap {
   private isShuttingDown = false;
   private isDepooled = false;
-  private isStorageDown = false;
   /** The error code of the last check of `depool_file`, kept so that a lasting error is logged only once. */
   private failure: string | undefined;
 
@@ -49,13 +48,7 @@ export class ReadinessService implements OnApplicationBootstrap {
   /** Makes the process unready for good, and ends keep-alive so that clients move to other processes. */
   shutDown(): void {
     this.isShuttingDown = true;
-    this.updateKeepAlive();
-  }
-
-  /** Affects only keep-alive. StorageHealthIndicator reports the storage to health checks. */
-  setStorageDown(isDown: boolean): void {
-    this.isStorageDown = isDown;
-    this.updateKeepAlive();
+    this.connections.disableKeepAlive();
   }
 
   /** Returns Terminus's result under the name `key`: up, or down with the reason. */
@@ -91,13 +84,12 @@ export class ReadinessService implements OnApplicationBootstrap {
     if (isDepooled === this.isDepooled || this.isShuttingDown) return;
     this.isDepooled = isDepooled;
     this.pooled.set(isDepooled ? 0 : 1);
-    this.updateKeepAlive();
-    if (isDepooled) this.logger.warn({ file }, 'depooled: not ready, still serving');
-    else this.logger.info({ file }, 'pooled again');
-  }
-
-  private updateKeepAlive(): void {
-    if (this.isShuttingDown || this.isDepooled || this.isStorageDown) this.connections.disableKeepAlive();
-    else this.connections.enableKeepAlive();
+    if (isDepooled) {
+      this.connections.disableKeepAlive();
+      this.logger.warn({ file }, 'depooled: not ready, still serving');
+    } else {
+      this.connections.enableKeepAlive();
+      this.logger.info({ file }, 'pooled again');
+    }
   }
 }

@@ -2,11 +2,9 @@ import { HealthIndicatorService } from '@nestjs/terminus';
 import type { PinoLogger } from 'nestjs-pino';
 import { Gauge } from 'prom-client';
 import { stub } from '../../../test/harness/stub.js';
-import { Settings } from '../../config/settings.js';
 import type { ConnectionsService } from '../../http/connections/connections.service.js';
 import { StorageError } from '../storage/storage-error.js';
 import type { SessionStore } from '../storage/session.store.js';
-import { ReadinessService } from './readiness.service.js';
 import { StorageHealthIndicator } from './storage.health.js';
 
 const succeed = (): Promise<void> => Promise.resolve();
@@ -16,9 +14,8 @@ describe('StorageHealthIndicator', () => {
   const store = { probe: jest.fn(succeed) };
   let lines: object[];
   let up: Gauge;
-  let hasKeepAlive: boolean;
-  let settings: Settings;
-  let readiness: ReadinessService;
+  let isRecycling: boolean;
+  const connections = stub<ConnectionsService>({ setRecycling: (isOn) => (isRecycling = isOn) });
   let probe: StorageHealthIndicator;
 
   beforeEach(() => {
@@ -31,25 +28,11 @@ describe('StorageHealthIndicator', () => {
       warn: jest.fn(),
       error: (line) => lines.push({ ...(line as object), isError: true }),
     });
-    hasKeepAlive = true;
-    const connections = stub<ConnectionsService>({
-      enableKeepAlive: () => (hasKeepAlive = true),
-      disableKeepAlive: () => (hasKeepAlive = false),
-    });
     const indicators = new HealthIndicatorService();
-    settings = new Settings();
-    readiness = new ReadinessService(
-      indicators,
-      connections,
-      settings,
-      logger,
-      stub<Gauge>({ set: jest.fn() }),
-    );
-    probe = new StorageHealthIndicator(stub<SessionStore>(store), up, logger, indicators, readiness);
+    probe = new StorageHealthIndicator(stub<SessionStore>(store), up, logger, indicators, connections);
   });
   afterEach(() => {
     probe.onApplicationShutdown();
-    readiness.shutDown();
     jest.useRealTimers();
   });
 
@@ -70,7 +53,7 @@ describe('StorageHealthIndicator', () => {
         error: jest.fn(),
       }),
       new HealthIndicatorService(),
-      readiness,
+      connections,
     );
     await other.onApplicationBootstrap();
     expect(other.state).toEqual({ up: false, reason: 'away: node 1 refused' });
@@ -107,28 +90,15 @@ describe('StorageHealthIndicator', () => {
     expect(states).toBe('uuuuuuuudddddu');
   });
 
-  it('turns keep-alive off while it is down, but not after a single failure', async () => {
+  it('recycles connections while it is down, but not after a single failure', async () => {
     await probe.onApplicationBootstrap();
-    let keepAlive = '';
+    let recycling = '';
     for (const result of 'fsffffss') {
       store.probe.mockImplementation(result === 'f' ? failWith('away') : succeed);
       await jest.advanceTimersByTimeAsync(1_000);
-      keepAlive += hasKeepAlive ? 'y' : 'n';
+      recycling += isRecycling ? 'y' : 'n';
     }
-    expect(keepAlive).toBe('yyyynnny');
-  });
-
-  it('leaves keep-alive off in a depooled process', async () => {
-    settings.depool_file = __filename;
-    await readiness.onApplicationBootstrap();
-    await probe.onApplicationBootstrap();
-    expect(hasKeepAlive).toBe(false);
-  });
-
-  it('leaves keep-alive off during a shutdown', async () => {
-    readiness.shutDown();
-    await probe.onApplicationBootstrap();
-    expect(hasKeepAlive).toBe(false);
+    expect(recycling).toBe('nnnnyyyn');
   });
 
   it('never goes down because the storage is slow, and does not come up either', async () => {

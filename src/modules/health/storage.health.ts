@@ -4,9 +4,9 @@ import { type HealthIndicatorResult, HealthIndicatorService } from '@nestjs/term
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
+import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { SessionStore } from '../storage/session.store.js';
 import { describeProbeError, StorageError } from '../storage/storage-error.js';
-import { ReadinessService } from './readiness.service.js';
 
 /** How often the storage is probed. */
 const PROBE_EVERY_MS = 1_000;
@@ -59,7 +59,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     @InjectMetric('kask_storage_up') private readonly up: Gauge,
     private readonly logger: PinoLogger,
     private readonly indicators: HealthIndicatorService,
-    private readonly readiness: ReadinessService,
+    private readonly connections: ConnectionsService,
   ) {}
 
   /** Returns Terminus's result under the name `key`. A caller passes `state` to replace the reason. */
@@ -103,7 +103,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     const isChange = result.up !== this.state.up;
     const isConfirmed = this.equalResults >= CHANGE_AFTER[result.up ? 'up' : 'down'];
     if (isFirst || !isChange || isConfirmed) this.state = result;
-    this.readiness.setStorageDown(!this.state.up);
+    this.connections.setRecycling(!this.state.up);
   }
 
   /** Logs each change of the state at once, and a lasting outage again at intervals. */
