@@ -329,14 +329,13 @@ describe('KaskClient with a failing server', () => {
     expect([requests.length, connections]).toEqual([ALL.length, 1]);
   });
 
-  it('closes an idle connection before the service does, after 72 s', async () => {
+  it('closes a connection that has been idle for 10 s', async () => {
     const connect = jest.spyOn(net.Socket.prototype, 'connect');
     const client = clientOf(await serve([success]));
     Object.assign(server as Server, { keepAliveTimeout: 0 });
     await client.get(KEY);
     const [socket] = connect.mock.contexts as [net.Socket];
-    expect(socket.timeout).toBeGreaterThan(0);
-    expect(socket.timeout).toBeLessThan(72_000);
+    expect(socket.timeout).toBe(10_000);
     await once(socket.setTimeout(1), 'close');
   });
 

@@ -19,9 +19,12 @@ class KaskHttpClient extends MultiHttpClient {
 	/** Kask answers within 2.5 s. */
 	private const TIMEOUT_SECONDS = 3.0;
 	/**
-	 * Only a new connection uses changed certificate files or a changed address in the DNS. The lifetime is also
-	 * shorter than the idle timeout of Kask, 72 s.
+	 * A request can fail if the server closes the idle connection just when the request is sent. The chart's sidecar
+	 * closes one after 15 s at the earliest, and Kask after 72 s. curl may round the idle time down, so the limit is
+	 * up to 10 s.
 	 */
+	private const MAX_IDLE_SECONDS = 9;
+	/** Only a new connection uses changed certificate files or a changed address in the DNS. */
 	private const PERSISTENT_LIFETIME_SECONDS = 60;
 	/** PHP allocates memory in chunks of 2 MiB, and a growing response can need several. */
 	private const RESERVED_BYTES = 8 * 1024 * 1024;
@@ -76,6 +79,7 @@ class KaskHttpClient extends MultiHttpClient {
 			CURLOPT_PROXY => $params['proxy'] ?? '',
 			CURLOPT_CONNECTTIMEOUT_MS => (int)( 1000 * ( $params['connTimeout'] ?? self::CONNECT_TIMEOUT_SECONDS ) ),
 			CURLOPT_TIMEOUT_MS => (int)( 1000 * ( $params['reqTimeout'] ?? self::TIMEOUT_SECONDS ) ),
+			CURLOPT_MAXAGE_CONN => self::MAX_IDLE_SECONDS,
 			// A resumed TLS session keeps the old client certificate after a renewal.
 			CURLOPT_SSL_SESSIONID_CACHE => !isset( $tls[CURLOPT_SSLCERT] ),
 			CURLOPT_NOSIGNAL => true,

@@ -12,8 +12,11 @@ use ValueError;
 final class Connection
 {
     private const CONNECT_TIMEOUT_MS = 1_200;
-    /** Shorter than the idle timeout of Kask, 72 s: it could close a connection just when a request is sent. */
-    private const IDLE_TIMEOUT_SECONDS = 60;
+    /**
+     * A request can fail if the server closes the idle connection just when the request is sent. The chart's sidecar closes one after
+     * 15 s at the earliest, and Kask after 72 s. curl may round the idle time down, so the limit is up to 10 s.
+     */
+    private const MAX_IDLE_SECONDS = 9;
     /** Only a new connection uses changed certificate files or a changed address in the DNS. */
     private const PERSISTENT_LIFETIME_SECONDS = 60;
     /** A write does not use a persistent connection that has been idle for this long. */
@@ -83,7 +86,7 @@ final class Connection
             CURLOPT_HTTPHEADER => [...array_map(self::line(...), array_keys($headers), $headers), 'Expect:'],
             CURLOPT_CONNECTTIMEOUT_MS => self::CONNECT_TIMEOUT_MS,
             CURLOPT_TIMEOUT_MS => max(1, $deadlineMs - self::nowMs()),
-            CURLOPT_MAXAGE_CONN => self::IDLE_TIMEOUT_SECONDS,
+            CURLOPT_MAXAGE_CONN => self::MAX_IDLE_SECONDS,
             // A resumed TLS session keeps the old client certificate after a renewal.
             CURLOPT_SSL_SESSIONID_CACHE => !isset($this->options[CURLOPT_SSLCERT]),
             CURLOPT_NOSIGNAL => true,

@@ -13,10 +13,10 @@ export type ClientTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'pass
 /** For the TCP and TLS handshakes together. TCP repeats a lost packet after one second. */
 const CONNECT_TIMEOUT_MS = 1_200;
 /**
- * Shorter than the idle timeout of the service, 72 s: it could close a connection just when a request is
- * sent.
+ * A request fails if the server closes the idle connection just when the request is sent. The chart's sidecar
+ * closes one after 15 s at the earliest, and Kask after 72 s.
  */
-const IDLE_TIMEOUT_MS = 60_000;
+const IDLE_TIMEOUT_MS = 10_000;
 /** The error codes if the server closes the connection during or after the TLS handshake. */
 const CLOSED = /^(ECONNRESET|EPIPE|ERR_SSL_.*_ALERT_.*)$/;
 

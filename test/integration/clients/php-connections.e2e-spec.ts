@@ -144,6 +144,18 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     ]);
   });
 
+  it('does not let curl reuse a connection that has been idle for 10 s', async () => {
+    const script = `namespace ${client === 'PHP client' ? 'Kask' : 'MediaWiki\\Extension\\Kask'};
+      function curl_setopt_array(\\CurlHandle $curl, array $options): bool {
+        echo $options[CURLOPT_MAXAGE_CONN] ?? 'the default', ' ';
+        return \\curl_setopt_array($curl, $options);
+      }
+      require '${PAGE}';`;
+    const options = { program: release.php, env: { MW_INSTALL_PATH: release.directory } };
+    // curl may round the idle time down to whole seconds.
+    expect(await runPhp(['-r', script, inputOf({}, ['read'])], options)).toBe('9 ok');
+  });
+
   describe('the option persistent', () => {
     const persistent = true;
 

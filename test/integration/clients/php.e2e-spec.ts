@@ -583,18 +583,6 @@ describe('KaskSessionHandler with a failing server', () => {
     expect(failure).toEqual(thrown('KaskUnavailable', { outcomeUnknown: false }));
   });
 
-  it('closes an idle connection before the service does, after 72 s', async () => {
-    replies = [found];
-    const script = `namespace Kask;
-      require '${CLIENT}/autoload.php';
-      function curl_setopt_array(\\CurlHandle $curl, array $options): bool {
-        echo $options[CURLOPT_MAXAGE_CONN] ?? 'the default, 118';
-        return \\curl_setopt_array($curl, $options);
-      }
-      (new KaskClient($argv[1]))->get('app:${ID}');`;
-    expect(Number(await runPhp(['-r', script, handler.url]))).toBeLessThan(72);
-  });
-
   it('shows neither the session id nor the value in error messages and dumps', async () => {
     replies = [{ ...found, body: 'a|s:6:"secret";' }, found];
     const dump = `require '${CLIENT}/autoload.php';

@@ -1,0 +1,27 @@
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { REPOSITORY } from '../harness/repository.js';
+
+/** Time for the previous response and the next request to cross the network. */
+const MARGIN_SECONDS = 3;
+
+/** Returns the lowest number that follows `prefix` in a file. Throws if there is none. */
+function numberAfter(prefix: string, file: string): number {
+  const text = readFileSync(path.join(REPOSITORY, file), 'utf8');
+  const numbers = text.match(new RegExp(`(?<=${prefix})[\\d_]+`, 'g'));
+  if (!numbers) throw new Error(`${file} has no number after "${prefix}"`);
+  return Math.min(...numbers.map((digits) => Number(digits.replaceAll('_', ''))));
+}
+
+/** curl may round the idle time down to whole seconds. */
+const curlSeconds = (file: string) => numberAfter('MAX_IDLE_SECONDS = ', file) + 1;
+
+it.each([
+  ['Node.js client', () => numberAfter('IDLE_TIMEOUT_MS = ', 'clients/typescript/src/connections.ts') / 1000],
+  ['PHP client', () => curlSeconds('clients/php/src/Connection.php')],
+  ['MediaWiki extension', () => curlSeconds('clients/mediawiki/src/KaskHttpClient.php')],
+])('the %s stops using an idle connection before Kask or the sidecar closes it', (_, clientSeconds) => {
+  const kaskSeconds = numberAfter('MAX_IDLE_MS = ', 'src/http/connections/connections.service.ts') / 1000;
+  const sidecarSeconds = numberAfter('drain_timeout: ', 'charts/kask/templates/_mesh.tpl');
+  expect(clientSeconds() + MARGIN_SECONDS).toBeLessThan(Math.min(kaskSeconds, sidecarSeconds));
+});
