@@ -60,14 +60,14 @@ export const DETAILS: Record<string, Panel[]> = {
   Processes: [
     graph('CPU', {
       description:
-        'CPU cores in use. JavaScript runs on one core, so 1 is close to the maximum. The line "saturated" is at 1 while the connections of any process wait for CPU time.',
+        'CPU cores in use, and the share of time in which the event loop is busy: it works, or waits for CPU time. A process whose event loop stays near 1 lacks CPU time.',
       unit: 'none',
       width: 6,
       series: {
         '{{instance}}': 'rate(process_cpu_seconds_total)',
-        saturated: 'max(kask_http_saturated)',
+        'event loop of {{instance}}': 'rate(kask_event_loop_active_seconds_total)',
       },
-      runbook: 'kask-lacks-cpu-time',
+      runbook: 'kasklackscpu',
     }),
     graph('Event loop lag', {
       description: '99th percentile of the event loop delay, without the sampling interval of 500 ms.',

@@ -19,14 +19,6 @@ export const httpMetrics = [
       this.set(servers.limits.max);
     },
   }),
-  makeGaugeProvider({
-    name: 'kask_http_saturated',
-    help: '1 while connections wait because the process lacks CPU time',
-    inject: [ServersService],
-    collect(servers: ServersService) {
-      this.set(Number(servers.isSaturated));
-    },
-  }),
   makeCounterProvider({
     name: 'kask_http_connections_closed_total',
     help: 'Connections closed by the service, by reason',

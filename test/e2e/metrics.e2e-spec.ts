@@ -200,6 +200,17 @@ it('includes the metrics of the process', async () => {
   expect(samples.length).toBeGreaterThan(20);
 });
 
+it('reports the active time of the event loop in seconds, however often it is scraped', async () => {
+  const kask = await Application.start();
+  const activeSeconds = () => performance.eventLoopUtilization().active / 1_000;
+  for (let i = 0; i < 2; i++) {
+    const before = activeSeconds();
+    const [sample] = samplesIn(await scrape(kask), /^kask_event_loop_active_seconds_total$/);
+    expect(sample?.value).toBeGreaterThan(before);
+    expect(sample?.value).toBeLessThan(activeSeconds());
+  }
+});
+
 describe('labels', () => {
   it('of kask_build_info equal the response of /healthz', async () => {
     const kask = await Application.start(EMBEDDED);

@@ -37,7 +37,7 @@ groups:
             )
           ) > 1.1 > 10 * job:kask_traffic:rate2m{job="kask"}
       # A long outage becomes the usual traffic, so the alert continues for a day beyond that. Other alerts report that no process
-      # can serve in the datacenters that had requests.
+      # can serve in the datacenters that had requests, or that processes lack CPU time.
       - alert: KaskRequestsVanished
         expr: |
           max_over_time(job:kask_traffic_missing:rate2m{job="kask"}[1d]) > 10 * job:kask_traffic:rate2m{job="kask"}
@@ -50,6 +50,7 @@ groups:
             and on (job, kubernetes_namespace, datacenter) (up{job="kask"} == 1 unless kask_storage_up{job="kask"} == 0)
           )
           unless on (job, kubernetes_namespace) ALERTS{job="kask", alertname="KaskDepooledEverywhere"}
+          unless on (job, kubernetes_namespace) ALERTS{job="kask", alertstate="firing", alertname="KaskLacksCpu"}
         for: 2m
         labels: { severity: page }
         annotations:
@@ -226,6 +227,17 @@ groups:
           description: '{{ $value | humanizePercentage }} of the requests failed in three days; 0.05 % are allowed.'
           runbook_url: docs/run/runbook.md#kaskerrorbudgetburns
           dashboard: *dashboard
+      # Kask cannot count a request that it never reads, so the objectives can miss a shortage of CPU time. KaskRequestsFail can
+      # page for the same shortage: it would report other outages later if it waited for this alert.
+      - alert: KaskLacksCpu
+        expr: count by (job, kubernetes_namespace, datacenter) (rate(kask_event_loop_active_seconds_total{job="kask"}[2m]) > 0.9)
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: Kask lacks CPU time, so requests time out and logouts can be lost
+          description: 'The event loop is busy for over 90 % of the time in {{ $value }} of the processes.'
+          runbook_url: docs/run/runbook.md#kasklackscpu
+          dashboard: *dashboard
       # The alerts on slow reads need more of them with each process, because a new one confirms its first 80 reads in all datacenters.
       - alert: KaskReadBudgetBurnsFast
         expr: |
@@ -241,6 +253,7 @@ groups:
             )
           ) unless on (job, kubernetes_namespace, datacenter) (
             max_over_time(ALERTS{job="kask", alertstate="firing", alertname="KaskRequestsFail"}[1h])
+            or ALERTS{job="kask", alertstate="firing", alertname="KaskLacksCpu"}
             or max_over_time(kask_cassandra_failover_state{job="kask", state=~"remote|catching_up"}[1h]) == 1
             and on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname="KaskDatacenterLost"}[1h])
           )
@@ -256,7 +269,7 @@ groups:
           datacenter:kask_reads_slow:ratio_rate3d{job="kask"} > 0.01
           and datacenter:kask_reads_slow:ratio_rate6h{job="kask"} > 0.01
           and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[3d]) * 30 > 1000 * count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
-          unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname=~"KaskRequestsFail|KaskDatacenterLost|KaskReadBudgetBurnsFast"}[6h])
+          unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname=~"KaskRequestsFail|KaskDatacenterLost|KaskLacksCpu|KaskReadBudgetBurnsFast"}[6h])
         for: 1h
         labels: { severity: ticket }
         annotations:

@@ -27,6 +27,7 @@ const FIRING = 'ALERTS{alertstate="firing"}';
 
 const OK = requests(200);
 const WRONG_PATH = 'kask_http_route_requests_total{route="unmatched",code="404"}';
+const BUSY = 'kask_event_loop_active_seconds_total';
 const closed = (reason: string) => `kask_http_connections_closed_total{reason="${reason}"}`;
 const undecryptable = (reason: string) => `kask_encryption_decryption_failures_total{reason="${reason}"}`;
 const nodesUp = (eqiad: number, codfw: number): Metrics => ({
@@ -39,6 +40,7 @@ const HEALTHY = {
   up: 1,
   kask_pooled: 1,
   kask_storage_up: 1,
+  [BUSY]: 0.4,
   [OK]: 100,
   [requests(503)]: 0,
   'http_request_duration_seconds_count{code="499"}': 0,
@@ -134,6 +136,15 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
     (scrape) => inEqiad({ process_start_time_seconds: scrape.minute })(scrape),
     ['Restarts'],
   ],
+  'too little CPU time for kept connections': [inEqiad({ [BUSY]: 1, ...reads(100, 1) }), ['LacksCpu']],
+  'too little CPU time for new connections': [
+    everywhere({ [BUSY]: 1, [OK]: 0, [requests(499)]: 100 }),
+    ['LacksCpu', 'LacksCpu'],
+  ],
+  'too little CPU time, and logouts that time out': [
+    inEqiad({ [BUSY]: 1, [OK]: 0, [requests(499, 'DELETE')]: 10 }),
+    ['LacksCpu', 'RequestsFail'],
+  ],
   'little memory': [
     inEqiad({ process_resident_memory_bytes: 1e9, kask_memory_limit_bytes: 1e9 }),
     ['MemoryNearLimit'],
@@ -225,6 +236,70 @@ describe('with eight processes in each datacenter', () => {
   it('has a case for every alert', () => {
     const tested = ['NamespaceGrows', ...Object.values(MISHAPS).flatMap(([, alerts]) => alerts)];
     expect(new Set(tested)).toEqual(new Set(readFileSync(rules, 'utf8').match(/(?<=alert: Kask)\w+/g)));
+  });
+});
+
+describe('with busy processes', () => {
+  const END = START + 15;
+  const SHORTAGE = { [BUSY]: 1, [OK]: 0, ...reads(5, 1) };
+  const inFirstMinute =
+    (changes: Metrics): Site =>
+    ({ minute }) => ({ ...HEALTHY, ...(minute === START + 1 && changes) });
+  /** A new process misses one scrape, and is busy for a minute after its first successful one. */
+  const starting = (minutes: number): Metrics =>
+    minutes === 1 ? { up: 0 } : { ...HEALTHY, ...([2, 3].includes(minutes) && { [BUSY]: 1 }) };
+
+  /** The metrics from START to END. */
+  const SHORTAGES: Record<string, Site> = {
+    'one process': (scrape) => (scrape.process === 0 ? inEqiad(SHORTAGE)(scrape) : HEALTHY),
+    'all processes': everywhere(SHORTAGE),
+  };
+  const HARMLESS: Record<string, Site> = {
+    'a pause of 2 s': inFirstMinute({ [BUSY]: 0.45 }),
+    'a pause of 30 s, and the work that it has delayed': inFirstMinute({ [BUSY]: 1 }),
+    'a start under a small CPU limit': ({ minute }) => starting(minute - START),
+    'a rolling deployment': ({ minute, process }) => starting(minute - START - 3 * process),
+    'a high load': everywhere({ [BUSY]: 0.85 }),
+  };
+
+  let early: Sample[];
+  let fired: Sample[];
+  let firing: Sample[];
+  const namesIn = (alerts: Sample[], name: string) => [
+    ...new Set(namesOf(alerts.filter(({ metric }) => metric.kubernetes_namespace === name))),
+  ];
+
+  beforeAll(async () => {
+    const minutes = END + 10;
+    const series = Object.entries({ ...SHORTAGES, ...HARMLESS }).flatMap(([name, site]) => {
+      const metricsAt: Site = (scrape) => ({
+        ...reads(100, 0),
+        ...(scrape.minute > START && scrape.minute <= END ? site(scrape) : HEALTHY),
+      });
+      return [...scrapeSite(metricsAt, { minutes, processes: 4, name })];
+    });
+    [early = [], fired = [], firing = []] = await evaluate({
+      rules,
+      intervalSeconds: 60,
+      evaluationSeconds: 30,
+      series: new Map(series),
+      queries: [
+        // A shortage that begins between two scrapes pages up to a minute later.
+        { expression: FIRING, minute: START + 4 },
+        { expression: `last_over_time(${FIRING}[1d])`, minute: minutes },
+        { expression: FIRING, minute: END + 2 },
+      ],
+    });
+  });
+
+  it.each(Object.keys(SHORTAGES))('pages within five minutes, until a shortage ends: %s', (name) => {
+    expect(namesIn(early, name)).toEqual(['LacksCpu']);
+    expect(namesIn(fired, name)).toEqual(['LacksCpu']);
+    expect(namesIn(firing, name)).toEqual([]);
+  });
+
+  it.each(Object.keys(HARMLESS))('fires no alert for %s', (name) => {
+    expect(namesIn(fired, name)).toEqual([]);
   });
 });
 
