@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import type { Server } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { READS_PER_TURN } from '../../src/http/connections/read-pacer.js';
+import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { requestBytes } from '../harness/http/raw-http.js';
 import { eventually } from '../harness/poll.js';
 import { Application } from '../harness/service/application.js';
@@ -36,14 +37,19 @@ async function probe(connections: Socket[]): Promise<void> {
   await Promise.all(connections.map((socket) => once(socket, 'data')));
 }
 
-it('queues a burst of 500 connections, also after new connections have waited for seconds', async () => {
+it('applies 500 logouts whose clients give up while new connections have been waiting for seconds', async () => {
+  const remove = jest.spyOn(kask.app.get(SessionStore), 'delete');
   // Simulates the CPU time of a connection.
-  server.on('connection', () => (now += 100));
+  const slowDown = () => (now += 100);
+  server.on('connection', slowDown);
   await probe(open(50));
-  const burst = open(500);
+  server.off('connection', slowDown);
+
+  const clients = open(500);
+  for (const client of clients) client.write(requestBytes({ method: 'DELETE', target: kask.path('key') }));
   for (let i = 0; i < 10; i++) await once(server, 'connection');
-  expect(burst.filter(({ connecting }) => connecting)).toHaveLength(0);
-  await probe(burst);
+  for (const client of clients) client.destroy();
+  await eventually(() => expect(remove).toHaveBeenCalledTimes(500), 30_000);
 });
 
 describe('many busy connections', () => {
