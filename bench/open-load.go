@@ -31,6 +31,7 @@ var (
 	logoutEvery    = flag.Int("logout-every", 0, "makes one of so many requests a final delete; 0 for none")
 	rate           = flag.Int("rate", 1, "requests a second")
 	seconds        = flag.Int("seconds", 1, "length of the load")
+	startAt        = flag.Int64("start-at", 0, "earliest time of the first request, in Unix milliseconds")
 	timeout        = flag.Duration("timeout", time.Second, "time limit of a request, including its connection")
 	connectTimeout = flag.Duration("connect-timeout", time.Second, "time limit of the TCP and TLS handshakes")
 	closes         = flag.Bool("close", false, "opens a connection for each request")
@@ -70,6 +71,7 @@ func main() {
 	}
 	lines := make([]string, *rate**seconds)
 	var running sync.WaitGroup
+	time.Sleep(time.Until(time.UnixMilli(*startAt)))
 	start = time.Now()
 	for i := range lines {
 		sentAt := start.Add(time.Duration(i) * time.Second / time.Duration(*rate))

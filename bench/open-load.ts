@@ -15,6 +15,8 @@ export interface OpenLoad {
   /** Requests a second. */
   rate: number;
   seconds: number;
+  /** The time of the first request, as Unix time in milliseconds. By default, as soon as possible. */
+  startsAt?: number;
   closesConnections?: boolean;
   clientCertificate?: KeyPair;
   /** Makes one of `every` requests a final delete. Their keys are `prefix` and a number, from 0. */
@@ -42,6 +44,7 @@ export async function offer(load: OpenLoad): Promise<OpenOutcome[]> {
     'write-share': WRITE_SHARE,
     rate,
     seconds,
+    'start-at': load.startsAt ?? 0,
     timeout: `${CLIENT_TIMEOUT_MS}ms`,
     'connect-timeout': `${CONNECT_TIMEOUT_MS}ms`,
     close: closesConnections,

@@ -25,8 +25,12 @@ const AFTER_SECONDS = 4;
 /** How long Kask gets twice the load of a path first, so that V8 compiles the code of a request. */
 const WARM_UP_SECONDS = 12;
 const LOGOUT_EVERY = 10;
-/** How long the load balancer needs to notice a depooling or a stop: one period of the chart's probe. */
-const NOTICE_SECONDS = 2;
+/** How long the load balancer needs to notice a depooling or a stop: two periods of the chart's probe. */
+const NOTICE_SECONDS = 4;
+/** The Go service stops listening at SIGTERM, so Wikimedia delays the signal (`prestop_sleep`). */
+const GO_PRE_STOP_SECONDS = 7;
+/** The time in which the load generator starts, and opens its first connections. */
+const OPENING_MS = 500;
 /** The longest wait for a service to serve again. The Go driver can take a minute to reconnect. */
 const RETURN_MS = 90_000;
 /** Logouts count as lost once none of them has applied for this long. Kask repeats them every second. */
@@ -77,8 +81,8 @@ export const SMALL_TROUBLES: SmallTrouble[] = [
     seconds: 12,
     inject: ({ proxy }, end) => proxy.refuseDuring(() => end),
   },
-  { title: 'depooling', seconds: 4, movesClients: true, inject: (pod, end) => pod.depool(end) },
-  { title: 'stop', seconds: 4, movesClients: true, inject: (pod) => pod.stop() },
+  { title: 'depooling', seconds: 5, movesClients: true, inject: (pod, end) => pod.depool(end) },
+  { title: 'stop', seconds: 5, movesClients: true, inject: (pod) => pod.stop() },
 ];
 
 interface SmallTroublesOptions {
@@ -203,6 +207,11 @@ export class Pod {
     return pod;
   }
 
+  /** Only Kask has a management port. */
+  private get isKask(): boolean {
+    return this.service.management !== '';
+  }
+
   /** Sends the load of the path before, during and after a trouble. */
   async run({ seconds: troubleSeconds, movesClients, inject }: SmallTrouble): Promise<Cell> {
     const { rate, mutualTls } = this.route;
@@ -213,9 +222,10 @@ export class Pod {
     await this.untilServes();
     const { host } = new URL(this.site.spares[mutualTls ? 'tls' : 'plain'].origin);
     const next = movesClients ? { host, afterSeconds: BEFORE_SECONDS + NOTICE_SECONDS } : undefined;
+    const startsAt = Date.now() + OPENING_MS;
     const [outcomes] = await Promise.all([
-      this.offer({ rate, seconds, logouts: { prefix, every: LOGOUT_EVERY }, next }),
-      sleep(BEFORE_SECONDS * 1_000).then(() => inject(this, sleep(troubleSeconds * 1_000))),
+      this.offer({ rate, seconds, logouts: { prefix, every: LOGOUT_EVERY }, next, startsAt }),
+      sleep(OPENING_MS + BEFORE_SECONDS * 1_000).then(() => inject(this, sleep(troubleSeconds * 1_000))),
     ]);
     // The proxy would otherwise keep every statement of the run.
     this.proxy.executions.length = 0;
@@ -229,10 +239,11 @@ export class Pod {
     rmSync(this.depoolFile);
   }
 
-  /** Acts as Kubernetes does: runs the chart's preStop hook for the sidecar, and sends SIGTERM. */
+  /** Acts as Kubernetes does: runs the preStop hooks, and sends SIGTERM. */
   async stop(): Promise<void> {
     if (this.sidecar)
       await send(`http://127.0.0.1:${this.sidecar.adminPort}/healthcheck/fail`, Buffer.from(''));
+    if (!this.isKask) await sleep(GO_PRE_STOP_SECONDS * 1_000);
     await this.service.stop();
   }
 
@@ -265,8 +276,7 @@ export class Pod {
   private async warmUp(): Promise<void> {
     const { rate, title } = this.route;
     await this.untilServes();
-    // Only Kask has a management port, and only Kask compiles its code while it runs.
-    if (this.service.management) {
+    if (this.isKask) {
       await this.offer({ rate, seconds: 3, logouts: { prefix: randomUUID(), every: LOGOUT_EVERY } });
       await this.offer({ rate: 2 * rate, seconds: WARM_UP_SECONDS });
     }
@@ -279,9 +289,8 @@ export class Pod {
 
   /** Waits until the previous trouble is over. */
   private async untilServes(): Promise<void> {
-    const { management } = this.service;
     await eventually(async () => {
-      const isReady = !management || (await send(`${management}/healthz/ready`)).status === 200;
+      const isReady = !this.isKask || (await send(`${this.service.management}/healthz/ready`)).status === 200;
       const [outcome] = await this.offer({ rate: 1, seconds: 1 });
       if (!isReady || !outcome?.isServed)
         throw new Error(
