@@ -79,12 +79,15 @@ class KaskHttpClient extends MultiHttpClient {
 			CURLOPT_PROXY => $params['proxy'] ?? '',
 			CURLOPT_CONNECTTIMEOUT_MS => (int)( 1000 * ( $params['connTimeout'] ?? self::CONNECT_TIMEOUT_SECONDS ) ),
 			CURLOPT_TIMEOUT_MS => (int)( 1000 * ( $params['reqTimeout'] ?? self::TIMEOUT_SECONDS ) ),
-			CURLOPT_MAXAGE_CONN => self::MAX_IDLE_SECONDS,
 			// A resumed TLS session keeps the old client certificate after a renewal.
 			CURLOPT_SSL_SESSIONID_CACHE => !isset( $tls[CURLOPT_SSLCERT] ),
 			CURLOPT_NOSIGNAL => true,
 			CURLOPT_RETURNTRANSFER => true,
 		];
+		// PHP has this option since 8.2.
+		if ( defined( 'CURLOPT_MAXAGE_CONN' ) ) {
+			$this->options[CURLOPT_MAXAGE_CONN] = self::MAX_IDLE_SECONDS;
+		}
 		// Without TLS, the pages after a fork could read each other's responses.
 		$isTls = stripos( $params['url'] ?? '', 'https:' ) === 0;
 		// A maintenance script has no next page.

@@ -156,6 +156,20 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     expect(await runPhp(['-r', script, inputOf({}, ['read'])], options)).toBe('9 ok');
   });
 
+  if (client === 'MediaWiki extension')
+    it('omits the idle limit if PHP lacks that option of curl, as release 8.1 does', async () => {
+      const script = `namespace MediaWiki\\Extension\\Kask;
+        function defined(): bool {
+          return false;
+        }
+        function curl_setopt_array(\\CurlHandle $curl, array $options): bool {
+          return !isset($options[CURLOPT_MAXAGE_CONN]) && \\curl_setopt_array($curl, $options);
+        }
+        require '${PAGE}';`;
+      const options = { program: release.php, env: { MW_INSTALL_PATH: release.directory } };
+      expect(await runPhp(['-r', script, inputOf({})], options)).toBe('ok');
+    });
+
   describe('the option persistent', () => {
     const persistent = true;
 
