@@ -37,7 +37,7 @@ groups:
             )
           ) > 1.1 > 10 * job:kask_traffic:rate2m{job="kask"}
       # A long outage becomes the usual traffic, so the alert continues for a day beyond that. Other alerts report that no process
-      # can serve in the datacenters that had requests, or that processes lack CPU time.
+      # can serve in the datacenters that had requests, or that at least half of the processes lack CPU time.
       - alert: KaskRequestsVanished
         expr: |
           max_over_time(job:kask_traffic_missing:rate2m{job="kask"}[1d]) > 10 * job:kask_traffic:rate2m{job="kask"}
@@ -50,7 +50,10 @@ groups:
             and on (job, kubernetes_namespace, datacenter) (up{job="kask"} == 1 unless kask_storage_up{job="kask"} == 0)
           )
           unless on (job, kubernetes_namespace) ALERTS{job="kask", alertname="KaskDepooledEverywhere"}
-          unless on (job, kubernetes_namespace) ALERTS{job="kask", alertstate="firing", alertname="KaskLacksCpu"}
+          unless on (job, kubernetes_namespace) (
+            avg by (job, kubernetes_namespace) (rate(kask_event_loop_active_seconds_total{job="kask"}[2m]) > bool 0.9) >= 0.5
+            and on (job, kubernetes_namespace) ALERTS{job="kask", alertstate="firing", alertname="KaskLacksCpu"}
+          )
         for: 2m
         labels: { severity: page }
         annotations:
@@ -252,8 +255,7 @@ groups:
               and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[6h]) * 30 > 1000 + 200 * count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
             )
           ) unless on (job, kubernetes_namespace, datacenter) (
-            max_over_time(ALERTS{job="kask", alertstate="firing", alertname="KaskRequestsFail"}[1h])
-            or ALERTS{job="kask", alertstate="firing", alertname="KaskLacksCpu"}
+            max_over_time(ALERTS{job="kask", alertstate="firing", alertname=~"KaskRequestsFail|KaskLacksCpu"}[1h])
             or max_over_time(kask_cassandra_failover_state{job="kask", state=~"remote|catching_up"}[1h]) == 1
             and on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname="KaskDatacenterLost"}[1h])
           )

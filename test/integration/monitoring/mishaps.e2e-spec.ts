@@ -145,6 +145,10 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
     inEqiad({ [BUSY]: 1, [OK]: 0, [requests(499, 'DELETE')]: 10 }),
     ['LacksCpu', 'RequestsFail'],
   ],
+  'no requests while one process lacks CPU time': [
+    (scrape) => ({ ...(scrape.process === 0 ? inEqiad({ [BUSY]: 1 })(scrape) : HEALTHY), [OK]: 0 }),
+    ['LacksCpu', 'RequestsVanished'],
+  ],
   'little memory': [
     inEqiad({ process_resident_memory_bytes: 1e9, kask_memory_limit_bytes: 1e9 }),
     ['MemoryNearLimit'],
