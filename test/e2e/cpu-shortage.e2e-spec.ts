@@ -13,12 +13,13 @@ let kask: Application;
 let server: Server;
 /** The time of `performance.now()`, which only the tests advance. */
 let now: number;
+let clock: jest.SpyInstance;
 const sockets: Socket[] = [];
 
 beforeEach(async () => {
   kask = await Application.start({}, { use: (app) => (server = app.getHttpServer() as Server) });
   now = Math.ceil(performance.now());
-  jest.spyOn(performance, 'now').mockImplementation(() => now);
+  clock = jest.spyOn(performance, 'now').mockImplementation(() => now);
 });
 
 afterEach(() => {
@@ -49,6 +50,7 @@ it('applies 500 logouts whose clients give up while new connections have been wa
   for (const client of clients) client.write(requestBytes({ method: 'DELETE', target: kask.path('key') }));
   for (let i = 0; i < 10; i++) await once(server, 'connection');
   for (const client of clients) client.destroy();
+  clock.mockRestore();
   await eventually(() => expect(remove).toHaveBeenCalledTimes(500), 30_000);
 });
 
