@@ -30,7 +30,7 @@ const QUIET_MS = 5_000;
  * and then that the latest values and the logouts are kept.
  *
  * A fault that needs nodes with all earlier writes calls `catchUp`. Waiting is not enough, because Cassandra
- * can deliver hints more than 25 seconds after a node is back.
+ * can deliver hints more than 20 seconds after a node is back.
  */
 export async function underLoad(
   testbed: Testbed,
