@@ -37,7 +37,7 @@ const RETURN_MS = 90_000;
 const SETTLE_SECONDS = 5;
 
 /** How requests reach a service. At its rate, Kask needs at most half a core. */
-export interface Path {
+interface Path {
   title: string;
   rate: number;
   closesConnections?: boolean;
@@ -45,7 +45,7 @@ export interface Path {
   mutualTls?: 'service' | 'sidecar';
 }
 
-export const PATHS: Path[] = [
+const PATHS: Path[] = [
   { title: 'kept connections', rate: 300 },
   { title: 'new connections', rate: 300, closesConnections: true },
   { title: 'kept, mutual TLS', rate: 300, mutualTls: 'service' },
@@ -53,7 +53,7 @@ export const PATHS: Path[] = [
   { title: 'sidecar, mutual TLS', rate: 300, mutualTls: 'sidecar' },
 ];
 
-export interface SmallTrouble {
+interface SmallTrouble {
   title: string;
   seconds: number;
   /** Whether the load balancer moves new connections to a spare process. */
@@ -63,7 +63,7 @@ export interface SmallTrouble {
 }
 
 /** A stop is the last one, because it ends the process. */
-export const SMALL_TROUBLES: SmallTrouble[] = [
+const SMALL_TROUBLES: SmallTrouble[] = [
   { title: 'none', seconds: 0, inject: (_, end) => end },
   { title: 'the service pauses, 2 s', seconds: 2, inject: ({ service }, end) => pause(service, end) },
   {
@@ -143,7 +143,7 @@ async function pause(target: { signal(name: NodeJS.Signals): void }, end: Promis
 }
 
 /** The node, the certificates and the spare processes, which all pods share. */
-export class Site {
+class Site {
   private constructor(
     readonly cluster: CassandraCluster,
     readonly certificates: Certificates,
@@ -188,7 +188,7 @@ function serverTlsOf({ serverCertificate, serverKey, ca }: Certificates): Server
 }
 
 /** One service on one path, with its own proxy in front of the node, and perhaps the chart's sidecar. */
-export class Pod {
+class Pod {
   service!: KaskProcess;
   private sidecar?: { envoy: EnvoyProcess; port: number; adminPort: number };
   private readonly depoolFile = path.join(temporaryDirectory(), 'depooled');
