@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
-import type { FailoverState } from '../../modules/storage/cassandra/failover.js';
+import type { FailoverState } from '../../modules/storage/cassandra/failover.service.js';
 import { NoAnswerError, formatOrigin, requestPage } from '../service-request.js';
 
 const SEE_OUTAGE = 'after an outage, follow docs/run/backup-and-restore.md#a-lost-datacenter';

@@ -178,7 +178,7 @@ async function measure(
   { statements }: Table,
   { datacenter, coordinators, key, settings }: Trial,
 ): Promise<number> {
-  if (coordinators.available().length === 0) throw new Error(`no node in ${datacenter} can be reached`);
+  if (coordinators.availableHosts().length === 0) throw new Error(`no node in ${datacenter} can be reached`);
   const values = statement === 'set' ? [key, Buffer.from('kask doctor'), TTL_SECONDS] : [key];
   const timeoutMs = storageTimeoutMs(settings);
   const durations: number[] = [];

@@ -1,12 +1,24 @@
+import { types } from 'cassandra-driver';
 import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../src/config/settings.js';
-import type { CassandraService } from '../../../src/modules/storage/cassandra/cassandra.service.js';
+import type { StatementRunner } from '../../../src/modules/storage/cassandra/cassandra.service.js';
 import type { CassandraProbeService } from '../../../src/modules/storage/cassandra/cassandra-probe.service.js';
 import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session.store.js';
-import { PendingDeletesService } from '../../../src/modules/storage/cassandra/pending-deletes.service.js';
-import { ReadConfirmationService } from '../../../src/modules/storage/cassandra/read-confirmation.service.js';
-import type { SelectedColumns, StatementRequest } from '../../../src/modules/storage/cassandra/statements.js';
+import {
+  type FailoverForDeletes,
+  PendingDeletesService,
+} from '../../../src/modules/storage/cassandra/pending-deletes.service.js';
+import {
+  type FailoverForReads,
+  ReadConfirmationService,
+} from '../../../src/modules/storage/cassandra/read-confirmation.service.js';
+import {
+  type SelectedColumns,
+  type Statement,
+  type StatementRequest,
+  statementsFor,
+} from '../../../src/modules/storage/cassandra/statements.js';
 import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { rowId } from '../../../src/modules/storage/session.store.js';
 import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';
@@ -16,46 +28,47 @@ import { stub } from '../stub.js';
 import { NO_LIMIT } from './cassandra-module.js';
 
 const TTL_SECONDS = 86_400;
+const SELECT = /^SELECT .+ FROM \S+ WHERE key = \?$/;
+const INSERT = /^INSERT INTO \S+ \(key, value\) VALUES \(\?, \?\) USING TTL \?$/;
+const DELETE = /^DELETE FROM \S+ WHERE key = \?$/;
+const NO_OUTAGE: FailoverForDeletes & FailoverForReads = {
+  fallbackDatacenter: () => undefined,
+  lastLatencyMs: () => 0,
+  wereNodesQuickSince: () => false,
+  needsSecondReads: () => false,
+  recordConfirmedRead: () => undefined,
+  recordMissedWrite: () => undefined,
+};
 
 /**
  * Keeps the write with the latest timestamp for each row, as Cassandra does. Of two with the same one, the
- * delete wins, or else the longer TTL. Rows never expire.
+ * delete wins, or else the longer TTL. Rows never expire. Rejects a statement whose CQL it does not know.
  */
-export class SimulatedCassandra {
+export class SimulatedCassandra implements StatementRunner {
   readonly defaultTable = TABLES[0];
-  readonly lastLocalStatement = { sentAt: 0, durationMs: 0 };
-  readonly failover = { confirmsReads: false };
   /** By `rowId`. */
   readonly rows = new Map<string, { value: Buffer | undefined; timestamp: number; ttlSeconds?: number }>();
   /** Called before a request is executed, and again before it is answered. May delay it, or reject. */
   beforeEach: (request: StatementRequest) => Promise<void> | void = () => undefined;
 
   async run(request: StatementRequest): Promise<SelectedColumns | undefined> {
-    const { statement, values: [value, ttlSeconds] = [], timestamp = 0 } = request;
-    const id = rowId(request.row);
+    const statement = statementsFor(request.row.table)[request.statement];
     await this.beforeEach(request);
-    const row = this.rows.get(id);
-    if (!statement.startsWith('get')) {
-      const winsTie = !value || (ttlSeconds ?? 0) > (row?.ttlSeconds ?? Infinity);
-      const isLater = !row || timestamp > row.timestamp || (timestamp === row.timestamp && winsTie);
-      if (isLater) this.rows.set(id, { value, timestamp, ttlSeconds });
-    }
+    const result = this.execute(statement, request);
     await this.beforeEach(request);
-    return (
-      row?.value && { value: row.value, ttlSeconds: row.ttlSeconds ?? TTL_SECONDS, writtenAt: row.timestamp }
-    );
+    return result;
   }
 
   /** Each process of the service has a store of its own. */
   openStore(): StoreClient {
-    const service = stub<CassandraService>(this);
     const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
     const events = new Counter({ name: 'events', help: 'events', labelNames: ['event'], registers: [] });
     const outcomes = new Counter({ name: 'reads', help: 'reads', labelNames: ['outcome'], registers: [] });
     const timestamps = new TimestampsService();
     const contexts = new RequestContextService(new Settings(), timestamps);
     const pendingDeletes = new PendingDeletesService(
-      service,
+      this,
+      NO_OUTAGE,
       timestamps,
       contexts,
       NO_LIMIT,
@@ -63,14 +76,45 @@ export class SimulatedCassandra {
       events,
       logger,
     );
-    const confirmation = new ReadConfirmationService(service, outcomes);
+    const confirmation = new ReadConfirmationService(this, NO_OUTAGE, outcomes);
     const store = new CassandraSessionStore(
-      service,
+      this,
       confirmation,
       pendingDeletes,
       timestamps,
       stub<CassandraProbeService>({}),
     );
     return new StoreClient(store, contexts);
+  }
+
+  private execute(statement: Statement, request: StatementRequest): SelectedColumns | undefined {
+    if (SELECT.test(statement.cql)) return this.read(statement, request);
+    if (!INSERT.test(statement.cql) && !DELETE.test(statement.cql))
+      throw new Error(`SimulatedCassandra does not know this statement: ${statement.cql}`);
+    this.write(request);
+    return undefined;
+  }
+
+  private read({ columns = [], readRow }: Statement, { row }: StatementRequest): SelectedColumns | undefined {
+    const { value, timestamp = 0, ttlSeconds = TTL_SECONDS } = this.rows.get(rowId(row)) ?? {};
+    if (!value) return undefined;
+    const known: Record<string, unknown> = {
+      key: row.key,
+      value,
+      ttl: ttlSeconds,
+      written: types.Long.fromNumber(timestamp),
+    };
+    const unknown = columns.find((name) => !(name in known));
+    if (unknown) throw new Error(`SimulatedCassandra does not know the column ${unknown}`);
+    return readRow?.(stub<types.Row>(Object.fromEntries(columns.map((name) => [name, known[name]]))));
+  }
+
+  private write({ statement, row, values, timestamp }: StatementRequest): void {
+    if (timestamp === undefined) throw new Error(`The statement ${statement} needs a timestamp`);
+    const [value, ttlSeconds] = values ?? [];
+    const stored = this.rows.get(rowId(row));
+    const winsTie = !value || (ttlSeconds ?? 0) > (stored?.ttlSeconds ?? Infinity);
+    const isLater = !stored || timestamp > stored.timestamp || (timestamp === stored.timestamp && winsTie);
+    if (isLater) this.rows.set(rowId(row), { value, timestamp, ttlSeconds });
   }
 }

@@ -4,7 +4,7 @@ import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 import { verifiesNodes } from './connection/client-options.js';
-import { FAILOVER_STATES } from './failover.js';
+import { FAILOVER_STATES, FailoverService } from './failover.service.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
 
 /** The metrics of the Cassandra store. docs/run/metrics.md describes them for operators. */
@@ -59,9 +59,9 @@ export const cassandraMetrics: Provider[] = [
     name: 'kask_cassandra_failover_state',
     help: '1 for the present state of the failover between datacenters, 0 for the others',
     labelNames: ['state'],
-    inject: [CassandraService],
-    collect({ failover }: CassandraService) {
-      for (const state of FAILOVER_STATES) this.set({ state }, Number(state === failover.state));
+    inject: [FailoverService],
+    collect(failover: FailoverService) {
+      for (const state of FAILOVER_STATES) this.set({ state }, Number(state === failover.currentState()));
     },
   }),
   makeReadingGauge(Settings, {

@@ -8,6 +8,8 @@ import { CassandraSessionStore } from './cassandra-session.store.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
 import { CredentialFilesService } from './connection/credential-files.service.js';
+import { DatacentersService } from './datacenters.service.js';
+import { FailoverService } from './failover.service.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
 import { ReadConfirmationService } from './read-confirmation.service.js';
 
@@ -19,6 +21,8 @@ export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   CassandraProbeService,
   ClusterClockService,
   CassandraService,
+  FailoverService,
+  DatacentersService,
   ClusterConnectionService,
   CredentialFilesService,
   reloadRefusedMetric,

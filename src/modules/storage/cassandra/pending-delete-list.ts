@@ -2,10 +2,17 @@ import { MAX_PENDING_DELETES } from '../../../config/capacity.js';
 import { type Row, rowId } from '../session.store.js';
 import type { RepeatScope } from '../storage-scheduler.js';
 
+/**
+ * Stands for the timestamp of a final delete, which a client can ask for at a logout. Such a delete closes
+ * its key: each attempt gets a timestamp that is hours ahead, so it also cancels later writes (ADR 0023).
+ */
+export const FINAL = 'final';
+/** Microseconds since the epoch, or FINAL. */
+export type DeleteTimestamp = number | typeof FINAL;
+
 export interface PendingDelete {
   readonly row: Row;
-  /** Microseconds since the epoch, or FINAL. */
-  readonly timestamp: number;
+  readonly timestamp: DeleteTimestamp;
   /** When the first delete of this row became pending, as a time of `performance.now()`. */
   readonly since: number;
   /** The number of failed repeats, which decides the order within a round. */
@@ -54,11 +61,11 @@ export class PendingDeleteList {
   /**
    * Returns the entry of the row. If it has one already, the later timestamp and the earlier age are kept.
    */
-  add({ table, key }: Row, timestamp: number, { isDeferred = false } = {}): PendingDelete {
+  add({ table, key }: Row, timestamp: DeleteTimestamp, { isDeferred = false } = {}): PendingDelete {
     // Copies only the table and the key, because an EncryptedRow would also keep its session key in memory.
     const row = { table, key };
     const previous = this.entries.get(rowId(row));
-    if (previous && previous.timestamp > timestamp) return previous;
+    if (previous && !covers(timestamp, previous.timestamp)) return previous;
     const since = previous?.since ?? performance.now();
     const entry = { row, timestamp, since, isDeferred, failures: { locally: 0, everywhere: 0 } };
     this.entries.set(rowId(row), entry);
@@ -71,9 +78,9 @@ export class PendingDeleteList {
   }
 
   /** Records a success at EACH_QUORUM. A pending delete of the row with a later timestamp stays pending. */
-  acknowledge(row: Row, timestamp: number): void {
+  acknowledge(row: Row, timestamp: DeleteTimestamp): void {
     const entry = this.entries.get(rowId(row));
-    if (entry && entry.timestamp <= timestamp) this.remove(row, 'done');
+    if (entry && covers(timestamp, entry.timestamp)) this.remove(row, 'done');
   }
 
   private remove(row: Row, event: PendingDeleteEvent): void {
@@ -81,4 +88,9 @@ export class PendingDeleteList {
     this.keyCharacters -= row.key.length;
     this.onEvent(event);
   }
+}
+
+/** Returns whether a delete removes every write that the other delete removes. */
+function covers(timestamp: DeleteTimestamp, other: DeleteTimestamp): boolean {
+  return timestamp === FINAL || (other !== FINAL && timestamp >= other);
 }

@@ -9,7 +9,9 @@ import { Settings } from '../../../config/settings.js';
 import { RequestContextService } from '../request-context.service.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService, type StatementContext } from './cassandra.service.js';
-import { FINAL, PendingDeletesService } from './pending-deletes.service.js';
+import { FailoverService } from './failover.service.js';
+import { type DeleteTimestamp, FINAL } from './pending-delete-list.js';
+import { type FailoverForDeletes, PendingDeletesService } from './pending-deletes.service.js';
 import type { StatementName, StatementRequest } from './statements.js';
 
 const KEY = 'enwiki:MWSession:secret';
@@ -35,7 +37,7 @@ const hang: Answer = async (attempt) => {
 describe('PendingDeletesService', () => {
   let answers: Partial<Record<StatementName, Answer>>;
   let attempts: Attempt[];
-  let lastLocalStatement: CassandraService['lastLocalStatement'];
+  let failover: FailoverForDeletes;
   let contexts: RequestContextService;
   let logs: LoggedLine[];
   let deletes: PendingDeletesService;
@@ -44,7 +46,11 @@ describe('PendingDeletesService', () => {
     answers = { delete: refuse };
     attempts = [];
     logs = [];
-    lastLocalStatement = { sentAt: 0, durationMs: 0 };
+    failover = {
+      fallbackDatacenter: () => undefined,
+      lastLatencyMs: () => 0,
+      wereNodesQuickSince: () => false,
+    };
     const run = (request: StatementRequest, { deadline }: StatementContext) => {
       const { statement, row, timestamp } = request;
       const atMs = performance.now();
@@ -54,7 +60,9 @@ describe('PendingDeletesService', () => {
     };
     const module = await cassandraModule(Object.assign(new Settings(), { shutdown_timeout_ms: 400 }), logs)
       .overrideProvider(CassandraService)
-      .useValue({ run, failover: {}, lastLocalStatement })
+      .useValue({ run })
+      .overrideProvider(FailoverService)
+      .useValue(failover)
       .compile();
     deletes = module.get(PendingDeletesService);
     contexts = module.get(RequestContextService);
@@ -67,7 +75,7 @@ describe('PendingDeletesService', () => {
   });
 
   /** Resolves with the outcome or the error. */
-  async function remove(key = KEY, timestamp = performance.now()): Promise<unknown> {
+  async function remove(key = KEY, timestamp: DeleteTimestamp = performance.now()): Promise<unknown> {
     const now = performance.now();
     const result = deletes
       .delete(rowOf(key), { timestamp, deadline: now + TIMEOUT_MS })
@@ -140,7 +148,7 @@ describe('PendingDeletesService', () => {
     it('waits only briefly for all datacenters after a failure, longer on busy nodes, and fully after a success', async () => {
       await remove('first');
       await remove('second');
-      lastLocalStatement.durationMs = 400;
+      failover.lastLatencyMs = () => 400;
       answers = {};
       await remove('third');
       await remove('fourth');
@@ -185,7 +193,8 @@ describe('PendingDeletesService', () => {
     });
 
     it('is attempted all the same if the local nodes have been quick since its arrival', async () => {
-      lastLocalStatement.sentAt = performance.now() + 1;
+      const arrivedAt = performance.now();
+      failover.wereNodesQuickSince = (time) => time === arrivedAt;
       expect(await request()).toBe('pending');
     });
 

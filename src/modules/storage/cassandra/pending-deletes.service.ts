@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
+import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
@@ -10,8 +10,11 @@ import { CLOSED_SECONDS, type DeleteResult, type Row } from '../session.store.js
 import { StorageError } from '../storage-error.js';
 import { type RepeatScope, StorageScheduler } from '../storage-scheduler.js';
 import { isMissingGrant } from './cassandra-errors.js';
-import { CassandraService, type StatementContext } from './cassandra.service.js';
+import { CassandraService, type StatementContext, type StatementRunner } from './cassandra.service.js';
+import { FailoverService } from './failover.service.js';
 import {
+  type DeleteTimestamp,
+  FINAL,
   PENDING_DELETE_EVENTS,
   type PendingDelete,
   type PendingDeleteEvent,
@@ -19,13 +22,6 @@ import {
 } from './pending-delete-list.js';
 import type { StatementRequest } from './statements.js';
 import { TimestampsService } from '../timestamps.service.js';
-
-/**
- * The placeholder for the timestamp of a final delete, which a client can ask for at a logout. Such a delete
- * closes its key: its timestamp is hours ahead, so it also cancels later writes (ADR 0023). The placeholder
- * is infinite, so that no plain delete replaces a pending final one. `stamp` converts it to a real time.
- */
-export const FINAL = Infinity;
 
 /**
  * The share of a request's remaining time for the attempt at EACH_QUORUM. The rest is reserved for the local
@@ -38,8 +34,6 @@ const EACH_DATACENTER_SHARE = 0.8;
  * added: busy local nodes would otherwise miss every limit, and each miss costs them more statements.
  */
 const TIMEOUT_AFTER_FAILURE = { ms: 300, localLatencies: 2 };
-/** The latency below which the local nodes count as having no queue. */
-const QUICK_MS = 100;
 /**
  * How many deletes may be in progress during a fallback before further ones need a slot. Each delete then
  * crosses the link up to three times, which the concurrency limit would mistake for an overload. The number
@@ -72,11 +66,15 @@ const MAX_SHUTDOWN_SHARE = 0.25;
  */
 const SCOPES = ['locally', 'everywhere'] as const;
 
+/** Everything that pending deletes ask of the failover. */
+export type FailoverForDeletes = Pick<
+  FailoverService,
+  'fallbackDatacenter' | 'lastLatencyMs' | 'wereNodesQuickSince'
+>;
+
 interface PendingDeleteOptions extends StatementContext {
-  /**
-   * Microseconds since the epoch, or FINAL. All attempts use it, so that none of them deletes a later write.
-   */
-  readonly timestamp: number;
+  /** All attempts use this timestamp, so that none of them deletes a later write. */
+  readonly timestamp: DeleteTimestamp;
 }
 
 /** The delete that a client has asked for. A session has several rows during a move. */
@@ -128,7 +126,8 @@ export class PendingDeletesService implements OnApplicationShutdown {
   private droppedLoggedAt = -Infinity;
 
   constructor(
-    private readonly cassandra: CassandraService,
+    @Inject(CassandraService) private readonly cassandra: StatementRunner,
+    @Inject(FailoverService) private readonly failover: FailoverForDeletes,
     private readonly timestamps: TimestampsService,
     private readonly contexts: RequestContextService,
     private readonly scheduler: StorageScheduler,
@@ -165,12 +164,11 @@ export class PendingDeletesService implements OnApplicationShutdown {
     const onTurn = async (rejection?: StorageError): Promise<DeleteResult> => {
       // If the local nodes have been quick meanwhile, the slots are only waiting for another datacenter. That
       // must not fail a logout.
-      const { sentAt, durationMs } = this.cassandra.lastLocalStatement;
-      if (!rejection || (sentAt > arrivedAt && durationMs < QUICK_MS)) return attempt();
+      if (!rejection || this.failover.wereNodesQuickSince(arrivedAt)) return attempt();
       this.defer(requested, rejection.message);
       throw rejection;
     };
-    const needsSlot = !this.cassandra.failover.remote || this.inProgress.size > UNLIMITED_IN_FALLBACK;
+    const needsSlot = !this.failover.fallbackDatacenter() || this.inProgress.size > UNLIMITED_IN_FALLBACK;
     const result = needsSlot ? this.scheduler.runDelete(deadline, onTurn) : onTurn();
     return result.finally(() => this.inProgress.delete(requested));
   }
@@ -182,15 +180,8 @@ export class PendingDeletesService implements OnApplicationShutdown {
    * the delete pending.
    */
   async delete(row: Row, { timestamp, deadline, trace }: PendingDeleteOptions): Promise<DeleteResult> {
-    const start = performance.now();
-    const { failover, lastLocalStatement } = this.cassandra;
-    const localMs = failover.remote
-      ? 0
-      : TIMEOUT_AFTER_FAILURE.localLatencies * lastLocalStatement.durationMs;
-    const maxMs = this.hasEachQuorumFailed ? TIMEOUT_AFTER_FAILURE.ms + localMs : Infinity;
-    const eachDeadline = start + Math.min((deadline - start) * EACH_DATACENTER_SHARE, maxMs);
     try {
-      await this.deleteEverywhere({ row, timestamp }, { deadline: eachDeadline, trace });
+      await this.deleteEverywhere({ row, timestamp }, { deadline: this.eachQuorumDeadline(deadline), trace });
       return 'ok';
     } catch (error) {
       if (!isWorthRepeating(error)) throw error;
@@ -221,12 +212,22 @@ export class PendingDeletesService implements OnApplicationShutdown {
     });
   }
 
+  /** Returns the deadline of a request's attempt at EACH_QUORUM, from the deadline of the request. */
+  private eachQuorumDeadline(deadline: number): number {
+    const now = performance.now();
+    const usualMs = (deadline - now) * EACH_DATACENTER_SHARE;
+    if (!this.hasEachQuorumFailed) return now + usualMs;
+    const localLatencyMs = this.failover.fallbackDatacenter() ? 0 : this.failover.lastLatencyMs();
+    const { ms, localLatencies } = TIMEOUT_AFTER_FAILURE;
+    return now + Math.min(usualMs, ms + localLatencies * localLatencyMs);
+  }
+
   /**
    * Returns the row and timestamp for an attempt. A final delete gets a timestamp CLOSED_SECONDS after each
    * attempt, not after the first one, because a datacenter that is cut off accepts writes until the delete
    * arrives.
    */
-  private stamp(row: Row, timestamp: number): Pick<StatementRequest, 'row' | 'timestamp'> {
+  private stamp(row: Row, timestamp: DeleteTimestamp): Pick<StatementRequest, 'row' | 'timestamp'> {
     return { row, timestamp: timestamp === FINAL ? this.timestamps.now() + CLOSED_SECONDS * 1e6 : timestamp };
   }
 
@@ -366,7 +367,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
   }
 
   private get datacenter(): string {
-    return this.cassandra.failover.remote ?? 'local';
+    return this.failover.fallbackDatacenter() ?? 'local';
   }
 
   private logReminder(): void {

@@ -1,9 +1,10 @@
-import { Injectable } from '@nestjs/common';
+import { Inject, Injectable } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { Counter } from 'prom-client';
 import type { Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
-import { CassandraService, type StatementContext } from './cassandra.service.js';
+import { CassandraService, type StatementContext, type StatementRunner } from './cassandra.service.js';
+import { FailoverService } from './failover.service.js';
 import type { SelectedColumns } from './statements.js';
 
 /** The longest time by which a second read delays a request. After it, the client gets the local answer. */
@@ -59,19 +60,25 @@ type SecondReadOutcome = (typeof OUTCOMES)[number];
 /** The columns of a session, or undefined if there is none. */
 type ReadResult = SelectedColumns | undefined;
 
+/** Everything that second reads ask of the failover, and report to it. */
+export type FailoverForReads = Pick<
+  FailoverService,
+  'needsSecondReads' | 'recordConfirmedRead' | 'recordMissedWrite'
+>;
+
 /**
  * Reads sessions, and confirms the answers while the local nodes may lack writes. Nodes that return from an
  * outage answer at once, but the writes that other nodes have kept for them (hints) can take hours to arrive.
  * Until then, a local read can miss a session, or return an outdated or deleted one.
  *
- * The first read is at LOCAL_QUORUM. While `Failover` is in the state `catching_up`, after each start and
+ * The first read is at LOCAL_QUORUM. While the process is in the state `catching_up`, after each start and
  * each outage, a second read of the row follows at EACH_QUORUM, whether or not the first found a session.
  * Cassandra merges the copies of all datacenters, so that the latest write or delete wins, and repairs the
- * local copy. The client waits for this merged answer. `Failover` learns the outcome: a missed write restarts
+ * local copy. The client waits for this merged answer. The failover learns the outcome: a missed write restarts
  * `catching_up`, and every other successful second read counts towards its end.
  *
  * A second read never fails a request, and never waits in a queue. If it fails, or too many are running, the
- * client gets the local answer, which may be outdated, and `Failover` counts nothing.
+ * client gets the local answer, which may be outdated, and the failover counts nothing.
  *
  * Source: ADR 0026 and docs/change/failover.md.
  */
@@ -81,7 +88,8 @@ export class ReadConfirmationService {
   private reads = 0;
 
   constructor(
-    private readonly cassandra: CassandraService,
+    @Inject(CassandraService) private readonly cassandra: StatementRunner,
+    @Inject(FailoverService) private readonly failover: FailoverForReads,
     @InjectMetric('kask_cassandra_second_reads_total') private readonly outcomes: Counter<'outcome'>,
   ) {
     for (const outcome of OUTCOMES) outcomes.inc({ outcome }, 0);
@@ -92,11 +100,11 @@ export class ReadConfirmationService {
    * contain the write time. Rejects only if the first read fails.
    */
   async read(statement: 'get' | 'getWritten', row: Row, context: StatementContext): Promise<ReadResult> {
-    const { cassandra } = this;
+    const { cassandra, failover } = this;
     const start = performance.now();
-    const first = cassandra.failover.confirmsReads ? 'getWritten' : statement;
+    const first = failover.needsSecondReads() ? 'getWritten' : statement;
     const local = await cassandra.run({ statement: first, row }, context);
-    if (!cassandra.failover.confirmsReads) return local;
+    if (!failover.needsSecondReads()) return local;
     const isSlow = ++this.reads > STARTUP_READS && performance.now() - start > BUSY_LATENCY_MS;
     const limit = isSlow ? MAX_RUNNING.busy[local ? 'hits' : 'misses'] : MAX_RUNNING.usual;
     if (this.running < limit) return this.confirm(local, row, context);
@@ -105,7 +113,7 @@ export class ReadConfirmationService {
   }
 
   private async confirm(local: ReadResult, row: Row, context: StatementContext): Promise<ReadResult> {
-    const { cassandra } = this;
+    const { cassandra, failover } = this;
     const { trace } = context;
     const now = performance.now();
     const deadline = now + Math.min((context.deadline - now) * DEADLINE_SHARE, TIMEOUT_MS);
@@ -115,8 +123,8 @@ export class ReadConfirmationService {
       this.running--;
       const outcome = compare(local, merged);
       this.outcomes.inc({ outcome });
-      if (outcome === 'missed_write') cassandra.failover.recordMissedWrite();
-      else cassandra.failover.recordConfirmedRead();
+      if (outcome === 'missed_write') failover.recordMissedWrite();
+      else failover.recordConfirmedRead();
       return merged;
     } catch (error) {
       const isSlow = error instanceof StorageError && error.isTimeoutOrOverload;

@@ -71,13 +71,19 @@ export interface SelectedColumns extends Partial<Session> {
 export type TableStatements = Readonly<Record<StatementName, Statement>>;
 type Template = Omit<Statement, 'name'>;
 
-/** Builds all statements for a table, which is given as `keyspace.table`. */
+const statementsByTable = new Map<string, TableStatements>();
+
+/**
+ * Returns all statements for a table, which is given as `keyspace.table`. Each call returns the same objects,
+ * because hedging keeps its latencies for each of them.
+ */
 export function statementsFor(table: string): TableStatements {
-  const statements = Object.entries(sessionStatements(table)).map(([name, template]) => [
-    name,
-    { name, ...template },
-  ]);
-  return Object.fromEntries(statements) as TableStatements;
+  let statements = statementsByTable.get(table);
+  if (!statements) {
+    const named = Object.entries(sessionStatements(table)).map(([name, rest]) => [name, { name, ...rest }]);
+    statementsByTable.set(table, (statements = Object.fromEntries(named) as TableStatements));
+  }
+  return statements;
 }
 
 /**
@@ -117,6 +123,14 @@ export function isAnswerTo(
 }
 
 /**
+ * Declares the statements. Each one has to be:
+ * - Idempotent. Retries, hedges and a fallback send it to several nodes, and all of them may execute it.
+ * - Ordered by timestamps. A write or delete gets the `timestamp` of its request, and never sets its own.
+ * - Answered with its key. A read selects `key` first, and lists its `columns`. A write returns no columns.
+ *   Any other answer counts as mixed up (`isAnswerTo`), which closes all connections.
+ *
+ * A conditional write (`IF`) breaks all three rules, so Kask has none. `statements.spec.ts` checks the rules.
+ *
  * The consistency levels are constants of the design (ADR 0003):
  * - Reads and writes at LOCAL_QUORUM share at least one replica in the local datacenter, so a user reads what
  *   they wrote.

@@ -53,8 +53,7 @@ export class Coordinator {
     probe: () => this.probe(),
     onChange: (...change) => this.options.onHealthChange?.(this.address, ...change),
   });
-  /** When the node's last result or error arrived, as a time of `performance.now()`, and how long it took. */
-  lastAnswer = { at: -Infinity, durationMs: 0 };
+  private lastAnswer = { at: -Infinity, durationMs: 0 };
   /** The start of the node's silence, as a time of `performance.now()`. Undefined if it is not silent. */
   private waitingSince: number | undefined;
   private unanswered = 0;
@@ -66,6 +65,16 @@ export class Coordinator {
     private readonly options: CoordinatorOptions,
   ) {
     this.address = host.address;
+  }
+
+  /** When the node's last result or error arrived, as a time of `performance.now()`. Negative before the first. */
+  get lastAnswerAt(): number {
+    return this.lastAnswer.at;
+  }
+
+  /** How long the node took for its last result or error. 0 before the first. */
+  get lastLatencyMs(): number {
+    return this.lastAnswer.durationMs;
   }
 
   /** Whether the node has been silent for `SLOW_MS`. A node that is only busy still answers some requests. */

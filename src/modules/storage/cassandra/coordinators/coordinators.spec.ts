@@ -526,7 +526,7 @@ describe('a request that waits for every datacenter', () => {
     connect(1)[0].answer = (attempt) => setTimeout(() => attempt.answered('row'), 1_900);
     const results = Array.from({ length: 40 }, remove);
     await pass(1_000);
-    const isResponsive = () => client.available()[0]?.isResponsive;
+    const isResponsive = () => client.hasResponsiveNode;
     expect([hedges.length, isResponsive()]).toEqual([30, true]);
     await Promise.all([...results, pass(1_000)]);
     expect(isResponsive()).toBe(true);

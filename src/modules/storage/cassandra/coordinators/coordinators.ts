@@ -27,7 +27,7 @@ export interface CoordinatorsOptions extends CoordinatorOptions, ExecutionOption
  * yet. `NodeHealth` deprioritizes a node after repeated failures.
  *
  * A failure counts only if another node succeeds with the same request, so requests that fail on all nodes
- * deprioritize none. No request leaves the datacenter; `Failover` decides that. Source: ADR 0007.
+ * deprioritize none. No request leaves the datacenter; the failover decides that. Source: ADR 0007.
  */
 export class Coordinators {
   /**
@@ -61,12 +61,13 @@ export class Coordinators {
   }
 
   /** Returns the nodes that may get requests, including deprioritized ones. */
-  available(): Coordinator[] {
-    const { datacenter, isMember } = this.options;
-    const members = this.driver.hosts
-      .values()
-      .filter((host) => host.datacenter === datacenter && isMember(host));
-    return members.map((host) => this.nodes.get(host) ?? this.add(host)).filter((node) => node.isAvailable);
+  availableHosts(): Host[] {
+    return this.available().map(({ host }) => host);
+  }
+
+  /** Whether an available node neither hangs nor is overloaded. */
+  get hasResponsiveNode(): boolean {
+    return this.available().some((node) => node.isResponsive);
   }
 
   get deprioritizedNodes(): number {
@@ -80,9 +81,11 @@ export class Coordinators {
    * answer, when overload cannot be ruled out.
    */
   areSilent(forMs: number): boolean {
-    const answers = [...this.nodes.values()].map((node) => node.lastAnswer).filter(({ at }) => at >= 0);
-    const [last] = answers.sort((a, b) => b.at - a.at);
-    return last !== undefined && last.durationMs <= SLOW_MS && performance.now() - last.at >= forMs;
+    const answered = [...this.nodes.values()].filter((node) => node.lastAnswerAt >= 0);
+    const [last] = answered.sort((a, b) => b.lastAnswerAt - a.lastAnswerAt);
+    return (
+      last !== undefined && last.lastLatencyMs <= SLOW_MS && performance.now() - last.lastAnswerAt >= forMs
+    );
   }
 
   /**
@@ -92,8 +95,16 @@ export class Coordinators {
    */
   get mayLackQuorum(): boolean {
     const others = this.available().filter((node) => !node.hangs);
-    const areQuick = others.length > 1 && others.every((node) => node.lastAnswer.durationMs < QUICK_MS);
+    const areQuick = others.length > 1 && others.every((node) => node.lastLatencyMs < QUICK_MS);
     return areQuick && this.nodes.size - others.length > 1;
+  }
+
+  private available(): Coordinator[] {
+    const { datacenter, isMember } = this.options;
+    const members = this.driver.hosts
+      .values()
+      .filter((host) => host.datacenter === datacenter && isMember(host));
+    return members.map((host) => this.nodes.get(host) ?? this.add(host)).filter((node) => node.isAvailable);
   }
 
   /**

@@ -51,11 +51,10 @@ const BUDGETS = {
  * Source: ADR 0007; Dean and Barroso, "The Tail at Scale", 2013.
  */
 export class HedgePolicy {
-  /** How long a request waits for an answer before its first hedge. */
-  delayMs: number;
   /** Whether nodes of every datacenter have to acknowledge the statement. */
   readonly isEachQuorum: boolean;
-  readonly budget: (typeof BUDGETS)['standard'];
+  private readonly budget: (typeof BUDGETS)['standard'];
+  private currentDelayMs: number;
   private tokens: number;
   private readonly buckets = new Float64Array(BUCKETS);
   private answers = 0;
@@ -64,8 +63,18 @@ export class HedgePolicy {
     this.isEachQuorum = consistency === types.consistencies.eachQuorum;
     // Only a read has columns. The replication probe is a delete, and shares the budget of the deletes.
     this.budget = this.isEachQuorum && !columns ? BUDGETS.eachQuorumDelete : BUDGETS.standard;
-    this.delayMs = this.budget.firstDelayMs;
+    this.currentDelayMs = this.budget.firstDelayMs;
     this.tokens = this.budget.maxTokens;
+  }
+
+  /** How long a request waits for an answer before its first hedge. */
+  get delayMs(): number {
+    return this.currentDelayMs;
+  }
+
+  /** Returns how long a request waits for a further hedge, from the delay of its previous one. */
+  delayAfter(previousDelayMs: number): number {
+    return previousDelayMs * this.budget.backoff;
   }
 
   /** Records how long the successful attempt of a request took, without the attempts before it. */
@@ -93,7 +102,7 @@ export class HedgePolicy {
       if (slow > allowedSlow) break;
     }
     const percentileMs = FIRST_BUCKET_MS * 2 ** ((bucket + 1) / BUCKETS_PER_DOUBLING);
-    this.delayMs = Math.min(Math.max(percentileMs, DELAY_MS.min), DELAY_MS.max);
+    this.currentDelayMs = Math.min(Math.max(percentileMs, DELAY_MS.min), DELAY_MS.max);
     for (let i = 0; i < BUCKETS; i++) (this.buckets[i] as number) *= HISTOGRAM_DECAY;
   }
 }

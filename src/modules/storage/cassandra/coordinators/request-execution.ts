@@ -10,6 +10,7 @@ import type { HedgePolicy } from './hedge-policy.js';
  */
 const MAX_REFUSALS = 3;
 
+/** Everything that retries and hedges ask of other parts, and report to them. */
 export interface ExecutionOptions {
   /** Converts the error with which a request rejects. */
   convertError: (error: Error) => Error;
@@ -105,14 +106,14 @@ export class RequestExecution {
       this.nextNode() ?? (hedgePolicy.isEachQuorum ? plan[this.attempts.length % plan.length] : undefined);
     // An infinite delay ends the hedging, and sets the timer to the deadline.
     if (!node || this.isPastDeadline) return this.scheduleHedge(Infinity);
-    this.hedgeDelayMs *= hedgePolicy.budget.backoff;
+    this.hedgeDelayMs = hedgePolicy.delayAfter(this.hedgeDelayMs);
     this.scheduleHedge(this.hedgeDelayMs);
     // An earlier fault may have used up the tokens. A node that hangs must not fail requests while another
     // one is responsive.
     const needsNoToken = this.attempts.at(-1)!.node.hangs && node.isResponsive;
     // If the next node is hardly quicker, all are busy. Near their capacity, a few hedges would tip them into
     // an overload.
-    const isQuicker = node.lastAnswer.durationMs <= (performance.now() - this.attempts[0]!.sentAt) / 2;
+    const isQuicker = node.lastLatencyMs <= (performance.now() - this.attempts[0]!.sentAt) / 2;
     if (!needsNoToken && !(isQuicker && !this.options.isAtLimit?.() && hedgePolicy.takeToken())) return;
     this.options.onHedge?.(request.statement);
     request.observer?.hedged(node.address);

@@ -1,7 +1,10 @@
 import { errors, types } from 'cassandra-driver';
+import type { PinoLogger } from 'nestjs-pino';
+import type { Logger } from 'pino';
+import { stub } from '../../../../test/harness/stub.js';
 import { StorageError } from '../storage-error.js';
 import { DatacenterDownError, toStorageError } from './cassandra-errors.js';
-import { Failover } from './failover.js';
+import { type DatacentersForFailover, FailoverService } from './failover.service.js';
 
 // test/simulation shows what clients get. These tests have the limits and the races that its schedules do not
 // meet.
@@ -15,7 +18,7 @@ let probeError: Error;
 let probeMs: number;
 let asked: string[];
 let changes: string[];
-let failover: Failover;
+let failover: FailoverService;
 
 const pass = (seconds: number) => jest.advanceTimersByTimeAsync(seconds * 1_000);
 const execute = () => failover.execute((datacenter) => (asked.push(datacenter), executeIn(datacenter)));
@@ -41,7 +44,7 @@ async function fallBackFor(seconds: number): Promise<void> {
 
 async function secondsUntil(state: string): Promise<number> {
   let seconds = 0;
-  for (; failover.state !== state && seconds < 1_000; seconds++) await pass(1);
+  for (; failover.currentState() !== state && seconds < 1_000; seconds++) await pass(1);
   return seconds;
 }
 
@@ -53,22 +56,28 @@ beforeEach(() => {
   probeMs = 0;
   asked = [];
   changes = [];
-  failover = new Failover({
+  const cluster: DatacentersForFailover = {
     local: () => 'eqiad',
     remotes: () => (isConnected ? Object.keys(datacenters).slice(1) : undefined),
     areLocalNodesSilent: () => datacenters.eqiad === 'hangs',
-    hasResponsiveNode: () => true,
+    areAllNodesSlow: () => false,
     probeLocalNodes: () => executeIn('eqiad'),
     probeReplication: async () => {
       if (probeMs > 0) await new Promise((resolve) => setTimeout(resolve, probeMs));
       if (!replicates) throw probeError;
     },
-    onChange: (state) => changes.push(`${state} ${failover.current}`),
-  });
+  };
+  const log = jest.fn((line: Record<string, string>) =>
+    changes.push(`${line.state} ${line.datacenter}`),
+  ) as jest.Mock;
+  failover = new FailoverService(
+    cluster,
+    stub<PinoLogger>({ logger: stub<Logger>({ info: log, warn: log }) }),
+  );
 });
 
 afterEach(() => {
-  failover.close();
+  failover.onApplicationShutdown();
   expect(jest.getTimerCount()).toBe(0);
   jest.useRealTimers();
 });
@@ -87,14 +96,14 @@ describe('a probe that Cassandra does not authorize', () => {
     confirmReads(80);
     refuse(message);
     await pass(60);
-    expect(failover.state).toBe(state);
+    expect(failover.currentState()).toBe(state);
   });
 
   it('does not keep a fallback from ending', async () => {
     await fallBackFor(1);
     refuse(NO_GRANT);
     await pass(600);
-    expect(failover.state).toBe('catching_up');
+    expect(failover.currentState()).toBe('catching_up');
   });
 });
 
@@ -105,14 +114,14 @@ describe('a new process', () => {
     isConnected = replicates = true;
     confirmReads(79);
     await pass(600);
-    expect(failover.confirmsReads).toBe(true);
+    expect(failover.needsSecondReads()).toBe(true);
     confirmReads(1);
-    expect([failover.confirmsReads, changes]).toEqual([false, ['local eqiad']]);
+    expect([failover.needsSecondReads(), changes]).toEqual([false, ['local eqiad']]);
   });
 
   it('confirms no read if there is no other datacenter', async () => {
     datacenters = { eqiad: 'answers' };
-    expect(failover.confirmsReads).toBe(false);
+    expect(failover.needsSecondReads()).toBe(false);
     await pass(2);
     expect(changes).toEqual(['local eqiad']);
   });
@@ -130,12 +139,12 @@ describe('catching up', () => {
     expect(await secondsUntil('local')).toBe(60);
     failover.recordMissedWrite();
     await pass(120);
-    expect(failover.state).toBe('catching_up');
+    expect(failover.currentState()).toBe('catching_up');
   });
 
   it('follows three failed probes in a row, and lasts as long as the probes have failed', async () => {
     for (replicates of [false, false, true, false, false]) await pass(1);
-    expect(failover.state).toBe('local');
+    expect(failover.currentState()).toBe('local');
     await pass(120);
     replicates = true;
     await pass(1);
@@ -148,7 +157,7 @@ describe('catching up', () => {
     await fallBackFor(0);
     confirmReads(80);
     failover.recordMissedWrite();
-    expect(failover.state).toBe('remote');
+    expect(failover.currentState()).toBe('remote');
   });
 });
 
@@ -186,7 +195,7 @@ describe('a fallback', () => {
     async (behaviour) => {
       await fallBackFor(30);
       datacenters.codfw = behaviour;
-      expect([await execute(), failover.state]).toEqual(['eqiad', 'catching_up']);
+      expect([await execute(), failover.currentState()]).toEqual(['eqiad', 'catching_up']);
     },
   );
 
@@ -251,11 +260,40 @@ describe('a statement', () => {
     await expect(execute()).rejects.toThrow('codfw is late');
   });
 
+  it('stays in the local datacenter after a timeout there', async () => {
+    datacenters.eqiad = 'times out';
+    await expect(execute()).rejects.toThrow('eqiad is late');
+    expect(asked).toEqual(['eqiad']);
+  });
+
   it('keeps waiting for silent local nodes after a remote error, and asks the others only once', async () => {
     datacenters = { eqiad: 'hangs', codfw: 'times out' };
     const late = new Promise((resolve) => setTimeout(resolve, 2_000, 'eqiad'));
     const result = failover.execute((name) => (asked.push(name), name === 'eqiad' ? late : executeIn(name)));
     await pass(2);
     expect([await result, asked, changes]).toEqual(['eqiad', ['eqiad', 'codfw'], []]);
+  });
+});
+
+describe('the nodes in use', () => {
+  const executeFor = (ms: number) =>
+    Promise.all([
+      failover.execute(() => new Promise((resolve) => setTimeout(resolve, ms))),
+      pass(ms / 1_000),
+    ]);
+
+  it.each([
+    [99, true],
+    [100, false],
+  ])('are quick if the latest statement took %i ms: %s', async (ms, isQuick) => {
+    const before = performance.now();
+    await pass(0.001);
+    await executeFor(ms);
+    expect([failover.lastLatencyMs(), failover.wereNodesQuickSince(before)]).toEqual([ms, isQuick]);
+  });
+
+  it('are not known to be quick since a time after the latest statement began', async () => {
+    await executeFor(10);
+    expect(failover.wereNodesQuickSince(performance.now() - 5)).toBe(false);
   });
 });

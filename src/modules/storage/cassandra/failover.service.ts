@@ -1,5 +1,10 @@
+import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
+import { PinoLogger } from 'nestjs-pino';
+import type { Logger } from 'pino';
 import { describeProbeError, StorageError } from '../storage-error.js';
 import { DatacenterDownError, isMissingGrant } from './cassandra-errors.js';
+import { type DatacenterAttempt, DatacenterAttempts, type ExecuteIn } from './datacenter-attempts.js';
+import { DatacentersService } from './datacenters.service.js';
 
 /**
  * The interval between probes, and the time limit of each. It has to be one second, because the backlog
@@ -42,40 +47,25 @@ const MIN_CATCH_UP = { ms: 60_000, reads: 80 };
 const FALLBACK_DELAY_MS = 1_000;
 /** How often a waiting statement checks whether another datacenter should get it too. */
 const FALLBACK_CHECK_INTERVAL_MS = 100;
+/** The latency below which the nodes in use count as having no queue. */
+const QUICK_MS = 100;
 
 export const FAILOVER_STATES = ['local', 'isolated', 'catching_up', 'remote'] as const;
 export type FailoverState = (typeof FAILOVER_STATES)[number];
 
-/** The view that `Failover` has of the cluster. Deadlines are times of `performance.now()`. */
-export interface FailoverOptions {
-  /** Returns the name of the local datacenter. */
-  local(): string;
-  /** Returns the other datacenters that may get statements, or undefined before the first connection. */
-  remotes(): readonly string[] | undefined;
-  /**
-   * Returns whether no local node has answered for this time, or whether so many hang that some rows may lack
-   * a quorum.
-   */
-  areLocalNodesSilent(forMs: number): boolean;
-  /** Returns whether a node of the datacenter in use answers quickly. */
-  hasResponsiveNode(): boolean;
-  /** Resolves if the local nodes execute reads at LOCAL_QUORUM. */
-  probeLocalNodes(deadline: number): Promise<unknown>;
-  /** Resolves if the local nodes execute a write at EACH_QUORUM. */
-  probeReplication(deadline: number): Promise<unknown>;
-  /** Called when the state or the datacenter in use has changed. `reason` is a text for the log. */
-  onChange(state: FailoverState, reason: string): void;
-}
+/** The line that is logged when the process enters a state. */
+const STATE_MESSAGES: Record<FailoverState, string> = {
+  local: 'using the local datacenter',
+  isolated: 'using the local datacenter, but replication fails',
+  catching_up: 'using the local datacenter, which may be behind: confirming all reads',
+  remote: 'using a remote datacenter',
+};
 
-type ExecuteIn<T> = (datacenter: string) => Promise<T>;
-
-/** The result of a statement, with the datacenter that has delivered it. */
-interface DatacenterResult<T> {
-  readonly result: T;
-  readonly datacenter: string;
-  /** Why the statement went to more than one datacenter. Undefined if the first one answered. */
-  readonly reason?: string;
-}
+/** Everything that the failover asks of other parts. */
+export type DatacentersForFailover = Pick<
+  DatacentersService,
+  'local' | 'remotes' | 'areLocalNodesSilent' | 'areAllNodesSlow' | 'probeLocalNodes' | 'probeReplication'
+>;
 
 /**
  * Decides which datacenter executes the statements of this process, and when reads are confirmed. When the
@@ -126,10 +116,11 @@ interface DatacenterResult<T> {
  *
  * Source: ADR 0025 and docs/change/failover.md.
  */
-export class Failover {
-  state: FailoverState = 'catching_up';
+@Injectable()
+export class FailoverService implements OnApplicationShutdown {
+  private state: FailoverState = 'catching_up';
   /** The datacenter in use during a fallback. Undefined in all other states. */
-  remote: string | undefined;
+  private remote: string | undefined;
   /** The estimated time until all hints are delivered. There is no backlog at 0 or below. */
   private backlogSeconds = 0;
   /**
@@ -138,35 +129,70 @@ export class Failover {
    */
   private catchUp = { until: 0, readsLeft: MIN_CATCH_UP.reads };
   private failedProbes = 0;
+  /**
+   * The statement at LOCAL_QUORUM that has ended last. Its duration shows how busy the nodes in use are,
+   * whatever the state of other datacenters. The health probe renews it each second.
+   */
+  private lastStatement = { sentAt: 0, durationMs: 0 };
   private readonly timer = setInterval(() => void this.probe(), PROBE_MS).unref();
+  /** The root logger, which adds no `request_id`: a change of datacenter affects all requests. */
+  private readonly logger: Logger;
 
-  constructor(private readonly options: FailoverOptions) {}
-
-  /** The name of the datacenter in use, which gets each statement first. */
-  get current(): string {
-    return this.remote ?? this.options.local();
+  constructor(
+    @Inject(DatacentersService) private readonly datacenters: DatacentersForFailover,
+    { logger }: PinoLogger,
+  ) {
+    this.logger = logger;
   }
 
-  /** Whether a local read should be followed by a second read in all datacenters. */
-  get confirmsReads(): boolean {
-    return this.state === 'catching_up' && Boolean(this.options.remotes()?.length);
+  onApplicationShutdown(): void {
+    clearInterval(this.timer);
+  }
+
+  currentState(): FailoverState {
+    return this.state;
+  }
+
+  /** Returns the datacenter that gets each statement first. Throws a StorageError before the first connection. */
+  datacenterInUse(): string {
+    return this.remote ?? this.datacenters.local();
+  }
+
+  /** Returns the datacenter in use during a fallback, and undefined while the local nodes serve. */
+  fallbackDatacenter(): string | undefined {
+    return this.remote;
+  }
+
+  /** Returns whether a local read should be followed by a second read in all datacenters. */
+  needsSecondReads(): boolean {
+    return this.state === 'catching_up' && Boolean(this.datacenters.remotes()?.length);
+  }
+
+  /** Returns how long the nodes in use took for the latest statement at LOCAL_QUORUM. */
+  lastLatencyMs(): number {
+    return this.lastStatement.durationMs;
   }
 
   /**
-   * Runs a statement at LOCAL_QUORUM in the datacenter in use. If that datacenter fails (`isWorthAskingNext`)
-   * or is too slow (`takesTooLong`), the next one gets the statement too, so it has to be idempotent. The
-   * first result counts, and its datacenter stays in use.
-   *
-   * If no datacenter succeeds, rejects with the error of the last one that is not down, because a write may
-   * have been applied there. If all are down, rejects with the first error. `executeIn` has to enforce the
-   * deadline.
+   * Returns whether the latest statement at LOCAL_QUORUM was quick, and was sent after this time of
+   * `performance.now()`.
+   */
+  wereNodesQuickSince(time: number): boolean {
+    return this.lastStatement.sentAt > time && this.lastStatement.durationMs < QUICK_MS;
+  }
+
+  /**
+   * Runs a statement at LOCAL_QUORUM in the datacenter in use. If that datacenter fails or is too slow, the
+   * next one gets the statement too, so it has to be idempotent. The first result counts, and its datacenter
+   * stays in use. Rejects when the error of the first datacenter is final, or when all attempts have failed.
    */
   async execute<T>(executeIn: ExecuteIn<T>): Promise<T> {
-    const first = this.current;
-    const { result, datacenter, reason } = await this.ask(executeIn, [first]);
-    // Another statement may have changed the datacenter meanwhile.
-    if (datacenter !== first && this.current === first) this.switchTo(datacenter, `${first}: ${reason}`);
-    return result;
+    const sentAt = performance.now();
+    try {
+      return await this.executeWithFallback(executeIn);
+    } finally {
+      this.lastStatement = { sentAt, durationMs: performance.now() - sentAt };
+    }
   }
 
   /** Counts a second read that has found no missed write. */
@@ -184,85 +210,73 @@ export class Failover {
       this.startCatchUp('the local nodes lack a write');
   }
 
-  close(): void {
-    clearInterval(this.timer);
+  private async executeWithFallback<T>(executeIn: ExecuteIn<T>): Promise<T> {
+    const first = this.datacenterInUse();
+    const attempts = new DatacenterAttempts(executeIn, first);
+    let reasonToLeaveFirst: string | undefined;
+    for (;;) {
+      await attempts.waitForNextEnd(FALLBACK_CHECK_INTERVAL_MS);
+      if (attempts.answer) break;
+      if (this.hasFinalError(attempts.first, attempts)) throw attempts.first.error;
+      const next = this.isNextDatacenterDue(attempts) ? this.findUnasked(attempts) : undefined;
+      if (next === undefined) {
+        attempts.throwIfAllFailed();
+      } else {
+        reasonToLeaveFirst ??= attempts.first.error?.message ?? 'no answer for a second';
+        attempts.sendTo(next);
+      }
+    }
+    const { result, datacenter } = attempts.answer;
+    // Another statement may have changed the datacenter meanwhile.
+    if (datacenter !== first && this.datacenterInUse() === first)
+      this.switchTo(datacenter, `${first}: ${reasonToLeaveFirst}`);
+    return result;
   }
 
   /**
-   * Sends the statement to the last datacenter of `asked`; the earlier ones have it already. Asks the next
-   * datacenter, at most once, if this one fails or takes too long. A slow attempt is not cancelled, and can
-   * still deliver the result.
+   * Returns whether an attempt has failed in a way that must not send the statement to another datacenter. A
+   * statement leaves the local datacenter only if that is down. Once a remote one has been asked, no
+   * StorageError is final, so that a fallback cannot fail a request which the local nodes would answer.
    */
-  private ask<T>(executeIn: ExecuteIn<T>, asked: readonly string[]): Promise<DatacenterResult<T>> {
-    const datacenter = asked.at(-1)!;
-    const sentAt = performance.now();
-    let timer: NodeJS.Timeout | undefined;
-    let next: Promise<DatacenterResult<T>> | undefined;
-    return new Promise<DatacenterResult<T>>((resolve, reject) => {
-      const answerFromNext = async (reason: string): Promise<void> => {
-        next ??= this.askNext(executeIn, asked);
-        resolve({ ...(await next), reason });
-      };
-      const onError = (error: Error): void => {
-        if (!this.isWorthAskingNext(asked, error)) return reject(error);
-        answerFromNext(error.message).catch((other: Error) =>
-          reject(other instanceof DatacenterDownError ? error : other),
-        );
-      };
-      timer = setInterval(() => {
-        // A failure of `next` is ignored while this datacenter may still answer. `onError` sees it later.
-        if (this.takesTooLong(asked, sentAt)) answerFromNext('no answer for a second').catch(() => undefined);
-      }, FALLBACK_CHECK_INTERVAL_MS);
-      executeIn(datacenter).then((result) => resolve({ result, datacenter }), onError);
-    }).finally(() => clearInterval(timer));
+  private hasFinalError<T>(
+    attempt: DatacenterAttempt,
+    attempts: DatacenterAttempts<T>,
+  ): attempt is Required<DatacenterAttempt> {
+    if (!attempt.error) return false;
+    const isLocalFirst = attempt === attempts.first && attempt.datacenter === this.datacenters.local();
+    return !(attempt.error instanceof (isLocalFirst ? DatacenterDownError : StorageError));
   }
 
-  /** Sends the statement to a datacenter that does not have it yet, preferably the local one. */
-  private async askNext<T>(executeIn: ExecuteIn<T>, asked: readonly string[]): Promise<DatacenterResult<T>> {
-    const all = [this.options.local(), ...(this.options.remotes() ?? [])];
-    const next = all.find((datacenter) => !asked.includes(datacenter));
-    if (next === undefined) throw new DatacenterDownError('no other datacenter is left', undefined);
-    return this.ask(executeIn, [...asked, next]);
-  }
-
-  /**
-   * Returns whether a statement that still waits should go to the next datacenter too:
-   * - at once, if the process has meanwhile switched to a datacenter that does not have the statement;
-   * - after `FALLBACK_DELAY_MS`, if a remote datacenter has been asked;
-   * - otherwise only if, after that delay, the local nodes are silent rather than overloaded.
-   */
-  private takesTooLong(asked: readonly string[], sentAt: number): boolean {
-    if (!asked.includes(this.current)) return true;
-    if (performance.now() - sentAt < FALLBACK_DELAY_MS) return false;
-    if (!this.isOnlyLocal(asked)) return true;
+  /** Returns whether the latest attempt has failed, or waited so long, that another one should start. */
+  private isNextDatacenterDue<T>(attempts: DatacenterAttempts<T>): boolean {
+    const { first, latest } = attempts;
+    if (latest.error) return !this.hasFinalError(latest, attempts);
+    // The process has meanwhile switched to a datacenter that does not have the statement.
+    if (!attempts.includes(this.datacenterInUse())) return true;
+    if (performance.now() - latest.sentAt < FALLBACK_DELAY_MS) return false;
+    const hasAskedRemote = latest !== first || first.datacenter !== this.datacenters.local();
+    if (hasAskedRemote) return true;
     // During a backlog, the other datacenter lacks writes too. Silence may be only a pause of the local
     // nodes, so waiting is better than risking wrong answers.
-    return this.backlogSeconds <= 0 && this.options.areLocalNodesSilent(FALLBACK_DELAY_MS);
+    return this.backlogSeconds <= 0 && this.datacenters.areLocalNodesSilent(FALLBACK_DELAY_MS);
   }
 
-  /**
-   * Returns whether a failed statement should go to the next datacenter. A statement leaves the local
-   * datacenter only if that is down. Once a remote one has been asked, every StorageError counts, so that a
-   * fallback cannot fail a request which the local nodes would answer.
-   */
-  private isWorthAskingNext(asked: readonly string[], error: Error): error is StorageError {
-    return error instanceof (this.isOnlyLocal(asked) ? DatacenterDownError : StorageError);
-  }
-
-  private isOnlyLocal(asked: readonly string[]): boolean {
-    return asked.length === 1 && asked[0] === this.options.local();
+  /** Returns a datacenter that does not have the statement yet, preferably the local one. */
+  private findUnasked<T>(attempts: DatacenterAttempts<T>): string | undefined {
+    const all = [this.datacenters.local(), ...(this.datacenters.remotes() ?? [])];
+    return all.find((datacenter) => !attempts.includes(datacenter));
   }
 
   private async probe(): Promise<void> {
-    const { options, remote } = this;
-    const remotes = options.remotes();
+    const { datacenters, remote } = this;
+    const remotes = datacenters.remotes();
     if (!remotes) return;
     if (remotes.length === 0) return this.enter('local', 'there is no other datacenter');
-    const deadline =
-      performance.now() + (remote || options.hasResponsiveNode() ? PROBE_MS : BUSY_PROBE_TIMEOUT_MS);
+    const areLocalNodesBusy = !remote && datacenters.areAllNodesSlow(datacenters.local());
+    const deadline = performance.now() + (areLocalNodesBusy ? BUSY_PROBE_TIMEOUT_MS : PROBE_MS);
     const [failure, localFailure] = await Promise.all([
-      catchError(options.probeReplication(deadline)),
-      remote && catchError(options.probeLocalNodes(deadline)),
+      catchError(datacenters.probeReplication(deadline)),
+      remote && catchError(datacenters.probeLocalNodes(deadline)),
     ]);
     // The results are outdated if the datacenter in use has changed while the probes ran.
     if (this.remote !== remote) return;
@@ -296,7 +310,8 @@ export class Failover {
     if (this.backlogSeconds <= 0) this.startCatchUp('the local nodes have had time for their hints');
     // Slow remote nodes end the fallback early. They would keep the concurrency limit low, so Kask would
     // reject requests that the local nodes can answer.
-    else if (!this.options.hasResponsiveNode()) this.startCatchUp(`${this.remote}: all nodes are slow`);
+    else if (this.datacenters.areAllNodesSlow(this.datacenterInUse()))
+      this.startCatchUp(`${this.remote}: all nodes are slow`);
   }
 
   private growBacklog(): void {
@@ -307,7 +322,7 @@ export class Failover {
   }
 
   private switchTo(datacenter: string, reason: string): void {
-    if (datacenter === this.options.local()) return this.startCatchUp(reason);
+    if (datacenter === this.datacenters.local()) return this.startCatchUp(reason);
     if (!this.remote) this.backlogSeconds = BACKLOG_SECONDS.min;
     this.enter('remote', reason, datacenter);
   }
@@ -328,7 +343,8 @@ export class Failover {
     if (state === this.state && remote === this.remote) return;
     this.state = state;
     this.remote = remote;
-    this.options.onChange(state, reason);
+    const line = { msg: STATE_MESSAGES[state], state, datacenter: this.datacenterInUse(), reason };
+    this.logger[state === 'local' ? 'info' : 'warn'](line);
   }
 }
 
