@@ -1,0 +1,41 @@
+import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
+import { statementsFor } from './statements.js';
+
+const row = { table: 'kask.values', key: 'key' };
+const statements = statementsFor(row.table);
+
+describe.each(Object.values(statements))('the statement $name', ({ cql, columns, readRow }) => {
+  it('is idempotent: it has no condition, and computes no value', () => {
+    expect(cql).not.toMatch(/\bIF\b|\b(now|uuid|current\w+)\(|[+-]/i);
+  });
+
+  it('leaves the timestamp to its request', () => {
+    expect(cql).not.toMatch(/\bTIMESTAMP\b/i);
+  });
+
+  it('declares the columns that it selects, with the key first, or selects none', () => {
+    const [, list] = /^SELECT (.+) FROM /i.exec(cql) ?? [];
+    const selected = list?.split(',').map((column) => column.trim().split(/ AS /i).at(-1));
+    expect(columns).toEqual(selected);
+    expect([columns?.[0], typeof readRow]).toEqual(list ? ['key', 'function'] : [undefined, 'undefined']);
+  });
+});
+
+describe('SimulatedCassandra', () => {
+  afterEach(() => jest.restoreAllMocks());
+
+  it.each([
+    statements.set.cql.replace(' USING', ' IF NOT EXISTS USING'),
+    `${statements.delete.cql} IF EXISTS`,
+    'UPDATE "kask"."values" SET value = ? WHERE key = ?',
+  ])('refuses %s', async (cql) => {
+    jest.replaceProperty(statements.set, 'cql', cql);
+    const cassandra = new SimulatedCassandra();
+    await expect(cassandra.run({ statement: 'set', row, timestamp: 1 })).rejects.toThrow('does not know');
+    expect(cassandra.rows.size).toBe(0);
+  });
+
+  it('refuses a write without a timestamp', async () => {
+    await expect(new SimulatedCassandra().run({ statement: 'delete', row })).rejects.toThrow('timestamp');
+  });
+});
