@@ -153,7 +153,7 @@ export class FailoverService implements OnApplicationShutdown {
     return this.state;
   }
 
-  /** Returns the datacenter that gets each statement first. Throws a StorageError before the first connection. */
+  /** Returns the datacenter that gets each statement first. Throws before the first connection. */
   datacenterInUse(): string {
     return this.remote ?? this.datacenters.local();
   }

@@ -67,7 +67,7 @@ export class Coordinator {
     this.address = host.address;
   }
 
-  /** When the node's last result or error arrived, as a time of `performance.now()`. Negative before the first. */
+  /** When the last result or error arrived, as a time of `performance.now()`. Negative before the first. */
   get lastAnswerAt(): number {
     return this.lastAnswer.at;
   }
