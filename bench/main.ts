@@ -59,7 +59,7 @@ await program
       'surge',
     ]),
   )
-  .option('--baseline <folder>', 'another build of Kask, which gets the overloads and small troubles too')
+  .option('--baseline <folder>', 'another build of Kask, which runs all rows but failures and datacenter too')
   .option('--cells <pattern>', 'only the small troubles whose "path, trouble" matches, such as "TLS.*outage"')
   .action((names: string[]) => run((name) => names.length === 0 || names.includes(name)))
   .parseAsync();
@@ -83,8 +83,10 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
     `Measured on ${new Date().toISOString().slice(0, 10)} with Node.js ${runtime.version}${flags}.`,
   ];
   if (isChosen('start') || ROWS.some(({ name }) => isChosen(name))) {
-    const lines = await onCluster({ [DATACENTER]: 1 }, (cluster) => compareLoads(peersOn(cluster), isChosen));
-    parts.push(table(['Load', 'Measure', 'Kask', 'Go', 'Kask / Go'], lines));
+    const lines = await onCluster({ [DATACENTER]: 1 }, (cluster) =>
+      compareLoads([...peersOn(cluster), ...comparedOn(cluster).slice(2)], isChosen),
+    );
+    parts.push(table(['Load', 'Measure', 'Kask', 'Go', 'Kask / Go', ...names.slice(2)], lines));
   }
   if (isChosen('cpu')) {
     const lines = await onCluster({ [DATACENTER]: 1 }, (cluster) => compareCpuShortage(comparedOn(cluster)));
@@ -152,7 +154,7 @@ async function onCluster<T>(
   }
 }
 
-/** The first peer is Kask. */
+/** The peers are Kask, the two Go references, and the baseline if there is one. */
 async function compareLoads(peers: Peer[], isChosen: (name: string) => boolean): Promise<string[][]> {
   const directory = mkdtempSync(path.join(tmpdir(), 'kask-bench-'));
   const authority = CertificateAuthority.create(directory, 'Benchmark');
@@ -182,7 +184,7 @@ async function preloadWith(start: Peer): Promise<void> {
   await service.kill();
 }
 
-/** Measures the rows with one process of each peer. The first peer is Kask. */
+/** Measures the rows with one process of each peer. */
 async function compare(peers: Peer[], rows: Row[], tls?: KeyPair): Promise<string[][]> {
   const last = rows.at(-1);
   if (!last) return [];
@@ -196,11 +198,13 @@ async function compare(peers: Peer[], rows: Row[], tls?: KeyPair): Promise<strin
   return lines;
 }
 
-async function warmUp([kask, ...references]: KaskProcess[], traffic: Traffic): Promise<void> {
+async function warmUp(services: KaskProcess[], traffic: Traffic): Promise<void> {
+  const references = services.slice(1, 3);
+  const builds = services.filter((service) => !references.includes(service));
   console.error('warming up …');
   for (const reference of references) await send(reference, traffic, 2);
   const attacks = traffic.isTls ? WARM_UP.attacksWithTls : WARM_UP.attacks;
-  for (let i = 0; i < attacks; i++) await send(kask as KaskProcess, traffic, WARM_UP.seconds);
+  for (let i = 0; i < attacks; i++) for (const build of builds) await send(build, traffic, WARM_UP.seconds);
 }
 
 /**

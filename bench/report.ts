@@ -14,7 +14,7 @@ const MEASURES: Record<keyof Figures, Measure> = {
   p99Ms: { title: 'p99, ms', digits: 1 },
 };
 
-/** Returns the lines of a row. `rounds` has the figures of Kask first, then those of each Go reference. */
+/** Returns the lines of a row. `rounds` has the figures of each service, in the order of `lineOf`. */
 export function linesOf({ title, traffic }: Row, rounds: Figures[][]): string[][] {
   const shown: (keyof Figures)[] = traffic.rate
     ? ['p50Ms', 'p99Ms', 'cpuMicros']
@@ -25,11 +25,13 @@ export function linesOf({ title, traffic }: Row, rounds: Figures[][]): string[][
   });
 }
 
-/** Compares the first value, which is Kask's, with the best of the others. */
-export function lineOf(load: string, measure: Measure, [kask = NaN, ...references]: number[]): string[] {
+/** Compares Kask with the better of the two Go references. The value of a baseline, if any, ends the line. */
+export function lineOf(load: string, measure: Measure, values: number[]): string[] {
   const { title, digits, isHigherBetter } = measure;
-  const go = isHigherBetter ? Math.max(...references) : Math.min(...references);
-  return [load, title, kask.toFixed(digits), go.toFixed(digits), (kask / go).toFixed(2)];
+  const [kask = NaN, goByDefault = NaN, goWithOneThread = NaN, ...baseline] = values;
+  const go = (isHigherBetter ? Math.max : Math.min)(goByDefault, goWithOneThread);
+  const format = (value: number) => value.toFixed(digits);
+  return [load, title, format(kask), format(go), (kask / go).toFixed(2), ...baseline.map(format)];
 }
 
 /** One request during a failure. */
