@@ -17,10 +17,8 @@ export const reloadRefusedMetric = makeGaugeProvider({
  * are exposed only if `tls` or `cassandra.tls` is set.
  */
 export const tlsValidityMetrics = Object.entries({
-  kask_tls_expiry_timestamp_seconds:
-    'Unix time when the first certificate or revocation list of a file expires',
-  kask_tls_lifetime_seconds:
-    'Whole period of validity of the certificate or revocation list of a file that expires first',
+  kask_tls_expiry_timestamp_seconds: 'Unix time when the first certificate of a file expires',
+  kask_tls_lifetime_seconds: 'Whole period of validity of the certificate of a file that expires first',
 }).map(([name, help]) => ({
   provide: getToken(name),
   inject: [Settings],

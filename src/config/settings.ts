@@ -33,14 +33,6 @@ export class TlsSettings {
   client_ca?: string;
 
   /**
-   * Certificate revocation lists, one for each authority in `tls.client_ca`, including intermediate ones.
-   * When a list has expired, Kask refuses all clients of its authority. Requires the roots in
-   * `tls.client_ca`.
-   */
-  @IsText({ expected: 'the path of a PEM file', refusesEmpty: true })
-  client_crl?: string;
-
-  /**
    * Whether clients need a certificate from an authority in `tls.client_ca`. With `required`, the TLS
    * handshake fails without a valid one. With `optional`, such a client is accepted, but has no identity.
    * Default: none.

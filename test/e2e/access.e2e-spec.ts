@@ -172,19 +172,15 @@ describe.each(Object.entries(DEPLOYMENTS))('permissions with %s', (deployment, s
 });
 
 describe('a forwarded identity', () => {
-  const revoked = authority.issueClient('revoked', 'x', { uris: [PROXY] });
-  authority.revoke(revoked);
-  const client_crl = authority.revocationList('revoked.crl');
   const CERTIFICATES = [
     undefined,
     stranger.issueClient('proxy', 'x', { uris: [PROXY] }),
     authority.issueClient('expired', 'x', { uris: [PROXY], days: -1 }),
-    revoked,
     authority.issueClient('unlisted'),
     proxy,
   ];
   const secure = (client_auth: string) => ({
-    tls: client_auth === 'none' ? { cert: tls.cert, key: tls.key } : { ...tls, client_crl, client_auth },
+    tls: client_auth === 'none' ? { cert: tls.cert, key: tls.key } : { ...tls, client_auth },
   });
   const remote = { listen_address: ELSEWHERE };
 
@@ -196,9 +192,9 @@ describe('a forwarded identity', () => {
     ['the network', remote, '401/401'],
     ...Object.entries({ loopback: {}, 'the network': remote }).flatMap(([name, listener]) =>
       Object.entries({
-        none: '401/401 401/401 401/401 401/401 401/401 401/401',
-        optional: '401/401 401/401 401/401 401/401 403/403 403/404',
-        required: '0/0 0/0 0/0 0/0 403/403 403/404',
+        none: '401/401 401/401 401/401 401/401 401/401',
+        optional: '401/401 401/401 401/401 403/403 403/404',
+        required: '0/0 0/0 0/0 403/403 403/404',
       }).map(([mode, statuses]): [string, object, string] => [
         `${name} with client_auth: ${mode}`,
         { ...listener, ...secure(mode) },

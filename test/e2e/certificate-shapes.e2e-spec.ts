@@ -63,11 +63,11 @@ describe.each(SHAPE_NAMES)('certificates with %s', (shape) => {
     await expect(writeWithClient(kask)).rejects.toThrow(/unable to get .*issuer certificate/);
   });
 
-  it('can be revoked', async () => {
-    const kask = await Application.start(settingsWith({ ...files.revocation, client_auth: 'required' }));
-    const clients = [files.client, files.revoked, files.stranger.client];
+  it("fail a stranger's handshake if they are required", async () => {
+    const kask = await Application.start(settingsWith({ client_auth: 'required' }));
+    const clients = [files.client, files.stranger.client];
     const results = await Promise.all(clients.map((each) => postAs(kask.url('key'), each)));
-    expect(results).toEqual([201, 'refused', 'refused']);
+    expect(results).toEqual([201, 'refused']);
   });
 
   it("connect to Cassandra, but not to a stranger's node", async () => {

@@ -142,21 +142,6 @@ describe('tls.client_ca', () => {
   });
 });
 
-describe('tls.client_crl', () => {
-  const lists = () => ({ client_crl: join([ours.revocationList('all'), root.revocationList('all')]) });
-
-  it('is refused with a trusted intermediate, for which OpenSSL would refuse every client', async () => {
-    await expect(start([trusted(ours)], lists())).rejects.toThrow('tls.client_crl cannot be used');
-  });
-
-  it('locks out a sibling without a list, and a revoked intermediate', async () => {
-    const chain = [ours.certificate, root.certificate];
-    expect(await accepted(await start(chain, lists()))).toEqual(['ours', 'root']);
-    root.revoke(ours);
-    expect(await accepted(await start(chain, lists()))).toEqual(['root']);
-  });
-});
-
 it('keeps the previous files after an exception in a reload, and reloads the next change', async () => {
   const client_ca = join([trusted(ours)]);
   const kask = await start([], { client_ca });

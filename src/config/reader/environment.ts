@@ -2,7 +2,7 @@ import { readText, FileReadFailure } from '../files/files.js';
 import { type ValidationReport, UnusableValue, type RawSetting } from './validation-report.js';
 import { allSettings, type Setting } from './schema.js';
 import { Settings } from '../settings.js';
-import { findLikelySetting } from './unknown-names.js';
+import { findLikelySetting, isRevocationList, refuseRevocationList } from './unknown-names.js';
 
 /**
  * Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named
@@ -80,8 +80,10 @@ function readSecret(file: string): RawSetting['value'] {
 
 /**
  * Warns of a variable that is not a setting. This is no fault, because Kubernetes adds variables of its own.
+ * Only the variable of a revocation list is a fault.
  */
 function reportUnknown(variable: string, paths: readonly string[], report: ValidationReport): void {
+  if (isRevocationList(variable)) return refuseRevocationList(variable, report);
   const likely = findLikelySetting(variable.replace('KASK_', ''), paths);
   const suggestion = likely ? `; did you mean ${toVariableName(likely)}?` : '';
   report.warn(variable, `is not a setting and is ignored${suggestion}`);

@@ -471,7 +471,6 @@ describe.each([
   'tls.cert',
   'tls.key',
   'tls.client_ca',
-  'tls.client_crl',
   'tls.client_auth',
   'tls.min_version',
   'cassandra.cluster_name',
@@ -533,7 +532,7 @@ describe('a name in the file that is not a setting', () => {
     ['authentification: required', 'authentification', 'authentication'],
     ['auth: required', 'auth', 'authentication'],
     ['encrytion: {key_file: /keys}', 'encrytion', 'encryption'],
-    ['tls: {crl: /crl.pem}', 'tls.crl', 'tls.client_crl'],
+    ['tls: {version: 1.3}', 'tls.version', 'tls.min_version'],
     ['clients: {a: {may: [read]}}', 'clients', 'authorization.clients'],
     ['client_ca: /ca.pem', 'client_ca', 'tls.client_ca'],
     ['tls: {clientAuth: required}', 'tls.clientAuth', 'tls.client_auth'],
@@ -577,6 +576,33 @@ describe('a name in the file that is not a setting', () => {
     expect(refusal('cassandra: {authentication: {username: a, pasword: b}}').message).toMatch(
       /expected cassandra\.authentication\.password in its place[^]*authentication\.password is missing/,
     );
+  });
+});
+
+describe('a revocation list', () => {
+  const advice = (name: string) =>
+    expect.stringMatching(`^${name} names a revocation list, .*may: \\[\\].*"A stolen client key"`) as string;
+
+  it.each([
+    ['tls: {client_crl: /crl.pem}', 'tls.client_crl'],
+    ['tls: {client_crl: ""}', 'tls.client_crl'],
+    ['tls: {clientCrl: /crl.pem}', 'tls.clientCrl'],
+    ['tls: {crl: /crl.pem}', 'tls.crl'],
+    ['tls.client_crl: /crl.pem', 'tls.client_crl'],
+    ['client_crl: /crl.pem', 'client_crl'],
+    ['cassandra: {tls: {crl: /crl.pem}}', 'cassandra.tls.crl'],
+  ])('is refused with advice in the file: %s', (yaml, path) => {
+    expect(faults(yaml)).toEqual([advice(path)]);
+  });
+
+  it.each(['KASK_TLS_CLIENT_CRL', 'KASK_TLS_CLIENT_CRL_FILE', 'KASK_TLS_CRL'])(
+    'is refused with advice in %s',
+    (variable) => expect(faults('', { [variable]: '/crl.pem' })).toEqual([advice(variable)]),
+  );
+
+  it('is not confused with the variables of a Kubernetes Service named kask-crl', () => {
+    const env = { KASK_CRL_SERVICE_HOST: '10.0.0.1', KASK_CRL_PORT: 'tcp://10.0.0.1:80' };
+    expect(warnings('', env)).toEqual([]);
   });
 });
 

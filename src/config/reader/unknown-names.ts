@@ -5,6 +5,11 @@ import { Settings } from '../settings.js';
 
 const NESTED = 'nested names: write `a.b: x` as `a: {b: x}`';
 
+/** Matches the name of a setting or variable for a certificate revocation list, such as `client_crl`. */
+const REVOCATION_LIST = /(^|[._]|client)crl(_|$)/i;
+const STOLEN_KEY_ADVICE =
+  'no such setting: to lock out a stolen key, give its name `may: []` and the client a new name, or change the CA, and prefer short-lived certificates (see "A stolen client key" in docs/run/security.md)';
+
 /**
  * Reports a name in a section of the file that is not a setting. Ignoring it could open the service, or log
  * all users out.
@@ -27,9 +32,19 @@ export function reportUnknownName(
   const isNextToSecret = [...collectSettings(section.type).values()].some(({ secret }) => secret);
   const isShown = /^[\w.-]{1,64}$/.test(name) && (own !== undefined || !isNextToSecret);
   const shown = isShown ? path : `a name in ${section.path || 'the file'} that is not shown`;
+  if (isRevocationList(name)) return refuseRevocationList(shown, report);
   const expected = likely ? `${likely} in its place` : `one of ${formatSettingNames(section.type)}`;
   const isDotted = name.includes('.') && keys.includes(name.split('.')[0]!);
   report.fault(shown, 'is not a setting', isDotted ? NESTED : expected);
+}
+
+export function isRevocationList(name: string): boolean {
+  return REVOCATION_LIST.test(name);
+}
+
+/** Reports a fault, because the operator expects Kask to refuse the certificates on the list (ADR 0030). */
+export function refuseRevocationList(name: string, report: ValidationReport): void {
+  report.fault(name, 'names a revocation list, which Kask does not support', STOLEN_KEY_ADVICE);
 }
 
 /**

@@ -1,10 +1,14 @@
 import { X509Certificate } from 'node:crypto';
 import type { ValidationReport } from '../reader/validation-report.js';
-import { parseTrustSettings } from './asn1.js';
 import { certificateBlocks, certificateName, parseValidity } from './certificates.js';
+import { parseTrustSettings } from './trust-settings.js';
 
-/** The object identifiers of the purposes of a certificate (RFC 5280 section 4.2.1.12). */
-const PURPOSES = { serverAuth: '1.3.6.1.5.5.7.3.1', clientAuth: '1.3.6.1.5.5.7.3.2', any: '2.5.29.37.0' };
+/** The object identifiers of the purposes of a certificate (RFC 5280 section 4.2.1.12), as DER in hex. */
+const PURPOSES = {
+  serverAuth: '2b06010505070301', // 1.3.6.1.5.5.7.3.1
+  clientAuth: '2b06010505070302', // 1.3.6.1.5.5.7.3.2
+  any: '551d2500', // 2.5.29.37.0
+};
 
 const TRUST_COMMAND = 'openssl x509 -in intermediate.pem -addtrust clientAuth -out client-ca.pem';
 
@@ -102,6 +106,6 @@ export function checkClientAuthorities(authorities: Authority[], report: Validat
   }
 }
 
-export function isRoot({ certificate }: Authority): boolean {
+function isRoot({ certificate }: Authority): boolean {
   return certificate.subject === certificate.issuer && certificate.verify(certificate.publicKey);
 }

@@ -6,7 +6,7 @@ import { X509Certificate } from 'node:crypto';
  */
 const BLOCK_START = /(?<=(?:^|\n)\uFEFF?)(?=-----BEGIN )/;
 
-/** The period in which a certificate or revocation list is valid, as Unix times in milliseconds. */
+/** The period in which a certificate is valid, as Unix times in milliseconds. */
 export interface Validity {
   from: number;
   to: number;

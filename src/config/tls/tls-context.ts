@@ -9,7 +9,6 @@ export interface TlsFiles {
   cert: string;
   key: string;
   clientCa?: string;
-  clientCrl?: string;
 }
 
 /**
@@ -40,14 +39,13 @@ const CURVES = ['X25519', 'prime256v1', 'secp384r1'];
  * accepts the same files as the server.
  */
 export function serverContextOptions(files: TlsFiles, { min_version }: TlsSettings): SecureContextOptions {
-  const { cert, key, clientCa, clientCrl } = files;
+  const { cert, key, clientCa } = files;
   // OpenSSL refuses the whole list if it lacks one curve, as it lacks X25519 in FIPS mode.
   const available = CURVES.filter((ecdhCurve) => !secureContextError({ ecdhCurve }));
   return {
     cert,
     key,
     ca: clientCa && currentClientAuthorities(clientCa),
-    crl: clientCrl && revocationListBlocks(clientCrl),
     minVersion: min_version === '1.3' ? 'TLSv1.3' : 'TLSv1.2',
     ciphers: CIPHERS,
     ecdhCurve: (available.length > 0 ? available : CURVES).join(':'),
@@ -66,9 +64,4 @@ export function secureContextError(options: SecureContextOptions): string | unde
   } catch (error) {
     return errorCode(error);
   }
-}
-
-/** Splits a PEM text, because Node.js uses only the first revocation list of a text. */
-export function revocationListBlocks(pem: string): string[] {
-  return pem.match(/-----BEGIN X509 CRL-----.*?-----END X509 CRL-----/gs) ?? [];
 }

@@ -19,13 +19,9 @@ function makeIdentity(name: string, rsaBits?: number): CertificateAuthority {
   return authority;
 }
 
-function makeList(name: string, authority: CertificateAuthority, days?: number): void {
-  copyFileSync(authority.revocationList(name, days), file(`${name}.crl`));
-}
-
 beforeAll(() => {
-  const one = makeIdentity('one');
-  const two = makeIdentity('two');
+  makeIdentity('one');
+  makeIdentity('two');
   makeIdentity('rsa', 2048);
   makeIdentity('weak', 512);
   const key = createPrivateKey(readFileSync(file('one.key')));
@@ -39,19 +35,6 @@ beforeAll(() => {
   writeFileSync(file('broken.crt'), readFileSync(file('one.crt'), 'utf8').replace(/\n.{20}/, '\nAAAA'));
   writeFileSync(file('empty.crt'), '');
   writeFileSync(file('bundle.crt'), readFileSync(file('one.crt'), 'utf8').repeat(13));
-  makeList('one', one);
-  makeList('two', two);
-  // Times from 2050 on are written in another form (RFC 5280 section 4.1.2.5).
-  makeList('late', one, 30 * 365);
-  makeList('past', one, -1);
-  writeFileSync(
-    file('both.crl'),
-    readFileSync(file('one.crl'), 'utf8') + readFileSync(file('two.crl'), 'utf8'),
-  );
-  writeFileSync(file('broken.crl'), readFileSync(file('one.crl'), 'utf8').replace(/\n.{20}/, '\nAAAA'));
-  // More elements than the parser accepts by default.
-  two.revoke({ certificate: file('two.crt'), key: file('two.key') }, 3_500);
-  makeList('long', two);
   mkdirSync(file('folder'));
 });
 afterEach(() => jest.restoreAllMocks());
@@ -157,23 +140,13 @@ describe('client certificates', () => {
   it.each([
     CA,
     'client_ca: DIR/one.crt, client_auth: Optional',
-    `${CA}, client_crl: DIR/both.crl, min_version: 1.3`,
+    `${CA}, min_version: 1.3`,
     `${CA}, min_version: "1.2"`,
-    'client_ca: DIR/one.crt, client_auth: required, client_crl: DIR/late.crl',
-    'client_ca: DIR/two.crt, client_auth: required, client_crl: DIR/long.crl',
   ])('are configured by %s', (settings) => expect(clients(settings)).toMatchObject(VALID));
 
   it.each([
     ['client_auth: required', /^tls\.client_ca is missing; expected a PEM file for /],
-    ['client_crl: DIR/one.crl', /^tls\.client_ca is missing; expected a PEM file for /],
     ['client_ca: DIR/one.key, client_auth: optional', /^tls\.client_ca is .* does not contain certificates/],
-    [
-      `${CA}, client_crl: DIR/one.crl`,
-      /^tls\.client_crl has no list of CN=two\.example\.org; expected a list of/,
-    ],
-    [`${CA}, client_crl: DIR/one.crt`, /^tls\.client_crl is .* does not contain revocation lists/],
-    [`${CA}, client_crl: DIR/broken.crl`, /^tls\.client_crl is .* does not contain revocation lists/],
-    [`${CA}, client_crl: DIR/none.crl`, /^tls\.client_crl is .* cannot be read \(ENOENT\)/],
     ['client_ca: DIR/one.crt, client_auth: maybe', /^tls\.client_auth is "maybe"; expected one of none, /],
     ['min_version: 1.1', /^tls\.min_version is 1\.1; expected one of 1\.2, 1\.3/],
   ])('are not configured by %s', (settings, fault) => {
@@ -188,10 +161,6 @@ describe('client certificates', () => {
     [
       'client_ca: DIR/one.crt',
       [NO_IDENTITY, /^tls\.client_ca identifies no client, because tls\.client_auth is none$/],
-    ],
-    [
-      'client_ca: DIR/one.crt, client_auth: required, client_crl: DIR/past.crl',
-      [/^tls\.client_crl has an expired list of CN=one\.example\.org: its clients are refused$/],
     ],
   ])('have warnings with "%s"', (settings, patterns) => {
     const warnings = patterns.map((pattern) => expect.stringMatching(pattern) as string);
@@ -269,22 +238,19 @@ it('does not warn about expired authorities in the bundle of a distribution', ()
   expect(nodes('ca: DIR/bundle.crt')).toMatchObject(VALID);
 });
 
-it('reports the validity of the certificate or revocation list that expires first in each file', () => {
+it('reports the validity of the certificate that expires first in each file', () => {
   const authority = makeIdentity('lifetimes');
-  const read = (files: string[]) => files.map((each) => readFileSync(each, 'utf8')).join('');
-  const cert = read(
-    [50, 5, 20].map((days) => authority.issueClient(`for-${days}`, 'kask', { days }).certificate),
-  );
-  const clientCrl = read([7, 1].map((days) => authority.revocationList(`list-${days}`, days)));
+  const chain = (...lifetimes: number[]) =>
+    lifetimes
+      .map((days) => readFileSync(authority.issueClient(`for-${days}`, 'kask', { days }).certificate, 'utf8'))
+      .join('');
   const inDays = (time: number) => Math.round((time - Date.now()) / 86_400_000);
   expect(
-    serverValidities({ cert, key: '', clientCrl }).map(([name, { from, to }]) => [
-      name,
-      inDays(from),
-      inDays(to),
-    ]),
+    serverValidities({ cert: chain(50, 5, 20), key: '', clientCa: chain(7, 1) }).map(
+      ([name, { from, to }]) => [name, inDays(from), inDays(to)],
+    ),
   ).toEqual([
     ['cert', -30, 5],
-    ['client_crl', -30, 1],
+    ['client_ca', -30, 1],
   ]);
 });

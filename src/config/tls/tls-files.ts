@@ -1,16 +1,8 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { createSecureContext } from 'node:tls';
 import type { CassandraTlsSettings } from '../sections/cassandra-settings.js';
 import { readText, FileReadFailure } from '../files/files.js';
 import { type ValidationReport, quote } from '../reader/validation-report.js';
-import { encodedSubject, parseRevocationList, type RevocationList } from './asn1.js';
-import {
-  type Authority,
-  checkClientAuthorities,
-  isRoot,
-  parseAuthorities,
-  trustsServers,
-} from './authorities.js';
+import { checkClientAuthorities, parseAuthorities, trustsServers } from './authorities.js';
 import {
   certificateName,
   isBundle,
@@ -19,12 +11,7 @@ import {
   type Validity,
 } from './certificates.js';
 import type { Settings, TlsSettings } from '../settings.js';
-import {
-  secureContextError,
-  revocationListBlocks,
-  serverContextOptions,
-  type TlsFiles,
-} from './tls-context.js';
+import { secureContextError, serverContextOptions, type TlsFiles } from './tls-context.js';
 
 const UNVERIFIED_NODES =
   'cassandra.tls.enable_host_verification: false: nodes are not verified, so an attacker in the network can read and change every session; kask doctor lists the steps to verify them';
@@ -36,7 +23,6 @@ const NODE_AUTHORITIES =
 const PARSERS = {
   certificates: parseAuthorities,
   'an unencrypted private key': createPrivateKey,
-  'revocation lists': parseRevocationLists,
 };
 
 /** Reads every TLS file at start, so that a wrong one does not fail the first connection. */
@@ -86,37 +72,30 @@ function checkNodeAuthorities(
  */
 export function readTlsFiles(tls: TlsSettings, report: ValidationReport): TlsFiles | undefined {
   const faultsBefore = report.faults.length;
-  const { client_ca, client_crl, client_auth = 'none' } = tls;
+  const { client_ca, client_auth = 'none' } = tls;
   const identity = readIdentity('tls', tls, report);
   if (client_ca && client_auth === 'none')
     report.warn('tls.client_ca', 'identifies no client, because tls.client_auth is none');
-  if (!client_ca && (client_crl || client_auth !== 'none'))
-    report.fault('tls.client_ca', 'is missing', 'a PEM file for tls.client_auth and tls.client_crl');
+  if (!client_ca && client_auth !== 'none')
+    report.fault('tls.client_ca', 'is missing', 'a PEM file for tls.client_auth');
   const clientCa = readCertificates('tls.client_ca', client_ca, report);
-  const clientCrl = readPem('tls.client_crl', client_crl, { content: 'revocation lists', report });
-  const authorities = clientCa && parseAuthorities(clientCa);
-  if (authorities) checkClientAuthorities(authorities, report);
-  if (authorities && clientCrl) checkRevocationLists(authorities, clientCrl, report);
+  if (clientCa) checkClientAuthorities(parseAuthorities(clientCa), report);
   if (!identity || report.faults.length > faultsBefore) return undefined;
-  const files = { ...identity, clientCa, clientCrl };
+  const files = { ...identity, clientCa };
   const refusal = secureContextError(serverContextOptions(files, tls));
   if (!refusal) return files;
   report.fault('tls', `is refused by OpenSSL (${refusal})`, 'an OpenSSL that allows ECDHE and AES-GCM');
   return undefined;
 }
 
-/** For each file, the validity of the certificate or revocation list that expires first. */
+/** For each file, the validity of the certificate that expires first. */
 export type FileValidities = [file: string, validity: Validity][];
 
-/** Returns the validities of `cert`, and of `client_ca` and `client_crl` if they are set. */
-export function serverValidities({ cert, clientCa, clientCrl }: TlsFiles): FileValidities {
-  const lists = clientCrl ? parseRevocationLists(clientCrl) : [];
-  const files = {
-    cert: parseCertificates(cert).map(parseValidity),
-    client_ca: clientCa ? parseCertificates(clientCa).map(parseValidity) : [],
-    client_crl: lists.map(({ thisUpdate, nextUpdate }) => ({ from: thisUpdate, to: nextUpdate })),
-  };
-  return Object.entries(files).flatMap(([name, all]) => (all.length > 0 ? [[name, firstToExpire(all)]] : []));
+/** Returns the validities of `cert`, and of `client_ca` if it is set. */
+export function serverValidities({ cert, clientCa }: TlsFiles): FileValidities {
+  return Object.entries({ cert, client_ca: clientCa }).flatMap(([name, pem]) =>
+    pem ? [[name, firstToExpire(parseCertificates(pem).map(parseValidity))]] : [],
+  );
 }
 
 /**
@@ -165,47 +144,6 @@ function whyUnusable(cert: string, key: string): string | undefined {
   if (!isKeyOfCertificate(key, cert)) return 'do not belong together';
   const refusal = secureContextError({ cert, key });
   return refusal && `are refused by OpenSSL (${refusal})`;
-}
-
-/**
- * Checks that each authority has a current revocation list. Once OpenSSL has a list of any authority, it
- * refuses every client whose authority has none.
- */
-function checkRevocationLists(authorities: Authority[], pem: string, report: ValidationReport): void {
-  // Node.js makes OpenSSL check the anchor for revocation too, which always fails unless the anchor is a
-  // root.
-  if (authorities.some((each) => each.mark === 'trusted' && !isRoot(each)))
-    return report.fault(
-      'tls.client_crl',
-      'cannot be used with an intermediate authority that is marked as trusted',
-      'the unmarked authority and its root in tls.client_ca, and a list of each: authorities without a list are refused',
-    );
-  const lists = parseRevocationLists(pem);
-  for (const { certificate } of authorities.filter(({ mark }) => mark !== 'rejected')) {
-    const list = lists.find(({ issuer }) => issuer.equals(encodedSubject(certificate.raw)));
-    const found = `list of ${certificateName(certificate)}`;
-    if (!list) report.fault('tls.client_crl', `has no ${found}`, 'a list of each authority in tls.client_ca');
-    else if (list.nextUpdate < Date.now())
-      report.warn('tls.client_crl', `has an expired ${found}: its clients are refused`);
-  }
-}
-
-/**
- * Caches the revocation lists that were parsed last. A long list takes seconds to parse, and both the check
- * of the files and the metric of their expiry need the result.
- */
-let lastParsed: { pem: string; lists: RevocationList[] } | undefined;
-
-/** Throws if a text has no revocation list, or an invalid one. */
-function parseRevocationLists(pem: string): RevocationList[] {
-  if (lastParsed?.pem === pem) return lastParsed.lists;
-  const blocks = revocationListBlocks(pem);
-  if (blocks.length === 0) throw new Error('no revocation list');
-  createSecureContext({ crl: blocks });
-  const encoded = blocks.map((block) => block.replace(/-----.*-----/g, ''));
-  const lists = encoded.map((base64) => parseRevocationList(Buffer.from(base64, 'base64')));
-  lastParsed = { pem, lists };
-  return lists;
 }
 
 function readCertificates(

@@ -27,10 +27,7 @@ export function serverTlsOptions({ client_auth = 'none' }: TlsSettings): TlsOpti
   };
 }
 
-/**
- * Gives the server its certificates, key and revocation lists, and reloads them for new connections when the
- * files change.
- */
+/** Gives the server its certificates and key, and reloads them for new connections when the files change. */
 @Injectable()
 export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   private readonly settings: TlsSettings;
@@ -51,8 +48,8 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     @InjectMetric('kask_tls_lifetime_seconds') private readonly lifetimes: Gauge<'file'>,
   ) {
     this.settings = tls as TlsSettings;
-    const { cert, key, client_ca, client_crl } = this.settings;
-    this.watch = new FileWatch([cert, key, client_ca, client_crl].filter((path) => path !== undefined));
+    const { cert, key, client_ca } = this.settings;
+    this.watch = new FileWatch([cert, key, client_ca].filter((path) => path !== undefined));
     const { files, faults } = this.read();
     // The files were valid when the settings were loaded.
     if (!files) throw new StartError(`the TLS files have changed and are invalid: ${faults.join('; ')}`);
@@ -85,8 +82,7 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     this.reloads.inc({ result: 'ok' });
     for (const warning of warnings) this.logger.warn(warning);
     this.logger.info('TLS files reloaded');
-    const isTrustChanged = files.clientCa !== previous.clientCa || files.clientCrl !== previous.clientCrl;
-    if (isTrustChanged) this.connections.closeAuthenticated();
+    if (files.clientCa !== previous.clientCa) this.connections.closeAuthenticated();
   }
 
   private refuse(reasons: string[]): void {

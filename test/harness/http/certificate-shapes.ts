@@ -44,11 +44,8 @@ export interface ShapedFiles {
   ca: string;
   /** The same authorities as `ca`, in the form for `tls.client_ca`. */
   clientCa: string;
-  /** The settings with which Kask refuses the client `revoked`. */
-  revocation: { client_ca: string; client_crl: string };
   server: Identity;
   client: Identity;
-  revoked: Identity;
   /** The same names from an untrusted authority. It is a sibling if only the intermediate one is trusted. */
   stranger: { server: Identity; client: Identity };
 }
@@ -78,19 +75,12 @@ export function createShape(name: keyof typeof SHAPES): ShapedFiles {
   const issuer = root.issueAuthority('Issuer', { keyType });
   const otherRoot = isRootless ? root : CertificateAuthority.create(path.join(directory, 'other'), 'Other');
   const stranger = otherRoot.issueAuthority('Stranger', { keyType });
-  const revoked = client(issuer);
-  issuer.revoke({ certificate: revoked.cert, key: revoked.key });
   const chain = join(issuer.certificate, root.certificate);
   return {
     ca: isRootless ? issuer.certificate : chain,
     clientCa: isRootless ? issuer.withTrust({ trust: 'clientAuth' }) : chain,
-    revocation: {
-      client_ca: chain,
-      client_crl: join(issuer.revocationList('all'), root.revocationList('all')),
-    },
     server: server(issuer),
     client: client(issuer),
-    revoked,
     stranger: { server: server(stranger), client: client(stranger) },
   };
 }

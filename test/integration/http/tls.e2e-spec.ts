@@ -7,7 +7,7 @@ import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls';
 import { eventually } from '../../harness/poll.js';
 import { CertificateAuthority, type KeyPair } from '../../harness/http/certificates.js';
 import { Application } from '../../harness/service/application.js';
-import { KaskProcess, type LogLine } from '../../harness/service/kask.js';
+import type { LogLine } from '../../harness/service/kask.js';
 import type { Service } from '../../harness/service/service.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
@@ -215,34 +215,9 @@ describe('client certificates', () => {
     const served = Object.fromEntries(Object.keys(everybody).map((name) => [name, 'served']));
     expect(await answers({})).toEqual(served);
   });
-
-  it('are rejected if they are revoked, or if the revocation list has expired', async () => {
-    const bad = clients.issueClient('bad');
-    clients.revoke(bad);
-    const tls = { client_ca: clients.certificate, client_auth: 'required' };
-    await start({ ...tls, client_crl: clients.revocationList('first') });
-    expect([await visit(shows(client)), await visit(shows(bad))]).toEqual([200, expect.anything()]);
-    expect(await visit(shows(bad))).not.toBe(200);
-    expect(await metrics(shows(client))).toMatch(
-      /kask_tls_expiry_timestamp_seconds\{file="client_crl"\} 1\d{9}$/m,
-    );
-    expect(await metrics(shows(client))).toMatch(/kask_tls_lifetime_seconds\{file="client_crl"\} 276480\d$/m);
-    const late = {
-      ...tls,
-      cert: server.certificate,
-      key: server.key,
-      client_crl: clients.revocationList('late', -1),
-    };
-    // Only a process logs the warnings about its settings.
-    kask = await KaskProcess.start({ storage: 'embedded', tls: late, authentication: 'none' });
-    expect(await visit(shows(client))).not.toBe(200);
-    expect(kask.stdout).toMatch(/an expired list of CN=Authority of clients/);
-    await kask.stop();
-  });
 });
 
 describe.each([['TLSv1.2'], ['TLSv1.3']] as const)('a %s session', (maxVersion) => {
-  const crl = path.join(directory, `${maxVersion}.crl`);
   const cas = path.join(directory, `${maxVersion}.pem`);
 
   const session = async (options: ConnectionOptions): Promise<Buffer> => {
@@ -280,20 +255,14 @@ describe.each([['TLSv1.2'], ['TLSv1.3']] as const)('a %s session', (maxVersion) 
   });
 
   it('cannot be resumed after a change of the trusted authorities', async () => {
-    copyFileSync(clients.revocationList('none-yet'), crl);
     copyFileSync(clients.certificate, cas);
-    await start({ client_ca: cas, client_crl: crl, client_auth: 'required' });
+    await start({ client_ca: cas, client_auth: 'required' });
     const own = shows(client);
     const before = await session(own);
-    copyFileSync(clients.revocationList('again'), crl);
+    writeFileSync(cas, readFileSync(cas, 'utf8') + readFileSync(others.certificate, 'utf8'));
     await untilLogged(TAKEN_UP);
     expect(await isResumed({ ...own, session: before })).toBe(false);
-    const between = await session(own);
-    writeFileSync(crl, readFileSync(crl, 'utf8') + readFileSync(others.revocationList('list'), 'utf8'));
-    writeFileSync(cas, readFileSync(cas, 'utf8') + readFileSync(others.certificate, 'utf8'));
-    await untilLogged(TAKEN_UP, 2);
-    expect(await isResumed({ ...own, session: between })).toBe(false);
-    expect(await visit({ maxVersion, session: between })).not.toBe(200);
+    expect(await visit({ maxVersion, session: before })).not.toBe(200);
   });
 });
 
@@ -365,25 +334,21 @@ class Load {
 
 describe('changed TLS files', () => {
   const both = path.join(directory, 'both.pem');
-  const bothLists = path.join(directory, 'both.crl');
   const renewed = servers.issueServer('renewed', { addresses: ['127.0.0.1'] });
   let mount: Mount;
-  let files: Record<'cert' | 'key' | 'ca' | 'crl', string>;
+  let files: Record<'cert' | 'key' | 'ca', string>;
 
   beforeAll(() => {
     writeFileSync(both, [clients, others].map((each) => readFileSync(each.certificate, 'utf8')).join(''));
-    const lists = [clients, others].map((each) => each.revocationList('nobody'));
-    writeFileSync(bothLists, lists.map((list) => readFileSync(list, 'utf8')).join(''));
   });
   beforeEach(async () => {
     mount = new Mount(path.join(directory, `mount${mounts++}`));
-    files = { cert: server.certificate, key: server.key, ca: both, crl: bothLists };
+    files = { cert: server.certificate, key: server.key, ca: both };
     mount.write(files);
     await start({
       cert: mount.at('cert'),
       key: mount.at('key'),
       client_ca: mount.at('ca'),
-      client_crl: mount.at('crl'),
       client_auth: 'required',
     });
   });
@@ -395,9 +360,8 @@ describe('changed TLS files', () => {
     const uploads: Client[] = [];
     const changes: [string, Partial<typeof files>][] = [
       ['cert and key', { cert: renewed.certificate, key: renewed.key }],
-      ['crl', { crl: combined('fewer.crl', bothLists, others.revocationList('newer')) }],
       ['ca', { ca: combined('other-order.pem', others.certificate, clients.certificate) }],
-      ['ca and crl, one less', { ca: clients.certificate, crl: clients.revocationList('alone') }],
+      ['ca, one less', { ca: clients.certificate }],
     ];
     try {
       for (const [index, [what, changed]] of changes.entries()) {
@@ -417,7 +381,7 @@ describe('changed TLS files', () => {
     const visitor = await Client.open(shows(client));
     expect(visitor.socket.getPeerX509Certificate()?.serialNumber).toBe(serialOf(renewed));
     visitor.close();
-    expect(await metrics(shows(client))).toContain('kask_tls_reloads_total{result="ok"} 4\n');
+    expect(await metrics(shows(client))).toContain('kask_tls_reloads_total{result="ok"} 3\n');
     expect(lines(NOT_TAKEN_UP)).toEqual([]);
   });
 
@@ -425,12 +389,12 @@ describe('changed TLS files', () => {
   it('are ignored and reported while they are incomplete', async () => {
     const visitor = await Client.open(shows(client));
     const good = { ...files };
-    change({ cert: half(server.certificate), crl: half(bothLists) });
+    change({ cert: half(server.certificate), ca: half(both) });
     expect(await untilLogged(NOT_TAKEN_UP)).toMatchObject({
       level: 'ERROR',
       reasons: [
         expect.stringMatching(/^tls\.cert is .* does not contain/),
-        expect.stringMatching(/^tls\.client_crl/),
+        expect.stringMatching(/^tls\.client_ca is .* does not contain/),
       ],
     });
     expect([await visitor.ask(), await visit(shows(client)), await visit(shows(other))]).toEqual([
@@ -450,21 +414,11 @@ describe('changed TLS files', () => {
     visitor.close();
   });
 
-  it.each<[string, () => Partial<typeof files>]>([
-    ['its authority is removed', () => ({ ca: clients.certificate })],
-    [
-      'it is revoked',
-      () => {
-        others.revoke(other);
-        const lists = [clients, others].map((each) => each.revocationList('somebody'));
-        return { crl: combined('somebody.crl', ...(lists as [string, string])) };
-      },
-    ],
-  ])('end the connections of a certificate if %s', async (_, changed) => {
+  it('end the connections of a certificate if its authority is removed', async () => {
     const [idle, busy] = [await Client.open(shows(other)), await Client.open(shows(other))];
     const upload = await startUpload(other);
     expect([await idle.ask(), await busy.ask()]).toEqual([200, 200]);
-    change(changed());
+    change({ ca: clients.certificate });
     await untilLogged(TAKEN_UP);
     expect(await busy.ask()).toBe(200);
     expect(busy.saysClose()).toBe(true);
