@@ -40,7 +40,7 @@ main_app:
   certs:
     # PEM: ca; also cert and key if the nodes require a client certificate.
     cassandra: {}
-    # PEM: cert and key; also client_ca and client_crl to verify client certificates.
+    # PEM: cert and key; also client_ca to verify client certificates.
     kask: {}
   requests:
     cpu: 250m
@@ -86,7 +86,6 @@ secrets:
     keyKey: tls.key
     # Needs config.tls.client_auth.
     clientCaKey: ''
-    clientCrlKey: ''
   # Replaces main_app.certs.cassandra.
   cassandraTls:
     existingSecret: ''

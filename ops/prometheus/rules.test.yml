@@ -70,10 +70,6 @@ tests:
           series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}',
           values: '2592000x180',
         }
-      - {
-          series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="client_crl"}',
-          values: '604800x180',
-        }
       # The certificate arrived before its key.
       - {
           series: 'kask_reload_refused{job="kask", datacenter="eqiad", instance="a", file="tls"}',
@@ -1238,7 +1234,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="KaskConnectionsNearLimit", severity="ticket"}', value: 1 }
 
-  - name: certificates of two processes expire in eight days, and a revocation list in six hours
+  - name: certificates of two processes expire in eight days, and an authority in six hours
     interval: 1m
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
@@ -1252,11 +1248,11 @@ tests:
           values: '691200x60',
         }
       - {
-          series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="client_crl"}',
+          series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="client_ca"}',
           values: '21600x60',
         }
       - {
-          series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="client_ca"}',
+          series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="cassandra_ca"}',
           values: '31536000x60',
         }
     promql_expr_test:
@@ -1274,24 +1270,20 @@ tests:
       - eval_time: 20m
         alertname: KaskCertificateExpiresSoon
         exp_alerts:
-          - exp_labels: { job: kask, datacenter: eqiad, file: client_crl, severity: page }
+          - exp_labels: { job: kask, datacenter: eqiad, file: client_ca, severity: page }
             exp_annotations:
               summary: A certificate is about to expire, and then no client can connect
-              description: tls.client_crl expires in 5h 40m 0s.
+              description: tls.client_ca expires in 5h 40m 0s.
               runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
               dashboard: /d/kask?var-job=kask&var-namespace=
 
-  - name: a certificate and a revocation list of 24 hours are renewed when a third is left
+  - name: a certificate of 24 hours is renewed when a third is left
     interval: 1m
     input_series:
       - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x600' }
       - series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
         values: '32400x59 90000x60'
       - series: 'kask_tls_lifetime_seconds{job="kask", datacenter="eqiad", instance="a", file="cert"}'
-        values: '86400x600'
-      - series: 'kask_tls_expiry_timestamp_seconds{job="kask", datacenter="eqiad", instance="a", file="client_crl"}'
-        values: '32400x59 90000x60'
-      - series: 'kask_tls_lifetime_seconds{job="kask", datacenter="eqiad", instance="a", file="client_crl"}'
         values: '86400x600'
     promql_expr_test:
       - eval_time: 2h

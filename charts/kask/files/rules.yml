@@ -512,7 +512,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: The certificate of a client is refused, and its users are locked out
-          description: '{{ $value | humanize }} connections in three minutes had a client certificate that is expired, revoked or not trusted.'
+          description: '{{ $value | humanize }} connections in three minutes had a client certificate that is expired or not trusted.'
           runbook_url: docs/run/runbook.md#kaskclientcertificaterefused
           dashboard: *dashboard
       # Includes refused certificates: one locked-out server of a large site stays below the 1 % of the alert above.
@@ -544,14 +544,12 @@ groups:
           (datacenter:kask_sidecar_expiry:min{job="kask"} > last_over_time(datacenter:kask_sidecar_expiry:min{job="kask"}[1d] offset 1m)) - time()
           or last_over_time(datacenter:kask_sidecar_lifetime:seconds{job="kask"}[1d]) and datacenter:kask_sidecar_expiry:min{job="kask"}
       # Issuers commonly renew a certificate when a third of its lifetime is left, so both alerts wait for a smaller share. The
-      # fixed times keep an authority of ten years from alerting years ahead. Revocation lists are often renewed later.
+      # fixed times keep an authority of ten years from alerting years ahead.
       - alert: KaskCertificateExpires
         expr: |
           min by (job, kubernetes_namespace, datacenter, file) (
-            (
-              kask_tls_expiry_timestamp_seconds{job="kask", file!="client_crl"} - time() < 9 * 86400
-              or kask_tls_expiry_timestamp_seconds{job="kask", file="client_crl"} - time() < 2 * 86400
-            ) unless kask_tls_expiry_timestamp_seconds{job="kask"} - time() > kask_tls_lifetime_seconds{job="kask"} / 4
+            kask_tls_expiry_timestamp_seconds{job="kask"} - time() < 9 * 86400
+            unless kask_tls_expiry_timestamp_seconds{job="kask"} - time() > kask_tls_lifetime_seconds{job="kask"} / 4
           ) or (
             datacenter:kask_sidecar_expiry:min{job="kask"} - time() < 9 * 86400
             unless datacenter:kask_sidecar_expiry:min{job="kask"} - time() > datacenter:kask_sidecar_lifetime:seconds{job="kask"} / 4
@@ -566,10 +564,8 @@ groups:
       - alert: KaskCertificateExpiresSoon
         expr: |
           min by (job, kubernetes_namespace, datacenter, file) (
-            (
-              kask_tls_expiry_timestamp_seconds{job="kask", file!="client_crl"} - time() < 3 * 86400
-              or kask_tls_expiry_timestamp_seconds{job="kask", file="client_crl"} - time() < 43200
-            ) unless kask_tls_expiry_timestamp_seconds{job="kask"} - time() > kask_tls_lifetime_seconds{job="kask"} / 10
+            kask_tls_expiry_timestamp_seconds{job="kask"} - time() < 3 * 86400
+            unless kask_tls_expiry_timestamp_seconds{job="kask"} - time() > kask_tls_lifetime_seconds{job="kask"} / 10
           ) or (
             datacenter:kask_sidecar_expiry:min{job="kask"} - time() < 3 * 86400
             unless datacenter:kask_sidecar_expiry:min{job="kask"} - time() > datacenter:kask_sidecar_lifetime:seconds{job="kask"} / 10

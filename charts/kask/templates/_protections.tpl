@@ -5,7 +5,7 @@
   {{- range $path := list
     "config" "main_app.cassandra" "main_app.listen_address" "management.enabled" "mesh.enabled" "mesh.client_auth"
     "secrets.encryption.keys" "secrets.encryption.existingSecret" "secrets.cassandraTls.existingSecret"
-    "secrets.tls.existingSecret" "secrets.tls.clientCaKey" "secrets.tls.clientCrlKey" "persistence.existingClaim"
+    "secrets.tls.existingSecret" "secrets.tls.clientCaKey" "persistence.existingClaim"
     "networkpolicy.ingress.clients" "networkpolicy.ingress.scrapers" "networkpolicy.egress.dns" }}
     {{- $value := $ }}
     {{- $names := list }}
@@ -24,7 +24,7 @@
   `config\.(encryption|previous|namespaces|tls)(\..*)?`
   `config\.(authentication|listen_address)`
   `config\.cassandra(\.cluster_name|\.tls|\.tls\.ca)?`
-  `main_app\.(cassandra\.cluster_name|certs\.kask\.client_(ca|crl))` }}
+  `main_app\.(cassandra\.cluster_name|certs\.kask\.client_ca)` }}
 {{- range include "kask.nullPaths" (list "" (pick . "config" "main_app")) | splitList "\n" }}
   {{- if regexMatch (printf "^(%s)$" (join "|" $protections)) . }}{{ include "kask.refuseNull" . }}{{ end }}
 {{- end }}
@@ -44,6 +44,29 @@
 {{- end }}
 
 {{/*
+Fails if a value or a variable in main_app.env names a certificate revocation list (ADR 0030), from (prefix, map). An empty value
+names no list, but the service would refuse it in `config`.
+*/}}
+{{- define "kask.refuseRevocationLists" -}}
+{{- range $name, $value := last . }}
+  {{- $path := print (first $) $name }}
+  {{- if kindIs "map" $value }}
+    {{- include "kask.refuseRevocationLists" (list (print $path ".") $value) }}
+  {{- else if eq $path "main_app.env" }}
+    {{- range $value }}
+      {{- if regexMatch `^KASK_(.*_)?CRL(_|$)` (toString .name) }}{{ include "kask.refuseRevocationList" (print .name " in " $path) }}{{ end }}
+    {{- end }}
+  {{- else if and (regexMatch `(?i)(client_?crl(key)?|(tls|certs)\.crl)$` $path) (or $value (hasPrefix "config." $path)) }}
+    {{- include "kask.refuseRevocationList" $path }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "kask.refuseRevocationList" -}}
+{{- fail (printf "%s names a revocation list, which Kask does not support: remove it. To lock out a stolen key, give its name `may: []` and the client a new name, or change the CA, and prefer short-lived certificates (see \"A stolen client key\" in docs/run/security.md)" .) }}
+{{- end }}
+
+{{/*
 Fails if a value in `secrets` asks for a protection that would be off. "kask.secretFiles" skips each file that lacks its Secret or
 its key, so the pods would otherwise start without that protection. A setting or a variable of the operator can replace the file.
 */}}
@@ -60,7 +83,6 @@ its key, so the pods would otherwise start without that protection. A setting or
   (dict "section" "tls" "name" "certKey" "setting" "tls.cert")
   (dict "section" "tls" "name" "keyKey" "setting" "tls.key")
   (dict "section" "tls" "name" "clientCaKey" "setting" "tls.client_ca" "content" ($certs.kask).client_ca)
-  (dict "section" "tls" "name" "clientCrlKey" "setting" "tls.client_crl" "content" ($certs.kask).client_crl)
   (dict "section" "cassandraTls" "name" "caKey" "setting" "cassandra.tls.ca")
   (dict "section" "cassandraTls" "name" "certKey" "setting" "cassandra.tls.cert" "content" ($certs.cassandra).cert)
   (dict "section" "cassandraTls" "name" "keyKey" "setting" "cassandra.tls.key" "content" ($certs.cassandra).key)
@@ -121,7 +143,6 @@ null removes a field of a security context, and `--reuse-values` can hide it.
 {{- $config := include "kask.config" . | fromYaml }}
 {{- $policy := .Values.networkpolicy }}
 {{- $isOn := dict "TLS for clients" (or $config.tls (include "kask.sidecarPort" .)) "encryption.key_file" $config.encryption }}
-{{- if ($config.tls).client_ca }}{{ $_ := set $isOn "tls.client_crl" $config.tls.client_crl }}{{ end }}
 {{- if eq ($config.storage | default "cassandra") "cassandra" }}
   {{- $_ := set $isOn "TLS to Cassandra" ($config.cassandra.tls).ca }}
   {{- $_ := set $isOn "cassandra.cluster_name" $config.cassandra.cluster_name }}

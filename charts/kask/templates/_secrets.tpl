@@ -18,8 +18,7 @@ An item has the key in the Secret, the file name, and the setting that contains 
   (dict "name" "tls" "path" "/etc/kask-certs" "given" $secrets.tls "items" (list
     (dict "key" $secrets.tls.certKey "path" "cert.pem" "setting" "cert" "data" $kask.cert)
     (dict "key" $secrets.tls.keyKey "path" "key.pem" "setting" "key" "data" $kask.key)
-    (dict "key" $secrets.tls.clientCaKey "path" "client-ca.pem" "setting" "client_ca" "data" $kask.client_ca)
-    (dict "key" $secrets.tls.clientCrlKey "path" "client-crl.pem" "setting" "client_crl" "data" $kask.client_crl)))
+    (dict "key" $secrets.tls.clientCaKey "path" "client-ca.pem" "setting" "client_ca" "data" $kask.client_ca)))
   (dict "name" "cassandra-tls" "path" "/etc/cassandra-certs" "given" $secrets.cassandraTls "items" (list
     (dict "key" $secrets.cassandraTls.caKey "path" "ca.crt" "setting" "ca" "data" $nodes.ca)
     (dict "key" $secrets.cassandraTls.certKey "path" "tls.crt" "setting" "cert" "data" $nodes.cert)

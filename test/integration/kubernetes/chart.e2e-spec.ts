@@ -329,6 +329,40 @@ describe('a half-configured protection', () => {
   });
 });
 
+describe('a revocation list', () => {
+  const kask = { cert: 'a', key: 'b' };
+  const variable = (source: object) => ({ main_app: { env: [{ name: 'KASK_TLS_CLIENT_CRL', ...source }] } });
+
+  it.each<[name: string, values: object]>([
+    ['main_app.certs.kask.client_crl', { main_app: { certs: { kask: { ...kask, client_crl: 'c' } } } }],
+    ['secrets.tls.clientCrlKey', { secrets: { tls: { existingSecret: 'tls', clientCrlKey: 'ca.crl' } } }],
+    ['secrets.tls.clientCrlKey', { secrets: { tls: { clientCrlKey: 'ca.crl' } } }],
+    ['config.tls.client_crl', { config: { tls: { client_crl: '/ca.crl' } } }],
+    ['config.tls.client_crl', { config: { tls: { client_crl: '' } } }],
+    ['config.tls.client_crl', { config: { 'tls.client_crl': '/ca.crl' } }],
+    ['config.private.client_crl', { config: { private: { client_crl: '/ca.crl' } } }],
+    ['main_app.cassandra.tls.crl', { main_app: { cassandra: { tls: { crl: '/ca.crl' } } } }],
+    ['mesh.certs.crl', { mesh: { certs: { crl: 'c' } } }],
+    ['tls.client_crl', { tls: { client_crl: '/ca.crl' } }],
+    ['KASK_TLS_CLIENT_CRL in main_app.env', variable({ value: '/ca.crl' })],
+    [
+      'KASK_TLS_CLIENT_CRL in main_app.env',
+      variable({ valueFrom: { secretKeyRef: { name: 'a', key: 'b' } } }),
+    ],
+  ])('is refused with advice as %s: %j', (name, values) => {
+    expect(() => chart(values)).toThrow(
+      new RegExp(`: ${name} names a revocation list, .*may: \\[\\].*"A stolen client key"`),
+    );
+  });
+
+  it.each(['', null])('is not named by %j, which `--reuse-values` can leave behind', (empty) => {
+    const values = { main_app: { certs: { kask: { ...kask, client_crl: empty } } } };
+    expect(chart({ ...values, secrets: { tls: { clientCrlKey: empty } } }).config).toEqual(
+      chart({ main_app: { certs: { kask } } }).config,
+    );
+  });
+});
+
 describe('pods restart', () => {
   const checksum = (values: object) => chart(values).annotations['checksum/config'];
   const before = { main_app: { certs: { kask: { cert: 'a', key: 'b' }, cassandra: { ca: 'c' } } } };
