@@ -9,6 +9,13 @@ const PERIOD_MS = 4_000;
  */
 const MAX_GROWTH = 1.1;
 
+interface Period {
+  readonly endsAt: number;
+  quickestMs: number;
+  /** Whether the limit has held back a request. */
+  wasLimited: boolean;
+}
+
 /**
  * Estimates how long the storage takes for a request that meets no queue.
  *
@@ -21,23 +28,29 @@ const MAX_GROWTH = 1.1;
  * with the queue that the limit is to prevent.
  */
 export class UsualLatency {
+  private estimateMs = 0;
+  private current: Period = { endsAt: 0, quickestMs: 0, wasLimited: false };
+  private previous = this.current;
+
   /** The estimate, in milliseconds. */
-  ms = 0;
-  private periodEndsAt = 0;
-  /** The quickest answers of this period and the one before; 0 for a period that does not count. */
-  private quickestMs = { current: 0, previous: 0 };
+  get ms(): number {
+    return this.estimateMs;
+  }
 
   /** Records an answer. `isLimited` says whether the limit is holding back requests. */
   record(durationMs: number, { isLimited }: { isLimited: boolean }): void {
-    if (performance.now() >= this.periodEndsAt) this.endPeriod();
-    this.ms = Math.min(this.ms, durationMs);
-    this.quickestMs.current = isLimited ? 0 : Math.min(this.quickestMs.current, durationMs);
+    if (performance.now() >= this.current.endsAt) this.endPeriod();
+    this.estimateMs = Math.min(this.estimateMs, durationMs);
+    this.current.quickestMs = Math.min(this.current.quickestMs, durationMs);
+    this.current.wasLimited ||= isLimited;
   }
 
   private endPeriod(): void {
-    const { current, previous } = this.quickestMs;
-    if (current > this.ms && current <= previous * MAX_GROWTH) this.ms = current;
-    this.quickestMs = { current: Infinity, previous: current };
-    this.periodEndsAt = performance.now() + PERIOD_MS;
+    const { current, previous } = this;
+    const wasLimited = current.wasLimited || previous.wasLimited;
+    const isSteady = current.quickestMs <= previous.quickestMs * MAX_GROWTH;
+    if (isSteady && !wasLimited) this.estimateMs = Math.max(this.estimateMs, current.quickestMs);
+    this.previous = current;
+    this.current = { endsAt: performance.now() + PERIOD_MS, quickestMs: Infinity, wasLimited: false };
   }
 }

@@ -1,3 +1,5 @@
+import type { ConcurrencyLimit } from './concurrency-limit.js';
+
 /**
  * How long a queue goes on shedding after a rejection, and how long the storage counts as alive after an
  * answer. A second bridges the gaps between such events in an overload, and ends shedding soon after it.
@@ -8,6 +10,9 @@ const RECENT_MS = 1_000;
 export function isRecent(time: number): boolean {
   return performance.now() - time < RECENT_MS;
 }
+
+/** The questions that a queue asks the concurrency limit. */
+type SlotCounts = Pick<ConcurrencyLimit, 'used' | 'max' | 'maxWithDelay'>;
 
 export interface WorkQueueOptions {
   /** The part of the concurrency limit that this kind of work gets if all kinds are waiting, from 0 to 1. */
@@ -26,15 +31,24 @@ export interface WorkQueueOptions {
  */
 export class WorkQueue {
   /** How much work of this kind has started and not ended. */
-  running = 0;
+  private running = 0;
   /** The oldest first. */
   private readonly waiting: (() => void)[] = [];
   private shedAt = -Infinity;
 
-  constructor(readonly options: WorkQueueOptions) {}
+  constructor(private readonly options: WorkQueueOptions) {}
 
   get length(): number {
     return this.waiting.length;
+  }
+
+  /** How much work of this kind waits or runs. */
+  get unfinished(): number {
+    return this.waiting.length + this.running;
+  }
+
+  get isBackground(): boolean {
+    return this.options.maxDelaySeconds !== undefined;
   }
 
   get isShedding(): boolean {
@@ -44,6 +58,17 @@ export class WorkQueue {
   /** The running work relative to the share. Of several queues, the one with the lowest value is next. */
   get load(): number {
     return this.running / this.options.share;
+  }
+
+  /**
+   * Whether work of this kind may start now. A kind gets its share even above the limit, because the slots of
+   * other kinds may be waiting for another datacenter. Those kinds then start nothing until the excess has
+   * ended.
+   */
+  mayStart(limit: SlotCounts): boolean {
+    const { share, maxDelaySeconds } = this.options;
+    const max = maxDelaySeconds === undefined ? limit.max : limit.maxWithDelay(maxDelaySeconds);
+    return limit.used < max || this.running < share * max;
   }
 
   /**
@@ -65,6 +90,14 @@ export class WorkQueue {
   startNext(): void {
     const start = this.isShedding ? this.waiting.pop() : this.waiting.shift();
     start?.();
+  }
+
+  recordStart(): void {
+    this.running++;
+  }
+
+  recordEnd(): void {
+    this.running--;
   }
 
   startShedding(): void {
