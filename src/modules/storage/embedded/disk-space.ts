@@ -20,12 +20,25 @@ const DELETES_ONLY_BYTES = TAIL_BYTES / 2;
  * Space that is reserved for the logout of each stored session. A logout closes the session key by adding a
  * row (ADR 0023), and deleting a small session may not free a page for that row.
  */
-const CLOSING_BYTES = 256;
+const BYTES_PER_LOGOUT = 256;
 /**
  * The reserved space at which a transaction takes no more writes, because it blocks the event loop. This
  * allows about 500 small values, which take a few milliseconds, or four values of 8 MiB.
  */
 const MAX_TRANSACTION_BYTES = 32 * MEBIBYTE;
+/**
+ * The most pages that one write adds to the file, without its value. On each level of the tree, LMDB copies a
+ * page and may split or merge it. `bookkeeping` covers the changes to the list of free pages.
+ */
+const PAGES_PER_WRITE = { perTreeLevel: 2, bookkeeping: 8, atLeast: 16 };
+/**
+ * The free pages that do not count as reusable: the space of so many writes, and of so many transactions like
+ * the present one. LMDB cannot reuse the pages that the latest commits have freed, and a large value needs
+ * adjacent pages. The file may grow in spite of this margin.
+ */
+const REUSE_MARGIN = { writes: 4, transactions: 2 };
+/** A value that is larger than this share of a page needs adjacent pages of its own (overflow pages). */
+const MAX_INLINE_SHARE = 1 / 2;
 
 /** The numbers of one B-tree in the result of lmdb's `getStats`. */
 interface TreeStats {
@@ -43,21 +56,21 @@ interface FileStats extends TreeStats {
   free: TreeStats;
 }
 
-/** The state of the disk and the file before a commit. All numbers are bytes. */
+/** The state of the disk and the file before a commit. */
 interface Usage {
-  page: number;
+  pageBytes: number;
   /** The most that one write adds to the file, without its value. */
-  perWrite: number;
+  bytesPerWrite: number;
   /** How far the pages can grow: the tail of the file and the free space of the disk. */
-  room: number;
+  roomBytes: number;
   /** The disk space that new values should leave free. */
-  keptFree: number;
+  keptFreeBytes: number;
   /** The size of the pages that contain data. */
   usedPageBytes: number;
   /** The size of the pages inside the file that LMDB may reuse. */
   freePageBytes: number;
-  /** The space for closing the keys of all sessions. */
-  closing: number;
+  /** The space for the logouts of all stored sessions. */
+  logoutBytes: number;
 }
 
 /**
@@ -83,9 +96,8 @@ export class DiskSpace {
    */
   get isTransactionFull(): boolean {
     if (this.reservedBytes === 0) return false;
-    return (
-      this.reservedBytes >= MAX_TRANSACTION_BYTES || this.usage.room - this.reservedBytes < DELETES_ONLY_BYTES
-    );
+    const roomLeft = this.usage.roomBytes - this.reservedBytes;
+    return this.reservedBytes >= MAX_TRANSACTION_BYTES || roomLeft < DELETES_ONLY_BYTES;
   }
 
   /**
@@ -93,7 +105,7 @@ export class DiskSpace {
    * full.
    */
   reserveForValue(valueBytes: number, deletes = 0): void {
-    const bytes = this.reservedBytes + this.usage.perWrite * (1 + deletes) + valueBytes;
+    const bytes = this.reservedBytes + this.usage.bytesPerWrite * (1 + deletes) + valueBytes;
     if (!this.leavesRoomForDeletes(bytes, valueBytes)) throw diskFull();
     this.reservedBytes = bytes;
   }
@@ -102,8 +114,8 @@ export class DiskSpace {
    * Reserves space for deleting `count` rows. Throws a StorageError if even the tail of the file is used up.
    */
   reserveForDeletes(count: number): void {
-    const bytes = this.reservedBytes + this.usage.perWrite * count;
-    if (bytes > this.usage.room) throw diskFull();
+    const bytes = this.reservedBytes + this.usage.bytesPerWrite * count;
+    if (bytes > this.usage.roomBytes) throw diskFull();
     this.reservedBytes = bytes;
   }
 
@@ -123,20 +135,32 @@ export class DiskSpace {
   /**
    * Whether a value may be written. The less room is left, the more free pages the file has to contain.
    *
-   * @param bytes all reservations of the transaction, including the one for this value
+   * @param transactionBytes all reservations of the transaction, including the one for this value
    */
-  private leavesRoomForDeletes(bytes: number, valueBytes: number): boolean {
-    const { page, perWrite, room, keptFree, usedPageBytes, freePageBytes, closing } = this.usage;
-    const left = room - bytes;
-    if (left >= TAIL_BYTES + keptFree + closing) return true;
-    // LMDB cannot reuse the pages that the latest commits have freed, and a large value needs adjacent pages.
-    // So free pages count only with a margin, and the file may grow all the same.
-    const spare = freePageBytes - closing - 4 * perWrite - 2 * bytes;
-    if (left >= TAIL_BYTES) return spare >= 0;
-    // The file must not grow into its tail, so the value has to fit into the free pages. In the worst case
-    // they are fragmented: before each used page lies a run of free pages that is too short for the value.
-    const shortGaps = usedPageBytes * Math.ceil(valueBytes / page);
-    return left >= DELETES_ONLY_BYTES && spare >= TAIL_BYTES + (valueBytes > page / 2 ? shortGaps : 0);
+  private leavesRoomForDeletes(transactionBytes: number, valueBytes: number): boolean {
+    const { bytesPerWrite, roomBytes, keptFreeBytes, freePageBytes, logoutBytes } = this.usage;
+    const roomLeft = roomBytes - transactionBytes;
+    const fitsOnDisk = roomLeft >= TAIL_BYTES + keptFreeBytes + logoutBytes;
+    if (fitsOnDisk) return true;
+
+    const marginBytes = REUSE_MARGIN.writes * bytesPerWrite + REUSE_MARGIN.transactions * transactionBytes;
+    const sparePageBytes = freePageBytes - logoutBytes - marginBytes;
+    const keepsTail = roomLeft >= TAIL_BYTES;
+    if (keepsTail) return sparePageBytes >= 0;
+
+    // The file must not grow into its tail, so the value has to fit into the free pages in the worst case.
+    const fitsInFreePages = sparePageBytes >= TAIL_BYTES + this.maxFragmentedBytes(valueBytes);
+    return fitsInFreePages && roomLeft >= DELETES_ONLY_BYTES;
+  }
+
+  /**
+   * Returns the size of the free pages that may be useless for a value. In the worst case, a run of free
+   * pages that is just too short for the value lies before each used page.
+   */
+  private maxFragmentedBytes(valueBytes: number): number {
+    const { pageBytes, usedPageBytes } = this.usage;
+    const adjacentPages = valueBytes > pageBytes * MAX_INLINE_SHARE ? Math.ceil(valueBytes / pageBytes) : 0;
+    return usedPageBytes * adjacentPages;
   }
 
   private get usage(): Usage {
@@ -145,22 +169,19 @@ export class DiskSpace {
 
   private measure(): Usage {
     const { directory, sessions } = this.environment;
-    const { bavail, blocks, bsize } = statfsSync(directory);
+    const { bavail: freeBlocks, blocks, bsize: blockBytes } = statfsSync(directory);
     const file = sessions.getStats() as FileStats;
-    const page = file.pageSize;
-    let usedPageBytes = 0;
-    for (const tree of [file, file.root, file.free])
-      usedPageBytes += page * (tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages);
+    const pageBytes = file.pageSize;
+    const usedPages = countPages(file) + countPages(file.root) + countPages(file.free);
+    const { perTreeLevel, bookkeeping, atLeast } = PAGES_PER_WRITE;
     return {
-      page,
-      // A write copies each page on its path through the tree, may split or merge it, and changes the list of
-      // free pages. Long keys make the tree deep.
-      perWrite: page * Math.max(16, 8 + 2 * file.treeDepth),
-      room: bavail * bsize + Math.max(0, this.tailBytes(file)),
-      keptFree: Math.min(KEPT_FREE_BYTES, blocks * bsize * KEPT_FREE_SHARE),
-      usedPageBytes,
-      freePageBytes: file.lastPageNumber * page - usedPageBytes,
-      closing: file.entryCount * CLOSING_BYTES,
+      pageBytes,
+      bytesPerWrite: pageBytes * Math.max(atLeast, bookkeeping + perTreeLevel * file.treeDepth),
+      roomBytes: freeBlocks * blockBytes + Math.max(0, this.tailBytes(file)),
+      keptFreeBytes: Math.min(KEPT_FREE_BYTES, blocks * blockBytes * KEPT_FREE_SHARE),
+      usedPageBytes: usedPages * pageBytes,
+      freePageBytes: (file.lastPageNumber - usedPages) * pageBytes,
+      logoutBytes: file.entryCount * BYTES_PER_LOGOUT,
     };
   }
 
@@ -171,6 +192,10 @@ export class DiskSpace {
   private get file(): string {
     return dataFile(this.environment.directory);
   }
+}
+
+function countPages(tree: TreeStats): number {
+  return tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages;
 }
 
 function diskFull(): StorageError {
