@@ -1,6 +1,20 @@
 import { NamespaceSettings } from '../sections/namespace-settings.js';
+import { collectSettings } from '../reader/schema.js';
 import { createNamespaceFinder, resolveNamespaces } from './namespaces.js';
 import { Settings } from '../settings.js';
+
+const TOP_LEVEL = collectSettings(Settings);
+const INHERITED = [...collectSettings(NamespaceSettings).keys()].filter(
+  (name) => TOP_LEVEL.has(name) && name !== 'previous',
+);
+
+// An initial value in NamespaceSettings would hide the top-level setting.
+it.each(INHERITED)('a namespace that does not set %s inherits it from the top level', (name) => {
+  const inherited = { [name]: 12_345 };
+  const namespaces = { users: new NamespaceSettings() };
+  const settings = Object.assign(new Settings(), inherited, { namespaces });
+  expect(resolveNamespaces(settings)).toMatchObject([inherited, inherited]);
+});
 
 it.each([
   ['officewiki:MWSession:a', 'officewiki:*', '*:MWSession:*'],

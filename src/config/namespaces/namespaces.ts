@@ -1,4 +1,5 @@
 import { KeyPattern } from './key-pattern.js';
+import { collectSettings } from '../reader/schema.js';
 import { NamespaceSettings, NOT_ENCRYPTED, type PreviousSettings } from '../sections/namespace-settings.js';
 import type { Settings } from '../settings.js';
 
@@ -13,15 +14,20 @@ export interface PlaceConfig {
   readonly key_file: string;
 }
 
+/**
+ * The settings that a namespace inherits: those that have the same name in Settings and NamespaceSettings.
+ * `resolvePlaces` has other rules for `previous`.
+ */
+type InheritedSettings = Pick<Settings, Exclude<keyof Settings & keyof NamespaceSettings, 'previous'>>;
+
 /** A namespace with all its settings, including those that it inherits from the service. */
 export interface NamespaceConfig
-  extends PlaceConfig, Omit<NamespaceSettings, 'table' | 'key_file' | 'previous'> {
+  extends
+    PlaceConfig,
+    Readonly<InheritedSettings>,
+    Omit<NamespaceSettings, keyof InheritedSettings | keyof PlaceConfig | 'previous'> {
   readonly name: string;
-  readonly base_uri: string;
   readonly previous: (PlaceConfig & Pick<PreviousSettings, 'until'>) | undefined;
-  readonly default_ttl: number;
-  readonly max_ttl: number;
-  readonly max_value_bytes: number;
 }
 
 /**
@@ -29,12 +35,10 @@ export interface NamespaceConfig
  * service.
  */
 export function resolveNamespaces(settings: Settings): NamespaceConfig[] {
-  const { base_uri, max_value_bytes, default_ttl, max_ttl, namespaces = {} } = settings;
+  const { max_ttl, namespaces = {} } = settings;
   const { [OTHER_NAMESPACE]: other = new NamespaceSettings(), ...named } = namespaces;
   return Object.entries({ ...named, [OTHER_NAMESPACE]: other }).map(([name, own]) => ({
-    base_uri,
-    max_value_bytes,
-    default_ttl,
+    ...pickInherited(settings),
     max_ttl: Math.max(max_ttl, own.default_ttl ?? 0),
     ...own,
     name,
@@ -59,6 +63,12 @@ export function createNamespaceFinder(namespaces: readonly NamespaceConfig[]): N
   return (baseUri, key) =>
     patterns.find(({ namespace, pattern }) => namespace.base_uri === baseUri && pattern.matches(key))
       ?.namespace ?? namespaces.find(({ base_uri, keys }) => base_uri === baseUri && !keys);
+}
+
+function pickInherited(settings: Settings): InheritedSettings {
+  const names = collectSettings(NamespaceSettings);
+  const shared = Object.entries(settings).filter(([name]) => names.has(name));
+  return Object.fromEntries(shared) as InheritedSettings;
 }
 
 function resolvePlaces(

@@ -42,6 +42,10 @@ export class PreviousSettings {
   until!: string;
 }
 
+/**
+ * The settings of one namespace. A setting that has the same name in `Settings` is inherited from there, and
+ * must have no initial value here.
+ */
 export class NamespaceSettings {
   /**
    * Session keys in this namespace. Default: all keys below its `base_uri` that are in no other namespace.
