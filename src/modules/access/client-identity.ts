@@ -125,7 +125,8 @@ export class ClientIdentification {
 
 /**
  * Returns the names in the peer's certificate, if it is verified. Node.js sets `authorized` once it has
- * verified the certificate chain against `tls.client_ca`.
+ * verified the certificate chain against `tls.client_ca`, but also if a client resumes a session of TLS 1.3
+ * in which it had shown no certificate.
  */
 function verifiedNames(socket: Socket): ClientNames | undefined {
   if (!('authorized' in socket) || socket.authorized !== true) return undefined;
