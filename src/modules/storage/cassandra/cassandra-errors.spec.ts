@@ -1,7 +1,11 @@
 import { inspect } from 'node:util';
-import { errors, types } from 'cassandra-driver';
+import { Client, errors, policies, types } from 'cassandra-driver';
+import { OPCODE } from '../../../../test/harness/cassandra/frames.js';
+import { MisbehavingNode } from '../../../../test/harness/cassandra/misbehaving-node.js';
+import { int, short, string } from '../../../../test/harness/cassandra/results.js';
 import { StorageError } from '../storage-error.js';
 import { explain, toStorageError } from './cassandra-errors.js';
+import { probeContactPoint } from './connection/contact-points.js';
 
 const code = types.responseErrorCodes;
 const KEY = 'enwiki:MWSession:secret';
@@ -221,5 +225,66 @@ describe('the explanation of an error', () => {
     const message = '808C:error:0A00010B:SSL routines:ssl3_get_record:wrong version number:record.c:350:\n';
     const error = Object.assign(new Error(message), { library: 'SSL', reason: 'wrong version number' });
     expect(explain(fromNodes({ 'a:9042': error }))).toBe('a:9042: TLS: wrong version number');
+  });
+});
+
+/** The tests above construct their errors. These fail if a new driver builds them differently. */
+describe('an error that the driver builds', () => {
+  const CQL = 'SELECT value';
+  let node: MisbehavingNode;
+  let silent: MisbehavingNode;
+
+  /** Returns the error of a statement that fails on one node. */
+  async function failureOn({ address, port }: MisbehavingNode): Promise<unknown> {
+    const client = new Client({
+      contactPoints: [node.address],
+      localDataCenter: node.datacenter,
+      protocolOptions: { port: node.port, maxVersion: 4 },
+      pooling: { warmup: false },
+    });
+    await client.connect();
+    const host = client.hosts.get(`${address}:${port}`);
+    const retry = new policies.retry.FallthroughRetryPolicy();
+    const failure = await client.execute(CQL, [], { host, retry }).catch(toStorageError);
+    await client.shutdown();
+    return failure;
+  }
+
+  beforeEach(async () => {
+    node = await MisbehavingNode.start();
+    silent = await MisbehavingNode.start({ address: '127.0.0.2', port: node.port });
+    silent.on(OPCODE.startup, () => undefined);
+  });
+  afterEach(() => Promise.all([node.stop(), silent.stop()]));
+
+  it('is a lost connection if the node closes the socket', async () => {
+    node.on(OPCODE.query, (_, { socket }) => void socket.end());
+    // A client that is connected already would go on reconnecting after its shutdown.
+    const probe = probeContactPoint(node.address, { protocolOptions: { port: node.port, maxVersion: 4 } });
+    expect(await probe.catch(toStorageError)).toMatchObject({ reason: LOST });
+  });
+
+  it('is a lost connection if the node has none yet', async () => {
+    node.peers = [silent];
+    expect(await failureOn(silent)).toMatchObject({ reason: LOST });
+  });
+
+  it.each([
+    [
+      'Not enough replicas available for query at consistency LOCAL_QUORUM (2 required but only 1 alive)',
+      code.unavailableException,
+      [int(2), int(1)],
+    ],
+    [
+      'Server timeout during write query at consistency LOCAL_QUORUM',
+      code.writeTimeout,
+      [int(1), int(2), string('SIMPLE')],
+    ],
+  ])('has a message that may be logged: %s', async (detail, number, fields) => {
+    const details = Buffer.concat([short(types.consistencies.localQuorum), ...fields]);
+    node.on(OPCODE.query, (message, from) =>
+      message.body.includes(CQL) ? from.replyError(message, number, KEY, details) : true,
+    );
+    expect(await failureOn(node)).toMatchObject({ detail });
   });
 });
