@@ -41,6 +41,9 @@ const shared = {
 
 const endToEnd = { ...shared, setupFilesAfterEnv: ['<rootDir>/test/harness/jest/leave-nothing-running.ts'] };
 
+/** Matches the suites that `npm test` leaves out because of their duration. */
+const SLOW = String.raw`\.slow\.(e2e-)?spec\.ts$`;
+
 export default {
   testTimeout: 60_000,
   // Suites mostly wait for the processes that they start: three at a time keep two cores busy.
@@ -54,9 +57,21 @@ export default {
       ...shared,
       displayName: 'unit',
       testMatch: ['src', 'bench', 'ops', 'test'].map((folder) => `<rootDir>/${folder}/**/*.spec.ts`),
+      testPathIgnorePatterns: [SLOW],
     },
     // Tests of the built service that need only Node.js.
-    { ...endToEnd, displayName: 'e2e', testMatch: ['<rootDir>/test/e2e/**/*.e2e-spec.ts'] },
+    {
+      ...endToEnd,
+      displayName: 'e2e',
+      testMatch: ['<rootDir>/test/e2e/**/*.e2e-spec.ts'],
+      testPathIgnorePatterns: [SLOW],
+    },
+    // Tests of both kinds above that take long, such as most runs of the simulation.
+    {
+      ...endToEnd,
+      displayName: 'slow',
+      testMatch: ['<rootDir>/{src,bench,ops,test}/**/*.slow.{spec,e2e-spec}.ts'],
+    },
     // Tests that need other programs, such as Cassandra and MediaWiki. All suites share one Cassandra node.
     {
       ...endToEnd,

@@ -27,6 +27,7 @@ jobs:
       - run: npm ci
       - run: npm run check
       - run: npm test
+      - run: npx jest --selectProjects slow
       - run: npx jest test/integration/process/
 
   # The runner has Java 17 and Maven, with which the tests fetch and start Cassandra.

@@ -1,6 +1,7 @@
 const NOT_RUN = `
-These tests needed only Node.js. npm run test:all also tests the command line, signals, Cassandra, two datacenters, MediaWiki,
-PHP, Redis, Prometheus, the Helm chart, the container image and a browser. CONTRIBUTING.md lists what it needs.`;
+These tests needed only Node.js. npm run test:all also runs the slow suites, and tests the command line, signals, Cassandra,
+two datacenters, MediaWiki, PHP, Redis, Prometheus, the Helm chart, the container image and a browser.
+CONTRIBUTING.md lists what it needs.`;
 
 /** Prints the slowest suites after a whole run, and after `npm test` what it does not cover. */
 export default class SummaryReporter {
