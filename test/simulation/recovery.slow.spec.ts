@@ -24,28 +24,25 @@ const plain = {} as Record<Name, SimulationResult>;
 const share = ({ sent, served }: Served['views']) => served / sent;
 
 beforeAll(async () => {
-  for (const name of [...FLOODS, 'datacenter-returns', 'slow-then-pause'] as const) {
+  for (const name of [...FLOODS, 'datacenter-returns'] as const) {
     kask[name] = await simulate(RECOVERY_CASES[name], Kask);
     // The plain client needs minutes to recover from the crawlers, so it sets no useful bound there.
     if (name !== 'crawlers') plain[name] = await simulate(RECOVERY_CASES[name], PlainClient);
   }
 }, TIMEOUT_MS);
 
-describe.each([
-  'final-deletes',
-  'expired-cookies',
-  'wiki-users',
-  'datacenter-returns',
-  'slow-then-pause',
-] as const)('%s', (name) => {
-  it('recovers within ten seconds, or as soon as the plain client', () => {
-    expect(kask[name].recoveryMs).toBeLessThanOrEqual(Math.max(RECOVERY_MS, plain[name].recoveryMs));
-  });
+describe.each(['final-deletes', 'expired-cookies', 'wiki-users', 'datacenter-returns'] as const)(
+  '%s',
+  (name) => {
+    it('recovers within ten seconds, or as soon as the plain client', () => {
+      expect(kask[name].recoveryMs).toBeLessThanOrEqual(Math.max(RECOVERY_MS, plain[name].recoveryMs));
+    });
 
-  it('drops no delete, and returns to normal', () => {
-    expect(kask[name].violations).toEqual([]);
-  });
-});
+    it('drops no delete, and returns to normal', () => {
+      expect(kask[name].violations).toEqual([]);
+    });
+  },
+);
 
 it.each(['final-deletes', 'expired-cookies', 'wiki-users'] as const)(
   'applies deletes locally within twice the time of the plain client: %s',

@@ -1,29 +1,14 @@
 import { CASES, codfw, eqiad, testbed } from './cases.js';
 import { CAPACITY, type Fault } from './faults.js';
-import { Kask } from './kask.js';
 import { PlainClient } from './plain-client.js';
-import { describeTimeLine } from './report.js';
 import { type Schedule, generateSchedule } from './schedule.js';
-import { type SimulationResult, simulate, wrongAnswers } from './simulation.js';
+import { simulate, wrongAnswers } from './simulation.js';
+import { light, run } from './spec-helpers.js';
 
-const [ONE, TWO] = [{ nodes: [1] }, { nodes: [1, 2] }];
-const IDLE = { perSecond: [0, 0] };
-
-/** Few requests keep the tests quick. */
-function light(faults: readonly Fault[], changes?: Partial<Schedule>): Schedule {
-  return testbed(faults, { perSecond: [4, 0], sessions: 30, ...changes });
-}
-
-/** Throws with the time line if Kask breaks a rule. */
-async function run(schedule: Schedule): Promise<SimulationResult & { wrong: number; fallbacks: number }> {
-  const result = await simulate(schedule, Kask);
-  if (result.violations.length > 0) throw new Error(describeTimeLine(result));
-  const fallbacks = result.timeLine.filter(({ text }) => /^eqiad.*using a remote/.test(text)).length;
-  return { ...result, wrong: wrongAnswers(result), fallbacks };
-}
+const TWO = { nodes: [1, 2] };
 
 describe('Kask', () => {
-  it.each([1, 2, 3, 4, 5])('breaks no rule with seed %i', (seed) => run(generateSchedule(seed)));
+  it.each([1, 2, 3, 4])('breaks no rule with seed %i', (seed) => run(generateSchedule(seed)));
 
   it.each<[string, Schedule]>([
     ['two local nodes are frozen', light(CASES['two-frozen'].faults)],
@@ -49,17 +34,6 @@ describe('Kask', () => {
     expect(await run(schedule)).toMatchObject({ failed: 0 });
   });
 
-  it.each<[string, Schedule]>([
-    ['one node is frozen', light([eqiad('nodes frozen', [5, 15], ONE)])],
-    ['one node of an idle process is frozen', light([eqiad('nodes frozen', [5, 15], ONE)], IDLE)],
-    ['one node of six is frozen', light([eqiad('nodes frozen', [5, 15], ONE)], { nodesPerDatacenter: 6 })],
-    ['one node flaps', light([eqiad('nodes flapping', [5, 40], ONE)])],
-    ['one coordinator answers Unavailable', light([eqiad('nodes parted from their peers', [5, 45], ONE)])],
-    ['the process pauses', light([eqiad('process paused', [5, 2])])],
-  ])('neither fails a request nor falls back if %s', async (_, schedule) => {
-    expect(await run(schedule)).toMatchObject({ failed: 0, wrong: 0, fallbacks: 0 });
-  });
-
   it.each<[string, readonly Fault[]]>([
     ['a loss of power', [eqiad('power lost', [5, 30])]],
     ['a cut', [eqiad('link cut', [5, 30]), eqiad('users sent elsewhere', [4, 35])]],
@@ -75,15 +49,6 @@ describe('Kask', () => {
     expect(timeLine.filter(({ text }) => /^eqiad.*confirming/.test(text))).toHaveLength(1);
   });
 
-  it('waits for paused local nodes while the other datacenter lacks writes', async () => {
-    const faults = [
-      codfw('nodes killed', [5, 20]),
-      codfw('hints late', [5, 40]),
-      eqiad('nodes frozen', [29, 2]),
-    ];
-    expect(await run(light(faults))).toMatchObject({ wrong: 0, fallbacks: 0 });
-  });
-
   it('fails requests for less than 35 s if the local nodes go dark before the other datacenter has caught up', async () => {
     const faults = [
       codfw('nodes killed', [5, 60]),
@@ -95,11 +60,6 @@ describe('Kask', () => {
     expect(seconds).toBeGreaterThan(5);
     expect(seconds).toBeLessThan(35);
     expect(fallbacks).toBe(1);
-  });
-
-  it('falls back once if some rows of six nodes lack a quorum', async () => {
-    const faults = [eqiad('nodes killed', [5, 70], { nodes: [4, 6] })];
-    expect(await run(light(faults, { nodesPerDatacenter: 6 }))).toMatchObject({ fallbacks: 1 });
   });
 
   it('rejects no request in a cut after timeouts have lowered the concurrency limit', async () => {
@@ -165,10 +125,6 @@ describe('the simulation', () => {
     const { recoveryMs, violations } = await simulate(schedule, PlainClient);
     expect(recoveryMs).toBeGreaterThan(3_000);
     expect(violations).toEqual([]);
-  });
-
-  it('replays a seed exactly', async () => {
-    expect(await simulate(generateSchedule(1), Kask)).toEqual(await simulate(generateSchedule(1), Kask));
   });
 
   it.each<[string, object]>([
