@@ -1,3 +1,5 @@
+import { ByteQueue } from '../byte-queue.js';
+
 /** An EXECUTE message as it was on the wire. */
 export interface Execution {
   cql: string;
@@ -46,17 +48,16 @@ export function readExecution(body: Reader, cqlOf: (id: Buffer) => string): Exec
 }
 
 export class FrameSplitter {
-  private rest: Buffer = Buffer.alloc(0);
+  private readonly rest = new ByteQueue();
 
   constructor(private readonly listener: (frame: Buffer) => void) {}
 
   read(chunk: Buffer): void {
-    this.rest = Buffer.concat([this.rest, chunk]);
-    while (this.rest.length >= HEADER_BYTES) {
-      const end = HEADER_BYTES + this.rest.readInt32BE(5);
-      if (this.rest.length < end) return;
-      this.listener(this.rest.subarray(0, end));
-      this.rest = this.rest.subarray(end);
+    this.rest.append(chunk);
+    while (this.rest.bytes.length >= HEADER_BYTES) {
+      const length = HEADER_BYTES + this.rest.bytes.readInt32BE(5);
+      if (this.rest.bytes.length < length) return;
+      this.listener(this.rest.take(length));
     }
   }
 }

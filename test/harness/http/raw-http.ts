@@ -1,5 +1,6 @@
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
+import { ByteQueue } from '../byte-queue.js';
 
 export interface RawAnswer {
   status: number;
@@ -50,7 +51,7 @@ export const LAST_CHUNK = '0\r\n\r\n';
 
 /** A connection on which a test controls every byte. Await one method before you call the next. */
 export class RawConnection {
-  private received: Buffer = Buffer.alloc(0);
+  private readonly received = new ByteQueue();
   private changed = () => {};
   error: Error | undefined;
   /** Whether the service has closed its side. */
@@ -58,9 +59,7 @@ export class RawConnection {
   closed = false;
 
   private constructor(private readonly socket: Socket) {
-    socket.on('data', (bytes: Buffer) =>
-      this.update(() => (this.received = Buffer.concat([this.received, bytes]))),
-    );
+    socket.on('data', (bytes: Buffer) => this.update(() => this.received.append(bytes)));
     socket.on('error', (error) => this.update(() => (this.error = error)));
     socket.on('end', () => this.update(() => (this.ended = true)));
     socket.on('close', () => this.update(() => (this.closed = true)));
@@ -115,20 +114,21 @@ export class RawConnection {
   async answer(method = 'GET'): Promise<RawAnswer> {
     await this.until(() => this.head() !== undefined || this.ended || this.closed, 'the head of an answer');
     const head = this.head();
-    if (!head)
-      throw new Error(`no answer, but: ${this.received.toString('latin1')} ${this.error?.message ?? ''}`);
+    if (!head) throw new Error(`no answer, but: ${this.rest} ${this.error?.message ?? ''}`);
     const { status, headers } = head;
     const bodyless = method === 'HEAD' || status < 200 || status === 204;
     const end = head.bytes + (bodyless ? 0 : Number(headers['content-length']));
-    await this.until(() => this.received.length >= end || this.ended || this.closed, 'the body of an answer');
-    const body = this.received.subarray(head.bytes, end);
-    this.received = this.received.subarray(end);
+    await this.until(
+      () => this.received.bytes.length >= end || this.ended || this.closed,
+      'the body of an answer',
+    );
+    const body = this.received.take(end).subarray(head.bytes);
     return { status, headers, body };
   }
 
   /** Received bytes that belong to no response yet. */
   get rest(): string {
-    return this.received.toString('latin1');
+    return this.received.bytes.toString('latin1');
   }
 
   async untilEnded(): Promise<void> {
@@ -136,9 +136,9 @@ export class RawConnection {
   }
 
   private head(): { status: number; headers: Record<string, string>; bytes: number } | undefined {
-    const end = this.received.indexOf('\r\n\r\n');
+    const end = this.received.bytes.indexOf('\r\n\r\n');
     if (end === -1) return undefined;
-    const [statusLine = '', ...fields] = this.received.toString('latin1', 0, end).split('\r\n');
+    const [statusLine = '', ...fields] = this.received.bytes.toString('latin1', 0, end).split('\r\n');
     const headers = fields.map((field) => {
       const colon = field.indexOf(':');
       return [field.slice(0, colon).toLowerCase(), field.slice(colon + 1).trim()];
