@@ -125,6 +125,16 @@ it('each failure in docs/guarantees.md names a test that exists', () => {
   }
 });
 
+it('each internal in ADR 0022 names a test that exists', () => {
+  const lines = read('docs/change/decisions/0022-an-ordinary-nest-application.md').split('\n');
+  const rows = lines.filter((line) => /^\| (?!Use |-)/.test(line));
+  expect(rows).not.toEqual([]);
+  for (const row of rows) {
+    const [, title = '', file = ''] = /\[([^\]]+)\]\((?:\.\.\/){3}([^)]+)\) *\|$/.exec(row) ?? [];
+    expect(read(file)).toContain(title);
+  }
+});
+
 it('the code links to existing headings only', () => {
   const files = readdirSync(path.join(REPOSITORY, 'src'), { recursive: true, encoding: 'utf8' });
   const code = files.filter((file) => file.endsWith('.ts')).map((file) => read(`src/${file}`));
