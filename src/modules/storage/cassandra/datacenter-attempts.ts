@@ -6,6 +6,8 @@ export type ExecuteIn<T> = (datacenter: string) => Promise<T>;
 /** A statement that was sent to one datacenter. */
 export interface DatacenterAttempt {
   readonly datacenter: string;
+  /** Whether no other datacenter got the statement before this one. */
+  readonly isFirst: boolean;
   /** A time of `performance.now()`. */
   readonly sentAt: number;
   /** Undefined while the attempt runs, and after its success. */
@@ -47,7 +49,11 @@ export class DatacenterAttempts<T> {
   }
 
   sendTo(datacenter: string): void {
-    const attempt: DatacenterAttempt = { datacenter, sentAt: performance.now() };
+    const attempt: DatacenterAttempt = {
+      datacenter,
+      isFirst: this.attempts.length === 0,
+      sentAt: performance.now(),
+    };
     this.attempts.push(attempt);
     void this.executeIn(datacenter)
       .then(
@@ -57,12 +63,12 @@ export class DatacenterAttempts<T> {
       .then(() => this.onAttemptEnd?.());
   }
 
-  /** Resolves when the next attempt succeeds or fails, or after `maxMs`. */
-  async waitForNextEnd(maxMs: number): Promise<void> {
+  /** Resolves when the next attempt succeeds or fails, or after `timeoutMs`. */
+  async waitForEndOrTimeout(timeoutMs: number): Promise<void> {
     let timer: NodeJS.Timeout | undefined;
     await new Promise<void>((resolve) => {
       this.onAttemptEnd = resolve;
-      timer = setTimeout(resolve, maxMs);
+      timer = setTimeout(resolve, timeoutMs);
     });
     clearTimeout(timer);
   }

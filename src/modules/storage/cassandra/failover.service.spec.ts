@@ -266,6 +266,14 @@ describe('a statement', () => {
     expect(asked).toEqual(['eqiad']);
   });
 
+  it('rejects with a timeout of the local nodes, even while a remote datacenter has it', async () => {
+    datacenters = { eqiad: 'hangs', codfw: 'hangs' };
+    const late = new Promise((_, reject) => setTimeout(reject, 1_200, new StorageError('timeout', 'late')));
+    const result = failover.execute((name) => (asked.push(name), name === 'eqiad' ? late : executeIn(name)));
+    await Promise.all([expect(result).rejects.toThrow('late'), pass(1.2)]);
+    expect(asked).toEqual(['eqiad', 'codfw']);
+  });
+
   it('keeps waiting for silent local nodes after a remote error, and asks the others only once', async () => {
     datacenters = { eqiad: 'hangs', codfw: 'times out' };
     const late = new Promise((resolve) => setTimeout(resolve, 2_000, 'eqiad'));

@@ -184,7 +184,8 @@ export class FailoverService implements OnApplicationShutdown {
   /**
    * Runs a statement at LOCAL_QUORUM in the datacenter in use. If that datacenter fails or is too slow, the
    * next one gets the statement too, so it has to be idempotent. The first result counts, and its datacenter
-   * stays in use. Rejects when the error of the first datacenter is final, or when all attempts have failed.
+   * stays in use. Rejects when all attempts have failed. If the error of the first attempt allows no fallback,
+   * rejects at once, even while another attempt runs.
    */
   async execute<T>(executeIn: ExecuteIn<T>): Promise<T> {
     const sentAt = performance.now();
@@ -215,9 +216,9 @@ export class FailoverService implements OnApplicationShutdown {
     const attempts = new DatacenterAttempts(executeIn, first);
     let reasonToLeaveFirst: string | undefined;
     for (;;) {
-      await attempts.waitForNextEnd(FALLBACK_CHECK_INTERVAL_MS);
+      await attempts.waitForEndOrTimeout(FALLBACK_CHECK_INTERVAL_MS);
       if (attempts.answer) break;
-      if (this.hasFinalError(attempts.first, attempts)) throw attempts.first.error;
+      if (attempts.first.error && !this.allowsFallback(attempts.first)) throw attempts.first.error;
       const next = this.isNextDatacenterDue(attempts) ? this.findUnasked(attempts) : undefined;
       if (next === undefined) {
         attempts.throwIfAllFailed();
@@ -234,28 +235,27 @@ export class FailoverService implements OnApplicationShutdown {
   }
 
   /**
-   * Returns whether an attempt has failed in a way that must not send the statement to another datacenter. A
-   * statement leaves the local datacenter only if that is down. Once a remote one has been asked, no
-   * StorageError is final, so that a fallback cannot fail a request which the local nodes would answer.
+   * Returns whether another datacenter may answer in place of this failed attempt. A statement that began at
+   * the local nodes leaves them only if they are down. For other attempts, every StorageError counts, so that
+   * a fallback cannot fail a request which the local nodes would answer.
    */
-  private hasFinalError<T>(
-    attempt: DatacenterAttempt,
-    attempts: DatacenterAttempts<T>,
-  ): attempt is Required<DatacenterAttempt> {
-    if (!attempt.error) return false;
-    const isLocalFirst = attempt === attempts.first && attempt.datacenter === this.datacenters.local();
-    return !(attempt.error instanceof (isLocalFirst ? DatacenterDownError : StorageError));
+  private allowsFallback(attempt: DatacenterAttempt): boolean {
+    if (this.isFirstAndLocal(attempt)) return attempt.error instanceof DatacenterDownError;
+    return attempt.error instanceof StorageError;
+  }
+
+  private isFirstAndLocal({ isFirst, datacenter }: DatacenterAttempt): boolean {
+    return isFirst && datacenter === this.datacenters.local();
   }
 
   /** Returns whether the latest attempt has failed, or waited so long, that another one should start. */
   private isNextDatacenterDue<T>(attempts: DatacenterAttempts<T>): boolean {
-    const { first, latest } = attempts;
-    if (latest.error) return !this.hasFinalError(latest, attempts);
+    const { latest } = attempts;
+    if (latest.error) return this.allowsFallback(latest);
     // The process has meanwhile switched to a datacenter that does not have the statement.
     if (!attempts.includes(this.datacenterInUse())) return true;
     if (performance.now() - latest.sentAt < FALLBACK_DELAY_MS) return false;
-    const hasAskedRemote = latest !== first || first.datacenter !== this.datacenters.local();
-    if (hasAskedRemote) return true;
+    if (!this.isFirstAndLocal(latest)) return true;
     // During a backlog, the other datacenter lacks writes too. Silence may be only a pause of the local
     // nodes, so waiting is better than risking wrong answers.
     return this.backlogSeconds <= 0 && this.datacenters.areLocalNodesSilent(FALLBACK_DELAY_MS);

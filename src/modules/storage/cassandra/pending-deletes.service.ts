@@ -61,8 +61,8 @@ const MAX_SHUTDOWN_MS = 5_000;
 const MAX_SHUTDOWN_SHARE = 0.25;
 
 /**
- * The two kinds of repeat: `locally` is at LOCAL_QUORUM in the datacenter in use, which is a remote one
- * during a fallback. `everywhere` is at EACH_QUORUM.
+ * The two kinds of repeat. `locally` has to reach the datacenter in use, which is a remote one during a
+ * fallback. `everywhere` has to reach all datacenters. `attemptRepeat` chooses the statements.
  */
 const SCOPES = ['locally', 'everywhere'] as const;
 

@@ -32,8 +32,8 @@ const MAX_TRANSACTION_BYTES = 32 * MEBIBYTE;
  */
 const PAGES_PER_WRITE = { perTreeLevel: 2, bookkeeping: 8, atLeast: 16 };
 /**
- * The free pages that do not count as reusable: the space of so many writes, and of so many transactions like
- * the present one. LMDB cannot reuse the pages that the latest commits have freed, and a large value needs
+ * The free pages that do not count as reusable: the space of four writes, plus twice that of the present
+ * transaction. LMDB cannot reuse the pages that the latest commits have freed, and a large value needs
  * adjacent pages. The file may grow in spite of this margin.
  */
 const REUSE_MARGIN = { writes: 4, transactions: 2 };
@@ -82,7 +82,9 @@ interface Usage {
  * values have to leave a reserve, so that users can still log out when the disk is full.
  *
  * The file never shrinks, but LMDB usually reuses its free pages. So values are accepted again on a full disk
- * once deletes and expiry have freed enough pages. The disk is measured once for each instance.
+ * once deletes and expiry have freed enough pages.
+ *
+ * An instance measures the disk only once, so each transaction needs its own.
  */
 export class DiskSpace {
   private reservedBytes = 0;
@@ -133,22 +135,26 @@ export class DiskSpace {
   }
 
   /**
-   * Whether a value may be written. The less room is left, the more free pages the file has to contain.
+   * Whether a value may be written. The less room the transaction leaves on the disk, the more free pages the
+   * file has to contain:
+   * - Room for the full reserve (the tail, the space that is kept free, and all logouts): no free pages.
+   * - Room for the tail: free pages for all logouts, and for REUSE_MARGIN.
+   * - Room only for the part of the tail that belongs to deletes: further free pages that stand in for the
+   *   tail, even if fragmentation wastes the most.
    *
    * @param transactionBytes all reservations of the transaction, including the one for this value
    */
   private leavesRoomForDeletes(transactionBytes: number, valueBytes: number): boolean {
     const { bytesPerWrite, roomBytes, keptFreeBytes, freePageBytes, logoutBytes } = this.usage;
     const roomLeft = roomBytes - transactionBytes;
-    const fitsOnDisk = roomLeft >= TAIL_BYTES + keptFreeBytes + logoutBytes;
-    if (fitsOnDisk) return true;
+    const leavesFullReserve = roomLeft >= TAIL_BYTES + keptFreeBytes + logoutBytes;
+    if (leavesFullReserve) return true;
 
     const marginBytes = REUSE_MARGIN.writes * bytesPerWrite + REUSE_MARGIN.transactions * transactionBytes;
     const sparePageBytes = freePageBytes - logoutBytes - marginBytes;
-    const keepsTail = roomLeft >= TAIL_BYTES;
-    if (keepsTail) return sparePageBytes >= 0;
+    const leavesTail = roomLeft >= TAIL_BYTES;
+    if (leavesTail) return sparePageBytes >= 0;
 
-    // The file must not grow into its tail, so the value has to fit into the free pages in the worst case.
     const fitsInFreePages = sparePageBytes >= TAIL_BYTES + this.maxFragmentedBytes(valueBytes);
     return fitsInFreePages && roomLeft >= DELETES_ONLY_BYTES;
   }
