@@ -45,25 +45,26 @@
 
 {{/*
 Fails if a value or a variable in main_app.env names a certificate revocation list (ADR 0030), from (prefix, map). An empty value
-names no list, but the service would refuse it in `config`.
+names no list, but the service would refuse it in `config`. Global values, annotations and labels belong to other programs.
 */}}
 {{- define "kask.refuseRevocationLists" -}}
 {{- range $name, $value := last . }}
   {{- $path := print (first $) $name }}
-  {{- if kindIs "map" $value }}
+  {{- if regexMatch `(?i)^global$|(annotations|labels)$` $path }}
+  {{- else if kindIs "map" $value }}
     {{- include "kask.refuseRevocationLists" (list (print $path ".") $value) }}
   {{- else if eq $path "main_app.env" }}
     {{- range $value }}
       {{- if regexMatch `^KASK_(.*_)?CRL(_|$)` (toString .name) }}{{ include "kask.refuseRevocationList" (print .name " in " $path) }}{{ end }}
     {{- end }}
-  {{- else if and (regexMatch `(?i)(client_?crl(key)?|(tls|certs)\.crl)$` $path) (or $value (hasPrefix "config." $path)) }}
+  {{- else if and (regexMatch `(?i)(^|\.)(client_?)?crl(_?(key|file))?$` $path) (or $value (hasPrefix "config." $path)) }}
     {{- include "kask.refuseRevocationList" $path }}
   {{- end }}
 {{- end }}
 {{- end }}
 
 {{- define "kask.refuseRevocationList" -}}
-{{- fail (printf "%s names a revocation list, which Kask does not support: remove it. To lock out a stolen key, give its name `may: []` and the client a new name, or change the CA, and prefer short-lived certificates (see \"A stolen client key\" in docs/run/security.md)" .) }}
+{{- fail (printf "%s names a revocation list, which Kask does not support: remove it. To lock out a stolen key, set `may: []` for its name, or replace the CA, and prefer short-lived certificates (see \"A stolen client key\" in docs/run/security.md)" .) }}
 {{- end }}
 
 {{/*

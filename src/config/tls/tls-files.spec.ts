@@ -63,6 +63,14 @@ it('accepts only the key exchanges that replace-the-go-service.md names', () => 
   expect(serverContextOptions(files, files).ecdhCurve).toBe('X25519:prime256v1:secp384r1');
 });
 
+it('refuses a revocation list that is appended to the trusted certificates', () => {
+  const list = '-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----\n';
+  writeFileSync(file('with-list.crt'), readFileSync(file('two.crt'), 'utf8') + list);
+  expect(clients('client_ca: DIR/with-list.crt, client_auth: required').faults).toEqual([
+    expect.stringMatching(/^a block in tls.client_ca names a revocation list, .*"A stolen client key"/),
+  ]);
+});
+
 describe('an OpenSSL that lacks curves, as in FIPS mode,', () => {
   /** Node.js comes without a FIPS module, so the curves get a name that OpenSSL does not know. */
   function withoutCurves(names: RegExp): void {

@@ -1,6 +1,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import type { CassandraTlsSettings } from '../sections/cassandra-settings.js';
 import { readText, FileReadFailure } from '../files/files.js';
+import { refuseRevocationList } from '../reader/unknown-names.js';
 import { type ValidationReport, quote } from '../reader/validation-report.js';
 import { checkClientAuthorities, parseAuthorities, trustsServers } from './authorities.js';
 import {
@@ -152,6 +153,7 @@ function readCertificates(
   report: ValidationReport,
 ): string | undefined {
   const pem = readPem(path, file, { content: 'certificates', report });
+  if (pem?.includes('-----BEGIN X509 CRL-----')) refuseRevocationList(`a block in ${path}`, report);
   if (pem) warnAboutDates(path, pem, report);
   return pem;
 }

@@ -18,6 +18,10 @@ it.each([
   ['a long alias', `3082013c 300a 0608${CLIENT} 0c82012c ${'61'.repeat(300)}`, { trust: [CLIENT] }],
 ])('reads the purposes after %s', (_, hex, purposes) => expect(parse(hex)).toEqual(purposes));
 
+it('reads lists whose tags lack the bit "constructed", as OpenSSL does', () => {
+  expect(parse(`3018 100a 0608${SERVER} 800a 0608${CLIENT}`)).toEqual({ trust: [SERVER], reject: [CLIENT] });
+});
+
 it.each([
   ['no length', '30'],
   ['an indefinite length', `3080 300a 0608${CLIENT} 0000`],

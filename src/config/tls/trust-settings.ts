@@ -1,6 +1,9 @@
 /** The tags of the two lists in OpenSSL's X509_CERT_AUX: a SEQUENCE, and `[0]`. */
 const TAGS = { trust: 0x30, reject: 0xa0 };
 
+/** The bit of a tag that marks nested elements. OpenSSL reads a list whether or not it has this bit. */
+const CONSTRUCTED = 0x20;
+
 /** A first length byte from this value on gives the number of length bytes (ITU-T X.690 section 8.1.3). */
 const LONG_FORM = 0x80;
 
@@ -15,7 +18,7 @@ export function parseTrustSettings(der: Buffer): TrustSettings {
   const [settings] = splitElements(der);
   const fields = settings ? splitElements(settings.content) : [];
   const readPurposes = (tag: number) => {
-    const list = fields.find((field) => field.tag === tag);
+    const list = fields.find((field) => (field.tag | CONSTRUCTED) === tag);
     return list && splitElements(list.content).map(({ content }) => content.toString('hex'));
   };
   return { trust: readPurposes(TAGS.trust), reject: readPurposes(TAGS.reject) };

@@ -343,6 +343,9 @@ describe('a revocation list', () => {
     ['config.private.client_crl', { config: { private: { client_crl: '/ca.crl' } } }],
     ['main_app.cassandra.tls.crl', { main_app: { cassandra: { tls: { crl: '/ca.crl' } } } }],
     ['mesh.certs.crl', { mesh: { certs: { crl: 'c' } } }],
+    ['mesh.crl', { mesh: { crl: 'c' } }],
+    ['mesh.certs.crl_file', { mesh: { certs: { crl_file: '/ca.crl' } } }],
+    ['mesh.clientCrlFile', { mesh: { clientCrlFile: '/ca.crl' } }],
     ['tls.client_crl', { tls: { client_crl: '/ca.crl' } }],
     ['KASK_TLS_CLIENT_CRL in main_app.env', variable({ value: '/ca.crl' })],
     [
@@ -354,6 +357,11 @@ describe('a revocation list', () => {
       new RegExp(`: ${name} names a revocation list, .*may: \\[\\].*"A stolen client key"`),
     );
   });
+
+  it.each([{ global: { tls: { crl: 'c' } } }, { podAnnotations: { 'example.org/secret-tls.crl': 'c' } }])(
+    'of another program is accepted: %j',
+    (values) => expect(() => chart(values)).not.toThrow(),
+  );
 
   it.each(['', null])('is not named by %j, which `--reuse-values` can leave behind', (empty) => {
     const values = { main_app: { certs: { kask: { ...kask, client_crl: empty } } } };
