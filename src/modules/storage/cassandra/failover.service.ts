@@ -184,7 +184,7 @@ export class FailoverService implements OnApplicationShutdown {
   /**
    * Runs a statement at LOCAL_QUORUM in the datacenter in use. If that datacenter fails or is too slow, the
    * next one gets the statement too, so it has to be idempotent. The first result counts, and its datacenter
-   * stays in use. Rejects when all attempts have failed. If the error of the first attempt allows no fallback,
+   * stays in use. Rejects when all attempts have failed. If the first attempt fails and allows no fallback,
    * rejects at once, even while another attempt runs.
    */
   async execute<T>(executeIn: ExecuteIn<T>): Promise<T> {

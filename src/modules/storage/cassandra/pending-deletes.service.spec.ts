@@ -159,7 +159,7 @@ describe('PendingDeletesService', () => {
     });
 
     it.each([new TypeError('a bug'), new StorageError('too_large', 'too large')])(
-      'is not repeated after %s',
+      'is not repeated after $message',
       async (error) => {
         answers = { delete: () => Promise.reject(error) };
         expect(await remove()).toBe(error);
