@@ -9,7 +9,8 @@ docker:
 
 # Prefix of the release name in all names; empty for the name of the chart.
 chartName: ''
-# Pod label that the Service selects; empty for the release name.
+# Release whose Service sends requests to the pods; empty for this release. A certificate from cert-manager gets the name
+# of that Service too.
 routed_via: ''
 
 resources:

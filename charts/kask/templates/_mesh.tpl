@@ -92,8 +92,15 @@ so it can forward the last requests. In older versions the preStop hook keeps it
 {{- end }}
 {{- end }}
 
+{{/*
+The Secret with the sidecar's certificate. Its name changes with `routed_via`, so that a new pod waits until cert-manager has
+issued a certificate for the other Service. Otherwise the pod would start with the previous one, and handshakes would fail.
+*/}}
 {{- define "kask.mesh.secret" -}}
-{{ .Values.mesh.existingSecret | default (printf "%s-tls-proxy-certs" (include "kask.name" .)) }}
+{{- $name := include "kask.name" . }}
+{{- $routingRelease := include "kask.routingRelease" . }}
+{{- if ne $routingRelease .Release.Name }}{{ $name = printf "%s-via-%s" $name $routingRelease }}{{ end }}
+{{- .Values.mesh.existingSecret | default (printf "%s-tls-proxy-certs" $name) }}
 {{- end }}
 
 {{- define "kask.mesh.annotations" -}}

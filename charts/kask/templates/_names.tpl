@@ -15,6 +15,16 @@
 {{ include "kask.name" . }}{{ if include "kask.sidecarPort" . }}-tls-service{{ end }}
 {{- end }}
 
+{{/* The release whose Service sends requests to the pods. For a canary, this is another release. */}}
+{{- define "kask.routingRelease" -}}
+{{ include "kask.text" (.Values.podLabels.routed_via | default .Values.routed_via | default .Release.Name) }}
+{{- end }}
+
+{{/* The Service that sends requests to the pods. */}}
+{{- define "kask.routingService" -}}
+{{ .Values.chartName | default .Chart.Name }}-{{ include "kask.routingRelease" . }}{{ if include "kask.sidecarPort" . }}-tls-service{{ end }}
+{{- end }}
+
 {{/* URL of the sessions, from (root, host). */}}
 {{- define "kask.url" -}}
 {{- $sidecar := include "kask.sidecarPort" .root }}
@@ -30,7 +40,7 @@ release: {{ toYaml .Release.Name }}
 {{/* Excludes the chart version, so that a new chart version alone does not restart pods. */}}
 {{- define "kask.podLabels" -}}
 {{ include "kask.selector" . }}
-routed_via: {{ .Values.routed_via | default .Release.Name | toYaml }}
+routed_via: {{ include "kask.routingRelease" . | toYaml }}
 app.kubernetes.io/name: kask
 app.kubernetes.io/instance: {{ toYaml .Release.Name }}
 {{- end }}

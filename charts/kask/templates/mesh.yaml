@@ -62,7 +62,9 @@ spec:
     - {{ $mesh.certmanager.default_host | default $.Release.Namespace }}.{{ . }}
     {{- end }}
     {{- end }}
-    - {{ include "kask.name" . }}-tls-service.{{ .Release.Namespace }}.svc.cluster.local
+    {{- range list (include "kask.service" .) (include "kask.routingService" .) | uniq }}
+    - {{ . }}.{{ $.Release.Namespace }}.svc.cluster.local
+    {{- end }}
     {{- with $mesh.certmanager.extraFQDNs }}
     {{- toYaml . | nindent 4 }}
     {{- end }}

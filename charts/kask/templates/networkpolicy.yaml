@@ -27,9 +27,10 @@ spec:
       {{- with $policy.ingress.clients }}
       from:
         {{- toYaml . | nindent 8 }}
+        {{- /* `helm test` connects through the Service of its own release. */}}
         - podSelector:
             matchLabels:
-              {{- $test | nindent 14 }}
+              {{- set (fromYaml $test) "release" (include "kask.routingRelease" $) | toYaml | nindent 14 }}
       {{- end }}
     # For scrapers. Without a management port, the session port has the metrics.
     - ports:

@@ -1438,6 +1438,47 @@ describe('the sidecar', () => {
   });
 });
 
+describe.each([
+  ['routed_via', { routed_via: 'main' }],
+  ['podLabels.routed_via', { podLabels: { routed_via: 'main' } }],
+])('pods that %s puts behind the Service of another release', (_, routing) => {
+  const values = {
+    chartName: 'store',
+    mesh: { enabled: true },
+    networkpolicy: { ingress: { clients: [{ ipBlock: { cidr: '10.0.0.0/8' } }] } },
+  };
+  const canary = () => chart({ ...values, ...routing });
+  const main = () => chart(values, { release: 'main' });
+  const certificate = (release: ChartRelease) =>
+    release.one('Certificate').spec as { secretName: string; dnsNames: string[] };
+
+  it('have a certificate for both Services', () => {
+    expect(certificate(canary()).dnsNames).toEqual(
+      [canary(), main()].map((each) => `${each.one('Service').metadata.name}.sessions.svc.cluster.local`),
+    );
+  });
+
+  it('mount neither their previous certificate nor that of the other release', () => {
+    const { secretName } = certificate(canary());
+    expect(canary().pod.volumes.map(({ secret }) => secret?.secretName)).toContain(secretName);
+    expect([chart(values), main()].map((each) => certificate(each).secretName)).not.toContain(secretName);
+  });
+
+  it('accept the `helm test` of that release', () => {
+    const { ingress } = canary().one('NetworkPolicy', 'store-production').spec as {
+      ingress: { from: object[] }[];
+    };
+    const matchLabels = main().one('Pod').metadata.labels;
+    expect(ingress[0]?.from).toContainEqual({ podSelector: { matchLabels } });
+  });
+
+  it('have the URL and the test of that release in the notes', () => {
+    expect(notes({ ...values, ...routing })).toMatch(
+      /https:\/\/store-main-tls-service\.sessions:.*\n.*helm test main /,
+    );
+  });
+});
+
 describe('invalid values', () => {
   it.each([
     [{ main_app: { limit: { memory: '1Gi' } } }, "'limit' not allowed"],
