@@ -15,9 +15,9 @@ const PRODUCTION: Traffic = { connections: 32, bytes: 2_000, writeShare: 0.25 };
 
 export const ROWS: Row[] = [
   {
-    name: '110',
-    title: '110/s, as one pod in production',
-    traffic: { ...PRODUCTION, rate: 110 },
+    name: '300',
+    title: '300/s, as planned for one pod',
+    traffic: { ...PRODUCTION, rate: 300 },
     seconds: 3,
   },
   { name: '500', title: '500/s', traffic: { ...PRODUCTION, rate: 500 }, seconds: 1.5 },

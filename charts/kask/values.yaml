@@ -43,8 +43,9 @@ main_app:
     cassandra: {}
     # PEM: cert and key; also client_ca to verify client certificates.
     kask: {}
+  # docs/run/capacity.md explains the CPU values, and has the rule for the number of pods.
   requests:
-    cpu: 250m
+    cpu: 500m
     memory: 150Mi
   # The memory limit also determines the heap size of Node.js, the connection limit and the maximum size of a value.
   limits:

@@ -85,19 +85,26 @@
 {{- toYaml (dict "username" $username "password" ($given.password | default $before.password)) }}
 {{- end }}
 
-{{/* Converts a Kubernetes quantity to MiB: 150Mi, 0.4Gi, 400M, 1.5e8 or 157286400. */}}
-{{- define "kask.mebibytes" -}}
-{{- $quantity := toString . }}
-{{- $number := regexFind "^[0-9.]+([eE][+-]?[0-9]+)?" $quantity }}
+{{/* Converts a Kubernetes quantity, such as 150Mi, 0.4Gi, 2500m or 1.5e8, to a number of bytes or cores. */}}
+{{- define "kask.quantity" -}}
+{{- $quantity := toString . | trim }}
+{{- $number := regexFind `^[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?` $quantity }}
 {{- $unit := trimPrefix $number $quantity }}
-{{- $bytes := dict "" 1 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
-{{- if not (and $number (hasKey $bytes $unit)) }}{{ fail (printf "%s is not a memory quantity" $quantity) }}{{ end }}
-{{- divf (mulf (float64 $number) (get $bytes $unit)) 1048576 | floor | int }}
+{{- $factors := dict
+  "n" 1e-9 "u" 1e-6 "m" 1e-3 "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18
+  "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 "Ei" 1152921504606846976 }}
+{{- if not (and $number (hasKey $factors $unit)) }}{{ fail (printf "%s is not a Kubernetes quantity" $quantity) }}{{ end }}
+{{- mulf (float64 $number) (get $factors $unit) }}
+{{- end }}
+
+{{/* Converts a quantity of CPU to millicores, rounded up as in Kubernetes. */}}
+{{- define "kask.millicores" -}}
+{{ mulf (include "kask.quantity" .) 1000 | ceil }}
 {{- end }}
 
 {{/* The memory limit in MiB; empty if there is none. */}}
 {{- define "kask.memoryLimit" -}}
-{{- with (.Values.main_app.limits | default dict).memory }}{{ include "kask.mebibytes" . }}{{ end }}
+{{- with (.Values.main_app.limits | default dict).memory }}{{ divf (include "kask.quantity" .) 1048576 | floor | int }}{{ end }}
 {{- end }}
 
 {{/*

@@ -1483,6 +1483,7 @@ describe('invalid values', () => {
   it.each([
     [{ main_app: { limit: { memory: '1Gi' } } }, "'limit' not allowed"],
     [{ app: { port: '8080' } }, 'want integer'],
+    [{ main_app: { limits: { cpu: '1 core' } } }, '1 core is not a Kubernetes quantity'],
     [{ networkpolicy: { egress: { dst_nets: [{ cird: '10.0.0.0/8' }] } } }, 'cird'],
     [{ secrets: { cassandra: { pasword: 'a' } } }, 'pasword'],
     [{ main_app: { readiness_probe: { periodSecond: 1 } } }, 'periodSecond'],
@@ -1534,6 +1535,42 @@ describe('the notes after an installation', () => {
   it('warn about a memory limit that is too low', () => {
     expect(notes({ main_app: { limits: { memory: '100Mi' } } })).toContain('the memory limit is 100Mi');
     expect(notes({ main_app: { limits: { memory: '150M' } } })).not.toContain('the memory limit');
+  });
+
+  const cpuWarnings = (main_app: object) => notes({ main_app }).match(/(?<=^WARNING: the CPU )\w+/gm) ?? [];
+
+  // With the same limit and request, as in the values of the Go service.
+  it.each<[cpu: string | number, warnings: string[]]>([
+    ['150m', ['limit']],
+    ['999m', ['limit']],
+    [0.5, ['limit']],
+    ['+.5', ['limit']],
+    ['5E-1', ['limit']],
+    ['500000u', ['limit']],
+    ['500000000n', ['limit']],
+    ['0', []],
+    [0.9999, []],
+    [1, []],
+    ['1.', []],
+    ['1000m', []],
+    ['0.001k', []],
+    ['1001m', ['request']],
+    ['2500m', ['request']],
+    [2.5, ['request']],
+    ['0.2e+1', ['request']],
+    ['0.002Ki', ['request']],
+  ])('with a CPU limit and request of %j warn about %j', (cpu, warnings) => {
+    expect(cpuWarnings({ requests: { cpu }, limits: { cpu } })).toEqual(warnings);
+  });
+
+  it.each([
+    [{ limits: { cpu: 2 } }, []],
+    [{ limits: { cpu: 2 }, requests: { cpu: 0 } }, []],
+    [{ limits: { cpu: 2 }, requests: { cpu: null } }, ['request']],
+    [{ limits: null, requests: { cpu: 2 } }, ['request']],
+    [{ limits: null, requests: null }, []],
+  ])('with the CPU values %j warn about %j', (values, warnings) => {
+    expect(cpuWarnings(values)).toEqual(warnings);
   });
 
   it('name the values without effect in one line', () => {

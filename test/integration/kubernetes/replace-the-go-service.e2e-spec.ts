@@ -84,6 +84,7 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
       const notes = await site.operator.run(page.startCanary);
       expect(notes).toMatch(/Ports open to every address[^]*Values without effect/);
       expect(notes).not.toContain('PodSecurity');
+      expect(notes).not.toContain('WARNING: the CPU');
       expect((await site.operator.pods('release=canary')).map(imageOf)).toEqual([KASK_IMAGE]);
       await untilServing(site, GO_PODS);
     }));
