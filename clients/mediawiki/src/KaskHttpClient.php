@@ -43,6 +43,8 @@ class KaskHttpClient extends MultiHttpClient {
 
 	private FailureBudget $failureBudget;
 	private ?CurlHandle $curl = null;
+	/** The process that has sent the last request */
+	private ?int $pid = null;
 	private array $options;
 	private ?TelemetryHeadersInterface $telemetry;
 	private int $maxTtlSeconds = PHP_INT_MAX;
@@ -81,6 +83,8 @@ class KaskHttpClient extends MultiHttpClient {
 			CURLOPT_TIMEOUT_MS => (int)( 1000 * ( $params['reqTimeout'] ?? self::TIMEOUT_SECONDS ) ),
 			// A resumed TLS session keeps the old client certificate after a renewal.
 			CURLOPT_SSL_SESSIONID_CACHE => !isset( $tls[CURLOPT_SSLCERT] ),
+			// When a child process ends, curl shuts down the connections that the child has inherited.
+			CURLOPT_FORBID_REUSE => PHP_SAPI === 'cli' && function_exists( 'pcntl_fork' ),
 			CURLOPT_NOSIGNAL => true,
 			CURLOPT_RETURNTRANSFER => true,
 		];
@@ -108,6 +112,13 @@ class KaskHttpClient extends MultiHttpClient {
 		if ( preg_grep( '~^(/|\w+:)~', $tlsPaths, PREG_GREP_INVERT ) ) {
 			$logger?->warning(
 				'The wiki ignores the option persistent, which requires absolute paths of the certificate files'
+			);
+			return [];
+		}
+		// A new client in a child process cannot find out which process has opened the connection.
+		if ( function_exists( 'pcntl_fork' ) ) {
+			$logger?->warning(
+				'The wiki ignores the option persistent, which requires pcntl_fork in disable_functions'
 			);
 			return [];
 		}
@@ -211,6 +222,7 @@ class KaskHttpClient extends MultiHttpClient {
 		foreach ( $request['headers'] + $telemetry as $name => $content ) {
 			$headers[] = "$name: " . trim( $content );
 		}
+		$this->dropInheritedConnection();
 		$this->limitResponseToFreeMemory();
 		$this->curl ??= curl_init();
 		// Resets the options and keeps the connection.
@@ -239,6 +251,16 @@ class KaskHttpClient extends MultiHttpClient {
 		}
 		$body = substr( $message, $headerBytes );
 		return new KaskResponse( curl_getinfo( $this->curl, CURLINFO_RESPONSE_CODE ), $received, $body, '' );
+	}
+
+	/** Processes that share a connection after a fork would get each other's sessions. */
+	private function dropInheritedConnection(): void {
+		// Some hosting providers disable this function.
+		$pid = function_exists( 'getmypid' ) ? getmypid() : null;
+		if ( $pid !== $this->pid ) {
+			$this->pid = $pid;
+			$this->curl = null;
+		}
 	}
 
 	/**

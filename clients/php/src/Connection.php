@@ -8,7 +8,7 @@ use CurlHandle;
 use SensitiveParameter;
 use ValueError;
 
-/** @internal A connection to Kask that stays open between calls. */
+/** @internal A connection to Kask that stays open between calls, except in a script that can fork. */
 final class Connection
 {
     private const CONNECT_TIMEOUT_MS = 1_200;
@@ -29,6 +29,8 @@ final class Connection
     private readonly string $url;
     private array $options;
     private ?CurlHandle $curl = null;
+    /** The process that has sent the last request. */
+    private ?int $pid = null;
     private int $lastUsedMs = 0;
 
     public function __construct(string $url, ?string $ca, ?string $cert, ?string $key, bool $persistent)
@@ -72,6 +74,7 @@ final class Connection
             unset($this->options[CURLOPT_SHARE]);
             $this->curl = null;
         }
+        $this->dropInheritedConnection();
         $this->limitResponseToFreeMemory();
         $this->curl ??= curl_init();
         // Resets the options and keeps the connection.
@@ -87,6 +90,8 @@ final class Connection
             CURLOPT_CONNECTTIMEOUT_MS => self::CONNECT_TIMEOUT_MS,
             CURLOPT_TIMEOUT_MS => max(1, $deadlineMs - self::nowMs()),
             CURLOPT_MAXAGE_CONN => self::MAX_IDLE_SECONDS,
+            // When a child process ends, curl shuts down the connections that the child has inherited.
+            CURLOPT_FORBID_REUSE => PHP_SAPI === 'cli' && function_exists('pcntl_fork'),
             // A resumed TLS session keeps the old client certificate after a renewal.
             CURLOPT_SSL_SESSIONID_CACHE => !isset($this->options[CURLOPT_SSLCERT]),
             CURLOPT_NOSIGNAL => true,
@@ -170,10 +175,26 @@ final class Connection
             error_log('The Kask client ignores the option persistent, which requires absolute paths in ca, cert and key');
             return [];
         }
+        // A new client in a child process cannot find out which process has opened the connection.
+        if (function_exists('pcntl_fork')) {
+            error_log('The Kask client ignores the option persistent, which requires pcntl_fork in disable_functions');
+            return [];
+        }
         return [
             CURLOPT_SHARE => curl_share_init_persistent([CURL_LOCK_DATA_CONNECT]),
             CURLOPT_MAXLIFETIME_CONN => self::PERSISTENT_LIFETIME_SECONDS,
         ];
+    }
+
+    /** Processes that share a connection after a fork would get each other's sessions. */
+    private function dropInheritedConnection(): void
+    {
+        // Some hosting providers disable this function.
+        $pid = function_exists('getmypid') ? getmypid() : null;
+        if ($pid !== $this->pid) {
+            $this->pid = $pid;
+            $this->curl = null;
+        }
     }
 
     /**

@@ -1,7 +1,8 @@
 <?php
 
 // A page that sends requests with the PHP client or with the HTTP client of the MediaWiki extension. Input, as the body or the argument:
-// {client, options: named arguments of KaskClient, steps: ["read" | "write" | "idle" | [file to copy, target]]}.
+// {client, options: named arguments of KaskClient,
+// steps: ["read" | "write" | "idle" | "start-child" | {fork: steps} | [file to copy, target]]}.
 // Output: warnings, and then "ok" or an error message.
 
 declare(strict_types=1);
@@ -44,6 +45,7 @@ function extensionClient(array $options): array
         'caBundlePath' => $options['ca'] ?? null,
         'clientCertPath' => $options['cert'] ?? null,
         'clientKeyPath' => $options['key'] ?? null,
+        'reqTimeout' => isset($options['timeoutMs']) ? $options['timeoutMs'] / 1_000 : null,
         'logger' => new class extends NullLogger {
             public function warning($message, array $context = []): void
             {
@@ -59,13 +61,49 @@ function extensionClient(array $options): array
     ];
 }
 
+/** Starts a child that only waits for the end of standard input. Writes its id to standard error. */
+function startChild(): void
+{
+    $pid = pcntl_fork();
+    if ($pid === 0) {
+        fgets(STDIN);
+        exit;
+    }
+    fwrite(STDERR, "$pid");
+}
+
+/** Runs the steps in a child, and waits for its end. */
+function fork(array $calls, array $steps): void
+{
+    if (pcntl_fork() > 0) {
+        pcntl_wait($status);
+        return;
+    }
+    try {
+        follow($calls, $steps);
+    } finally {
+        // After `exit`, the child of a web server would answer the request and wait for the next one.
+        pcntl_exec('/bin/true');
+    }
+}
+
+function follow(array $calls, array $steps): void
+{
+    foreach ($steps as $step) {
+        match (true) {
+            is_string($step) => $calls[$step](),
+            isset($step['fork']) => fork($calls, $step['fork']),
+            default => copy(...$step),
+        };
+    }
+}
+
 $input = json_decode($argv[1] ?? file_get_contents('php://input'), true, 512, JSON_THROW_ON_ERROR);
 try {
     $calls = $input['client'] === 'PHP client' ? phpClient($input['options']) : extensionClient($input['options']);
     $calls['idle'] = fn () => $GLOBALS['nowSeconds']++;
-    foreach ($input['steps'] as $step) {
-        is_array($step) ? copy(...$step) : $calls[$step]();
-    }
+    $calls['start-child'] = startChild(...);
+    follow($calls, $input['steps']);
     echo 'ok';
 } catch (Throwable $thrown) {
     echo $thrown->getMessage();

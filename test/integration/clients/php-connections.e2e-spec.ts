@@ -172,12 +172,14 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
 
   describe('the option persistent', () => {
     const persistent = true;
+    const startPersistentWorker = (...args: string[]) =>
+      startWorker(php85, '-d', 'disable_functions=pcntl_fork', ...args);
 
     it.each([
       [1, { persistent }],
       [3, {}],
     ])('opens %i connections for three pages with %j', async (count, options) => {
-      const page = await startWorker(php85);
+      const page = await startPersistentWorker();
       const connections = await connectionsOf(async (url) => {
         for (let i = 0; i < 3; i++) expect(await page({ url, ...options })).toBe('ok');
       });
@@ -185,7 +187,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     });
 
     it('does not pass the connection to a client with other certificates', async () => {
-      const page = await startWorker(php85);
+      const page = await startPersistentWorker();
       expect(await page({ persistent })).toBe('ok');
       expect(await page({ persistent, ...issue('reader') })).toMatch(/forbidden|permission/);
       expect(await page({ persistent, cert: null, key: null })).toContain('require a client certificate');
@@ -194,7 +196,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     });
 
     it('fails neither the first read nor the first write after a graceful restart', async () => {
-      const [reader, writer] = [await startWorker(php85), await startWorker(php85)];
+      const [reader, writer] = [await startPersistentWorker(), await startPersistentWorker()];
       const pages = () => Promise.all([reader({ persistent }, ['read']), writer({ persistent }, ['write'])]);
       expect(await pages()).toEqual(['ok', 'ok']);
       expect(await kask.stop()).toBe(0);
@@ -203,7 +205,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     });
 
     it('fails no page when the certificate of the connection expires after its renewal', async () => {
-      const page = await startWorker(php85);
+      const page = await startPersistentWorker();
       const old = issue('reader', { days: 5 / SECONDS_PER_DAY });
       const options = { persistent, ...old };
       expect(await page(options, ['read', [app.cert, old.cert], [app.key, old.key]])).toBe('ok');
@@ -213,8 +215,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     });
 
     it('finishes a request before max_execution_time ends the page', async () => {
-      const page = await startWorker(
-        php85,
+      const page = await startPersistentWorker(
         '-d',
         'max_execution_time=100',
         '-d',
@@ -232,7 +233,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     });
 
     it('refuses a response before it exhausts memory_limit', async () => {
-      const page = await startWorker(php85, '-d', 'memory_limit=32M');
+      const page = await startPersistentWorker('-d', 'memory_limit=32M');
       await connectionsOf(
         async (url) => expect(await page({ url, persistent })).toContain('Maximum file size exceeded'),
         (response) => response.setHeader('content-length', 16 * 1024 * 1024),
@@ -243,7 +244,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
       [2, '12M'],
       [1, '-1'],
     ])('opens %i connections for two pages with memory_limit=%s', async (count, limit) => {
-      const page = await startWorker(php85, '-d', `memory_limit=${limit}`);
+      const page = await startPersistentWorker('-d', `memory_limit=${limit}`);
       const connections = await connectionsOf(async (url) => {
         for (let i = 0; i < 2; i++) expect(await page({ url, persistent })).toBe('ok');
       });
@@ -253,7 +254,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     // The extension leaves the repetition to curl, as MediaWiki's own class does.
     const writes = client === 'PHP client' ? 1 : 2;
     it(`sends a write ${writes} time(s) if the connection ends without a response`, async () => {
-      const page = await startWorker(php85);
+      const page = await startPersistentWorker();
       const receive = jest.fn<unknown, [ServerResponse]>();
       await connectionsOf(async (url) => {
         // The server answers the read.
@@ -264,7 +265,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     });
 
     it('sends a write that begins a page on the old connection only if it can be repeated', async () => {
-      const page = await startWorker(php85);
+      const page = await startPersistentWorker();
       const connections = await connectionsOf(async (url) => {
         for (const step of ['read', 'write'] as const)
           expect(await page({ url, persistent }, [step])).toBe('ok');
@@ -273,7 +274,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     });
 
     it('sends a write after an idle second on the old connection only if it can be repeated', async () => {
-      const page = await startWorker(php85);
+      const page = await startPersistentWorker();
       const connections = await connectionsOf(async (url) => {
         expect(await page({ url, persistent }, ['read', 'idle', 'write'])).toBe('ok');
         expect(await page({ url, persistent }, ['read', 'idle', 'read', 'write'])).toBe('ok');
@@ -282,7 +283,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     });
 
     it('is ignored without TLS', async () => {
-      const page = await startWorker(php85);
+      const page = await startPersistentWorker();
       const headers = { 'Content-Type': 'application/octet-stream', 'Kask-TTL': '60' };
       const plain = createPlainServer((_, response) => response.writeHead(200, headers).end());
       const connect = jest.fn();
@@ -298,11 +299,20 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     });
 
     it('is ignored with a warning if a path is relative', async () => {
-      const page = await startWorker(php85);
+      const page = await startPersistentWorker();
       const cert = path.relative(process.cwd(), app.cert);
       const connections = await connectionsOf(async (url) => {
         for (let i = 0; i < 2; i++)
           expect(await page({ url, persistent, cert })).toMatch(/requires absolute paths.*\nok$/);
+      });
+      expect(connections).toHaveLength(2);
+    });
+
+    it('is ignored with a warning if a page can fork', async () => {
+      const page = await startWorker(php85);
+      const connections = await connectionsOf(async (url) => {
+        for (let i = 0; i < 2; i++)
+          expect(await page({ url, persistent })).toMatch(/requires pcntl_fork in disable_functions\nok$/);
       });
       expect(connections).toHaveLength(2);
     });
