@@ -62,7 +62,8 @@ final class KaskSessionHandler implements
     public function register(): void
     {
         ini_set('session.use_strict_mode', '1');
-        session_set_save_handler($this);
+        // With `true`, PHP would save the session before the destructors run, and lose their changes.
+        session_set_save_handler($this, false);
     }
 
     public function open(string $path, string $name): bool
