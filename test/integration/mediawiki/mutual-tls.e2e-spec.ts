@@ -25,7 +25,7 @@ const blocksOf = (page: string): Fence[] => fencesOf(readFileSync(path.join(REPO
 const DOCUMENTED = new Set(
   ['docs/run/security.md', 'docs/run/configuration.md', 'charts/kask/README.md']
     .flatMap(blocksOf)
-    .filter(({ info }) => info === 'yaml')
+    .filter(({ info, heading }) => info === 'yaml' && heading !== 'Revoke the name')
     .map(({ text }) => parse(text) as Example)
     .flatMap((example) => Object.entries((example.config ?? example).authorization?.clients ?? {}))
     .filter(([identity]) => identity.includes('mediawiki'))
