@@ -40,6 +40,12 @@ const STATES = [
   },
   { text: 'Using remote nodes', colour: 'orange', when: inState('remote') },
   { text: 'Unavailable', colour: 'red', when: 'avg by (datacenter) (kask_storage_up) < 0.5' },
+  // Leaves out `cassandra_ca`, because that file may keep an expired authority that no node uses.
+  {
+    text: 'Certificate expired',
+    colour: 'red',
+    when: 'kask_tls_expiry_timestamp_seconds{file=~"cassandra_node|cassandra_cert"} < time()',
+  },
   {
     text: 'Overloaded',
     colour: 'red',

@@ -1272,8 +1272,30 @@ tests:
         exp_alerts:
           - exp_labels: { job: kask, datacenter: eqiad, file: client_ca, severity: page }
             exp_annotations:
-              summary: A certificate is about to expire, and then no client can connect
+              summary: A certificate is about to expire or has expired, which locks users out
               description: tls.client_ca expires in 5h 40m 0s.
+              runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
+              dashboard: /d/kask?var-job=kask&var-namespace=
+
+  - name: the certificate of a Cassandra node has expired, and that of Kask for Cassandra is about to
+    interval: 1m
+    input_series:
+      - { series: 'kask_tls_expiry_timestamp_seconds{job="kask", file="cassandra_node"}', values: '60x5' }
+      - { series: 'kask_tls_expiry_timestamp_seconds{job="kask", file="cassandra_cert"}', values: '600x5' }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: KaskCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels: { job: kask, file: cassandra_node, severity: page }
+            exp_annotations:
+              summary: A certificate is about to expire or has expired, which locks users out
+              description: A certificate of a Cassandra node has expired.
+              runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
+              dashboard: /d/kask?var-job=kask&var-namespace=
+          - exp_labels: { job: kask, file: cassandra_cert, severity: page }
+            exp_annotations:
+              summary: A certificate is about to expire or has expired, which locks users out
+              description: cassandra.tls.cert expires in 5m 0s.
               runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
               dashboard: /d/kask?var-job=kask&var-namespace=
 
@@ -1331,7 +1353,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: kask, datacenter: eqiad, envoy_tls_certificate: certificate, severity: page }
             exp_annotations:
-              summary: A certificate is about to expire, and then no client can connect
+              summary: A certificate is about to expire or has expired, which locks users out
               description: The certificate of the sidecar expires in 2d 23h 50m 0s.
               runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
               dashboard: /d/kask?var-job=kask&var-namespace=

@@ -558,7 +558,11 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: A certificate has to be renewed
-          description: '{{ with $labels.file }}tls.{{ . }}{{ else }}The {{ $labels.envoy_tls_certificate }} of the sidecar{{ end }} expires in {{ $value | humanizeDuration }}.'
+          description: &expiry >-
+            {{ if eq $labels.file "cassandra_node" }}A certificate of a Cassandra node
+            {{- else if $labels.file }}{{ print "tls." $labels.file | reReplaceAll "tls.cassandra_" "cassandra.tls." }}
+            {{- else }}The {{ $labels.envoy_tls_certificate }} of the sidecar{{ end }}
+            {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
           runbook_url: docs/run/runbook.md#kaskcertificateexpires
           dashboard: *dashboard
       - alert: KaskCertificateExpiresSoon
@@ -573,8 +577,8 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: A certificate is about to expire, and then no client can connect
-          description: '{{ with $labels.file }}tls.{{ . }}{{ else }}The {{ $labels.envoy_tls_certificate }} of the sidecar{{ end }} expires in {{ $value | humanizeDuration }}.'
+          summary: A certificate is about to expire or has expired, which locks users out
+          description: *expiry
           runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
           dashboard: *dashboard
       - alert: KaskReloadRefused

@@ -33,6 +33,11 @@ export function parseValidity({ validFrom, validTo }: X509Certificate): Validity
   return { from: Date.parse(validFrom), to: Date.parse(validTo) };
 }
 
+/** Throws if the list is empty. */
+export function firstToExpire(validities: readonly Validity[]): Validity {
+  return validities.reduce((first, each) => (each.to < first.to ? each : first));
+}
+
 /**
  * Names a certificate in a message. Node.js gives undefined for an empty subject, although its type does not.
  */

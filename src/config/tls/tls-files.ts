@@ -6,6 +6,7 @@ import { type ValidationReport, quote } from '../reader/validation-report.js';
 import { checkClientAuthorities, parseAuthorities, trustsServers } from './authorities.js';
 import {
   certificateName,
+  firstToExpire,
   isBundle,
   parseCertificates,
   parseValidity,
@@ -114,10 +115,6 @@ export function cassandraValidities(tls: CassandraTlsSettings): FileValidities {
     if (certificates.length === 0 || isBundle(certificates)) return [];
     return [[name, firstToExpire(certificates.map(parseValidity))]];
   });
-}
-
-function firstToExpire(validities: readonly Validity[]): Validity {
-  return validities.reduce((first, each) => (each.to < first.to ? each : first));
 }
 
 /** Reads a certificate and its private key. Returns undefined unless both are set and usable together. */

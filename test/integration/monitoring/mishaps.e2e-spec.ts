@@ -65,6 +65,7 @@ const secondFault =
   };
 
 const failed = (tile: string) => ({ tiles: { 'Failed requests': tile } });
+const storage = (tile: string) => ({ tiles: { Storage: tile } });
 const serving = (tile: string) => ({ tiles: { 'Processes serving': tile } });
 
 /** The metrics from START on, all alerts that fire, and tiles of eqiad at the end. */
@@ -161,6 +162,11 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
   'an old certificate': [
     inEqiad({ kask_tls_expiry_timestamp_seconds: 86_400 }),
     ['CertificateExpires', 'CertificateExpiresSoon'],
+  ],
+  'expired certificates of the nodes, and a reset of the connections': [
+    inEqiad({ 'kask_tls_expiry_timestamp_seconds{file="cassandra_node"}': 60, kask_storage_up: 0 }),
+    ['CertificateExpires', 'CertificateExpiresSoon', 'RequestsFail'],
+    storage('red: Certificate expired'),
   ],
   'an unusable file': [everywhere({ kask_reload_refused: 1 }), ['ReloadRefused']],
   'drifting clocks': [everywhere({ kask_clock_offset_seconds: 0.2 }), ['ClockOff']],

@@ -8,6 +8,7 @@ import { CassandraSessionStore } from './cassandra-session.store.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
 import { CredentialFilesService } from './connection/credential-files.service.js';
+import { NodeCertificatesService } from './connection/node-certificates.service.js';
 import { DatacentersService } from './datacenters.service.js';
 import { FailoverService } from './failover.service.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
@@ -25,6 +26,7 @@ export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   DatacentersService,
   ClusterConnectionService,
   CredentialFilesService,
+  NodeCertificatesService,
   reloadRefusedMetric,
   ...tlsValidityMetrics,
   ...cassandraMetrics,

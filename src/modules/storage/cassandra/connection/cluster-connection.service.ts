@@ -19,6 +19,7 @@ import {
   type ContactPoint,
   findDisagreement,
   findContactPoints,
+  resolveAddresses,
   RETRY_MS,
 } from './contact-points.js';
 import { listDatacenters, assertDatacenterExists } from './local-datacenter.js';
@@ -131,6 +132,22 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
    */
   hasReplicasIn(datacenter: string): boolean {
     return this.keyspaces?.some((keyspace) => hasReplicasIn(keyspace, datacenter)) ?? true;
+  }
+
+  /**
+   * Returns the IP addresses of the nodes that may get statements, whether they are up or not. Until a client
+   * has connected, returns those of `cassandra.hosts` that can be resolved.
+   */
+  async nodeAddresses(): Promise<string[]> {
+    const nodes = this.client?.nodes().filter((host) => this.client?.uses(host));
+    if (nodes) return nodes.filter(({ datacenter }) => this.hasReplicasIn(datacenter)).map(parseIpAddress);
+    const lookups = this.settings.hosts.map((host) => resolveAddresses(host).catch(() => []));
+    return (await Promise.all(lookups)).flat();
+  }
+
+  /** Returns the options of `tls.connect` that the driver uses, or undefined without `cassandra.tls`. */
+  tlsOptions(): DseClientOptions['sslOptions'] {
+    return this.connection.sslOptions;
   }
 
   isConnectedTo(datacenter: string): boolean {
