@@ -32,6 +32,12 @@ const STATES = [
     colour: 'yellow',
     when: `rate(kask_cassandra_second_reads_total{outcome="missed_write"}${NOW}) > 0`,
   },
+  // For each process, because the faulty network path of one process hardly changes the sum.
+  {
+    text: 'Operations fail',
+    colour: 'orange',
+    when: `${storageOperations('{result=~"timeout|unavailable"}')} > 0.05 * ${storageOperations()}`,
+  },
   // With `remote_fallback: false`, only pending deletes show it.
   {
     text: 'Replication fails',
@@ -221,6 +227,10 @@ function failures(
 
 function reads(series: 'bucket' | 'count', labels = ''): string {
   return `sum by (datacenter) (rate(http_request_duration_seconds_${series}{${READS}${labels}}${NOW}))`;
+}
+
+function storageOperations(labels = ''): string {
+  return `sum without (operation, result) (rate(kask_storage_operations_total${labels}${NOW}))`;
 }
 
 /** Is 1 for every datacenter while the alert is pending or fires. */

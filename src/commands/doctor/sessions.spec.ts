@@ -14,7 +14,7 @@ beforeEach(async () => {
 });
 afterEach(() => node.stop());
 
-/** Only the node in eqiad is up. */
+/** Only the node in eqiad is up, unless a test starts the other one. */
 function check(local_dc = 'eqiad') {
   const settings = new Settings();
   const authentication = { username: 'demo-kask', password: 'unused' };
@@ -63,10 +63,37 @@ it('names the local datacenter if only its nodes are down', async () => {
 });
 
 it('does not advise to turn off the fallback to a datacenter that is down', async () => {
-  expect((await check()).at(-1)).toEqual({
+  expect(await check()).toContainEqual({
     verdict: 'warn',
     what: 'fallback to codfw',
     found: 'would not work: no node in codfw can be reached',
     fix: SEE_REASONS,
+  });
+});
+
+describe('if the network drops large packets', () => {
+  const problemsOf = async () => (await check()).filter(({ fix }) => fix?.includes('MTU'));
+
+  it.each([
+    ['to the node', 'set', 1_400],
+    ['from the node', 'get', 1_400],
+    ['only of the size of jumbo frames', 'set', 8_900],
+  ])('fails, and names the MTU: %s', async (_, statement, mtu) => {
+    node.on(OPCODE.execute, ({ execution }) => {
+      const value = execution!.value ?? node.rows.get(execution!.key);
+      return execution!.statement !== statement || (value?.length ?? 0) < mtu;
+    });
+    expect(await problemsOf()).toMatchObject([{ verdict: 'fail', what: 'value of 10 kB in eqiad' }]);
+  });
+
+  it('warns if that affects only the fallback', async () => {
+    const remote = await MisbehavingNode.start({
+      address: '127.0.0.2',
+      port: node.port,
+      datacenter: 'codfw',
+    });
+    remote.on(OPCODE.execute, ({ body }) => body.length < 1_400);
+    const problems = await problemsOf().finally(() => remote.stop());
+    expect(problems).toMatchObject([{ verdict: 'warn', what: 'value of 10 kB in codfw' }]);
   });
 });

@@ -32,6 +32,11 @@ const TTL_SECONDS = 60;
  * How often each statement is executed. The median duration is reported, because the first attempt is slow.
  */
 const ATTEMPTS = 5;
+const SMALL_VALUE = Buffer.from('kask doctor');
+/** A value that fills a packet of the largest size, even in a network with jumbo frames of 9,000 bytes. */
+const LARGE_VALUE = Buffer.alloc(10_000, SMALL_VALUE);
+const CHECK_MTU =
+  'small values work, so the network may drop large packets: check the MTU of the path to the nodes, and between them';
 const SEE_REASONS = 'see docs/run/cassandra.md#what-failures-look-like';
 
 /**
@@ -52,7 +57,7 @@ interface Table extends TableName {
 
 /**
  * Writes, reads and deletes a row in each table of sessions, in the same way as the service. Also tries the
- * fallback.
+ * fallback, and a large value. That value comes last, because a lost packet blocks its connection.
  */
 export async function checkSessions(
   settings: Settings,
@@ -75,8 +80,14 @@ export async function checkSessions(
       const results: CheckResult[] = [];
       for (const operation of OPERATIONS) results.push(...(await tryOperation(operation, tables, local)));
       const remotes = datacentersWithSessions(schema).filter((each) => each !== client.datacenter);
-      const fallbacks = remotes.map((datacenter) => tryFallback(tables, trialIn(datacenter)));
-      return [...results, ...(await Promise.all(fallbacks))];
+      const fallbacks = await Promise.all(remotes.map((each) => tryFallback(tables, trialIn(each))));
+      if (results.some(({ verdict }) => verdict === 'fail')) return [...results, ...fallbacks];
+      const usable = remotes.filter((_, i) => cassandra.remote_fallback && fallbacks[i]?.verdict === 'ok');
+      const large = await Promise.all([
+        tryLargeValue(tables[0]!, trialIn(client.datacenter), fail),
+        ...usable.map((each) => tryLargeValue(tables[0]!, trialIn(each), warn)),
+      ]);
+      return [...results, ...fallbacks, ...large];
     });
   } catch (error) {
     return [fail('sessions', explain(error), connectionFix(error, cassandra))];
@@ -114,6 +125,20 @@ async function tryFallback(tables: readonly Table[], trial: Trial): Promise<Chec
     return ok(what, `a read at LOCAL_QUORUM takes ${Math.max(...durations).toFixed(1)} ms`);
   } catch (error) {
     return warn(what, `would not work: ${describeError(error)}`, SEE_REASONS);
+  }
+}
+
+/** Writes, reads and deletes a large value. `report` gives a failure its verdict. */
+async function tryLargeValue(table: Table, trial: Trial, report: typeof warn): Promise<CheckResult> {
+  const what = `value of ${LARGE_VALUE.length / 1_000} kB in ${trial.datacenter}`;
+  try {
+    await measure({ statement: 'set', value: LARGE_VALUE }, table, trial);
+    await measure({ statement: 'get' }, table, trial);
+    await measure({ statement: 'delete' }, table, trial);
+    return ok(what, 'written and read');
+  } catch (error) {
+    const isRefused = error instanceof StorageError && error.kind === 'too_large';
+    return report(what, describeError(error), isRefused ? 'raise the limit in cassandra.yaml' : CHECK_MTU);
   }
 }
 
@@ -174,12 +199,12 @@ function suggestFix(
 
 /** Executes a statement ATTEMPTS times, and returns the median duration in milliseconds. */
 async function measure(
-  { statement }: Pick<TrialOperation, 'statement'>,
+  { statement, value = SMALL_VALUE }: { statement: TrialOperation['statement']; value?: Buffer },
   { statements }: Table,
   { datacenter, coordinators, key, settings }: Trial,
 ): Promise<number> {
   if (coordinators.availableHosts().length === 0) throw new Error(`no node in ${datacenter} can be reached`);
-  const values = statement === 'set' ? [key, Buffer.from('kask doctor'), TTL_SECONDS] : [key];
+  const values = statement === 'set' ? [key, value, TTL_SECONDS] : [key];
   const timeoutMs = storageTimeoutMs(settings);
   const durations: number[] = [];
   while (durations.length < ATTEMPTS) {

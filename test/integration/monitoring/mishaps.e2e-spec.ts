@@ -30,6 +30,7 @@ const WRONG_PATH = 'kask_http_route_requests_total{route="unmatched",code="404"}
 const BUSY = 'kask_event_loop_active_seconds_total';
 const closed = (reason: string) => `kask_http_connections_closed_total{reason="${reason}"}`;
 const undecryptable = (reason: string) => `kask_encryption_decryption_failures_total{reason="${reason}"}`;
+const stored = (result: string) => `kask_storage_operations_total{result="${result}"}`;
 const nodesUp = (eqiad: number, codfw: number): Metrics => ({
   'kask_cassandra_hosts{cassandra_datacenter="eqiad"}': 3,
   'kask_cassandra_hosts{cassandra_datacenter="codfw"}': 3,
@@ -118,6 +119,15 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
     inEqiad({ [OK]: 0, [requests(503)]: 100, kask_storage_up: 0 }),
     ['RequestsFail'],
   ],
+  'one process that loses its large packets to Cassandra': [
+    (scrape) =>
+      scrape.process === 0
+        ? inEqiad({ [OK]: 11, [requests(504)]: 89, [stored('ok')]: 11, [stored('timeout')]: 89 })(scrape)
+        : HEALTHY,
+    ['RequestsFail'],
+    storage('orange: Operations fail'),
+  ],
+  'rare timeouts': [inEqiad({ [stored('ok')]: 100, [stored('timeout')]: 0.1 }), [], storage('green: Normal')],
   'rare failures and slow reads': [
     inEqiad({ [requests(503)]: 0.2, ...reads(100, 0.04) }),
     ['ErrorBudgetBurns', 'ReadBudgetBurns'],
