@@ -163,7 +163,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
         '{{instance}}': `${failures('instance, pod, kubernetes_pod_name', { counters: TURNED_AWAY_COUNTERS })} > 0`,
       },
       shadesOf: 'red',
-      showsMax: true,
+      legendValues: ['max'],
       empty: 'No failures',
       runbook: 'kaskrequestsfail',
     }),
@@ -173,6 +173,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       description:
         '99th percentile of successful reads. The objective is 20 ms. The histogram ends at one second.',
       unit: 's',
+      width: 6,
       softMax: 0.05,
       series: {
         '{{datacenter}}, 99th percentile': `histogram_quantile(0.99, sum by (datacenter, le) (rate(http_request_duration_seconds_bucket{${READS}})))`,
@@ -182,6 +183,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
     graph('Misses by namespace', {
       description: 'Share of the reads that found no session. A sudden rise means that users are logged out.',
       unit: 'percentunit',
+      width: 6,
       softMax: 0.5,
       series: {
         '{{namespace}}':
@@ -192,10 +194,21 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       empty: 'No reads',
       runbook: 'kasksessionsmissing',
     }),
+    graph('TTL by namespace', {
+      description:
+        'The lowest default_ttl of all processes. 0 means no expiry. A short TTL logs users out early.',
+      unit: 's',
+      width: 6,
+      series: { '{{namespace}}': 'min by (namespace) (kask_namespace_default_ttl_seconds)' },
+      shadesOf: 'blue',
+      legendValues: ['lastNotNull'],
+      runbook: 'kaskttlchanged',
+    }),
     graph('Pending logouts', {
       description:
         'Logouts that not every datacenter has acknowledged. A process repeats them, but forgets them when it stops.',
       unit: 'none',
+      width: 6,
       softMax: 10,
       series: { '{{datacenter}}': 'sum by (datacenter) (kask_pending_deletes)' },
       empty: 'Only with Cassandra',

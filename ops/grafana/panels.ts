@@ -46,8 +46,8 @@ interface GraphOptions extends Options {
   colours?: Record<string, Colour>;
   /** For all other series. The default palette begins with green. */
   shadesOf?: Colour;
-  /** Adds the highest value of each series to the legend. */
-  showsMax?: boolean;
+  /** Adds the highest or the last value of each series to the legend. */
+  legendValues?: ('max' | 'lastNotNull')[];
   /** The axis reaches at least this value, so that noise does not look like an incident. */
   softMax?: number;
   /** Shown if there are no series. */
@@ -122,7 +122,7 @@ export function graph(title: string, options: GraphOptions): Panel {
     .lineWidth(2)
     .axisSoftMin(0)
     .axisSoftMax(softMax)
-    .legend(new common.VizLegendOptionsBuilder().showLegend(true).calcs(options.showsMax ? ['max'] : []))
+    .legend(new common.VizLegendOptionsBuilder().showLegend(true).calcs(options.legendValues ?? []))
     .tooltip(
       new common.VizTooltipOptionsBuilder()
         .mode(common.TooltipDisplayMode.Multi)

@@ -159,6 +159,13 @@ describe('requests', () => {
   });
 });
 
+it('has the default TTL of each namespace', async () => {
+  const namespaces = { own: { keys: ['own:*'], default_ttl: 5 }, inherited: { keys: ['inherited:*'] } };
+  const text = await scrape(await Application.start({ default_ttl: 60, namespaces }));
+  const ttls = valuesOf(text, 'kask_namespace_default_ttl_seconds', 'namespace');
+  expect(ttls).toEqual({ own: 5, inherited: 60, other: 60 });
+});
+
 // `rate` misses the events of a series that begins above 0.
 it.each([
   ['answers', EMBEDDED],

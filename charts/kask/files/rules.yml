@@ -497,6 +497,22 @@ groups:
           description: 'At least one process finds no session for more than 40 % of the reads in namespace {{ $labels.kask_namespace }}.'
           runbook_url: docs/run/runbook.md#kasksessionsmissing
           dashboard: *dashboard
+      # The shortest TTL of all processes. The window bridges a restart.
+      - record: job:kask_default_ttl_seconds:min
+        expr: |
+          min by (job, kubernetes_namespace, kask_namespace) (
+            label_replace(last_over_time(kask_namespace_default_ttl_seconds{job="kask"}[5m]), "kask_namespace", "$1", "namespace", "(.*)")
+          )
+      # A short TTL causes too few misses for the alert above, because users log in again. The usual TTL is the median of two days,
+      # so the alert ends when the change is undone, or after a day.
+      - alert: KaskTtlChanged
+        expr: job:kask_default_ttl_seconds:min{job="kask"} != quantile_over_time(0.5, job:kask_default_ttl_seconds:min{job="kask"}[2d])
+        labels: { severity: ticket }
+        annotations:
+          summary: The TTL of sessions has changed
+          description: 'Sessions in namespace {{ $labels.kask_namespace }} now {{ if $value }}expire after {{ $value | humanizeDuration }}{{ else }}never expire{{ end }}.'
+          runbook_url: docs/run/runbook.md#kaskttlchanged
+          dashboard: *dashboard
 
   - name: kask-clients
     rules:

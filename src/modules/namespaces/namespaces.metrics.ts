@@ -22,6 +22,7 @@ export class NamespaceMetrics {
   constructor(
     @InjectMetric('kask_namespace_operations_total') readonly operations: Counter,
     @InjectMetric('kask_namespace_value_bytes') readonly valueBytes: Histogram,
+    @InjectMetric('kask_namespace_default_ttl_seconds') private readonly defaultTtl: Gauge,
     @InjectMetric('kask_namespace_budget_bytes_per_second') private readonly budget: Gauge,
     @InjectMetric('kask_namespace_budget_used_bytes_total') readonly budgetUsed: Counter,
   ) {}
@@ -30,7 +31,8 @@ export class NamespaceMetrics {
    * Starts the series of a namespace. Without a sample of 0 before the first event, `rate` would miss that
    * event.
    */
-  initialize({ name: namespace, write_bytes_per_second }: NamespaceConfig): void {
+  initialize({ name: namespace, default_ttl, write_bytes_per_second }: NamespaceConfig): void {
+    this.defaultTtl.set({ namespace }, default_ttl);
     for (const [operation, results] of Object.entries(RESULTS))
       for (const result of results) this.operations.inc({ namespace, operation, result }, 0);
     for (const direction of ['read', 'written']) this.valueBytes.zero({ namespace, direction });
@@ -55,6 +57,11 @@ export const namespacesMetrics = [
     help: 'Size of the values that clients read and write',
     labelNames: ['namespace', 'direction'],
     buckets: [256, 1024, 4096, 16384, 65536, 262144, 1048576, 4194304],
+  }),
+  makeGaugeProvider({
+    name: 'kask_namespace_default_ttl_seconds',
+    help: 'TTL of sessions whose client does not set one; 0 means no expiry',
+    labelNames: ['namespace'],
   }),
   // NamespaceMetrics registers these two if a namespace has a budget.
   makeGaugeProvider({

@@ -254,8 +254,78 @@ describe('with eight processes in each datacenter', () => {
   });
 
   it('has a case for every alert', () => {
-    const tested = ['NamespaceGrows', ...Object.values(MISHAPS).flatMap(([, alerts]) => alerts)];
+    const tested = [
+      'NamespaceGrows',
+      'TtlChanged',
+      ...Object.values(MISHAPS).flatMap(([, alerts]) => alerts),
+    ];
     expect(new Set(tested)).toEqual(new Set(readFileSync(rules, 'utf8').match(/(?<=alert: Kask)\w+/g)));
+  });
+});
+
+describe('with a TTL that was the same for an hour', () => {
+  const END = 3 * HOUR;
+  /** The minute in which the new TTL has as many samples as the old one. */
+  const USUAL_AT = 2 * HOUR + 1;
+  const change =
+    (from: number | undefined, to: number) =>
+    ({ minute }: Scrape) =>
+      minute <= HOUR ? from : to;
+  const mistake = change(86_400, 60);
+  /** The TTL that a scrape finds, and the last minute of the alert. */
+  const CHANGES: Record<string, [(scrape: Scrape) => number | undefined, number]> = {
+    'a minute instead of a day': [mistake, USUAL_AT],
+    'a minute in one datacenter': [
+      (each) => (each.datacenter === 'eqiad' ? mistake(each) : 86_400),
+      USUAL_AT,
+    ],
+    'no expiry instead of a day': [change(86_400, 0), USUAL_AT],
+    'a minute instead of no expiry': [change(0, 60), USUAL_AT],
+    'a change and a restart': [(each) => (each.minute === HOUR + 9 ? undefined : mistake(each)), USUAL_AT],
+    'a change that is undone': [(each) => (each.minute < HOUR + 20 ? mistake(each) : 86_400), HOUR + 19],
+  };
+  const HARMLESS: Record<string, (scrape: Scrape) => number | undefined> = {
+    'a new namespace with a short TTL': change(undefined, 60),
+    'the TTL of Echo': () => 31_536_000,
+    'datacenters that have always differed': ({ datacenter }) => (datacenter === 'eqiad' ? 3_600 : 86_400),
+  };
+  let early: Sample[];
+  let firingMinutes: Sample[];
+  const of = (alerts: Sample[], name: string) =>
+    alerts.filter(({ metric }) => metric.kubernetes_namespace === name);
+
+  beforeAll(async () => {
+    const cases = Object.entries(CHANGES).map(([name, [ttlAt]]) => [name, ttlAt] as const);
+    const series = [...cases, ...Object.entries(HARMLESS)].flatMap(([name, ttlAt]) => {
+      const site: Site = (scrape) => {
+        const ttl = ttlAt(scrape);
+        return {
+          up: 1,
+          ...(ttl !== undefined && { 'kask_namespace_default_ttl_seconds{namespace="a"}': ttl }),
+        };
+      };
+      return [...scrapeSite(site, { minutes: END, processes: 1, name })];
+    });
+    [early = [], firingMinutes = []] = await evaluate({
+      rules,
+      intervalSeconds: 60,
+      series: new Map(series),
+      queries: [
+        { expression: FIRING, minute: HOUR + 1 },
+        { expression: `count_over_time(${FIRING}[1d])`, minute: END },
+      ],
+    });
+  });
+
+  it.each(Object.entries(CHANGES))('opens one ticket at once, which ends: %s', (name, [, lastMinute]) => {
+    expect(of(early, name)).toMatchObject([
+      { metric: { alertname: 'KaskTtlChanged', severity: 'ticket', kask_namespace: 'a' } },
+    ]);
+    expect(of(firingMinutes, name).map(({ value }) => Number(value[1]))).toEqual([lastMinute - HOUR]);
+  });
+
+  it.each(Object.keys(HARMLESS))('fires no alert for %s', (name) => {
+    expect(of(firingMinutes, name)).toEqual([]);
   });
 });
 
