@@ -204,7 +204,7 @@ monitoring:
     runbook: ''
     # Namespaces of Kask in which many reads normally find nothing. KaskSessionsMissing does not page for them.
     ignoreMissesIn: []
-    # Alerts to turn off, by name, for example `KaskRestarts: true`.
+    # Alerts to turn off, by name, for example `KaskHandshakesFail: true`.
     disabled: {}
   # ConfigMap with the dashboard, for the sidecar of the Grafana chart.
   dashboard:

@@ -85,14 +85,14 @@ export const DETAILS: Record<string, Panel[]> = {
         '{{instance}}': 'process_resident_memory_bytes',
         'heap of {{instance}}': 'nodejs_heap_size_used_bytes',
       },
-      runbook: 'kaskmemorynearlimit',
+      runbook: 'memory-is-near-its-limit',
     }),
     graph('Connections', {
       description: 'Open client connections, as a share of limits.connections.',
       unit: 'percentunit',
       width: 6,
       series: { '{{instance}}': 'kask_http_connections / kask_http_connections_limit' },
-      runbook: 'kaskconnectionsnearlimit',
+      runbook: 'connections-are-near-their-limit',
     }),
   ],
   Namespaces: [
@@ -108,7 +108,7 @@ export const DETAILS: Record<string, Panel[]> = {
       description: 'Bytes written per second.',
       unit: 'Bps',
       series: { '{{namespace}}': `sum by (namespace) (rate(kask_namespace_value_bytes_sum${WRITTEN}))` },
-      runbook: 'kasknamespacegrows',
+      runbook: 'kasknamespacebusy',
     }),
     graph('Size of values', {
       description: 'Mean size of the written values.',
@@ -119,7 +119,7 @@ export const DETAILS: Record<string, Panel[]> = {
           ` / (sum by (namespace) (rate(kask_namespace_value_bytes_count${WRITTEN})) > 0)`,
       },
       empty: 'No writes',
-      runbook: 'kasknamespacegrows',
+      runbook: 'kasknamespacebusy',
     }),
   ],
 };

@@ -41,7 +41,7 @@ tests:
       - eval_time: 5h
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskDepooledLong", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskInstanceUnhealthy", severity="ticket"}', value: 1 }
 
   - name: one request in a thousand fails for three days
     interval: 1m
@@ -60,28 +60,6 @@ tests:
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskErrorBudgetBurns", severity="ticket"}', value: 1 }
-
-  - name: three reads in a hundred take 10 to 25 ms, so one of them counts as slow
-    interval: 1m
-    input_series:
-      - { series: 'up{job="kask", datacenter="eqiad", instance="a"}', values: '1x4300' }
-      - {
-          series: 'http_request_duration_seconds_bucket{job="kask", datacenter="eqiad", instance="a", code="200", method="GET", le="0.01"}',
-          values: '0+5640x4300',
-        }
-      - {
-          series: 'http_request_duration_seconds_bucket{job="kask", datacenter="eqiad", instance="a", code="200", method="GET", le="0.025"}',
-          values: '0+5820x4300',
-        }
-      - {
-          series: 'http_request_duration_seconds_count{job="kask", datacenter="eqiad", instance="a", code="200", method="GET"}',
-          values: '0+6000x4300',
-        }
-    promql_expr_test:
-      - eval_time: 70h
-        expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
-        exp_samples:
-          - { labels: '{alertname="KaskReadBudgetBurns", severity="ticket"}', value: 1 }
 
   - name: one namespace grows by half within a week, a small one by more, and one is new
     interval: 5m
@@ -112,9 +90,9 @@ tests:
       - eval_time: 200h
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskNamespaceGrows", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskNamespaceBusy", severity="ticket"}', value: 1 }
       - eval_time: 200h
         expr: ALERTS{alertstate="firing"}
         exp_samples:
-          - labels: 'ALERTS{alertname="KaskNamespaceGrows", alertstate="firing", job="kask", kask_namespace="grown", severity="ticket"}'
+          - labels: 'ALERTS{alertname="KaskNamespaceBusy", alertstate="firing", job="kask", kask_namespace="grown", reason="growth", severity="ticket"}'
             value: 1

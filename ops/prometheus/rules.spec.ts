@@ -25,13 +25,18 @@ const alerts = rules.flatMap((rule) => (rule.alert ? [[rule.alert, rule] as cons
 const headings = [...read('docs/run/runbook.md').matchAll(/^#+ (Kask\w+)$/gm)].map(([, name]) => name);
 
 it.each(alerts)('%s has annotations', (name, { labels, annotations }) => {
-  expect(labels).toEqual({ severity: expect.stringMatching(/^(page|ticket)$/) as string });
+  const severity = /^(page|ticket|{{ if [^}]+ }}ticket{{ else }}page{{ end }})$/;
+  expect(labels).toEqual({ severity: expect.stringMatching(severity) as string });
   expect(annotations).toEqual({
     summary: expect.any(String) as string,
     description: expect.any(String) as string,
     runbook_url: `docs/run/runbook.md#${name.toLowerCase()}`,
     dashboard: expect.stringMatching(/^\/d\/kask/) as string,
   });
+});
+
+it('there are at most 20 alerts (ADR 0027)', () => {
+  expect(alerts.length).toBeLessThanOrEqual(20);
 });
 
 it('the runbook has a heading for each alert, and none without an alert', () => {
@@ -61,11 +66,11 @@ it('every metric has the selector of the targets', () => {
 
 it.each([
   ['requests', 'KaskErrorBudgetBurns'],
-  ['reads', 'KaskReadBudgetBurns'],
+  ['reads', 'KaskReadBudgetBurnsFast'],
 ])('Sloth has the same objective for %s as %s', (slo, alert) => {
   const { slos } = parse(read('charts/kask/files/slos.yml')) as { slos: Objective[] };
   const { objective = NaN, sli } = slos.find(({ name }) => name === slo) ?? {};
   const budget = Number((1 - objective / 100).toFixed(6));
-  expect(new Map(alerts).get(alert)?.expr).toContain(`> ${budget}\n`);
+  expect(new Map(alerts).get(alert)?.expr).toMatch(new RegExp(`> (6 \\* )?${budget}\n`));
   for (const query of Object.values(sli?.events ?? {})) expect(recorded).toContain(metricsIn(query)[0]);
 });

@@ -308,7 +308,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: kask, severity: page }
             exp_annotations:
-              summary: Most processes of Kask cannot be scraped
+              summary: Most processes of Kask cannot be scraped, or all are depooled
               description: The processes are down, or Prometheus has the wrong targets or rules.
               runbook_url: docs/run/runbook.md#kaskgone
               dashboard: /d/kask?var-job=kask&var-namespace=
@@ -370,7 +370,7 @@ tests:
       - eval_time: 35m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskRestarts", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskInstanceUnhealthy", severity="ticket"}', value: 1 }
 
   - name: both datacenters are depooled
     interval: 1m
@@ -387,7 +387,7 @@ tests:
       - eval_time: 13m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskDepooledEverywhere", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskGone", severity="page"}', value: 1 }
 
   - name: a process is near its memory limit, another has no limit, and a third is under production load
     interval: 1m
@@ -426,7 +426,7 @@ tests:
       - eval_time: 25m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskMemoryNearLimit", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskInstanceUnhealthy", severity="ticket"}', value: 1 }
 
   - name: log lines to syslog are dropped
     interval: 1m
@@ -446,10 +446,10 @@ tests:
           expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
           exp_samples: [],
         }
-      - eval_time: 12m
+      - eval_time: 17m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskLogLinesDropped", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskInstanceUnhealthy", severity="ticket"}', value: 1 }
       - {
           eval_time: 40m,
           expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
@@ -696,7 +696,7 @@ tests:
         expr: count by (alertname, datacenter) (ALERTS{alertstate="firing"})
         exp_samples:
           - { labels: '{alertname="KaskDatacenterLost"}', value: 1 }
-          - { labels: '{alertname="KaskDepooledEverywhere"}', value: 1 }
+          - { labels: '{alertname="KaskGone"}', value: 1 }
           - { labels: '{alertname="KaskNodeUnhealthy", datacenter="eqiad"}', value: 1 }
 
   - name: the processes of a site stay down after its nodes have returned
@@ -977,17 +977,14 @@ tests:
         }
       - eval_time: 18m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
-        exp_samples:
-          - { labels: '{alertname="KaskClockOff", severity="ticket"}', value: 1 }
+        exp_samples: []
       - eval_time: 22m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskClockOff", severity="ticket"}', value: 1 }
           - { labels: '{alertname="KaskClockFarOff", severity="page"}', value: 1 }
       - eval_time: 30m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskClockOff", severity="ticket"}', value: 1 }
           - { labels: '{alertname="KaskClockFarOff", severity="page"}', value: 1 }
 
   # `sum(rate(…{code=~"5.."}[5m])) > 5` is the paging alert that operators of the Go service have.
@@ -1136,7 +1133,7 @@ tests:
       - eval_time: 16m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskClientCertificateRefused", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskClientsRefused", severity="page"}', value: 1 }
 
   - name: a process that has never had a request refuses client certificates
     interval: 1m
@@ -1148,7 +1145,7 @@ tests:
       - eval_time: 6m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskClientCertificateRefused", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskClientsRefused", severity="page"}', value: 1 }
 
   - name: an operator tries a wrong certificate on an idle process
     interval: 1m
@@ -1232,7 +1229,7 @@ tests:
       - eval_time: 20m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskConnectionsNearLimit", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskInstanceUnhealthy", severity="ticket"}', value: 1 }
 
   - name: certificates of two processes expire in eight days, and an authority in six hours
     interval: 1m
@@ -1479,12 +1476,12 @@ tests:
       - eval_time: 12m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskEncryptionKeyMissing", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskDecryptionFails", severity="page"}', value: 1 }
       - eval_time: 32m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskEncryptionKeyMissing", severity="page"}', value: 1 }
-          - { labels: '{alertname="KaskSessionsDamaged", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskDecryptionFails", severity="page"}', value: 1 }
+          - { labels: '{alertname="KaskDecryptionFails", severity="ticket"}', value: 1 }
       - {
           eval_time: 60m,
           expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
@@ -1517,7 +1514,7 @@ tests:
         }
       - eval_time: 30m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
-        exp_samples: [{ labels: '{alertname="KaskBudgetNear", severity="ticket"}', value: 1 }]
+        exp_samples: [{ labels: '{alertname="KaskNamespaceBusy", severity="ticket"}', value: 1 }]
 
   - name: one namespace exceeds its write budget
     interval: 1m
@@ -1540,4 +1537,4 @@ tests:
       - eval_time: 20m
         expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         exp_samples:
-          - { labels: '{alertname="KaskBudgetRefuses", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="KaskNamespaceBusy", severity="ticket"}', value: 1 }

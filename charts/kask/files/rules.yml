@@ -49,7 +49,7 @@ groups:
             max_over_time(datacenter:kask_requests:rate5m{job="kask"}[4d]) > 0.1
             and on (job, kubernetes_namespace, datacenter) (up{job="kask"} == 1 unless kask_storage_up{job="kask"} == 0)
           )
-          unless on (job, kubernetes_namespace) ALERTS{job="kask", alertname="KaskDepooledEverywhere"}
+          unless on (job, kubernetes_namespace) job:kask_all_depooled:info{job="kask"}
           unless on (job, kubernetes_namespace) (
             avg by (job, kubernetes_namespace) (rate(kask_event_loop_active_seconds_total{job="kask"}[2m]) > bool 0.9) >= 0.5
             and on (job, kubernetes_namespace) ALERTS{job="kask", alertstate="firing", alertname="KaskLacksCpu"}
@@ -120,8 +120,6 @@ groups:
         expr: sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[1h]) / sum_over_time(datacenter:kask_reads:rate5m{job="kask"}[1h])
       - record: datacenter:kask_reads_slow:ratio_rate6h
         expr: sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[6h]) / sum_over_time(datacenter:kask_reads:rate5m{job="kask"}[6h])
-      - record: datacenter:kask_reads_slow:ratio_rate3d
-        expr: sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[3d]) / sum_over_time(datacenter:kask_reads:rate5m{job="kask"}[3d])
 
       # Requests for sessions, and requests with a path that no route matches.
       - record: job:kask_attempts:rate5m
@@ -146,12 +144,22 @@ groups:
             or label_replace(rate(http_requests_total{job="kask", code=~"2..|403", method=~"POST|PUT|PATCH"}[5m]), "permission", "write", "", "")
             or label_replace(rate(http_requests_total{job="kask", code=~"2..|403", method="DELETE"}[5m]), "permission", "delete", "", "")
           )
+      # Connections with a refused client certificate, if they are at least 1 % of the requests. Port scanners and probes show no
+      # certificate, and do not count.
+      - record: job:kask_certificates_refused:increase3m
+        expr: |
+          max by (job, kubernetes_namespace) (
+            sum by (job, kubernetes_namespace, datacenter) (increase(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[3m])) > 3
+            unless sum by (job, kubernetes_namespace, datacenter) (rate(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[3m]))
+            / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask"}[3m])) < 0.01
+          )
 
       # The objectives exclude 401 and 403, but these responses log users out too. The first case is more refusals than a scanner causes.
       # The second case is one missing permission, because writes and deletes can be too few for the first: over 90 % of them get 403,
       # and the five minutes before had refusals too. A scanner without a certificate gets 401. A scanner with a certificate does
       # not count in an idle datacenter, or while more than a tenth of the usual requests of that kind are served.
-      # The last clause keeps the alert firing while most requests of a kind get 403. A quiet site would otherwise page again after each pause.
+      # The third clause keeps the alert firing while most requests of a kind get 403. A quiet site would otherwise page again after each pause.
+      # The last case is a refused certificate, whose client sends no request. With the offset, a single burst ends before the alert fires.
       - alert: KaskClientsRefused
         expr: |
           (
@@ -167,13 +175,18 @@ groups:
           ) or sum by (job, kubernetes_namespace) (
             sum without (code) (avg_over_time(datacenter_permission:kask_requests:rate5m{job="kask", code="403"}[10m]))
             > 0.5 * sum without (code) (avg_over_time(datacenter_permission:kask_requests:rate5m{job="kask"}[10m]))
-            and on (job, kubernetes_namespace) ALERTS{job="kask", alertstate="firing", alertname="KaskClientsRefused"}
+            and on (job, kubernetes_namespace) ALERTS{job="kask", alertstate="firing", alertname="KaskClientsRefused", reason=""}
+          ) or label_replace(
+            job:kask_certificates_refused:increase3m{job="kask"} and job:kask_certificates_refused:increase3m{job="kask"} offset 1m,
+            "reason", "certificate", "", ""
           )
         for: 2m
         labels: { severity: page }
         annotations:
           summary: Clients are refused
-          description: '{{ $value | humanize }} requests a second get 401 or 403: over 5 % of all requests, or nearly all reads, writes or deletes.'
+          description: >-
+            {{ $value | humanize }} {{ if $labels.reason }}connections in three minutes had a client certificate that is expired or not trusted.
+            {{- else }}requests a second get 401 or 403: over 5 % of all requests, or nearly all reads, writes or deletes.{{ end }}
           runbook_url: docs/run/runbook.md#kaskclientsrefused
           dashboard: *dashboard
       # A burn rate of 14.4 uses 2 % of the 30-day error budget in one hour, and a burn rate of 6 uses 5 % in six hours. The short
@@ -241,7 +254,7 @@ groups:
           description: 'The event loop is busy for over 90 % of the time in {{ $value }} of the processes.'
           runbook_url: docs/run/runbook.md#kasklackscpu
           dashboard: *dashboard
-      # The alerts on slow reads need more of them with each process, because a new one confirms its first 80 reads in all datacenters.
+      # The alert needs more slow reads with each process, because a new one confirms its first 80 reads in all datacenters.
       - alert: KaskReadBudgetBurnsFast
         expr: |
           (
@@ -265,19 +278,6 @@ groups:
           summary: Reads are slow
           description: '{{ $value | humanizePercentage }} of the reads took more than 20 ms in the last hours; 1 % is allowed.'
           runbook_url: docs/run/runbook.md#kaskreadbudgetburnsfast
-          dashboard: *dashboard
-      - alert: KaskReadBudgetBurns
-        expr: |
-          datacenter:kask_reads_slow:ratio_rate3d{job="kask"} > 0.01
-          and datacenter:kask_reads_slow:ratio_rate6h{job="kask"} > 0.01
-          and sum_over_time(datacenter:kask_reads_slow:rate5m{job="kask"}[3d]) * 30 > 1000 * count by (job, kubernetes_namespace, datacenter) (up{job="kask"})
-          unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname=~"KaskRequestsFail|KaskDatacenterLost|KaskLacksCpu|KaskReadBudgetBurnsFast"}[6h])
-        for: 1h
-        labels: { severity: ticket }
-        annotations:
-          summary: More reads are slow than the objective allows
-          description: '{{ $value | humanizePercentage }} of the reads took more than 20 ms in three days; 1 % is allowed.'
-          runbook_url: docs/run/runbook.md#kaskreadbudgetburns
           dashboard: *dashboard
 
   - name: kask-cluster
@@ -360,22 +360,32 @@ groups:
       # Leaves out new pods that have not started yet.
       - record: datacenter:kask_up:ratio
         expr: avg by (job, kubernetes_namespace, datacenter) (up{job="kask"} and max_over_time(up{job="kask"}[1d]) == 1)
+      # A Prometheus that scrapes one of several datacenters cannot tell whether another one serves.
+      - record: job:kask_all_depooled:info
+        expr: |
+          max by (job, kubernetes_namespace) (kask_pooled{job="kask"}) == 0
+          unless (
+            count by (job, kubernetes_namespace) (count by (job, kubernetes_namespace, datacenter) (last_over_time(up{job="kask"}[1d]))) == 1
+            and count by (job, kubernetes_namespace) (datacenter:kask_nodes_down:ratio{job="kask"}) > 1
+          )
       # A datacenter without targets has no `up` series, so the rule looks back. KaskDatacenterLost reports the loss of a whole site.
       - alert: KaskGone
         expr: |
           absent(up{job="kask"})
+          or label_replace(job:kask_all_depooled:info{job="kask"}, "reason", "depooled", "", "")
           or count by (job, kubernetes_namespace, datacenter) (last_over_time(up{job="kask"}[1d]))
           unless datacenter:kask_up:ratio{job="kask"} >= 0.5
           unless (datacenter:kask_lost:max1h{job="kask"} unless last_over_time(datacenter:kask_survivors:count{job="kask"}[1d]))
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: Most processes of Kask cannot be scraped
-          description: 'The processes are down, or Prometheus has the wrong targets or rules.'
+          summary: Most processes of Kask cannot be scraped, or all are depooled
+          description: '{{ if $labels.reason }}Every process is depooled.{{ else }}The processes are down, or Prometheus has the wrong targets or rules.{{ end }}'
           runbook_url: docs/run/runbook.md#kaskgone
           dashboard: *dashboard
-      # The processes with a fault that no page reports.
+      # The processes with a fault that no page reports. Each of these rules records one reason.
       - record: instance:kask_unhealthy:info
+        labels: { reason: unavailable }
         expr: |
           (up{job="kask"} == 0 and on (job, kubernetes_namespace, datacenter) datacenter:kask_up:ratio{job="kask"} >= 0.5)
           or (
@@ -383,88 +393,51 @@ groups:
             or sum without (state) (kask_cassandra_failover_state{job="kask", state=~"remote|isolated"}) > 0
             unless on (job, kubernetes_namespace) max_over_time(ALERTS{job="kask", alertstate="firing", alertname="KaskDatacenterLost"}[1h])
           ) unless on (job, kubernetes_namespace, datacenter) ALERTS{job="kask", alertname="KaskRequestsFail"}
+      - record: instance:kask_unhealthy:info
+        labels: { reason: restarts }
+        expr: changes(process_start_time_seconds{job="kask"}[1h]) > 2
+      # Resident memory includes memory that the kernel can reclaim: the Node.js binary (50 MiB), and the file of an embedded store.
+      # Without this correction, a pod with the chart's memory limit would reach 90 % under production load.
+      - record: instance:kask_unhealthy:info
+        labels: { reason: memory }
+        expr: |
+          (min_over_time(process_resident_memory_bytes{job="kask"}[5m]) - 50 * 1024 * 1024) / kask_memory_limit_bytes{job="kask"} > 0.9
+          unless kask_embedded_sessions{job="kask"}
+      - record: instance:kask_unhealthy:info
+        labels: { reason: connections }
+        expr: kask_http_connections{job="kask"} / kask_http_connections_limit{job="kask"} > 0.8
+      - record: instance:kask_unhealthy:info
+        labels: { reason: log }
+        expr: sum without (output) (increase(kask_log_lines_dropped_total{job="kask"}[15m])) > 0
+      # A datacenter that was left depooled by mistake cannot take over when another one fails.
+      - record: instance:kask_unhealthy:info
+        labels: { reason: depooled }
+        expr: |
+          kask_pooled{job="kask"} == 0
+          and on (job, kubernetes_namespace, datacenter) kask_pooled{job="kask"} offset 4h
+          unless on (job, kubernetes_namespace, datacenter) max_over_time(kask_pooled{job="kask"}[4h]) == 1
       # The offset ignores a deployment, which stops one process after another. Targets also vanish through autoscaling, so that
       # counts only while a datacenter is lost.
       - alert: KaskInstanceUnhealthy
         expr: |
-          count by (job, kubernetes_namespace, datacenter) (instance:kask_unhealthy:info{job="kask"} and instance:kask_unhealthy:info{job="kask"} offset 5m)
-          or max_over_time(datacenter:kask_survivors:count{job="kask"}[1d]) - datacenter:kask_survivors:count{job="kask"} > datacenter:kask_survivors:count{job="kask"}
+          count by (job, kubernetes_namespace, datacenter, reason) (
+            instance:kask_unhealthy:info{job="kask", reason!="unavailable"}
+            or instance:kask_unhealthy:info{job="kask"} and instance:kask_unhealthy:info{job="kask"} offset 5m
+          ) or label_replace(
+            max_over_time(datacenter:kask_survivors:count{job="kask"}[1d]) - datacenter:kask_survivors:count{job="kask"} > datacenter:kask_survivors:count{job="kask"},
+            "reason", "unavailable", "", ""
+          )
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: A process of Kask is down, or cannot use its Cassandra nodes
-          description: 'This affects {{ $value }} of the processes.'
+          summary: 'A process of Kask needs attention ({{ $labels.reason }})'
+          description: 'This affects {{ $value }} of the processes. The query instance:kask_unhealthy:info lists them.'
           runbook_url: docs/run/runbook.md#kaskinstanceunhealthy
-          dashboard: *dashboard
-      - alert: KaskRestarts
-        expr: count by (job, kubernetes_namespace, datacenter) (changes(process_start_time_seconds{job="kask"}[1h]) > 2)
-        labels: { severity: ticket }
-        annotations:
-          summary: A process of Kask restarts repeatedly
-          description: '{{ $value }} of the processes restarted at least three times within an hour.'
-          runbook_url: docs/run/runbook.md#kaskrestarts
-          dashboard: *dashboard
-      # A datacenter that was left depooled by mistake cannot take over when another one fails.
-      - alert: KaskDepooledLong
-        expr: max by (job, kubernetes_namespace, datacenter) (kask_pooled{job="kask"}) == 0
-        for: 4h
-        labels: { severity: ticket }
-        annotations:
-          summary: A datacenter has been depooled for hours
-          description: 'Every process of the datacenter has been depooled for four hours.'
-          runbook_url: docs/run/runbook.md#kaskdepooledlong
-          dashboard: *dashboard
-      # A Prometheus that scrapes one of several datacenters cannot tell whether another one serves.
-      - alert: KaskDepooledEverywhere
-        expr: |
-          max by (job, kubernetes_namespace) (kask_pooled{job="kask"}) == 0
-          unless (
-            count by (job, kubernetes_namespace) (count by (job, kubernetes_namespace, datacenter) (last_over_time(up{job="kask"}[1d]))) == 1
-            and count by (job, kubernetes_namespace) (datacenter:kask_nodes_down:ratio{job="kask"}) > 1
-          )
-        for: 2m
-        labels: { severity: page }
-        annotations:
-          summary: Every process is depooled
-          description: 'Every process in every datacenter is depooled.'
-          runbook_url: docs/run/runbook.md#kaskdepooledeverywhere
-          dashboard: *dashboard
-      # Resident memory includes memory that the kernel can reclaim: the Node.js binary (50 MiB), and the file of an embedded store.
-      # Without this correction, a pod with the chart's memory limit would reach 90 % under production load.
-      - alert: KaskMemoryNearLimit
-        expr: |
-          max by (job, kubernetes_namespace, datacenter) (
-            (process_resident_memory_bytes{job="kask"} - 50 * 1024 * 1024) / kask_memory_limit_bytes{job="kask"}
-            unless kask_embedded_sessions{job="kask"}
-          ) > 0.9
-        for: 10m
-        labels: { severity: ticket }
-        annotations:
-          summary: A process is near its memory limit
-          description: 'A process uses {{ $value | humanizePercentage }} of its memory limit. The kernel kills a process that exceeds the limit.'
-          runbook_url: docs/run/runbook.md#kaskmemorynearlimit
-          dashboard: *dashboard
-      - alert: KaskLogLinesDropped
-        expr: sum by (job, kubernetes_namespace, datacenter, output) (increase(kask_log_lines_dropped_total{job="kask"}[15m])) > 0
-        labels: { severity: ticket }
-        annotations:
-          summary: Log lines are dropped
-          description: '{{ $value | humanize }} log lines to {{ $labels.output }} were dropped because the output is unavailable or too slow.'
-          runbook_url: docs/run/runbook.md#kaskloglinesdropped
           dashboard: *dashboard
 
   - name: kask-clocks
     rules:
       # The process keeps serving: an offset of all processes means that the clocks of the nodes are wrong.
-      - alert: KaskClockOff
-        expr: max by (job, kubernetes_namespace) (abs(kask_clock_offset_seconds{job="kask"}) > 0.1 <= 0.5)
-        for: 5m
-        labels: { severity: ticket }
-        annotations:
-          summary: A clock differs from the clocks of the Cassandra nodes
-          description: 'A clock differs by {{ $value | humanizeDuration }} from the clocks of the Cassandra nodes.'
-          runbook_url: docs/run/runbook.md#kaskclockoff
-          dashboard: *dashboard
       - alert: KaskClockFarOff
         expr: max by (job, kubernetes_namespace) (abs(kask_clock_offset_seconds{job="kask"}) > 0.5)
         for: 1m
@@ -516,22 +489,7 @@ groups:
 
   - name: kask-clients
     rules:
-      # Such a client sends no request, so no other alert sees it. Port scanners and probes show no certificate, and do not count.
-      - alert: KaskClientCertificateRefused
-        expr: |
-          max by (job, kubernetes_namespace) (
-            sum by (job, kubernetes_namespace, datacenter) (increase(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[3m])) > 3
-            unless sum by (job, kubernetes_namespace, datacenter) (rate(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[3m]))
-            / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask"}[3m])) < 0.01
-          )
-        for: 3m
-        labels: { severity: page }
-        annotations:
-          summary: The certificate of a client is refused, and its users are locked out
-          description: '{{ $value | humanize }} connections in three minutes had a client certificate that is expired or not trusted.'
-          runbook_url: docs/run/runbook.md#kaskclientcertificaterefused
-          dashboard: *dashboard
-      # Includes refused certificates: one locked-out server of a large site stays below the 1 % of the alert above.
+      # Includes refused certificates: one locked-out server of a large site stays below the 1 % of KaskClientsRefused.
       - alert: KaskHandshakesFail
         expr: sum by (job, kubernetes_namespace, datacenter) (rate(kask_http_connections_closed_total{job="kask", reason=~"tls|client_certificate"}[5m])) > 1
         for: 10m
@@ -540,15 +498,6 @@ groups:
           summary: TLS handshakes of clients fail
           description: '{{ $value | humanize }} handshakes per second fail.'
           runbook_url: docs/run/runbook.md#kaskhandshakesfail
-          dashboard: *dashboard
-      - alert: KaskConnectionsNearLimit
-        expr: max by (job, kubernetes_namespace, datacenter) (kask_http_connections{job="kask"} / kask_http_connections_limit{job="kask"}) > 0.8
-        for: 5m
-        labels: { severity: ticket }
-        annotations:
-          summary: Client connections are near their limit
-          description: 'A process uses {{ $value | humanizePercentage }} of limits.connections. At the limit, Kask closes idle connections to accept new ones.'
-          runbook_url: docs/run/runbook.md#kaskconnectionsnearlimit
           dashboard: *dashboard
       # The Unix time when each certificate of the Envoy sidecar expires.
       - record: datacenter:kask_sidecar_expiry:min
@@ -606,21 +555,20 @@ groups:
           description: 'The previous content ({{ $labels.file }}) is still in use in {{ $value }} of the processes.'
           runbook_url: docs/run/runbook.md#kaskreloadrefused
           dashboard: *dashboard
-      - alert: KaskEncryptionKeyMissing
-        expr: sum by (job, kubernetes_namespace) (increase(kask_encryption_decryption_failures_total{job="kask", reason="unknown_key"}[5m])) > 0
-        labels: { severity: page }
+      # A missing key locks users out. With a damaged session, the user can log in again.
+      - alert: KaskDecryptionFails
+        expr: |
+          sum by (job, kubernetes_namespace, reason) (
+            increase(kask_encryption_decryption_failures_total{job="kask", reason="unknown_key"}[5m])
+            or increase(kask_encryption_decryption_failures_total{job="kask", reason="damaged"}[15m])
+          ) > 0
+        labels: { severity: '{{ if eq $labels.reason "damaged" }}ticket{{ else }}page{{ end }}' }
         annotations:
-          summary: Sessions are encrypted with a key that is not in the key file
-          description: '{{ $value | humanize }} reads failed in five minutes because the encryption key of the session is not in encryption.key_file.'
-          runbook_url: docs/run/runbook.md#kaskencryptionkeymissing
-          dashboard: *dashboard
-      - alert: KaskSessionsDamaged
-        expr: sum by (job, kubernetes_namespace) (increase(kask_encryption_decryption_failures_total{job="kask", reason="damaged"}[15m])) > 0
-        labels: { severity: ticket }
-        annotations:
-          summary: Stored sessions are damaged
-          description: '{{ $value | humanize }} reads found no session because values in the table were changed or moved.'
-          runbook_url: docs/run/runbook.md#kasksessionsdamaged
+          summary: Stored sessions cannot be decrypted
+          description: >-
+            {{ $value | humanize }} reads found a session {{ if eq $labels.reason "damaged" }}that was changed or moved outside Kask.
+            {{- else }}whose encryption key is not in encryption.key_file.{{ end }}
+          runbook_url: docs/run/runbook.md#kaskdecryptionfails
           dashboard: *dashboard
 
   - name: kask-growth
@@ -632,9 +580,11 @@ groups:
           sum by (job, kubernetes_namespace, kask_namespace) (
             label_replace(rate(kask_namespace_value_bytes_sum{job="kask", direction="written"}[1h]), "kask_namespace", "$1", "namespace", "(.*)")
           )
-      # Fires if an hour has twice the writes of a week ago, or a day has a third more. The week before has to agree, because the last
+      # The namespaces with unusual traffic. Each of these rules records one reason.
+      # An hour has twice the writes of a week ago, or a day has a third more. The week before has to agree, because the last
       # one may have had an outage or a holiday. Rates below 10 kB/s do not fill a disk. The first day of data is incomplete.
-      - alert: KaskNamespaceGrows
+      - record: job:kask_namespace_busy:info
+        labels: { reason: growth }
         expr: |
           (
             job:kask_bytes_written:rate1h{job="kask"} > 2 * job:kask_bytes_written:rate1h{job="kask"} offset 1w
@@ -643,42 +593,33 @@ groups:
             unless avg_over_time(job:kask_bytes_written:rate1h{job="kask"}[1d]) <= 1.33 * avg_over_time(job:kask_bytes_written:rate1h{job="kask"}[1d] offset 2w)
           ) > 10000
           and job:kask_bytes_written:rate1h{job="kask"} offset 8d
-        for: 30m
-        labels: { severity: ticket }
-        annotations:
-          summary: A namespace grows
-          description: '{{ $value | humanize1024 }}B/s are written to namespace {{ $labels.kask_namespace }}, much more than a week ago.'
-          runbook_url: docs/run/runbook.md#kasknamespacegrows
-          dashboard: *dashboard
       # The write budget applies to each process.
-      - alert: KaskBudgetNear
+      - record: job:kask_namespace_busy:info
+        labels: { reason: near_budget }
         expr: |
           max by (job, kubernetes_namespace, kask_namespace) (
             label_replace(
-              rate(kask_namespace_budget_used_bytes_total{job="kask"}[5m]) / kask_namespace_budget_bytes_per_second{job="kask"},
+              rate(kask_namespace_budget_used_bytes_total{job="kask"}[10m]) / kask_namespace_budget_bytes_per_second{job="kask"},
               "kask_namespace", "$1", "namespace", "(.*)"
             )
           ) > 0.7
-          unless on (job, kubernetes_namespace, kask_namespace) ALERTS{job="kask", alertname="KaskBudgetRefuses", alertstate="firing"}
-        for: 10m
-        labels: { severity: ticket }
-        annotations:
-          summary: A namespace is near its write budget
-          description: 'A process uses {{ $value | humanizePercentage }} of the write budget of namespace {{ $labels.kask_namespace }}.'
-          runbook_url: docs/run/runbook.md#kaskbudgetnear
-          dashboard: *dashboard
-      - alert: KaskBudgetRefuses
+          unless on (job, kubernetes_namespace, kask_namespace) ALERTS{job="kask", alertname="KaskNamespaceBusy", alertstate="firing", reason="over_budget"}
+      - record: job:kask_namespace_busy:info
+        labels: { reason: over_budget }
         expr: |
           sum by (job, kubernetes_namespace, kask_namespace) (
-            label_replace(
-              rate(kask_namespace_operations_total{job="kask", result="over_budget"}[5m]),
-              "kask_namespace", "$1", "namespace", "(.*)"
-            )
+            label_replace(rate(kask_namespace_operations_total{job="kask", result="over_budget"}[5m]), "kask_namespace", "$1", "namespace", "(.*)")
           ) > 0
+      - alert: KaskNamespaceBusy
+        expr: job:kask_namespace_busy:info{job="kask"}
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: A namespace exceeds its limits, and requests are rejected
-          description: '{{ $value | humanize }} reads and writes per second in namespace {{ $labels.kask_namespace }} are rejected with 429.'
-          runbook_url: docs/run/runbook.md#kaskbudgetrefuses
+          summary: A namespace grows, or reaches its limits
+          description: >-
+            In namespace {{ $labels.kask_namespace }},
+            {{ if eq $labels.reason "growth" }}clients write {{ $value | humanize1024 }}B/s, much more than a week ago.
+            {{- else if eq $labels.reason "near_budget" }}a process uses {{ $value | humanizePercentage }} of the write budget.
+            {{- else }}{{ $value | humanize }} requests a second are rejected with 429.{{ end }}
+          runbook_url: docs/run/runbook.md#kasknamespacebusy
           dashboard: *dashboard

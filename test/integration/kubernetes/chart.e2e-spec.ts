@@ -847,8 +847,8 @@ describe('alerts', () => {
   it('can be turned off by name, and on again with false or null', () => {
     const others = groups()
       .flat()
-      .filter(({ alert }) => alert !== 'KaskClockOff');
-    expect(groups({ KaskClockOff: true, KaskGone: false, KaskRestarts: null }).flat()).toEqual(others);
+      .filter(({ alert }) => alert !== 'KaskClockFarOff');
+    expect(groups({ KaskClockFarOff: true, KaskGone: false, KaskLacksCpu: null }).flat()).toEqual(others);
   });
 
   it('can all be turned off, which leaves the recording rules and no empty group', () => {

@@ -90,18 +90,18 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
   'failing handshakes': [inEqiad({ [closed('tls')]: 1 }), ['HandshakesFail']],
   'expired client certificates': [
     everywhere({ [OK]: 0, [closed('client_certificate')]: 100 }),
-    ['ClientCertificateRefused'],
+    ['ClientsRefused: certificate'],
     { lasts: 9, ...failed('red') },
   ],
   'lost permissions': [everywhere({ [OK]: 0, [requests(403)]: 100 }), ['ClientsRefused'], failed('red')],
   'refused logins': [
     everywhere({ [requests(429, 'POST')]: 2, [operations('over_budget')]: 2 }),
-    ['BudgetRefuses'],
+    ['NamespaceBusy: over_budget'],
     failed('red'),
   ],
   'refused renewals': [
     everywhere({ [requests(429, 'PATCH')]: 20, [operations('over_budget')]: 20 }),
-    ['BudgetRefuses'],
+    ['NamespaceBusy: over_budget'],
     failed('green'),
   ],
   'logins that are too large': [inEqiad({ [requests(413, 'POST')]: 2 }), ['RequestsFail'], failed('red')],
@@ -111,10 +111,14 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
       'kask_namespace_budget_used_bytes_total{namespace="other"}': 9,
       'kask_namespace_budget_bytes_per_second{namespace="other"}': 10,
     }),
-    ['BudgetNear'],
+    ['NamespaceBusy: near_budget'],
   ],
-  'depooling both datacenters': [everywhere({ [OK]: 0, kask_pooled: 0 }), ['DepooledEverywhere']],
-  'a switchover': [inEqiad({ [OK]: 0, kask_pooled: 0 }), ['DepooledLong'], { lasts: 4 * HOUR + 5 }],
+  'depooling both datacenters': [everywhere({ [OK]: 0, kask_pooled: 0 }), ['Gone: depooled']],
+  'a switchover': [
+    inEqiad({ [OK]: 0, kask_pooled: 0 }),
+    ['InstanceUnhealthy: depooled'],
+    { lasts: 4 * HOUR + 10 },
+  ],
   'an unavailable storage': [
     inEqiad({ [OK]: 0, [requests(503)]: 100, kask_storage_up: 0 }),
     ['RequestsFail'],
@@ -130,7 +134,7 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
   'rare timeouts': [inEqiad({ [stored('ok')]: 100, [stored('timeout')]: 0.1 }), [], storage('green: Normal')],
   'rare failures and slow reads': [
     inEqiad({ [requests(503)]: 0.2, ...reads(100, 0.04) }),
-    ['ErrorBudgetBurns', 'ReadBudgetBurns'],
+    ['ErrorBudgetBurns'],
     { lasts: 80 },
   ],
   'two deployments at night': [everywhere(reads(0.1, 1)), []],
@@ -145,7 +149,7 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
   ],
   'repeated crashes': [
     (scrape) => inEqiad({ process_start_time_seconds: scrape.minute })(scrape),
-    ['Restarts'],
+    ['InstanceUnhealthy: restarts'],
   ],
   'too little CPU time for kept connections': [inEqiad({ [BUSY]: 1, ...reads(100, 1) }), ['LacksCpu']],
   'too little CPU time for new connections': [
@@ -162,13 +166,13 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
   ],
   'little memory': [
     inEqiad({ process_resident_memory_bytes: 1e9, kask_memory_limit_bytes: 1e9 }),
-    ['MemoryNearLimit'],
+    ['InstanceUnhealthy: memory'],
   ],
   'many connections': [
     inEqiad({ kask_http_connections: 9, kask_http_connections_limit: 10 }),
-    ['ConnectionsNearLimit'],
+    ['InstanceUnhealthy: connections'],
   ],
-  'a dead syslog daemon': [inEqiad({ kask_log_lines_dropped_total: 1 }), ['LogLinesDropped']],
+  'a dead syslog daemon': [inEqiad({ kask_log_lines_dropped_total: 1 }), ['InstanceUnhealthy: log']],
   'an old certificate': [
     inEqiad({ kask_tls_expiry_timestamp_seconds: 86_400 }),
     ['CertificateExpires', 'CertificateExpiresSoon'],
@@ -179,7 +183,7 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
     storage('red: Certificate expired'),
   ],
   'an unusable file': [everywhere({ kask_reload_refused: 1 }), ['ReloadRefused']],
-  'drifting clocks': [everywhere({ kask_clock_offset_seconds: 0.2 }), ['ClockOff']],
+  'drifting clocks': [everywhere({ kask_clock_offset_seconds: 0.2 }), []],
   'wrong clocks': [everywhere({ kask_clock_offset_seconds: -2 }), ['ClockFarOff']],
   'a wrong row secret': [
     everywhere({ [OK]: 0, [operations('miss')]: 100 }),
@@ -187,8 +191,8 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
     failed('red: misses'),
   ],
   'a wrong row secret for few reads': [everywhere({ [operations('miss')]: 0.5 }), ['SessionsMissing']],
-  'a missing key': [everywhere({ [undecryptable('unknown_key')]: 1 }), ['EncryptionKeyMissing']],
-  'damaged rows': [everywhere({ [undecryptable('damaged')]: 1 }), ['SessionsDamaged']],
+  'a missing key': [everywhere({ [undecryptable('unknown_key')]: 1 }), ['DecryptionFails: unknown_key']],
+  'damaged rows': [everywhere({ [undecryptable('damaged')]: 1 }), ['DecryptionFails: damaged']],
   'old pending logouts': [
     everywhere({ kask_pending_deletes_oldest_seconds: 7_300 }),
     ['DatacenterLost', 'LogoutsAtRisk'],
@@ -198,8 +202,14 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
     ['DatacenterLost', 'Gone'],
     serving('yellow: 1'),
   ],
-  'a lost site, then two crashes': [secondFault(2, { up: 0 }), ['DatacenterLost', 'InstanceUnhealthy']],
-  'a lost site, then seven evictions': [secondFault(7, {}), ['DatacenterLost', 'InstanceUnhealthy']],
+  'a lost site, then two crashes': [
+    secondFault(2, { up: 0 }),
+    ['DatacenterLost', 'InstanceUnhealthy: unavailable'],
+  ],
+  'a lost site, then seven evictions': [
+    secondFault(7, {}),
+    ['DatacenterLost', 'InstanceUnhealthy: unavailable'],
+  ],
   'a lost site, then no requests': [
     secondFault(8, { ...SURVIVOR, [OK]: 0 }),
     ['DatacenterLost', 'RequestsVanished'],
@@ -215,7 +225,11 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
 };
 
 const namesOf = (alerts: Sample[]) =>
-  alerts.map(({ metric }) => metric.alertname!.replace('Kask', '')).sort();
+  alerts
+    .map(
+      ({ metric: { alertname, reason } }) => alertname!.replace('Kask', '') + (reason ? `: ${reason}` : ''),
+    )
+    .sort();
 
 describe('with eight processes in each datacenter', () => {
   it.each(Object.keys(MISHAPS))('reports each cause once: %s', async (name) => {
@@ -250,16 +264,16 @@ describe('with eight processes in each datacenter', () => {
       series: scrapeSite((scrape) => ({ up: 1, ...site(scrape) }), { minutes: minute, processes: 8 }),
       queries: [{ expression: FIRING, minute }],
     });
-    expect(firing).toMatchObject([{ metric: { alertname: 'KaskNamespaceGrows', kask_namespace: 'other' } }]);
+    expect(firing).toMatchObject([
+      { metric: { alertname: 'KaskNamespaceBusy', reason: 'growth', kask_namespace: 'other' } },
+    ]);
   });
 
   it('has a case for every alert', () => {
-    const tested = [
-      'NamespaceGrows',
-      'TtlChanged',
-      ...Object.values(MISHAPS).flatMap(([, alerts]) => alerts),
-    ];
-    expect(new Set(tested)).toEqual(new Set(readFileSync(rules, 'utf8').match(/(?<=alert: Kask)\w+/g)));
+    const tested = ['TtlChanged', ...Object.values(MISHAPS).flatMap(([, alerts]) => alerts)];
+    expect(new Set(tested.map((name) => name.split(':')[0]))).toEqual(
+      new Set(readFileSync(rules, 'utf8').match(/(?<=alert: Kask)\w+/g)),
+    );
   });
 });
 
@@ -562,10 +576,10 @@ describe('in four weeks with nights, weekends, deployments, a crawler, a scanner
   });
 
   it.each(['wiki', 'office'])('reports only the switchover of a healthy %s', (name) => {
-    expect(alertsOf(name)).toEqual(['DepooledLong']);
+    expect(alertsOf(name)).toEqual(['InstanceUnhealthy: depooled']);
   });
 
   it('pages for an outage that began on a weekend without requests', () => {
-    expect(alertsOf('locked-out')).toEqual(['DepooledLong', 'RequestsVanished']);
+    expect(alertsOf('locked-out')).toEqual(['InstanceUnhealthy: depooled', 'RequestsVanished']);
   });
 });
