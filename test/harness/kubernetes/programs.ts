@@ -4,6 +4,7 @@ import { installFromCondaForge } from '../system/install-once.js';
 import { REPOSITORY } from '../repository.js';
 
 const RELEASE = '1.34.3';
+const PROMETHEUS_RELEASE = '2.34.0';
 const DIRECTORY = path.join(REPOSITORY, `.cache/kubernetes-${RELEASE}`);
 const PACKAGES = [
   `kubernetes-server=${RELEASE}`,
@@ -21,4 +22,11 @@ export const helmPath = (version: HelmVersion) => (version === 3 ? programPath('
 /** Downloads Kubernetes and both versions of Helm the first time. */
 export async function fetchKubernetes(): Promise<void> {
   await Promise.all([installFromCondaForge(DIRECTORY, PACKAGES), fetchHelm()]);
+}
+
+/** Returns the path of a Prometheus with Kubernetes discovery, which Debian's build lacks. */
+export async function fetchPrometheus(): Promise<string> {
+  const directory = path.join(REPOSITORY, `.cache/prometheus-${PROMETHEUS_RELEASE}`);
+  await installFromCondaForge(directory, [`prometheus=${PROMETHEUS_RELEASE}`]);
+  return path.join(directory, 'env/bin/prometheus');
 }

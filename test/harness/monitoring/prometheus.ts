@@ -25,6 +25,9 @@ export interface EvaluatedRule {
   name: string;
   health: 'ok' | 'err' | 'unknown';
   lastError?: string;
+  lastEvaluation: string;
+  /** Only alerts have a state. */
+  state?: 'inactive' | 'pending' | 'firing';
 }
 
 /** A Prometheus that scrapes every second. */
@@ -33,10 +36,16 @@ export class Prometheus {
     private readonly child: ChildProcess,
     private readonly reaper: ProcessReaper,
     private readonly origin: string,
+    private readonly directory: string,
   ) {}
 
   /** Scrapes the targets, and those of additional entries of `scrape_configs`. */
-  static async start(targets: Target[], rules: string, jobs: object[] = []): Promise<Prometheus> {
+  static async start(
+    targets: Target[],
+    rules: string,
+    jobs: object[] = [],
+    program = 'prometheus',
+  ): Promise<Prometheus> {
     const directory = temporaryDirectory();
     writeFileSync(path.join(directory, 'rules.yml'), rules);
     writeFileSync(path.join(directory, 'prometheus.yml'), configuration(targets, jobs));
@@ -48,12 +57,15 @@ export class Prometheus {
       'web.listen-address': address,
     };
     const args = Object.entries(options).map(([name, value]) => `--${name}=${value}`);
-    const child = spawn('prometheus', args, { cwd: directory, stdio: ['ignore', 'ignore', 'pipe'] });
+    const child = spawn(program, [...args, '--web.enable-lifecycle'], {
+      cwd: directory,
+      stdio: ['ignore', 'ignore', 'pipe'],
+    });
     const reaper = new ProcessReaper(directory);
     reaper.watch([child.pid as number]);
     let said = '';
     child.stderr.setEncoding('utf8').on('data', (text: string) => (said += text));
-    const prometheus = new Prometheus(child, reaper, `http://${address}`);
+    const prometheus = new Prometheus(child, reaper, `http://${address}`, directory);
     await eventually(async () => {
       if (child.exitCode !== null) throw new Hopeless(`Prometheus ended:\n${said}`);
       if (!(await fetch(`${prometheus.origin}/-/ready`)).ok) throw new Error('Prometheus is not ready');
@@ -73,6 +85,13 @@ export class Prometheus {
   async rules(): Promise<EvaluatedRule[]> {
     const { groups } = await this.ask<{ groups: { rules: EvaluatedRule[] }[] }>('rules');
     return groups.flatMap(({ rules }) => rules);
+  }
+
+  /** Replaces the rules, and keeps the stored series. */
+  async replaceRules(rules: string): Promise<void> {
+    writeFileSync(path.join(this.directory, 'rules.yml'), rules);
+    const answer = await fetch(`${this.origin}/-/reload`, { method: 'POST' });
+    if (!answer.ok) throw new Error(await answer.text());
   }
 
   async stop(): Promise<void> {
