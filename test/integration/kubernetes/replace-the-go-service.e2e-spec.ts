@@ -5,6 +5,7 @@ import { eventually } from '../../harness/poll.js';
 import { GO_IMAGE, GoServiceSite, imageOf, REPLICAS } from '../../harness/kubernetes/go-service-site.js';
 import { HELM_VERSIONS } from '../../harness/kubernetes/programs.js';
 import { KubernetesCluster } from '../../harness/kubernetes/kubernetes.js';
+import { ClusterMonitoring } from '../../harness/kubernetes/cluster-monitoring.js';
 import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { REPOSITORY } from '../../harness/repository.js';
 
@@ -14,12 +15,13 @@ const KASK_IMAGE = 'docker-registry.example.org/kask:2.0.0';
 const GO_PODS = Array<string>(REPLICAS).fill(GO_IMAGE);
 const KASK_PODS = Array<string>(REPLICAS).fill(KASK_IMAGE);
 
-const fences = fencesOf(readFileSync(path.join(REPOSITORY, 'docs/run/replace-the-go-service.md'), 'utf8'));
+const guide = readFileSync(path.join(REPOSITORY, 'docs/run/replace-the-go-service.md'), 'utf8');
+// canary-queries.e2e-spec.ts tests the queries.
+const fences = fencesOf(guide).filter(({ info }) => info !== 'promql');
 const BLOCKS = [
   'push',
   'saveValues',
   'newValues',
-  'shareOfMisses',
   'startCanary',
   'doctor',
   'routeToCanary',
@@ -34,6 +36,7 @@ const page = Object.fromEntries(BLOCKS.map((name, i) => [name, fences[i]?.text])
 >;
 
 let cluster: KubernetesCluster;
+let monitoring: ClusterMonitoring;
 let sites: GoServiceSite[];
 const before = new Map<GoServiceSite, { objects: object; address: object }>();
 
@@ -44,6 +47,21 @@ async function onEachSite(action: (site: GoServiceSite) => Promise<unknown>): Pr
     result.status === 'rejected' ? [`${sites[i]?.operator.namespace}: ${String(result.reason)}`] : [],
   );
   if (failures.length > 0) throw new Error(failures.join('\n\n'));
+}
+
+/** Loads or unloads the rules if the guide says so in the section or step that has this beginning. */
+async function setRulesAsIn(beginning: string): Promise<void> {
+  const text = guide.split(/^(?:## |(?=\d+\. ))/m).find((part) => part.startsWith(beginning));
+  if (text === undefined) throw new Error(`No part of the guide begins with "${beginning}"`);
+  if (text.includes('[Load the rules]')) await monitoring.loadRules();
+  if (text.includes('[Unload the rules]')) await monitoring.unloadRules();
+}
+
+/** Takes a step of the guide on all sites, and fails if an alert fires. */
+async function follow(beginning: string, action?: (site: GoServiceSite) => Promise<unknown>): Promise<void> {
+  await setRulesAsIn(beginning);
+  if (action) await onEachSite(action);
+  await monitoring.untilQuiet();
 }
 
 /** Waits until exactly these pods receive requests, and no pod is pending. */
@@ -61,6 +79,12 @@ async function routeToCanary(site: GoServiceSite): Promise<void> {
   if (!site.options.hasSidecar) await site.operator.run(page.widenSelector);
 }
 
+async function prepare(site: GoServiceSite): Promise<void> {
+  await site.operator.run(page.push);
+  await site.operator.run(page.saveValues);
+  site.edit(parse(page.newValues) as Record<string, unknown>);
+}
+
 beforeAll(async () => {
   cluster = await KubernetesCluster.start();
   sites = HELM_VERSIONS.flatMap((helm) => [true, false].map((hasSidecar) => ({ helm, hasSidecar }))).map(
@@ -71,16 +95,22 @@ beforeAll(async () => {
     await untilServing(site, GO_PODS);
     before.set(site, { objects: await site.objects(), address: await site.address() });
   });
+  monitoring = await ClusterMonitoring.start(
+    cluster,
+    sites.map(({ operator }) => operator.namespace),
+  );
 });
-afterAll(() => cluster?.stop());
+afterAll(async () => {
+  await monitoring?.stop();
+  await cluster?.stop();
+});
 
-// Each test continues where the previous one has ended.
+// Each test continues where the previous one has ended. The sites are datacenters of one Prometheus.
 describe('"Replace the Go service" with Helm 3 and 4, with and without the sidecar, as the deploy role', () => {
+  it('"Prepare" causes no alert', () => follow('Prepare', prepare));
+
   it('step 1 starts a canary that receives no requests', () =>
-    onEachSite(async (site) => {
-      await site.operator.run(page.push);
-      await site.operator.run(page.saveValues);
-      site.edit(parse(page.newValues) as Record<string, unknown>);
+    follow('1.', async (site) => {
       const notes = await site.operator.run(page.startCanary);
       expect(notes).toMatch(/Ports open to every address[^]*Values without effect/);
       expect(notes).not.toContain('PodSecurity');
@@ -89,20 +119,43 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
       await untilServing(site, GO_PODS);
     }));
 
-  it('step 2 is allowed, and finds the pod of the canary', () =>
+  it("the canary has the management port in its annotations, and keeps the Go service's readiness check", () =>
     onEachSite(async ({ operator }) => {
+      const [canary] = await operator.pods('release=canary');
+      expect(canary?.metadata.annotations).toMatchObject({
+        'prometheus.io/scrape': 'true',
+        'prometheus.io/port': '9090',
+        'prometheus.io/scheme': 'http',
+      });
+      expect(canary?.spec.containers[0]?.readinessProbe).toMatchObject({
+        httpGet: { path: '/healthz', port: 'management' },
+      });
+    }));
+
+  it('step 2 is allowed, and finds the pod of the canary', () =>
+    follow('2.', async ({ operator }) => {
       // The kubelet runs no command, and answers with the path of the request.
       expect((await operator.attempt(page.doctor)).output).toMatch(/\/exec\/[^/]+\/kask-canary-/);
     }));
 
   it('step 3 sends requests to the canary', () =>
-    onEachSite(async (site) => {
+    follow('3.', async (site) => {
       await routeToCanary(site);
       await untilServing(site, [...GO_PODS, KASK_IMAGE]);
     }));
 
+  it('step 4 can remove the canary of one datacenter, and the operator can start another', async () => {
+    const [site] = sites as [GoServiceSite];
+    await setRulesAsIn('4.');
+    await site.operator.run(page.removeCanary);
+    await untilServing(site, GO_PODS);
+    await monitoring.untilQuiet();
+    await site.operator.run(page.startCanary);
+    await routeToCanary(site);
+  });
+
   it('step 5 restores the Go service if it stalls, so that its pods can be replaced', () =>
-    onEachSite(async (site) => {
+    follow('5.', async (site) => {
       site.isStalled = true;
       const { status, output } = await site.operator.attempt(
         page.upgrade.replace('--timeout 5m', '--timeout 5s'),
@@ -121,7 +174,7 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
     }));
 
   it('step 5 replaces all pods, and keeps the address and the ports of the Service', () =>
-    onEachSite(async (site) => {
+    follow('5.', async (site) => {
       await routeToCanary(site);
       expect(await site.operator.run(page.upgrade)).not.toContain('PodSecurity');
       await site.operator.run(page.removeCanary);
@@ -129,11 +182,19 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
       expect(await site.address()).toEqual(before.get(site)?.address);
     }));
 
-  it('steps 7 to 9 keep the image of Kask', () =>
-    onEachSite(async (site) => {
+  it('step 6 loads the rules, which see the requests of every datacenter', async () => {
+    await follow('6.');
+    await eventually(async () =>
+      expect(await monitoring.prometheus.query('datacenter:kask_requests:rate5m > 0')).toHaveLength(
+        sites.length,
+      ),
+    );
+  });
+
+  it('steps 8 and 9 keep the image of Kask', () =>
+    follow('8.', async (site) => {
       site.edit({
         main_app: { readiness_probe: undefined, cassandra: { tls: { enable_host_verification: true } } },
-        management: { enabled: true },
       });
       await site.operator.run(page.upgrade);
       await untilServing(site, KASK_PODS);
@@ -145,8 +206,20 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
       }, 120_000);
     }));
 
+  it('"Go back" in one datacenter causes no alert, and neither does a second rollout there', async () => {
+    const [site] = sites as [GoServiceSite];
+    await setRulesAsIn('Go back');
+    await site.operator.run(page.goBack);
+    await untilServing(site, GO_PODS);
+    await monitoring.untilQuiet();
+    await prepare(site);
+    await site.operator.run(page.upgrade);
+    await untilServing(site, KASK_PODS);
+    await follow('6.');
+  });
+
   it('"Go back" restores every object of the Go service after scaling and later upgrades, without their history', () =>
-    onEachSite(async (site) => {
+    follow('Go back', async (site) => {
       await site.operator.run(
         'kubectl --namespace sessions delete secrets --selector owner=helm,status!=deployed',
       );
@@ -159,4 +232,13 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
       await untilServing(site, GO_PODS);
       expect(await site.objects()).toEqual(before.get(site)?.objects);
     }));
+
+  it('KaskGone would report every datacenter that has gone back, if the rules were loaded', async () => {
+    await monitoring.loadRules();
+    await eventually(async () =>
+      expect(await monitoring.prometheus.query('ALERTS{alertname="KaskGone", datacenter!=""}')).toHaveLength(
+        sites.length,
+      ),
+    );
+  });
 });
