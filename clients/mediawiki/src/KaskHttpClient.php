@@ -55,7 +55,8 @@ class KaskHttpClient extends MultiHttpClient {
 	 *  - proxy: URL of an HTTP proxy
 	 *  - caBundlePath: trusted authorities; by default those of the system
 	 *  - clientCertPath, clientKeyPath: client certificate and its private key
-	 *  - persistent: keeps an HTTPS connection for the next page; requires PHP 8.5 and absolute paths
+	 *  - persistent: keeps an HTTPS connection for the next page; requires PHP 8.5 without pcntl_fork, and
+	 *    absolute paths
 	 *  - telemetry: set by MediaWiki, so that Kask logs the id of the wiki's request
 	 */
 	public function __construct( array $params ) {

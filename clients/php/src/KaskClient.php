@@ -24,7 +24,7 @@ final class KaskClient
      * @param ?string $ca path of a PEM file with trusted authorities; by default those of the system
      * @param ?string $cert path of the client certificate (PEM)
      * @param ?string $key path of its private key
-     * @param bool $persistent keeps an HTTPS connection for the next page; requires PHP 8.5 and absolute paths
+     * @param bool $persistent keeps an HTTPS connection for the next page; requires PHP 8.5 without pcntl_fork, and absolute paths
      */
     public function __construct(
         string $url,
