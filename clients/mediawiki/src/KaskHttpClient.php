@@ -43,8 +43,8 @@ class KaskHttpClient extends MultiHttpClient {
 
 	private FailureBudget $failureBudget;
 	private ?CurlHandle $curl = null;
-	/** The process that has sent the last request */
-	private ?int $pid = null;
+	/** Created with the last request */
+	private ?ForkDetector $forkDetector = null;
 	private array $options;
 	private ?TelemetryHeadersInterface $telemetry;
 	private int $maxTtlSeconds = PHP_INT_MAX;
@@ -84,8 +84,6 @@ class KaskHttpClient extends MultiHttpClient {
 			CURLOPT_TIMEOUT_MS => (int)( 1000 * ( $params['reqTimeout'] ?? self::TIMEOUT_SECONDS ) ),
 			// A resumed TLS session keeps the old client certificate after a renewal.
 			CURLOPT_SSL_SESSIONID_CACHE => !isset( $tls[CURLOPT_SSLCERT] ),
-			// When a child process ends, curl shuts down the connections that the child has inherited.
-			CURLOPT_FORBID_REUSE => PHP_SAPI === 'cli' && function_exists( 'pcntl_fork' ),
 			CURLOPT_NOSIGNAL => true,
 			CURLOPT_RETURNTRANSFER => true,
 		];
@@ -223,7 +221,7 @@ class KaskHttpClient extends MultiHttpClient {
 		foreach ( $request['headers'] + $telemetry as $name => $content ) {
 			$headers[] = "$name: " . trim( $content );
 		}
-		$this->dropInheritedConnection();
+		$this->dropConnectionAfterFork();
 		$this->limitResponseToFreeMemory();
 		$this->curl ??= curl_init();
 		// Resets the options and keeps the connection.
@@ -254,14 +252,15 @@ class KaskHttpClient extends MultiHttpClient {
 		return new KaskResponse( curl_getinfo( $this->curl, CURLINFO_RESPONSE_CODE ), $received, $body, '' );
 	}
 
-	/** Processes that share a connection after a fork would get each other's sessions. */
-	private function dropInheritedConnection(): void {
-		// Some hosting providers disable this function.
-		$pid = function_exists( 'getmypid' ) ? getmypid() : null;
-		if ( $pid !== $this->pid ) {
-			$this->pid = $pid;
+	/**
+	 * Processes that share a connection would get each other's sessions. The parent leaves the connection too,
+	 * because curl shuts it down when a child ends.
+	 */
+	private function dropConnectionAfterFork(): void {
+		if ( $this->forkDetector?->hasForked() ) {
 			$this->curl = null;
 		}
+		$this->forkDetector = new ForkDetector();
 	}
 
 	/**

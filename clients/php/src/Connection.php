@@ -8,7 +8,7 @@ use CurlHandle;
 use SensitiveParameter;
 use ValueError;
 
-/** @internal A connection to Kask that stays open between calls, except in a script that can fork. */
+/** @internal A connection to Kask that stays open between calls. */
 final class Connection
 {
     private const CONNECT_TIMEOUT_MS = 1_200;
@@ -29,8 +29,8 @@ final class Connection
     private readonly string $url;
     private array $options;
     private ?CurlHandle $curl = null;
-    /** The process that has sent the last request. */
-    private ?int $pid = null;
+    /** Created with the last request. */
+    private ?ForkDetector $forkDetector = null;
     private int $lastUsedMs = 0;
 
     public function __construct(string $url, ?string $ca, ?string $cert, ?string $key, bool $persistent)
@@ -74,7 +74,7 @@ final class Connection
             unset($this->options[CURLOPT_SHARE]);
             $this->curl = null;
         }
-        $this->dropInheritedConnection();
+        $this->dropConnectionAfterFork();
         $this->limitResponseToFreeMemory();
         $this->curl ??= curl_init();
         // Resets the options and keeps the connection.
@@ -90,8 +90,6 @@ final class Connection
             CURLOPT_CONNECTTIMEOUT_MS => self::CONNECT_TIMEOUT_MS,
             CURLOPT_TIMEOUT_MS => max(1, $deadlineMs - self::nowMs()),
             CURLOPT_MAXAGE_CONN => self::MAX_IDLE_SECONDS,
-            // When a child process ends, curl shuts down the connections that the child has inherited.
-            CURLOPT_FORBID_REUSE => PHP_SAPI === 'cli' && function_exists('pcntl_fork'),
             // A resumed TLS session keeps the old client certificate after a renewal.
             CURLOPT_SSL_SESSIONID_CACHE => !isset($this->options[CURLOPT_SSLCERT]),
             CURLOPT_NOSIGNAL => true,
@@ -186,15 +184,16 @@ final class Connection
         ];
     }
 
-    /** Processes that share a connection after a fork would get each other's sessions. */
-    private function dropInheritedConnection(): void
+    /**
+     * Processes that share a connection would get each other's sessions. The parent leaves the connection too, because curl shuts it
+     * down when a child ends.
+     */
+    private function dropConnectionAfterFork(): void
     {
-        // Some hosting providers disable this function.
-        $pid = function_exists('getmypid') ? getmypid() : null;
-        if ($pid !== $this->pid) {
-            $this->pid = $pid;
+        if ($this->forkDetector?->hasForked()) {
             $this->curl = null;
         }
+        $this->forkDetector = new ForkDetector();
     }
 
     /**

@@ -2,7 +2,7 @@
 
 // A page that sends requests with the PHP client or with the HTTP client of the MediaWiki extension. Input, as the body or the argument:
 // {client, options: named arguments of KaskClient,
-// steps: ["read" | "write" | "idle" | "start-child" | {fork: steps} | [file to copy, target]]}.
+// steps: ["read" | "write" | "idle" | "start-child" | "end-child" | {fork: steps} | [file to copy, target]]}.
 // Output: warnings, and then "ok" or an error message.
 
 declare(strict_types=1);
@@ -38,7 +38,7 @@ function extensionClient(array $options): array
 {
     require getenv('MW_INSTALL_PATH') . '/vendor/autoload.php';
     require getenv('MW_INSTALL_PATH') . '/includes/libs/http/MultiHttpClient.php';
-    foreach (['FailureBudget', 'KaskHttpClient', 'KaskRequestFailed', 'KaskResponse'] as $class) {
+    foreach (['FailureBudget', 'ForkDetector', 'KaskHttpClient', 'KaskRequestFailed', 'KaskResponse'] as $class) {
         require __DIR__ . "/../../../clients/mediawiki/src/$class.php";
     }
     $client = new KaskHttpClient($options + [
@@ -103,6 +103,7 @@ try {
     $calls = $input['client'] === 'PHP client' ? phpClient($input['options']) : extensionClient($input['options']);
     $calls['idle'] = fn () => $GLOBALS['nowSeconds']++;
     $calls['start-child'] = startChild(...);
+    $calls['end-child'] = fn () => pcntl_fork() > 0 ? pcntl_wait($status) : exit;
     follow($calls, $input['steps']);
     echo 'ok';
 } catch (Throwable $thrown) {

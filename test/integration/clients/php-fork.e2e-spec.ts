@@ -20,7 +20,7 @@ jest.setTimeout(120_000);
 const PAGE = path.join(REPOSITORY, 'test/harness/clients/php-connection-page.php');
 const HEADERS = { 'Content-Type': 'application/octet-stream', 'Kask-TTL': '60' };
 
-type Step = 'read' | 'write' | 'start-child' | { fork: Step[] };
+type Step = 'read' | 'write' | 'start-child' | 'end-child' | { fork: Step[] };
 
 /** Four processes read once each: a parent, a child, its child, and the child of a child without requests. */
 const FAMILY: Step[] = ['read', { fork: ['read', { fork: ['read'] }] }, { fork: [{ fork: ['read'] }] }];
@@ -107,12 +107,18 @@ describe.each([
     expect(await text(script.stdout)).toBe('ok');
   });
 
-  it.each(['pcntl_fork', 'pcntl_fork,getmypid'])(
-    'keeps the connection of a script without %s',
+  it('replaces the connection once after a child has ended', async () => {
+    const steps: Step[] = ['read', 'end-child', 'read', 'read'];
+    expect(await runPhp([PAGE, inputOf(steps)], { program: php, env })).toBe('ok');
+    expect([...requests.values()]).toEqual([1, 2]);
+  });
+
+  it.each(['', 'pcntl_fork', 'pcntl_fork,getmypid'])(
+    'keeps the connection of a script that does not fork, with disable_functions=%s',
     async (names) => {
-      const args = ['-d', `disable_functions=${names}`, PAGE, inputOf(['read', 'read'])];
+      const args = ['-d', `disable_functions=${names}`, PAGE, inputOf(['read', 'read', 'read'])];
       expect(await runPhp(args, { program: php, env })).toBe('ok');
-      expect([...requests.values()]).toEqual([2]);
+      expect([...requests.values()]).toEqual([3]);
     },
   );
 });
