@@ -108,6 +108,7 @@ function createTrial(
 ): Trial {
   const key = `kask:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.');
   const coordinators = new Coordinators(client, {
+    isAtLimit: () => false,
     datacenter,
     probe: { statement: table.statements.get, key, values: [key] },
     isMember: (host) => client.isMember(host),

@@ -252,8 +252,8 @@ export class FailoverService implements OnApplicationShutdown {
   private isNextDatacenterDue<T>(attempts: DatacenterAttempts<T>): boolean {
     const { latest } = attempts;
     if (latest.error) return this.allowsFallback(latest);
-    // The process has meanwhile switched to a datacenter that does not have the statement.
-    if (!attempts.includes(this.datacenterInUse())) return true;
+    const hasProcessSwitched = !attempts.includes(this.datacenterInUse());
+    if (hasProcessSwitched) return true;
     if (performance.now() - latest.sentAt < FALLBACK_DELAY_MS) return false;
     if (!this.isFirstAndLocal(latest)) return true;
     // During a backlog, the other datacenter lacks writes too. Silence may be only a pause of the local

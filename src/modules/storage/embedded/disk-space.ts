@@ -78,8 +78,8 @@ interface Usage {
  *
  * LMDB can crash the process when a write fails for lack of space (ADR 0002). So each write first reserves
  * the most that it can add to the file, and is refused unless that fits even if LMDB reuses no page. A delete
- * needs space too, because LMDB copies each page that it changes. Deletes may use all remaining space, while
- * values have to leave a reserve, so that users can still log out when the disk is full.
+ * needs space too, because LMDB copies each page that it changes. Writes that remove a session may use all
+ * remaining space, while all others have to leave a reserve, so that users can log out when the disk is full.
  *
  * The file never shrinks, but LMDB usually reuses its free pages. So values are accepted again on a full disk
  * once deletes and expiry have freed enough pages.
@@ -103,10 +103,10 @@ export class DiskSpace {
   }
 
   /**
-   * Reserves space for a value and for the deletes that go with it. Throws a StorageError if the disk is
-   * full.
+   * Reserves space for a write that adds a value or a row, and for the deletes that go with it. Throws a
+   * StorageError if the disk is full.
    */
-  reserveForValue(valueBytes: number, deletes = 0): void {
+  reserveForGrowth(valueBytes: number, deletes = 0): void {
     const bytes = this.reservedBytes + this.usage.bytesPerWrite * (1 + deletes) + valueBytes;
     if (!this.leavesRoomForDeletes(bytes, valueBytes)) throw diskFull();
     this.reservedBytes = bytes;

@@ -10,12 +10,12 @@ import type { HedgePolicy } from './hedge-policy.js';
  */
 const MAX_REFUSALS = 3;
 
-/** Everything that retries and hedges ask of other parts, and report to them. */
+/** Everything that retries and hedges ask of the parts above them, and report to them. */
 export interface ExecutionOptions {
   /** Converts the error with which a request rejects. */
   convertError: (error: Error) => Error;
   /** Returns whether the process is at its concurrency limit, so that a hedge would delay other requests. */
-  isAtLimit?: () => boolean;
+  isAtLimit: () => boolean;
   onHedge?: (statement: Statement) => void;
   onRetry?: () => void;
 }
@@ -114,7 +114,7 @@ export class RequestExecution {
     // If the next node is hardly quicker, all are busy. Near their capacity, a few hedges would tip them into
     // an overload.
     const isQuicker = node.lastLatencyMs <= (performance.now() - this.attempts[0]!.sentAt) / 2;
-    if (!needsNoToken && !(isQuicker && !this.options.isAtLimit?.() && hedgePolicy.takeToken())) return;
+    if (!needsNoToken && !(isQuicker && !this.options.isAtLimit() && hedgePolicy.takeToken())) return;
     this.options.onHedge?.(request.statement);
     request.observer?.hedged(node.address);
     this.sendTo(node);
