@@ -276,11 +276,12 @@ describe('docs/run/metrics.md', () => {
   });
 
   it('lists every value of a label', async () => {
+    const documented = [...ALWAYS, ...section('With `storage: cassandra`')];
     for (const { name, labels } of [
       ...samplesIn(await scrapeAfterRequests(EMBEDDED)),
       ...samplesIn(await scrapeAfterRequests(DISCONNECTED)),
     ]) {
-      const metric = ALWAYS.find((each) => each.name === name.replace(/_(bucket|sum|count)$/, ''));
+      const metric = documented.find((each) => each.name === name.replace(/_(bucket|sum|count)$/, ''));
       for (const [label, value] of Object.entries(labels)) {
         const possible = metric?.values.get(label);
         // A 405 is counted for every method that Node.js knows.

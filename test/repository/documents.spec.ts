@@ -5,6 +5,8 @@ import { descriptionsIn } from '../../scripts/docs/settings.js';
 import { problemsOf } from '../../scripts/docs/http.js';
 import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
 import { fencesOf } from '../harness/guides/manual-blocks.js';
+import { allSettings, collectSettings } from '../../src/config/reader/schema.js';
+import { Settings } from '../../src/config/settings.js';
 import { SettingsSource } from '../../src/config/reader/settings-source.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
@@ -94,6 +96,16 @@ it('the description of a setting is found in any file but a test', () => {
   writeFileSync(path.join(folder, 'new/b.spec.ts'), 'class A { on = true }');
   const descriptions = descriptionsIn(folder);
   expect([...descriptions]).toEqual([['A.on', 'The text.']]);
+});
+
+it('each property of a class of settings has a decorator, without which it is neither read nor described', () => {
+  const properties = [...descriptionsIn(path.join(REPOSITORY, 'src/config')).keys()];
+  const sections = [Settings, ...allSettings(Settings).flatMap(([, { section }]) => section ?? [])];
+  for (const section of sections) {
+    const decorated = [...collectSettings(section).keys()].map((name) => `${section.name}.${name}`);
+    const declared = properties.filter((name) => name.startsWith(`${section.name}.`));
+    expect(declared.filter((name) => !decorated.includes(name))).toEqual([]);
+  }
 });
 
 it('the list of problems has each type once, also if types share a status', () => {

@@ -59,8 +59,9 @@ export class SimulatedCassandra implements StatementRunner {
     return result;
   }
 
-  /** Each process of the service has a store of its own. */
-  openStore(): StoreClient {
+  /** Each process of the service has a store of its own. Its failover reports no outage, except as given. */
+  openStore(answers: Partial<typeof NO_OUTAGE> = {}): StoreClient {
+    const failover = { ...NO_OUTAGE, ...answers };
     const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
     const events = new Counter({ name: 'events', help: 'events', labelNames: ['event'], registers: [] });
     const outcomes = new Counter({ name: 'reads', help: 'reads', labelNames: ['outcome'], registers: [] });
@@ -68,7 +69,7 @@ export class SimulatedCassandra implements StatementRunner {
     const contexts = new RequestContextService(new Settings(), timestamps);
     const pendingDeletes = new PendingDeletesService(
       this,
-      NO_OUTAGE,
+      failover,
       timestamps,
       contexts,
       NO_LIMIT,
@@ -76,7 +77,7 @@ export class SimulatedCassandra implements StatementRunner {
       events,
       logger,
     );
-    const confirmation = new ReadConfirmationService(this, NO_OUTAGE, outcomes);
+    const confirmation = new ReadConfirmationService(this, failover, outcomes);
     const store = new CassandraSessionStore(
       this,
       confirmation,
