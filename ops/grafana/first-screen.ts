@@ -52,10 +52,13 @@ const STATES = [
     colour: 'red',
     when: 'kask_tls_expiry_timestamp_seconds{file=~"cassandra_node|cassandra_cert"} < time()',
   },
+  // A process that keeps losing its connections also rejects a few operations, but mostly reaches no node.
   {
     text: 'Overloaded',
     colour: 'red',
-    when: `rate(kask_storage_operations_total{result="rejected"}${NOW}) > 0`,
+    when:
+      `${storageOperations('{result="rejected"}')} > 0` +
+      ` unless ${storageOperations('{result="unavailable"}')} > 0.5 * ${storageOperations()}`,
   },
 ] as const;
 

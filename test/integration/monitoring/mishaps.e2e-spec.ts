@@ -49,6 +49,23 @@ const HEALTHY = {
 };
 const ISOLATED = { ...HEALTHY, 'kask_cassandra_failover_state{state="isolated"}': 1 };
 const SURVIVOR = { ...ISOLATED, [OK]: 200, ...nodesUp(3, 0) };
+/** As measured with a real node. Each new connection answers briefly, so a few operations count as rejected. */
+const LOSING_LARGE_PACKETS = {
+  [OK]: 2,
+  [requests(503)]: 93,
+  [requests(504)]: 5,
+  [stored('ok')]: 2,
+  [stored('rejected')]: 1,
+  [stored('timeout')]: 5,
+  [stored('unavailable')]: 92,
+};
+const OVERLOADED = {
+  [OK]: 30,
+  [requests(503)]: 70,
+  [stored('ok')]: 30,
+  [stored('rejected')]: 60,
+  [stored('unavailable')]: 10,
+};
 
 type Site = (scrape: Scrape) => Metrics;
 const everywhere =
@@ -124,13 +141,11 @@ const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number 
     ['RequestsFail'],
   ],
   'one process that loses its large packets to Cassandra': [
-    (scrape) =>
-      scrape.process === 0
-        ? inEqiad({ [OK]: 11, [requests(504)]: 89, [stored('ok')]: 11, [stored('timeout')]: 89 })(scrape)
-        : HEALTHY,
+    (scrape) => (scrape.process === 0 ? inEqiad(LOSING_LARGE_PACKETS)(scrape) : HEALTHY),
     ['RequestsFail'],
     storage('orange: Operations fail'),
   ],
+  'an overload': [inEqiad(OVERLOADED), ['RequestsFail'], storage('red: Overloaded')],
   'rare timeouts': [inEqiad({ [stored('ok')]: 100, [stored('timeout')]: 0.1 }), [], storage('green: Normal')],
   'rare failures and slow reads': [
     inEqiad({ [requests(503)]: 0.2, ...reads(100, 0.04) }),
