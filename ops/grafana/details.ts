@@ -64,8 +64,8 @@ export const DETAILS: Record<string, Panel[]> = {
       unit: 'none',
       width: 6,
       series: {
-        '{{instance}}': 'rate(process_cpu_seconds_total)',
         'event loop of {{instance}}': 'rate(kask_event_loop_active_seconds_total)',
+        '{{instance}}': 'rate(process_cpu_seconds_total)',
       },
       runbook: 'kasklackscpu',
     }),

@@ -179,7 +179,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       width: 6,
       softMax: 0.05,
       series: {
-        '{{datacenter}}, 99th percentile': `histogram_quantile(0.99, sum by (datacenter, le) (rate(http_request_duration_seconds_bucket{${READS}})))`,
+        '{{datacenter}}, p99': `histogram_quantile(0.99, sum by (datacenter, le) (rate(http_request_duration_seconds_bucket{${READS}})))`,
       },
       runbook: 'kaskreadbudgetburnsfast',
     }),
