@@ -49,7 +49,9 @@ const HEALTHY = {
 };
 const ISOLATED = { ...HEALTHY, 'kask_cassandra_failover_state{state="isolated"}': 1 };
 const SURVIVOR = { ...ISOLATED, [OK]: 200, ...nodesUp(3, 0) };
-/** As measured with a real node. Each new connection answers briefly, so a few operations count as rejected. */
+/**
+ * As measured with a real node. Each new connection answers briefly, so a few operations count as rejected.
+ */
 const LOSING_LARGE_PACKETS = {
   [OK]: 2,
   [requests(503)]: 93,

@@ -79,7 +79,7 @@ interface Usage {
  * LMDB can crash the process when a write fails for lack of space (ADR 0002). So each write first reserves
  * the most that it can add to the file, and is refused unless that fits even if LMDB reuses no page. A delete
  * needs space too, because LMDB copies each page that it changes. Writes that remove a session may use all
- * remaining space, while all others have to leave a reserve, so that users can log out when the disk is full.
+ * remaining space, while all others leave a reserve, so that users can log out when the disk is full.
  *
  * The file never shrinks, but LMDB usually reuses its free pages. So values are accepted again on a full disk
  * once deletes and expiry have freed enough pages.
