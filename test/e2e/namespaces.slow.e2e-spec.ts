@@ -24,13 +24,13 @@ async function send(service: Application, method: string, key: string, body?: st
   return answer.status;
 }
 
-/** The samples of namespaces that are not zero, in a short form. */
+/** The counts and sums of namespaces that are not zero, in a short form. */
 async function counted(service: Application): Promise<Record<string, number>> {
   const samples = (await scrape(service)).matchAll(/^kask_namespace_(.*) ([1-9]\S*)$/gm);
   return Object.fromEntries(
     [...samples]
       .map(([, name = '', count]) => [name.replaceAll(/\w+="(\w+)"/g, '$1'), Number(count)] as const)
-      .filter(([name]) => !name.includes('_bucket')),
+      .filter(([name]) => !/_bucket|^default_ttl_seconds/.test(name)),
   );
 }
 
