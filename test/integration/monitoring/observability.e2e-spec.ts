@@ -29,6 +29,8 @@ const ONLY_IN_OUTAGES = [
   'datacenter:kask_lost:max1h',
   'datacenter:kask_survivors:count',
   'instance:kask_unhealthy:info',
+  'job:kask_all_depooled:info',
+  'job:kask_certificates_refused:increase3m',
   'job:kask_traffic_missing:rate2m',
 ];
 /**
