@@ -65,12 +65,12 @@ it('every metric has the selector of the targets', () => {
 });
 
 it.each([
-  ['requests', 'KaskErrorBudgetBurns'],
-  ['reads', 'KaskReadBudgetBurnsFast'],
-])('Sloth has the same objective for %s as %s', (slo, alert) => {
+  ['requests', 'KaskErrorBudgetBurns', ''],
+  ['reads', 'KaskReadBudgetBurnsFast', '6 * '],
+])('Sloth has the same objective for %s as %s', (slo, alert, burnRate) => {
   const { slos } = parse(read('charts/kask/files/slos.yml')) as { slos: Objective[] };
   const { objective = NaN, sli } = slos.find(({ name }) => name === slo) ?? {};
   const budget = Number((1 - objective / 100).toFixed(6));
-  expect(new Map(alerts).get(alert)?.expr).toMatch(new RegExp(`> (6 \\* )?${budget}\n`));
+  expect(new Map(alerts).get(alert)?.expr).toContain(`> ${burnRate}${budget}\n`);
   for (const query of Object.values(sli?.events ?? {})) expect(recorded).toContain(metricsIn(query)[0]);
 });

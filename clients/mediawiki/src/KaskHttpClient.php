@@ -43,7 +43,7 @@ class KaskHttpClient extends MultiHttpClient {
 
 	private FailureBudget $failureBudget;
 	private ?CurlHandle $curl = null;
-	/** Created with the last request */
+	/** Detects a fork since the last request */
 	private ?ForkDetector $forkDetector = null;
 	private array $options;
 	private ?TelemetryHeadersInterface $telemetry;
@@ -253,7 +253,7 @@ class KaskHttpClient extends MultiHttpClient {
 	}
 
 	/**
-	 * Processes that share a connection would get each other's sessions. The parent leaves the connection too,
+	 * Processes that share a connection would get each other's sessions. The parent drops the connection too,
 	 * because curl shuts it down when a child ends.
 	 */
 	private function dropConnectionAfterFork(): void {

@@ -29,7 +29,7 @@ final class Connection
     private readonly string $url;
     private array $options;
     private ?CurlHandle $curl = null;
-    /** Created with the last request. */
+    /** Detects a fork since the last request. */
     private ?ForkDetector $forkDetector = null;
     private int $lastUsedMs = 0;
 
@@ -185,7 +185,7 @@ final class Connection
     }
 
     /**
-     * Processes that share a connection would get each other's sessions. The parent leaves the connection too, because curl shuts it
+     * Processes that share a connection would get each other's sessions. The parent drops the connection too, because curl shuts it
      * down when a child ends.
      */
     private function dropConnectionAfterFork(): void

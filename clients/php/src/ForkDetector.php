@@ -5,9 +5,11 @@ declare(strict_types=1);
 namespace Kask;
 
 /**
- * @internal Tells a parent and its children that they share what the parent had opened when it created this object.
+ * @internal Detects a fork since the creation of this object, both in the parent and in the child.
  *
- * A child has another process id. The parent notices a child through a pair of sockets, which the child inherits.
+ * The child notices that its process id has changed. PHP has no such sign for the parent, so this object opens a
+ * pair of connected sockets, which a child inherits. When the parent closes its writing end, the reading end
+ * reports the end of the stream only if no child has a copy of the writing end.
  */
 final class ForkDetector
 {
@@ -23,7 +25,7 @@ final class ForkDetector
         }
     }
 
-    /** A child leaves a byte, so that the parent notices it even after its end. */
+    /** A child that has ended has no copy of the writing end any more, so it writes a byte for the parent. */
     public function __destruct()
     {
         if ($this->isInChild() && is_resource($this->sockets[0] ?? null)) {
@@ -31,7 +33,7 @@ final class ForkDetector
         }
     }
 
-    /** Call it only once: it closes the sockets. */
+    /** Closes the sockets, so the next check needs a new detector. */
     public function hasForked(): bool
     {
         if ($this->isInChild()) {
@@ -44,7 +46,7 @@ final class ForkDetector
         $this->sockets = [];
         fclose($writer);
         stream_set_blocking($reader, false);
-        // The stream ends only if no other process has the writing end.
+        // A byte shows a child that has ended, and an open stream one that still runs.
         return fread($reader, 1) !== '' || !feof($reader);
     }
 

@@ -10,7 +10,7 @@ import type { HedgePolicy } from './hedge-policy.js';
  */
 const MAX_REFUSALS = 3;
 
-/** Everything that retries and hedges ask of the parts above them, and report to them. */
+/** What retries and hedges ask of their caller, and report to it. They ask `Coordinator` about a node. */
 export interface ExecutionOptions {
   /** Converts the error with which a request rejects. */
   convertError: (error: Error) => Error;
