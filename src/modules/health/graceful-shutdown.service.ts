@@ -6,6 +6,12 @@ import { ServersService } from '../../http/servers.service.js';
 import { ReadinessService } from './readiness.service.js';
 
 /**
+ * A draining process closes its idle connections once no request has arrived for this long. Each connection
+ * brings at most one more request, so that time comes soon, and a further request is then unlikely.
+ */
+const QUIET_MS = 1_000;
+
+/**
  * Reports that the service is not ready, serves until load balancers have noticed, and finishes the running
  * requests. Providers that requests need, such as the store, close after that, in `onApplicationShutdown`.
  */
@@ -38,11 +44,12 @@ export class GracefulShutdownService implements BeforeApplicationShutdown {
         ),
       );
     }
-    const requests = (this.requestsCutOff = await this.servers.drain(timeoutMs * DRAIN_SHARE));
+    const idle = { quietMs: signal ? Math.min(QUIET_MS, delay_ms) : 0, signal: this.delay.signal };
+    const requests = (this.requestsCutOff = await this.servers.drain(timeoutMs * DRAIN_SHARE, idle));
     if (requests > 0) this.logger.error({ requests }, 'shutdown timed out: requests in flight were cut off');
   }
 
-  /** Ends the delay because of a second signal. */
+  /** Ends the delay, and the wait for idle connections, because of a second signal. */
   skipDelay(signal: string): void {
     this.delay.abort(signal);
   }

@@ -7,6 +7,7 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { Settings } from '../../config/settings.js';
 import { ConnectionsService } from '../../http/connections/connections.service.js';
+import { StorageHealthIndicator } from './storage.health.js';
 
 /**
  * How often Kask checks whether `depool_file` exists. It polls because a file watcher can miss a change,
@@ -18,8 +19,8 @@ const CHECK_EVERY_MS = 500;
  * Reports whether load balancers should send requests to this process: not while it shuts down, or while
  * `depool_file` exists. Requests that still arrive are served.
  *
- * A load balancer moves only new connections away from a process that is not ready. So this class also turns
- * keep-alive off in these states.
+ * A load balancer moves only new connections away from a process that is not ready. So a process recycles its
+ * connections while it is depooled or its storage is down. In a shutdown, ServersService closes them.
  */
 @Injectable()
 export class ReadinessService implements OnApplicationBootstrap {
@@ -30,12 +31,14 @@ export class ReadinessService implements OnApplicationBootstrap {
 
   constructor(
     private readonly indicators: HealthIndicatorService,
-    private readonly connections: ConnectionsService,
+    connections: ConnectionsService,
+    storage: StorageHealthIndicator,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
     @InjectMetric('kask_pooled') private readonly pooled: Gauge,
   ) {
     pooled.set(1);
+    connections.recycleWhile(() => this.isDepooled || !storage.state.up);
   }
 
   async onApplicationBootstrap(): Promise<void> {
@@ -45,10 +48,9 @@ export class ReadinessService implements OnApplicationBootstrap {
     void this.pollFile(file);
   }
 
-  /** Makes the process unready for good, and ends keep-alive so that clients move to other processes. */
+  /** Makes the process unready for good. */
   shutDown(): void {
     this.isShuttingDown = true;
-    this.connections.disableKeepAlive();
   }
 
   /** Returns Terminus's result under the name `key`: up, or down with the reason. */
@@ -84,12 +86,7 @@ export class ReadinessService implements OnApplicationBootstrap {
     if (isDepooled === this.isDepooled || this.isShuttingDown) return;
     this.isDepooled = isDepooled;
     this.pooled.set(isDepooled ? 0 : 1);
-    if (isDepooled) {
-      this.connections.disableKeepAlive();
-      this.logger.warn({ file }, 'depooled: not ready, still serving');
-    } else {
-      this.connections.enableKeepAlive();
-      this.logger.info({ file }, 'pooled again');
-    }
+    if (isDepooled) this.logger.warn({ file }, 'depooled: not ready, still serving');
+    else this.logger.info({ file }, 'pooled again');
   }
 }

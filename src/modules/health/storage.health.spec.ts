@@ -2,7 +2,6 @@ import { HealthIndicatorService } from '@nestjs/terminus';
 import type { PinoLogger } from 'nestjs-pino';
 import { Gauge } from 'prom-client';
 import { stub } from '../../../test/harness/stub.js';
-import type { ConnectionsService } from '../../http/connections/connections.service.js';
 import { StorageError } from '../storage/storage-error.js';
 import type { SessionStore } from '../storage/session.store.js';
 import { StorageHealthIndicator } from './storage.health.js';
@@ -14,8 +13,6 @@ describe('StorageHealthIndicator', () => {
   const store = { probe: jest.fn(succeed) };
   let lines: object[];
   let up: Gauge;
-  let isRecycling: boolean;
-  const connections = stub<ConnectionsService>({ setRecycling: (isOn) => (isRecycling = isOn) });
   let probe: StorageHealthIndicator;
 
   beforeEach(() => {
@@ -29,7 +26,7 @@ describe('StorageHealthIndicator', () => {
       error: (line) => lines.push({ ...(line as object), isError: true }),
     });
     const indicators = new HealthIndicatorService();
-    probe = new StorageHealthIndicator(stub<SessionStore>(store), up, logger, indicators, connections);
+    probe = new StorageHealthIndicator(stub<SessionStore>(store), up, logger, indicators);
   });
   afterEach(() => {
     probe.onApplicationShutdown();
@@ -53,7 +50,6 @@ describe('StorageHealthIndicator', () => {
         error: jest.fn(),
       }),
       new HealthIndicatorService(),
-      connections,
     );
     await other.onApplicationBootstrap();
     expect(other.state).toEqual({ up: false, reason: 'away: node 1 refused' });
@@ -88,17 +84,6 @@ describe('StorageHealthIndicator', () => {
       expect(await isUpInMetrics()).toBe(result === 'f' ? 0 : 1);
     }
     expect(states).toBe('uuuuuuuudddddu');
-  });
-
-  it('recycles connections while it is down, but not after a single failure', async () => {
-    await probe.onApplicationBootstrap();
-    let recycling = '';
-    for (const result of 'fsffffss') {
-      store.probe.mockImplementation(result === 'f' ? failWith('away') : succeed);
-      await jest.advanceTimersByTimeAsync(1_000);
-      recycling += isRecycling ? 'y' : 'n';
-    }
-    expect(recycling).toBe('nnnnyyyn');
   });
 
   it('never goes down because the storage is slow, and does not come up either', async () => {

@@ -4,7 +4,6 @@ import { type HealthIndicatorResult, HealthIndicatorService } from '@nestjs/term
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
-import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { SessionStore } from '../storage/session.store.js';
 import { describeProbeError, StorageError } from '../storage/storage-error.js';
 
@@ -59,7 +58,6 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     @InjectMetric('kask_storage_up') private readonly up: Gauge,
     private readonly logger: PinoLogger,
     private readonly indicators: HealthIndicatorService,
-    private readonly connections: ConnectionsService,
   ) {}
 
   /** Returns Terminus's result under the name `key`. A caller passes `state` to replace the reason. */
@@ -103,7 +101,6 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     const isChange = result.up !== this.state.up;
     const isConfirmed = this.equalResults >= CHANGE_AFTER[result.up ? 'up' : 'down'];
     if (isFirst || !isChange || isConfirmed) this.state = result;
-    this.connections.setRecycling(!this.state.up);
   }
 
   /** Logs each change of the state at once, and a lasting outage again at intervals. */

@@ -1,6 +1,5 @@
 import { spawnSync } from 'node:child_process';
 import { appendFileSync, mkdirSync, renameSync, writeFileSync } from 'node:fs';
-import http from 'node:http';
 import path from 'node:path';
 import { Application } from '../../harness/service/application.js';
 import { metric, untilInFlight } from '../../harness/monitoring/metrics.js';
@@ -43,17 +42,14 @@ describe('pool and depool', () => {
     await depool();
     await expectDepooled();
     await kask.http.get('/healthz/live').expect(200);
-    await kask.http.put(kask.path('key')).send('value').expect(201).expect('connection', 'close');
+    await kask.http.put(kask.path('key')).send('value').expect(201);
     expect(run('depool').status).toBe(0);
 
     expect(run('pool')).toMatchObject({ status: 0, stdout: expect.stringContaining('removed '), stderr: '' });
     await kask.waitForLog(({ msg }) => msg === 'pooled again');
     await kask.http.get('/healthz/ready').expect(200);
     expect(run('pool').status).toBe(0);
-    const agent = new http.Agent({ keepAlive: true });
-    const read = kask.http.get(kask.path('key')).agent(agent);
-    await read.expect(200).expect('connection', 'keep-alive');
-    agent.destroy();
+    await kask.http.get(kask.path('key')).expect(200);
   });
 
   it('stay in effect after a restart', async () => {
@@ -63,7 +59,7 @@ describe('pool and depool', () => {
     await expectDepooled();
   });
 
-  it('finish running requests, and close their connections', async () => {
+  it('let running requests finish', async () => {
     await start();
     const client = await RawConnection.open(kask.origin);
     const upload = requestBytes({ method: 'PUT', target: kask.path('slow'), body: '0123456789' });
@@ -72,7 +68,7 @@ describe('pool and depool', () => {
     await depool();
     client.send(upload.subarray(-5));
     expect((await client.answer()).status).toBe(201);
-    await client.untilEnded();
+    client.destroy();
   });
 
   it('report a missing setting, and a file that cannot be created', async () => {

@@ -56,7 +56,7 @@ it('reports that it is not ready, and serves until the delay has passed', async 
     expect(ready.body.error).toEqual({ service: { status: 'down', reason: 'shutting down' } });
     await request(origin).get('/healthz/live').expect(200);
   }
-  await kask.http.put(kask.path('key')).send('value').expect(201).expect('connection', 'close');
+  await kask.http.put(kask.path('key')).send('value').expect(201);
   expect(await kask.exited).toBe(0);
   expect(Date.now() - signalledAt).toBeGreaterThanOrEqual(1_500);
 });

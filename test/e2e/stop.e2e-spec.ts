@@ -1,0 +1,87 @@
+import { ConnectionsService } from '../../src/http/connections/connections.service.js';
+import { GracefulShutdownService } from '../../src/modules/health/graceful-shutdown.service.js';
+import { RawConnection, requestBytes } from '../harness/http/raw-http.js';
+import { controlTimers } from '../harness/jest/timers.js';
+import { eventually } from '../harness/poll.js';
+import { Application } from '../harness/service/application.js';
+
+// What happens to kept connections. test/integration/process/shutdown.e2e-spec.ts has signals and exit codes.
+
+let kask: Application;
+/** The time of `performance.now()`, which only the tests advance. */
+let now: number;
+let clients: RawConnection[];
+let shutdown: GracefulShutdownService;
+let drained: Promise<void>;
+
+controlTimers();
+afterEach(async () => {
+  for (const client of clients) client.destroy();
+  shutdown.skipDelay('SIGTERM');
+  await drained;
+  jest.restoreAllMocks();
+});
+
+/** Sends a logout, and resolves with the header `Connection` of its response. */
+async function logOut(client: RawConnection): Promise<string | undefined> {
+  client.send(requestBytes({ method: 'DELETE', target: kask.path('key') }));
+  const { status, headers } = await client.answer();
+  expect(status).toBe(204);
+  return headers.connection;
+}
+
+/** Starts Kask, opens five kept connections, and sends the first signal. */
+async function beginStop(shutdown_delay_ms: number): Promise<void> {
+  // The timeout of the drain must not be what closes the connections.
+  kask = await Application.start({ shutdown_delay_ms, shutdown_timeout_ms: 600_000 });
+  now = Math.ceil(performance.now());
+  jest.spyOn(performance, 'now').mockImplementation(() => now);
+  clients = await Promise.all(Array.from({ length: 5 }, () => RawConnection.open(kask.origin)));
+  for (const client of clients) await logOut(client);
+  shutdown = kask.app.get(GracefulShutdownService);
+  drained = shutdown.beforeApplicationShutdown('SIGTERM');
+}
+
+const untilDraining = () => eventually(() => expect(kask.app.getHttpServer().listening).toBe(false));
+
+/** Advances the clock, and lets the drain check the connections. */
+function pass(ms: number): void {
+  now += ms;
+  jest.advanceTimersByTime(100);
+}
+
+it('keeps old and new connections during the delay, so that no request needs a handshake', async () => {
+  await beginStop(600_000);
+  clients.push(await RawConnection.open(kask.origin));
+  for (const client of [...clients, ...clients]) expect(await logOut(client)).toBe('keep-alive');
+});
+
+it('then answers one more request on each connection, for as long as requests keep arriving', async () => {
+  await beginStop(1_000);
+  await untilDraining();
+  for (const client of clients) {
+    pass(999);
+    expect(await logOut(client)).toBe('close');
+    client.destroy();
+  }
+  await drained;
+});
+
+it.each([
+  ['after a second without a request', () => pass(1_000)],
+  ['at a second signal', () => shutdown.skipDelay('SIGINT')],
+])('closes idle connections %s', async (_, endWait) => {
+  await beginStop(1_000);
+  await untilDraining();
+  pass(100);
+  expect(kask.app.get(ConnectionsService).count).toBe(clients.length);
+  endWait();
+  await Promise.all(clients.map((client) => client.untilEnded()));
+  await drained;
+});
+
+it('does not wait for idle connections with a delay of 0', async () => {
+  await beginStop(0);
+  await Promise.all(clients.map((client) => client.untilEnded()));
+  await drained;
+});
