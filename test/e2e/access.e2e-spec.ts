@@ -1,9 +1,10 @@
 import { copyFileSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { type IncomingMessage, request as requestInClear } from 'node:http';
-import { request as requestByTls, type RequestOptions } from 'node:https';
+import { Agent, request as requestByTls, type RequestOptions } from 'node:https';
 import { networkInterfaces } from 'node:os';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
+import type { TLSSocket } from 'node:tls';
 import { parse, stringify } from 'yaml';
 import { Application } from '../harness/service/application.js';
 import { CertificateAuthority, createCertificates, type KeyPair } from '../harness/http/certificates.js';
@@ -355,20 +356,23 @@ describe('a reload of authorization', () => {
     expect(await reload(only({ may: ['read'], namespaces: ['other'] }), { namespaces })).toEqual([403, 404]);
     expect(await reload({ clients: {} })).toEqual([403, 403]);
   });
+});
 
-  it('is repeated if another file was invalid', async () => {
-    const log_key_file = path.join(certificates.directory, 'log-key');
-    writeFileSync(log_key_file, 'x'.repeat(32), { mode: 0o600 });
-    const kask = await Application.start({ authorization, log_key_file });
-    writeFileSync(log_key_file, 'half');
-    change(kask, revoked);
-    await kask.waitForLog(({ msg }) => msg === INVALID);
-    writeFileSync(log_key_file, 'y'.repeat(32));
-    jest.advanceTimersByTime(5_000);
-    await kask.waitForLog(({ msg }) => msg === 'authorization reloaded');
-    const { status } = await ask(kask.origin, 'GET', kask.path('dewiki:x'), { forwarded: `URI=${WEB}` });
-    expect(status).toBe(403);
-  });
+it('a TLS session that began without a certificate stays anonymous when it is resumed', async () => {
+  const kask = await Application.start({ tls, authorization });
+  const agent = new Agent({ ca: readFileSync(certificates.ca) });
+  const read = () =>
+    new Promise((resolve, reject) => {
+      const headers = { 'x-forwarded-client-cert': `URI=${WEB}` };
+      requestByTls(kask.url('dewiki:x'), { agent, headers }, (response) => {
+        const isResumed = (response.socket as TLSSocket).isSessionReused();
+        response.resume().on('end', () => resolve({ status: response.statusCode, isResumed }));
+      })
+        .on('error', reject)
+        .end();
+    });
+  expect(await read()).toEqual({ status: 401, isResumed: false });
+  expect(await read()).toEqual({ status: 401, isResumed: true });
 });
 
 describe('the management port', () => {

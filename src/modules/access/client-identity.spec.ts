@@ -17,9 +17,10 @@ interface Connection {
 
 /** Identifies the clients of requests on one connection. */
 function connect({ subjectAltName, listen_socket, authorization = AUTHORIZATION, ...socket }: Connection) {
-  const getPeerX509Certificate = jest.fn(() => subjectAltName && { subjectAltName });
+  const certificate = subjectAltName ? { raw: Buffer.alloc(1), subjectaltname: subjectAltName } : {};
+  const getPeerCertificate = jest.fn(() => certificate);
   const clients = new ClientIdentification(Object.assign(new Settings(), { authorization, listen_socket }));
-  const request = { socket: { ...socket, getPeerX509Certificate } };
+  const request = { socket: { ...socket, getPeerCertificate } };
   const identifyClient = (forwarded?: string) =>
     clients.identifyClient(
       stub<IncomingMessage>({
@@ -27,7 +28,7 @@ function connect({ subjectAltName, listen_socket, authorization = AUTHORIZATION,
         headers: { 'x-forwarded-client-cert': forwarded },
       }),
     );
-  return { identifyClient, clients, getPeerX509Certificate };
+  return { identifyClient, clients, getPeerCertificate };
 }
 
 describe('ClientIdentification', () => {
@@ -63,12 +64,12 @@ describe('ClientIdentification', () => {
 
   it('reads a certificate once, and each header of a proxy once', () => {
     const peer = { ...remote, authorized: true, subjectAltName: `URI:${PROXY}` };
-    const { identifyClient, getPeerX509Certificate } = connect(peer);
+    const { identifyClient, getPeerCertificate } = connect(peer);
     const first = identifyClient(`URI=${WEB}`);
     expect(identifyClient(`URI=${WEB}`)).toBe(first);
     expect(identifyClient('URI=spiffe://prod/other')).not.toBe(first);
     expect(identifyClient()).toMatchObject({ identity: PROXY, permissions: undefined });
-    expect(getPeerX509Certificate).toHaveBeenCalledTimes(1);
+    expect(getPeerCertificate).toHaveBeenCalledTimes(1);
   });
 
   it.each([

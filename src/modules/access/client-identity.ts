@@ -3,6 +3,7 @@ import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import { isLoopback } from '../../config/addresses.js';
 import type { Settings } from '../../config/settings.js';
+import { peerCertificate } from '../../http/tls/peer-certificate.js';
 import {
   type ClientNames,
   selectIdentities,
@@ -130,6 +131,6 @@ export class ClientIdentification {
  */
 function verifiedNames(socket: Socket): ClientNames | undefined {
   if (!('authorized' in socket) || socket.authorized !== true) return undefined;
-  const certificate = (socket as TLSSocket).getPeerX509Certificate();
-  return certificate && parseCertificateNames(certificate);
+  const certificate = peerCertificate(socket as TLSSocket);
+  return certificate && parseCertificateNames({ subjectAltName: certificate.subjectaltname });
 }

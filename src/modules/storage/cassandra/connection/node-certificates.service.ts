@@ -68,7 +68,6 @@ export class NodeCertificatesService implements OnApplicationBootstrap, OnApplic
     const socket = connect({ ...this.cluster.tlsOptions(), host, port, rejectUnauthorized: false }).unref();
     setTimeout(() => socket.destroy(new Error('no answer')), timeoutMs).unref();
     await once(socket, 'secureConnect');
-    // `getPeerX509Certificate` leaks the chain on Node.js 20.
     const certificate = socket.getPeerCertificate(true);
     // An orderly close, because the node would log a reset. Its failure does not matter.
     socket.on('error', () => undefined);
