@@ -47,6 +47,8 @@ describe.each([
     ['reset the connection', 'resetAndDestroy'],
   ] as const)('after its client has %s', (_, leave) => {
     it.each([
+      ['a GET', { method: 'GET' }],
+      ['a HEAD', { method: 'HEAD' }],
       ['a PUT', { method: 'PUT', body: 'abandoned' }],
       ['a POST', { method: 'POST', body: 'abandoned' }],
       ['a PUT of several TLS records', { method: 'PUT', body: Buffer.alloc(20_000) }],
@@ -55,7 +57,7 @@ describe.each([
       const target = kask.path('key');
       await exchange(kask.origin, { method: 'PUT', target, body: 'value' }, ca);
       const store = kask.app.get(SessionStore);
-      const spies = [jest.spyOn(store, 'set'), jest.spyOn(store, 'renew')];
+      const spies = (['get', 'set', 'renew'] as const).map((method) => jest.spyOn(store, method));
       const countDisconnects = async () => {
         const { body } = await exchange(kask.origin, { target: '/metrics' }, ca);
         return parseInt(
@@ -64,8 +66,15 @@ describe.each([
       };
       const before = await countDisconnects();
       await abandon({ ...request, target }, leave);
-      expect(spies.map(({ mock }) => mock.calls.length)).toEqual([0, 0]);
+      expect(spies.map(({ mock }) => mock.calls.length)).toEqual([0, 0, 0]);
       expect(await countDisconnects()).toBe(before + 1);
+    });
+
+    it('a DELETE applies', async () => {
+      const target = kask.path('key');
+      await exchange(kask.origin, { method: 'PUT', target, body: 'value' }, ca);
+      await abandon({ method: 'DELETE', target }, leave);
+      expect((await exchange(kask.origin, { target }, ca)).status).toBe(404);
     });
   });
 });
@@ -78,5 +87,6 @@ it('a write does not undo a logout that arrives after its client was last seen c
   });
   await kask.http.put(kask.path('key')).send('value').expect(201);
   expect(check).toHaveBeenCalledTimes(1);
+  check.mockRestore();
   await kask.http.get(kask.path('key')).expect(404);
 });
