@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
 import path from 'node:path';
 import { parse, stringify } from 'yaml';
@@ -18,6 +18,7 @@ const WEB = 'spiffe://prod.example/ns/mediawiki/sa/web';
 const directory = temporaryDirectory();
 const root = CertificateAuthority.create(directory, 'Root');
 const server = root.issueServer('server', { addresses: ['127.0.0.1'] });
+const cert = path.join(directory, 'cert.pem');
 const client_ca = path.join(directory, 'client-ca.pem');
 
 function issue(authority: CertificateAuthority, uri: string): Identity {
@@ -30,8 +31,9 @@ function trust(...files: string[]): void {
 }
 
 function start(): Promise<Application> {
+  copyFileSync(server.certificate, cert);
   return Application.start({
-    tls: { cert: server.certificate, key: server.key, client_ca, client_auth: 'required' },
+    tls: { cert, key: server.key, client_ca, client_auth: 'required' },
     authorization: { clients: { [WEB]: { may: ['read', 'write', 'delete'] } } },
   });
 }
@@ -58,6 +60,8 @@ it('refuses the thief after the name is revoked, also on an open connection, and
   const postAsThief = keepConnection(kask.url('key'), issue(root, WEB));
   expect(await postAsThief()).toEqual({ status: 201, isReused: false });
 
+  // The operator first tries a revocation list, and leaves it in the file.
+  appendFileSync(client_ca, '-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----\n');
   const settings = parse(readFileSync(kask.configFile, 'utf8')) as object;
   writeFileSync(kask.configFile, stringify({ ...settings, ...(parse(example) as object) }));
   await kask.waitForLog(({ msg }) => msg === 'authorization reloaded', 30_000);
@@ -100,4 +104,17 @@ it.each([
   expect(await postAsThief()).toEqual({ status: 201, isReused: true });
   expect(await postAsThief()).toEqual({ status: 'refused', isReused: false });
   expect(await postAs(kask.url('key'), honest)).toBe(201);
+});
+
+it('refuses the thief after a change of the CA, although the certificate of the server is half written', async () => {
+  trust(root.certificate);
+  const kask = await start();
+  writeFileSync(cert, '-----BEGIN CERTIFICATE-----');
+  trust(newRoot.certificate);
+  await kask.waitForLog(({ msg }) => msg === 'TLS files reloaded', 30_000);
+  expect(await postAs(kask.url('key'), issue(root, WEB))).toBe('refused');
+  expect(await postAs(kask.url('key'), issue(newRoot, WEB))).toBe(201);
+  expect(kask.logs()).toContainEqual(
+    expect.objectContaining({ level: 'ERROR', reasons: [expect.stringMatching(/^tls\.cert is /)] }),
+  );
 });

@@ -28,8 +28,14 @@ type PlaceSetting = keyof typeof SETTINGS_OF_OTHER;
 /**
  * Checks that each session has one namespace and one place, and that no namespace affects the sessions of
  * another. Does nothing if a setting is invalid on its own, because comparisons with it would be misleading.
+ *
+ * @param options.checksMoves whether to check `previous`, which reads key files
  */
-export function checkNamespaces(settings: Settings, report: ValidationReport): void {
+export function checkNamespaces(
+  settings: Settings,
+  report: ValidationReport,
+  { checksMoves = true } = {},
+): void {
   const { namespaces = {} } = settings;
   checkOther(namespaces[OTHER_NAMESPACE], report);
   if ([...report.wrong].some((path) => COMPARED_SETTINGS.test(path))) return;
@@ -49,7 +55,7 @@ export function checkNamespaces(settings: Settings, report: ValidationReport): v
     checkPatterns(namespace, all.slice(0, i), report);
     // The top-level `previous` is checked once, for `other`.
     const hasOwnPrevious = name === OTHER_NAMESPACE || namespaces[name]?.previous;
-    if (hasOwnPrevious) checkPrevious(namespace, all, report);
+    if (hasOwnPrevious && checksMoves) checkPrevious(namespace, all, report);
   }
 }
 

@@ -19,13 +19,20 @@ const OPEN_TO_ALL =
  * Checks the rules that involve several settings or files. A setting that is invalid on its own is undefined
  * here. Also changes `settings`: it normalizes `cassandra.hosts` and `cassandra.port`, and may raise
  * `max_ttl`.
+ *
+ * @param options.readsFiles whether to check the files and directories that the settings name
  */
-export function checkSettings(settings: Settings, report: ValidationReport): void {
+export function checkSettings(
+  settings: Settings,
+  report: ValidationReport,
+  { readsFiles = true } = {},
+): void {
   separatePorts(settings, report);
   checkTtls(settings, report);
   checkTimeouts(settings, report);
   checkAccess(settings, report);
-  checkNamespaces(settings, report);
+  checkNamespaces(settings, report, { checksMoves: readsFiles });
+  if (!readsFiles) return;
   checkKeyFiles(settings, report);
   checkEmbeddedDirectory(settings, report);
   checkAddressSpace(settings, report);

@@ -3,7 +3,7 @@ import { checkSettings } from './checks.js';
 import { readEnvironment } from './environment.js';
 import { FileWatch } from '../files/file-watch.js';
 import { readText, FileReadFailure } from '../files/files.js';
-import { ValidationReport } from './validation-report.js';
+import { type RawSetting, ValidationReport } from './validation-report.js';
 import { type SectionClass, collectSettings } from './schema.js';
 import type { Settings } from '../settings.js';
 import { SettingsReader } from './settings-reader.js';
@@ -21,6 +21,11 @@ export class InvalidSettings extends Error {
   }
 }
 
+export interface LoadedSettings {
+  settings: Settings;
+  warnings: string[];
+}
+
 /** The configuration file and the environment, which takes precedence. */
 export class SettingsSource {
   /**
@@ -28,6 +33,8 @@ export class SettingsSource {
    * missed.
    */
   readonly watch: FileWatch;
+  /** The settings in the environment at the last `load`, including the secrets in files that it names. */
+  private variables = new Map<string, RawSetting>();
 
   constructor(
     readonly file: string,
@@ -41,13 +48,20 @@ export class SettingsSource {
    *
    * @throws InvalidSettings with every fault in the file and the environment
    */
-  load(): { settings: Settings; warnings: string[] } {
+  load(): LoadedSettings {
     const report = new ValidationReport();
-    const settings = this.read(report);
-    checkSettings(settings, report);
-    const { faults, warnings } = report;
-    if (faults.length > 0) throw new InvalidSettings(this.file, faults, warnings);
-    return { settings: freeze(settings), warnings };
+    this.variables = readEnvironment(this.env, report);
+    return this.readAndCheck(report, { readsFiles: true });
+  }
+
+  /**
+   * Like `load`, which has to come first, but reads only the configuration file. A fault in another file,
+   * such as a certificate, must not delay the revocation of a client.
+   *
+   * @throws InvalidSettings with every fault in the configuration file
+   */
+  reload(): LoadedSettings {
+    return this.readAndCheck(new ValidationReport(), { readsFiles: false });
   }
 
   /**
@@ -57,12 +71,16 @@ export class SettingsSource {
    * @throws InvalidSettings if the file cannot be read as YAML
    */
   loadPartly(): Partial<Settings> {
-    return this.read(new ValidationReport());
+    const report = new ValidationReport();
+    return new SettingsReader(readEnvironment(this.env, report), report).read(parse(this.file));
   }
 
-  private read(report: ValidationReport): Settings {
-    const content = parse(this.file);
-    return new SettingsReader(readEnvironment(this.env, report), report).read(content);
+  private readAndCheck(report: ValidationReport, options: { readsFiles: boolean }): LoadedSettings {
+    const settings = new SettingsReader(this.variables, report).read(parse(this.file));
+    checkSettings(settings, report, options);
+    const { faults, warnings } = report;
+    if (faults.length > 0) throw new InvalidSettings(this.file, faults, warnings);
+    return { settings: freeze(settings), warnings };
   }
 }
 

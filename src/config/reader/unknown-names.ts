@@ -8,7 +8,7 @@ const NESTED = 'nested names: write `a.b: x` as `a: {b: x}`';
 /** Matches the name of a setting or variable for a certificate revocation list, such as `client_crl`. */
 const REVOCATION_LIST = /(^|[._]|client)crl(_|$)/i;
 const STOLEN_KEY_ADVICE =
-  'no list. To lock out a stolen key, set `may: []` for its name, or replace the CA, and prefer short-lived certificates (see "A stolen client key" in docs/run/security.md)';
+  'no list, so remove it. To lock out a stolen key, set `may: []` for its name, or replace the CA, and prefer short-lived certificates (see "A stolen client key" in docs/run/security.md)';
 
 /**
  * Reports a name in a section of the file that is not a setting. Ignoring it could open the service, or log

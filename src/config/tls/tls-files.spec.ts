@@ -63,11 +63,16 @@ it('accepts only the key exchanges that replace-the-go-service.md names', () => 
   expect(serverContextOptions(files, files).ecdhCurve).toBe('X25519:prime256v1:secp384r1');
 });
 
-it('refuses a revocation list that is appended to the trusted certificates', () => {
+it.each([
+  ['tls.client_ca', () => clients('client_ca: DIR/with-list.crt, client_auth: required')],
+  ['tls.cert', () => identity('with-list.crt', 'two.key')],
+  ['cassandra.tls.ca', () => nodes('ca: DIR/with-list.crt')],
+  ['cassandra.tls.cert', () => nodes('ca: DIR/one.crt, cert: DIR/with-list.crt, key: DIR/two.key')],
+])('refuses a revocation list that is appended to %s', (name, loadWithList) => {
   const list = '-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----\n';
   writeFileSync(file('with-list.crt'), readFileSync(file('two.crt'), 'utf8') + list);
-  expect(clients('client_ca: DIR/with-list.crt, client_auth: required').faults).toEqual([
-    expect.stringMatching(/^a block in tls.client_ca names a revocation list, .*"A stolen client key"/),
+  expect(loadWithList().faults).toEqual([
+    expect.stringMatching(`^a block in ${name} names a revocation list, .*"A stolen client key"`),
   ]);
 });
 

@@ -54,7 +54,7 @@ function checkNodeAuthorities(
   const pem = parsePem(ca, 'certificates');
   if (typeof pem === 'string') {
     if (!isVerified) return;
-    warnAboutDates('cassandra.tls.ca', pem, report);
+    checkCertificates('cassandra.tls.ca', pem, report);
     if (!trustsServers(pem))
       report.fault(
         'cassandra.tls.ca',
@@ -69,25 +69,43 @@ function checkNodeAuthorities(
 }
 
 /**
- * Reads and checks the files of the `tls` section. If any is invalid, adds the faults to the report and
- * returns undefined.
+ * Reads and checks the files of the `tls` section, and adds their faults to the report. If the certificate
+ * with its key, or `client_ca`, is invalid, that part is taken from `previous`: a faulty certificate must not
+ * delay the removal of an authority. Without `previous`, the result is then undefined.
  */
-export function readTlsFiles(tls: TlsSettings, report: ValidationReport): TlsFiles | undefined {
+export function readTlsFiles(
+  tls: TlsSettings,
+  report: ValidationReport,
+  previous?: TlsFiles,
+): TlsFiles | undefined {
+  const identity = unlessFaulty(report, () => readIdentity('tls', tls, report)) ?? previous;
+  const trust = unlessFaulty(report, () => readClientCa(tls, report)) ?? previous;
+  if (!identity || !trust) return undefined;
+  const files = { cert: identity.cert, key: identity.key, clientCa: trust.clientCa };
+  const refusal = secureContextError(serverContextOptions(files, tls));
+  if (!refusal) return files;
+  report.fault('tls', `is refused by OpenSSL (${refusal})`, 'an OpenSSL that allows ECDHE and AES-GCM');
+  return undefined;
+}
+
+/** Returns the result of `read`, or undefined if it has added a fault to the report. */
+function unlessFaulty<T>(report: ValidationReport, read: () => T): T | undefined {
   const faultsBefore = report.faults.length;
-  const { client_ca, client_auth = 'none' } = tls;
-  const identity = readIdentity('tls', tls, report);
+  const result = read();
+  return report.faults.length > faultsBefore ? undefined : result;
+}
+
+function readClientCa(
+  { client_ca, client_auth = 'none' }: TlsSettings,
+  report: ValidationReport,
+): Pick<TlsFiles, 'clientCa'> {
   if (client_ca && client_auth === 'none')
     report.warn('tls.client_ca', 'identifies no client, because tls.client_auth is none');
   if (!client_ca && client_auth !== 'none')
     report.fault('tls.client_ca', 'is missing', 'a PEM file for tls.client_auth');
   const clientCa = readCertificates('tls.client_ca', client_ca, report);
   if (clientCa) checkClientAuthorities(parseAuthorities(clientCa), report);
-  if (!identity || report.faults.length > faultsBefore) return undefined;
-  const files = { ...identity, clientCa };
-  const refusal = secureContextError(serverContextOptions(files, tls));
-  if (!refusal) return files;
-  report.fault('tls', `is refused by OpenSSL (${refusal})`, 'an OpenSSL that allows ECDHE and AES-GCM');
-  return undefined;
+  return { clientCa };
 }
 
 /** For each file, the validity of the certificate that expires first. */
@@ -150,12 +168,13 @@ function readCertificates(
   report: ValidationReport,
 ): string | undefined {
   const pem = readPem(path, file, { content: 'certificates', report });
-  if (pem?.includes('-----BEGIN X509 CRL-----')) refuseRevocationList(`a block in ${path}`, report);
-  if (pem) warnAboutDates(path, pem, report);
+  if (pem) checkCertificates(path, pem, report);
   return pem;
 }
 
-function warnAboutDates(path: string, pem: string, report: ValidationReport): void {
+/** Refuses a revocation list, and warns of certificates that are not valid now. */
+function checkCertificates(path: string, pem: string, report: ValidationReport): void {
+  if (pem.includes('-----BEGIN X509 CRL-----')) refuseRevocationList(`a block in ${path}`, report);
   const certificates = parseCertificates(pem);
   if (isBundle(certificates)) return;
   for (const each of certificates) {

@@ -73,10 +73,10 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   }
 
   private reload(): void {
-    const { files, faults, warnings } = this.read();
-    if (!files) return this.refuse(faults);
-    this.isRefused.set({ file: 'tls' }, 0);
     const previous = this.files;
+    const { files = previous, faults, warnings } = this.read(previous);
+    if (faults.length > 0) this.refuse(faults);
+    else this.isRefused.set({ file: 'tls' }, 0);
     if (Object.entries(previous).every(([name, pem]) => files[name as keyof TlsFiles] === pem)) return;
     this.apply(files);
     this.reloads.inc({ result: 'ok' });
@@ -117,9 +117,9 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     }
   }
 
-  private read() {
+  private read(previous?: TlsFiles) {
     const report = new ValidationReport();
-    const files = readTlsFiles(this.settings, report);
+    const files = readTlsFiles(this.settings, report, previous);
     return { files, faults: report.faults, warnings: report.warnings };
   }
 }

@@ -4,13 +4,13 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
-import { SettingsSource } from '../../config/reader/settings-source.js';
+import { type LoadedSettings, SettingsSource } from '../../config/reader/settings-source.js';
 import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { AccessGuard } from './access.guard.js';
 
 /**
- * Time after which invalid settings are read again. Waiting for the next change of the settings file is not
- * enough, because the fault may be in another file, such as a certificate.
+ * Time after which refused settings are read again. Waiting for the next change of the file is not enough,
+ * because reading it can fail for a while, as when the process has too many open files.
  */
 const RETRY_MS = 5_000;
 
@@ -42,7 +42,11 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
     // The file is watched even without authentication: an operator who adds clients has to learn that the
     // service is still open.
     this.source.watch.follow(
-      () => this.reload(),
+      () => {
+        // Each refused change is logged, even if its reason is the same.
+        this.loggedReason = undefined;
+        this.reload();
+      },
       (fault) => this.refuse(fault),
     );
   }
@@ -55,8 +59,7 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
   private reload(): void {
     clearTimeout(this.retry);
     try {
-      this.apply(this.source.load());
-      this.loggedReason = undefined;
+      this.apply(this.source.reload());
       this.isRefused.set({ file: 'settings' }, 0);
     } catch (error) {
       this.refuse(error instanceof Error ? error.message : typeof error);
@@ -71,7 +74,7 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
     this.isRefused.set({ file: 'settings' }, 1);
   }
 
-  private apply({ settings, warnings }: ReturnType<SettingsSource['load']>): void {
+  private apply({ settings, warnings }: LoadedSettings): void {
     const previous = this.settings;
     const isRequired = isAuthenticationRequired(settings);
     if (isRequired !== isAuthenticationRequired(previous))
