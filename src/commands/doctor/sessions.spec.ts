@@ -1,3 +1,4 @@
+import { deflateSync } from 'node:zlib';
 import { types } from 'cassandra-driver';
 import { OPCODE } from '../../../test/harness/cassandra/frames.js';
 import { MisbehavingNode } from '../../../test/harness/cassandra/misbehaving-node.js';
@@ -15,8 +16,8 @@ beforeEach(async () => {
 afterEach(() => node.stop());
 
 /** Only the node in eqiad is up, unless a test starts the other one. */
-function check(local_dc = 'eqiad') {
-  const settings = new Settings();
+function check(local_dc = 'eqiad', changed: Partial<Settings> = {}) {
+  const settings = Object.assign(new Settings(), changed);
   const authentication = { username: 'demo-kask', password: 'unused' };
   Object.assign(settings.cassandra, { hosts: [node.address], port: node.port, local_dc, authentication });
   const nodes = ['codfw', 'eqiad'].map((datacenter) => ({
@@ -71,6 +72,23 @@ it('does not advise to turn off the fallback to a datacenter that is down', asyn
   });
 });
 
+it.each([
+  [4_096, 4_096],
+  [8_388_608, 10_000],
+])(
+  'with a max_value_bytes of %d, writes %d bytes that cannot be compressed',
+  async (max_value_bytes, bytes) => {
+    let largest: Buffer = Buffer.alloc(0);
+    node.on(OPCODE.execute, ({ execution }) => {
+      if (execution?.value && execution.value.length > largest.length) largest = execution.value;
+      return true;
+    });
+    await check('eqiad', { max_value_bytes });
+    expect(largest).toHaveLength(bytes);
+    expect(deflateSync(largest).length).toBeGreaterThanOrEqual(bytes);
+  },
+);
+
 describe('if the network drops large packets', () => {
   const problemsOf = async () => (await check()).filter(({ fix }) => fix?.includes('MTU'));
 
@@ -83,7 +101,7 @@ describe('if the network drops large packets', () => {
       const value = execution!.value ?? node.rows.get(execution!.key);
       return execution!.statement !== statement || (value?.length ?? 0) < mtu;
     });
-    expect(await problemsOf()).toMatchObject([{ verdict: 'fail', what: 'value of 10 kB in eqiad' }]);
+    expect(await problemsOf()).toMatchObject([{ verdict: 'fail', what: 'value of 10000 bytes in eqiad' }]);
   });
 
   it('warns if that affects only the fallback', async () => {
@@ -94,6 +112,6 @@ describe('if the network drops large packets', () => {
     });
     remote.on(OPCODE.execute, ({ body }) => body.length < 1_400);
     const problems = await problemsOf().finally(() => remote.stop());
-    expect(problems).toMatchObject([{ verdict: 'warn', what: 'value of 10 kB in codfw' }]);
+    expect(problems).toMatchObject([{ verdict: 'warn', what: 'value of 10000 bytes in codfw' }]);
   });
 });

@@ -1,6 +1,6 @@
-import { randomUUID } from 'node:crypto';
+import { randomBytes, randomUUID } from 'node:crypto';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
-import { listTables } from '../../config/namespaces/namespaces.js';
+import { listTables, resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { explain, toStorageError } from '../../modules/storage/cassandra/cassandra-errors.js';
 import type { ClusterClient } from '../../modules/storage/cassandra/connection/cluster-client.js';
@@ -33,8 +33,8 @@ const TTL_SECONDS = 60;
  */
 const ATTEMPTS = 5;
 const SMALL_VALUE = Buffer.from('kask doctor');
-/** A value that fills a packet of the largest size, even in a network with jumbo frames of 9,000 bytes. */
-const LARGE_VALUE = Buffer.alloc(10_000, SMALL_VALUE);
+/** This size fills a packet of the largest size, even in a network with jumbo frames of 9,000 bytes. */
+const LARGE_VALUE_BYTES = 10_000;
 const CHECK_MTU =
   'small values work, so the network may drop large packets: check the MTU of the path to the nodes, and between them';
 const SEE_REASONS = 'see docs/run/cassandra.md#what-failures-look-like';
@@ -129,11 +129,16 @@ async function tryFallback(tables: readonly Table[], trial: Trial): Promise<Chec
   }
 }
 
-/** Writes, reads and deletes a large value. `report` gives a failure its verdict. */
+/**
+ * Writes, reads and deletes a large value, but no larger one than a client may store. The value is random,
+ * because the nodes may compress what they send to each other. `report` gives a failure its verdict.
+ */
 async function tryLargeValue(table: Table, trial: Trial, report: typeof warn): Promise<CheckResult> {
-  const what = `value of ${LARGE_VALUE.length / 1_000} kB in ${trial.datacenter}`;
+  const limits = resolveNamespaces(trial.settings).map(({ max_value_bytes }) => max_value_bytes);
+  const value = randomBytes(Math.min(LARGE_VALUE_BYTES, Math.max(...limits)));
+  const what = `value of ${value.length} bytes in ${trial.datacenter}`;
   try {
-    await measure({ statement: 'set', value: LARGE_VALUE }, table, trial);
+    await measure({ statement: 'set', value }, table, trial);
     await measure({ statement: 'get' }, table, trial);
     await measure({ statement: 'delete' }, table, trial);
     return ok(what, 'written and read');
