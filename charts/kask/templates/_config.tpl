@@ -13,6 +13,8 @@
   "log_level" $app.log_level
   "depool_file" "/var/run/kask/depooled"
   "cassandra" (include "kask.config.cassandra" . | fromYaml) }}
+{{- /* 5 s for the load balancer, and 10 s in which the sidecar sends its clients away (see its preStop hook). */}}
+{{- if include "kask.sidecarPort" . }}{{ $_ := set $config "shutdown_delay_ms" 15000 }}{{ end }}
 {{- with $app.openapi_spec }}{{ $_ := set $config "openapi_spec" . }}{{ end }}
 {{- with include "kask.managementPort" . }}
   {{- $_ := set $config "management" (dict "listen_address" $.Values.management.listen_address "listen_port" (int .)) }}

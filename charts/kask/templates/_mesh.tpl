@@ -13,6 +13,7 @@ so it can forward the last requests. In older versions the preStop hook keeps it
 
 {{- define "kask.mesh.container" -}}
 {{- $mesh := .Values.mesh }}
+{{- $wait := div (sub (include "kask.shutdownDelay" .) 10000) 1000 | max 0 }}
 - name: {{ include "kask.name" . }}-tls-proxy
   image: "{{ with .Values.docker.registry }}{{ . }}/{{ end }}{{ $mesh.image_name }}:{{ include "kask.tag" (list "mesh.image_version" $mesh.image_version) }}"
   imagePullPolicy: {{ .Values.docker.pull_policy }}
@@ -22,17 +23,19 @@ so it can forward the last requests. In older versions the preStop hook keeps it
   lifecycle:
     preStop:
       exec:
-        # Clients keep their connections to Envoy open. After this request it closes them with the next response, so that clients
-        # connect to another pod before the service stops.
+        # After this request, Envoy closes each connection with its next response. The request comes 10 s before the service stops
+        # listening, because clients reuse an idle connection for that long. Until then, the load balancer may still send clients
+        # here, and each of their requests would need a TLS handshake.
         command:
           - /bin/bash
           - -c
           - |
+            sleep {{ $wait }}
             exec 3<>/dev/tcp/127.0.0.1/{{ int $mesh.admin.port }}
             printf 'POST /healthcheck/fail HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\nConnection: close\r\n\r\n' >&3
             read -r <&3
             {{- if eq (include "kask.mesh.kind" .) "container" }}
-            sleep {{ include "kask.leaving" . }}
+            sleep {{ sub (include "kask.leaving" .) $wait }}
             {{- end }}
   env:
     - name: SERVICE_NAME

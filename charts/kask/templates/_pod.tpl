@@ -165,9 +165,14 @@ or start a pod whose port is in use.
 {{/* Maximum shutdown time of the service after SIGTERM, in seconds, rounded up. */}}
 {{- define "kask.leaving" -}}
 {{- $config := include "kask.config" . | fromYaml }}
-{{- $delay := ternary (int $config.shutdown_delay_ms) 5000 (hasKey $config "shutdown_delay_ms") }}
 {{- $timeout := ternary (int $config.shutdown_timeout_ms) 20000 (hasKey $config "shutdown_timeout_ms") }}
-{{- div (add $delay $timeout 999) 1000 }}
+{{- div (add (include "kask.shutdownDelay" .) $timeout 999) 1000 }}
+{{- end }}
+
+{{/* How long the service serves after SIGTERM, in milliseconds. */}}
+{{- define "kask.shutdownDelay" -}}
+{{- $config := include "kask.config" . | fromYaml }}
+{{- ternary (int $config.shutdown_delay_ms) 5000 (hasKey $config "shutdown_delay_ms") }}
 {{- end }}
 
 {{/* `affinity` is an affinity, or a fragment of the pod spec as in the Go service's chart. A fragment overrides these three values. */}}

@@ -193,6 +193,20 @@ describe('the termination', () => {
     expect(grace({ shutdown_delay_ms: 0, shutdown_timeout_ms: 0 })).toBe(5);
   });
 
+  it.each([
+    [{}, { delayMs: 15_000, sleeps: ['5', '30'], grace: 40 }],
+    [{ shutdown_delay_ms: 30_000 }, { delayMs: 30_000, sleeps: ['20', '30'], grace: 55 }],
+    [{ shutdown_delay_ms: 0 }, { delayMs: 0, sleeps: ['0', '20'], grace: 25 }],
+  ])('gives the clients of the sidecar the last 10 s of the delay to leave: %j', (config, expected) => {
+    const mesh = { enabled: true, public_port: 8443, existingSecret: 'tls' };
+    const release = chart({ mesh, config }, { kubernetes: '1.28' });
+    expect({
+      delayMs: release.config.shutdown_delay_ms,
+      sleeps: release.sidecar.lifecycle?.preStop.exec.command.at(-1)?.match(/(?<=^sleep )\d+$/gm),
+      grace: release.pod.terminationGracePeriodSeconds,
+    }).toEqual(expected);
+  });
+
   it('ends the sidecar after the service', () => {
     const mesh = { enabled: true };
     const native = chart({ mesh }, { kubernetes: '1.29' }).pod;
@@ -1385,7 +1399,7 @@ describe('the sidecar', () => {
     }
   });
 
-  it('closes the connections of clients when the pod stops', async () => {
+  it('closes the connections of clients in a stop, but only after the load balancer has noticed', async () => {
     const [publicPort, telemetry, admin] = await freePorts(3);
     const { release } = envoy({
       public_port: publicPort,
@@ -1397,8 +1411,13 @@ describe('the sidecar', () => {
       const connection = async () =>
         (await fetch(`http://127.0.0.1:${telemetry}/healthz`)).headers.get('connection');
       expect(await connection()).toBeNull();
-      const [shell = '', ...args] = release.sidecar.lifecycle?.preStop.exec.command ?? [];
-      execFileSync(shell, args);
+      const [shell = '', option = '', script] = release.sidecar.lifecycle?.preStop.exec.command ?? [];
+      const probeInsteadOfSleep = `sleep() { echo "$1 s"; curl --silent --include --noproxy '*' http://127.0.0.1:${telemetry}/healthz; }`;
+      const meanwhile = execFileSync(shell, [option, `${probeInsteadOfSleep}\n${script}`], {
+        encoding: 'utf8',
+      });
+      expect(meanwhile).toMatch(/^5 s\nHTTP\/1.1 200/);
+      expect(meanwhile).not.toContain('connection: close');
       expect(await connection()).toBe('close');
     } finally {
       await envoyProcess.stop();
