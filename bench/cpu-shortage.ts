@@ -11,6 +11,7 @@ import { VALUE, VALUE_BYTES, WRITE_SHARE } from './failures.js';
 import { measure, preload, send, type Traffic } from './load.js';
 import { offer } from './open-load.js';
 import type { Peer } from './peers.js';
+import { pool } from './report.js';
 
 const PERIOD_SECONDS = 5;
 const PERIODS = 4;
@@ -57,7 +58,7 @@ async function compareRow(title: string, services: KaskProcess[], traffic: Traff
   for (const service of services) {
     // Only Kask has a management port, and only Kask compiles its code while it runs.
     await send(service, traffic, service.management ? WARM_UP_SECONDS : 1);
-    const { perSecond } = await withQuota(service, CORES, () => measure(service, traffic, 4));
+    const { perSecond } = pool([await withQuota(service, CORES, () => measure(service, traffic, 4))]);
     rate ??= Math.round(3 * perSecond);
     const column = {
       'capacity, a second': perSecond.toFixed(0),

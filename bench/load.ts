@@ -1,4 +1,4 @@
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { randomInt } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -16,6 +16,8 @@ const RESULTS = path.join(DIRECTORY, 'results');
 const KEYS = 10_000;
 /** Time for starting vegeta and opening connections. What happens in it is not measured. */
 const OPENING_MS = 200;
+/** The load on a service that is not being measured. */
+const WAITING = { rate: 50, keys: 1_000 };
 
 const run = promisify(execFile);
 
@@ -31,11 +33,12 @@ export interface Traffic {
   isTls?: boolean;
 }
 
-export interface Figures {
-  perSecond: number;
-  cpuMicros: number;
-  p50Ms: number;
-  p99Ms: number;
+/** One measurement of a service. */
+export interface Sample {
+  latenciesMs: number[];
+  /** The time from the first request to the last. */
+  seconds: number;
+  cpuSeconds: number;
 }
 
 interface Result {
@@ -83,23 +86,37 @@ export async function send(peer: KaskProcess, traffic: Traffic, seconds: number)
   ]);
 }
 
-export async function measure(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<Figures> {
+/**
+ * Sends a low load until the returned function is called. In production a service is never idle, and after an
+ * idle time, V8 has to optimize the code of a request again.
+ */
+export function keepBusy(peer: KaskProcess, traffic: Traffic): () => void {
+  const flags = [`-rate=${WAITING.rate}`, '-max-body=0', '-insecure', '-http2=false'];
+  const vegeta = spawn(VEGETA, ['attack', ...flags], { stdio: ['pipe', 'ignore', 'inherit'] });
+  const stop = (): void => {
+    process.off('exit', stop);
+    vegeta.kill('SIGKILL');
+  };
+  process.on('exit', stop);
+  // The caller may stop vegeta before it has read the targets.
+  vegeta.stdin.on('error', () => undefined).end(targetsOf(peer, traffic, WAITING.keys).join('\n'));
+  return stop;
+}
+
+export async function measure(peer: KaskProcess, traffic: Traffic, seconds: number): Promise<Sample> {
   const sending = send(peer, traffic, OPENING_MS / 1_000 + seconds);
   await sleep(OPENING_MS);
   const start = Date.now();
   const before = cpuSeconds(peer.pid);
   await sending;
-  const cpuMicros = (cpuSeconds(peer.pid) - before) * 1e6;
+  const used = cpuSeconds(peer.pid) - before;
   const results = (await readResults()).filter(({ sentAt }) => sentAt >= start);
-  const latencies = results.map(({ latencyMs }) => latencyMs).sort((a, b) => a - b);
-  const percentile = (share: number): number => latencies[Math.floor(latencies.length * share)] as number;
   const lastSentAt = results.reduce((last, { sentAt }) => Math.max(last, sentAt), start);
   const firstSentAt = results.reduce((first, { sentAt }) => Math.min(first, sentAt), lastSentAt);
   return {
-    perSecond: (results.length / (lastSentAt - firstSentAt)) * 1_000,
-    cpuMicros: cpuMicros / results.length,
-    p50Ms: percentile(0.5),
-    p99Ms: percentile(0.99),
+    latenciesMs: results.map(({ latencyMs }) => latencyMs),
+    seconds: (lastSentAt - firstSentAt) / 1_000,
+    cpuSeconds: used,
   };
 }
 

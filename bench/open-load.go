@@ -20,7 +20,11 @@ import (
 	"time"
 )
 
-const poolSize = 32
+const (
+	poolSize = 32
+	// Workers connect over this time, so that their connections have every age at which Kask or its sidecar recycles.
+	workersOpening = 15 * time.Second
+)
 
 var (
 	prefix         = flag.String("prefix", "", "URL of a session, without the number at its end")
@@ -35,6 +39,7 @@ var (
 	timeout        = flag.Duration("timeout", time.Second, "time limit of a request, including its connection")
 	connectTimeout = flag.Duration("connect-timeout", time.Second, "time limit of the TCP and TLS handshakes")
 	closes         = flag.Bool("close", false, "opens a connection for each request")
+	workers        = flag.Int("workers", 0, "gives each request to one of so many workers with their own connections")
 	cert           = flag.String("cert", "", "client certificate (PEM)")
 	key            = flag.String("key", "", "private key of the certificate (PEM)")
 	nextHost       = flag.String("next-host", "", "host and port to which a load balancer moves new connections")
@@ -42,8 +47,12 @@ var (
 
 	start     time.Time
 	tlsConfig = &tls.Config{InsecureSkipVerify: true}
-	idle      = make(chan *connection, 1<<16)
+	// One pool for all requests, or one for each worker.
+	pools []pool
 )
+
+// pool has idle connections.
+type pool chan *connection
 
 // connection is always being read, so that the client notices when the service closes an idle one.
 type connection struct {
@@ -66,7 +75,12 @@ func main() {
 	if *cert != "" {
 		tlsConfig.Certificates = []tls.Certificate{must(tls.LoadX509KeyPair(*cert, *key))}
 	}
-	if !*closes {
+	for range max(*workers, 1) {
+		pools = append(pools, make(pool, 1<<16/max(*workers, 1)))
+	}
+	if *workers > 0 {
+		connectWorkers()
+	} else if !*closes {
 		fillPool()
 	}
 	lines := make([]string, *rate**seconds)
@@ -79,7 +93,7 @@ func main() {
 		running.Add(1)
 		go func() {
 			defer running.Done()
-			status := send(newRequest(i), sentAt.Add(*timeout))
+			status := pools[rand.Intn(len(pools))].send(newRequest(i), sentAt.Add(*timeout))
 			lines[i] = fmt.Sprintf(`{"sentAt":%d,"latencyMs":%d,"status":%d}`,
 				sentAt.Sub(start).Milliseconds(), time.Since(sentAt).Milliseconds(), status)
 		}()
@@ -96,7 +110,16 @@ func fillPool() {
 		if err != nil {
 			return
 		}
-		idle <- c
+		pools[0] <- c
+	}
+}
+
+// connectWorkers lets each worker send a read, because a service closes a connection that has sent nothing.
+func connectWorkers() {
+	begin := time.Now()
+	for i, worker := range pools {
+		time.Sleep(time.Until(begin.Add(workersOpening * time.Duration(i) / time.Duration(len(pools)))))
+		worker.send(must(http.NewRequest("GET", *prefix+"0", nil)), time.Now().Add(*timeout))
 	}
 }
 
@@ -116,8 +139,8 @@ func newRequest(index int) *http.Request {
 }
 
 // send returns the status of the response, or 0 if there is none before the deadline.
-func send(request *http.Request, deadline time.Time) int {
-	c, err := connect(request)
+func (idle pool) send(request *http.Request, deadline time.Time) int {
+	c, err := idle.connect(request)
 	if err != nil {
 		return 0
 	}
@@ -150,7 +173,7 @@ func exchange(c *connection, request *http.Request) (*http.Response, error) {
 }
 
 // connect returns the connection that has been idle longest, or a new one.
-func connect(request *http.Request) (*connection, error) {
+func (idle pool) connect(request *http.Request) (*connection, error) {
 	for {
 		select {
 		case c := <-idle:

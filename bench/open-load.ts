@@ -7,6 +7,8 @@ import { OPEN_LOAD } from './load.js';
 
 /** The limit of our client libraries for the TCP and TLS handshakes together. */
 const CONNECT_TIMEOUT_MS = 1_200;
+/** How long workers take to connect before the first request, as in `open-load.go`. */
+export const WORKERS_OPENING_MS = 15_000;
 
 /** Reads and writes of the sessions that `preload` stores. */
 export interface OpenLoad {
@@ -18,6 +20,8 @@ export interface OpenLoad {
   /** The time of the first request, as Unix time in milliseconds. By default, as soon as possible. */
   startsAt?: number;
   closesConnections?: boolean;
+  /** Gives each request to one of so many workers, chosen at random. Each keeps its own connection. */
+  workers?: number;
   clientCertificate?: KeyPair;
   /** Makes one of `every` requests a final delete. Their keys are `prefix` and a number, from 0. */
   logouts?: { prefix: string; every: number };
@@ -48,6 +52,7 @@ export async function offer(load: OpenLoad): Promise<OpenOutcome[]> {
     timeout: `${CLIENT_TIMEOUT_MS}ms`,
     'connect-timeout': `${CONNECT_TIMEOUT_MS}ms`,
     close: closesConnections,
+    workers: load.workers ?? 0,
     ...(clientCertificate && { cert: clientCertificate.certificate, key: clientCertificate.key }),
     ...(logouts && { 'logout-prefix': baseUrl + logouts.prefix, 'logout-every': logouts.every }),
     ...(next && { 'next-host': next.host, 'next-after': `${next.afterSeconds}s` }),

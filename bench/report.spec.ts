@@ -1,16 +1,20 @@
-import type { Figures } from './load.js';
-import { countServed, failureLines, linesOf } from './report.js';
+import type { Sample } from './load.js';
+import { countServed, failureLines, linesOf, pool } from './report.js';
 
-const figures = (cpuMicros: number, perSecond: number): Figures => ({
-  cpuMicros,
-  perSecond,
-  p50Ms: 1,
-  p99Ms: 1,
+/** One second with so many requests, each of which takes `cpuMicros` of CPU time and `latencyMs`. */
+const sample = (cpuMicros: number, requests: number, latencyMs = 1): Sample => ({
+  latenciesMs: Array<number>(requests).fill(latencyMs),
+  seconds: 1,
+  cpuSeconds: (cpuMicros * requests) / 1e6,
 });
 
-it('compares the median of Kask with that of the best Go reference for each measure', () => {
-  const kask = [figures(200, 500), figures(400, 700)];
-  const references = [[figures(300, 1_000)], [figures(200, 800)]];
+it('takes the p99 of all rounds together, so that a single slow round counts', () => {
+  expect(pool([sample(1, 100), sample(1, 100), sample(1, 100, 50)])).toMatchObject({ p50Ms: 1, p99Ms: 50 });
+});
+
+it('compares Kask with the best Go reference for each measure', () => {
+  const kask = [sample(160, 500), sample(400, 700)];
+  const references = [[sample(300, 1_000)], [sample(200, 800)]];
   const row = {
     name: 'row',
     title: 'a load',

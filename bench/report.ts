@@ -1,5 +1,12 @@
-import type { Figures } from './load.js';
+import type { Sample } from './load.js';
 import type { Row } from './rows.js';
+
+interface Figures {
+  perSecond: number;
+  cpuMicros: number;
+  p50Ms: number;
+  p99Ms: number;
+}
 
 interface Measure {
   title: string;
@@ -14,15 +21,35 @@ const MEASURES: Record<keyof Figures, Measure> = {
   p99Ms: { title: 'p99, ms', digits: 1 },
 };
 
-/** Returns the lines of a row. `rounds` has the figures of each service, in the order of `lineOf`. */
-export function linesOf({ title, traffic }: Row, rounds: Figures[][]): string[][] {
+/**
+ * Returns the figures of all requests in the samples together. A median of each sample's p99 would leave out
+ * the garbage collections, because most samples have none.
+ */
+export function pool(samples: Sample[]): Figures {
+  const latencies = samples.flatMap(({ latenciesMs }) => latenciesMs).sort((a, b) => a - b);
+  const percentile = (share: number) => latencies[Math.floor(latencies.length * share)] as number;
+  const total = (name: 'seconds' | 'cpuSeconds') => samples.reduce((sum, sample) => sum + sample[name], 0);
+  return {
+    perSecond: latencies.length / total('seconds'),
+    cpuMicros: (total('cpuSeconds') * 1e6) / latencies.length,
+    p50Ms: percentile(0.5),
+    p99Ms: percentile(0.99),
+  };
+}
+
+/** Returns the lines of a row. `rounds` has the samples of each service, in the order of `lineOf`. */
+export function linesOf({ title, traffic }: Row, rounds: Sample[][]): string[][] {
   const shown: (keyof Figures)[] = traffic.rate
     ? ['p50Ms', 'p99Ms', 'cpuMicros']
     : ['perSecond', 'cpuMicros'];
-  return shown.map((name, i) => {
-    const medians = rounds.map((ofPeer) => median(ofPeer.map((figures) => figures[name])));
-    return lineOf(i === 0 ? title : '', MEASURES[name], medians);
-  });
+  const figures = rounds.map(pool);
+  return shown.map((name, i) =>
+    lineOf(
+      i === 0 ? title : '',
+      MEASURES[name],
+      figures.map((each) => each[name]),
+    ),
+  );
 }
 
 /** Compares Kask with the better of the two Go references. The value of a baseline, if any, ends the line. */

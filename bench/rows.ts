@@ -5,7 +5,7 @@ export interface Row {
   name: string;
   title: string;
   traffic: Traffic;
-  /** Length of one measurement. With fewer than 100 requests, the p99 would be the slowest one. */
+  /** Length of one round. All rounds together should contain several full garbage collections. */
   seconds: number;
 }
 
@@ -18,9 +18,9 @@ export const ROWS: Row[] = [
     name: '300',
     title: '300/s, as planned for one pod',
     traffic: { ...PRODUCTION, rate: 300 },
-    seconds: 3,
+    seconds: 5,
   },
-  { name: '500', title: '500/s', traffic: { ...PRODUCTION, rate: 500 }, seconds: 1.5 },
+  { name: '500', title: '500/s', traffic: { ...PRODUCTION, rate: 500 }, seconds: 5 },
   { name: 'saturated', title: 'saturated', traffic: SATURATED, seconds: 1.5 },
   {
     name: 'tls',

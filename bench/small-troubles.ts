@@ -1,11 +1,14 @@
+import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
 import { CQL_PORT } from '../test/harness/cassandra/addresses.js';
 import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import { CqlProxy } from '../test/harness/cassandra/cql-proxy.js';
 import { type Certificates, createCertificates } from '../test/harness/http/certificates.js';
+import { ChartRelease } from '../test/harness/kubernetes/chart-release.js';
 import { EnvoyProcess } from '../test/harness/kubernetes/envoy.js';
 import { fetchHelm } from '../test/harness/kubernetes/helm.js';
 import { writeSidecar } from '../test/harness/kubernetes/sidecar.js';
@@ -16,7 +19,7 @@ import { send } from './client.js';
 import { withQuota } from './cpu-quota.js';
 import { VALUE, VALUE_BYTES } from './failures.js';
 import { cpuSeconds, preload, shuffled } from './load.js';
-import { offer, type OpenLoad, type OpenOutcome } from './open-load.js';
+import { offer, type OpenLoad, type OpenOutcome, WORKERS_OPENING_MS } from './open-load.js';
 import type { Nodes, Peer, ServerTls } from './peers.js';
 
 /** The load before a trouble, and after it. */
@@ -28,7 +31,9 @@ const LOGOUT_EVERY = 10;
 /** How long the load balancer needs to notice a depooling or a stop: two periods of the chart's probe. */
 const NOTICE_SECONDS = 4;
 /** The Go service stops listening at SIGTERM, so Wikimedia delays the signal (`prestop_sleep`). */
-const GO_PRE_STOP_SECONDS = 7;
+const GO_PRE_STOP_MS = 7_000;
+/** The default of `shutdown_delay_ms`. */
+const SHUTDOWN_DELAY_MS = 5_000;
 /** The time in which the load generator starts, and opens its first connections. */
 const OPENING_MS = 500;
 /** The longest wait for a service to serve again. The Go driver can take a minute to reconnect. */
@@ -41,6 +46,7 @@ interface Path {
   title: string;
   rate: number;
   closesConnections?: boolean;
+  workers?: number;
   /** The program that checks client certificates. Without it, there is no TLS. */
   mutualTls?: 'service' | 'sidecar';
 }
@@ -62,7 +68,7 @@ interface SmallTrouble {
   inject: (pod: Pod, end: Promise<unknown>) => Promise<unknown>;
 }
 
-/** A stop is the last one, because it ends the process. */
+/** A depooling and a stop last until all clients have left. A stop is last, because it ends the process. */
 const SMALL_TROUBLES: SmallTrouble[] = [
   { title: 'none', seconds: 0, inject: (_, end) => end },
   { title: 'the service pauses, 2 s', seconds: 2, inject: ({ service }, end) => pause(service, end) },
@@ -81,9 +87,15 @@ const SMALL_TROUBLES: SmallTrouble[] = [
     seconds: 12,
     inject: ({ proxy }, end) => proxy.refuseDuring(() => end),
   },
-  { title: 'depooling', seconds: 5, movesClients: true, inject: (pod, end) => pod.depool(end) },
-  { title: 'stop', seconds: 5, movesClients: true, inject: (pod) => pod.stop() },
+  { title: 'depooling', seconds: 20, movesClients: true, inject: (pod, end) => pod.depool(end) },
+  { title: 'stop', seconds: 15, movesClients: true, inject: (pod) => pod.stop() },
 ];
+
+/** A service, and the folder of the chart that gives it a sidecar. */
+export interface Candidate {
+  peerOn: (nodes: Nodes) => Peer;
+  chart: string;
+}
 
 interface SmallTroublesOptions {
   /** Has one node. */
@@ -92,6 +104,8 @@ interface SmallTroublesOptions {
   spare: Peer;
   /** Selects cells by the titles of their path and trouble, joined by a comma. */
   cells: RegExp;
+  /** Replaces the shared pool of kept connections by so many workers with their own connections. */
+  workers?: number;
 }
 
 /**
@@ -99,22 +113,25 @@ interface SmallTroublesOptions {
  * peer. One peer gets requests at a time, in a random order. Needs root.
  */
 export async function compareSmallTroubles(
-  peers: ((nodes: Nodes) => Peer)[],
-  { cluster, spare, cells }: SmallTroublesOptions,
+  candidates: Candidate[],
+  { cluster, spare, cells, workers }: SmallTroublesOptions,
 ): Promise<string[][]> {
   const site = await Site.open(cluster, spare);
   const lines: string[][] = [];
-  for (const route of PATHS) {
+  for (const route of PATHS.map((each) => (each.closesConnections ? each : { ...each, workers }))) {
     const troubles = SMALL_TROUBLES.filter(({ title }) => cells.test(`${route.title}, ${title}`));
     if (troubles.length === 0) continue;
     const pods: Pod[] = [];
     try {
-      for (const peerOn of peers) pods.push(await Pod.start(peerOn, route, site));
+      for (const candidate of candidates) pods.push(await Pod.start(candidate, route, site));
       for (const [i, trouble] of troubles.entries()) {
-        const figures: string[][] = [];
-        for (const [column, pod] of shuffled([...pods.entries()]))
-          figures[column] = formatCell(await pod.run(trouble));
-        console.error(`${route.title}, ${trouble.title}: ${figures.join(' | ')}`);
+        const row: Cell[] = [];
+        for (const [column, pod] of shuffled([...pods.entries()])) row[column] = await pod.run(trouble);
+        const figures = row.map(formatCell);
+        const failed = row.map(({ outcomes }) => outcomes.filter(({ isServed }) => !isServed).length);
+        console.error(
+          `${route.title}, ${trouble.title}: ${figures.join(' | ')}; failed: ${failed.join(' | ')}`,
+        );
         lines.push([i === 0 ? `${route.title}, ${route.rate}/s` : '', trouble.title, ...figures.flat()]);
       }
     } finally {
@@ -190,7 +207,8 @@ function serverTlsOf({ serverCertificate, serverKey, ca }: Certificates): Server
 /** One service on one path, with its own proxy in front of the node, and perhaps the chart's sidecar. */
 class Pod {
   service!: KaskProcess;
-  private sidecar?: { envoy: EnvoyProcess; port: number; adminPort: number };
+  private sidecar?: { envoy: EnvoyProcess; port: number; preStop: string[] };
+  private shutdownDelayMs = SHUTDOWN_DELAY_MS;
   private readonly depoolFile = path.join(temporaryDirectory(), 'depooled');
 
   private constructor(
@@ -199,10 +217,10 @@ class Pod {
     readonly proxy: CqlProxy,
   ) {}
 
-  static async start(peerOn: (nodes: Nodes) => Peer, route: Path, site: Site): Promise<Pod> {
+  static async start({ peerOn, chart }: Candidate, route: Path, site: Site): Promise<Pod> {
     const pod = new Pod(route, site, await CqlProxy.start(site.cluster.contactPoints[0]!, CQL_PORT));
-    await pod.startService(peerOn({ contactPoints: ['127.0.0.1'], port: pod.proxy.port }));
-    if (route.mutualTls === 'sidecar') await pod.startSidecar();
+    await pod.startService(peerOn({ contactPoints: ['127.0.0.1'], port: pod.proxy.port }), chart);
+    if (route.mutualTls === 'sidecar') await pod.startSidecar(chart);
     await pod.warmUp();
     return pod;
   }
@@ -214,7 +232,7 @@ class Pod {
 
   /** Sends the load of the path before, during and after a trouble. */
   async run({ seconds: troubleSeconds, movesClients, inject }: SmallTrouble): Promise<Cell> {
-    const { rate, mutualTls } = this.route;
+    const { rate, mutualTls, workers } = this.route;
     const seconds = BEFORE_SECONDS + troubleSeconds + AFTER_SECONDS;
     const prefix = `${randomUUID()}-`;
     const logouts = Array.from({ length: (rate * seconds) / LOGOUT_EVERY }, (_, i) => prefix + i);
@@ -222,10 +240,11 @@ class Pod {
     await this.untilServes();
     const { host } = new URL(this.site.spares[mutualTls ? 'tls' : 'plain'].origin);
     const next = movesClients ? { host, afterSeconds: BEFORE_SECONDS + NOTICE_SECONDS } : undefined;
-    const startsAt = Date.now() + OPENING_MS;
+    const openingMs = OPENING_MS + (workers ? WORKERS_OPENING_MS : 0);
+    const startsAt = Date.now() + openingMs;
     const [outcomes] = await Promise.all([
-      this.offer({ rate, seconds, logouts: { prefix, every: LOGOUT_EVERY }, next, startsAt }),
-      sleep(OPENING_MS + BEFORE_SECONDS * 1_000).then(() => inject(this, sleep(troubleSeconds * 1_000))),
+      this.offer({ rate, seconds, workers, logouts: { prefix, every: LOGOUT_EVERY }, next, startsAt }),
+      sleep(openingMs + BEFORE_SECONDS * 1_000).then(() => inject(this, sleep(troubleSeconds * 1_000))),
     ]);
     // The proxy would otherwise keep every statement of the run.
     this.proxy.executions.length = 0;
@@ -241,10 +260,12 @@ class Pod {
 
   /** Acts as Kubernetes does: runs the preStop hooks, and sends SIGTERM. */
   async stop(): Promise<void> {
-    if (this.sidecar)
-      await send(`http://127.0.0.1:${this.sidecar.adminPort}/healthcheck/fail`, Buffer.from(''));
-    if (!this.isKask) await sleep(GO_PRE_STOP_SECONDS * 1_000);
-    await this.service.stop();
+    const [program, ...args] = this.sidecar?.preStop ?? [];
+    const signalAfterMs = this.isKask ? 0 : Math.max(GO_PRE_STOP_MS, this.shutdownDelayMs);
+    await Promise.all([
+      program && promisify(execFile)(program, args),
+      sleep(signalAfterMs).then(() => this.service.stop()),
+    ]);
   }
 
   async remove(): Promise<void> {
@@ -252,24 +273,28 @@ class Pod {
   }
 
   /** Starts the service with the limit of connections and the delay of a stop that it has in the chart. */
-  private async startService(start: Peer): Promise<void> {
+  private async startService(start: Peer, chart: string): Promise<void> {
+    const mesh = { enabled: this.route.mutualTls === 'sidecar', public_port: 8443, existingSecret: 'tls' };
+    const { config } = new ChartRelease({ mesh }, { chart });
+    this.shutdownDelayMs = Number(config.shutdown_delay_ms ?? SHUTDOWN_DELAY_MS);
     const tls = this.route.mutualTls === 'service' ? serverTlsOf(this.site.certificates) : undefined;
     this.service = await start(tls, {
       limits: { connections: tls ? 500 : 1_000 },
       ...(tls && { authorization: { clients: { client: { may: ['read', 'write', 'delete'] } } } }),
-      shutdown_delay_ms: 5_000,
+      shutdown_delay_ms: this.shutdownDelayMs,
       depool_file: this.depoolFile,
       management: { listen_address: '127.0.0.1', listen_port: 0 },
     });
   }
 
-  private async startSidecar(): Promise<void> {
-    const { file, ...ports } = await writeSidecar({
+  private async startSidecar(chart: string): Promise<void> {
+    const { file, port, preStop } = await writeSidecar({
+      chart,
       client_auth: 'required',
       upstreamPort: Number(new URL(this.service.origin).port),
       certificates: this.site.certificates,
     });
-    this.sidecar = { envoy: await EnvoyProcess.start(file), ...ports };
+    this.sidecar = { envoy: await EnvoyProcess.start(file), port, preStop };
   }
 
   /** Prints the CPU time at the rate of the path, which shows whether that rate suits this machine. */

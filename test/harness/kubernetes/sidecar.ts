@@ -11,6 +11,8 @@ interface SidecarOptions {
   /** The port of the service on 127.0.0.1. */
   upstreamPort: number;
   certificates: Certificates;
+  /** The folder of another chart than this repository's. */
+  chart?: string;
 }
 
 interface Sidecar {
@@ -20,28 +22,33 @@ interface Sidecar {
   ca: string;
   /** The port for clients. */
   port: number;
-  adminPort: number;
+  /** The command that Kubernetes runs when the pod begins to stop. */
+  preStop: string[];
 }
 
 /** Writes the files of the chart's sidecar, with free ports. Call `fetchHelm` first. */
 export async function writeSidecar(options: SidecarOptions): Promise<Sidecar> {
-  const { client_auth, upstreamPort, certificates } = options;
+  const { client_auth, upstreamPort, certificates, chart } = options;
   const [port = 0, telemetryPort, adminPort = 0] = await freePorts(3);
-  const release = new ChartRelease({
-    mesh: {
-      enabled: true,
-      client_auth,
-      existingSecret: 'tls',
-      public_port: port,
-      upstream_local_port: upstreamPort,
-      telemetry: { port: telemetryPort },
-      admin: { port: adminPort },
+  const release = new ChartRelease(
+    {
+      mesh: {
+        enabled: true,
+        client_auth,
+        existingSecret: 'tls',
+        public_port: port,
+        upstream_local_port: upstreamPort,
+        telemetry: { port: telemetryPort },
+        admin: { port: adminPort },
+      },
     },
-  });
+    { chart },
+  );
   const directory = temporaryDirectory();
   const pem = (file: keyof Certificates) => readFileSync(certificates[file], 'utf8');
   const tls = { 'tls.crt': pem('serverCertificate'), 'tls.key': pem('serverKey'), 'ca.crt': pem('ca') };
   release.mount(directory, { tls }, release.sidecar);
   const envoy = path.join(directory, 'etc/envoy');
-  return { file: path.join(envoy, 'envoy.yaml'), ca: path.join(envoy, 'ssl/ca.crt'), port, adminPort };
+  const preStop = release.sidecar.lifecycle?.preStop.exec.command ?? [];
+  return { file: path.join(envoy, 'envoy.yaml'), ca: path.join(envoy, 'ssl/ca.crt'), port, preStop };
 }
