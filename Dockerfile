@@ -23,6 +23,7 @@ RUN npm run build && node scripts/release-checks.js dist/sbom.cdx.json 'bill of 
 
 # Collects the files of the final image: the service, node and env, their shared libraries and those of the npm packages, the
 # authorities of the distribution, and the package versions for vulnerability scanners.
+# The option for V8 halves the number of full garbage collections (docs/run/capacity.md). NODE_OPTIONS does not accept it.
 WORKDIR /image
 RUN mkdir -p srv/kask var/lib/dpkg/status.d; \
     npm --prefix /build prune --omit dev --include prod --ignore-scripts; \
@@ -39,6 +40,7 @@ RUN mkdir -p srv/kask var/lib/dpkg/status.d; \
     echo 'kask:x:65533:65533::/:' > etc/passwd; \
     echo 'kask:x:65533:' > etc/group; \
     echo 'hosts: files dns' > etc/nsswitch.conf; \
+    sed -i '1c #!/usr/bin/env -S node --heap-growing-percent=60' srv/kask/dist/main.js; \
     ln -s dist/main.js srv/kask/kask; \
     mkdir -m 1777 tmp
 

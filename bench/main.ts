@@ -86,16 +86,17 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
     cells = '',
     workers,
   } = program.opts<{ baseline?: string; cells?: string; workers?: number }>();
+  const baselineRuntime = await imageRuntime(baseline);
   const compared = [
     (nodes: Nodes) => kaskOnCassandra(runtime, nodes),
     (nodes: Nodes) => goReferences(reference, nodes)[0]!,
-    ...(baseline ? [(nodes: Nodes) => kaskOnCassandra(runtime, nodes, baseline)] : []),
+    ...(baseline ? [(nodes: Nodes) => kaskOnCassandra(baselineRuntime, nodes, baseline)] : []),
   ];
   const comparedOn = (nodes: Nodes) => compared.map((peerOn) => peerOn(nodes));
   const names = ['Kask', 'Go', ...(baseline ? ['Baseline'] : [])];
-  const flags = runtime.options ? ` and \`${runtime.options}\`` : '';
+  const flags = [runtime.options, ...runtime.flags].join(' ');
   const parts = [
-    `Measured on ${new Date().toISOString().slice(0, 10)} with Node.js ${runtime.version}${flags}.`,
+    `Measured on ${new Date().toISOString().slice(0, 10)} with Node.js ${runtime.version} and \`${flags}\`.`,
   ];
   if (isChosen('start') || ROWS.some(({ name }) => isChosen(name))) {
     const lines = await onCluster({ [DATACENTER]: 1 }, (cluster) =>

@@ -29,15 +29,18 @@ interface Runtime {
   version: string;
   /** The value of NODE_OPTIONS. */
   options: string;
+  /** The options on the command line of Node.js. */
+  flags: string[];
 }
 
-/** Returns the Node.js of the image. Downloads it the first time. */
-export async function imageRuntime(): Promise<Runtime> {
-  const dockerfile = readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8');
+/** Returns the Node.js of the image of a checkout. Downloads it the first time. */
+export async function imageRuntime(checkout = REPOSITORY): Promise<Runtime> {
+  const dockerfile = readFileSync(path.join(checkout, 'Dockerfile'), 'utf8');
   const [, version] = /^FROM \S*node:([\d.]+)/m.exec(dockerfile) ?? [];
   if (!version) throw new Error('The Dockerfile names no release of Node.js');
   const [, options = ''] = /^[^#\n]*\bNODE_OPTIONS="(.*?)"/m.exec(dockerfile) ?? [];
-  return { node: await nodeRelease(version), version, options };
+  const flags = /env -S node (.*?)'/.exec(dockerfile)?.[1]?.split(' ') ?? [];
+  return { node: await nodeRelease(version), version, options, flags };
 }
 
 /**
@@ -76,11 +79,17 @@ export function goReferences(program: string, { contactPoints, port = CQL_PORT }
 
 /** @param checkout a folder with a build of Kask */
 export function kaskOnCassandra(
-  { node, options }: Runtime,
+  { node, options, flags }: Runtime,
   { contactPoints, port = CQL_PORT }: Nodes,
   checkout = REPOSITORY,
 ): Peer {
-  const program = (file: string) => [node, path.resolve(checkout, 'dist/main.js'), '--config', file];
+  const program = (file: string) => [
+    node,
+    ...flags,
+    path.resolve(checkout, 'dist/main.js'),
+    '--config',
+    file,
+  ];
   const cassandra = { hosts: contactPoints, port, keyspace: KEYSPACE, local_dc: DATACENTER };
   return (tls, settings) =>
     KaskProcess.start(

@@ -51,12 +51,14 @@ const ALL: Attack[] = [...Object.values(ATTACKS), () => text({ target: LARGE_KEY
 const certificates = createCertificates({ addresses: ['127.0.0.1'] });
 const ca = readFileSync(certificates.ca);
 const sockets: Socket[] = [];
-let node: string;
+/** The binary of Node.js, and its options. */
+let command: string[];
 let kask: KaskProcess;
 
 beforeAll(async () => {
   await fetchHelm();
-  ({ node } = await imageRuntime());
+  const { node, flags } = await imageRuntime();
+  command = [node, ...flags];
 });
 afterEach(async () => {
   for (const socket of sockets.splice(0)) socket.destroy();
@@ -80,7 +82,7 @@ async function start(hasTls: boolean) {
       max_value_bytes,
       tls,
     },
-    { under: [node], env: { NODE_OPTIONS: value } },
+    { under: command, env: { NODE_OPTIONS: value } },
   );
   const { memory } = (container.resources as { limits: { memory: string } }).limits;
   return { connections: limits.connections, maxValueBytes: max_value_bytes, memoryMib: parseInt(memory) };

@@ -92,6 +92,12 @@ describe('the image', () => {
     expect(listed).toEqual(expect.arrayContaining(places));
   });
 
+  it('starts Node.js with an option that NODE_OPTIONS does not accept', () => {
+    expect(readFileSync(at('srv/kask/dist/main.js'), 'utf8')).toMatch(
+      /^#!.* node --heap-growing-percent=\d+\n/,
+    );
+  });
+
   it('is smaller than 240 MiB', () => {
     const bytes = files().reduce((sum, file) => sum + lstatSync(at(file)).size, 0);
     expect(bytes / 1_048_576).toBeLessThan(240);

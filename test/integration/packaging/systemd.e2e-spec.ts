@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
+import { imageRuntime } from '../../../bench/peers.js';
 import { createLogger } from '../../../src/logging/logger.js';
 import { fencesOfPage, listingOf } from '../../harness/guides/manual-blocks.js';
 import { REPOSITORY } from '../../harness/repository.js';
@@ -28,6 +29,19 @@ describe('the systemd unit', () => {
   ])('has no line that systemd refuses or ignores, %s', (_, unit) => {
     expect(analyze(['verify', '--recursive-errors=no'], unit)).toEqual({ status: 0, stdout: '', stderr: '' });
   });
+
+  it('starts Kask with the same options of Node.js as the image', async () => {
+    const [program = '', ...args] =
+      /^ExecStart=(.*) \/usr\/local\/bin\/kask$/m.exec(UNIT)?.[1]?.split(' ') ?? [];
+    const { flags, options } = await imageRuntime();
+    expect(args).toEqual(['node', ...flags]);
+    expect(UNIT).toContain(`"NODE_OPTIONS=${options}"`);
+    const main = path.join(REPOSITORY, 'dist/main.js');
+    expect(spawnSync(program, [...args, main, '--version'], { encoding: 'utf8' })).toMatchObject({
+      status: 0,
+      stderr: '',
+    });
+  }, 300_000);
 
   it('has an exposure of at most 3.5 out of 10', () => {
     const { stdout } = analyze(['security', '--offline=true']);
