@@ -31,9 +31,9 @@ async function logOut(client: RawConnection): Promise<string | undefined> {
 }
 
 /** Starts Kask, opens five kept connections, and sends the first signal. */
-async function beginStop(shutdown_delay_ms: number): Promise<void> {
+async function beginStop(shutdown_delay_ms: number, more = {}): Promise<void> {
   // The timeout of the drain must not be what closes the connections.
-  kask = await Application.start({ shutdown_delay_ms, shutdown_timeout_ms: 600_000 });
+  kask = await Application.start({ shutdown_delay_ms, shutdown_timeout_ms: 600_000, ...more });
   now = Math.ceil(performance.now());
   jest.spyOn(performance, 'now').mockImplementation(() => now);
   clients = await Promise.all(Array.from({ length: 5 }, () => RawConnection.open(kask.origin)));
@@ -80,8 +80,15 @@ it.each([
   await drained;
 });
 
-it('does not wait for idle connections with a delay of 0', async () => {
-  await beginStop(0);
+it.each([
+  ['with a delay of 0', 0, {}],
+  [
+    'if a further request could outlast the timeout',
+    1_000,
+    { shutdown_timeout_ms: 80_000, request_timeout_ms: 60_000 },
+  ],
+])('does not wait for idle connections %s', async (_, delayMs, settings) => {
+  await beginStop(delayMs, settings);
   await Promise.all(clients.map((client) => client.untilEnded()));
   await drained;
 });
