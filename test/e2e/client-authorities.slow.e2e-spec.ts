@@ -129,7 +129,7 @@ describe('tls.client_ca', () => {
     const { now } = Date;
     const clock = jest.spyOn(Date, 'now').mockImplementation(() => now() - 40 * DAY_MS);
     const kask = await start([trusted(ours), trusted(sibling)]);
-    const close = jest.spyOn(kask.app.get(ConnectionsService), 'closeAuthenticated');
+    const close = jest.spyOn(kask.app.get(ConnectionsService), 'closeTlsConnections');
     expect(await accepted(kask)).toEqual([]);
     for (const [days, issuers] of [
       [0, ['ours', 'sibling']],

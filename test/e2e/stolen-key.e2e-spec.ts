@@ -111,7 +111,8 @@ it('refuses the thief after a change of the CA, although the certificate of the 
   const kask = await start();
   writeFileSync(cert, '-----BEGIN CERTIFICATE-----');
   trust(newRoot.certificate);
-  await kask.waitForLog(({ msg }) => msg === 'TLS files reloaded', 30_000);
+  const { changed } = await kask.waitForLog(({ msg }) => msg === 'TLS files reloaded', 30_000);
+  expect(changed).toEqual(['tls.client_ca']);
   expect(await postAs(kask.url('key'), issue(root, WEB))).toBe('refused');
   expect(await postAs(kask.url('key'), issue(newRoot, WEB))).toBe(201);
   expect(kask.logs()).toContainEqual(

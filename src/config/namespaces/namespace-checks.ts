@@ -29,12 +29,12 @@ type PlaceSetting = keyof typeof SETTINGS_OF_OTHER;
  * Checks that each session has one namespace and one place, and that no namespace affects the sessions of
  * another. Does nothing if a setting is invalid on its own, because comparisons with it would be misleading.
  *
- * @param options.checksMoves whether to check `previous`, which reads key files
+ * @param options.readsFiles whether to check `previous`, for which key files are read
  */
 export function checkNamespaces(
   settings: Settings,
   report: ValidationReport,
-  { checksMoves = true } = {},
+  { readsFiles = true } = {},
 ): void {
   const { namespaces = {} } = settings;
   checkOther(namespaces[OTHER_NAMESPACE], report);
@@ -55,7 +55,7 @@ export function checkNamespaces(
     checkPatterns(namespace, all.slice(0, i), report);
     // The top-level `previous` is checked once, for `other`.
     const hasOwnPrevious = name === OTHER_NAMESPACE || namespaces[name]?.previous;
-    if (hasOwnPrevious && checksMoves) checkPrevious(namespace, all, report);
+    if (hasOwnPrevious && readsFiles) checkPrevious(namespace, all, report);
   }
 }
 

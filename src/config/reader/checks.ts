@@ -31,7 +31,7 @@ export function checkSettings(
   checkTtls(settings, report);
   checkTimeouts(settings, report);
   checkAccess(settings, report);
-  checkNamespaces(settings, report, { checksMoves: readsFiles });
+  checkNamespaces(settings, report, { readsFiles });
   if (!readsFiles) return;
   checkKeyFiles(settings, report);
   checkEmbeddedDirectory(settings, report);

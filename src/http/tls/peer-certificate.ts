@@ -1,13 +1,17 @@
+import type { Socket } from 'node:net';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
 
 /**
- * Returns the certificate that the peer has shown, whether or not it is verified. Returns undefined if there
- * is none, or if the socket is destroyed.
+ * Returns the certificate of the peer if it is verified against `tls.client_ca`. Throws if Node.js cannot
+ * convert one of its fields.
  *
- * Do not use `getPeerX509Certificate` instead: on Node.js 20 and 22, it leaks the peer's chain.
+ * Never read a certificate that is not verified: a crafted one can crash Node.js 20. Do not use
+ * `getPeerX509Certificate` either, which leaks the peer's chain on Node.js 20 and 22.
  */
-export function peerCertificate(socket: TLSSocket): PeerCertificate | undefined {
-  // Node.js returns `{}` without a certificate, and null for a destroyed socket.
-  const certificate = socket.getPeerCertificate() as PeerCertificate | null;
-  return certificate?.raw ? certificate : undefined;
+export function verifiedCertificate(socket: Socket): PeerCertificate | undefined {
+  if (!('authorized' in socket) || socket.authorized !== true) return undefined;
+  // Node.js also sets `authorized` if a client resumes a session of TLS 1.3 in which it had shown no
+  // certificate. The result is then `{}`. For a destroyed socket, it is null.
+  const certificate = (socket as TLSSocket).getPeerCertificate() as PeerCertificate | null;
+  return certificate?.valid_to ? certificate : undefined;
 }

@@ -19,6 +19,8 @@ import { ConnectionsService } from '../connections/connections.service.js';
  */
 const DATE_CHECK_MS = 1_000;
 
+const SETTING_OF_FILE = { cert: 'tls.cert', key: 'tls.key', clientCa: 'tls.client_ca' };
+
 /** The options of the server that never change. ServerTlsService adds the others. */
 export function serverTlsOptions({ client_auth = 'none' }: TlsSettings): TlsOptions {
   return {
@@ -72,17 +74,22 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     clearInterval(this.dateCheck);
   }
 
+  /** Applies the valid files, even if another one is refused. */
   private reload(): void {
     const previous = this.files;
     const { files = previous, faults, warnings } = this.read(previous);
+    const changed = Object.entries(SETTING_OF_FILE)
+      .filter(([name]) => files[name as keyof TlsFiles] !== previous[name as keyof TlsFiles])
+      .map(([, setting]) => setting);
+    if (changed.length > 0) {
+      this.apply(files);
+      this.reloads.inc({ result: 'ok' });
+      for (const warning of warnings) this.logger.warn(warning);
+      this.logger.info({ changed }, 'TLS files reloaded');
+    }
+    if (files.clientCa !== previous.clientCa) this.connections.closeTlsConnections();
     if (faults.length > 0) this.refuse(faults);
     else this.isRefused.set({ file: 'tls' }, 0);
-    if (Object.entries(previous).every(([name, pem]) => files[name as keyof TlsFiles] === pem)) return;
-    this.apply(files);
-    this.reloads.inc({ result: 'ok' });
-    for (const warning of warnings) this.logger.warn(warning);
-    this.logger.info('TLS files reloaded');
-    if (files.clientCa !== previous.clientCa) this.connections.closeAuthenticated();
   }
 
   private refuse(reasons: string[]): void {
@@ -96,7 +103,7 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     if (Date.now() < this.trustChangesAt) return;
     this.apply(this.files);
     this.logger.warn('an authority in tls.client_ca has expired or become valid');
-    this.connections.closeAuthenticated();
+    this.connections.closeTlsConnections();
   }
 
   /**

@@ -40,7 +40,7 @@ async function change(before: string, after: string, { env = {}, meanwhile, late
   meanwhile?.(source);
   let applied: Settings | undefined;
   const guard = stub<AccessGuard>({ reload: (reloaded: Settings) => (applied = reloaded) });
-  const connections = stub<ConnectionsService>({ closeAuthenticated: jest.fn() });
+  const connections = stub<ConnectionsService>({ closeTlsConnections: jest.fn() });
   const errors: unknown[] = [];
   const logger = stub<PinoLogger>({
     info: jest.fn(),

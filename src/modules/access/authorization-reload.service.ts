@@ -84,7 +84,7 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
     this.guard.reload(settings);
     this.settings = settings;
     if (isDeepStrictEqual(settings.authorization, previous.authorization)) return;
-    this.connections.closeAuthenticated();
+    this.connections.closeTlsConnections();
     for (const warning of warnings) this.logger.warn(warning);
     this.logger.info('authorization reloaded');
   }

@@ -17,7 +17,9 @@ interface Connection {
 
 /** Identifies the clients of requests on one connection. */
 function connect({ subjectAltName, listen_socket, authorization = AUTHORIZATION, ...socket }: Connection) {
-  const certificate = subjectAltName ? { raw: Buffer.alloc(1), subjectaltname: subjectAltName } : {};
+  const certificate = subjectAltName
+    ? { valid_to: 'Jan  1 00:00:00 2100 GMT', subjectaltname: subjectAltName }
+    : {};
   const getPeerCertificate = jest.fn(() => certificate);
   const clients = new ClientIdentification(Object.assign(new Settings(), { authorization, listen_socket }));
   const request = { socket: { ...socket, getPeerCertificate } };

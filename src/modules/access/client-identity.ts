@@ -1,9 +1,8 @@
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
-import type { TLSSocket } from 'node:tls';
 import { isLoopback } from '../../config/addresses.js';
 import type { Settings } from '../../config/settings.js';
-import { peerCertificate } from '../../http/tls/peer-certificate.js';
+import { verifiedCertificate } from '../../http/tls/peer-certificate.js';
 import {
   type ClientNames,
   selectIdentities,
@@ -124,13 +123,7 @@ export class ClientIdentification {
   }
 }
 
-/**
- * Returns the names in the peer's certificate, if it is verified. Node.js sets `authorized` once it has
- * verified the certificate chain against `tls.client_ca`, but also if a client resumes a session of TLS 1.3
- * in which it had shown no certificate.
- */
 function verifiedNames(socket: Socket): ClientNames | undefined {
-  if (!('authorized' in socket) || socket.authorized !== true) return undefined;
-  const certificate = peerCertificate(socket as TLSSocket);
+  const certificate = verifiedCertificate(socket);
   return certificate && parseCertificateNames({ subjectAltName: certificate.subjectaltname });
 }

@@ -39,6 +39,8 @@ export interface ClientIdentity {
   usage?: 'clientAuth' | 'serverAuth';
   /** Days until it expires. Negative for an expired certificate. */
   days?: number;
+  /** The field that gets an object identifier that is too long for OpenSSL to print. */
+  unprintable?: 'subject' | 'usage';
 }
 
 /** Paths of PEM files in one directory. */
@@ -57,7 +59,7 @@ export interface Certificates {
   strangerKey: string;
 }
 
-interface Request {
+interface Request extends Pick<ClientIdentity, 'unprintable'> {
   commonName: string;
   subjects: Buffer[];
   usage: 'clientAuth' | 'serverAuth';
@@ -66,6 +68,8 @@ interface Request {
 
 interface Content {
   commonName: string;
+  /** The type of the attribute that has `commonName`. */
+  nameType?: string;
   publicKey: KeyObject;
   extensions: Buffer[];
   days: number;
@@ -74,6 +78,7 @@ interface Content {
 const DAYS = 2;
 const DAY_MS = 86_400_000;
 const COMMON_NAME = '2.5.4.3';
+const UNPRINTABLE = `1.2${'.1'.repeat(700)}`;
 /** The signature algorithm for each type of key. ECDSA and RSA use SHA-256. */
 const ALGORITHMS = {
   ec: sequence(objectIdentifier('1.2.840.10045.4.3.2')),
@@ -175,28 +180,30 @@ export class CertificateAuthority {
   issueClient(
     file: string,
     commonName = file,
-    { names = [commonName], uris = [], usage = 'clientAuth', days }: ClientIdentity = {},
+    { names = [commonName], uris = [], usage = 'clientAuth', ...more }: ClientIdentity = {},
   ): KeyPair {
     const subjects = [
       ...names.map((name) => element(NAME_TAGS.dns, Buffer.from(name, 'latin1'))),
       ...uris.map((uri) => element(NAME_TAGS.uri, Buffer.from(uri, 'latin1'))),
     ];
-    return this.issue(file, { commonName, subjects, usage, days });
+    return this.issue(file, { commonName, subjects, usage, ...more });
   }
 
-  private issue(file: string, { commonName, subjects, usage, days = DAYS }: Request): KeyPair {
+  private issue(file: string, { commonName, subjects, usage, days = DAYS, unprintable }: Request): KeyPair {
     const at = (extension: string) => path.join(this.directory, `${file}.${extension}`);
     const { publicKey, privateKey } = generateKeys(this.issuedKeyType);
-    const extensions = [extension('extKeyUsage', sequence(PURPOSES[usage]))];
+    const purposes = [PURPOSES[usage], ...(unprintable === 'usage' ? [objectIdentifier(UNPRINTABLE)] : [])];
+    const extensions = [extension('extKeyUsage', sequence(...purposes))];
     // Without a subject, the names are critical (RFC 5280 section 4.2.1.6).
     if (subjects.length > 0)
       extensions.push(extension('subjectAltName', sequence(...subjects), commonName === ''));
-    this.write(at('pem'), { commonName, publicKey, extensions, days });
+    const nameType = unprintable === 'subject' ? UNPRINTABLE : COMMON_NAME;
+    this.write(at('pem'), { commonName, nameType, publicKey, extensions, days });
     writeKey(at('key'), privateKey);
     return { certificate: at('pem'), key: at('key') };
   }
 
-  private write(file: string, { commonName, publicKey, extensions, days }: Content): void {
+  private write(file: string, { commonName, nameType, publicKey, extensions, days }: Content): void {
     const keyType = this.key.asymmetricKeyType as KeyType;
     // The first byte keeps the ASN.1 integer positive.
     const serialNumber = element(TAGS.integer, Buffer.of(1), randomBytes(15));
@@ -206,7 +213,7 @@ export class CertificateAuthority {
       ALGORITHMS[keyType],
       this.name,
       validity(days),
-      nameOf(commonName),
+      nameOf(commonName, nameType),
       publicKey.export({ type: 'spki', format: 'der' }),
       element(EXTENSIONS_TAG, sequence(...extensions)),
     );
@@ -223,10 +230,10 @@ function generateKeys(type: KeyType): KeyPairKeyObjectResult {
   return generateKeyPairSync('ec', { namedCurve: 'prime256v1' });
 }
 
-function nameOf(commonName: string): Buffer {
+function nameOf(commonName: string, type = COMMON_NAME): Buffer {
   if (commonName === '') return sequence();
   const value = element(TAGS.utf8String, Buffer.from(commonName));
-  return sequence(element(TAGS.set, sequence(objectIdentifier(COMMON_NAME), value)));
+  return sequence(element(TAGS.set, sequence(objectIdentifier(type), value)));
 }
 
 function extension(name: keyof typeof EXTENSIONS, value: Buffer, isCritical = false): Buffer {
