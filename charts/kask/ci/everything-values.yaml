@@ -17,7 +17,7 @@ main_app:
     - name: TZ
       value: UTC
 config:
-  shutdown_delay_ms: 10000
+  shutdown_delay_ms: 20000
   previous:
     key_file: none
     until: 2027-01-31

@@ -23,9 +23,9 @@ so it can forward the last requests. In older versions the preStop hook keeps it
   lifecycle:
     preStop:
       exec:
-        # After this request, Envoy closes each connection with its next response. The request comes 10 s before the service stops
-        # listening, because clients reuse an idle connection for that long. Until then, the load balancer may still send clients
-        # here, and each of their requests would need a TLS handshake.
+        # After this request, Envoy closes each connection with its next response. The hook first waits for the load balancer,
+        # or clients would come back with a TLS handshake for each request. The service then serves for 10 s more, because
+        # clients reuse an idle connection for that long.
         command:
           - /bin/bash
           - -c
