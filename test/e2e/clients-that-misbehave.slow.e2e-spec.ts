@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { ConnectionsService } from '../../src/http/connections/connections.service.js';
 import { Application } from '../harness/service/application.js';
 import { eventually } from '../harness/poll.js';
 import { metric, requestCounts, untilInFlight } from '../harness/monitoring/metrics.js';
@@ -178,8 +179,7 @@ describe('a request that is answered before its body has ended', () => {
 });
 
 it('a request ends with its connection even if its response waits behind the last one', async () => {
-  // A depooled process closes each connection after one response.
-  kask = await Application.start({ depool_file: __filename });
+  kask = await Application.start();
   await kask.http
     .put(kask.path('unread'))
     .send('x'.repeat(8 * MEBIBYTE))
@@ -188,6 +188,9 @@ it('a request ends with its connection even if its response waits behind the las
     connect(Number(new URL(kask.origin).port), '127.0.0.1'),
     requestBytes({ target: kask.path('unread') }),
   ];
+  await once(kask.app.getHttpServer(), 'connection');
+  // Makes the first response the last one, as in a stop.
+  kask.app.get(ConnectionsService).closeAfterNextResponses();
   socket.write(request);
   await once(socket, 'readable');
   socket.write(request);

@@ -217,8 +217,11 @@ describe('the termination', () => {
     });
     const before = chart({ mesh }, { kubernetes: '1.28' }).pod;
     expect(before.initContainers).toBeUndefined();
-    expect(before.containers[1]?.lifecycle?.preStop.exec.command.at(-1)).toMatch(/^sleep 25$/m);
-    expect(before.terminationGracePeriodSeconds).toBe(30);
+    // Together, the two waits cover the service's delay of 15 s and its timeout of 20 s.
+    expect(before.containers[1]?.lifecycle?.preStop.exec.command.at(-1)).toMatch(
+      /^sleep 5\n.*\nsleep 30\n$/s,
+    );
+    expect(before.terminationGracePeriodSeconds).toBe(40);
   });
 });
 
