@@ -1,4 +1,5 @@
 import {
+  createPublicKey,
   generateKeyPairSync,
   type KeyObject,
   type KeyPairKeyObjectResult,
@@ -126,7 +127,7 @@ export class CertificateAuthority {
 
   private constructor(
     private readonly directory: string,
-    private readonly name: Buffer,
+    private readonly commonName: string,
     private readonly key: KeyObject,
     private readonly issuedKeyType: KeyType = 'ec',
   ) {
@@ -138,7 +139,7 @@ export class CertificateAuthority {
     mkdirSync(directory, { recursive: true });
     const { publicKey, privateKey } =
       rsaBits === undefined ? generateKeys('ec') : generateKeyPairSync('rsa', { modulusLength: rsaBits });
-    const authority = new CertificateAuthority(directory, nameOf(commonName), privateKey);
+    const authority = new CertificateAuthority(directory, commonName, privateKey);
     authority.write(authority.certificate, { commonName, publicKey, extensions: [IS_AUTHORITY], days: DAYS });
     writeKey(path.join(directory, 'ca.key'), privateKey);
     return authority;
@@ -151,9 +152,16 @@ export class CertificateAuthority {
   ): CertificateAuthority {
     const { publicKey, privateKey } = generateKeys(keyType);
     const directory = mkdtempSync(path.join(this.directory, 'intermediate-'));
-    const authority = new CertificateAuthority(directory, nameOf(commonName), privateKey, keyType);
+    const authority = new CertificateAuthority(directory, commonName, privateKey, keyType);
     this.write(authority.certificate, { commonName, publicKey, extensions: [IS_AUTHORITY], days });
     return authority;
+  }
+
+  /** Issues another certificate for the name and key of an authority, as a renewal does. Returns the path. */
+  certify({ commonName, key }: CertificateAuthority, days: number): string {
+    const file = path.join(mkdtempSync(path.join(this.directory, 'certified-')), 'ca.pem');
+    this.write(file, { commonName, publicKey: createPublicKey(key), extensions: [IS_AUTHORITY], days });
+    return file;
   }
 
   /** Writes the authority as a `TRUSTED CERTIFICATE`, as `openssl x509 -trustout` does. Returns the path. */
@@ -211,7 +219,7 @@ export class CertificateAuthority {
       VERSION_3,
       serialNumber,
       ALGORITHMS[keyType],
-      this.name,
+      nameOf(this.commonName),
       validity(days),
       nameOf(commonName, nameType),
       publicKey.export({ type: 'spki', format: 'der' }),

@@ -69,6 +69,10 @@ export const cassandraMetrics: Provider[] = [
     help: '0 if nodes are not verified, or connections not encrypted',
     read: ({ cassandra }) => (verifiesNodes(cassandra) ? 1 : 0),
   }),
+  makeGaugeProvider({
+    name: 'kask_cassandra_nodes_unverified',
+    help: 'Cassandra nodes whose certificate did not pass verification at the last check',
+  }),
   makeReadingGauge(PendingDeletesService, {
     name: 'kask_pending_deletes',
     help: 'Deletes that are repeated until every datacenter acknowledges them',

@@ -1,10 +1,13 @@
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer, type Server } from 'node:net';
+import path from 'node:path';
 import { createServer as createTlsServer } from 'node:tls';
+import type { PinoLogger } from 'nestjs-pino';
 import { Gauge } from 'prom-client';
-import { CertificateAuthority } from '../../../../../test/harness/http/certificates.js';
+import { CertificateAuthority, type ClientIdentity } from '../../../../../test/harness/http/certificates.js';
 import { eventually } from '../../../../../test/harness/poll.js';
+import { stub } from '../../../../../test/harness/stub.js';
 import { temporaryDirectory } from '../../../../../test/harness/system/temporary-directory.js';
 import { Settings } from '../../../../config/settings.js';
 import { cassandraTlsOptions } from './client-options.js';
@@ -12,15 +15,24 @@ import { CHECK_INTERVAL_MS, NodeCertificatesService } from './node-certificates.
 
 /** The root expires in two days, before most certificates of these tests. */
 const root = CertificateAuthority.create(temporaryDirectory(), 'Root');
+const stranger = CertificateAuthority.create(temporaryDirectory(), 'Stranger');
+const intermediate = root.issueAuthority('Intermediate');
+const ca = path.join(temporaryDirectory(), 'ca.pem');
+const concatenate = (files: string[]) => files.map((file) => readFileSync(file, 'utf8')).join('');
+const trust = (...files: string[]) => writeFileSync(ca, concatenate(files));
+const warn = jest.fn();
 const newGauge = () => new Gauge({ name: 'gauge', help: 'gauge', labelNames: ['file'], registers: [] });
 
 let nodes: Server[];
 let port: number;
 let expiries: Gauge<'file'>;
+let unverified: Gauge;
 let service: NodeCertificatesService;
 
 beforeEach(() => {
-  [nodes, port, expiries] = [[], 0, newGauge()];
+  [nodes, port, expiries, unverified] = [[], 0, newGauge(), newGauge()];
+  warn.mockClear();
+  trust(root.certificate);
   jest.useFakeTimers({ advanceTimers: true, doNotFake: ['Date', 'nextTick', 'performance'] });
 });
 afterEach(() => {
@@ -30,11 +42,17 @@ afterEach(() => {
   for (const node of nodes) node.close();
 });
 
-/** Returns a key, and a chain of its certificate and the issuer's. */
-function validFor(days: number, issuer = root) {
-  const { certificate, key } = issuer.issueClient('node', 'node', { usage: 'serverAuth', days });
-  const chain = [certificate, issuer.certificate].map((file) => readFileSync(file, 'utf8'));
-  return { cert: chain.join('\n'), key: readFileSync(key) };
+/** Returns a key, and its certificate followed by `chain`. */
+function validFor(
+  days: number,
+  {
+    issuer = root,
+    chain = [issuer.certificate],
+    ...identity
+  }: { issuer?: CertificateAuthority; chain?: string[] } & ClientIdentity = {},
+) {
+  const { certificate, key } = issuer.issueClient('node', 'node', { usage: 'serverAuth', days, ...identity });
+  return { cert: concatenate([certificate, ...chain]), key: readFileSync(key) };
 }
 
 async function addNode<T extends Server>(node: T): Promise<T> {
@@ -46,13 +64,16 @@ async function addNode<T extends Server>(node: T): Promise<T> {
 
 function start({ enable_host_verification = true } = {}) {
   const settings = new Settings();
-  Object.assign(settings.cassandra, { port, tls: { ca: root.certificate, enable_host_verification } });
+  Object.assign(settings.cassandra, { port, tls: { ca, server_names: ['node'], enable_host_verification } });
+  const tlsOptions = cassandraTlsOptions(settings.cassandra);
   const nodeAddresses = jest.fn().mockResolvedValue(nodes.map((_, i) => `127.0.0.${i + 1}`));
   service = new NodeCertificatesService(
     settings,
-    { nodeAddresses, tlsOptions: () => cassandraTlsOptions(settings.cassandra) },
+    { nodeAddresses, tlsOptions: () => tlsOptions },
     expiries,
     newGauge(),
+    unverified,
+    stub<PinoLogger>({ warn }),
   );
   service.onApplicationBootstrap();
   return { nodeAddresses };
@@ -64,16 +85,32 @@ const untilDaysLeft = (days: number) =>
     expect((expiry!.value - Date.now() / 1_000) / 86_400).toBeCloseTo(days, 1);
   }, 30_000);
 
+const untilUnverified = (count: number) =>
+  eventually(async () => expect((await unverified.get()).values).toMatchObject([{ value: count }]), 30_000);
+
 it('reports the certificate that expires first, and not the root', async () => {
   for (const days of [50, 5, 20]) await addNode(createTlsServer(validFor(days)));
   start();
   await untilDaysLeft(5);
 });
 
-it('reports an intermediate authority that a node presents', async () => {
-  await addNode(createTlsServer(validFor(50, root.issueAuthority('Intermediate', { days: 7 }))));
+it.each([
+  {
+    extra: 'an expired cross-signed root',
+    trusted: root.certificate,
+    chain: [intermediate.certificate, stranger.certify(root, -1), stranger.certificate],
+  },
+  {
+    extra: 'an expired intermediate authority whose renewal is trusted',
+    trusted: intermediate.certificate,
+    chain: [root.certify(intermediate, -1), root.certificate],
+  },
+])('ignores $extra in the chain of a node', async ({ trusted, chain }) => {
+  trust(trusted);
+  await addNode(createTlsServer(validFor(50, { issuer: intermediate, chain })));
   start();
-  await untilDaysLeft(7);
+  await untilDaysLeft(50);
+  await untilUnverified(0);
 });
 
 it('reports an expired certificate, and then its renewal', async () => {
@@ -83,7 +120,58 @@ it('reports an expired certificate, and then its renewal', async () => {
   node.setSecureContext(validFor(90));
   jest.advanceTimersByTime(CHECK_INTERVAL_MS);
   await untilDaysLeft(90);
+  await untilUnverified(0);
 });
+
+it.each([
+  ['is from another authority', 'SELF_SIGNED_CERT_IN_CHAIN', validFor(50, { issuer: stranger })],
+  ['has another name', 'wrong_certificate_name', validFor(50, { names: ['other'] })],
+  ['has expired', 'CERT_HAS_EXPIRED', validFor(-1)],
+  [
+    'needs an expired intermediate authority',
+    'CERT_HAS_EXPIRED',
+    validFor(50, { issuer: intermediate, chain: [root.certify(intermediate, -1)] }),
+  ],
+])('counts a node whose certificate %s, and logs it once', async (_, reason, identity) => {
+  await addNode(createTlsServer(validFor(90)));
+  await addNode(createTlsServer(identity));
+  start();
+  await untilUnverified(1);
+  unverified.reset();
+  jest.advanceTimersByTime(CHECK_INTERVAL_MS);
+  await untilUnverified(1);
+  expect(warn.mock.calls).toEqual([
+    [{ msg: 'certificate of a Cassandra node does not pass verification', node: '127.0.0.2', reason }],
+  ]);
+});
+
+it('stops counting a node when its authority is added to cassandra.tls.ca', async () => {
+  await addNode(createTlsServer(validFor(50, { issuer: stranger })));
+  start();
+  await untilUnverified(1);
+  trust(root.certificate, stranger.certificate);
+  jest.advanceTimersByTime(CHECK_INTERVAL_MS);
+  await untilUnverified(0);
+});
+
+it('stops counting a node that is down', async () => {
+  const node = await addNode(createTlsServer(validFor(-1)));
+  start();
+  await untilUnverified(1);
+  node.close();
+  jest.advanceTimersByTime(CHECK_INTERVAL_MS);
+  await untilUnverified(0);
+});
+
+it.each(['subject', 'usage'] as const)(
+  'survives an untrusted certificate whose %s Node.js cannot convert',
+  async (unprintable) => {
+    await addNode(createTlsServer(validFor(-1, { issuer: stranger, unprintable })));
+    start();
+    await untilDaysLeft(-1);
+    await untilUnverified(1);
+  },
+);
 
 it('skips nodes that hang, close the connection or are down', async () => {
   await addNode(createServer(() => jest.advanceTimersByTime(CHECK_INTERVAL_MS)));
@@ -92,6 +180,7 @@ it('skips nodes that hang, close the connection or are down', async () => {
   await addNode(createTlsServer(validFor(5)));
   start();
   await untilDaysLeft(5);
+  await untilUnverified(0);
 });
 
 it('checks no node without verification, because an expiry then does no harm', () => {

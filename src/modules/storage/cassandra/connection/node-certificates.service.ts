@@ -1,11 +1,12 @@
 import { once } from 'node:events';
-import { connect, type DetailedPeerCertificate } from 'node:tls';
+import { connect, type TLSSocket } from 'node:tls';
 import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../../config/settings.js';
-import { firstToExpire, type Validity } from '../../../../config/tls/certificates.js';
+import { firstToExpire, parseValidity, type Validity } from '../../../../config/tls/certificates.js';
 import { verifiesNodes } from './client-options.js';
 import { ClusterConnectionService } from './cluster-connection.service.js';
 
@@ -15,14 +16,24 @@ const LABELS = { file: 'cassandra_node' };
 
 type ClusterForCertificates = Pick<ClusterConnectionService, 'nodeAddresses' | 'tlsOptions'>;
 
+/** The result of a handshake with a node. */
+interface NodeCertificate {
+  /** The dates of the node's own certificate. Verification may not need the others that the node sends. */
+  validity: Validity;
+  /** The error code with which a new connection of the driver would fail. */
+  fault?: string;
+}
+
 /**
- * Reports in the TLS metrics when the first certificate of a Cassandra node expires, if nodes are verified.
- * It makes handshakes of its own, because a connection of the driver outlasts both the renewal and the expiry
- * of the certificate with which it began.
+ * If nodes are verified, reports how many would fail verification, and when the first certificate of a node
+ * expires. It makes handshakes of its own, because a connection of the driver outlasts both the replacement
+ * and the expiry of the certificate with which it began.
  */
 @Injectable()
 export class NodeCertificatesService implements OnApplicationBootstrap, OnApplicationShutdown {
   private readonly settings: CassandraSettings;
+  /** The results of the last check, by the address of the node. */
+  private certificates = new Map<string, NodeCertificate>();
   private isStopped = false;
 
   constructor(
@@ -30,6 +41,8 @@ export class NodeCertificatesService implements OnApplicationBootstrap, OnApplic
     @Inject(ClusterConnectionService) private readonly cluster: ClusterForCertificates,
     @InjectMetric('kask_tls_expiry_timestamp_seconds') private readonly expiries: Gauge<'file'>,
     @InjectMetric('kask_tls_lifetime_seconds') private readonly lifetimes: Gauge<'file'>,
+    @InjectMetric('kask_cassandra_nodes_unverified') private readonly unverified: Gauge,
+    private readonly logger: PinoLogger,
   ) {
     this.settings = cassandra;
   }
@@ -50,35 +63,54 @@ export class NodeCertificatesService implements OnApplicationBootstrap, OnApplic
 
   /**
    * Connects to one node at a time, because many handshakes at once would delay requests. Skips a node that
-   * does not answer, which other metrics report. If no node answers, the metrics keep their values.
+   * does not answer, which other metrics report. If no node answers, the dates keep their values.
    */
   private async check(): Promise<void> {
-    const validities: Validity[] = [];
-    for (const address of await this.cluster.nodeAddresses())
-      validities.push(...(await this.readValidities(address).catch(() => [])));
-    if (validities.length === 0) return;
-    const { from, to } = firstToExpire(validities);
+    const certificates = new Map<string, NodeCertificate>();
+    for (const node of await this.cluster.nodeAddresses()) {
+      const certificate = await this.checkNode(node).catch(() => undefined);
+      if (certificate) certificates.set(node, certificate);
+    }
+    this.certificates = certificates;
+    const results = [...certificates.values()];
+    this.unverified.set(results.filter(({ fault }) => fault).length);
+    if (results.length === 0) return;
+    const { from, to } = firstToExpire(results.map(({ validity }) => validity));
     this.expiries.set(LABELS, to / 1_000);
     this.lifetimes.set(LABELS, (to - from) / 1_000);
   }
 
-  /** Accepts any certificate, in order to read an expired one. Never send data on this connection. */
-  private async readValidities(host: string): Promise<Validity[]> {
+  /**
+   * Makes a handshake with the options of the driver, but accepts any certificate, in order to read an
+   * expired one. Never send data on this connection.
+   */
+  private async checkNode(host: string): Promise<NodeCertificate> {
     const { port, connect_timeout_ms: timeoutMs } = this.settings;
     const socket = connect({ ...this.cluster.tlsOptions(), host, port, rejectUnauthorized: false }).unref();
     setTimeout(() => socket.destroy(new Error('no answer')), timeoutMs).unref();
     await once(socket, 'secureConnect');
-    const certificate = socket.getPeerCertificate(true);
     // An orderly close, because the node would log a reset. Its failure does not matter.
     socket.on('error', () => undefined);
     socket.resume().end();
-    return validitiesOfChain(certificate);
+    if (!socket.authorized) return this.readUnverified(host, socket);
+    const { valid_from, valid_to } = socket.getPeerCertificate();
+    return { validity: { from: Date.parse(valid_from), to: Date.parse(valid_to) } };
   }
-}
 
-/** Leaves out the root, which is its own issuer, because only the root in `cassandra.tls.ca` is verified. */
-function validitiesOfChain(certificate: DetailedPeerCertificate): Validity[] {
-  const own = { from: Date.parse(certificate.valid_from), to: Date.parse(certificate.valid_to) };
-  const issuer = certificate.issuerCertificate as DetailedPeerCertificate | undefined;
-  return issuer && issuer !== issuer.issuerCertificate ? [own, ...validitiesOfChain(issuer)] : [own];
+  /**
+   * Logs and reads a certificate only when its fault begins, because `getPeerX509Certificate` leaks the chain
+   * on Node.js 20 and 22. Do not use `getPeerCertificate` here: a crafted certificate can crash Node.js 20.
+   */
+  private readUnverified(node: string, socket: TLSSocket): NodeCertificate {
+    const fault = String(socket.authorizationError);
+    const previous = this.certificates.get(node);
+    if (previous?.fault === fault) return previous;
+    this.logger.warn({
+      msg: 'certificate of a Cassandra node does not pass verification',
+      node,
+      reason: fault,
+    });
+    // eslint-disable-next-line no-restricted-properties -- called once for each fault
+    return { validity: parseValidity(socket.getPeerX509Certificate()!), fault };
+  }
 }
