@@ -1,4 +1,4 @@
-import { makeCounterProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
+import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
 import { reloadRefusedMetric } from '../../config/reload.metrics.js';
 import type { DeleteResult, Session } from './session.store.js';
 import { StorageError } from './storage-error.js';
@@ -36,7 +36,7 @@ export const storageMetrics = [
     labelNames: ['operation'],
     buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1],
   }),
-  // EncryptionKeysService registers these two if there is a key file.
+  // EncryptionKeysService registers these three if there is a key file.
   makeCounterProvider({
     name: 'kask_encryption_reads_total',
     help: 'Sessions read, by the names of the row secret and of the value key',
@@ -47,6 +47,12 @@ export const storageMetrics = [
     name: 'kask_encryption_decryption_failures_total',
     help: 'Sessions that could not be decrypted',
     labelNames: ['reason'],
+    registers: [],
+  }),
+  makeGaugeProvider({
+    name: 'kask_encryption_key_info',
+    help: 'Always 1, for each secret of a key file that is in use',
+    labelNames: ['kind', 'name', 'fingerprint'],
     registers: [],
   }),
 ];

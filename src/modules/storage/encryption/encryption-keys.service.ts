@@ -15,12 +15,16 @@ import { StartError } from '../../../config/start-error.js';
 export const MAGIC = Buffer.from([0xff, 0x01]);
 /** Size of the id by which a stored value names its encryption key. */
 const ID_BYTES = 8;
+const FINGERPRINT_BYTES = 4;
 export const HEADER_BYTES = MAGIC.length + ID_BYTES;
 /**
  * The salt of HKDF-Extract. It is part of the stored format: after a change, no existing value could be
  * decrypted.
  */
 const HKDF_SALT = 'kask sealed value 1';
+
+const ROW_SECRET_CHANGED =
+  'the row secret has changed: if the file is wrong, restore it; if this process has the wrong secret, restart it; to replace the secret, use `previous`';
 
 /** An encryption key for values, derived from a `value` line of the key file. */
 export interface ValueKey {
@@ -51,7 +55,7 @@ export interface EncryptionKeyFile {
   keys: EncryptionKeys;
 }
 
-/** Reloads key files when they change, and has the metrics of decryption. */
+/** Reloads key files when they change, and has the metrics of keys and decryption. */
 @Injectable()
 export class EncryptionKeysService implements OnApplicationShutdown {
   private readonly files = new Map<string, EncryptionKeyFile>();
@@ -61,6 +65,7 @@ export class EncryptionKeysService implements OnApplicationShutdown {
   constructor(
     @InjectMetric('kask_encryption_reads_total') readonly reads: Counter,
     @InjectMetric('kask_encryption_decryption_failures_total') readonly failures: Counter,
+    @InjectMetric('kask_encryption_key_info') private readonly keyInfo: Gauge,
     @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
     private readonly logger: PinoLogger,
   ) {}
@@ -82,6 +87,7 @@ export class EncryptionKeysService implements OnApplicationShutdown {
     if (this.files.size === 0) this.exposeMetrics();
     this.initializeReads(keys);
     this.files.set(path, file);
+    this.reportKeys();
     this.watches.push(watch);
     watch.follow(
       () => this.reload(path, file),
@@ -98,13 +104,13 @@ export class EncryptionKeysService implements OnApplicationShutdown {
   private reload(path: string, file: EncryptionKeyFile): void {
     const { keys, faults } = readKeys(path);
     // With another row secret, this process would find no session, and its deletes would miss them.
-    if (keys && !keys.row.secret.equals(file.keys.row.secret))
-      faults.push('the row secret has changed; use `previous` to change it');
+    if (keys && !keys.row.secret.equals(file.keys.row.secret)) faults.push(ROW_SECRET_CHANGED);
     if (!keys || faults.length > 0) return this.refuse(path, faults);
     this.refusedPaths.delete(path);
     this.isRefused.set({ file: 'encryption' }, Math.min(1, this.refusedPaths.size));
     this.initializeReads(keys);
     file.keys = keys;
+    this.reportKeys();
     const values = keys.values.map(({ name }) => name).join(', ');
     this.logger.info({
       msg: 'encryption keys reloaded',
@@ -117,7 +123,11 @@ export class EncryptionKeysService implements OnApplicationShutdown {
   private refuse(path: string, faults: string[]): void {
     this.refusedPaths.add(path);
     this.isRefused.set({ file: 'encryption' }, 1);
-    this.logger.error({ msg: 'cannot use the new encryption keys: the old ones stay in use', faults });
+    this.logger.error({
+      msg: 'cannot use the new encryption keys: the old ones stay in use',
+      file: path,
+      faults,
+    });
   }
 
   /** Starts the counters at 0, which also shows that this process has the keys. */
@@ -125,9 +135,24 @@ export class EncryptionKeysService implements OnApplicationShutdown {
     for (const { name: key } of values) this.reads.inc({ row: row.name, key }, 0);
   }
 
+  /** Reports a fingerprint of each secret in use, so that the secrets of processes can be compared. */
+  private reportKeys(): void {
+    this.keyInfo.reset();
+    const report = (kind: string, { name, pseudorandom }: ValueKey) => {
+      const fingerprint = hkdfExpand(pseudorandom, 'fingerprint').toString('hex', 0, FINGERPRINT_BYTES);
+      this.keyInfo.set({ kind, name, fingerprint }, 1);
+    };
+    for (const { keys } of this.files.values()) {
+      // A plain HMAC with the row secret would be the start of a session's row key.
+      report('row', deriveValueKey(keys.row));
+      for (const key of keys.values) report('value', key);
+    }
+  }
+
   private exposeMetrics(): void {
     register.registerMetric(this.reads);
     register.registerMetric(this.failures);
+    register.registerMetric(this.keyInfo);
     this.isRefused.set({ file: 'encryption' }, 0);
     this.reads.inc(UNENCRYPTED, 0);
     for (const reason of ['unknown_key', 'lost_key', 'damaged']) this.failures.inc({ reason }, 0);
