@@ -11,6 +11,7 @@ import { int, short } from '../harness/cassandra/results.js';
 import { createCertificates } from '../harness/http/certificates.js';
 import { eventually } from '../harness/poll.js';
 import { Application } from '../harness/service/application.js';
+import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
 import { freePort } from '../harness/system/free-ports.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
@@ -79,6 +80,32 @@ describe('doctor asks the running process', () => {
     const management = { listen_address: '127.0.0.1', listen_port: await freePort() };
     await start({ management, storage: 'cassandra', cassandra: { hosts: ['127.0.0.1'], port: 1 } });
     await untilReports(/^fail service: not ready: not connected to Cassandra: 127\.0\.0\.1:1: /);
+  });
+});
+
+describe('doctor fails for a refused reload', () => {
+  it('of a valid key file with another row secret', async () => {
+    const key_file = path.join(directory, 'keys');
+    new KeyFileWriter().write(key_file, ['value a', 'row a']);
+    const kask = await start({ encryption: { key_file } });
+    expect(await report()).toEqual([READY]);
+    new KeyFileWriter().write(key_file, ['value a', 'row a']);
+    await untilReports(/^fail reload of a key_file: refused.* -> .*restart it.*#kaskreloadrefused$/);
+    expect(await kask.waitForLog(({ faults }) => faults !== undefined)).toMatchObject({
+      file: key_file,
+      faults: [expect.stringMatching(/if the file is wrong, restore it; if this process .* restart it/)],
+    });
+  });
+
+  it('of each other kind of file', async () => {
+    const { serverCertificate: cert, serverKey: key, ca } = createCertificates();
+    const log_key_file = path.join(directory, 'log-key');
+    writeFileSync(log_key_file, 'x'.repeat(32));
+    const cassandra = { hosts: ['127.0.0.1'], port: 1, tls: { ca } };
+    const kask = await start({ tls: { cert, key }, log_key_file, storage: 'cassandra', cassandra });
+    for (const file of [kask.configFile, cert, log_key_file, ca]) writeFileSync(file, '{');
+    for (const name of ['the configuration file', 'tls.cert', 'log_key_file', 'a file of cassandra.tls'])
+      await untilReports(new RegExp(`^fail reload of ${name}.*: refused.* -> .*correct the file`));
   });
 });
 

@@ -20,6 +20,15 @@ const FAILOVER: Record<FailoverState, CheckResult> = {
   remote: warn('failover', 'remote: a fallback to another datacenter is in use', SEE_OUTAGE),
 };
 
+/** The files for each value of the label `file` of `kask_reload_refused`. */
+const RELOADED_FILES: Partial<Record<string, string>> = {
+  settings: 'the configuration file',
+  tls: 'tls.cert, tls.key or tls.client_ca',
+  encryption: 'a key_file',
+  log_key: 'log_key_file',
+  cassandra: 'a file of cassandra.tls, or the password file',
+};
+
 /**
  * The number of failed second reads (docs/change/failover.md) up to which doctor does not warn. A few fail in
  * every outage.
@@ -34,8 +43,9 @@ interface Readiness {
 }
 
 /**
- * Reports the readiness, the failover state and the pending deletes of the process that runs on this machine.
- * A process that does not listen is only a warning, because doctor also runs before the first start.
+ * Reports the readiness, the refused reloads, the failover state and the pending deletes of the process that
+ * runs on this machine. A process that does not listen is only a warning, because doctor also runs before the
+ * first start.
  */
 export async function checkService(settings: Settings): Promise<CheckResult[]> {
   const { management, tls } = settings;
@@ -56,6 +66,7 @@ export async function checkService(settings: Settings): Promise<CheckResult[]> {
     ]);
     return [
       ...checkReadiness(JSON.parse(readiness) as Readiness),
+      ...checkReloads(metrics),
       ...checkMetrics(metrics),
       ...(await checkSecondReads(metrics, scrape)),
     ];
@@ -78,6 +89,21 @@ function checkReadiness({ error: { service, storage } }: Readiness): CheckResult
   if (service) results.push(warn('service', `not ready: ${service.reason}`, fix));
   if (storage) results.push(fail('service', `not ready: ${storage.reason}`));
   return results.length > 0 ? results : [ok('service', 'ready')];
+}
+
+/** Fails for each kind of file whose present content the process has refused. */
+function checkReloads(metrics: string): CheckResult[] {
+  return [...metrics.matchAll(/^kask_reload_refused{file="(\w+)"} 1$/gm)].map(([, file = '']) => {
+    const remedy =
+      file === 'encryption'
+        ? 'if the file is wrong, restore it; if the process has the wrong row secret, restart it'
+        : 'correct the file';
+    return fail(
+      `reload of ${RELOADED_FILES[file] ?? file}`,
+      'refused, so the process still uses the previous content',
+      `find the reason in the log of the process; ${remedy}; see docs/run/runbook.md#kaskreloadrefused`,
+    );
+  });
 }
 
 /**
