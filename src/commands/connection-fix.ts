@@ -35,7 +35,7 @@ const CONNECTION_FIXES: readonly ConnectionFix[] = [
   { reason: /certificate (has expired|purpose)|too weak/, fix: 'renew the certificate of the node' },
   { reason: /certificate is not yet valid/, fix: 'wait, or correct the clock of this machine' },
   {
-    reason: /self-signed certificate|unable to (verify|get)/,
+    reason: /self-signed certificate|certificate signature failure|unable to (verify|get)/,
     fix: 'add the authority of the nodes to cassandra.tls.ca; openssl s_client -connect NODE:PORT shows its name',
   },
   { reason: /alert certificate required/, fix: 'set cassandra.tls.cert and cassandra.tls.key' },

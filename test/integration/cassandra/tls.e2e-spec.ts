@@ -1,3 +1,4 @@
+import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import request, { type Response } from 'supertest';
 import { CassandraCluster } from '../../harness/cassandra/cluster.js';
 import { CASSANDRA_VERSION } from '../../harness/cassandra/jars.js';
@@ -76,6 +77,7 @@ describe('a cluster with passwords, mutual TLS, and certificates that carry name
     cluster = await CassandraCluster.start({
       datacenters: { eqiad: 1 },
       authentication: true,
+      jmx: true,
       tls: () => certificates,
       yaml: {
         ...(hasValueGuardrail && {
@@ -128,7 +130,7 @@ describe('a cluster with passwords, mutual TLS, and certificates that carry name
     const service = await startProcess({ ...tls(), ...login('kask', WRONG_PASSWORD) });
     const reason = await refusal(service);
     expect(reason).toMatch(
-      /^not connected to Cassandra: .+: Provided username kask and\/or password are incorrect$/,
+      /^not connected to Cassandra, which refuses the login: .+: Provided username kask and\/or password are incorrect$/,
     );
     const line = await service.waitForLog((each) => each.reason === reason, 20_000);
     expect(line).toMatchObject({ level: 'ERROR', msg: 'storage does not serve' });
@@ -239,6 +241,35 @@ describe('a cluster with passwords, mutual TLS, and certificates that carry name
       tls({ cert: certificates.strangerCertificate, key: certificates.strangerKey }),
     );
     expect(await refusal(service)).toMatch(/TLS: .+ alert .+$/);
+  });
+
+  it('is reported while Kask still serves, after the node has loaded a certificate of another CA', async () => {
+    const settings = { ...tls(), ...login('kask') };
+    const service = await start(settings);
+    await untilReady(service);
+    const original = readFileSync(certificates.keystore);
+    const reload = () => cluster.nodetool(cluster.nodes[0]!, 'reloadssl');
+    try {
+      copyFileSync(createCertificates({ names: [NODE_NAME] }).keystore, certificates.keystore);
+      await reload();
+      await eventually(
+        async () => {
+          const { text } = await request(service.management).get('/metrics');
+          expect(text).toMatch(/^kask_cassandra_nodes_unverified 1$/m);
+        },
+        180_000,
+        500,
+      );
+      expect((await write(service)).status).toBe(201);
+      const doctor = KaskProcess.spawn(settingsOf(settings), { args: ['doctor'] });
+      expect(await doctor.exited).toBe(1);
+      expect(doctor.stdout).toMatch(
+        new RegExp(`^fail +node ${cluster.contactPoints[0]}: .*certificate.* -> `, 'm'),
+      );
+    } finally {
+      writeFileSync(certificates.keystore, original);
+      await reload();
+    }
   });
 
   it('is not replaced by a cluster without TLS', async () => {
