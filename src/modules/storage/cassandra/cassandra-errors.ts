@@ -63,7 +63,7 @@ const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|ONE)\b/;
 
 /** Messages of OpenSSL for a certificate that does not pass verification. */
 const UNVERIFIED =
-  /self-signed certificate|unable to (verify|get)|certificate (has expired|is not yet valid|purpose)|too weak/;
+  /self-signed certificate|unable to (verify|get)|certificate (has expired|is not yet valid|purpose|signature failure)|too weak/;
 /** The advice for such a certificate. It names the Go service, which connects with the same settings. */
 const VERIFICATION_ADVICE =
   'correct cassandra.tls or the certificate of the node; unlike in the Go service, enable_host_verification is true by default';
