@@ -156,6 +156,7 @@ describe('requests', () => {
       'renew unavailable': 1,
     });
     expect(text).toMatch(/^kask_storage_up 0$/m);
+    expect(text).toContain('kask_storage_failure_info{reason="not connected to Cassandra"} 1\n');
   });
 });
 

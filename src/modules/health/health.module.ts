@@ -18,6 +18,11 @@ import { StorageHealthIndicator } from './storage.health.js';
     StorageHealthIndicator,
     makeGaugeProvider({ name: 'kask_pooled', help: '0 while the file depool_file exists' }),
     makeGaugeProvider({ name: 'kask_storage_up', help: '1 if the last probe of the storage succeeded' }),
+    makeGaugeProvider({
+      name: 'kask_storage_failure_info',
+      help: 'Why the last probe of the storage has failed',
+      labelNames: ['reason'],
+    }),
   ],
 })
 export class HealthModule {}

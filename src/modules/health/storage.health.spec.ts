@@ -13,6 +13,7 @@ describe('StorageHealthIndicator', () => {
   const store = { probe: jest.fn(succeed) };
   let lines: object[];
   let up: Gauge;
+  let failure: Gauge<'reason'>;
   let probe: StorageHealthIndicator;
 
   beforeEach(() => {
@@ -20,13 +21,14 @@ describe('StorageHealthIndicator', () => {
     store.probe.mockClear().mockImplementation(succeed);
     lines = [];
     up = new Gauge({ name: 'up', help: 'Up', registers: [] });
+    failure = new Gauge({ name: 'failure', help: 'Failure', labelNames: ['reason'], registers: [] });
     const logger = stub<PinoLogger>({
       info: (line) => lines.push(line as object),
       warn: jest.fn(),
       error: (line) => lines.push({ ...(line as object), isError: true }),
     });
     const indicators = new HealthIndicatorService();
-    probe = new StorageHealthIndicator(stub<SessionStore>(store), up, logger, indicators);
+    probe = new StorageHealthIndicator(stub<SessionStore>(store), up, failure, logger, indicators);
   });
   afterEach(() => {
     probe.onApplicationShutdown();
@@ -46,6 +48,7 @@ describe('StorageHealthIndicator', () => {
     const other = new StorageHealthIndicator(
       stub<SessionStore>(store),
       up,
+      failure,
       stub<PinoLogger>({
         error: jest.fn(),
       }),
@@ -84,6 +87,18 @@ describe('StorageHealthIndicator', () => {
       expect(await isUpInMetrics()).toBe(result === 'f' ? 0 : 1);
     }
     expect(states).toBe('uuuuuuuudddddu');
+  });
+
+  it('exports the reason of the last probe without its cause, until a probe succeeds', async () => {
+    const reasons = async () => (await failure.get()).values.map(({ labels }) => labels.reason);
+    store.probe.mockImplementation(failWith('away'));
+    await probe.onApplicationBootstrap();
+    store.probe.mockRejectedValue(new StorageError('unavailable', 'no table', { cause: new Error('a.b') }));
+    await jest.advanceTimersByTimeAsync(1_000);
+    expect(await reasons()).toEqual(['no table']);
+    store.probe.mockImplementation(succeed);
+    await jest.advanceTimersByTimeAsync(1_000);
+    expect(await reasons()).toEqual([]);
   });
 
   it('never goes down because the storage is slow, and does not come up either', async () => {

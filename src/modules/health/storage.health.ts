@@ -56,6 +56,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
   constructor(
     private readonly store: SessionStore,
     @InjectMetric('kask_storage_up') private readonly up: Gauge,
+    @InjectMetric('kask_storage_failure_info') private readonly failure: Gauge<'reason'>,
     private readonly logger: PinoLogger,
     private readonly indicators: HealthIndicatorService,
   ) {}
@@ -81,8 +82,11 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     this.isProbing = true;
     try {
       await this.store.probe();
+      this.failure.reset();
       this.update({ up: true });
     } catch (error) {
+      this.failure.reset();
+      this.failure.set({ reason: error instanceof StorageError ? error.reason : 'internal error' }, 1);
       const isSlow = error instanceof StorageError && error.isTimeoutOrOverload;
       if (!isSlow) this.startEndsAt = 0;
       if (this.state.up && isSlow) this.up.set(0);

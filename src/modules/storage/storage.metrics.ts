@@ -52,7 +52,7 @@ export const storageMetrics = [
   makeGaugeProvider({
     name: 'kask_encryption_key_info',
     help: 'Always 1, for each secret of a key file that is in use',
-    labelNames: ['kind', 'name', 'fingerprint'],
+    labelNames: ['file', 'kind', 'name', 'fingerprint'],
     registers: [],
   }),
 ];

@@ -43,7 +43,7 @@ it.each(['kask.values', 'kask.new', 'kask.old'])('fails until it can read and wr
 
 it('fails and writes nothing until the clock is less than a minute off', async () => {
   offsetMs = 3_600_000;
-  await expect(probe.run()).rejects.toThrow('the clock is 3600000 ms ahead of the Cassandra nodes');
+  await expect(probe.run()).rejects.toThrow('the clock is wrong: 3600000 ms ahead of the Cassandra nodes');
   offsetMs = -61_000;
   await expect(probe.run()).rejects.toThrow('behind');
   expect(cassandra.rows.size).toBe(0);

@@ -55,7 +55,7 @@ export class CassandraProbeService {
     // Even a slow answer is exact enough for this limit.
     const offsetMs = (await this.clock.readOffset(MAX_CLOCK_OFFSET_MS)) ?? 0;
     if (Math.abs(offsetMs) > MAX_CLOCK_OFFSET_MS)
-      throw new StorageError('unavailable', `the clock is ${describeOffset(offsetMs)}`);
+      throw new StorageError('unavailable', 'the clock is wrong', { detail: describeOffset(offsetMs) });
     // The writes come last, because their timestamps need a correct clock.
     await Promise.all(tables.map((table) => this.write(table)));
   }

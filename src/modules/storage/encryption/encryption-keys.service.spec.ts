@@ -28,7 +28,7 @@ async function start(...files: string[]): Promise<void> {
 async function fingerprints(): Promise<Record<string, string | undefined>> {
   jest.advanceTimersByTime(2_000);
   const series = (await register.metrics()).matchAll(
-    /^kask_encryption_key_info{kind="(\w+)",name="(\w+)",fingerprint="([0-9a-f]{8})"} 1$/gm,
+    /^kask_encryption_key_info{file=".+",kind="(\w+)",name="(\w+)",fingerprint="([0-9a-f]{8})"} 1$/gm,
   );
   return Object.fromEntries(
     [...series].map(([, kind, name, fingerprint]) => [`${kind} ${name}`, fingerprint]),
@@ -54,6 +54,16 @@ describe('kask_encryption_key_info', () => {
     await start(file, `${file}2`);
     writer.write(file, ['value c', 'value b', 'row a', 'lost a']);
     expect(Object.keys(await fingerprints())).toEqual(['row a', 'value c', 'value b', 'row z', 'value z']);
+  });
+
+  it('tells two key files apart that use the same names', async () => {
+    writer.write(file, ['value a', 'row a']);
+    new KeyFileWriter().write(`${file}2`, ['value a', 'row a']);
+    await start(file, `${file}2`);
+    const files = (await register.metrics()).match(
+      /(?<=^kask_encryption_key_info{file=").+(?=",kind="row")/gm,
+    );
+    expect(files).toEqual([file, `${file}2`]);
   });
 
   it('keeps the secrets in use after a refused reload', async () => {

@@ -138,11 +138,11 @@ export class EncryptionKeysService implements OnApplicationShutdown {
   /** Reports a fingerprint of each secret in use, so that the secrets of processes can be compared. */
   private reportKeys(): void {
     this.keyInfo.reset();
-    const report = (kind: string, { name, pseudorandom }: ValueKey) => {
-      const fingerprint = hkdfExpand(pseudorandom, 'fingerprint').toString('hex', 0, FINGERPRINT_BYTES);
-      this.keyInfo.set({ kind, name, fingerprint }, 1);
-    };
-    for (const { keys } of this.files.values()) {
+    for (const [file, { keys }] of this.files) {
+      const report = (kind: string, { name, pseudorandom }: ValueKey) => {
+        const fingerprint = hkdfExpand(pseudorandom, 'fingerprint').toString('hex', 0, FINGERPRINT_BYTES);
+        this.keyInfo.set({ file, kind, name, fingerprint }, 1);
+      };
       // A plain HMAC with the row secret would be the start of a session's row key.
       report('row', deriveValueKey(keys.row));
       for (const key of keys.values) report('value', key);

@@ -8,7 +8,7 @@ import type { CassandraSettings } from '../../../../config/sections/cassandra-se
 import { listTables } from '../../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../../config/settings.js';
 import { StorageError } from '../../storage-error.js';
-import { DatacenterDownError, explain, explainConnectError } from '../cassandra-errors.js';
+import { DatacenterDownError, explain, explainConnectError, isUnauthorized } from '../cassandra-errors.js';
 import { hasReplicasIn, type LiveKeyspace, readKeyspace } from '../schema/live-schema.js';
 import { assertSessionTables } from '../session-table.js';
 import { parseTable, statementsFor } from '../statements.js';
@@ -47,6 +47,7 @@ export const KEYSPACES_MS = 60_000;
  */
 const MAX_OVERDUE_ANSWERS = 1_024;
 const NOT_CONNECTED = 'not connected to Cassandra';
+const LOGIN_REFUSED = `${NOT_CONNECTED}, which refuses the login`;
 
 /**
  * Connects to Cassandra in the background, so that the service can start before the cluster. The driver
@@ -185,8 +186,11 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
       else this.use(client);
     } catch (error) {
       if (outage.aborted) return;
+      const reason = isUnauthorized(error) ? LOGIN_REFUSED : NOT_CONNECTED;
       this.searchError =
-        error instanceof StorageError ? error : notConnected(explainConnectError(error, this.settings));
+        error instanceof StorageError
+          ? error
+          : notConnected(explainConnectError(error, this.settings), { reason });
       const line = { msg: 'connecting to Cassandra failed', reason: explain(this.searchError.cause) };
       // While another datacenter serves, the process stays ready, so only the log can show the reason.
       if (this.client?.members().length) this.logOnce(line);
@@ -328,6 +332,9 @@ function serviceOptions(connection: DseClientOptions): DseClientOptions {
   };
 }
 
-function notConnected(reason: string, { isTimeoutOrOverload = false } = {}): StorageError {
-  return new StorageError('unavailable', NOT_CONNECTED, { cause: new Error(reason), isTimeoutOrOverload });
+function notConnected(
+  cause: string,
+  { reason = NOT_CONNECTED, isTimeoutOrOverload = false } = {},
+): StorageError {
+  return new StorageError('unavailable', reason, { cause: new Error(cause), isTimeoutOrOverload });
 }
