@@ -189,6 +189,7 @@ monitoring:
   serviceMonitor:
     enabled: false
     interval: 15s
+    # kube-prometheus-stack needs `release: ITS_RELEASE` here and in prometheusRule.labels.
     labels: {}
     # Label `datacenter` of the targets; empty for cassandra.local_dc.
     datacenter: ''
@@ -206,6 +207,10 @@ monitoring:
     ignoreMissesIn: []
     # Alerts to turn off, by name, for example `KaskHandshakesFail: true`.
     disabled: {}
+  # The inhibition rules, with which Alertmanager suppresses alerts that follow from another one.
+  alertmanagerConfig:
+    enabled: false
+    labels: {}
   # ConfigMap with the dashboard, for the sidecar of the Grafana chart.
   dashboard:
     enabled: false

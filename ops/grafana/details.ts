@@ -17,7 +17,7 @@ export const DETAILS: Record<string, Panel[]> = {
           'max by (datacenter, cassandra_datacenter) ((kask_cassandra_hosts > 0) - kask_cassandra_hosts_up)',
       },
       empty,
-      runbook: 'kasknodeunhealthy',
+      runbook: 'kasknodeunreachable',
     }),
     graph('Failover', {
       description:
@@ -75,7 +75,7 @@ export const DETAILS: Record<string, Panel[]> = {
       width: 6,
       softMax: 0.05,
       series: { '{{instance}}': 'clamp_min(nodejs_eventloop_lag_p99_seconds - 0.5, 0)' },
-      runbook: 'kaskreadbudgetburnsfast',
+      runbook: 'kaskreadsslow',
     }),
     graph('Memory', {
       description: 'Resident memory, and the part of it that is used heap.',
@@ -85,14 +85,14 @@ export const DETAILS: Record<string, Panel[]> = {
         '{{instance}}': 'process_resident_memory_bytes',
         'heap of {{instance}}': 'nodejs_heap_size_used_bytes',
       },
-      runbook: 'memory-is-near-its-limit',
+      runbook: 'kaskmemorynearlimit',
     }),
     graph('Connections', {
       description: 'Open client connections, as a share of limits.connections.',
       unit: 'percentunit',
       width: 6,
       series: { '{{instance}}': 'kask_http_connections / kask_http_connections_limit' },
-      runbook: 'connections-are-near-their-limit',
+      runbook: 'kaskconnectionsnearlimit',
     }),
   ],
   Namespaces: [
@@ -108,7 +108,7 @@ export const DETAILS: Record<string, Panel[]> = {
       description: 'Bytes written per second.',
       unit: 'Bps',
       series: { '{{namespace}}': `sum by (namespace) (rate(kask_namespace_value_bytes_sum${WRITTEN}))` },
-      runbook: 'kasknamespacebusy',
+      runbook: 'kaskwritesgrow',
     }),
     graph('Size of values', {
       description: 'Mean size of the written values.',
@@ -119,7 +119,7 @@ export const DETAILS: Record<string, Panel[]> = {
           ` / (sum by (namespace) (rate(kask_namespace_value_bytes_count${WRITTEN})) > 0)`,
       },
       empty: 'No writes',
-      runbook: 'kasknamespacebusy',
+      runbook: 'kaskwritesgrow',
     }),
   ],
 };

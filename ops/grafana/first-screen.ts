@@ -7,8 +7,10 @@ const READS = 'method=~"GET|HEAD", code=~"200|404"';
 const DEPOOLED = -1;
 const VANISHED = -1;
 const MISSING = -2;
+/** Is 1 for a process with a successful operation between its last two scrapes. */
+const SUCCEEDING = `group without (operation, result) (irate(kask_storage_operations_total{result="ok"}${NOW}) > 0)`;
 /** Single probes of the storage also fail in an overload, while the process keeps serving. */
-const SERVING = `sum by (datacenter) (kask_pooled * max_over_time(kask_storage_up${NOW}))`;
+const SERVING = `sum by (datacenter) (kask_pooled * (${SUCCEEDING} or kask_storage_up))`;
 const TARGETS = 'count by (datacenter) (up)';
 /** The counters of attempts that reach no session: wrong paths and refused client certificates. */
 const TURNED_AWAY_COUNTERS = [
@@ -21,7 +23,7 @@ const TURNED_AWAY = TURNED_AWAY_COUNTERS.map((counter) => `rate(${counter}${NOW}
  */
 const TURNED_AWAY_FAILURES =
   `sum by (datacenter) (${TURNED_AWAY}) > 1` +
-  ` or sum by (datacenter) (${TURNED_AWAY}) and on (datacenter) ALERTS{alertname="KaskRequestsFail"}`;
+  ` or sum by (datacenter) (${TURNED_AWAY}) and on () ALERTS{alertname=~"KaskWrongPaths|KaskClientCertificatesRefused"}`;
 
 /** What a datacenter shows in the panel "Storage": the last of these states that applies. */
 const STATES = [
@@ -45,6 +47,7 @@ const STATES = [
     when: `${inState('isolated')} or kask_pending_deletes_oldest_seconds > 120`,
   },
   { text: 'Using remote nodes', colour: 'orange', when: inState('remote') },
+  { text: 'Certificate refused', colour: 'orange', when: 'kask_cassandra_nodes_unverified > 0' },
   { text: 'Unavailable', colour: 'red', when: 'avg by (datacenter) (kask_storage_up) < 0.5' },
   // Leaves out `cassandra_ca`, because that file may keep an expired authority that no node uses.
   {
@@ -74,7 +77,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
           ` / sum by (datacenter) (rate(http_requests_total${NOW}) or ${TURNED_AWAY})`,
       ),
       words: { [VANISHED]: ['vanished', 'red'], [MISSING]: ['misses', 'red'] },
-      colours: ['green', [0.0005, 'yellow'], [0.0072, 'red']],
+      colours: ['green', [0.0005, 'yellow'], [0.005, 'red']],
       missing: ['no requests', GREY],
       runbook: 'kaskrequestsfail',
     }),
@@ -82,18 +85,18 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       description:
         'Share of the reads of the last two minutes that took more than 20 ms. The objective is 1 %.',
       unit: 'percentunit',
-      // The same estimate as in rules.yml, because the histogram has no bucket for 20 ms.
+      // The histogram has no bucket for 20 ms. This interpolates between 10 and 25 ms, as `histogram_quantile` does.
       query: whileUp(
         `1 - (${reads('bucket', ', le="0.01"')} + 2 * ${reads('bucket', ', le="0.025"')}) / 3 / ${reads('count')}`,
       ),
-      // Two minutes often exceed the objective of a month, so the colours begin where the alerts page.
-      colours: ['green', [0.06, 'yellow'], [0.144, 'orange']],
+      // Two minutes often exceed the objective of a month, so the colours begin where KaskReadsSlow does.
+      colours: ['green', [0.05, 'yellow'], [0.15, 'orange']],
       missing: ['no reads', GREY],
-      runbook: 'kaskreadbudgetburnsfast',
+      runbook: 'kaskreadsslow',
     }),
     stat('Processes serving', {
       description:
-        'Processes that answer Prometheus, are pooled, and have read from the storage in the last two minutes. Fewer: some do not serve, or there were more in the last two hours.',
+        'Processes that answer Prometheus, are pooled, and can use the storage. Fewer: some do not serve, or there were more in the last two hours.',
       unit: 'none',
       query: `(max by (datacenter) (kask_pooled) == 0) + ${DEPOOLED} or ${SERVING}`,
       colours: ['green'],
@@ -181,7 +184,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       series: {
         '{{datacenter}}, p99': `histogram_quantile(0.99, sum by (datacenter, le) (rate(http_request_duration_seconds_bucket{${READS}})))`,
       },
-      runbook: 'kaskreadbudgetburnsfast',
+      runbook: 'kaskreadsslow',
     }),
     graph('Misses by namespace', {
       description: 'Share of the reads that found no session. A sudden rise means that users are logged out.',
@@ -221,24 +224,19 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
 };
 
 /**
- * Failures are 5xx, and 499 after more than a second, as in rules.yml. Users also notice refusals, except
+ * Failures are 5xx and 499, as in rules.yml. Users also notice refusals, except
  * those of renewals. `counters` are added to the failures.
  */
 function failures(
   by: string,
   { window = '', counters = [] }: { window?: string; counters?: string[] },
 ): string {
-  const rate = (...series: string[]): string =>
-    `sum by (${by}) (${series.map((each) => `rate(${each}${window})`).join(' or ')})`;
-  return (
-    rate(
-      'http_requests_total{code=~"5.."}',
-      'http_requests_total{code=~"4..", code!~"404|499", method!="PATCH"}',
-      ...counters,
-    ) +
-    ` + ${rate('http_request_duration_seconds_count{code="499"}')}` +
-    ` - ${rate('http_request_duration_seconds_bucket{code="499", le=~"1|1.0"}')}`
-  );
+  const series = [
+    'http_requests_total{code=~"499|5.."}',
+    'http_requests_total{code=~"4..", code!~"404|499", method!="PATCH"}',
+    ...counters,
+  ];
+  return `sum by (${by}) (${series.map((each) => `rate(${each}${window})`).join(' or ')})`;
 }
 
 function reads(series: 'bucket' | 'count', labels = ''): string {

@@ -1,32 +1,20 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
+import { ALERT_NAMES, INHIBIT_RULES, RULES } from '../../test/harness/monitoring/alerts.js';
 import { metricsIn, undocumentedMetrics } from '../../test/harness/monitoring/documented-metrics.js';
 import { REPOSITORY } from '../../test/harness/repository.js';
 
-interface Objective {
-  name: string;
-  objective: number;
-  sli: { events: Record<string, string> };
-}
-
-interface Rule {
-  alert?: string;
-  record?: string;
-  expr: string;
-  labels?: Record<string, string>;
-  annotations?: Record<string, string>;
-}
-
 const read = (file: string): string => readFileSync(path.join(REPOSITORY, file), 'utf8');
-const { groups } = parse(read('charts/kask/files/rules.yml')) as { groups: { rules: Rule[] }[] };
-const rules = groups.flatMap((group) => group.rules);
-const alerts = rules.flatMap((rule) => (rule.alert ? [[rule.alert, rule] as const] : []));
-const headings = [...read('docs/run/runbook.md').matchAll(/^#+ (Kask\w+)$/gm)].map(([, name]) => name);
+const runbook = read('docs/run/runbook.md');
+const alerts = new Map(RULES.flatMap((rule) => (rule.alert ? [[rule.alert, rule] as const] : [])));
+const recorded = RULES.flatMap(({ record }) => record ?? []);
 
-it.each(alerts)('%s has annotations', (name, { labels, annotations }) => {
-  const severity = /^(page|ticket|{{ if [^}]+ }}ticket{{ else }}page{{ end }})$/;
-  expect(labels).toEqual({ severity: expect.stringMatching(severity) as string });
+/** Returns the alerts that the matchers of an inhibition rule name. */
+const namedBy = (matchers: string[]): string[] => matchers.join().match(/Kask\w+/g) ?? [];
+
+it.each([...alerts])('%s has a severity and annotations', (name, { labels, annotations }) => {
+  expect(labels?.severity).toMatch(/^(page|ticket)$/);
   expect(annotations).toEqual({
     summary: expect.any(String) as string,
     description: expect.any(String) as string,
@@ -35,42 +23,58 @@ it.each(alerts)('%s has annotations', (name, { labels, annotations }) => {
   });
 });
 
-it('there are at most 20 alerts (ADR 0027)', () => {
-  expect(alerts.length).toBeLessThanOrEqual(20);
+it('no rule has more than eight lines (ADR 0031)', () => {
+  expect(RULES.filter(({ expr }) => expr.trim().split('\n').length > 8)).toEqual([]);
+});
+
+it('no rule reads ALERTS, and no recording rule reads a recorded series (ADR 0031)', () => {
+  expect(RULES.filter(({ expr }) => expr.includes('ALERTS'))).toEqual([]);
+  expect(RULES.filter(({ record, expr }) => record && recorded.some((name) => expr.includes(name)))).toEqual(
+    [],
+  );
 });
 
 it('the runbook has a heading for each alert, and none without an alert', () => {
-  expect(headings.sort()).toEqual(alerts.map(([name]) => name).sort());
+  const headings = [...runbook.matchAll(/^#+ (Kask\w+)$/gm)].map(([, name]) => name);
+  expect(headings.sort()).toEqual(ALERT_NAMES.toSorted());
 });
 
 it.each([
   ['KaskDatacenterLost', 'a-lost-datacenter'],
   ['KaskLogoutsAtRisk', 'a-lost-datacenter'],
-  ['KaskGone', 'a-lost-datacenter'],
-  ['KaskNodeUnhealthy', 'a-lost-node'],
+  ['KaskProcessesDown', 'a-lost-datacenter'],
+  ['KaskNodeUnreachable', 'a-lost-node'],
 ])('the runbook leads from %s to the procedure %s first', (name, anchor) => {
-  const [, entry = ''] = read('docs/run/runbook.md').split(`### ${name}\n`);
+  const [, entry = ''] = runbook.split(`### ${name}\n`);
   expect(/\(backup-and-restore\.md#(.*?)\)/.exec(entry.split('\n##')[0]!)?.[1]).toBe(anchor);
 });
 
-const recorded = rules.flatMap(({ record }) => record ?? []);
-
 it('all rules use documented metrics', () => {
-  expect(rules.flatMap(({ expr }) => undocumentedMetrics(expr, recorded))).toEqual([]);
+  expect(RULES.flatMap(({ expr }) => undocumentedMetrics(expr, recorded))).toEqual([]);
 });
 
 it('every metric has the selector of the targets', () => {
-  const withoutSelected = rules.map(({ expr }) => expr.replaceAll(/[\w:]+{job="kask"/g, ''));
+  const withoutSelected = RULES.map(({ expr }) => expr.replaceAll(/[\w:]+{job="kask"/g, ''));
   expect(withoutSelected.flatMap(metricsIn)).toEqual([]);
 });
 
-it.each([
-  ['requests', 'KaskErrorBudgetBurns', ''],
-  ['reads', 'KaskReadBudgetBurnsFast', '6 * '],
-])('Sloth has the same objective for %s as %s', (slo, alert, burnRate) => {
-  const { slos } = parse(read('charts/kask/files/slos.yml')) as { slos: Objective[] };
-  const { objective = NaN, sli } = slos.find(({ name }) => name === slo) ?? {};
+it.each(INHIBIT_RULES)(
+  'the inhibition by $source_matchers.0 names only alerts, stays in one deployment, and has a page as the source of a page',
+  ({ source_matchers, target_matchers, equal }) => {
+    const severities = (matchers: string[]) =>
+      namedBy(matchers).map((name) => alerts.get(name)?.labels?.severity);
+    expect(ALERT_NAMES).toEqual(expect.arrayContaining(namedBy([...source_matchers, ...target_matchers])));
+    expect(equal).toEqual(expect.arrayContaining(['job', 'kubernetes_namespace']));
+    if (severities(target_matchers).includes('page')) expect(severities(source_matchers)).toEqual(['page']);
+  },
+);
+
+it('Sloth has the same objective for requests as KaskErrorBudgetBurns', () => {
+  const { slos } = parse(read('charts/kask/files/slos.yml')) as {
+    slos: { objective: number; sli: { events: Record<string, string> } }[];
+  };
+  const { objective, sli } = slos[0]!;
+  const ratio = `${sli.events.error_query}\n/ ${sli.events.total_query}`.replaceAll('{{.window}}', '6h');
   const budget = Number((1 - objective / 100).toFixed(6));
-  expect(new Map(alerts).get(alert)?.expr).toContain(`> ${burnRate}${budget}\n`);
-  for (const query of Object.values(sli?.events ?? {})) expect(recorded).toContain(metricsIn(query)[0]);
+  expect(alerts.get('KaskErrorBudgetBurns')?.expr).toBe(`${ratio}\n> ${budget}\n`);
 });

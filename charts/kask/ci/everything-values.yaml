@@ -45,6 +45,9 @@ monitoring:
     labels: { release: prometheus }
   prometheusRule:
     enabled: true
+    labels: { release: prometheus }
+  alertmanagerConfig:
+    enabled: true
   dashboard:
     enabled: true
 schema:

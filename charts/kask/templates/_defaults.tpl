@@ -78,6 +78,7 @@ monitoring:
   annotations: true
   serviceMonitor: {interval: 15s}
   prometheusRule: {}
+  alertmanagerConfig: {}
   dashboard: {labels: {grafana_dashboard: '1'}}
 schema: {passwordKey: password}
 test: {}

@@ -121,6 +121,28 @@ spec:
   {{- toYaml (dict "groups" $groups) | nindent 2 }}
 {{- end }}
 {{- end }}
+{{- with .Values.monitoring.alertmanagerConfig }}
+{{- if .enabled }}
+---
+apiVersion: monitoring.coreos.com/v1alpha1
+kind: AlertmanagerConfig
+metadata:
+  name: {{ include "kask.name" $ }}
+  labels:
+    {{- include "kask.textMap" (list (include "kask.labels" $ | fromYaml) .labels) | nindent 4 }}
+spec:
+  inhibitRules:
+    {{- range $rule := ($.Files.Get "files/inhibit-rules.yml" | fromYaml).inhibit_rules }}
+    - equal: {{ toJson $rule.equal }}
+      {{- range $side := list "source" "target" }}
+      {{ $side }}Match:
+        {{- range get $rule (print $side "_matchers") }}
+        - {{ regexReplaceAll `^(\w+)(=~?)(".*")$` . `{name: $1, matchType: "$2", value: $3}` }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
+{{- end }}
+{{- end }}
 {{- with .Values.monitoring.dashboard }}
 {{- if .enabled }}
 ---

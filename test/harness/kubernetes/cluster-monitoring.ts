@@ -1,12 +1,11 @@
-import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
 import { fencesOfPage } from '../guides/manual-blocks.js';
+import { RULE_GROUPS } from '../monitoring/alerts.js';
 import { Prometheus } from '../monitoring/prometheus.js';
 import { Hopeless, patiently } from '../poll.js';
 import { KaskProcess } from '../service/kask.js';
 import { temporaryDirectory } from '../system/temporary-directory.js';
-import { CHART } from './helm.js';
 import type { KubernetesCluster } from './kubernetes.js';
 import { fetchPrometheus } from './programs.js';
 
@@ -49,13 +48,14 @@ export class ClusterMonitoring {
     return new ClusterMonitoring(cluster, kask, await Prometheus.start([], '', [job], program));
   }
 
-  /** Loads the chart's rules, and changes only how often Prometheus evaluates them. */
+  /**
+   * Loads the chart's rules, and evaluates them more often. Leaves out `keep_firing_for`, which the only
+   * Prometheus with Kubernetes discovery on conda-forge does not know.
+   */
   loadRules(): Promise<void> {
-    const { groups } = parse(readFileSync(path.join(CHART, 'files/rules.yml'), 'utf8')) as {
-      groups: object[];
-    };
+    const groups = RULE_GROUPS.map((group) => ({ ...group, interval: '2s' }));
     return this.prometheus.replaceRules(
-      JSON.stringify({ groups: groups.map((group) => ({ ...group, interval: '2s' })) }),
+      JSON.stringify({ groups }, (key, value: unknown) => (key === 'keep_firing_for' ? undefined : value)),
     );
   }
 

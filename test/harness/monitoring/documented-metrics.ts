@@ -52,9 +52,8 @@ function parseLabel(part: string, above: DocumentedMetric[]): [string, string[] 
 /** The names of the metrics and recording rules in a PromQL expression. `kask_namespace` is a label. */
 export function metricsIn(expression: string): string[] {
   return (
-    expression.match(
-      /\b(?!kask_namespace\b)(?:(?:job|datacenter|instance)\w*:)?(?:kask|http|nodejs|process)_[\w:]+/g,
-    ) ?? []
+    expression.match(/\b(?!kask_namespace\b)(?:(?:job|namespace):)?(?:kask|http|nodejs|process)_[\w:]+/g) ??
+    []
   );
 }
 

@@ -19,17 +19,20 @@ export const operations = (result: string) =>
   `kask_namespace_operations_total{namespace="other",operation="get",result="${result}"}`;
 export const WRITTEN = 'kask_namespace_value_bytes_sum{namespace="other",direction="written"}';
 
-/** The histogram of successful reads. */
-export function reads(perSecond: number, slowShare: number): Metrics {
+/** The histogram of successful reads. The slow ones take `slowSeconds`, and the others at most 10 ms. */
+export function reads(perSecond: number, slowShare: number, slowSeconds = 0.1): Metrics {
   const labels = 'code="200",method="GET"';
-  return {
-    [`http_request_duration_seconds_count{${labels}}`]: perSecond,
-    [`http_request_duration_seconds_bucket{${labels},le="0.01"}`]: perSecond * (1 - slowShare),
-    [`http_request_duration_seconds_bucket{${labels},le="0.025"}`]: perSecond * (1 - slowShare),
-  };
+  const buckets = [0.01, 0.025, 0.1, 0.25, 1, Infinity].map((bound): [string, number] => [
+    `http_request_duration_seconds_bucket{${labels},le="${bound === Infinity ? '+Inf' : bound}"}`,
+    bound < slowSeconds ? perSecond * (1 - slowShare) : perSecond,
+  ]);
+  return { [`http_request_duration_seconds_count{${labels}}`]: perSecond, ...Object.fromEntries(buckets) };
 }
 
-/** Returns a value for each minute of two datacenters. A counter starts anew after a scrape that lacks it. */
+/**
+ * Returns a value for each minute of two datacenters. As in Kask, each counter exists while its process is up,
+ * and starts anew afterwards.
+ */
 export function scrapeSite(
   metricsAt: (scrape: Scrape) => Metrics,
   { minutes, processes, name = '' }: { minutes: number; processes: number; name?: string },
@@ -42,10 +45,11 @@ export function scrapeSite(
         metricsAt({ datacenter, process, minute }),
       );
       for (const metric of new Set(scrapes.flatMap(Object.keys))) {
-        const values = scrapes.map((scrape) => scrape[metric]);
+        const isCounter = /_(total|sum|count|bucket)\b/.test(metric);
+        const values = scrapes.map((scrape) => scrape[metric] ?? (isCounter && scrape.up ? 0 : undefined));
         series.set(
           metric.includes('{') ? metric.replace('{', `{${target},`) : `${metric}{${target}}`,
-          /_(total|sum|count|bucket)\b/.test(metric) ? counted(values) : values,
+          isCounter ? counted(values) : values,
         );
       }
     }

@@ -2,12 +2,11 @@ import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
+import { ALERT_NAMES, NOTIFYING, NOTIFYING_RULE, RULE_GROUPS, RULES_FILE } from './alerts.js';
 import type { Sample } from './prometheus.js';
 import { temporaryDirectory } from '../system/temporary-directory.js';
 
 export interface Evaluation {
-  /** The path of the rule file. */
-  rules: string;
   /** The time between two values. */
   intervalSeconds: number;
   /** The time between two evaluations of the rules, if it is longer. */
@@ -15,19 +14,27 @@ export interface Evaluation {
   /** By name and labels. A missing value is a failed scrape. */
   series: Map<string, (number | undefined)[]>;
   queries: { expression: string; minute: number }[];
+  /** The minute at which the descriptions of the firing alerts are wanted. */
+  describeAt?: number;
+}
+
+interface Evaluated {
+  /** One result for each query. */
+  results: Sample[][];
+  descriptions: string[];
 }
 
 /**
- * Evaluates rules over hours of series with the engine of Prometheus, and returns the result of each query.
+ * Evaluates Kask's rules over hours of series with the engine of Prometheus.
  * promtool prints a result only if it differs from the expected one, so this function expects nothing.
  */
 export async function evaluate({
-  rules,
   intervalSeconds,
   evaluationSeconds = intervalSeconds,
   series,
   queries,
-}: Evaluation): Promise<Sample[][]> {
+  describeAt,
+}: Evaluation): Promise<Evaluated> {
   const interval = `${intervalSeconds}s`;
   const input_series = [...series].map(([name, values]) => ({
     series: name,
@@ -37,12 +44,17 @@ export async function evaluate({
     expr: `label_replace(${expression}, "query", "${i}", "", "")`,
     eval_time: `${minute}m`,
   }));
+  const alert_rule_test =
+    describeAt === undefined
+      ? []
+      : ALERT_NAMES.map((alertname) => ({ alertname, eval_time: `${describeAt}m` }));
   const output = await test({
-    rule_files: [rules],
+    rule_files: [RULES_FILE, 'notifying.yml'],
+    group_eval_order: [...RULE_GROUPS.map(({ name }) => name), NOTIFYING],
     evaluation_interval: `${evaluationSeconds}s`,
-    tests: [{ interval, input_series, promql_expr_test }],
+    tests: [{ interval, input_series, promql_expr_test, alert_rule_test }],
   });
-  if (/\berr:/.test(output) || !output.includes('got:')) throw new Error(output);
+  if (/\berr:/.test(output) || !/got:|SUCCESS/.test(output)) throw new Error(output);
   const results = queries.map((): Sample[] => []);
   for (const [, found = ''] of output.matchAll(/^ *got: ?(.*)$/gm))
     for (const [, labels = '', value = ''] of found.matchAll(/\{(.*?)\} ([^,]+)/g)) {
@@ -52,13 +64,16 @@ export async function evaluate({
       const { query, ...metric } = Object.fromEntries(pairs);
       results[Number(query)]!.push({ metric, value: [0, value] });
     }
-  return results;
+  const descriptions = [...output.matchAll(/\bdescription=(".*?"), runbook_url=/g)];
+  return { results, descriptions: descriptions.map(([, text = '']) => JSON.parse(text) as string) };
 }
 
 async function test(content: object): Promise<string> {
   const directory = temporaryDirectory();
   const file = path.join(directory, 'test.yml');
   writeFileSync(file, JSON.stringify(content));
+  const groups = [{ name: NOTIFYING, rules: [NOTIFYING_RULE] }];
+  writeFileSync(path.join(directory, 'notifying.yml'), JSON.stringify({ groups }));
   const { stdout, stderr } = await promisify(execFile)('promtool', ['test', 'rules', file]).catch(
     (error: { stdout: string; stderr: string }) => error,
   );

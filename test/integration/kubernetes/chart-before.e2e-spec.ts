@@ -217,7 +217,12 @@ describe('without the defaults in values.yaml, as after `helm upgrade --reuse-va
     autoscaling: enabled,
     podDisruptionBudget: enabled,
     mesh: { ...enabled, public_port: 4101 },
-    monitoring: { serviceMonitor: enabled, prometheusRule: enabled, dashboard: enabled },
+    monitoring: {
+      serviceMonitor: enabled,
+      prometheusRule: enabled,
+      alertmanagerConfig: enabled,
+      dashboard: enabled,
+    },
     schema: enabled,
   };
   const copy = path.join(temporaryDirectory(), 'kask');

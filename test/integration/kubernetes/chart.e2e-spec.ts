@@ -30,6 +30,7 @@ import {
   type RenderOptions,
 } from '../../harness/kubernetes/helm.js';
 import { KubernetesSchemas } from '../../harness/kubernetes/schemas.js';
+import { INHIBIT_RULES } from '../../harness/monitoring/alerts.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { Application } from '../../harness/service/application.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
@@ -829,7 +830,10 @@ describe('monitoring', () => {
     const text = readFileSync(path.join(CHART, 'files/rules.yml'), 'utf8');
     const rules = (selector: string, labels = 'namespace: sessions') =>
       parse(
-        text.replaceAll('job="kask"', selector).replaceAll('{ severity:', `{ ${labels}, severity:`),
+        text
+          .replaceAll('job="kask"', selector)
+          .replaceAll(", namespace: ''", '')
+          .replaceAll('{ severity:', `{ ${labels}, severity:`),
       ) as unknown;
     const rendered = (more: object) =>
       chart({ monitoring: { prometheusRule: { enabled: true, ...more } } }).one('PrometheusRule').spec;
@@ -851,6 +855,26 @@ describe('monitoring', () => {
   });
 });
 
+describe('the AlertmanagerConfig', () => {
+  it('is off by default', () => {
+    expect(chart().all('AlertmanagerConfig')).toEqual([]);
+  });
+
+  it("has the inhibition rules in the operator's format", () => {
+    const convert = (matcher: string) => {
+      const [, name, matchType, value] = /^(\w+)(=~|=|!=|!~)"(.*)"$/.exec(matcher)!;
+      return { name, matchType, value };
+    };
+    expect(example('everything').one('AlertmanagerConfig').spec).toEqual({
+      inhibitRules: INHIBIT_RULES.map(({ source_matchers, target_matchers, equal }) => ({
+        sourceMatch: source_matchers.map(convert),
+        targetMatch: target_matchers.map(convert),
+        equal,
+      })),
+    });
+  });
+});
+
 describe('alerts', () => {
   const groups = (disabled?: object, files: string[] = []) => {
     const { spec } = chart({ monitoring: { prometheusRule: { enabled: true, disabled } } }, { files }).one(
@@ -865,7 +889,9 @@ describe('alerts', () => {
     const others = groups()
       .flat()
       .filter(({ alert }) => alert !== 'KaskClockFarOff');
-    expect(groups({ KaskClockFarOff: true, KaskGone: false, KaskLacksCpu: null }).flat()).toEqual(others);
+    expect(groups({ KaskClockFarOff: true, KaskProcessesDown: false, KaskLacksCpu: null }).flat()).toEqual(
+      others,
+    );
   });
 
   it('can all be turned off, which leaves the recording rules and no empty group', () => {
@@ -875,12 +901,16 @@ describe('alerts', () => {
     expect(left).not.toContainEqual([]);
   });
 
-  it.each(['KaskClockOf', 'datacenter:kask_reads:rate5m'])(
-    'have no name %s, so the chart refuses it',
-    (name) => {
-      expect(() => groups({ [name]: true })).toThrow(`no alert named ${name}`);
-    },
-  );
+  it.each(['KaskClockOf', 'job:kask_requests:rate2m'])('have no name %s, so the chart refuses it', (name) => {
+    expect(() => groups({ [name]: true })).toThrow(`no alert named ${name}`);
+  });
+
+  it('have dead links until the runbook has a URL, and the notes say so', () => {
+    const notesWith = (runbook: string) =>
+      notes({ monitoring: { prometheusRule: { enabled: true, runbook } } });
+    expect(notesWith('')).toContain('dead until you set monitoring.prometheusRule.runbook');
+    expect(notesWith('https://example.org/runbook')).not.toContain('runbook');
+  });
 
   it('do not page for the misses of echostore', () => {
     const rules = groups(undefined, productionValues('echostore', 'eqiad')).flat();

@@ -182,12 +182,10 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
       expect(await site.address()).toEqual(before.get(site)?.address);
     }));
 
-  it('step 6 loads the rules, which see the requests of every datacenter', async () => {
+  it('step 6 loads the rules, which see the requests', async () => {
     await follow('6.');
     await eventually(async () =>
-      expect(await monitoring.prometheus.query('datacenter:kask_requests:rate5m > 0')).toHaveLength(
-        sites.length,
-      ),
+      expect(await monitoring.prometheus.query('job:kask_requests:rate2m > 0')).toHaveLength(1),
     );
   });
 
@@ -233,12 +231,12 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
       expect(await site.objects()).toEqual(before.get(site)?.objects);
     }));
 
-  it('KaskGone would report every datacenter that has gone back, if the rules were loaded', async () => {
+  it('KaskTargetsMissing would report every datacenter that has gone back, if the rules were loaded', async () => {
     await monitoring.loadRules();
     await eventually(async () =>
-      expect(await monitoring.prometheus.query('ALERTS{alertname="KaskGone", datacenter!=""}')).toHaveLength(
-        sites.length,
-      ),
+      expect(
+        await monitoring.prometheus.query('ALERTS{alertname="KaskTargetsMissing", datacenter!=""}'),
+      ).toHaveLength(sites.length),
     );
   });
 });

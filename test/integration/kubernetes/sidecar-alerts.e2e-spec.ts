@@ -1,5 +1,5 @@
 // A real Prometheus scrapes a real Envoy as the chart's ServiceMonitor describes, and evaluates the chart's
-// rules. ops/prometheus/rules.test.yml tests the thresholds.
+// rules. mishaps.e2e-spec.ts tests the thresholds.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { stringify } from 'yaml';
@@ -88,13 +88,16 @@ describe.each([
   });
   afterAll(() => Promise.all([prometheus?.stop(), envoy?.stop()]));
 
-  it.each(['KaskCertificateExpires', 'KaskCertificateExpiresSoon'])('begins the alert %s', async (alert) => {
-    const labels = `alertname="${alert}", job="${JOB}", kubernetes_namespace="sessions", datacenter="eqiad"`;
-    await eventually(async () => {
-      const alerts = await prometheus.query(`ALERTS{${labels}}`);
-      expect(alerts.map(({ metric }) => metric.envoy_tls_certificate).sort()).toEqual(names);
-    }, WAIT_MS);
-  });
+  it.each(['KaskSidecarCertificateExpires', 'KaskSidecarCertificateExpiresSoon'])(
+    'begins the alert %s',
+    async (alert) => {
+      const labels = `alertname="${alert}", job="${JOB}", kubernetes_namespace="sessions"`;
+      await eventually(async () => {
+        const alerts = await prometheus.query(`ALERTS{${labels}}`);
+        expect(alerts.map(({ metric }) => metric.envoy_tls_certificate).sort()).toEqual(names);
+      }, WAIT_MS);
+    },
+  );
 
   it('does not count as a process of Kask', async () => {
     await eventually(async () => expect(await prometheus.query('up')).toHaveLength(1), WAIT_MS);

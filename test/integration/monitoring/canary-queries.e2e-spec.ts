@@ -1,5 +1,4 @@
 import { readFileSync } from 'node:fs';
-import { devNull } from 'node:os';
 import path from 'node:path';
 import { type Metrics, requests, scrapeSite } from '../../harness/monitoring/modelled-site.js';
 import { evaluate } from '../../harness/monitoring/promtool.js';
@@ -62,7 +61,7 @@ async function reasonsToGoBack(canary: Traffic, go: Traffic): Promise<string[]> 
       name: 'sessions',
     },
   );
-  const results = await evaluate({ rules: devNull, intervalSeconds: 60, series, queries: comparisons });
+  const { results } = await evaluate({ intervalSeconds: 60, series, queries: comparisons });
   return comparisons.flatMap(({ name, limit }, i) => {
     const lines = results[i]!.map(({ metric, value }) => [metric.instance!, Number(value[1])] as const);
     const { [CANARY]: own = NaN, ...others } = Object.fromEntries(lines);

@@ -1,11 +1,10 @@
 // Simulates incidents with the real storage classes and metrics, and evaluates the rules and the dashboard
 // with the engine of Prometheus. The scenario `first-row` of test/faults shows the same tiles on real nodes.
-import path from 'node:path';
+import { NOTIFYING } from '../../harness/monitoring/alerts.js';
 import { FIRST_ROW, tilesOf, withVariables } from '../../harness/monitoring/dashboard.js';
 import { HEALTHY, TILES } from '../../harness/monitoring/expected-tiles.js';
 import type { Sample } from '../../harness/monitoring/prometheus.js';
 import { evaluate } from '../../harness/monitoring/promtool.js';
-import { REPOSITORY } from '../../harness/repository.js';
 import { type Incident, MINUTES, recordIncident } from '../../simulation/incidents.js';
 import { SCRAPE_SECONDS, type Series } from '../../simulation/recording.js';
 
@@ -18,22 +17,36 @@ jest.setTimeout(600_000);
 const SERVERS = ['shared', 'eqiad', 'codfw'] as const;
 type Server = (typeof SERVERS)[number];
 
-const LOST = ['page KaskDatacenterLost', 'page KaskLogoutsAtRisk'];
+/** An alert has the datacenter of the processes, and then that of the nodes. */
+const EQIAD_LOSES = 'page KaskDatacenterLost eqiad codfw';
+const CODFW_LOSES = 'page KaskDatacenterLost codfw codfw';
+const CODFW_CUT_OFF = 'page KaskDatacenterLost codfw eqiad';
+const AT_RISK = 'page KaskLogoutsAtRisk';
+const LOST = [EQIAD_LOSES, AT_RISK];
 /**
  * A Prometheus of one datacenter cannot know that its clients are served elsewhere. The guide names the
  * silence.
  */
-const LEFT = [...LOST, 'page KaskRequestsVanished'];
-const NODE = ['ticket KaskNodeUnhealthy codfw'];
-const FAILURES = ['page KaskRequestsFail eqiad'];
+const DEPOOLED = 'page KaskAllDepooled';
+const SITE_DOWN = 'page KaskProcessesDown codfw';
+const node = (datacenter: string) => `ticket KaskNodeUnreachable ${datacenter} codfw`;
+/** The overload lasts for more than two hours, so a ticket for the objective follows. */
+const FAILURES = ['page KaskRequestsFail eqiad 503', 'ticket KaskErrorBudgetBurns eqiad'];
+/** Kask reads from the remote nodes for some minutes after the local ones have returned. */
+const STILL_SLOW = 'ticket KaskReadsSlow codfw';
+/** The notifications of an Alertmanager with Kask's inhibition rules. */
 const ALERTS: Record<Incident, Record<Server, string[]>> = {
   'a deployment': { shared: [], eqiad: [], codfw: [] },
-  'a lost node': { shared: NODE, eqiad: NODE, codfw: NODE },
-  'lost Cassandra': { shared: LOST, eqiad: LOST, codfw: LEFT },
-  'lost Cassandra whose clients stay': { shared: LOST, eqiad: LOST, codfw: LOST },
+  'a lost node': { shared: [node('codfw'), node('eqiad')], eqiad: [node('eqiad')], codfw: [node('codfw')] },
+  'lost Cassandra': { shared: [CODFW_LOSES, ...LOST], eqiad: LOST, codfw: [DEPOOLED, CODFW_LOSES, AT_RISK] },
+  'lost Cassandra whose clients stay': {
+    shared: [CODFW_LOSES, ...LOST, STILL_SLOW],
+    eqiad: LOST,
+    codfw: [CODFW_LOSES, AT_RISK, STILL_SLOW],
+  },
   // The Prometheus of codfw is probably lost too.
-  'a lost site': { shared: LOST, eqiad: LOST, codfw: ['page KaskGone codfw'] },
-  'a cut link': { shared: LOST, eqiad: LOST, codfw: LEFT },
+  'a lost site': { shared: [...LOST, SITE_DOWN], eqiad: LOST, codfw: [DEPOOLED, SITE_DOWN] },
+  'a cut link': { shared: [CODFW_CUT_OFF, ...LOST], eqiad: LOST, codfw: [DEPOOLED, CODFW_CUT_OFF, AT_RISK] },
   'an overload': { shared: FAILURES, eqiad: FAILURES, codfw: [] },
 };
 const DURING: Record<Incident, object> = {
@@ -53,9 +66,8 @@ const MOMENTS = {
   late: MINUTES.start + 140,
   after: MINUTES.start + 180,
 };
-const FIRING = 'ALERTS{alertstate="firing"}';
-/** Counts how often each alert begins. */
-const STARTS = `count_over_time((${FIRING} unless ${FIRING} offset ${SCRAPE_SECONDS}s)[${MINUTES.end}m:${SCRAPE_SECONDS}s])`;
+/** Counts how often each alert begins to notify. */
+const STARTS = `count_over_time((${NOTIFYING} unless ${NOTIFYING} offset ${SCRAPE_SECONDS}s)[${MINUTES.end}m:${SCRAPE_SECONDS}s])`;
 
 const SCREENS = SERVERS.flatMap((server) => Object.values(MOMENTS).map((minute) => ({ server, minute })));
 
@@ -75,19 +87,21 @@ describe.each(Object.keys(ALERTS) as Incident[])('%s', (incident) => {
         minute,
       })),
     );
-    [starts = [], ...results] = await evaluate({
-      rules: path.join(REPOSITORY, 'charts/kask/files/rules.yml'),
+    const evaluated = await evaluate({
       intervalSeconds: SCRAPE_SECONDS,
       series: asScraped(await recordIncident(incident)),
       queries: [{ expression: STARTS, minute: MINUTES.end }, ...queries],
     });
+    [starts = [], ...results] = evaluated.results;
   });
 
-  it.each(SERVERS)('fires each of its alerts once in the Prometheus "%s"', (server) => {
+  it.each(SERVERS)('notifies of each of its alerts once in the Prometheus "%s"', (server) => {
     const fired = starts
       .filter(({ metric }) => metric.kubernetes_namespace === server)
-      .flatMap(({ metric: { severity, alertname, datacenter = '' }, value }) =>
-        Array<string>(Number(value[1])).fill(`${severity} ${alertname} ${datacenter}`.trim()),
+      .flatMap(({ metric: { severity, alertname, datacenter, cassandra_datacenter, code }, value }) =>
+        Array<string>(Number(value[1])).fill(
+          [severity, alertname, datacenter, cassandra_datacenter, code].filter(Boolean).join(' '),
+        ),
       );
     expect(fired.sort()).toEqual(ALERTS[incident][server]);
   });
@@ -130,8 +144,7 @@ it.each([
   ],
 ])('the first row names %s', async (_, rising, shown) => {
   const labels = 'job="kask",datacenter="eqiad"}';
-  const results = await evaluate({
-    rules: path.join(REPOSITORY, 'charts/kask/files/rules.yml'),
+  const { results } = await evaluate({
     intervalSeconds: 60,
     series: new Map([
       [`up{${labels}`, [1, 1, 1, 1]],
@@ -149,9 +162,9 @@ it.each([
  */
 function asScraped(recorded: Series[]): Map<string, Series['values']> {
   const needed = recorded.filter(({ name, values }) => {
-    if (/_sum\{|le="(?!(0.01|0.025|1)")/.test(name)) return false;
-    // Of the durations, the rules read only those of reads and of 499.
-    if (/^http_request_duration/.test(name) && !/code="499"|method="GET"/.test(name)) return false;
+    if (/_sum\{|le="(?!(0.01|0.025|0.25|0.5|\+Inf)")/.test(name)) return false;
+    // Of the durations, the rules read only those of reads.
+    if (/^http_request_duration/.test(name) && !name.includes('method="GET"')) return false;
     return (
       values.some(Boolean) || !/method=|operation=/.test(name) || /code="(499|503)",method="GET"/.test(name)
     );

@@ -1,7 +1,6 @@
-// Evaluates the rules and the first row for whole sites. ops/prometheus/rules.test.yml tests the thresholds
-// of single rules.
-import { readFileSync } from 'node:fs';
-import path from 'node:path';
+// Evaluates the rules, the inhibition rules and the first row of the dashboard for whole sites. Times are in
+// minutes.
+import { ALERT_NAMES, FIRING, NOTIFYING } from '../../harness/monitoring/alerts.js';
 import { FIRST_ROW, PANELS, tilesOf, withVariables } from '../../harness/monitoring/dashboard.js';
 import {
   type Metrics,
@@ -14,589 +13,657 @@ import {
 } from '../../harness/monitoring/modelled-site.js';
 import type { Sample } from '../../harness/monitoring/prometheus.js';
 import { evaluate } from '../../harness/monitoring/promtool.js';
-import { REPOSITORY } from '../../harness/repository.js';
 
 jest.setTimeout(600_000);
 
-const rules = path.join(REPOSITORY, 'charts/kask/files/rules.yml');
-/** Times are in minutes. */
 const HOUR = 60;
 const DAY = 24 * HOUR;
+/** The last healthy minute. */
 const START = 20;
-const FIRING = 'ALERTS{alertstate="firing"}';
+/** How long a site is observed after its fault has ended. */
+const RECOVERY = 20;
 
 const OK = requests(200);
+const WRITE = requests(201, 'POST');
+const DELETE = requests(204, 'DELETE');
 const WRONG_PATH = 'kask_http_route_requests_total{route="unmatched",code="404"}';
 const BUSY = 'kask_event_loop_active_seconds_total';
+const TTL = 'kask_namespace_default_ttl_seconds{namespace="other"}';
 const closed = (reason: string) => `kask_http_connections_closed_total{reason="${reason}"}`;
 const undecryptable = (reason: string) => `kask_encryption_decryption_failures_total{reason="${reason}"}`;
 const stored = (result: string) => `kask_storage_operations_total{result="${result}"}`;
+const rowSecret = (fingerprint: string) =>
+  `kask_encryption_key_info{file="/keys",kind="row",name="a",fingerprint="${fingerprint}"}`;
 const nodesUp = (eqiad: number, codfw: number): Metrics => ({
   'kask_cassandra_hosts{cassandra_datacenter="eqiad"}': 3,
   'kask_cassandra_hosts{cassandra_datacenter="codfw"}': 3,
   'kask_cassandra_hosts_up{cassandra_datacenter="eqiad"}': eqiad,
   'kask_cassandra_hosts_up{cassandra_datacenter="codfw"}': codfw,
 });
-const HEALTHY = {
+/** A certificate that is valid for `lifetime` days, of which `left` remain at minute 0. */
+const certificate = (file: string, left: number, lifetime: number): Metrics => ({
+  [`kask_tls_expiry_timestamp_seconds{file="${file}"}`]: left * 86_400,
+  [`kask_tls_lifetime_seconds{file="${file}"}`]: lifetime * 86_400,
+});
+const sidecar = (days: number): Metrics => ({
+  'envoy_listener_ssl_certificate_expiration_unix_time_seconds{envoy_tls_certificate="certificate"}':
+    days * 86_400,
+});
+
+/** One process. Eight of them have ten requests a second, the least for which all pages are promised. */
+const HEALTHY: Metrics = {
   up: 1,
   kask_pooled: 1,
   kask_storage_up: 1,
+  kask_clock_offset_seconds: NaN,
   [BUSY]: 0.4,
-  [OK]: 100,
+  [TTL]: 86_400,
+  [OK]: 1,
+  [WRITE]: 0.24,
+  [DELETE]: 0.01,
   [requests(503)]: 0,
-  'http_request_duration_seconds_count{code="499"}': 0,
-  'http_request_duration_seconds_bucket{code="499",le="1"}': 0,
+  [stored('ok')]: 1.25,
+  ...nodesUp(3, 3),
 };
-const ISOLATED = { ...HEALTHY, 'kask_cassandra_failover_state{state="isolated"}': 1 };
-const SURVIVOR = { ...ISOLATED, [OK]: 200, ...nodesUp(3, 0) };
+const IDLE = { [OK]: 0, [WRITE]: 0, [DELETE]: 0, [stored('ok')]: 0 };
+const failing = (code: number): Metrics => ({
+  ...IDLE,
+  [requests(code)]: 1,
+  [requests(code, 'POST')]: 0.24,
+  [requests(code, 'DELETE')]: 0.01,
+});
+const withoutStorage = (reason: string): Metrics => ({
+  ...failing(503),
+  kask_storage_up: 0,
+  [`kask_storage_failure_info{reason="${reason}"}`]: 1,
+});
+const ISOLATED = { 'kask_cassandra_failover_state{state="isolated"}': 1 };
+const OUTAGE = { ...withoutStorage('not connected to Cassandra'), ...ISOLATED, ...nodesUp(0, 0) };
+const SURVIVOR = { ...HEALTHY, ...ISOLATED, [OK]: 2, ...nodesUp(3, 0) };
 /**
  * As measured with a real node. Each new connection answers briefly, so a few operations count as rejected.
  */
 const LOSING_LARGE_PACKETS = {
-  [OK]: 2,
-  [requests(503)]: 93,
-  [requests(504)]: 5,
+  [OK]: 0.02,
+  [requests(503)]: 0.93,
   [stored('ok')]: 2,
   [stored('rejected')]: 1,
   [stored('timeout')]: 5,
   [stored('unavailable')]: 92,
 };
-const OVERLOADED = {
-  [OK]: 30,
-  [requests(503)]: 70,
-  [stored('ok')]: 30,
-  [stored('rejected')]: 60,
-  [stored('unavailable')]: 10,
-};
 
+/** Returns the metrics of a scrape. Its minute counts from START. */
 type Site = (scrape: Scrape) => Metrics;
-const everywhere =
-  (changes: Metrics): Site =>
-  () => ({ ...HEALTHY, ...changes });
-const inEqiad =
-  (changes: Metrics): Site =>
-  ({ datacenter }) => ({ ...HEALTHY, ...(datacenter === 'eqiad' && changes) });
+const where =
+  (isAffected: (scrape: Scrape) => boolean, changes: Metrics): Site =>
+  (scrape) => ({ ...HEALTHY, ...(isAffected(scrape) && changes) });
+const everywhere = (changes: Metrics) => where(() => true, changes);
+const inEqiad = (changes: Metrics) => where(({ datacenter }) => datacenter === 'eqiad', changes);
+const inOneProcess = (changes: Metrics) =>
+  where(({ datacenter, process }) => datacenter === 'eqiad' && process === 0, changes);
+const forOneMinute = (changes: Metrics) => where(({ minute }) => minute === 5, changes);
 /** codfw is lost. Ten minutes later, so many processes of eqiad have these metrics. */
 const secondFault =
   (processes: number, metrics: Metrics): Site =>
   ({ datacenter, process, minute }) => {
     if (datacenter === 'codfw') return { up: 0 };
-    return minute > START + 10 && process < processes ? metrics : SURVIVOR;
+    return minute > 10 && process < processes ? metrics : SURVIVOR;
   };
+const LOST_SITE = ['DatacenterLost eqiad', 'ProcessesDown codfw'];
+/** A new process misses one scrape, and is busy for a minute after its first successful one. */
+const starting = (minute: number): Metrics =>
+  minute === 1 ? { up: 0 } : { ...HEALTHY, ...([2, 3].includes(minute) && { [BUSY]: 1 }) };
 
-const failed = (tile: string) => ({ tiles: { 'Failed requests': tile } });
-const storage = (tile: string) => ({ tiles: { Storage: tile } });
-const serving = (tile: string) => ({ tiles: { 'Processes serving': tile } });
+interface Expected {
+  /** The alerts that notify. An alert has its datacenter and its status code, if it has these labels. */
+  alerts: string[];
+  /** The minute by which all of them fire. */
+  within?: number;
+  /** How long the fault lasts. */
+  lasts?: number;
+  /** The time after the fault by which all alerts have ended. */
+  endsAfter?: number;
+  /** A part of one of the descriptions. */
+  says?: string;
+  /** Tiles of eqiad at the end of the fault. */
+  tiles?: object;
+}
+const failed = (tile: string) => ({ 'Failed requests': tile });
+const serving = (tile: string) => ({ 'Processes serving': tile });
 
-/** The metrics from START on, all alerts that fire, and tiles of eqiad at the end. */
-const MISHAPS: Record<string, [Site, string[], { tiles?: object; lasts?: number }?]> = {
-  'no fault': [everywhere({}), [], serving('green: 8')],
-  'five minutes in which only probes arrive': [
-    everywhere({ [OK]: 0.1 }),
-    ['RequestsVanished'],
-    { lasts: 5, ...failed('red: vanished') },
+const FAULTS: Record<string, [Site, Expected]> = {
+  'a total outage': [
+    everywhere(OUTAGE),
+    { alerts: ['StorageDown codfw', 'StorageDown eqiad'], within: 3, tiles: serving('red: none') },
   ],
-  'three hours without requests': [everywhere({ [OK]: 0 }), ['RequestsVanished'], { lasts: 3 * HOUR }],
-  'a wrong path below the base URI': [everywhere({ [OK]: 0, [requests(404)]: 100 }), ['RequestsVanished']],
-  'a wrong base URI in some clients': [everywhere({ [WRONG_PATH]: 10 }), [], failed('red')],
-  'a wrong base URI in all processes': [everywhere({ [OK]: 0, [WRONG_PATH]: 100 }), ['RequestsVanished']],
-  'a wrong base URI in one process': [
-    (scrape) => (scrape.process === 0 ? inEqiad({ [OK]: 0, [WRONG_PATH]: 100 })(scrape) : HEALTHY),
-    ['RequestsFail'],
-    failed('red'),
+  'a total outage in which a load balancer turns the clients away': [
+    everywhere({ ...HEALTHY, ...IDLE, kask_storage_up: 0 }),
+    { alerts: ['RequestsVanished', 'StorageDown codfw', 'StorageDown eqiad'] },
   ],
-  'a burst': [({ minute }) => ({ ...HEALTHY, [OK]: minute < START + 10 ? 3_000 : 100 }), []],
-  'failing handshakes': [inEqiad({ [closed('tls')]: 1 }), ['HandshakesFail']],
+  'a missing table': [
+    inEqiad(withoutStorage('Cassandra has no usable session table')),
+    { alerts: ['StorageDown eqiad'], says: '4 of the processes: Cassandra has no usable session table.' },
+  ],
+  'a wrong password': [
+    inEqiad(withoutStorage('not connected to Cassandra, which refuses the login')),
+    { alerts: ['StorageDown eqiad'], says: 'refuses the login.' },
+  ],
+  'an untrusted authority of the nodes': [
+    inEqiad({ ...OUTAGE, kask_cassandra_nodes_unverified: 6 }),
+    { alerts: ['NodeCertificateRefused eqiad', 'StorageDown eqiad'], says: '6 of the Cassandra nodes' },
+  ],
+  'one node with a certificate of another authority': [
+    inEqiad({ kask_cassandra_nodes_unverified: 1 }),
+    { alerts: ['NodeCertificateRefused eqiad'], tiles: { Storage: 'orange: Certificate refused' } },
+  ],
+  'expired certificates of the nodes': [
+    inEqiad({ ...certificate('cassandra_node', 0, 90), kask_cassandra_nodes_unverified: 6 }),
+    {
+      alerts: ['CertificateExpiresSoon', 'NodeCertificateRefused eqiad'],
+      says: 'The certificate of a Cassandra node has expired.',
+      tiles: { Storage: 'red: Certificate expired' },
+    },
+  ],
+  'one process without storage': [
+    inOneProcess({ ...IDLE, kask_storage_up: 0 }),
+    { alerts: ['ProcessWithoutStorage eqiad'], within: 11, says: 'eqiad-0', tiles: serving('yellow: 3') },
+  ],
+  'one read in fifty fails': [
+    inEqiad({ [requests(504)]: 0.02 }),
+    { alerts: ['RequestsFail eqiad 504'], says: 'in eqiad fail with status 504: the storage is too slow.' },
+  ],
+  'an overload': [
+    inEqiad({ [requests(503)]: 1, [stored('rejected')]: 1, ...reads(1, 1, 1) }),
+    { alerts: ['RequestsFail eqiad 503'], tiles: { Storage: 'red: Overloaded' } },
+  ],
+  'one process that loses its large packets to Cassandra': [
+    inOneProcess(LOSING_LARGE_PACKETS),
+    { alerts: ['RequestsFail eqiad 503'], tiles: { Storage: 'orange: Operations fail' } },
+  ],
+  'failing logouts among many reads': [
+    inEqiad({ [OK]: 10, [DELETE]: 0, [requests(504, 'DELETE')]: 0.02 }),
+    { alerts: ['LogoutsFail eqiad'], says: '100% of the deletes in eqiad fail' },
+  ],
+  'empty writes': [
+    inEqiad({ [WRITE]: 0, [requests(400, 'POST')]: 0.24 }),
+    {
+      alerts: ['WritesInvalid eqiad 400'],
+      says: '100% of the writes in eqiad get status 400: the body is empty',
+    },
+  ],
+  'logins that are too large': [
+    inEqiad({ [requests(413, 'POST')]: 0.1 }),
+    { alerts: ['WritesInvalid eqiad 413'], says: 'too large', tiles: failed('red') },
+  ],
+  'lost permissions': [everywhere(failing(403)), { alerts: ['ClientsRefused'], tiles: failed('red') }],
+  'one client without a certificate': [inOneProcess(failing(401)), { alerts: ['ClientsRefused'], lasts: 10 }],
+  'no permission to delete': [
+    everywhere({ [DELETE]: 0, [requests(403, 'DELETE')]: 0.02 }),
+    { alerts: ['ClientsRefused'], says: '100% of the DELETE requests' },
+  ],
   'expired client certificates': [
-    everywhere({ [OK]: 0, [closed('client_certificate')]: 100 }),
-    ['ClientsRefused: certificate'],
-    { lasts: 9, ...failed('red') },
+    everywhere({ ...IDLE, [closed('client_certificate')]: 1 }),
+    { alerts: ['ClientCertificatesRefused', 'RequestsVanished'] },
   ],
-  'lost permissions': [everywhere({ [OK]: 0, [requests(403)]: 100 }), ['ClientsRefused'], failed('red')],
-  'refused logins': [
-    everywhere({ [requests(429, 'POST')]: 2, [operations('over_budget')]: 2 }),
-    ['NamespaceBusy: over_budget'],
-    failed('red'),
+  'an expired certificate of one client': [
+    inOneProcess({ [closed('client_certificate')]: 0.5 }),
+    { alerts: ['ClientCertificatesRefused'], tiles: failed('red') },
   ],
-  'refused renewals': [
-    everywhere({ [requests(429, 'PATCH')]: 20, [operations('over_budget')]: 20 }),
-    ['NamespaceBusy: over_budget'],
-    failed('green'),
+  'failing handshakes': [inEqiad({ [closed('tls')]: 1 }), { alerts: ['HandshakesFail'], within: 12 }],
+  'a wrong base URI in one process': [
+    inOneProcess({ ...IDLE, [WRONG_PATH]: 1.25 }),
+    { alerts: ['WrongPaths'], tiles: failed('red') },
   ],
-  'logins that are too large': [inEqiad({ [requests(413, 'POST')]: 2 }), ['RequestsFail'], failed('red')],
-  'stray requests to an idle datacenter': [inEqiad({ [OK]: 0, [WRONG_PATH]: 0.1 }), [], failed('green')],
+  'a wrong base URI in all processes': [
+    everywhere({ ...IDLE, [WRONG_PATH]: 1.25 }),
+    { alerts: ['RequestsVanished', 'WrongPaths'], lasts: 10 },
+  ],
+  'only probes arrive': [
+    everywhere({ ...IDLE, [OK]: 0.05 }),
+    { alerts: ['RequestsVanished'], tiles: failed('red: vanished') },
+  ],
+  'all processes are depooled': [everywhere({ ...IDLE, kask_pooled: 0 }), { alerts: ['AllDepooled'] }],
+  'very slow reads': [inEqiad(reads(1, 0.5, 1)), { alerts: ['ReadsVerySlow eqiad'], within: 7 }],
+  'slow reads': [inEqiad(reads(1, 0.2)), { alerts: ['ReadsSlow eqiad'], within: 65, lasts: 70 }],
+  'a wrong table': [
+    everywhere({ [operations('miss')]: 1 }),
+    { alerts: ['SessionsMissing'], says: 'in namespace other', tiles: failed('red: misses') },
+  ],
+  'two row secrets under one name, without misses': [
+    ({ process }) => ({ ...HEALTHY, [rowSecret(process === 0 ? 'b' : 'a')]: 1 }),
+    {
+      alerts: ['EncryptionKeysDiffer'],
+      lasts: 60,
+      says: '2 different secrets for the line "row a" of /keys.',
+    },
+  ],
+  'a missing key': [
+    inOneProcess({ [undecryptable('unknown_key')]: 0.1, [requests(500)]: 0.1 }),
+    {
+      alerts: ['EncryptionKeyMissing', 'RequestsFail eqiad 500'],
+      says: 'whose key is not in encryption.key_file',
+    },
+  ],
+  'damaged rows': [
+    everywhere({ [undecryptable('damaged')]: 1 }),
+    { alerts: ['SessionsDamaged'], within: 7, endsAfter: 16 },
+  ],
+  'a TTL of a minute in one datacenter': [
+    inEqiad({ [TTL]: 60 }),
+    { alerts: ['TtlChanged'], says: 'Sessions in namespace other now expire after 1m 0s.' },
+  ],
+  'no expiry': [everywhere({ [TTL]: 0 }), { alerts: ['TtlChanged'], says: 'now never expire.' }],
   'many writes': [
     everywhere({
       'kask_namespace_budget_used_bytes_total{namespace="other"}': 9,
       'kask_namespace_budget_bytes_per_second{namespace="other"}': 10,
     }),
-    ['NamespaceBusy: near_budget'],
+    { alerts: ['NamespaceNearBudget'], within: 16, lasts: 20 },
   ],
-  'depooling both datacenters': [everywhere({ [OK]: 0, kask_pooled: 0 }), ['Gone: depooled']],
-  'a switchover': [
-    inEqiad({ [OK]: 0, kask_pooled: 0 }),
-    ['InstanceUnhealthy: depooled'],
-    { lasts: 4 * HOUR + 10 },
+  'refused logins': [
+    everywhere({ [requests(429, 'POST')]: 1, [operations('over_budget')]: 1 }),
+    { alerts: ['NamespaceOverBudget'], within: 7, tiles: failed('red') },
   ],
-  'an unavailable storage': [
-    inEqiad({ [OK]: 0, [requests(503)]: 100, kask_storage_up: 0 }),
-    ['RequestsFail'],
+  'refused renewals': [
+    everywhere({ [requests(429, 'PATCH')]: 1, [operations('over_budget')]: 1 }),
+    { alerts: ['NamespaceOverBudget'], within: 7, tiles: failed('green') },
   ],
-  'one process that loses its large packets to Cassandra': [
-    (scrape) => (scrape.process === 0 ? inEqiad(LOSING_LARGE_PACKETS)(scrape) : HEALTHY),
-    ['RequestsFail'],
-    storage('orange: Operations fail'),
+  'a cut link between the nodes only': [
+    inEqiad({ ...ISOLATED, kask_pending_deletes_oldest_seconds: 0 }),
+    { alerts: ['ReplicationFails eqiad'] },
   ],
-  'an overload': [inEqiad(OVERLOADED), ['RequestsFail'], storage('red: Overloaded')],
-  'rare timeouts': [inEqiad({ [stored('ok')]: 100, [stored('timeout')]: 0.1 }), [], storage('green: Normal')],
-  'rare failures and slow reads': [
-    inEqiad({ [requests(503)]: 0.2, ...reads(100, 0.04) }),
-    ['ErrorBudgetBurns'],
-    { lasts: 80 },
+  'a lost datacenter with `remote_fallback: false`': [
+    (scrape) => inEqiad({ kask_pending_deletes_oldest_seconds: scrape.minute * 60 + 30 })(scrape),
+    { alerts: ['LogoutsPending eqiad'] },
   ],
-  'two deployments at night': [everywhere(reads(0.1, 1)), []],
-  'a slow deployment': [
-    ({ minute, process }) => (Math.floor((minute - START) / 3) === process ? { up: 0 } : HEALTHY),
-    [],
+  'old pending logouts': [
+    inEqiad({ kask_pending_deletes_oldest_seconds: 7_300 }),
+    { alerts: ['LogoutsAtRisk', 'LogoutsPending eqiad'] },
   ],
-  'half of the pods vanishing': [
-    ({ process }) => (process < 4 ? HEALTHY : {}),
-    [],
-    { lasts: 5, ...serving('yellow: 4') },
+  'too many pending logouts': [
+    inEqiad({ 'kask_pending_deletes_total{event="dropped"}': 1 }),
+    { alerts: ['LogoutsDropped'], endsAfter: 16 },
+  ],
+  'a firewall that keeps Kask from the remote nodes': [
+    inEqiad(nodesUp(3, 0)),
+    { alerts: ['NodeUnreachable eqiad'], within: 6, says: 'cannot reach 3 of the Cassandra nodes of codfw.' },
+  ],
+  'a node that refuses requests': [
+    inEqiad({ kask_cassandra_nodes_deprioritized: 1 }),
+    { alerts: ['NodeFails eqiad'], within: 7 },
+  ],
+  'a wrong clock': [
+    inOneProcess({ kask_clock_offset_seconds: -0.8 }),
+    { alerts: ['ClockFarOff eqiad'], says: 'The clock of eqiad-0 is off by 800ms' },
+  ],
+  'no targets': [() => ({}), { alerts: ['TargetsMissing', 'TargetsMissing codfw', 'TargetsMissing eqiad'] }],
+  'no targets in one datacenter': [
+    ({ datacenter }) => (datacenter === 'eqiad' ? {} : HEALTHY),
+    { alerts: ['TargetsMissing eqiad'], tiles: serving('red: none') },
+  ],
+  'three of four processes crash': [
+    ({ datacenter, process }) => (datacenter === 'eqiad' && process > 0 ? { up: 0 } : HEALTHY),
+    {
+      alerts: ['ProcessesDown eqiad'],
+      says: '25% of the processes in eqiad answer',
+      tiles: serving('yellow: 1'),
+    },
+  ],
+  'one process crashes': [
+    ({ datacenter, process }) => (datacenter === 'eqiad' && process === 0 ? { up: 0 } : HEALTHY),
+    { alerts: ['ProcessDown eqiad'], within: 11 },
   ],
   'repeated crashes': [
-    (scrape) => inEqiad({ process_start_time_seconds: scrape.minute })(scrape),
-    ['InstanceUnhealthy: restarts'],
+    (scrape) => inOneProcess({ process_start_time_seconds: scrape.minute })(scrape),
+    { alerts: ['ProcessRestarts eqiad'], endsAfter: HOUR },
   ],
-  'too little CPU time for kept connections': [inEqiad({ [BUSY]: 1, ...reads(100, 1) }), ['LacksCpu']],
-  'too little CPU time for new connections': [
-    everywhere({ [BUSY]: 1, [OK]: 0, [requests(499)]: 100 }),
-    ['LacksCpu', 'LacksCpu'],
-  ],
-  'too little CPU time, and logouts that time out': [
-    inEqiad({ [BUSY]: 1, [OK]: 0, [requests(499, 'DELETE')]: 10 }),
-    ['LacksCpu', 'RequestsFail'],
-  ],
-  'no requests while one process lacks CPU time': [
-    (scrape) => ({ ...(scrape.process === 0 ? inEqiad({ [BUSY]: 1 })(scrape) : HEALTHY), [OK]: 0 }),
-    ['LacksCpu', 'RequestsVanished'],
+  'too little CPU time in one process': [inOneProcess({ [BUSY]: 1 }), { alerts: ['LacksCpu eqiad'] }],
+  'too little CPU time, so that clients give up': [
+    inEqiad({ [BUSY]: 1, ...failing(499) }),
+    { alerts: ['LacksCpu eqiad', 'LogoutsFail eqiad', 'RequestsFail eqiad 499'], tiles: failed('red') },
   ],
   'little memory': [
     inEqiad({ process_resident_memory_bytes: 1e9, kask_memory_limit_bytes: 1e9 }),
-    ['InstanceUnhealthy: memory'],
+    { alerts: ['MemoryNearLimit eqiad'], within: 11 },
   ],
   'many connections': [
     inEqiad({ kask_http_connections: 9, kask_http_connections_limit: 10 }),
-    ['InstanceUnhealthy: connections'],
+    { alerts: ['ConnectionsNearLimit eqiad'], within: 6 },
   ],
-  'a dead syslog daemon': [inEqiad({ kask_log_lines_dropped_total: 1 }), ['InstanceUnhealthy: log']],
-  'an old certificate': [
-    inEqiad({ kask_tls_expiry_timestamp_seconds: 86_400 }),
-    ['CertificateExpires', 'CertificateExpiresSoon'],
+  'a dead syslog daemon': [
+    inEqiad({ 'kask_log_lines_dropped_total{output="syslog"}': 1 }),
+    { alerts: ['LogLinesDropped eqiad'], within: 7, endsAfter: 16 },
   ],
-  'expired certificates of the nodes, and a reset of the connections': [
-    inEqiad({ 'kask_tls_expiry_timestamp_seconds{file="cassandra_node"}': 60, kask_storage_up: 0 }),
-    ['CertificateExpires', 'CertificateExpiresSoon', 'RequestsFail'],
-    storage('red: Certificate expired'),
+  'an unusable file': [
+    inEqiad({ 'kask_reload_refused{file="tls"}': 1 }),
+    { alerts: ['ReloadRefused eqiad'], within: 6 },
   ],
-  'an unusable file': [everywhere({ kask_reload_refused: 1 }), ['ReloadRefused']],
-  'drifting clocks': [everywhere({ kask_clock_offset_seconds: 0.2 }), []],
-  'wrong clocks': [everywhere({ kask_clock_offset_seconds: -2 }), ['ClockFarOff']],
-  'a wrong row secret': [
-    everywhere({ [OK]: 0, [operations('miss')]: 100 }),
-    ['SessionsMissing'],
-    failed('red: misses'),
+  'a certificate of a year with eight days left': [
+    everywhere(certificate('cassandra_cert', 8, 365)),
+    { alerts: ['CertificateExpires'], within: 6, says: 'cassandra.tls.cert expires in 7d 23h' },
   ],
-  'a wrong row secret for few reads': [everywhere({ [operations('miss')]: 0.5 }), ['SessionsMissing']],
-  'a missing key': [everywhere({ [undecryptable('unknown_key')]: 1 }), ['DecryptionFails: unknown_key']],
-  'damaged rows': [everywhere({ [undecryptable('damaged')]: 1 }), ['DecryptionFails: damaged']],
-  'old pending logouts': [
-    everywhere({ kask_pending_deletes_oldest_seconds: 7_300 }),
-    ['DatacenterLost', 'LogoutsAtRisk'],
+  'a certificate of a year with two days left': [
+    everywhere(certificate('cert', 2, 365)),
+    { alerts: ['CertificateExpiresSoon'], says: 'tls.cert expires in 1d 23h' },
   ],
-  'a lost site, then seven crashes': [
-    secondFault(7, { up: 0 }),
-    ['DatacenterLost', 'Gone'],
-    serving('yellow: 1'),
+  'a certificate of a day with five hours left': [
+    everywhere(certificate('cert', 5 / 24, 1)),
+    { alerts: ['CertificateExpires'], within: 6 },
   ],
-  'a lost site, then two crashes': [
-    secondFault(2, { up: 0 }),
-    ['DatacenterLost', 'InstanceUnhealthy: unavailable'],
+  'a certificate of the sidecar with eight days left': [
+    everywhere(sidecar(8)),
+    {
+      alerts: ['SidecarCertificateExpires'],
+      within: 6,
+      says: 'The certificate of the sidecar expires in 7d',
+    },
   ],
-  'a lost site, then seven evictions': [
-    secondFault(7, {}),
-    ['DatacenterLost', 'InstanceUnhealthy: unavailable'],
-  ],
-  'a lost site, then no requests': [
-    secondFault(8, { ...SURVIVOR, [OK]: 0 }),
-    ['DatacenterLost', 'RequestsVanished'],
-  ],
-  'a lost site, then slow reads': [
-    secondFault(8, { ...SURVIVOR, ...reads(100, 1) }),
-    ['DatacenterLost', 'ReadBudgetBurnsFast'],
-  ],
-  'a cut link and a lost node': [
-    ({ datacenter }) => ({ ...ISOLATED, ...(datacenter === 'eqiad' ? nodesUp(2, 0) : nodesUp(0, 3)) }),
-    ['DatacenterLost', 'NodeUnhealthy'],
+  'a certificate of the sidecar with two days left': [
+    everywhere(sidecar(2)),
+    { alerts: ['SidecarCertificateExpiresSoon'] },
   ],
 };
 
-const namesOf = (alerts: Sample[]) =>
-  alerts
-    .map(
-      ({ metric: { alertname, reason } }) => alertname!.replace('Kask', '') + (reason ? `: ${reason}` : ''),
-    )
-    .sort();
+/** A second fault begins in minute 11 or later. The alerts are all that notify in 25 minutes. */
+const TWO_FAULTS: Record<string, [Site, string[]]> = {
+  'status 500 for four minutes, and a total outage 13 minutes later': [
+    ({ minute }) => ({ ...HEALTHY, ...(minute <= 4 && { [requests(500)]: 1 }), ...(minute > 17 && OUTAGE) }),
+    ['RequestsFail codfw 500', 'RequestsFail eqiad 500', 'StorageDown codfw', 'StorageDown eqiad'],
+  ],
+  'no storage in codfw, and then no requests in eqiad': [
+    ({ datacenter, minute }) => ({
+      ...HEALTHY,
+      ...(datacenter === 'codfw' && { ...IDLE, kask_storage_up: 0 }),
+      ...(minute > 10 && IDLE),
+    }),
+    ['RequestsVanished', 'StorageDown codfw'],
+  ],
+  'a lost site, and then three crashes': [secondFault(3, { up: 0 }), [...LOST_SITE, 'ProcessesDown eqiad']],
+  'a lost site, and then one crash': [secondFault(1, { up: 0 }), [...LOST_SITE, 'ProcessDown eqiad']],
+  'a lost site, and then the storage': [
+    secondFault(4, { ...SURVIVOR, ...OUTAGE }),
+    [...LOST_SITE, 'StorageDown eqiad'],
+  ],
+  'a lost site, and then a node': [
+    secondFault(4, { ...SURVIVOR, ...nodesUp(2, 0) }),
+    [...LOST_SITE, 'NodeUnreachable eqiad'],
+  ],
+  'a lost site, and then failures': [
+    secondFault(4, { ...SURVIVOR, [requests(503)]: 1 }),
+    [...LOST_SITE, 'RequestsFail eqiad 503'],
+  ],
+  'a lost site, and then no requests': [
+    secondFault(4, { ...SURVIVOR, ...IDLE }),
+    [...LOST_SITE, 'RequestsVanished'],
+  ],
+  'a lost site, and then depooling': [
+    secondFault(4, { ...SURVIVOR, kask_pooled: 0 }),
+    [...LOST_SITE, 'AllDepooled'],
+  ],
+  'a lost site, and then slow reads': [
+    secondFault(4, { ...SURVIVOR, ...reads(2, 1, 1) }),
+    [...LOST_SITE, 'ReadsVerySlow eqiad'],
+  ],
+};
 
-describe('with eight processes in each datacenter', () => {
-  it.each(Object.keys(MISHAPS))('reports each cause once: %s', async (name) => {
-    const [site, alerts, { tiles = {}, lasts = 25 } = {}] = MISHAPS[name]!;
-    const minute = START + lasts;
-    const row = FIRST_ROW.map(({ targets }) => withVariables(targets[0]!.expr));
-    const [fired = [], firing = [], ...results] = await evaluate({
-      rules,
-      intervalSeconds: 60,
-      series: scrapeSite((scrape) => (scrape.minute <= START ? HEALTHY : site(scrape)), {
-        minutes: minute,
-        processes: 8,
-      }),
-      queries: [`last_over_time(${FIRING}[1d])`, FIRING, ...row].map((expression) => ({
-        expression,
-        minute,
-      })),
-    });
-    expect(namesOf(fired)).toEqual(alerts);
-    expect(namesOf(firing)).toEqual(alerts);
-    expect(fired.filter(({ metric }) => metric.namespace ?? metric.instance)).toEqual([]);
-    expect(tilesOf(results).eqiad).toMatchObject(tiles);
+/** Each lasts for 25 minutes. The tiles are those of eqiad at the end. */
+const HARMLESS: Record<string, [Site, tiles?: object]> = {
+  'no fault': [everywhere({}), { ...serving('green: 4'), Storage: 'green: Normal' }],
+  'a restart of all processes': [({ minute }) => starting(minute)],
+  'a rolling deployment': [({ minute, process }) => starting(minute - 3 * process)],
+  'a slow rolling deployment': [
+    ({ minute, process }) => (Math.floor(minute / 4) === process ? { up: 0 } : HEALTHY),
+  ],
+  'new processes that confirm their first reads': [everywhere(reads(0.1, 1))],
+  'scaling down to one process': [({ process }) => (process === 0 ? { ...HEALTHY, [OK]: 4 } : {})],
+  'scaling up with processes that take four minutes to start': [
+    ({ process, minute }) => {
+      if (process === 0 || minute > 14) return HEALTHY;
+      return minute > 10 ? { up: 0 } : {};
+    },
+  ],
+  'a minute without scrapes, as in a restart of Prometheus': [({ minute }) => (minute === 5 ? {} : HEALTHY)],
+  'a switchover': [inEqiad({ ...IDLE, kask_pooled: 0 }), serving('blue: depooled')],
+  'a burst of requests': [where(({ minute }) => minute < 10, { [OK]: 30 })],
+  'failing probes of a process that still serves': [
+    where(({ process, minute }) => process === 0 && minute > 20, { kask_storage_up: 0 }),
+    serving('green: 4'),
+  ],
+  'a minute without storage': [forOneMinute(OUTAGE)],
+  'a minute without CPU time': [forOneMinute({ [BUSY]: 1, ...failing(499) })],
+  'a minute of refusals and wrong paths': [
+    forOneMinute({ [requests(401)]: 3, [WRONG_PATH]: 3, [closed('client_certificate')]: 1 }),
+  ],
+  'a few refusals and wrong paths': [everywhere({ [requests(401)]: 0.04, [WRONG_PATH]: 0.05 })],
+  'stray requests to an idle datacenter': [inEqiad({ ...IDLE, [WRONG_PATH]: 0.1 }), failed('green')],
+  'a forgotten job with an expired certificate': [inOneProcess({ [closed('client_certificate')]: 0.05 })],
+  'rare timeouts': [
+    inEqiad({ [OK]: 100, [requests(504)]: 0.1, [stored('ok')]: 100, [stored('timeout')]: 0.1 }),
+    { Storage: 'green: Normal' },
+  ],
+  'a crawler that raises the misses to a third': [
+    everywhere({ [operations('ok')]: 2, [operations('miss')]: 1 }),
+  ],
+  'a browser that polls with an old cookie': [inOneProcess({ [operations('miss')]: 1 })],
+  'a new namespace with a short TTL': [
+    everywhere({ 'kask_namespace_default_ttl_seconds{namespace="new"}': 60 }),
+  ],
+  'a high load': [everywhere({ [BUSY]: 0.85 })],
+  'a busy pod with the memory limit of the chart': [
+    everywhere({ process_resident_memory_bytes: 240 * 2 ** 20, kask_memory_limit_bytes: 256 * 2 ** 20 }),
+  ],
+  'a large embedded store': [
+    everywhere({
+      process_resident_memory_bytes: 1e9,
+      kask_memory_limit_bytes: 1e9,
+      kask_embedded_sessions: 1e6,
+    }),
+  ],
+  'drifting clocks': [everywhere({ kask_clock_offset_seconds: 0.3 })],
+  'certificates that are renewed in time': [
+    everywhere({
+      ...certificate('cert', 1 / 3, 1),
+      ...certificate('cassandra_cert', 10, 28),
+      ...certificate('client_ca', 365, 3_650),
+    }),
+  ],
+};
+
+/** Returns each name once, such as `RequestsFail eqiad 503`. */
+function namesOf(alerts: Sample[]): string[] {
+  const names = alerts.map(({ metric: { alertname = '', datacenter, code } }) =>
+    [alertname.replace('Kask', ''), datacenter, code].filter(Boolean).join(' '),
+  );
+  return [...new Set(names)].sort();
+}
+
+/** Evaluates a site that is healthy until START, and again after `lasts` more minutes. */
+async function observe(site: Site, { within = 5, lasts = 10, endsAfter = 6 }: Omit<Expected, 'alerts'>) {
+  const fault = { within: START + within, end: START + Math.max(lasts, within) };
+  const minutes = fault.end + Math.max(endsAfter, RECOVERY);
+  const series = scrapeSite(
+    (scrape) =>
+      scrape.minute <= START || scrape.minute > fault.end
+        ? HEALTHY
+        : site({ ...scrape, minute: scrape.minute - START }),
+    { minutes, processes: 4 },
+  );
+  const { results, descriptions } = await evaluate({
+    intervalSeconds: 60,
+    evaluationSeconds: 30,
+    series,
+    describeAt: fault.end,
+    queries: [
+      { expression: `last_over_time(${NOTIFYING}[1d])`, minute: minutes },
+      { expression: NOTIFYING, minute: fault.within },
+      { expression: NOTIFYING, minute: fault.end },
+      { expression: FIRING, minute: fault.end + endsAfter },
+      ...FIRST_ROW.map(({ targets }) => ({ expression: withVariables(targets[0]!.expr), minute: fault.end })),
+    ],
+  });
+  const [ever = [], early = [], atEnd = [], afterwards = [], ...row] = results;
+  // Alertmanager routes by this label in Kubernetes.
+  expect(ever.filter(({ metric }) => metric.namespace)).toEqual([]);
+  return {
+    notified: {
+      ever: namesOf(ever),
+      early: namesOf(early),
+      atEnd: namesOf(atEnd),
+      afterwards: namesOf(afterwards),
+    },
+    descriptions,
+    tiles: tilesOf(row).eqiad,
+  };
+}
+
+describe('with four processes in each of two datacenters', () => {
+  it.each(Object.keys(FAULTS))('alerts in time, and until the fault ends: %s', async (name) => {
+    const [site, { alerts, says = '', tiles = {}, ...times }] = FAULTS[name]!;
+    const observed = await observe(site, times);
+    expect(observed.notified).toEqual({ ever: alerts, early: alerts, atEnd: alerts, afterwards: [] });
+    expect(observed.descriptions.join('\n')).toContain(says);
+    expect(observed.descriptions.join('\n')).not.toMatch(/<|%!|NaN| {2}| [.,]/);
+    expect(observed.tiles).toMatchObject(tiles);
   });
 
-  it('reports growth once', async () => {
-    const minute = 8 * DAY + 4 * HOUR;
-    const site: Site = (scrape) => ({ [WRITTEN]: scrape.minute < 8 * DAY ? 1e4 : 3e4 });
-    const [firing = []] = await evaluate({
-      rules,
-      intervalSeconds: 60,
-      evaluationSeconds: 3_600,
-      series: scrapeSite((scrape) => ({ up: 1, ...site(scrape) }), { minutes: minute, processes: 8 }),
-      queries: [{ expression: FIRING, minute }],
-    });
-    expect(firing).toMatchObject([
-      { metric: { alertname: 'KaskNamespaceBusy', reason: 'growth', kask_namespace: 'other' } },
-    ]);
+  it.each(Object.keys(TWO_FAULTS))('hides neither of two faults: %s', async (name) => {
+    const [site, alerts] = TWO_FAULTS[name]!;
+    expect((await observe(site, { lasts: 25 })).notified.ever).toEqual(alerts.toSorted());
+  });
+
+  it.each(Object.keys(HARMLESS))('fires no alert for %s', async (name) => {
+    const [site, tiles = {}] = HARMLESS[name]!;
+    const observed = await observe(site, { lasts: 25 });
+    expect(observed.notified.ever).toEqual([]);
+    expect(observed.tiles).toMatchObject(tiles);
   });
 
   it('has a case for every alert', () => {
-    const tested = ['TtlChanged', ...Object.values(MISHAPS).flatMap(([, alerts]) => alerts)];
-    expect(new Set(tested.map((name) => name.split(':')[0]))).toEqual(
-      new Set(readFileSync(rules, 'utf8').match(/(?<=alert: Kask)\w+/g)),
+    const tested = Object.values(FAULTS).flatMap(([, { alerts }]) =>
+      alerts.map((name) => name.split(' ')[0]),
+    );
+    const names = [...tested, 'DatacenterLost', 'ErrorBudgetBurns', 'WritesGrow'].map(
+      (name) => `Kask${name}`,
+    );
+    expect(new Set(names)).toEqual(new Set(ALERT_NAMES));
+  });
+
+  it('shows that no process serves in the first scrape without a successful operation', async () => {
+    expect((await observe(everywhere(OUTAGE), { within: 1, lasts: 1 })).tiles).toMatchObject(
+      serving('red: none'),
     );
   });
-});
 
-describe('with a TTL that was the same for an hour', () => {
-  const END = 3 * HOUR;
-  /** The minute in which the new TTL has as many samples as the old one. */
-  const USUAL_AT = 2 * HOUR + 1;
-  const change =
-    (from: number | undefined, to: number) =>
-    ({ minute }: Scrape) =>
-      minute <= HOUR ? from : to;
-  const mistake = change(86_400, 60);
-  /** The TTL that a scrape finds, and the last minute of the alert. */
-  const CHANGES: Record<string, [(scrape: Scrape) => number | undefined, number]> = {
-    'a minute instead of a day': [mistake, USUAL_AT],
-    'a minute in one datacenter': [
-      (each) => (each.datacenter === 'eqiad' ? mistake(each) : 86_400),
-      USUAL_AT,
-    ],
-    'no expiry instead of a day': [change(86_400, 0), USUAL_AT],
-    'a minute instead of no expiry': [change(0, 60), USUAL_AT],
-    'a change and a restart': [(each) => (each.minute === HOUR + 9 ? undefined : mistake(each)), USUAL_AT],
-    'a change that is undone': [(each) => (each.minute < HOUR + 20 ? mistake(each) : 86_400), HOUR + 19],
-  };
-  const HARMLESS: Record<string, (scrape: Scrape) => number | undefined> = {
-    'a new namespace with a short TTL': change(undefined, 60),
-    'the TTL of Echo': () => 31_536_000,
-    'datacenters that have always differed': ({ datacenter }) => (datacenter === 'eqiad' ? 3_600 : 86_400),
-  };
-  let early: Sample[];
-  let firingMinutes: Sample[];
-  const of = (alerts: Sample[], name: string) =>
-    alerts.filter(({ metric }) => metric.kubernetes_namespace === name);
-
-  beforeAll(async () => {
-    const cases = Object.entries(CHANGES).map(([name, [ttlAt]]) => [name, ttlAt] as const);
-    const series = [...cases, ...Object.entries(HARMLESS)].flatMap(([name, ttlAt]) => {
-      const site: Site = (scrape) => {
-        const ttl = ttlAt(scrape);
-        return {
-          up: 1,
-          ...(ttl !== undefined && { 'kask_namespace_default_ttl_seconds{namespace="a"}': ttl }),
-        };
-      };
-      return [...scrapeSite(site, { minutes: END, processes: 1, name })];
-    });
-    [early = [], firingMinutes = []] = await evaluate({
-      rules,
+  it('shows the process with a wrong base URI on the dashboard', async () => {
+    const { expr } = PANELS.find(({ title }) => title === 'Failures by process')!.targets[0]!;
+    const { results } = await evaluate({
       intervalSeconds: 60,
-      series: new Map(series),
-      queries: [
-        { expression: FIRING, minute: HOUR + 1 },
-        { expression: `count_over_time(${FIRING}[1d])`, minute: END },
-      ],
+      series: scrapeSite(inOneProcess({ [WRONG_PATH]: 1 }), { minutes: 5, processes: 4 }),
+      queries: [{ expression: withVariables(expr, { rateInterval: '4m' }), minute: 5 }],
     });
+    expect(results[0]).toMatchObject([{ metric: { instance: 'eqiad-0' } }]);
   });
 
-  it.each(Object.entries(CHANGES))('opens one ticket at once, which ends: %s', (name, [, lastMinute]) => {
-    expect(of(early, name)).toMatchObject([
-      { metric: { alertname: 'KaskTtlChanged', severity: 'ticket', kask_namespace: 'a' } },
-    ]);
-    expect(of(firingMinutes, name).map(({ value }) => Number(value[1]))).toEqual([lastMinute - HOUR]);
-  });
-
-  it.each(Object.keys(HARMLESS))('fires no alert for %s', (name) => {
-    expect(of(firingMinutes, name)).toEqual([]);
-  });
-});
-
-describe('with busy processes', () => {
-  const END = START + 15;
-  const SHORTAGE = { [BUSY]: 1, [OK]: 0, ...reads(5, 1) };
-  const inFirstMinute =
-    (changes: Metrics): Site =>
-    ({ minute }) => ({ ...HEALTHY, ...(minute === START + 1 && changes) });
-  /** A new process misses one scrape, and is busy for a minute after its first successful one. */
-  const starting = (minutes: number): Metrics =>
-    minutes === 1 ? { up: 0 } : { ...HEALTHY, ...([2, 3].includes(minutes) && { [BUSY]: 1 }) };
-
-  /** The metrics from START to END. */
-  const SHORTAGES: Record<string, Site> = {
-    'one process': (scrape) => (scrape.process === 0 ? inEqiad(SHORTAGE)(scrape) : HEALTHY),
-    'all processes': everywhere(SHORTAGE),
-  };
-  const HARMLESS: Record<string, Site> = {
-    'a pause of 2 s': inFirstMinute({ [BUSY]: 0.45 }),
-    'a pause of 30 s, and the work that it has delayed': inFirstMinute({ [BUSY]: 1 }),
-    'a start under a small CPU limit': ({ minute }) => starting(minute - START),
-    'a rolling deployment': ({ minute, process }) => starting(minute - START - 3 * process),
-    'a high load': everywhere({ [BUSY]: 0.85 }),
-  };
-
-  let early: Sample[];
-  let fired: Sample[];
-  let firing: Sample[];
-  const namesIn = (alerts: Sample[], name: string) => [
-    ...new Set(namesOf(alerts.filter(({ metric }) => metric.kubernetes_namespace === name))),
-  ];
-
-  beforeAll(async () => {
-    const minutes = END + 10;
-    const series = Object.entries({ ...SHORTAGES, ...HARMLESS }).flatMap(([name, site]) => {
-      const metricsAt: Site = (scrape) => ({
-        ...reads(100, 0),
-        ...(scrape.minute > START && scrape.minute <= END ? site(scrape) : HEALTHY),
-      });
-      return [...scrapeSite(metricsAt, { minutes, processes: 4, name })];
-    });
-    [early = [], fired = [], firing = []] = await evaluate({
-      rules,
+  it('fires no alert when healthy targets get the label `datacenter`', async () => {
+    const minutes = START + 3 * HOUR;
+    const labelled = scrapeSite(({ minute }) => (minute > START ? HEALTHY : {}), { minutes, processes: 4 });
+    const before = [
+      ...scrapeSite(({ minute }) => (minute > START ? {} : HEALTHY), { minutes, processes: 4 }),
+    ];
+    const unlabelled = before.map(
+      ([name, values]) => [name.replace(/,datacenter="\w+"/, ''), values] as const,
+    );
+    const { results } = await evaluate({
       intervalSeconds: 60,
-      evaluationSeconds: 30,
-      series: new Map(series),
-      queries: [
-        // A shortage that begins between two scrapes pages up to a minute later.
-        { expression: FIRING, minute: START + 4 },
-        { expression: `last_over_time(${FIRING}[1d])`, minute: minutes },
-        { expression: FIRING, minute: END + 2 },
-      ],
+      series: new Map([...unlabelled, ...labelled]),
+      queries: [{ expression: `last_over_time(${FIRING}[1d])`, minute: minutes }],
     });
-  });
-
-  it.each(Object.keys(SHORTAGES))('pages within five minutes, until a shortage ends: %s', (name) => {
-    expect(namesIn(early, name)).toEqual(['LacksCpu']);
-    expect(namesIn(fired, name)).toEqual(['LacksCpu']);
-    expect(namesIn(firing, name)).toEqual([]);
-  });
-
-  it.each(Object.keys(HARMLESS))('fires no alert for %s', (name) => {
-    expect(namesIn(fired, name)).toEqual([]);
+    expect(results).toEqual([[]]);
   });
 });
 
-describe.each([
-  ['busy', 100],
-  ['quiet', 0.3],
-])('on a %s site with one process in each datacenter', (size, perSecond) => {
-  const END = START + 25;
-  const WRITE = requests(201, 'POST');
-  const DELETE = requests(204, 'DELETE');
-  /** The share of logouts. The quiet site has about one a minute in each process. */
-  const LOGOUTS = size === 'busy' ? 0.002 : 0.05;
-  /** Here and in the cases, the values are shares of `perSecond`. */
-  const USUAL = { [OK]: 0.95 - LOGOUTS, [WRITE]: 0.05, [DELETE]: LOGOUTS };
-  const NOTHING = { [OK]: 0, [WRITE]: 0, [DELETE]: 0 };
-  const onlyEqiad =
-    (shares: Metrics): Site =>
-    ({ datacenter }) =>
-      datacenter === 'eqiad' ? shares : {};
+describe('over three weeks', () => {
+  const END = 21 * DAY;
+  const isWithin = (minute: number, from: number, hours: number) =>
+    minute >= from && minute < from + hours * HOUR;
+  const isWeekend = (minute: number) => minute % (7 * DAY) >= 5 * DAY;
+  /** Is 1 at noon and 0 at midnight. */
+  const daylight = (minute: number) => (1 - Math.cos((2 * Math.PI * minute) / DAY)) / 2;
+  const wiki = (minute: number) => (500 + 1_000 * daylight(minute)) * (isWeekend(minute) ? 0.8 : 1);
+  const read = (perSecond: number): Metrics => ({ [OK]: perSecond, [WRITTEN]: 100 * perSecond });
 
-  /** The changes from START on, the page, and the minutes within which it fires. */
-  const FAULTS: Record<string, [Site, string, number]> = {
-    'a wrong base URI on one host': [onlyEqiad({ ...NOTHING, [WRONG_PATH]: 1 }), 'RequestsFail', 5],
-    'no permissions': [() => ({ ...NOTHING, [requests(403)]: 1 }), 'ClientsRefused', 4],
-    'no client certificates': [() => ({ ...NOTHING, [requests(401)]: 1 }), 'ClientsRefused', 4],
-    'no permission to write': [onlyEqiad({ [WRITE]: 0, [requests(403, 'POST')]: 0.05 }), 'ClientsRefused', 9],
-    'no permission to delete': [
-      () => ({ [DELETE]: 0, [requests(403, 'DELETE')]: LOGOUTS }),
-      'ClientsRefused',
-      9,
+  /** The metrics of all datacenters together, and the alerts. */
+  const SITES: Record<string, [(minute: number) => Metrics, string[]]> = {
+    'a wiki': [(minute) => read(wiki(minute)), []],
+    'a wiki with a crawler for three hours': [
+      (minute) => ({ ...read(wiki(minute)), [OK]: wiki(minute) * (isWithin(minute, 9 * DAY, 3) ? 20 : 1) }),
+      [],
     ],
-    'nearly all deletes refused': [
-      () => ({ [DELETE]: 0.02 * LOGOUTS, [requests(403, 'DELETE')]: 0.98 * LOGOUTS }),
-      'ClientsRefused',
-      // On the quiet site, one of the first five deletes succeeds, so the share reaches 90 % later.
-      size === 'busy' ? 9 : 14,
+    'a site with a fiftieth of its requests at night': [(minute) => read(2 + 98 * daylight(minute)), []],
+    'an office without requests at night': [
+      (minute) => read(!isWeekend(minute) && isWithin(minute % DAY, 8 * HOUR, 10) ? 20 : 0),
+      [],
     ],
-    'refused deletes with a pause': [
-      ({ minute }) => ({
-        [DELETE]: 0,
-        [requests(403, 'DELETE')]: minute > START + 10 && minute < START + 18 ? 0 : LOGOUTS,
+    'a wiki with failures for an hour': [
+      (minute) => ({ ...read(wiki(minute)), [requests(503)]: isWithin(minute, 3 * DAY, 1) ? 500 : 0 }),
+      ['RequestsFail codfw 503', 'RequestsFail eqiad 503'],
+    ],
+    'a wiki in which one request in a thousand fails for a day': [
+      (minute) => ({
+        ...read(wiki(minute)),
+        [requests(503)]: isWithin(minute, 3 * DAY, 24) ? wiki(minute) / 1_000 : 0,
       }),
-      'ClientsRefused',
-      9,
+      ['ErrorBudgetBurns codfw', 'ErrorBudgetBurns eqiad'],
+    ],
+    'a wiki whose sessions grow by half': [
+      (minute) => ({ ...read(wiki(minute)), [WRITTEN]: wiki(minute) * (minute < 10 * DAY ? 100 : 150) }),
+      ['WritesGrow'],
+    ],
+    'a wiki without requests for half a day': [
+      (minute) => read(isWithin(minute, END - 12 * HOUR, 13) ? 0 : wiki(minute)),
+      ['RequestsVanished'],
     ],
   };
-  const SCANNERS: Record<string, Site> = {
-    'wrong paths': () => ({ [WRONG_PATH]: 0.049 }),
-    'wrong paths on one host': onlyEqiad({ [WRONG_PATH]: 0.098 }),
-    'wrong paths in an idle datacenter': onlyEqiad({ ...NOTHING, [WRONG_PATH]: 0.049 }),
-    'forbidden reads in an idle datacenter': onlyEqiad({ ...NOTHING, [requests(403)]: 0.049 }),
-    'reads without a certificate': () => ({ [requests(401)]: 0.049 }),
-    'deletes without a certificate while no user logs out': () => ({
-      [DELETE]: 0,
-      [requests(401, 'DELETE')]: 0.049,
-    }),
-    'forbidden deletes': () => ({ [requests(403, 'DELETE')]: 0.049 }),
-    'a method that no client uses': () => ({ [requests(403, 'PUT')]: 0.049 }),
-    'one burst': ({ minute }): Metrics =>
-      minute === START + 5 ? { [WRONG_PATH]: 3, [requests(401)]: 3 } : {},
-  };
 
-  const CORRECTED: Site = ({ minute }) => (minute <= START + 10 ? { ...NOTHING, [requests(403)]: 1 } : {});
-
-  /** The series of one case, as a deployment of that name. As in Kask, each counter exists from the start. */
-  function seriesOf(name: string, site: Site) {
-    const metricsAt = (scrape: Scrape): Metrics => {
-      const shares = { ...USUAL, ...(scrape.minute > START && site(scrape)) };
-      const metrics: Metrics = { ...HEALTHY };
-      for (const counter of Object.keys(site({ ...scrape, minute: START + 5 }))) metrics[counter] = 0;
-      for (const [counter, share] of Object.entries(shares)) metrics[counter] = share * perSecond;
-      return metrics;
-    };
-    return [...scrapeSite(metricsAt, { minutes: END, processes: 1, name })];
+  /** Each datacenter has a daily deployment. In the third week, codfw has all clients. */
+  function metricsAt({ datacenter, minute }: Scrape, name: string): Metrics {
+    if (minute % DAY === 11 * HOUR + (datacenter === 'eqiad' ? 1 : 31)) return { up: 0 };
+    const share = minute > 14 * DAY ? Number(datacenter === 'codfw') : 0.5;
+    const counters = Object.entries(SITES[name]![0](minute)).map(
+      ([metric, rate]) => [metric, rate * share] as const,
+    );
+    return { up: 1, kask_pooled: Math.ceil(share), ...Object.fromEntries(counters) };
   }
 
-  let firingMinutes: Sample[];
-  let firing: Sample[];
-  let failures: Sample[];
-  let row: Sample[][];
-  const alertsOf = (name: string) =>
-    firingMinutes.filter(({ metric }) => metric.kubernetes_namespace === name);
+  let fired: Sample[];
+  let atEnd: Sample[];
+  const of = (alerts: Sample[], name: string) =>
+    namesOf(alerts.filter(({ metric }) => metric.kubernetes_namespace === name));
 
   beforeAll(async () => {
-    const panels = [PANELS.find(({ title }) => title === 'Failures by process')!, ...FIRST_ROW].map(
-      ({ targets }) =>
-        withVariables(targets[0]!.expr, { namespace: 'a wrong base URI on one host', rateInterval: '4m' }),
-    );
-    [firingMinutes = [], firing = [], failures = [], ...row] = await evaluate({
-      rules,
+    const series = Object.keys(SITES).flatMap((name) => [
+      ...scrapeSite((scrape) => metricsAt(scrape, name), { minutes: END, processes: 1, name }),
+    ]);
+    const { results } = await evaluate({
       intervalSeconds: 60,
-      series: new Map([
-        ...Object.entries(FAULTS).flatMap(([name, [site]]) => seriesOf(name, site)),
-        ...Object.entries(SCANNERS).flatMap(([name, site]) => seriesOf(name, site)),
-        ...seriesOf('corrected', CORRECTED),
-      ]),
-      queries: [`count_over_time(${FIRING}[1d])`, FIRING, ...panels].map((expression) => ({
+      evaluationSeconds: 900,
+      series: new Map(series),
+      queries: [`last_over_time(${FIRING}[3w])`, FIRING].map((expression) => ({
         expression,
         minute: END,
       })),
     });
+    [fired = [], atEnd = []] = results;
   });
 
-  it.each(Object.entries(FAULTS))('pages in time, and keeps firing: %s', (name, [, alert, within]) => {
-    expect(namesOf(alertsOf(name))).toEqual([alert]);
-    expect(Number(alertsOf(name)[0]!.value[1])).toBeGreaterThan(END - START - within);
-  });
+  it.each(Object.keys(SITES))(
+    'fires only the expected alerts for %s, with deployments and a switchover',
+    (name) => {
+      expect(of(fired, name)).toEqual(SITES[name]![1]);
+    },
+  );
 
-  it.each(Object.keys(SCANNERS))('fires no alert for a scanner: %s', (name) => {
-    expect(alertsOf(name)).toEqual([]);
-  });
-
-  it('ends the page after the permissions are corrected', () => {
-    expect(namesOf(alertsOf('corrected'))).toEqual(['ClientsRefused']);
-    expect(firing.map(({ metric }) => metric.kubernetes_namespace)).not.toContain('corrected');
-  });
-
-  it('shows the host with a wrong base URI on the dashboard', () => {
-    expect(failures.map(({ metric }) => metric.instance)).toEqual(['eqiad-0']);
-    expect(tilesOf(row)).toMatchObject({ eqiad: failed('red').tiles, codfw: failed('green').tiles });
-  });
-});
-
-describe('in four weeks with nights, weekends, deployments, a crawler, a scanner and a switchover', () => {
-  const END = 28 * DAY;
-  const isWithin = (minute: number, from: number, hours: number) =>
-    minute >= from && minute < from + hours * HOUR;
-  const isWeekend = (minute: number) => minute % (7 * DAY) >= 5 * DAY;
-  const office = (minute: number) => (!isWeekend(minute) && isWithin(minute % DAY, 8 * HOUR, 10) ? 5 : 0);
-  /** Requests a second. */
-  const LOADS: Record<string, (minute: number) => number> = {
-    wiki: (minute) => (1_000 - 500 * Math.cos((2 * Math.PI * minute) / DAY)) * (isWeekend(minute) ? 0.8 : 1),
-    office,
-    'locked-out': (minute) => (isWithin(minute, 19 * DAY, 60) ? 0 : office(minute)),
-  };
-
-  /** From the second day on, a scanner sends about 4 % of the average load, day and night. */
-  function metricsAt({ datacenter, minute }: Scrape, name: string): Metrics {
-    const load = LOADS[name]!(minute);
-    const scanner = minute < DAY ? 0 : 0.02 * (name === 'wiki' ? 940 : 1.5);
-    if (minute % DAY === 11 * HOUR + (datacenter === 'eqiad' ? 1 : 31)) return { up: 0 };
-    const share = isWithin(minute, 16 * DAY + 9 * HOUR, 6) ? Number(datacenter === 'codfw') : 0.5;
-    const crawler = isWithin(minute, 9 * DAY + 10 * HOUR, 3) ? 20 : 1;
-    return {
-      up: 1,
-      kask_pooled: Math.ceil(share),
-      [OK]: load * share * crawler,
-      [minute < END / 2 ? WRONG_PATH : requests(401, 'DELETE')]: scanner,
-      [WRITTEN]: load * share * 100,
-    };
-  }
-
-  let begun: Sample[];
-  const alertsOf = (name: string) =>
-    namesOf(begun.filter(({ metric }) => metric.kubernetes_namespace === name));
-
-  beforeAll(async () => {
-    const series = Object.keys(LOADS).flatMap((name) => [
-      ...scrapeSite((scrape) => metricsAt(scrape, name), { minutes: END, processes: 1, name }),
-    ]);
-    // With so few evaluations, a short alert would stay pending. So pending alerts count.
-    const queries = [{ expression: 'count_over_time(ALERTS{alertstate="pending"}[4w])', minute: END }];
-    [begun = []] = await evaluate({
-      rules,
-      intervalSeconds: 60,
-      evaluationSeconds: 900,
-      series: new Map(series),
-      queries,
-    });
-  });
-
-  it.each(['wiki', 'office'])('reports only the switchover of a healthy %s', (name) => {
-    expect(alertsOf(name)).toEqual(['InstanceUnhealthy: depooled']);
-  });
-
-  it('pages for an outage that began on a weekend without requests', () => {
-    expect(alertsOf('locked-out')).toEqual(['InstanceUnhealthy: depooled', 'RequestsVanished']);
+  it('still pages after half a day without requests', () => {
+    expect(of(atEnd, 'a wiki without requests for half a day')).toEqual(['RequestsVanished']);
   });
 });

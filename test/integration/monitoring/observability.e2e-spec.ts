@@ -8,6 +8,7 @@ import { eventually } from '../../harness/poll.js';
 import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { createCertificates } from '../../harness/http/certificates.js';
 import { KaskProcess } from '../../harness/service/kask.js';
+import { RULE_GROUPS, RULES, RULES_FILE } from '../../harness/monitoring/alerts.js';
 import { Prometheus, type Sample } from '../../harness/monitoring/prometheus.js';
 import { FIRST_ROW, PANELS, tilesOf, withVariables } from '../../harness/monitoring/dashboard.js';
 import { TILES } from '../../harness/monitoring/expected-tiles.js';
@@ -20,23 +21,9 @@ import { temporaryDirectory } from '../../harness/system/temporary-directory.js'
 
 jest.setTimeout(300_000);
 
-const RULES = path.join(REPOSITORY, 'charts/kask/files/rules.yml');
 const BASE = '/sessions/v1/';
 const PATIENCE_MS = 120_000;
 const TRAFFIC_MS = 5_000;
-/** Recorded only in outages. The tests of the alerts need them. */
-const ONLY_IN_OUTAGES = [
-  'datacenter:kask_lost:max1h',
-  'datacenter:kask_survivors:count',
-  'instance:kask_unhealthy:info',
-  'job:kask_all_depooled:info',
-  'job:kask_certificates_refused:increase3m',
-  'job:kask_traffic_missing:rate2m',
-];
-/**
- * Recorded only from Envoy's metrics, which test/integration/kubernetes/sidecar-alerts.e2e-spec.ts scrapes.
- */
-const ONLY_WITH_SIDECAR = ['datacenter:kask_sidecar_expiry:min', 'datacenter:kask_sidecar_lifetime:seconds'];
 /** Warnings about metrics of prom-client. */
 const LINT = [
   'nodejs_active_handles_total',
@@ -44,32 +31,21 @@ const LINT = [
   'nodejs_active_resources_total',
 ].map((name) => `${name} non-counter metrics should not have "_total" suffix`);
 
-interface Rules {
-  groups: { interval: string; rules: { alert?: string; record?: string; expr: string }[] }[];
-}
-
 interface Asked {
   by: string;
   expression: string;
 }
 
-const rules = parse(readFileSync(RULES, 'utf8')) as Rules;
 const asked: Asked[] = [
-  ...rules.groups.flatMap((group) =>
-    group.rules.map(({ alert, record, expr }) => ({ by: alert ?? `${record}`, expression: expr })),
-  ),
+  ...RULES.map(({ alert, record, expr }) => ({ by: alert ?? `${record}`, expression: expr })),
   ...PANELS.flatMap(({ title, targets }) =>
     targets.map(({ expr }) => ({ by: `panel "${title}"`, expression: withVariables(expr) })),
   ),
 ];
 
 describe('promtool', () => {
-  it.each(['rules.test.yml', 'rules.days.test.yml'])('passes the tests in %s', async (file) => {
-    await promisify(execFile)('promtool', ['test', 'rules', path.join(REPOSITORY, 'ops/prometheus', file)]);
-  });
-
   it('accepts the rules', async () => {
-    await promisify(execFile)('promtool', ['check', 'rules', '--lint-fatal', RULES]);
+    await promisify(execFile)('promtool', ['check', 'rules', '--lint-fatal', RULES_FILE]);
   });
 
   it.each(['static_configs', 'kubernetes_sd_configs', 'sidecar-of-kask', 'probe-of-kask'])(
@@ -129,7 +105,7 @@ describe('a Prometheus that scrapes the service', () => {
         },
         { job: 'embedded', address: new URL(embedded.origin).host, labels: { job: 'kask' } },
       ],
-      everySecond(rules),
+      everySecond(),
     );
     await eventually(async () => {
       if ((await prometheus.query('up == 1')).length < 2) throw new Error('not scraped');
@@ -149,7 +125,7 @@ describe('a Prometheus that scrapes the service', () => {
   });
 
   const unknownMetrics = async (): Promise<string[]> => {
-    const known = new Set([...(await prometheus.metricNames()), ...ONLY_IN_OUTAGES, ...ONLY_WITH_SIDECAR]);
+    const known = new Set(await prometheus.metricNames());
     return asked.flatMap(({ by, expression }) =>
       metricsIn(expression)
         .filter((metric) => !known.has(metric))
@@ -164,7 +140,7 @@ describe('a Prometheus that scrapes the service', () => {
   it('evaluates every rule', async () => {
     const evaluated = await prometheus.rules();
     expect(evaluated.filter(({ health }) => health !== 'ok')).toEqual([]);
-    expect(evaluated).toHaveLength(rules.groups.flatMap((group) => group.rules).length);
+    expect(evaluated).toHaveLength(RULES.length);
   });
 
   it('returns data for every panel', async () => {
@@ -172,6 +148,14 @@ describe('a Prometheus that scrapes the service', () => {
     for (const { by, expression } of asked.filter(({ by }) => by.startsWith('panel')))
       if (!(await prometheus.query(expression)).some(isNumber)) silent.push(by);
     expect(silent).toEqual([]);
+  });
+
+  it("returns data for each query of Sloth's objectives", async () => {
+    const { slos } = parse(readFileSync(path.join(REPOSITORY, 'charts/kask/files/slos.yml'), 'utf8')) as {
+      slos: { sli: { events: Record<string, string> } }[];
+    };
+    for (const query of slos.flatMap(({ sli }) => Object.values(sli.events)))
+      expect(await prometheus.query(query.replaceAll('{{.window}}', '5m'))).not.toEqual([]);
   });
 
   it('names processes after their pods, if the targets have that label', async () => {
@@ -267,6 +251,6 @@ function isNumber({ value: [, value] }: Sample): boolean {
 }
 
 /** Evaluates all rules every second. */
-function everySecond({ groups }: Rules): string {
-  return stringify({ groups: groups.map((group) => ({ ...group, interval: '1s' })) });
+function everySecond(): string {
+  return stringify({ groups: RULE_GROUPS.map((group) => ({ ...group, interval: '1s' })) });
 }

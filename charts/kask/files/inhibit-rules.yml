@@ -1,0 +1,54 @@
+# Inhibition rules for the alerts in rules.yml. Copy them into alertmanager.yml. Without them, one fault can cause several pages.
+# While a source fires, Alertmanager suppresses the targets that have the same values for the labels in `equal`.
+# A source is always at least as serious as its targets, so that no rule hides a worse fault (ADR 0031).
+inhibit_rules:
+  - source_matchers: ['alertname="KaskStorageDown"']
+    target_matchers:
+      - 'alertname=~"KaskRequestsFail|KaskLogoutsFail|KaskRequestsVanished|KaskReadsVerySlow|KaskReadsSlow|KaskErrorBudgetBurns"'
+    equal: [job, kubernetes_namespace, datacenter]
+  - source_matchers: ['alertname="KaskStorageDown"']
+    target_matchers:
+      - 'alertname=~"KaskProcessWithoutStorage|KaskDatacenterLost|KaskReplicationFails|KaskLogoutsPending|KaskNodeUnreachable|KaskNodeFails"'
+    equal: [job, kubernetes_namespace, datacenter]
+  - source_matchers: ['alertname="KaskDatacenterLost"']
+    target_matchers: ['alertname=~"KaskReplicationFails|KaskLogoutsPending|KaskReadsSlow"']
+    equal: [job, kubernetes_namespace, datacenter]
+  # A lost node of the surviving datacenter still opens a ticket.
+  - source_matchers: ['alertname="KaskDatacenterLost"']
+    target_matchers: ['alertname="KaskNodeUnreachable"']
+    equal: [job, kubernetes_namespace, datacenter, cassandra_datacenter]
+  - source_matchers: ['alertname="KaskNodeUnreachable"']
+    target_matchers: ['alertname="KaskNodeFails"']
+    equal: [job, kubernetes_namespace, datacenter]
+  - source_matchers: ['alertname="KaskReplicationFails"']
+    target_matchers: ['alertname="KaskLogoutsPending"']
+    equal: [job, kubernetes_namespace, datacenter]
+  - source_matchers: ['alertname="KaskAllDepooled"']
+    target_matchers: ['alertname="KaskRequestsVanished"']
+    equal: [job, kubernetes_namespace, datacenter]
+  - source_matchers: ['alertname="KaskProcessesDown"']
+    target_matchers: ['alertname="KaskProcessDown"']
+    equal: [job, kubernetes_namespace, datacenter]
+  - source_matchers: ['alertname="KaskEncryptionKeysDiffer"']
+    target_matchers: ['alertname="KaskSessionsDamaged"']
+    equal: [job, kubernetes_namespace]
+  - source_matchers: ['alertname="KaskClientCertificatesRefused"']
+    target_matchers: ['alertname="KaskHandshakesFail"']
+    equal: [job, kubernetes_namespace]
+
+  # In the remaining rules, source and target are two degrees of one symptom.
+  - source_matchers: ['alertname="KaskRequestsFail"']
+    target_matchers: ['alertname="KaskErrorBudgetBurns"']
+    equal: [job, kubernetes_namespace, datacenter]
+  - source_matchers: ['alertname="KaskRequestsFail"', 'code=~"499|503|504"']
+    target_matchers: ['alertname=~"KaskReadsVerySlow|KaskReadsSlow"']
+    equal: [job, kubernetes_namespace, datacenter]
+  - source_matchers: ['alertname="KaskReadsVerySlow"']
+    target_matchers: ['alertname="KaskReadsSlow"']
+    equal: [job, kubernetes_namespace, datacenter]
+  - source_matchers: ['alertname="KaskNamespaceOverBudget"']
+    target_matchers: ['alertname="KaskNamespaceNearBudget"']
+    equal: [job, kubernetes_namespace, kask_namespace]
+  - source_matchers: ['alertname=~"KaskCertificateExpiresSoon|KaskSidecarCertificateExpiresSoon"']
+    target_matchers: ['alertname=~"KaskCertificateExpires|KaskSidecarCertificateExpires"']
+    equal: [job, kubernetes_namespace, file, envoy_tls_certificate]
