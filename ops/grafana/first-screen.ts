@@ -85,7 +85,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       description:
         'Share of the reads of the last two minutes that took more than 20 ms. The objective is 1 %.',
       unit: 'percentunit',
-      // The histogram has no bucket for 20 ms. This interpolates between 10 and 25 ms, as `histogram_quantile` does.
+      // The histogram has no bucket for 20 ms. This interpolates between 10 and 25 ms.
       query: whileUp(
         `1 - (${reads('bucket', ', le="0.01"')} + 2 * ${reads('bucket', ', le="0.025"')}) / 3 / ${reads('count')}`,
       ),

@@ -65,7 +65,8 @@ it.each(INHIBIT_RULES)(
       namedBy(matchers).map((name) => alerts.get(name)?.labels?.severity);
     expect(ALERT_NAMES).toEqual(expect.arrayContaining(namedBy([...source_matchers, ...target_matchers])));
     expect(equal).toEqual(expect.arrayContaining(['job', 'kubernetes_namespace']));
-    if (severities(target_matchers).includes('page')) expect(severities(source_matchers)).toEqual(['page']);
+    if (severities(target_matchers).includes('page'))
+      expect(severities(source_matchers)).not.toContain('ticket');
   },
 );
 

@@ -1,5 +1,6 @@
 # The alerts of Kask, for Prometheus 2.42 or later. docs/run/monitoring.md lists them, and docs/run/runbook.md says how to respond.
 # Each alert reports one symptom. inhibit-rules.yml lets Alertmanager suppress the alerts that follow from another one.
+# `keep_firing_for` lets an alert outlast the alerts that it suppresses, which would otherwise page after the fault.
 # `job="kask"` selects the targets. Replace it in the whole file by your own selector of the labels `job` and
 # `kubernetes_namespace`. The rules keep these labels, so each deployment has its own alerts.
 # Alertmanager routes by `namespace` in Kubernetes, so alerts have a namespace of Kask in `kask_namespace`.
@@ -7,7 +8,7 @@ groups:
   - name: kask-requests
     interval: 30s
     rules:
-      # Here and in similar alerts, a single burst leaves the window before `for` has passed, and causes no page.
+      # Here and in similar alerts, a burst of less than a minute leaves the window before `for` has passed.
       - alert: KaskRequestsFail
         expr: |
           sum by (job, kubernetes_namespace, datacenter, code) (rate(http_requests_total{job="kask", code=~"499|5.."}[2m]))
@@ -15,6 +16,7 @@ groups:
           sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask"}[2m]))
           > 0.005
         for: 3m
+        keep_firing_for: 3m30s
         labels: { severity: page }
         annotations:
           summary: Over 0.5 % of the requests fail with the same status
@@ -26,11 +28,23 @@ groups:
             {{- else }}the storage is too slow.{{ end }}
           runbook_url: docs/run/runbook.md#kaskrequestsfail
           dashboard: &dashboard /d/kask?var-job={{ $labels.job }}&var-namespace={{ $labels.kubernetes_namespace }}
-      # Logouts are too few for the alert above.
+      - alert: KaskRequestsFailRepeatedly
+        expr: |
+          sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", code=~"499|5.."}[5m]))
+          / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask"}[5m]))
+          > 0.005
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: Over 0.5 % of the requests fail in every five minutes, as in repeated short outages
+          description: '{{ $value | humanizePercentage }} of the requests{{ with $labels.datacenter }} in {{ . }}{{ end }} have failed in the last five minutes.'
+          runbook_url: docs/run/runbook.md#kaskrequestsfailrepeatedly
+          dashboard: *dashboard
+      # Logouts are too few for the alerts above.
       - alert: KaskLogoutsFail
         expr: |
-          sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", method="DELETE", code=~"499|5.."}[3m]))
-          / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", method="DELETE"}[3m]))
+          sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", method="DELETE", code=~"499|5.."}[2m]))
+          / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", method="DELETE"}[2m]))
           > 0.1
         for: 3m
         labels: { severity: page }
@@ -58,8 +72,8 @@ groups:
       # By method, because a client may lack only the permission for its few deletes.
       - alert: KaskClientsRefused
         expr: |
-          sum by (job, kubernetes_namespace, method) (rate(http_requests_total{job="kask", code=~"401|403"}[3m]))
-          / sum by (job, kubernetes_namespace, method) (rate(http_requests_total{job="kask"}[3m]))
+          sum by (job, kubernetes_namespace, method) (rate(http_requests_total{job="kask", code=~"401|403"}[2m]))
+          / sum by (job, kubernetes_namespace, method) (rate(http_requests_total{job="kask"}[2m]))
           > 0.05
         for: 3m
         labels: { severity: page }
@@ -232,11 +246,10 @@ groups:
   - name: kask-storage
     interval: 30s
     rules:
-      # `keep_firing_for` lets an alert outlast the windows of the alerts that it inhibits, which would otherwise page after the outage.
       - alert: KaskStorageDown
         expr: avg by (job, kubernetes_namespace, datacenter) (kask_storage_up{job="kask"}) < 0.5
         for: 1m30s
-        keep_firing_for: 4m
+        keep_firing_for: 6m
         labels: { severity: page }
         annotations:
           summary: Most processes of a datacenter cannot read from the storage
@@ -279,6 +292,15 @@ groups:
           summary: Most processes of a datacenter cannot write to all datacenters
           description: 'The test writes of {{ $value | humanizePercentage }} of the processes{{ with $labels.datacenter }} in {{ . }}{{ end }} do not reach every datacenter.'
           runbook_url: docs/run/runbook.md#kaskreplicationfails
+          dashboard: *dashboard
+      - alert: KaskFallbackInUse
+        expr: sum by (job, kubernetes_namespace, datacenter) (kask_cassandra_failover_state{job="kask", state="remote"}) > 0
+        for: 20m
+        labels: { severity: ticket }
+        annotations:
+          summary: A process uses the Cassandra nodes of another datacenter
+          description: 'The Cassandra nodes of another datacenter serve {{ $value }} of the processes{{ with $labels.datacenter }} in {{ . }}{{ end }}.'
+          runbook_url: docs/run/runbook.md#kaskfallbackinuse
           dashboard: *dashboard
       - alert: KaskLogoutsPending
         expr: max by (job, kubernetes_namespace, datacenter) (kask_pending_deletes_oldest_seconds{job="kask"}) > 120

@@ -30,8 +30,8 @@ export function reads(perSecond: number, slowShare: number, slowSeconds = 0.1): 
 }
 
 /**
- * Returns a value for each minute of two datacenters. As in Kask, each counter exists while its process is up,
- * and starts anew afterwards.
+ * Returns a value for each minute of two datacenters. As in Kask, each counter exists while its process is
+ * up, and starts anew afterwards.
  */
 export function scrapeSite(
   metricsAt: (scrape: Scrape) => Metrics,
@@ -49,17 +49,18 @@ export function scrapeSite(
         const values = scrapes.map((scrape) => scrape[metric] ?? (isCounter && scrape.up ? 0 : undefined));
         series.set(
           metric.includes('{') ? metric.replace('{', `{${target},`) : `${metric}{${target}}`,
-          isCounter ? counted(values) : values,
+          isCounter ? counted(values, process / processes) : values,
         );
       }
     }
   return series;
 }
 
-function counted(rates: (number | undefined)[]): (number | undefined)[] {
-  let total = 0;
+/** `phase` is below 1, and keeps the processes from counting their rare events in the same minute. */
+function counted(rates: (number | undefined)[], phase: number): (number | undefined)[] {
+  let total = phase;
   return rates.map((rate) => {
-    total = rate === undefined ? 0 : total + rate * 60;
+    total = rate === undefined ? phase : total + rate * 60;
     return rate === undefined ? undefined : Math.floor(total);
   });
 }

@@ -29,20 +29,30 @@ const LOST = [EQIAD_LOSES, AT_RISK];
  */
 const DEPOOLED = 'page KaskAllDepooled';
 const SITE_DOWN = 'page KaskProcessesDown codfw';
+const AVOIDED = 'ticket KaskNodeFails codfw';
 const node = (datacenter: string) => `ticket KaskNodeUnreachable ${datacenter} codfw`;
 /** The overload lasts for more than two hours, so a ticket for the objective follows. */
 const FAILURES = ['page KaskRequestsFail eqiad 503', 'ticket KaskErrorBudgetBurns eqiad'];
-/** Kask reads from the remote nodes for some minutes after the local ones have returned. */
+/** Kask uses the remote nodes for some minutes after the local ones have returned. */
+const STILL_REMOTE = 'ticket KaskFallbackInUse codfw';
 const STILL_SLOW = 'ticket KaskReadsSlow codfw';
 /** The notifications of an Alertmanager with Kask's inhibition rules. */
 const ALERTS: Record<Incident, Record<Server, string[]>> = {
   'a deployment': { shared: [], eqiad: [], codfw: [] },
-  'a lost node': { shared: [node('codfw'), node('eqiad')], eqiad: [node('eqiad')], codfw: [node('codfw')] },
-  'lost Cassandra': { shared: [CODFW_LOSES, ...LOST], eqiad: LOST, codfw: [DEPOOLED, CODFW_LOSES, AT_RISK] },
-  'lost Cassandra whose clients stay': {
-    shared: [CODFW_LOSES, ...LOST, STILL_SLOW],
+  'a lost node': {
+    shared: [AVOIDED, node('codfw'), node('eqiad')],
+    eqiad: [node('eqiad')],
+    codfw: [AVOIDED, node('codfw')],
+  },
+  'lost Cassandra': {
+    shared: [CODFW_LOSES, ...LOST, STILL_REMOTE],
     eqiad: LOST,
-    codfw: [CODFW_LOSES, AT_RISK, STILL_SLOW],
+    codfw: [DEPOOLED, CODFW_LOSES, AT_RISK, STILL_REMOTE],
+  },
+  'lost Cassandra whose clients stay': {
+    shared: [CODFW_LOSES, ...LOST, STILL_REMOTE, STILL_SLOW],
+    eqiad: LOST,
+    codfw: [CODFW_LOSES, AT_RISK, STILL_REMOTE, STILL_SLOW],
   },
   // The Prometheus of codfw is probably lost too.
   'a lost site': { shared: [...LOST, SITE_DOWN], eqiad: LOST, codfw: [DEPOOLED, SITE_DOWN] },

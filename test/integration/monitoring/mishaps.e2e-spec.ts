@@ -172,6 +172,14 @@ const FAULTS: Record<string, [Site, Expected]> = {
     inEqiad({ [requests(504)]: 0.02 }),
     { alerts: ['RequestsFail eqiad 504'], says: 'in eqiad fail with status 504: the storage is too slow.' },
   ],
+  'a total outage of one minute in every four': [
+    where(({ datacenter, minute }) => datacenter === 'eqiad' && minute % 4 === 1, OUTAGE),
+    { alerts: ['RequestsFailRepeatedly eqiad'], within: 12, lasts: 27 },
+  ],
+  'a lasting fallback of one process': [
+    inOneProcess({ 'kask_cassandra_failover_state{state="remote"}': 1 }),
+    { alerts: ['FallbackInUse eqiad'], within: 21 },
+  ],
   'an overload': [
     inEqiad({ [requests(503)]: 1, [stored('rejected')]: 1, ...reads(1, 1, 1) }),
     { alerts: ['RequestsFail eqiad 503'], tiles: { Storage: 'red: Overloaded' } },
@@ -388,6 +396,10 @@ const TWO_FAULTS: Record<string, [Site, string[]]> = {
     secondFault(4, { ...SURVIVOR, ...nodesUp(2, 0) }),
     [...LOST_SITE, 'NodeUnreachable eqiad'],
   ],
+  'a lost site, and then a failing node': [
+    secondFault(4, { ...SURVIVOR, kask_cassandra_nodes_deprioritized: 1 }),
+    [...LOST_SITE, 'NodeFails eqiad'],
+  ],
   'a lost site, and then failures': [
     secondFault(4, { ...SURVIVOR, [requests(503)]: 1 }),
     [...LOST_SITE, 'RequestsFail eqiad 503'],
@@ -478,7 +490,7 @@ function namesOf(alerts: Sample[]): string[] {
 }
 
 /** Evaluates a site that is healthy until START, and again after `lasts` more minutes. */
-async function observe(site: Site, { within = 5, lasts = 10, endsAfter = 6 }: Omit<Expected, 'alerts'>) {
+async function observe(site: Site, { within = 5, lasts = 10, endsAfter = 8 }: Omit<Expected, 'alerts'>) {
   const fault = { within: START + within, end: START + Math.max(lasts, within) };
   const minutes = fault.end + Math.max(endsAfter, RECOVERY);
   const series = scrapeSite(
@@ -648,7 +660,7 @@ describe('over three weeks', () => {
       intervalSeconds: 60,
       evaluationSeconds: 900,
       series: new Map(series),
-      queries: [`last_over_time(${FIRING}[3w])`, FIRING].map((expression) => ({
+      queries: [`last_over_time(${NOTIFYING}[3w])`, FIRING].map((expression) => ({
         expression,
         minute: END,
       })),
