@@ -33,7 +33,7 @@ groups:
           sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", code=~"499|5.."}[5m]))
           / sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask"}[5m]))
           > 0.005
-        for: 10m
+        for: 6m
         labels: { severity: page }
         annotations:
           summary: Over 0.5 % of the requests fail in every five minutes, as in repeated short outages

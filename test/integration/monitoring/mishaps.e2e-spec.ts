@@ -174,7 +174,7 @@ const FAULTS: Record<string, [Site, Expected]> = {
   ],
   'a total outage of one minute in every four': [
     where(({ datacenter, minute }) => datacenter === 'eqiad' && minute % 4 === 1, OUTAGE),
-    { alerts: ['RequestsFailRepeatedly eqiad'], within: 12, lasts: 27 },
+    { alerts: ['RequestsFailRepeatedly eqiad'], within: 7, lasts: 27 },
   ],
   'a lasting fallback of one process': [
     inOneProcess({ 'kask_cassandra_failover_state{state="remote"}': 1 }),
