@@ -255,7 +255,7 @@ groups:
           summary: Most processes of a datacenter cannot read from the storage
           description: >-
             {{ $value | humanizePercentage }} of the processes{{ with $labels.datacenter }} in {{ . }}{{ end }} can read from the storage.
-            {{- range printf "count by (reason) (kask_storage_failure_info{job=%q, kubernetes_namespace=%q, datacenter=%q})"
+            {{- range printf "count by (reason) (kask_storage_failure_info{job=%q, kubernetes_namespace=%q, datacenter=%q} == 1)"
             $labels.job $labels.kubernetes_namespace $labels.datacenter | query }} Reason in {{ .Value }} of the processes: {{ .Labels.reason }}.{{ end }}
           runbook_url: docs/run/runbook.md#kaskstoragedown
           dashboard: *dashboard

@@ -90,15 +90,15 @@ describe('StorageHealthIndicator', () => {
   });
 
   it('exports the reason of the last probe without its cause, until a probe succeeds', async () => {
-    const reasons = async () => (await failure.get()).values.map(({ labels }) => labels.reason);
+    const reasons = async () => (await failure.get()).values;
     store.probe.mockImplementation(failWith('away'));
     await probe.onApplicationBootstrap();
     store.probe.mockRejectedValue(new StorageError('unavailable', 'no table', { cause: new Error('a.b') }));
     await jest.advanceTimersByTimeAsync(1_000);
-    expect(await reasons()).toEqual(['no table']);
+    expect(await reasons()).toEqual([{ labels: { reason: 'no table' }, value: 1 }]);
     store.probe.mockImplementation(succeed);
     await jest.advanceTimersByTimeAsync(1_000);
-    expect(await reasons()).toEqual([]);
+    expect(await reasons()).toEqual([{ labels: { reason: '' }, value: 0 }]);
   });
 
   it('never goes down because the storage is slow, and does not come up either', async () => {

@@ -83,6 +83,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     try {
       await this.store.probe();
       this.failure.reset();
+      this.failure.set({ reason: '' }, 0);
       this.update({ up: true });
     } catch (error) {
       this.failure.reset();

@@ -152,6 +152,16 @@ const FAULTS: Record<string, [Site, Expected]> = {
     inEqiad({ ...OUTAGE, kask_cassandra_nodes_unverified: 6 }),
     { alerts: ['NodeCertificateRefused eqiad', 'StorageDown eqiad'], says: '6 of the Cassandra nodes' },
   ],
+  'three of four processes without storage': [
+    ({ datacenter, process }) =>
+      datacenter === 'eqiad' && process > 0
+        ? { ...HEALTHY, ...withoutStorage('the clock is wrong') }
+        : { ...HEALTHY, 'kask_storage_failure_info{reason=""}': 0 },
+    {
+      alerts: ['StorageDown eqiad'],
+      says: 'from the storage. Reason in 3 of the processes: the clock is wrong.',
+    },
+  ],
   'one node with a certificate of another authority': [
     inEqiad({ kask_cassandra_nodes_unverified: 1 }),
     { alerts: ['NodeCertificateRefused eqiad'], tiles: { Storage: 'orange: Certificate refused' } },
