@@ -224,8 +224,8 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
 };
 
 /**
- * Failures are 5xx and 499, as in rules.yml. Users also notice refusals, except
- * those of renewals. `counters` are added to the failures.
+ * Failures are 5xx and 499, as in rules.yml. Users also notice refusals, except those of renewals.
+ * `counters` are added to the failures.
  */
 function failures(
   by: string,

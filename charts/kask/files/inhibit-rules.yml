@@ -7,6 +7,7 @@ inhibit_rules:
     target_matchers:
       - 'alertname=~"KaskRequestsFail|KaskRequestsFailRepeatedly|KaskLogoutsFail|KaskRequestsVanished|KaskReadsVerySlow|KaskReadsSlow|KaskErrorBudgetBurns"'
     equal: [job, kubernetes_namespace, datacenter]
+  # The rule above has the symptoms of requests. This rule has those of the nodes and of replication.
   - source_matchers: ['alertname="KaskStorageDown"']
     target_matchers:
       - 'alertname=~"KaskProcessWithoutStorage|KaskDatacenterLost|KaskReplicationFails|KaskLogoutsPending|KaskFallbackInUse|KaskNodeUnreachable|KaskNodeFails"'

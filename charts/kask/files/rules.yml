@@ -28,6 +28,7 @@ groups:
             {{- else }}the storage is too slow.{{ end }}
           runbook_url: docs/run/runbook.md#kaskrequestsfail
           dashboard: &dashboard /d/kask?var-job={{ $labels.job }}&var-namespace={{ $labels.kubernetes_namespace }}
+      # The longer window bridges the pauses between short outages, each of which restarts the `for` of KaskRequestsFail.
       - alert: KaskRequestsFailRepeatedly
         expr: |
           sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", code=~"499|5.."}[5m]))
@@ -40,7 +41,7 @@ groups:
           description: '{{ $value | humanizePercentage }} of the requests{{ with $labels.datacenter }} in {{ . }}{{ end }} have failed in the last five minutes.'
           runbook_url: docs/run/runbook.md#kaskrequestsfailrepeatedly
           dashboard: *dashboard
-      # Logouts are too few for the alerts above.
+      # Logouts are so few that all of them can fail while KaskRequestsFail stays below its threshold.
       - alert: KaskLogoutsFail
         expr: |
           sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", method="DELETE", code=~"499|5.."}[2m]))
@@ -69,7 +70,7 @@ groups:
             {{- else }}the body is empty, or the key or a header is invalid.{{ end }}
           runbook_url: docs/run/runbook.md#kaskwritesinvalid
           dashboard: *dashboard
-      # By method, because a client may lack only the permission for its few deletes.
+      # Each method counts separately, because a client may lack only the permission for its few deletes.
       - alert: KaskClientsRefused
         expr: |
           sum by (job, kubernetes_namespace, method) (rate(http_requests_total{job="kask", code=~"401|403"}[2m]))
@@ -162,7 +163,7 @@ groups:
     interval: 30s
     rules:
       # The inner comparison selects the processes with many misses. The 1.1 ignores one browser that polls every second with an old
-      # cookie. To exclude namespaces, list them in the empty pattern.
+      # cookie. To exclude namespaces, list them between the quotes after `namespace!~`.
       - alert: KaskSessionsMissing
         expr: |
           sum by (job, kubernetes_namespace, namespace) (
@@ -176,6 +177,7 @@ groups:
           description: '{{ $value | printf "%.1f" }} reads a second find no session in namespace {{ $labels.namespace }}, so users are probably logged out.'
           runbook_url: docs/run/runbook.md#kasksessionsmissing
           dashboard: *dashboard
+      # The inner count has one series for each distinct secret. The outer count is the number of secrets with the same name.
       - alert: KaskEncryptionKeysDiffer
         expr: |
           count by (job, kubernetes_namespace, file, kind, name) (
@@ -246,6 +248,7 @@ groups:
   - name: kask-storage
     interval: 30s
     rules:
+      # The query in the description lists the reasons that the processes report.
       - alert: KaskStorageDown
         expr: avg by (job, kubernetes_namespace, datacenter) (kask_storage_up{job="kask"}) < 0.5
         for: 1m30s
@@ -268,8 +271,8 @@ groups:
           description: '{{ or $labels.pod $labels.instance }} has not read from the storage for ten minutes.'
           runbook_url: docs/run/runbook.md#kaskprocesswithoutstorage
           dashboard: *dashboard
-      # `datacenter` is that of Kask, and `cassandra_datacenter` the lost one. The last line ignores a firewall that only keeps Kask from
-      # the remote nodes.
+      # `datacenter` is where the processes run, and `cassandra_datacenter` is the lost datacenter. The last line requires that the
+      # loss affects Kask's work, so a firewall that only keeps Kask from the remote nodes causes no page.
       - alert: KaskDatacenterLost
         expr: |
           avg by (job, kubernetes_namespace, datacenter, cassandra_datacenter) (
@@ -505,7 +508,7 @@ groups:
           description: *expiry
           runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
           dashboard: *dashboard
-      # Envoy does not export the lifetime of a certificate.
+      # The alerts for the sidecar have only fixed times, because Envoy does not export the lifetime of a certificate.
       - alert: KaskSidecarCertificateExpires
         expr: |
           min by (job, kubernetes_namespace, envoy_tls_certificate) (

@@ -82,12 +82,10 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     this.isProbing = true;
     try {
       await this.store.probe();
-      this.failure.reset();
-      this.failure.set({ reason: '' }, 0);
+      this.reportFailure('');
       this.update({ up: true });
     } catch (error) {
-      this.failure.reset();
-      this.failure.set({ reason: error instanceof StorageError ? error.reason : 'internal error' }, 1);
+      this.reportFailure(error instanceof StorageError ? error.reason : 'internal error');
       const isSlow = error instanceof StorageError && error.isTimeoutOrOverload;
       if (!isSlow) this.startEndsAt = 0;
       if (this.state.up && isSlow) this.up.set(0);
@@ -96,6 +94,12 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     if (this.state.up) this.startEndsAt = 0;
     this.isProbing = false;
     this.log(this.state, performance.now());
+  }
+
+  /** Replaces the only series of `kask_storage_failure_info`. The reason is empty after a success. */
+  private reportFailure(reason: string): void {
+    this.failure.reset();
+    this.failure.set({ reason }, reason === '' ? 0 : 1);
   }
 
   private update(result: StorageState): void {
