@@ -329,13 +329,13 @@ describe('KaskClient with a failing server', () => {
     expect([requests.length, connections]).toEqual([ALL.length, 1]);
   });
 
-  it('closes a connection that has been idle for 10 s', async () => {
+  it('closes a connection that has been idle for 8 s', async () => {
     const connect = jest.spyOn(net.Socket.prototype, 'connect');
     const client = clientOf(await serve([success]));
     Object.assign(server as Server, { keepAliveTimeout: 0 });
     await client.get(KEY);
     const [socket] = connect.mock.contexts as [net.Socket];
-    expect(socket.timeout).toBe(10_000);
+    expect(socket.timeout).toBe(8_000);
     await once(socket.setTimeout(1), 'close');
   });
 

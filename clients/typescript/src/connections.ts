@@ -13,10 +13,11 @@ export type ClientTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'pass
 /** For the TCP and TLS handshakes together. TCP repeats a lost packet after one second. */
 const CONNECT_TIMEOUT_MS = 1_200;
 /**
- * A request fails if the server closes the idle connection just when the request is sent. The chart's sidecar
- * closes one after 15 s at the earliest, and Kask after 72 s.
+ * A request fails if the server closes the idle connection just when the request is sent. HAProxy closes one
+ * after 10 s with the common setting `timeout http-keep-alive 10s`, the chart's sidecar after 15 s at the
+ * earliest, and Kask after 72 s.
  */
-const IDLE_TIMEOUT_MS = 10_000;
+const IDLE_TIMEOUT_MS = 8_000;
 /** The error codes if the server closes the connection during or after the TLS handshake. */
 const CLOSED = /^(ECONNRESET|EPIPE|ERR_SSL_.*_ALERT_.*)$/;
 
