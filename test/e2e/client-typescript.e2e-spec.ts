@@ -2,8 +2,10 @@ import { createPrivateKey } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer, type RequestListener, type Server } from 'node:http';
+import https from 'node:https';
 import net, { type AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import nodeTls from 'node:tls';
 import { inspect } from 'node:util';
 import {
   KaskClient,
@@ -211,6 +213,8 @@ describe('KaskClient with TLS', () => {
   const cert = readFileSync(certificates.clientCertificate);
   const key = readFileSync(certificates.clientKey);
   const tls = { ca, cert, key };
+  const encryption = { cipher: 'aes-256-cbc', passphrase: 'open, please' };
+  const encrypted = createPrivateKey(key).export({ type: 'pkcs8', format: 'pem', ...encryption });
   let kask: Application;
 
   beforeAll(async () => {
@@ -231,10 +235,41 @@ describe('KaskClient with TLS', () => {
   });
 
   it('accepts an encrypted key', async () => {
-    const encryption = { cipher: 'aes-256-cbc', passphrase: 'open, please' };
-    const encrypted = createPrivateKey(key).export({ type: 'pkcs8', format: 'pem', ...encryption });
     const options = { tls: { ca, cert, key: encrypted, passphrase: 'open, please' } };
     await clientOf(kask.origin, options).set(KEY, 'value');
+  });
+
+  it('parses its certificates once for all connections', async () => {
+    const client = clientOf(kask.origin, { tls });
+    const parse = jest.spyOn(nodeTls, 'createSecureContext');
+    await Promise.all([client.get(KEY), client.get(KEY)]);
+    expect(parse).not.toHaveBeenCalled();
+  });
+
+  it('does not copy its certificates and key for each request', async () => {
+    const poolName = jest.spyOn(https.Agent.prototype, 'getName');
+    await clientOf(kask.origin, { tls }).get(KEY);
+    expect(poolName).toHaveLastReturnedWith(expect.not.stringContaining('-----BEGIN'));
+  });
+
+  it('passes other options of node:tls to its connections', async () => {
+    const named = { ...tls, servername: 'other.example' };
+    const error = await errorOf(clientOf(kask.origin, { tls: named, retries: 0 }).get(KEY));
+    expect(error.message).toContain('other.example');
+  });
+
+  it.each([
+    ['a path instead of a certificate', { cert: certificates.clientCertificate }],
+    ['the key of another certificate', { key: readFileSync(certificates.serverKey) }],
+    ['a wrong passphrase', { key: encrypted, passphrase: 'wrong' }],
+  ])('refuses %s when it is created', (_title, change) => {
+    expect(() => clientOf(kask.origin, { tls: { ...tls, ...change } })).toThrow('The option tls is invalid');
+  });
+
+  it('does not show an invalid passphrase', async () => {
+    const passphrase = 987_654_321 as unknown as string;
+    const creation = Promise.resolve().then(() => clientOf(kask.origin, { tls: { ...tls, passphrase } }));
+    expect(inspect(await errorOf(creation))).not.toContain(String(passphrase));
   });
 
   it('sends nothing to a server that it does not trust', async () => {

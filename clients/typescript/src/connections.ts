@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import http, { type ClientRequest, type IncomingMessage } from 'node:http';
 import https from 'node:https';
-import type { SecureContextOptions } from 'node:tls';
+import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { urlToHttpOptions } from 'node:url';
 import { KaskUnavailable } from './errors.js';
 import type { KaskRequest, KaskResponse } from './responses.js';
@@ -32,9 +32,8 @@ export class Connections {
   constructor(url: URL, tls?: ClientTls) {
     const { hostname, port, protocol } = urlToHttpOptions(url);
     this.#protocol = protocol === 'https:' ? https : http;
-    // Trusts an intermediate authority in `ca` without its root, as curl does.
-    const trust = { allowPartialTrustChain: tls?.ca !== undefined };
-    const agent = new this.#protocol.Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, ...trust, ...tls });
+    const secure = tls && parseTls(tls);
+    const agent = new this.#protocol.Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, ...secure });
     this.#options = { hostname, port, agent };
     this.#certificate = [tls?.cert].flat()[0];
   }
@@ -79,6 +78,24 @@ export class Connections {
     return expiry.getTime() <= Date.now()
       ? `. The client certificate expired at ${expiry.toISOString()}`
       : '. Kask may have refused the client certificate';
+  }
+}
+
+/**
+ * Returns the TLS options of an agent, with the certificates parsed once. Otherwise, Node.js parses them for
+ * each connection, which blocks the process for tens of milliseconds if `ca` is the system's bundle.
+ */
+function parseTls(tls: ClientTls): https.AgentOptions {
+  try {
+    // Trusts an intermediate authority in `ca` without its root, as curl does.
+    const secureContext = createSecureContext({ allowPartialTrustChain: tls.ca !== undefined, ...tls });
+    // The agent would copy the PEM texts into the name of its pool for each request.
+    return { secureContext, ...tls, ca: undefined, cert: undefined, key: undefined };
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    const advice = 'cert and key must be matching PEM texts, not paths, and passphrase must decrypt key';
+    // The original message can contain the passphrase.
+    throw new TypeError(`The option tls is invalid (${code}): ${advice}`);
   }
 }
 

@@ -14,6 +14,7 @@ export interface KaskClientOptions {
   timeoutMs?: number;
   /** Maximum number of retries, if a retry is safe. Default 2. */
   retries?: number;
+  /** Parsed once, when the client is created. */
   tls?: ClientTls;
 }
 
@@ -53,6 +54,7 @@ export class KaskClient {
   readonly #timeoutMs: number;
   readonly #retries: number;
 
+  /** Throws a TypeError if `url` or `tls` is invalid, such as a key with a wrong passphrase. */
   constructor({ url, timeoutMs = 3000, retries = 2, tls }: KaskClientOptions) {
     const base = new URL(url);
     if (base.protocol !== 'https:' && (base.protocol !== 'http:' || tls))
