@@ -2,7 +2,6 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect, promisify } from 'node:util';
 import express, { type NextFunction, type Request, type Response } from 'express';
 import session, { type SessionData, type SessionOptions } from 'express-session';
@@ -68,16 +67,58 @@ describe('KaskStore', () => {
 
   const ttl = async (): Promise<number> => (await client.get(key))?.ttl ?? -1;
 
-  it('needs no callbacks', async () => {
+  // Applications log requests, which refer to their store.
+  it('shows neither its secret nor its client', () => {
     const bare = new KaskStore({ client, secret: SECRET });
-    // Applications log requests, which refer to their store.
     expect(inspect(bare, { depth: Infinity, showHidden: true })).not.toMatch(/a secret|KaskClient/);
-    bare.set(sid, sessionOf('ada', 60_000));
-    while ((await ttl()) < 0) await sleep(5);
-    bare.touch(sid, sessionOf('ada', 90_000_000));
-    while ((await ttl()) <= 60) await sleep(5);
-    bare.destroy(sid);
-    while ((await ttl()) > 0) await sleep(5);
+  });
+
+  describe('without a callback', () => {
+    const CALLS = {
+      get: (bare: KaskStore) => bare.get(sid),
+      set: (bare: KaskStore) => bare.set(sid, sessionOf('ada')),
+      touch: (bare: KaskStore) => bare.touch(sid, sessionOf('ada')),
+      destroy: (bare: KaskStore) => bare.destroy(sid),
+    };
+    const offline = new KaskClient({ url: 'http://127.0.0.1:1/', retries: 0 });
+    const down = new KaskStore({ client: offline, secret: SECRET });
+
+    it('resolves each call when Kask has applied it', async () => {
+      const bare = new KaskStore({ client, secret: SECRET });
+      await bare.set(sid, sessionOf('ada', 60_000));
+      expect(await bare.get(sid)).toMatchObject({ user: 'ada' });
+      await bare.touch(sid, sessionOf('ada', 90_000_000));
+      expect(await ttl()).toBeGreaterThan(60);
+      await bare.destroy(sid);
+      expect(await bare.get(sid)).toBeNull();
+    });
+
+    it.each(Object.entries(CALLS))('rejects %s in an outage', async (_method, call) => {
+      captureWarnings();
+      await expect(call(down)).rejects.toBeInstanceOf(KaskUnavailable);
+    });
+
+    it('warns of a failed call, and does not name the session', async () => {
+      const warnings = captureWarnings();
+      await Promise.allSettled([down.destroy(sid)]);
+      expect(warnings.mock.calls).toEqual([
+        [expect.stringContaining('DELETE failed'), { code: 'KASK_CALL_FAILED' }],
+      ]);
+      expect(inspect(warnings.mock.calls)).not.toMatch(/a-secret/);
+    });
+
+    it('refuses to regenerate a session', () => {
+      const request = { sessionID: sid } as Express.Request;
+      // @ts-expect-error -- JavaScript can omit the callback
+      expect(() => down.regenerate(request)).toThrow('regenerate needs a callback');
+    });
+  });
+
+  it('returns no promise to a caller with a callback, so that util.promisify does not warn', async () => {
+    const bare = new KaskStore({ client, secret: SECRET });
+    let returned: unknown;
+    await new Promise((done) => (returned = bare.get(sid, done)));
+    expect(returned).toBeUndefined();
   });
 
   it.each<[string, SessionData, number, number]>([

@@ -32,6 +32,7 @@ export interface Serializer {
 }
 
 type Done = (error?: unknown) => void;
+type Found = (error: unknown, session?: SessionData | null) => void;
 
 /**
  * A renewal leaves the old expiry in the value, so only the TTL has the new one. The TTL also outlasts the
@@ -44,6 +45,10 @@ const RENEWAL_MARGIN_SECONDS = 3;
  * Stores sessions of express-session in Kask. Errors are passed to the callback, and express-session then
  * fails the request. If the store emitted `disconnect` instead, express-session would treat the user as
  * logged out.
+ *
+ * Without a callback, `get`, `set`, `touch` and `destroy` return a promise. It rejects with the error of the
+ * call, usually a `KaskError`. The error is also emitted as the process warning `KASK_CALL_FAILED`, and is
+ * never an unhandled rejection.
  */
 export class KaskStore extends Store {
   // Private fields: applications may log a request together with its store.
@@ -71,32 +76,54 @@ export class KaskStore extends Store {
     this.#final = final;
   }
 
-  override get(sid: string, done: (error: unknown, session?: SessionData | null) => void): void {
-    callbackify(() => this.#read(sid))(done);
+  /* eslint-disable @typescript-eslint/no-misused-promises -- a caller may discard these promises */
+
+  /** Reads a session. The result is null if the session is absent, has expired or has a wrong signature. */
+  override get(sid: string): Promise<SessionData | null>;
+  override get(sid: string, done: Found): void;
+  override get(sid: string, done?: Found): Promise<SessionData | null> | void {
+    return deliver(this.#read(sid), done);
   }
 
-  override set(sid: string, session: SessionData, done: Done = ignore): void {
-    callbackify(() => this.#write(sid, session))(done);
-  }
-
-  /** Renews the TTL. Never writes the value, which would overwrite a concurrent change. */
-  override touch(sid: string, session: SessionData, done: Done = ignore): void {
-    callbackify(() => this.#renew(sid, session))(done);
+  /** Stores a session until its cookie expires. Succeeds without effect if the key is closed. */
+  override set(sid: string, session: SessionData): Promise<void>;
+  override set(sid: string, session: SessionData, done?: Done): void;
+  override set(sid: string, session: SessionData, done?: Done): Promise<void> | void {
+    return deliver(this.#write(sid, session), done);
   }
 
   /**
-   * A pending delete is a success: the session is gone for the application, and Kask deletes it in the other
-   * datacenters.
+   * Renews the TTL. Never writes the value, which would overwrite a concurrent change. A callback gets no
+   * error for a renewal that fails in an outage or over the write budget: the session has not expired yet,
+   * and express-session tries again in the next request.
    */
-  override destroy(sid: string, done: Done = ignore): void {
-    callbackify(() => this.#delete(sid, this.#final))(done);
+  override touch(sid: string, session: SessionData): Promise<void>;
+  override touch(sid: string, session: SessionData, done?: Done): void;
+  override touch(sid: string, session: SessionData, done?: Done): Promise<void> | void {
+    return deliver(this.#renew(sid, session, { ignoresTemporaryErrors: Boolean(done) }), done);
   }
+
+  /**
+   * Deletes a session. A pending delete is a success: the session is gone for the application, and Kask
+   * deletes it in the other datacenters.
+   */
+  override destroy(sid: string): Promise<void>;
+  override destroy(sid: string, done?: Done): void;
+  override destroy(sid: string, done?: Done): Promise<void> | void {
+    return deliver(this.#delete(sid, this.#final), done);
+  }
+
+  /* eslint-enable @typescript-eslint/no-misused-promises */
 
   /**
    * Creates a new session for the request. If the old one could not be deleted, express-session must neither
    * store the new one nor set a cookie. It does neither for a request without a session id.
+   *
+   * Throws a TypeError without a callback: `session.regenerate()` returns no promise, so its caller would
+   * write to the old session.
    */
   override regenerate(request: Express.Request, done: Done): void {
+    if (typeof done !== 'function') throw new TypeError('regenerate needs a callback');
     const oldId = request.sessionID;
     this.destroy(oldId, (error) => {
       request.sessionStore.generate(request);
@@ -148,7 +175,7 @@ export class KaskStore extends Store {
     await this.#client.delete(this.#prefix + sid, { final });
   }
 
-  async #renew(sid: string, session: SessionData): Promise<void> {
+  async #renew(sid: string, session: SessionData, { ignoresTemporaryErrors = false }): Promise<void> {
     const wanted = this.#ttlOf(session);
     if (wanted === 0) return this.#delete(sid);
     const expiry = expiryOf(session);
@@ -158,8 +185,7 @@ export class KaskStore extends Store {
     try {
       await this.#limit.send(wanted, (ttl) => this.#client.touch(this.#prefix + sid, { ttl }), margin);
     } catch (error) {
-      // The session has not expired yet, and the next request tries again.
-      if (!isTemporary(error)) throw error;
+      if (!(ignoresTemporaryErrors && isTemporary(error))) throw error;
     }
   }
 
@@ -168,6 +194,25 @@ export class KaskStore extends Store {
     const expiry = expiryOf(session);
     return expiry === undefined ? this.#ttl : Math.max(0, Math.ceil((expiry - Date.now()) / 1000));
   }
+}
+
+/**
+ * Passes the outcome of a call to the callback, or returns the promise if there is no callback. It never does
+ * both, because `util.promisify` warns of a function that returns a promise.
+ */
+function deliver<Result>(
+  call: Promise<Result>,
+  done?: (error: unknown, result: Result) => void,
+): Promise<Result> | void {
+  if (done) return callbackify(() => call)(done);
+  // `request.session.destroy()` discards the promise. An unhandled rejection would end the process, and an
+  // ignored one would hide a lost logout.
+  call.catch((error: unknown) =>
+    process.emitWarning(`A call of KaskStore without a callback failed: ${String(error)}`, {
+      code: 'KASK_CALL_FAILED',
+    }),
+  );
+  return call;
 }
 
 /** Returns the expiry of the cookie in milliseconds since 1970, if it has one. */
@@ -182,5 +227,3 @@ function isTemporary(error: unknown): boolean {
     error instanceof KaskUnavailable || (error instanceof KaskRefused && error.problem === 'over_budget')
   );
 }
-
-function ignore(): void {}

@@ -63,8 +63,8 @@ describe('the package kask-client, installed from a fresh clone as the README sa
     expect(manifest).toMatchObject({ peerDependenciesMeta: { 'express-session': { optional: true } } });
   });
 
-  it('runs the first example of README.md', () => {
-    expect(runModule('first.mjs', blockOf('Use'))).toBe('a session of Alice\n');
+  it('runs the example without express-session', () => {
+    expect(runModule('client.mjs', blockOf('Use'))).toBe('a session of Alice\n');
   });
 
   it('runs the example for express-session', () => {
@@ -88,6 +88,17 @@ describe('the package kask-client, installed from a fresh clone as the README sa
       const client = new KaskClient({ url: '${kask.origin}/sessions/v1/' });
       new KaskStore({ client, secret: 'secret' }).get('absent', (error, session) => console.log(error, session));`;
     expect(runModule('required.cjs', code)).toMatch(/^null null$/m);
+  });
+
+  it('warns and keeps the process running if session.destroy() without a callback fails', () => {
+    const code = `
+      const { Session } = require('express-session');
+      const { KaskClient } = require('kask-client');
+      const { KaskStore } = require('kask-client/express-session');
+      const sessionStore = new KaskStore({ client: new KaskClient({ url: 'http://127.0.0.1:1/' }), secret: 'secret' });
+      process.on('warning', ({ code }) => setImmediate(console.log, code));
+      new Session({ sessionID: 'id', sessionStore }).destroy();`;
+    expect(runModule('unawaited.cjs', code)).toBe('KASK_CALL_FAILED\n');
   });
 
   it('keeps the names of its errors after minification', () => {
@@ -126,8 +137,12 @@ describe('the package kask-client, installed from a fresh clone as the README sa
        import { KaskStore } from 'kask-client/express-session';
        import session from 'express-session';
        const client = new KaskClient({ url: new URL('https://kask.example/v1/'), tls: { ca: 'pem', passphrase: 'p' }, retries: 0 });
-       session({ secret: 'secret', store: new KaskStore({ client, secret: 'secret', prefix: 'shop:' }) });
+       const store = new KaskStore({ client, secret: 'secret', prefix: 'shop:' });
+       session({ secret: 'secret', store });
        async function use() {
+         const data: session.SessionData | null = await store.get('id');
+         store.get('id', (error, found) => console.log(error, found?.cookie, data));
+         await store.destroy('id').catch(console.log);
          const read: Session | undefined = await client.get('key');
          const bytes: Uint8Array | undefined = read?.value;
          await client.set('key', bytes ?? 'text', { ttl: 60 });
