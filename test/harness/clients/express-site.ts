@@ -147,7 +147,7 @@ export class ExpressSite {
     app.use((request, response, next) => this.sessions(request, response, next));
     app.get('/:page', async (request, response) => {
       const { user, cart, flash, endsAt, cookie } = request.session;
-      // The README's recipe for a fixed expiry.
+      // Keeps a fixed expiry, which express-session would move in every request.
       if (endsAt) cookie.expires = new Date(endsAt);
       await this.pages[Number(request.params.page)]?.(request);
       response.json({ user, cart, flash });

@@ -64,7 +64,7 @@ describe('the package kask-client, installed from a fresh clone as the README sa
   });
 
   it('runs the example without express-session', () => {
-    expect(runModule('client.mjs', blockOf('Use'))).toBe('a session of Alice\n');
+    expect(runModule('client.mjs', blockOf('Without express-session'))).toBe('a session of Alice\n');
   });
 
   it('runs the example for express-session', () => {
