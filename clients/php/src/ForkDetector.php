@@ -14,13 +14,13 @@ namespace Kask;
 final class ForkDetector
 {
     private readonly ?int $pid;
-    /** @var resource[] The writing and the reading end. Empty if PHP cannot fork. */
+    /** @var resource[] The writing and the reading end. Empty if PHP cannot fork, or cannot open them. */
     private array $sockets = [];
 
     public function __construct()
     {
         $this->pid = self::currentPid();
-        if (function_exists('pcntl_fork')) {
+        if (function_exists('pcntl_fork') && function_exists('stream_socket_pair')) {
             $this->sockets = stream_socket_pair(STREAM_PF_UNIX, STREAM_SOCK_STREAM, 0) ?: [];
         }
     }
@@ -29,6 +29,8 @@ final class ForkDetector
     public function __destruct()
     {
         if ($this->isInChild() && is_resource($this->sockets[0] ?? null)) {
+            // The bytes of earlier children may have filled the socket.
+            stream_set_blocking($this->sockets[0], false);
             fwrite($this->sockets[0], '.');
         }
     }

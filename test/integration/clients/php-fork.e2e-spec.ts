@@ -113,6 +113,20 @@ describe.each([
     expect([...requests.values()]).toEqual([1, 2]);
   });
 
+  it('replaces the connection after more children have ended than a socket can record', async () => {
+    // With Linux's defaults, the socket of ForkDetector is full after 278 children. A blocked write never ends.
+    const settings = ['-d', 'default_socket_timeout=-1'];
+    const steps: Step[] = ['read', ...Array<Step>(300).fill('end-child'), 'read'];
+    expect(await text(start(...settings, PAGE, inputOf(steps)).stdout)).toBe('ok');
+    expect([...requests.values()]).toEqual([1, 1]);
+  });
+
+  it('shares no connection with a child if stream_socket_pair is disabled', async () => {
+    const args = ['-d', 'disable_functions=stream_socket_pair', PAGE, inputOf(['read', ...FAMILY])];
+    expect(await runPhp(args, { program: php, env })).toBe('ok');
+    expect([...requests.values()]).toEqual([2, 1, 1, 1]);
+  });
+
   it.each(['', 'pcntl_fork', 'pcntl_fork,getmypid'])(
     'keeps the connection of a script that does not fork, with disable_functions=%s',
     async (names) => {
