@@ -16,12 +16,18 @@ function numberAfter(prefix: string, file: string): number {
 /** curl may round the idle time down to whole seconds. */
 const curlSeconds = (file: string) => numberAfter('MAX_IDLE_SECONDS = ', file) + 1;
 
-it.each([
+describe.each([
   ['Node.js client', () => numberAfter('IDLE_TIMEOUT_MS = ', 'clients/typescript/src/connections.ts') / 1000],
   ['PHP client', () => curlSeconds('clients/php/src/Connection.php')],
   ['MediaWiki extension', () => curlSeconds('clients/mediawiki/src/KaskHttpClient.php')],
-])('the %s stops using an idle connection before Kask or the sidecar closes it', (_, clientSeconds) => {
-  const kaskSeconds = numberAfter('MAX_IDLE_MS = ', 'src/http/connections/connections.service.ts') / 1000;
-  const sidecarSeconds = numberAfter('drain_timeout: ', 'charts/kask/templates/_mesh.tpl');
-  expect(clientSeconds() + MARGIN_SECONDS).toBeLessThan(Math.min(kaskSeconds, sidecarSeconds));
+])('the %s stops using an idle connection', (_, clientSeconds) => {
+  it('before Kask or the sidecar closes it', () => {
+    const kaskSeconds = numberAfter('MAX_IDLE_MS = ', 'src/http/connections/connections.service.ts') / 1000;
+    const sidecarSeconds = numberAfter('drain_timeout: ', 'charts/kask/templates/_mesh.tpl');
+    expect(clientSeconds() + MARGIN_SECONDS).toBeLessThan(Math.min(kaskSeconds, sidecarSeconds));
+  });
+
+  it('two seconds before HAProxy closes it with the common `timeout http-keep-alive 10s`', () => {
+    expect(clientSeconds() + 2).toBeLessThanOrEqual(10);
+  });
 });

@@ -129,7 +129,7 @@ is not ready, and verifies a client certificate only when a connection begins.
 
 After max_connection_duration, Envoy asks the client to reconnect: in the next response, or with HTTP/2's GOAWAY. That fails
 no request. After a further drain_timeout, Envoy closes the connection as soon as no request runs, which fails a request that
-is just being sent. So drain_timeout has to exceed the 10 s for which our clients reuse an idle connection.
+is just being sent. So drain_timeout has to exceed the 8 s for which our clients reuse an idle connection.
 
 - Without client certificates, drain_timeout is an hour, as long as Envoy keeps an idle connection by default.
 - With client certificates, the three times add up to the 60 s after which a client of a removed authority has no access

@@ -19,11 +19,10 @@ class KaskHttpClient extends MultiHttpClient {
 	/** Kask answers within 2.5 s. */
 	private const TIMEOUT_SECONDS = 3.0;
 	/**
-	 * A request can fail if the server closes the idle connection just when the request is sent. The chart's sidecar
-	 * closes one after 15 s at the earliest, and Kask after 72 s. curl may round the idle time down, so the limit is
-	 * up to 10 s.
+	 * A request can fail if the server closes the idle connection just when the request is sent. HAProxy is often
+	 * set to close one after 10 s. curl may round the idle time down, so the limit is up to 8 s.
 	 */
-	private const MAX_IDLE_SECONDS = 9;
+	private const MAX_IDLE_SECONDS = 7;
 	/** Only a new connection uses changed certificate files or a changed address in the DNS. */
 	private const PERSISTENT_LIFETIME_SECONDS = 60;
 	/** PHP allocates memory in chunks of 2 MiB, and a growing response can need several. */
@@ -55,8 +54,7 @@ class KaskHttpClient extends MultiHttpClient {
 	 *  - proxy: URL of an HTTP proxy
 	 *  - caBundlePath: trusted authorities; by default those of the system
 	 *  - clientCertPath, clientKeyPath: client certificate and its private key
-	 *  - persistent: keeps an HTTPS connection for the next page; requires PHP 8.5 without pcntl_fork, and
-	 *    absolute paths
+	 *  - persistent: keeps an HTTPS connection for the next page; requires PHP 8.5 without pcntl_fork
 	 *  - telemetry: set by MediaWiki, so that Kask logs the id of the wiki's request
 	 */
 	public function __construct( array $params ) {
@@ -68,13 +66,13 @@ class KaskHttpClient extends MultiHttpClient {
 		parent::__construct( [] );
 		$this->failureBudget = new FailureBudget( (float)( $params['reqTimeout'] ?? 0 ) ?: self::TIMEOUT_SECONDS );
 		$this->telemetry = $params['telemetry'] ?? null;
-		$tls = array_filter( [
+		$tls = array_map( self::absolutePath( ... ), array_filter( [
 			CURLOPT_CAINFO => $params['caBundlePath'] ?? null,
 			// curl also trusts the system's CA directory, which PHP cannot unset. A file acts as an empty directory.
 			CURLOPT_CAPATH => $params['caBundlePath'] ?? null,
 			CURLOPT_SSLCERT => $params['clientCertPath'] ?? null,
 			CURLOPT_SSLKEY => $params['clientKeyPath'] ?? null,
-		] );
+		] ) );
 		$this->options = $tls + [
 			// With http:// curl would ignore the certificates and send sessions unencrypted.
 			CURLOPT_PROTOCOLS => $tls ? CURLPROTO_HTTPS : CURLPROTO_HTTP | CURLPROTO_HTTPS,
@@ -95,22 +93,23 @@ class KaskHttpClient extends MultiHttpClient {
 		$isTls = stripos( $params['url'] ?? '', 'https:' ) === 0;
 		// A maintenance script has no next page.
 		if ( !empty( $params['persistent'] ) && $isTls && PHP_SAPI !== 'cli' ) {
-			$this->options += self::persistentOptions( $tls, $params['logger'] ?? null );
+			$this->options += self::persistentOptions( $params['logger'] ?? null );
 		}
 	}
 
+	/**
+	 * Resolves a relative path, because PHP-FPM leaves the script's directory before shutdown functions save the
+	 * session. Keeps symbolic links, because a renewal of the certificate may change their target.
+	 */
+	private static function absolutePath( string $path ): string {
+		return preg_match( '~^([/\\\\]|\w+:)~', $path ) ? $path : getcwd() . "/$path";
+	}
+
 	/** Returns the options of curl that keep the connection for the next page of this PHP worker. */
-	private static function persistentOptions( array $tlsPaths, ?LoggerInterface $logger ): array {
+	private static function persistentOptions( ?LoggerInterface $logger ): array {
 		if ( !function_exists( 'curl_share_init_persistent' ) || !defined( 'CURLOPT_MAXLIFETIME_CONN' ) ) {
 			$logger?->warning(
 				'The wiki ignores the option persistent, which requires PHP 8.5 and curl 7.80, or later releases'
-			);
-			return [];
-		}
-		// curl reuses a connection if the paths are equal. In another wiki, a relative path names another certificate.
-		if ( preg_grep( '~^(/|\w+:)~', $tlsPaths, PREG_GREP_INVERT ) ) {
-			$logger?->warning(
-				'The wiki ignores the option persistent, which requires absolute paths of the certificate files'
 			);
 			return [];
 		}

@@ -13,10 +13,10 @@ final class Connection
 {
     private const CONNECT_TIMEOUT_MS = 1_200;
     /**
-     * A request can fail if the server closes the idle connection just when the request is sent. The chart's sidecar closes one after
-     * 15 s at the earliest, and Kask after 72 s. curl may round the idle time down, so the limit is up to 10 s.
+     * A request can fail if the server closes the idle connection just when the request is sent. HAProxy is often set to close
+     * one after 10 s. curl may round the idle time down, so the limit is up to 8 s.
      */
-    private const MAX_IDLE_SECONDS = 9;
+    private const MAX_IDLE_SECONDS = 7;
     /** Only a new connection uses changed certificate files or a changed address in the DNS. */
     private const PERSISTENT_LIFETIME_SECONDS = 60;
     /** A write does not use a persistent connection that has been idle for this long. */
@@ -39,13 +39,13 @@ final class Connection
             throw new ValueError("The option ca is empty. To trust the system's authorities, omit it");
         }
         $this->url = rtrim($url, '/') . '/';
-        $tls = array_filter([
+        $tls = array_map(self::absolutePath(...), array_filter([
             CURLOPT_CAINFO => $ca,
             // curl also trusts the system's CA directory, which PHP cannot unset. A file acts as an empty directory.
             CURLOPT_CAPATH => $ca,
             CURLOPT_SSLCERT => $cert,
             CURLOPT_SSLKEY => $key,
-        ]);
+        ]));
         $scheme = strtolower((string) parse_url($url, PHP_URL_SCHEME));
         $schemes = $tls === [] ? ['https', 'http'] : ['https'];
         // With http:// curl would ignore the certificates and send sessions unencrypted.
@@ -54,7 +54,7 @@ final class Connection
         }
         // A command-line script has no next page. Without TLS, the pages after a fork could read each other's responses.
         $isPersistent = $persistent && PHP_SAPI !== 'cli' && $scheme === 'https';
-        $this->options = $tls + ($isPersistent ? self::persistentOptions($tls) : []);
+        $this->options = $tls + ($isPersistent ? self::persistentOptions() : []);
     }
 
     /**
@@ -124,6 +124,15 @@ final class Connection
     }
 
     /**
+     * Resolves a relative path, because PHP-FPM leaves the script's directory before it writes the session. Keeps symbolic links,
+     * because a renewal of the certificate may change their target.
+     */
+    private static function absolutePath(string $path): string
+    {
+        return preg_match('~^([/\\\\]|\w+:)~', $path) ? $path : getcwd() . "/$path";
+    }
+
+    /**
      * Returns the options of curl that send a value at most once. With CURLOPT_POSTFIELDS alone, curl repeats the request if a reused
      * connection ends without a response.
      *
@@ -159,18 +168,11 @@ final class Connection
      *
      * No PHP callback may run in the middle of a request or response on this connection. After a fatal error in the callback, such as
      * max_execution_time, curl 7.88 gives the next page the connection with the unfinished message.
-     *
-     * @param string[] $tlsPaths
      */
-    private static function persistentOptions(array $tlsPaths): array
+    private static function persistentOptions(): array
     {
         if (!function_exists('curl_share_init_persistent') || !defined('CURLOPT_MAXLIFETIME_CONN')) {
             error_log('The Kask client ignores the option persistent, which requires PHP 8.5 and curl 7.80, or later releases');
-            return [];
-        }
-        // curl reuses a connection if the paths are equal. In another application, a relative path names another certificate.
-        if (preg_grep('~^(/|\w+:)~', $tlsPaths, PREG_GREP_INVERT)) {
-            error_log('The Kask client ignores the option persistent, which requires absolute paths in ca, cert and key');
             return [];
         }
         // A new client in a child process cannot find out which process has opened the connection.

@@ -19,12 +19,14 @@ final class KaskClient
     private readonly Connection $connection;
 
     /**
+     * Resolves relative paths against the current working directory.
+     *
      * @param string $url origin and base_uri, such as `https://sessions.example:8081/sessions/v1/`
      * @param int $timeoutMs for a call with its retry; Kask responds within 2,500 ms
      * @param ?string $ca path of a PEM file with trusted authorities; by default those of the system
      * @param ?string $cert path of the client certificate (PEM)
      * @param ?string $key path of its private key
-     * @param bool $persistent keeps an HTTPS connection for the next page; requires PHP 8.5 without pcntl_fork, and absolute paths
+     * @param bool $persistent keeps an HTTPS connection for the next page; requires PHP 8.5 without pcntl_fork
      */
     public function __construct(
         string $url,

@@ -1,8 +1,8 @@
 <?php
 
 // A page that sends requests with the PHP client or with the HTTP client of the MediaWiki extension. Input, as the body or the argument:
-// {client, options: named arguments of KaskClient,
-// steps: ["read" | "write" | "idle" | "start-child" | "end-child" | {fork: steps} | [file to copy, target]]}.
+// {client, options: named arguments of KaskClient and the working `directory`,
+// steps: ["read" | "write" | "idle" | "leave-directory" | "start-child" | "end-child" | {fork: steps} | [file to copy, target]]}.
 // Output: warnings, and then "ok" or an error message.
 
 declare(strict_types=1);
@@ -99,9 +99,12 @@ function follow(array $calls, array $steps): void
 }
 
 $input = json_decode($argv[1] ?? file_get_contents('php://input'), true, 512, JSON_THROW_ON_ERROR);
+chdir($input['options']['directory'] ?? '.');
+unset($input['options']['directory']);
 try {
     $calls = $input['client'] === 'PHP client' ? phpClient($input['options']) : extensionClient($input['options']);
     $calls['idle'] = fn () => $GLOBALS['nowSeconds']++;
+    $calls['leave-directory'] = fn () => chdir('/usr/share');
     $calls['start-child'] = startChild(...);
     $calls['end-child'] = fn () => pcntl_fork() > 0 ? pcntl_wait($status) : exit;
     follow($calls, $input['steps']);

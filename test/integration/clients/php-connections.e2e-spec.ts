@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, readFileSync } from 'node:fs';
+import { copyFileSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { createServer as createPlainServer, type ServerResponse } from 'node:http';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
@@ -22,7 +22,7 @@ jest.setTimeout(120_000);
 const PAGE = path.join(REPOSITORY, 'test/harness/clients/php-connection-page.php');
 const SECONDS_PER_DAY = 86_400;
 
-type Step = 'read' | 'write' | 'idle' | [fileToCopy: string, target: string];
+type Step = 'read' | 'write' | 'idle' | 'leave-directory' | [fileToCopy: string, target: string];
 
 const directory = temporaryDirectory();
 const reaper = new ProcessReaper(directory);
@@ -38,6 +38,16 @@ let kask: KaskProcess;
 function issue(name: string, identity?: ClientIdentity): { cert: string; key: string } {
   const { certificate, key } = authority.issueClient(name, name, identity);
   return { cert: certificate, key };
+}
+
+/** Returns the options for a page that finds these files under relative paths in a new directory. */
+function inOwnDirectory({ cert, key }: ReturnType<typeof issue>) {
+  const directory = temporaryDirectory();
+  const paths = { ca: 'ca.pem', cert: 'cert.pem', key: 'key.pem' };
+  symlinkSync(ca, path.join(directory, paths.ca));
+  symlinkSync(cert, path.join(directory, paths.cert));
+  symlinkSync(key, path.join(directory, paths.key));
+  return { directory, ...paths };
 }
 
 function startKask(port: number): Promise<KaskProcess> {
@@ -144,7 +154,28 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     ]);
   });
 
-  it('does not let curl reuse a connection that has been idle for 10 s', async () => {
+  it('resolves relative paths when the client is created', async () => {
+    const page = await startWorker(release.php);
+    expect(await page(inOwnDirectory(app), ['leave-directory', 'write'])).toBe('ok');
+  });
+
+  it('follows a symbolic link to a renewed certificate, as in a Kubernetes secret', async () => {
+    const page = await startWorker(release.php);
+    const options = inOwnDirectory(app);
+    const renewed = issue('renewed');
+    const renew = (response: ServerResponse): void => {
+      response.setHeader('connection', 'close');
+      for (const name of ['cert', 'key'] as const) {
+        const link = path.join(options.directory, options[name]);
+        rmSync(link);
+        symlinkSync(renewed[name], link);
+      }
+    };
+    const run = async (url: string): Promise<void> => expect(await page({ url, ...options })).toBe('ok');
+    expect(await connectionsOf(run, renew)).toEqual(['app', 'renewed']);
+  });
+
+  it('does not let curl reuse a connection that has been idle for 8 s', async () => {
     const script = `namespace ${client === 'PHP client' ? 'Kask' : 'MediaWiki\\Extension\\Kask'};
       function curl_setopt_array(\\CurlHandle $curl, array $options): bool {
         echo $options[CURLOPT_MAXAGE_CONN] ?? 'the default', ' ';
@@ -153,7 +184,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
       require '${PAGE}';`;
     const options = { program: release.php, env: { MW_INSTALL_PATH: release.directory } };
     // curl may round the idle time down to whole seconds.
-    expect(await runPhp(['-r', script, inputOf({}, ['read'])], options)).toBe('9 ok');
+    expect(await runPhp(['-r', script, inputOf({}, ['read'])], options)).toBe('7 ok');
   });
 
   if (client === 'MediaWiki extension')
@@ -298,14 +329,14 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
       expect(connect).toHaveBeenCalledTimes(2);
     });
 
-    it('is ignored with a warning if a path is relative', async () => {
+    it('passes the connection on only if a relative path names the same certificate', async () => {
       const page = await startPersistentWorker();
-      const cert = path.relative(process.cwd(), app.cert);
+      const [first, second] = [inOwnDirectory(app), inOwnDirectory(issue('other'))];
       const connections = await connectionsOf(async (url) => {
-        for (let i = 0; i < 2; i++)
-          expect(await page({ url, persistent, cert })).toMatch(/requires absolute paths.*\nok$/);
+        for (const options of [first, first, second])
+          expect(await page({ url, persistent, ...options })).toBe('ok');
       });
-      expect(connections).toHaveLength(2);
+      expect(connections).toEqual(['app', 'other']);
     });
 
     it('is ignored with a warning if a page can fork', async () => {
