@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Kask;
 
 use Closure;
+use LogicException;
 use SensitiveParameter;
 use SessionHandlerInterface;
 use SessionIdInterface;
@@ -25,6 +26,18 @@ final class KaskSessionHandler implements
     private const EMPTY = ['', 'a:0:{}'];
     /** Kask's metrics count these refusals. If no data is lost, the handler does not log them: there could be one for each page. */
     private const OVER_BUDGET = 'over_budget';
+    /**
+     * The classes that a request to Kask can need. The constructor loads them, because PHP writes the session when autoloading may
+     * no longer work. Loading a class from a phar at that time crashes the worker's next page.
+     */
+    private const CLASSES = [
+        ForkDetector::class,
+        KaskProtocolError::class,
+        KaskRefused::class,
+        KaskUnavailable::class,
+        Response::class,
+        StoredSession::class,
+    ];
 
     private readonly Signer $signer;
 
@@ -56,14 +69,32 @@ final class KaskSessionHandler implements
         private readonly ?int $ttlSeconds = null,
     ) {
         $this->signer = new Signer($secret);
+        array_map(class_exists(...), self::CLASSES);
     }
 
-    /** Makes PHP use this handler. Strict mode rejects unknown session ids, which an attacker may have chosen. */
+    /**
+     * Makes PHP use this handler. Strict mode rejects unknown session ids, which an attacker may have chosen.
+     *
+     * @throws LogicException if PHP would use another handler, or no strict mode
+     */
     public function register(): void
     {
+        if (self::isOn('session.auto_start')) {
+            throw new LogicException('session.auto_start has started a session outside Kask. Turn this setting off');
+        }
+        if (session_status() === PHP_SESSION_ACTIVE || headers_sent()) {
+            throw new LogicException('Call register() before session_start(), and before any output');
+        }
+        // PHP does not warn if php_admin_value has locked a setting, and session_set_save_handler() still returns true.
         ini_set('session.use_strict_mode', '1');
+        if (!self::isOn('session.use_strict_mode')) {
+            throw new LogicException('session.use_strict_mode is locked off. Remove its php_admin_value or php_admin_flag');
+        }
         // With `true`, PHP would save the session before the destructors run, and lose their changes.
         session_set_save_handler($this, false);
+        if (ini_get('session.save_handler') !== 'user') {
+            throw new LogicException('session.save_handler is locked to another store than Kask. Remove its php_admin_value');
+        }
     }
 
     public function open(string $path, string $name): bool
@@ -209,7 +240,7 @@ final class KaskSessionHandler implements
     private function keepEmpty(#[SensitiveParameter] string $id, string $data): void
     {
         // In strict mode, no other request can use a new id before its session is stored.
-        $isUnused = $this->newId === $id && filter_var(ini_get('session.use_strict_mode'), FILTER_VALIDATE_BOOL);
+        $isUnused = $this->newId === $id && self::isOn('session.use_strict_mode');
         try {
             if ($isUnused || !$this->renew($id)) {
                 $this->store($id, $data);
@@ -269,5 +300,10 @@ final class KaskSessionHandler implements
     private function lifetimeSeconds(): int
     {
         return $this->ttlSeconds ?? (int) ini_get('session.gc_maxlifetime');
+    }
+
+    private static function isOn(string $setting): bool
+    {
+        return filter_var(ini_get($setting), FILTER_VALIDATE_BOOL);
     }
 }
