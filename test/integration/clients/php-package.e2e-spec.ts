@@ -1,9 +1,18 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
+import { PhpFpm } from '../../harness/clients/php-fpm.js';
 import { createFreshClone } from '../../harness/guides/fresh-clone.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { fencesOf } from '../../harness/guides/manual-blocks.js';
@@ -110,5 +119,47 @@ describe('the PHP client, installed as the README says, after the clone is delet
     const { headers } = await fetch(kask.url(`shop:${run('php', '-r', script)}`));
     // In hours, because the TTL has begun to count down.
     expect(Math.round(Number(headers.get('kask-ttl')) / 3_600)).toBe(ttlHours);
+  });
+
+  describe('in Symfony', () => {
+    const site = path.join(shop, 'index.php');
+    let fpm: PhpFpm;
+
+    beforeAll(() => {
+      copyFileSync(path.join(REPOSITORY, 'test/harness/clients/symfony-site.php'), site);
+      mkdirSync(path.join(shop, 'config/packages'), { recursive: true });
+      // The variable lets a pool use the same compiled container with another Kask.
+      const configuration = blockOf('Symfony').replace(kask.origin, '%env(KASK_ORIGIN)%');
+      writeFileSync(path.join(shop, 'config/packages/kask.yaml'), configuration);
+    });
+    afterEach(() => fpm?.stop());
+
+    const startPool = (origin: string, ...settings: string[]) =>
+      PhpFpm.start(`env[KASK_ORIGIN] = "${origin}"`, ...settings);
+
+    it('keeps a user logged in until the logout, which closes the key', async () => {
+      fpm = await startPool(kask.origin);
+      const { cookie } = await fpm.request(site, { uri: '/log-in' });
+      expect((await fpm.request(site, { cookie })).body).toBe('Ada');
+      const url = kask.url(`shop:${cookie?.split('=')[1]}`);
+      const session = await (await fetch(url)).text();
+      expect(session).toContain('Ada');
+      await fpm.request(site, { uri: '/log-out', cookie });
+      expect((await fetch(url, { method: 'PUT', body: session })).status).toBe(201);
+      expect((await fpm.request(site, { cookie })).body).toBe('anonymous');
+    });
+
+    it.each(['/', '/log-out'])('answers %s with 503 in an outage, and keeps the cookie', async (uri) => {
+      fpm = await startPool('http://127.0.0.1:1');
+      const cookie = `PHPSESSID=${'a'.repeat(32)}`;
+      const page = await fpm.request(site, { uri, cookie });
+      expect([page.status, page.cookie ?? cookie]).toEqual([503, cookie]);
+    });
+
+    it('fails the page if the pool has locked another handler', async () => {
+      fpm = await startPool(kask.origin, 'php_admin_value[session.save_handler] = files');
+      expect((await fpm.request(site, { uri: '/log-in' })).status).toBe(500);
+      expect(fpm.log).toContain('session.save_handler is locked');
+    });
   });
 });

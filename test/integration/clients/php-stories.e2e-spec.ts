@@ -121,7 +121,7 @@ const OPTIONS: Record<string, Story> = {
   },
 };
 
-/** The README has the same list. */
+/** Stories that end differently with phpredis, on purpose. */
 const DIFFERENCES: Record<string, Story & { slowPage?: Action[]; phpredisEnds: string }> = {
   'A logout is final': {
     before: [LOGIN],
