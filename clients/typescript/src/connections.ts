@@ -93,7 +93,7 @@ function parseTls(tls: ClientTls): https.AgentOptions {
     return { secureContext, ...tls, ca: undefined, cert: undefined, key: undefined };
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    const advice = 'cert and key must be matching PEM texts, not paths, and passphrase must decrypt key';
+    const advice = 'ca, cert and key must be PEM texts, key must match cert, and passphrase must decrypt key';
     // The original message can contain the passphrase.
     throw new TypeError(`The option tls is invalid (${code}): ${advice}`);
   }

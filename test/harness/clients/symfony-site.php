@@ -1,7 +1,7 @@
 <?php
 
-// A Symfony application with the pages /, /log-in and /log-out. Each page shows the user's name, or "anonymous".
-// A test copies this file into a project that has vendor/autoload.php and config/packages.
+// A Symfony application with the pages /, /template, /log-in and /log-out. Each page shows the user's name, or "anonymous".
+// A test copies this file into a project that has vendor/autoload.php, config/packages and KaskOutageListener.php.
 
 declare(strict_types=1);
 
@@ -16,6 +16,7 @@ use Symfony\Component\Routing\Loader\Configurator\RoutingConfigurator;
 require 'Symfony/Bundle/FrameworkBundle/autoload.php';
 require 'Symfony/Component/Yaml/autoload.php';
 require __DIR__ . '/vendor/autoload.php';
+require __DIR__ . '/KaskOutageListener.php';
 
 final class Site extends Kernel
 {
@@ -29,12 +30,17 @@ final class Site extends Kernel
     public function page(Request $request, string $action): Response
     {
         $session = $request->getSession();
-        // The firewall of a real application does this. Without it, invalidate() deletes nothing in any store.
-        $session->start();
+        // Without a started session, invalidate() deletes nothing in any store.
+        try {
+            $session->start();
+        } catch (Throwable $error) {
+            // Twig wraps an exception in this way.
+            throw $action === 'template' ? new Exception('The template failed', previous: $error) : $error;
+        }
         match ($action) {
             'log-in' => [$session->set('user', 'Ada'), $session->migrate(true)],
             'log-out' => $session->invalidate(),
-            '' => null,
+            '', 'template' => null,
         };
         return new Response($session->get('user', 'anonymous'));
     }
@@ -44,6 +50,7 @@ final class Site extends Kernel
         // The settings of a new project.
         $session = ['handler_id' => null, 'storage_factory_id' => 'session.storage.factory.native'];
         $container->extension('framework', ['secret' => 'a secret', 'session' => $session]);
+        $container->services()->set(App\KaskOutageListener::class)->autoconfigure();
         $container->import('config/packages/*.yaml');
     }
 

@@ -114,7 +114,8 @@ describe.each([
   });
 
   it('replaces the connection after more children have ended than a socket can record', async () => {
-    // With Linux's defaults, the socket of ForkDetector is full after 278 children. A blocked write never ends.
+    // With Linux's defaults, the socket of ForkDetector is full after 278 children. This setting makes a
+    // blocked write wait for ever.
     const settings = ['-d', 'default_socket_timeout=-1'];
     const steps: Step[] = ['read', ...Array<Step>(300).fill('end-child'), 'read'];
     expect(await text(start(...settings, PAGE, inputOf(steps)).stdout)).toBe('ok');

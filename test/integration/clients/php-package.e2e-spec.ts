@@ -131,6 +131,8 @@ describe('the PHP client, installed as the README says, after the clone is delet
       // The variable lets a pool use the same compiled container with another Kask.
       const configuration = blockOf('Symfony').replace(kask.origin, '%env(KASK_ORIGIN)%');
       writeFileSync(path.join(shop, 'config/packages/kask.yaml'), configuration);
+      const listener = FENCES.find(({ heading, info }) => heading === 'Symfony' && info === 'php')!;
+      writeFileSync(path.join(shop, 'KaskOutageListener.php'), `<?php ${listener.text}`);
     });
     afterEach(() => fpm?.stop());
 
@@ -149,12 +151,16 @@ describe('the PHP client, installed as the README says, after the clone is delet
       expect((await fpm.request(site, { cookie })).body).toBe('anonymous');
     });
 
-    it.each(['/', '/log-out'])('answers %s with 503 in an outage, and keeps the cookie', async (uri) => {
-      fpm = await startPool('http://127.0.0.1:1');
-      const cookie = `PHPSESSID=${'a'.repeat(32)}`;
-      const page = await fpm.request(site, { uri, cookie });
-      expect([page.status, page.cookie ?? cookie]).toEqual([503, cookie]);
-    });
+    it.each(['/', '/template', '/log-out'])(
+      'answers %s with 503 in an outage, and keeps the cookie',
+      async (uri) => {
+        fpm = await startPool('http://127.0.0.1:1');
+        const cookie = `PHPSESSID=${'a'.repeat(32)}`;
+        const page = await fpm.request(site, { uri, cookie });
+        expect([page.status, page.cookie ?? cookie]).toEqual([503, cookie]);
+        expect(fpm.log).toMatch(/Kask does not respond|The template failed/);
+      },
+    );
 
     it('fails the page if the pool has locked another handler', async () => {
       fpm = await startPool(kask.origin, 'php_admin_value[session.save_handler] = files');
