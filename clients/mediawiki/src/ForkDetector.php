@@ -11,7 +11,7 @@ namespace MediaWiki\Extension\Kask;
  */
 class ForkDetector {
 	private readonly ?int $pid;
-	/** @var resource[] The writing and the reading end. Empty if PHP cannot fork, or cannot open them. */
+	/** @var resource[] The writing and the reading end. Empty if PHP cannot fork, or cannot open sockets. */
 	private array $sockets = [];
 
 	public function __construct() {
@@ -24,7 +24,8 @@ class ForkDetector {
 	/** A child that has ended has no copy of the writing end any more, so it writes a byte for the parent. */
 	public function __destruct() {
 		if ( $this->isInChild() && is_resource( $this->sockets[0] ?? null ) ) {
-			// The bytes of earlier children may have filled the socket.
+			// The bytes of earlier children may have filled the socket, and a blocking write would then hang.
+			// The write may fail, because the parent needs only one byte.
 			stream_set_blocking( $this->sockets[0], false );
 			fwrite( $this->sockets[0], '.' );
 		}

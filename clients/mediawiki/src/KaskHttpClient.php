@@ -102,6 +102,7 @@ class KaskHttpClient extends MultiHttpClient {
 	 * session. Keeps symbolic links, because a renewal of the certificate may change their target.
 	 */
 	private static function absolutePath( string $path ): string {
+		// An absolute path begins with a slash, a backslash, a drive letter, or a scheme such as pkcs11:.
 		return preg_match( '~^([/\\\\]|\w+:)~', $path ) ? $path : getcwd() . "/$path";
 	}
 

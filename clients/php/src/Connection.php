@@ -129,6 +129,7 @@ final class Connection
      */
     private static function absolutePath(string $path): string
     {
+        // An absolute path begins with a slash, a backslash, a drive letter, or a scheme such as pkcs11:.
         return preg_match('~^([/\\\\]|\w+:)~', $path) ? $path : getcwd() . "/$path";
     }
 

@@ -14,7 +14,7 @@ namespace Kask;
 final class ForkDetector
 {
     private readonly ?int $pid;
-    /** @var resource[] The writing and the reading end. Empty if PHP cannot fork, or cannot open them. */
+    /** @var resource[] The writing and the reading end. Empty if PHP cannot fork, or cannot open sockets. */
     private array $sockets = [];
 
     public function __construct()
@@ -29,7 +29,8 @@ final class ForkDetector
     public function __destruct()
     {
         if ($this->isInChild() && is_resource($this->sockets[0] ?? null)) {
-            // The bytes of earlier children may have filled the socket.
+            // The bytes of earlier children may have filled the socket, and a blocking write would then hang.
+            // The write may fail, because the parent needs only one byte.
             stream_set_blocking($this->sockets[0], false);
             fwrite($this->sockets[0], '.');
         }
