@@ -237,6 +237,17 @@ describe('PendingDeletesService', () => {
       expect([keysOf('deleteLocally').size, await metric('kask_pending_deletes')]).toEqual([0, 200]);
     });
 
+    it('is repeated in the new datacenter if a fallback began while the local nodes deleted it', async () => {
+      answers.deleteLocally = (attempt) => {
+        failover.fallbackDatacenter = () => 'codfw';
+        return succeed(attempt);
+      };
+      await remove();
+      attempts = [];
+      await jest.advanceTimersByTimeAsync(3_000);
+      expect(statements().filter((name) => name === 'deleteLocally')).toHaveLength(1);
+    });
+
     it('is repeated in a group of 8 first, and then of 64', async () => {
       for (let i = 0; i < 200; i++) await remove(`key${i}`);
       attempts = [];
