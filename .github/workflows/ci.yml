@@ -84,7 +84,9 @@ jobs:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     timeout-minutes: 120
-    steps:
+    env:
+      TEST_COMMAND: .ci/run
+    steps: &run-on-debian
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
@@ -101,10 +103,26 @@ jobs:
       # --init: the tests wait for orphaned processes to end, so process 1 has to reap them.
       # --volume /tmp: Buildah cannot use overlayfs on top of the container's overlayfs.
       # cp: git refuses a repository that belongs to another user.
-      - name: Run all tests on Debian 12
+      - name: Run TEST_COMMAND on Debian 12
         run: |
           docker run --rm --privileged --cgroupns host --init --env CI \
             --volume /tmp \
             --volume "$RUNNER_TEMP/mamba/bin/micromamba:/usr/local/bin/micromamba:ro" \
             --volume "$PWD:/checkout:ro" \
-            "node:$(cat .nvmrc)-bookworm" sh -c 'cp -r /checkout /build && /build/.ci/run'
+            "node:$(cat .nvmrc)-bookworm" sh -c "cp -r /checkout /build && cd /build && $TEST_COMMAND"
+
+  # Runs for every pull request, because a change to a setting, a metric or a response can break these suites too.
+  chart-rules-clients:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    env:
+      TEST_COMMAND: >-
+        scripts/install-test-tools && npm ci && npm run build && npx jest
+        test/integration/kubernetes/
+        test/integration/monitoring/
+        test/integration/clients/
+        test/integration/mediawiki/
+        test/integration/guides/helm-settings
+        test/integration/http/certificate-shapes
+        test/integration/packaging/compose
+    steps: *run-on-debian
