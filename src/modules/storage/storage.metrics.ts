@@ -36,6 +36,10 @@ export const storageMetrics = [
     labelNames: ['operation'],
     buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1],
   }),
+  makeGaugeProvider({
+    name: 'kask_storage_operations_limit',
+    help: 'Concurrent storage operations allowed; more wait, or are rejected',
+  }),
   // EncryptionKeysService registers these three if there is a key file.
   makeCounterProvider({
     name: 'kask_encryption_reads_total',

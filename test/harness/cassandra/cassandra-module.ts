@@ -4,16 +4,17 @@ import { PinoLogger } from 'nestjs-pino';
 import { register } from 'prom-client';
 import { Settings } from '../../../src/config/settings.js';
 import { cassandraProviders } from '../../../src/modules/storage/cassandra/cassandra.providers.js';
+import { LoadSheddingService } from '../../../src/modules/storage/load-shedding/load-shedding.service.js';
 import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';
-import { StorageScheduler } from '../../../src/modules/storage/storage-scheduler.js';
+import { stub } from '../stub.js';
 
 /** A concurrency limit that always has room. */
-export const NO_LIMIT: StorageScheduler = {
+export const NO_LIMIT = stub<LoadSheddingService>({
   hasFreeSlot: true,
   runDelete: (_deadline, execute) => execute(),
   runRepeat: (_scope, execute) => execute(),
-};
+});
 
 export interface LoggedLine {
   level: string;
@@ -29,7 +30,7 @@ export function cassandraModule(settings = new Settings(), lines: LoggedLine[] =
     ...cassandraProviders,
     RequestContextService,
     TimestampsService,
-    { provide: StorageScheduler, useValue: NO_LIMIT },
+    { provide: LoadSheddingService, useValue: NO_LIMIT },
     { provide: Settings, useValue: settings },
     { provide: PinoLogger, useValue: { ...logger, logger, runInContext: (run: () => unknown) => run() } },
   ];

@@ -1,9 +1,9 @@
 import { EventEmitter } from 'node:events';
 import type { Host, QueryOptions } from 'cassandra-driver';
 import { register } from 'prom-client';
-import { cassandraModule, NO_LIMIT } from '../../../../test/harness/cassandra/cassandra-module.js';
+import { cassandraModule } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { stub } from '../../../../test/harness/stub.js';
-import { StorageScheduler } from '../storage-scheduler.js';
+import { LoadSheddingService } from '../load-shedding/load-shedding.service.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
 import { DatacentersService } from './datacenters.service.js';
 import { FailoverService } from './failover.service.js';
@@ -34,8 +34,8 @@ async function start({ hasFreeSlot }: { hasFreeSlot: boolean }): Promise<void> {
     .useValue({ client, clientFor: () => Promise.resolve(client), isConnectedTo: () => true })
     .overrideProvider(FailoverService)
     .useValue({})
-    .overrideProvider(StorageScheduler)
-    .useValue({ ...NO_LIMIT, hasFreeSlot })
+    .overrideProvider(LoadSheddingService)
+    .useValue({ hasFreeSlot })
     .compile();
   datacenters = module.get(DatacentersService);
   jest.useFakeTimers();

@@ -6,7 +6,7 @@ import type { Logger } from 'pino';
 import { Counter } from 'prom-client';
 import { defaultTable } from '../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../config/settings.js';
-import { StorageScheduler } from '../storage-scheduler.js';
+import { LoadSheddingService } from '../load-shedding/load-shedding.service.js';
 import { isConnectionLoss, toStorageError } from './cassandra-errors.js';
 import type { ClusterClient } from './connection/cluster-client.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
@@ -34,7 +34,7 @@ export class DatacentersService {
 
   constructor(
     private readonly connection: ClusterConnectionService,
-    private readonly scheduler: StorageScheduler,
+    private readonly shedding: LoadSheddingService,
     settings: Settings,
     { logger }: PinoLogger,
     @InjectMetric('kask_cassandra_hedges_total') private readonly hedges: Counter<'operation'>,
@@ -127,7 +127,7 @@ export class DatacentersService {
       probe: this.readProbe(),
       isMember: (host) => client.isMember(host),
       convertError: toStorageError,
-      isAtLimit: () => !this.scheduler.hasFreeSlot,
+      isAtLimit: () => !this.shedding.hasFreeSlot,
       onHedge: ({ name }) => this.hedges.inc({ operation: name }),
       onRetry: () => this.retries.inc(),
       onHealthChange: (...change) => this.logHealth(...change),

@@ -1,6 +1,6 @@
 import { MAX_PENDING_DELETES } from '../../../config/capacity.js';
 import { type Row, rowId } from '../session.store.js';
-import type { RepeatScope } from '../storage-scheduler.js';
+import type { RepeatScope } from '../load-shedding/load-shedding.service.js';
 
 /**
  * Stands for the timestamp of a final delete, which a client can ask for at a logout. Such a delete closes

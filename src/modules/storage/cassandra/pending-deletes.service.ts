@@ -8,7 +8,7 @@ import { stackWithoutMessage } from '../../../logging/error-stack.js';
 import { type RequestContext, RequestContextService } from '../request-context.service.js';
 import { CLOSED_SECONDS, type DeleteResult, type Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
-import { type RepeatScope, StorageScheduler } from '../storage-scheduler.js';
+import { LoadSheddingService, type RepeatScope } from '../load-shedding/load-shedding.service.js';
 import { isMissingGrant } from './cassandra-errors.js';
 import { CassandraService, type StatementContext, type StatementRunner } from './cassandra.service.js';
 import { FailoverService } from './failover.service.js';
@@ -130,7 +130,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
     @Inject(FailoverService) private readonly failover: FailoverForDeletes,
     private readonly timestamps: TimestampsService,
     private readonly contexts: RequestContextService,
-    private readonly scheduler: StorageScheduler,
+    private readonly shedding: LoadSheddingService,
     settings: Settings,
     @InjectMetric('kask_pending_deletes_total') private readonly events: Counter<'event'>,
     private readonly logger: PinoLogger,
@@ -169,7 +169,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
       throw rejection;
     };
     const needsSlot = !this.failover.fallbackDatacenter() || this.inProgress.size > UNLIMITED_IN_FALLBACK;
-    const result = needsSlot ? this.scheduler.runDelete(deadline, onTurn) : onTurn();
+    const result = needsSlot ? this.shedding.runDelete(deadline, onTurn) : onTurn();
     return result.finally(() => this.inProgress.delete(requested));
   }
 
@@ -336,7 +336,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
     if (!this.pending.has(entry.row)) return true;
     const attempt = () => this.attemptRepeat(entry, scope);
     try {
-      await (this.isStopped ? attempt() : this.scheduler.runRepeat(scope, attempt));
+      await (this.isStopped ? attempt() : this.shedding.runRepeat(scope, attempt));
       return true;
     } catch (error) {
       entry.failures[scope]++;

@@ -20,7 +20,7 @@ const READ_TIMEOUT_MS = 20_000;
 const CRASHES = ['SIGABRT', 'SIGBUS', 'SIGSEGV', 'SIGFPE'];
 
 const REPLACE_FILE =
-  'stop Kask and move the file away, which ends all sessions; see docs/run/runbook.md#the-file-of-an-embedded-store-is-damaged';
+  'stop Kask and move the file away, which ends all sessions; see docs/run/embedded-store.md#the-file-is-damaged';
 
 export function dataFile(directory: string): string {
   return path.join(directory, 'data.mdb');

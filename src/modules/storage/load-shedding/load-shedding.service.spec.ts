@@ -1,11 +1,11 @@
 import type { Counter, Gauge } from 'prom-client';
-import { stub } from '../../../test/harness/stub.js';
-import { Actor, Clock } from '../../../test/simulation/model/clock.js';
-import { Random } from '../../../test/simulation/model/random.js';
-import { Settings } from '../../config/settings.js';
+import { stub } from '../../../../test/harness/stub.js';
+import { Actor, Clock } from '../../../../test/simulation/model/clock.js';
+import { Random } from '../../../../test/simulation/model/random.js';
+import { Settings } from '../../../config/settings.js';
 import { type QueuedRequest, LoadSheddingService } from './load-shedding.service.js';
-import { StorageError } from '../storage/storage-error.js';
-import { storageTimeoutMs } from '../storage/storage-timeout.js';
+import { StorageError } from '../storage-error.js';
+import { storageTimeoutMs } from '../storage-timeout.js';
 
 const SETTINGS = new Settings();
 const TIMEOUT_MS = storageTimeoutMs(SETTINGS);

@@ -1,11 +1,10 @@
 import { Injectable } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { Counter, Gauge } from 'prom-client';
-import { MAX_QUEUED_BYTES, maxConnections, MEMORY } from '../../config/capacity.js';
-import { Settings } from '../../config/settings.js';
-import { StorageError } from '../storage/storage-error.js';
-import { classifyError, type Operation } from '../storage/storage.metrics.js';
-import { type RepeatScope, StorageScheduler } from '../storage/storage-scheduler.js';
+import { MAX_QUEUED_BYTES, maxConnections, MEMORY } from '../../../config/capacity.js';
+import { Settings } from '../../../config/settings.js';
+import { StorageError } from '../storage-error.js';
+import { classifyError, type Operation } from '../storage.metrics.js';
 import { ConcurrencyLimit } from './concurrency-limit.js';
 import { isRecent, WorkQueue } from './work-queue.js';
 
@@ -28,6 +27,9 @@ const MAX_WAITING = 1_024;
  * keeps it, and its connection is free for the next logout.
  */
 const CONNECTION_SHARE = { queueing: 0.5, readsAndWrites: 0.9, deletes: 0.95 };
+
+/** The purpose of a repeated delete: to apply it in the datacenter in use, or in all others too. */
+export type RepeatScope = 'locally' | 'everywhere';
 
 /** What the queue needs to know about the client that waits for an answer. */
 export interface Caller {
@@ -74,7 +76,7 @@ type OnTurn<T> = (rejection?: StorageError) => Promise<T>;
  * docs/change/overload.md.
  */
 @Injectable()
-export class LoadSheddingService extends StorageScheduler {
+export class LoadSheddingService {
   /**
    * The most urgent kind first. Deletes that have not applied locally get the most, in two queues, so that a
    * backlog does not delay new logouts. Reads get more than writes, because users who are logged in mostly
@@ -98,11 +100,11 @@ export class LoadSheddingService extends StorageScheduler {
     @InjectMetric('kask_storage_operations_total') private readonly results: Counter,
     @InjectMetric('kask_storage_operations_limit') private readonly limitGauge: Gauge,
   ) {
-    super();
     this.maxConnections = maxConnections(settings);
     limitGauge.set(this.limit.max);
   }
 
+  /** Whether the limit has room for optional work, such as a hedge. */
   get hasFreeSlot(): boolean {
     return this.limit.hasFreeSlot;
   }
@@ -135,6 +137,10 @@ export class LoadSheddingService extends StorageScheduler {
     );
   }
 
+  /**
+   * Runs the repeat of a delete in a slot, however long it has to wait for one. The caller has to bound the
+   * number of waiting repeats.
+   */
   runRepeat<T>(scope: RepeatScope, execute: () => Promise<T>): Promise<T> {
     const queue = scope === 'locally' ? this.queues.localRepeats : this.queues.remoteRepeats;
     return new Promise((resolve) => {
