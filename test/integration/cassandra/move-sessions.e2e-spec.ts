@@ -38,6 +38,7 @@ const ANONYMOUS = '/anonymous/v1/enwiki:MWSession:';
 
 const OWN_TABLE = `namespaces: { centralauth: { keys: ['global:session:centralauth:*'], table: centralauth.values } }`;
 const WITH_TOKENS = OWN_TABLE.replace(']', `, 'global:centralauth-token:*']`);
+const FROM_OWN_TABLE = `previous: { table: centralauth.values, until: ${SOON} }`;
 const ENCRYPTED = 'encryption: { key_file: /etc/kask/keys }';
 const ANONYMOUS_TABLE = 'namespaces: { anonymous: { base_uri: /anonymous/v1/, table: sessions.anonymous } }';
 
@@ -45,10 +46,8 @@ const ANONYMOUS_TABLE = 'namespaces: { anonymous: { base_uri: /anonymous/v1/, ta
 interface Recipe {
   before: string;
   after: string;
-  /**
-   * The settings of the move in the other direction. Of two recipes that undo each other, only one has them.
-   */
-  back?: string;
+  /** The settings of the move in the other direction. */
+  back: string;
   moves: string[];
   stays: string[];
 }
@@ -59,26 +58,14 @@ const RECIPES: Record<string, Recipe> = {
   'A table of its own': {
     before: '{}',
     after: OWN_TABLE,
-    back: settingsOf('Back to the default table'),
-    moves: [CENTRAL],
-    stays: [LOCAL],
-  },
-  'Back to the default table': {
-    before: OWN_TABLE,
-    after: '{}',
+    back: OWN_TABLE.replace('table: centralauth.values', FROM_OWN_TABLE),
     moves: [CENTRAL],
     stays: [LOCAL],
   },
   'More keys for a table': {
     before: OWN_TABLE,
     after: WITH_TOKENS,
-    back: settingsOf('Fewer keys for a table'),
-    moves: [TOKEN],
-    stays: [CENTRAL, LOCAL],
-  },
-  'Fewer keys for a table': {
-    before: WITH_TOKENS,
-    after: OWN_TABLE,
+    back: OWN_TABLE.replace(/}$/, `, tokens: { keys: ['global:centralauth-token:*'], ${FROM_OWN_TABLE} } }`),
     moves: [TOKEN],
     stays: [CENTRAL, LOCAL],
   },
@@ -92,13 +79,7 @@ const RECIPES: Record<string, Recipe> = {
   'Encryption on': {
     before: '{}',
     after: ENCRYPTED,
-    back: settingsOf('Encryption off'),
-    moves: [LOCAL],
-    stays: [],
-  },
-  'Encryption off': {
-    before: ENCRYPTED,
-    after: '{}',
+    back: `previous: { key_file: /etc/kask/keys, until: ${SOON} }`,
     moves: [LOCAL],
     stays: [],
   },
@@ -200,7 +181,6 @@ it.each(FENCES)('keeps logins and logouts at each step of "$heading"', async ({ 
   await users.use('step 5 again', [announced, switched]);
   await finish([switched, finished], 5);
   expect(await users.kindsFoundBy(old)).toEqual(stays);
-  if (back === undefined) return;
 
   const [announcedBack, switchedBack] = [await startService(back), await startService(back, PAST)];
   await users.use('going back for good, step 4', [finished, announcedBack]);
