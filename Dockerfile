@@ -23,7 +23,7 @@ RUN npm run build && node scripts/release-checks.js dist/sbom.cdx.json 'bill of 
 
 # Collects the files of the final image: the service, node and env, their shared libraries and those of the npm packages, the
 # authorities of the distribution, and the package versions for vulnerability scanners.
-# The option for V8 halves the number of full garbage collections (docs/run/capacity.md). NODE_OPTIONS does not accept it.
+# The option for V8 halves the number of full garbage collections. NODE_OPTIONS does not accept it.
 WORKDIR /image
 RUN mkdir -p srv/kask var/lib/dpkg/status.d; \
     npm --prefix /build prune --omit dev --include prod --ignore-scripts; \

@@ -7,7 +7,7 @@ namespace Kask;
 use SensitiveParameter;
 use ValueError;
 
-/** @internal Signs values with HMAC-SHA256. The section "Signed sessions" of docs/run/security.md has the format. */
+/** @internal Signs values with HMAC-SHA256 over key and value, in the same format as the Node.js client. */
 final readonly class Signer
 {
     private const SCHEME = 'hmac-sha256.';

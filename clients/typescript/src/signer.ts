@@ -15,10 +15,7 @@ const SCHEME = 'hmac-sha256.';
 /** The scheme, 44 characters of Base64 and a dot. */
 const HEADER_BYTES = 57;
 
-/**
- * Signs values with HMAC-SHA256 over key and value. The section "Signed sessions" of docs/run/security.md has
- * the format.
- */
+/** Signs values with HMAC-SHA256 over key and value, in the same format as the PHP client. */
 export class Signer {
   readonly #secrets: readonly Secret[];
 

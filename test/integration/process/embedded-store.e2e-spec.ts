@@ -41,7 +41,7 @@ describe('the embedded store', () => {
   describe('the check of its file', () => {
     const PAGE_BYTES = 4_096;
     const file = () => path.join(store.directory, 'data.mdb');
-    const faultLine = () => new RegExp(`${file()}:? is damaged .*move the file away.*runbook.md#`);
+    const faultLine = () => new RegExp(`${file()}:? is damaged .*move the file away.*embedded-store.md#`);
 
     async function doctor(): Promise<{ status: number | null; stdout: string }> {
       const command = store.spawn({}, { args: ['doctor'] });
