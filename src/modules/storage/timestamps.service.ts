@@ -40,4 +40,12 @@ export class TimestampsService {
     const clock = Date.now() * 1000;
     return this.last - clock > MAX_ADJUSTMENT_MICROS ? clock : Math.max(this.last + STEP_MICROS, clock);
   }
+
+  /**
+   * Returns whether a write time lies between the arrival of a request and now. A write time in the future
+   * only shows a wrong clock.
+   */
+  isSince(writtenAt: number, arrival: number): boolean {
+    return writtenAt > arrival && writtenAt <= this.now();
+  }
 }

@@ -12,7 +12,7 @@ import { stub } from '../stub.js';
 /** A concurrency limit that always has room. */
 export const NO_LIMIT = stub<LoadSheddingService>({
   hasFreeSlot: true,
-  runDelete: (_deadline, execute) => execute(),
+  runDelete: (_deadline, execute) => execute({ hasWaited: false }),
   runRepeat: (_scope, execute) => execute(),
 });
 

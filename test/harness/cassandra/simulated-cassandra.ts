@@ -1,14 +1,11 @@
 import { types } from 'cassandra-driver';
-import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../src/config/settings.js';
 import type { StatementRunner } from '../../../src/modules/storage/cassandra/cassandra.service.js';
 import type { CassandraProbeService } from '../../../src/modules/storage/cassandra/cassandra-probe.service.js';
 import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session.store.js';
-import {
-  type FailoverForDeletes,
-  PendingDeletesService,
-} from '../../../src/modules/storage/cassandra/pending-deletes.service.js';
+import { DeletesService } from '../../../src/modules/storage/cassandra/deletes.service.js';
+import { PendingDeleteList } from '../../../src/modules/storage/cassandra/pending-delete-list.js';
 import {
   type FailoverForReads,
   ReadConfirmationService,
@@ -31,10 +28,7 @@ const TTL_SECONDS = 86_400;
 const SELECT = /^SELECT .+ FROM \S+ WHERE key = \?$/;
 const INSERT = /^INSERT INTO \S+ \(key, value\) VALUES \(\?, \?\) USING TTL \?$/;
 const DELETE = /^DELETE FROM \S+ WHERE key = \?$/;
-const NO_OUTAGE: FailoverForDeletes & FailoverForReads = {
-  fallbackDatacenter: () => undefined,
-  lastLatencyMs: () => 0,
-  wereNodesQuickSince: () => false,
+const NO_OUTAGE: FailoverForReads = {
   needsSecondReads: () => false,
   recordConfirmedRead: () => undefined,
   recordMissedWrite: () => undefined,
@@ -46,6 +40,7 @@ const NO_OUTAGE: FailoverForDeletes & FailoverForReads = {
  */
 export class SimulatedCassandra implements StatementRunner {
   readonly defaultTable = TABLES[0];
+  readonly lastStatement = { sentAt: 0, durationMs: 0 };
   /** By `rowId`. */
   readonly rows = new Map<string, { value: Buffer | undefined; timestamp: number; ttlSeconds?: number }>();
   /** Called before a request is executed, and again before it is answered. May delay it, or reject. */
@@ -59,29 +54,21 @@ export class SimulatedCassandra implements StatementRunner {
     return result;
   }
 
-  /** Each process of the service has a store of its own. Its failover reports no outage, except as given. */
-  openStore(answers: Partial<typeof NO_OUTAGE> = {}): StoreClient {
-    const failover = { ...NO_OUTAGE, ...answers };
-    const logger = new PinoLogger({ pinoHttp: { level: 'silent' } });
-    const events = new Counter({ name: 'events', help: 'events', labelNames: ['event'], registers: [] });
+  /**
+   * Each process of the service has a store of its own. Its failover reports no outage, except as given. It
+   * does not repeat pending deletes.
+   */
+  openStore(answers: Partial<FailoverForReads> = {}): StoreClient {
+    const failover = { ...NO_OUTAGE, ...answers, fallbackDatacenter: () => undefined };
     const outcomes = new Counter({ name: 'reads', help: 'reads', labelNames: ['outcome'], registers: [] });
     const timestamps = new TimestampsService();
     const contexts = new RequestContextService(new Settings(), timestamps);
-    const pendingDeletes = new PendingDeletesService(
-      this,
-      failover,
-      timestamps,
-      contexts,
-      NO_LIMIT,
-      new Settings(),
-      events,
-      logger,
-    );
+    const deletes = new DeletesService(this, failover, NO_LIMIT, timestamps, new PendingDeleteList());
     const confirmation = new ReadConfirmationService(this, failover, outcomes);
     const store = new CassandraSessionStore(
       this,
       confirmation,
-      pendingDeletes,
+      deletes,
       timestamps,
       stub<CassandraProbeService>({}),
     );

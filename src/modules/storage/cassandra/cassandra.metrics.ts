@@ -5,7 +5,7 @@ import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 import { verifiesNodes } from './connection/client-options.js';
 import { FAILOVER_STATES, FailoverService } from './failover.service.js';
-import { PendingDeletesService } from './pending-deletes.service.js';
+import { PendingDeleteList } from './pending-delete-list.js';
 
 /** The metrics of the Cassandra store. docs/run/metrics.md describes them for operators. */
 export const cassandraMetrics: Provider[] = [
@@ -73,15 +73,15 @@ export const cassandraMetrics: Provider[] = [
     name: 'kask_cassandra_nodes_unverified',
     help: 'Cassandra nodes whose certificate did not pass verification at the last check',
   }),
-  makeReadingGauge(PendingDeletesService, {
+  makeReadingGauge(PendingDeleteList, {
     name: 'kask_pending_deletes',
     help: 'Deletes that are repeated until every datacenter acknowledges them',
-    read: (deletes) => deletes.count,
+    read: (pending) => pending.size,
   }),
-  makeReadingGauge(PendingDeletesService, {
+  makeReadingGauge(PendingDeleteList, {
     name: 'kask_pending_deletes_oldest_seconds',
     help: 'Age of the oldest pending delete',
-    read: (deletes) => deletes.oldestSeconds(),
+    read: (pending) => pending.oldestSeconds,
   }),
   makeReadingGauge(ClusterClockService, {
     name: 'kask_clock_offset_seconds',

@@ -10,14 +10,18 @@ import { ClusterConnectionService } from './connection/cluster-connection.servic
 import { CredentialFilesService } from './connection/credential-files.service.js';
 import { NodeCertificatesService } from './connection/node-certificates.service.js';
 import { DatacentersService } from './datacenters.service.js';
+import { DeletesService } from './deletes.service.js';
 import { FailoverService } from './failover.service.js';
+import { PendingDeleteList } from './pending-delete-list.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
 import { ReadConfirmationService } from './read-confirmation.service.js';
 
-/** The store, followed by its dependencies. */
+/** The store, followed by its dependencies and background tasks. */
 export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   CassandraSessionStore,
   ReadConfirmationService,
+  DeletesService,
+  PendingDeleteList,
   PendingDeletesService,
   CassandraProbeService,
   ClusterClockService,

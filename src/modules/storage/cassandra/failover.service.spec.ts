@@ -282,26 +282,3 @@ describe('a statement', () => {
     expect([await result, asked, changes]).toEqual(['eqiad', ['eqiad', 'codfw'], []]);
   });
 });
-
-describe('the nodes in use', () => {
-  const executeFor = (ms: number) =>
-    Promise.all([
-      failover.execute(() => new Promise((resolve) => setTimeout(resolve, ms))),
-      pass(ms / 1_000),
-    ]);
-
-  it.each([
-    [99, true],
-    [100, false],
-  ])('are quick if the latest statement took %i ms: %s', async (ms, isQuick) => {
-    const before = performance.now();
-    await pass(0.001);
-    await executeFor(ms);
-    expect([failover.lastLatencyMs(), failover.wereNodesQuickSince(before)]).toEqual([ms, isQuick]);
-  });
-
-  it('are not known to be quick since a time after the latest statement began', async () => {
-    await executeFor(10);
-    expect(failover.wereNodesQuickSince(performance.now() - 5)).toBe(false);
-  });
-});

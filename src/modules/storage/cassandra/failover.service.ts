@@ -47,8 +47,6 @@ const MIN_CATCH_UP = { ms: 60_000, reads: 80 };
 const FALLBACK_DELAY_MS = 1_000;
 /** How often a waiting statement checks whether another datacenter should get it too. */
 const FALLBACK_CHECK_INTERVAL_MS = 100;
-/** The latency below which the nodes in use count as having no queue. */
-const QUICK_MS = 100;
 
 export const FAILOVER_STATES = ['local', 'isolated', 'catching_up', 'remote'] as const;
 export type FailoverState = (typeof FAILOVER_STATES)[number];
@@ -129,11 +127,6 @@ export class FailoverService implements OnApplicationShutdown {
    */
   private catchUp = { until: 0, readsLeft: MIN_CATCH_UP.reads };
   private failedProbes = 0;
-  /**
-   * The statement at LOCAL_QUORUM that has ended last. Its duration shows how busy the nodes in use are,
-   * whatever the state of other datacenters. The health probe renews it each second.
-   */
-  private lastStatement = { sentAt: 0, durationMs: 0 };
   private readonly timer = setInterval(() => void this.probe(), PROBE_MS).unref();
   /** The root logger, which adds no `request_id`: a change of datacenter affects all requests. */
   private readonly logger: Logger;
@@ -168,19 +161,6 @@ export class FailoverService implements OnApplicationShutdown {
     return this.state === 'catching_up' && Boolean(this.datacenters.remotes()?.length);
   }
 
-  /** Returns how long the nodes in use took for the latest statement at LOCAL_QUORUM. */
-  lastLatencyMs(): number {
-    return this.lastStatement.durationMs;
-  }
-
-  /**
-   * Returns whether the latest statement at LOCAL_QUORUM was quick, and was sent after this time of
-   * `performance.now()`.
-   */
-  wereNodesQuickSince(time: number): boolean {
-    return this.lastStatement.sentAt > time && this.lastStatement.durationMs < QUICK_MS;
-  }
-
   /**
    * Runs a statement at LOCAL_QUORUM in the datacenter in use. If that datacenter fails or is too slow, the
    * next one gets the statement too, so it has to be idempotent. The first result counts, and its datacenter
@@ -188,30 +168,6 @@ export class FailoverService implements OnApplicationShutdown {
    * rejects at once, even while another attempt runs.
    */
   async execute<T>(executeIn: ExecuteIn<T>): Promise<T> {
-    const sentAt = performance.now();
-    try {
-      return await this.executeWithFallback(executeIn);
-    } finally {
-      this.lastStatement = { sentAt, durationMs: performance.now() - sentAt };
-    }
-  }
-
-  /** Counts a second read that has found no missed write. */
-  recordConfirmedRead(): void {
-    this.catchUp.readsLeft--;
-    this.endCatchUpIfDue();
-  }
-
-  /**
-   * Restarts `catching_up`, because a second read has found a missed write. That read may end after the state
-   * has changed: it then still counts in `local`, but not in `isolated` or `remote`.
-   */
-  recordMissedWrite(): void {
-    if (this.state === 'local' || this.state === 'catching_up')
-      this.startCatchUp('the local nodes lack a write');
-  }
-
-  private async executeWithFallback<T>(executeIn: ExecuteIn<T>): Promise<T> {
     const first = this.datacenterInUse();
     const attempts = new DatacenterAttempts(executeIn, first);
     let reasonToLeaveFirst: string | undefined;
@@ -232,6 +188,21 @@ export class FailoverService implements OnApplicationShutdown {
     if (datacenter !== first && this.datacenterInUse() === first)
       this.switchTo(datacenter, `${first}: ${reasonToLeaveFirst}`);
     return result;
+  }
+
+  /** Counts a second read that has found no missed write. */
+  recordConfirmedRead(): void {
+    this.catchUp.readsLeft--;
+    this.endCatchUpIfDue();
+  }
+
+  /**
+   * Restarts `catching_up`, because a second read has found a missed write. That read may end after the state
+   * has changed: it then still counts in `local`, but not in `isolated` or `remote`.
+   */
+  recordMissedWrite(): void {
+    if (this.state === 'local' || this.state === 'catching_up')
+      this.startCatchUp('the local nodes lack a write');
   }
 
   /**

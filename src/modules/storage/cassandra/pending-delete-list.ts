@@ -1,18 +1,25 @@
+import { EventEmitter } from 'node:events';
+import { Injectable } from '@nestjs/common';
 import { MAX_PENDING_DELETES } from '../../../config/capacity.js';
-import { type Row, rowId } from '../session.store.js';
 import type { RepeatScope } from '../load-shedding/load-shedding.service.js';
+import { type Row, rowId } from '../session.store.js';
 
 /**
  * Stands for the timestamp of a final delete, which a client can ask for at a logout. Such a delete closes
  * its key: each attempt gets a timestamp that is hours ahead, so it also cancels later writes (ADR 0023).
  */
 export const FINAL = 'final';
-/** Microseconds since the epoch, or FINAL. */
-export type DeleteTimestamp = number | typeof FINAL;
 
-export interface PendingDelete {
+export interface RowDelete {
   readonly row: Row;
-  readonly timestamp: DeleteTimestamp;
+  /**
+   * Microseconds since the epoch, or FINAL. All attempts use the same number, so that none of them deletes a
+   * later write.
+   */
+  readonly timestamp: number | typeof FINAL;
+}
+
+export interface PendingDelete extends RowDelete {
   /** When the first delete of this row became pending, as a time of `performance.now()`. */
   readonly since: number;
   /** The number of failed repeats, which decides the order within a round. */
@@ -28,26 +35,27 @@ export interface PendingDelete {
 
 /** The values of the label `event` of `kask_pending_deletes_total`. */
 export const PENDING_DELETE_EVENTS = ['added', 'done', 'dropped'] as const;
-export type PendingDeleteEvent = (typeof PENDING_DELETE_EVENTS)[number];
 
 /**
- * The pending deletes of a process, the oldest first. A row has at most one: that with the latest timestamp.
- * Above MAX_PENDING_DELETES, the oldest are dropped.
+ * The deletes that not every datacenter has acknowledged, the oldest first. A row has at most one: that with
+ * the latest timestamp. Above MAX_PENDING_DELETES, the oldest are dropped. The list emits one of
+ * PENDING_DELETE_EVENTS after it has added or removed a row.
  */
-export class PendingDeleteList {
+@Injectable()
+export class PendingDeleteList extends EventEmitter<Record<(typeof PENDING_DELETE_EVENTS)[number], []>> {
+  /** Why the latest delete became pending, or the latest repeat failed. Contains no session key. */
+  lastReason = '';
   /** By `rowId`. */
   private readonly entries = new Map<string, PendingDelete>();
   private keyCharacters = 0;
-
-  /** @param onEvent is called after a row has been added or removed */
-  constructor(private readonly onEvent: (event: PendingDeleteEvent) => void) {}
 
   get size(): number {
     return this.entries.size;
   }
 
-  get oldest(): PendingDelete | undefined {
-    return this.entries.values().next().value;
+  /** The age of the oldest pending delete, or 0 if there is none. */
+  get oldestSeconds(): number {
+    return this.oldest ? (performance.now() - this.oldest.since) / 1000 : 0;
   }
 
   filter(matches: (entry: PendingDelete) => boolean): PendingDelete[] {
@@ -61,36 +69,44 @@ export class PendingDeleteList {
   /**
    * Returns the entry of the row. If it has one already, the later timestamp and the earlier age are kept.
    */
-  add({ table, key }: Row, timestamp: DeleteTimestamp, { isDeferred = false } = {}): PendingDelete {
+  add(
+    target: RowDelete,
+    { reason, isDeferred = false }: { reason: string; isDeferred?: boolean },
+  ): PendingDelete {
+    this.lastReason = reason;
     // Copies only the table and the key, because an EncryptedRow would also keep its session key in memory.
-    const row = { table, key };
+    const row = { table: target.row.table, key: target.row.key };
     const previous = this.entries.get(rowId(row));
-    if (previous && !covers(timestamp, previous.timestamp)) return previous;
+    if (previous && !covers(target, previous)) return previous;
     const since = previous?.since ?? performance.now();
-    const entry = { row, timestamp, since, isDeferred, failures: { locally: 0, everywhere: 0 } };
+    const entry = { ...target, row, since, isDeferred, failures: { inUse: 0, everywhere: 0 } };
     this.entries.set(rowId(row), entry);
     if (previous) return entry;
-    this.keyCharacters += key.length;
-    this.onEvent('added');
+    this.keyCharacters += row.key.length;
+    this.emit('added');
     while (this.size > MAX_PENDING_DELETES.count || this.keyCharacters > MAX_PENDING_DELETES.keyCharacters)
       this.remove(this.oldest!.row, 'dropped');
     return entry;
   }
 
   /** Records a success at EACH_QUORUM. A pending delete of the row with a later timestamp stays pending. */
-  acknowledge(row: Row, timestamp: DeleteTimestamp): void {
-    const entry = this.entries.get(rowId(row));
-    if (entry && covers(timestamp, entry.timestamp)) this.remove(row, 'done');
+  acknowledge(target: RowDelete): void {
+    const entry = this.entries.get(rowId(target.row));
+    if (entry && covers(target, entry)) this.remove(target.row, 'done');
   }
 
-  private remove(row: Row, event: PendingDeleteEvent): void {
+  private get oldest(): PendingDelete | undefined {
+    return this.entries.values().next().value;
+  }
+
+  private remove(row: Row, event: 'done' | 'dropped'): void {
     this.entries.delete(rowId(row));
     this.keyCharacters -= row.key.length;
-    this.onEvent(event);
+    this.emit(event);
   }
 }
 
 /** Returns whether a delete removes every write that the other delete removes. */
-function covers(timestamp: DeleteTimestamp, other: DeleteTimestamp): boolean {
+function covers({ timestamp }: RowDelete, { timestamp: other }: RowDelete): boolean {
   return timestamp === FINAL || (other !== FINAL && timestamp >= other);
 }

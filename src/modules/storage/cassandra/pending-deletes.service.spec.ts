@@ -6,13 +6,18 @@ import {
 } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { rowOf } from '../../../../test/harness/storage/stored-sessions.js';
 import { Settings } from '../../../config/settings.js';
+import { NoSlotError } from '../load-shedding/load-shedding.service.js';
 import { RequestContextService } from '../request-context.service.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService, type StatementContext } from './cassandra.service.js';
+import { DeletesService } from './deletes.service.js';
 import { FailoverService } from './failover.service.js';
-import { type DeleteTimestamp, FINAL } from './pending-delete-list.js';
-import { type FailoverForDeletes, PendingDeletesService } from './pending-deletes.service.js';
+import { FINAL, PendingDeleteList, type RowDelete } from './pending-delete-list.js';
+import { PendingDeletesService } from './pending-deletes.service.js';
 import type { StatementName, StatementRequest } from './statements.js';
+
+// These tests follow a delete from its request in DeletesService to its last repeat. The timestamp of a plain
+// delete is the subject of `cassandra-session.store.spec.ts`.
 
 const KEY = 'enwiki:MWSession:secret';
 const TIMEOUT_MS = 2_500;
@@ -34,23 +39,23 @@ const hang: Answer = async (attempt) => {
   return late(attempt);
 };
 
-describe('PendingDeletesService', () => {
+describe('DeletesService and PendingDeletesService', () => {
   let answers: Partial<Record<StatementName, Answer>>;
   let attempts: Attempt[];
-  let failover: FailoverForDeletes;
+  let failover: Pick<FailoverService, 'fallbackDatacenter'>;
+  let lastStatement: CassandraService['lastStatement'];
   let contexts: RequestContextService;
   let logs: LoggedLine[];
-  let deletes: PendingDeletesService;
+  let deletes: DeletesService;
+  let pending: PendingDeleteList;
+  let rounds: PendingDeletesService;
 
   beforeEach(async () => {
     answers = { delete: refuse };
     attempts = [];
     logs = [];
-    failover = {
-      fallbackDatacenter: () => undefined,
-      lastLatencyMs: () => 0,
-      wereNodesQuickSince: () => false,
-    };
+    failover = { fallbackDatacenter: () => undefined };
+    lastStatement = { sentAt: 0, durationMs: 0 };
     const run = (request: StatementRequest, { deadline }: StatementContext) => {
       const { statement, row, timestamp } = request;
       const atMs = performance.now();
@@ -60,11 +65,13 @@ describe('PendingDeletesService', () => {
     };
     const module = await cassandraModule(Object.assign(new Settings(), { shutdown_timeout_ms: 400 }), logs)
       .overrideProvider(CassandraService)
-      .useValue({ run })
+      .useValue({ run, lastStatement })
       .overrideProvider(FailoverService)
       .useValue(failover)
       .compile();
-    deletes = module.get(PendingDeletesService);
+    deletes = module.get(DeletesService);
+    pending = module.get(PendingDeleteList);
+    rounds = module.get(PendingDeletesService);
     contexts = module.get(RequestContextService);
     jest.useFakeTimers();
   });
@@ -75,10 +82,10 @@ describe('PendingDeletesService', () => {
   });
 
   /** Resolves with the outcome or the error. */
-  async function remove(key = KEY, timestamp: DeleteTimestamp = performance.now()): Promise<unknown> {
+  async function remove(key = KEY, timestamp: RowDelete['timestamp'] = performance.now()): Promise<unknown> {
     const now = performance.now();
     const result = deletes
-      .delete(rowOf(key), { timestamp, deadline: now + TIMEOUT_MS })
+      .deleteRow({ row: rowOf(key), timestamp }, { deadline: now + TIMEOUT_MS })
       .catch((error: unknown) => error);
     await jest.advanceTimersByTimeAsync(0);
     return result;
@@ -148,7 +155,7 @@ describe('PendingDeletesService', () => {
     it('waits only briefly for all datacenters after a failure, longer on busy nodes, and fully after a success', async () => {
       await remove('first');
       await remove('second');
-      failover.lastLatencyMs = () => 400;
+      lastStatement.durationMs = 400;
       answers = {};
       await remove('third');
       await remove('fourth');
@@ -169,13 +176,10 @@ describe('PendingDeletesService', () => {
   });
 
   describe('a delete that gets no slot', () => {
-    const rejection = new StorageError('unavailable', 'no slot');
-    const request = () =>
-      deletes.attemptOrDefer({ rows: [rowOf(KEY)], timestamp: 7 }, contexts.create(), () =>
-        Promise.resolve('pending'),
-      );
+    const rejection = new NoSlotError('unavailable', 'no slot');
+    const request = () => deletes.delete({ ...contexts.create(), rows: [rowOf(KEY)], timestamp: 7 });
     beforeEach(() => {
-      jest.spyOn(NO_LIMIT, 'runDelete').mockImplementation((_, execute) => execute(rejection));
+      jest.spyOn(NO_LIMIT, 'runDelete').mockRejectedValue(rejection);
     });
 
     it('fails, and applies later with one statement and its own timestamp', async () => {
@@ -183,19 +187,23 @@ describe('PendingDeletesService', () => {
       await expect(request()).rejects.toBe(rejection);
       await jest.advanceTimersByTimeAsync(5_000);
       expect(attempts).toMatchObject([{ statement: 'delete', timestamp: 7 }]);
-      expect(deletes.count).toBe(0);
+      expect(pending.size).toBe(0);
     });
 
     it('applies locally, and stays pending, if another datacenter is down', async () => {
       await expect(request()).rejects.toBe(rejection);
       await jest.advanceTimersByTimeAsync(1_000);
-      expect([keysOf('deleteLocally'), deletes.count]).toEqual([new Set([KEY]), 1]);
+      expect([keysOf('deleteLocally'), pending.size]).toEqual([new Set([KEY]), 1]);
     });
 
-    it('is attempted all the same if the local nodes have been quick since its arrival', async () => {
-      const arrivedAt = performance.now();
-      failover.wereNodesQuickSince = (time) => time === arrivedAt;
-      expect(await request()).toBe('pending');
+    it.each([
+      { sentAfterMs: 1, durationMs: 99, result: 'pending' },
+      { sentAfterMs: 1, durationMs: 100, result: rejection },
+      { sentAfterMs: 0, durationMs: 10, result: rejection },
+    ])('is attempted only if a statement since its arrival was quick: %j', async (each) => {
+      lastStatement.sentAt = performance.now() + each.sentAfterMs;
+      lastStatement.durationMs = each.durationMs;
+      expect(await request().catch((error: unknown) => error)).toBe(each.result);
     });
 
     it('is sent at shutdown if it still waits', async () => {
@@ -203,8 +211,8 @@ describe('PendingDeletesService', () => {
         jest.spyOn(NO_LIMIT, method).mockReturnValue(new Promise(() => undefined));
       answers = {};
       void request();
-      await deletes.onApplicationShutdown();
-      expect([statements(), deletes.count]).toEqual([['delete'], 0]);
+      await rounds.onApplicationShutdown();
+      expect([statements(), pending.size]).toEqual([['delete'], 0]);
     });
   });
 
@@ -354,8 +362,9 @@ describe('PendingDeletesService', () => {
     });
 
     it('is dropped if 100,000 newer ones are pending', async () => {
-      const options = { timestamp: 1, deadline: performance.now() + TIMEOUT_MS };
-      for (let i = 0; i < 100_003; i++) await deletes.delete(rowOf(`key${i}`), options);
+      const context = { deadline: performance.now() + TIMEOUT_MS };
+      for (let i = 0; i < 100_003; i++)
+        await deletes.deleteRow({ row: rowOf(`key${i}`), timestamp: 1 }, context);
       expect(await metric('kask_pending_deletes')).toBe(100_000);
       expect(await metric('kask_pending_deletes_total')).toEqual({
         added: 100_003,
@@ -368,22 +377,23 @@ describe('PendingDeletesService', () => {
     });
 
     it('is dropped sooner if the keys are long, so that the heap does not run out', async () => {
-      const options = { timestamp: 1, deadline: performance.now() + TIMEOUT_MS };
-      for (let i = 0; i < 8_003; i++) await deletes.delete(rowOf(String(i).padEnd(1_000)), options);
+      const context = { deadline: performance.now() + TIMEOUT_MS };
+      for (let i = 0; i < 8_003; i++)
+        await deletes.deleteRow({ row: rowOf(String(i).padEnd(1_000)), timestamp: 1 }, context);
       expect(await metric('kask_pending_deletes')).toBe(8_000);
     });
   });
 
   describe('at shutdown', () => {
     it('does nothing without a pending delete', async () => {
-      await deletes.onApplicationShutdown();
+      await rounds.onApplicationShutdown();
       expect([logs, attempts]).toEqual([[], []]);
     });
 
     it('repeats all pending deletes', async () => {
       for (let i = 0; i < 100; i++) await remove(`key${i}`);
       answers = {};
-      await deletes.onApplicationShutdown();
+      await rounds.onApplicationShutdown();
       expect(await metric('kask_pending_deletes_total')).toEqual({ added: 100, done: 100, dropped: 0 });
       expect(logs.at(-2)).toMatchObject({ msg: 'trying pending deletes a last time', pending: 100 });
     });
@@ -393,7 +403,7 @@ describe('PendingDeletesService', () => {
       for (let i = 0; i < 100; i++) await remove(`key${i}`);
       answers = { delete: hang };
       attempts = [];
-      const ended = deletes.onApplicationShutdown();
+      const ended = rounds.onApplicationShutdown();
       await jest.advanceTimersByTimeAsync(100);
       await ended;
       expect(keysOf('deleteLocally').size).toBe(100);
@@ -406,7 +416,7 @@ describe('PendingDeletesService', () => {
     ])('logs how many were %s', async (_, answer) => {
       for (const key of ['first', 'second']) await remove(key);
       answers = { delete: answer };
-      const ended = deletes.onApplicationShutdown();
+      const ended = rounds.onApplicationShutdown();
       await jest.advanceTimersByTimeAsync(100);
       await ended;
       const msg = 'ending with deletes that not every datacenter has acknowledged';

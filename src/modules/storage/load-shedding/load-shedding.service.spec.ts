@@ -143,7 +143,7 @@ it('runs at most 2,048 requests while the storage hangs', async () => {
 });
 
 describe('the kinds of work', () => {
-  const KINDS = ['delete', 'locally', 'get', 'set', 'everywhere'] as const;
+  const KINDS = ['delete', 'inUse', 'get', 'set', 'everywhere'] as const;
   type Kind = (typeof KINDS)[number];
   let service: LoadSheddingService;
 
@@ -165,7 +165,7 @@ describe('the kinds of work', () => {
     const deadline = performance.now() + TIMEOUT_MS;
     if (kind === 'get' || kind === 'set') return service.run({ operation: kind, deadline }, execute);
     if (kind !== 'delete') return service.runRepeat(kind, execute);
-    return service.runDelete(deadline, (rejection) => (rejection ? Promise.reject(rejection) : execute()));
+    return service.runDelete(deadline, execute);
   }
 
   it.each(KINDS)('all start at once while work of the kind %s hangs in every slot', (hanging) => {
@@ -175,6 +175,16 @@ describe('the kinds of work', () => {
     const started: Kind[] = [];
     for (const kind of others) void submit(kind, () => Promise.resolve(started.push(kind)));
     expect(started).toEqual(others);
+  });
+
+  it('report whether a delete has waited for its slot', async () => {
+    const waits: boolean[] = [];
+    const execute = ({ hasWaited }: { hasWaited: boolean }) => Promise.resolve(waits.push(hasWaited));
+    const deadline = performance.now() + TIMEOUT_MS;
+    let immediate = 0;
+    for (; service.hasFreeSlot; immediate++) void service.runDelete(deadline, execute);
+    await service.runDelete(deadline, execute);
+    expect(waits).toEqual([...Array<boolean>(immediate).fill(false), true]);
   });
 
   it('leave connections for further logouts while the storage hangs', () => {
@@ -189,7 +199,7 @@ describe('the kinds of work', () => {
   });
 
   it('share an overloaded storage: deletes get the most, then reads, writes and remote repeats', async () => {
-    const served = { delete: 0, locally: 0, get: 0, set: 0, everywhere: 0 };
+    const served = { delete: 0, inUse: 0, get: 0, set: 0, everywhere: 0 };
     let busyUntil = 0;
     const execute = (kind: Kind) => {
       served[kind]++;
@@ -200,7 +210,7 @@ describe('the kinds of work', () => {
       for (const kind of KINDS) submit(kind, () => execute(kind)).catch(() => undefined);
       await jest.advanceTimersByTimeAsync(10);
     }
-    const counts = [served.delete + served.locally, served.get, served.set, served.everywhere];
+    const counts = [served.delete + served.inUse, served.get, served.set, served.everywhere];
     expect(counts).toEqual([...counts].sort((a, b) => b - a));
     expect(served.everywhere).toBeGreaterThan(10);
   });

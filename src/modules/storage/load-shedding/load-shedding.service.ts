@@ -28,8 +28,14 @@ const MAX_WAITING = 1_024;
  */
 const CONNECTION_SHARE = { queueing: 0.5, readsAndWrites: 0.9, deletes: 0.95 };
 
-/** The purpose of a repeated delete: to apply it in the datacenter in use, or in all others too. */
-export type RepeatScope = 'locally' | 'everywhere';
+/**
+ * The datacenters that the repeat of a delete has to reach: the one in use, or all. The datacenter in use is
+ * the local one, except during a fallback.
+ */
+export type RepeatScope = 'inUse' | 'everywhere';
+
+/** A request is rejected, because it has got no slot in time. Its work has not started. */
+export class NoSlotError extends StorageError {}
 
 /** What the queue needs to know about the client that waits for an answer. */
 export interface Caller {
@@ -48,11 +54,8 @@ export interface QueuedRequest {
   readonly caller?: Caller;
 }
 
-/**
- * Is called when a request may start, or with an error if it is rejected. The function has to take the slot
- * before its first `await`, or the same slot is given out again.
- */
-type OnTurn<T> = (rejection?: StorageError) => Promise<T>;
+/** The work of a request. `hasWaited` says whether the request was in a queue before it got its slot. */
+type Work<T> = (turn: { readonly hasWaited: boolean }) => Promise<T>;
 
 /**
  * Shares the concurrency limit between all kinds of work, and rejects the requests that cannot start in time.
@@ -60,7 +63,7 @@ type OnTurn<T> = (rejection?: StorageError) => Promise<T>;
  * A statement that has been sent to Cassandra cannot be cancelled, so overloaded nodes work on requests whose
  * clients have given up. The queue therefore has to form here, where a request can still be rejected at no
  * cost to the storage. Kask's own repeats wait here too, or they would keep an overload going after its cause
- * has ended. Probes never wait, and PendingDeletesService exempts some deletes.
+ * has ended. Kask's checks of the storage never wait, and DeletesService exempts some deletes.
  *
  * Each kind of work has a WorkQueue, with a share of the limit. Work starts at once if a slot is free, or if
  * its kind uses less than its share. Otherwise it waits, and each slot that becomes free goes to the kind
@@ -70,7 +73,7 @@ type OnTurn<T> = (rejection?: StorageError) => Promise<T>;
  * These rules always hold:
  * - No kind can starve another, and a share that is not used is free for the others.
  * - A rejected read or write has never reached the storage, so it has changed nothing.
- * - A rejected delete still reaches the store, which repeats it. Repeats are never rejected.
+ * - Repeats are never rejected. DeletesService keeps a rejected delete, and so turns it into a repeat.
  *
  * Requests can overtake each other here; the stores order writes by their arrival. Source: ADR 0021 and
  * docs/change/overload.md.
@@ -78,16 +81,16 @@ type OnTurn<T> = (rejection?: StorageError) => Promise<T>;
 @Injectable()
 export class LoadSheddingService {
   /**
-   * The most urgent kind first. Deletes that have not applied locally get the most, in two queues, so that a
-   * backlog does not delay new logouts. Reads get more than writes, because users who are logged in mostly
+   * The most urgent kind first. Deletes that the datacenter in use lacks get the most, in two queues, so that
+   * a backlog does not delay new logouts. Reads get more than writes, because users who are logged in mostly
    * read, and crawlers without cookies only write.
    */
   private readonly queues = {
     deletes: new WorkQueue({ share: 0.2 }),
-    localRepeats: new WorkQueue({ share: 0.28, maxDelaySeconds: 0.4 }),
+    repeatsInUse: new WorkQueue({ share: 0.28, maxDelaySeconds: 0.4 }),
     reads: new WorkQueue({ share: 0.38 }),
     writes: new WorkQueue({ share: 0.13 }),
-    remoteRepeats: new WorkQueue({ share: 0.01, maxDelaySeconds: 0.05 }),
+    repeatsEverywhere: new WorkQueue({ share: 0.01, maxDelaySeconds: 0.05 }),
   };
   private readonly allQueues = Object.values(this.queues);
   private readonly limit = new ConcurrencyLimit(() => this.allQueues.some((queue) => queue.isShedding));
@@ -110,31 +113,28 @@ export class LoadSheddingService {
   }
 
   /**
-   * Runs a read, write or renewal in a slot. Rejects with a StorageError, without calling `execute`, if the
-   * request cannot start in time, or its client has gone.
+   * Runs a read, write or renewal in a slot. Does not call `execute`, and rejects with a NoSlotError if the
+   * request cannot start in time, or with another StorageError if its client has gone.
    */
   async run<T>(request: QueuedRequest, execute: () => Promise<T>): Promise<T> {
-    const { operation, caller } = request;
-    const { reads, writes } = this.queues;
-    const queue = operation === 'get' ? reads : writes;
-    const onTurn = async (rejection?: StorageError): Promise<T> => {
-      if (rejection) {
-        this.results.inc({ operation, result: classifyError(rejection) });
-        throw rejection;
-      }
-      if (caller?.isClosed) throw new StorageError('unavailable', 'the client has disconnected');
-      return this.runInSlot(queue, execute);
-    };
-    if (this.usedConnectionShare >= CONNECTION_SHARE.readsAndWrites) return onTurn(this.createRejection());
-    return this.admit(queue, request, onTurn);
+    const { operation } = request;
+    try {
+      if (this.usedConnectionShare >= CONNECTION_SHARE.readsAndWrites) throw this.createRejection();
+      return await this.admit(operation === 'get' ? this.queues.reads : this.queues.writes, request, execute);
+    } catch (error) {
+      // InstrumentedSessionStore counts the requests that reach the store, and so all deletes.
+      if (error instanceof NoSlotError) this.results.inc({ operation, result: classifyError(error) });
+      throw error;
+    }
   }
 
-  runDelete<T>(deadline: number, execute: (rejection?: StorageError) => Promise<T>): Promise<T> {
-    if (this.usedConnectionShare >= CONNECTION_SHARE.deletes) return execute(this.createRejection());
-    const { deletes } = this.queues;
-    return this.admit(deletes, { operation: 'delete', deadline }, (rejection) =>
-      rejection ? execute(rejection) : this.runInSlot(deletes, execute),
-    );
+  /**
+   * Runs a client's delete in a slot, even if the client has gone. Rejects with a NoSlotError, without calling
+   * `execute`, if the delete cannot start in time. `deadline` is that of the request.
+   */
+  async runDelete<T>(deadline: number, execute: Work<T>): Promise<T> {
+    if (this.usedConnectionShare >= CONNECTION_SHARE.deletes) throw this.createRejection();
+    return this.admit(this.queues.deletes, { operation: 'delete', deadline }, execute);
   }
 
   /**
@@ -142,27 +142,33 @@ export class LoadSheddingService {
    * number of waiting repeats.
    */
   runRepeat<T>(scope: RepeatScope, execute: () => Promise<T>): Promise<T> {
-    const queue = scope === 'locally' ? this.queues.localRepeats : this.queues.remoteRepeats;
+    const queue = scope === 'inUse' ? this.queues.repeatsInUse : this.queues.repeatsEverywhere;
     return new Promise((resolve) => {
       queue.add(() => resolve(this.runInSlot(queue, execute)));
       this.startWaiting();
     });
   }
 
-  private admit<T>(queue: WorkQueue, request: QueuedRequest, onTurn: OnTurn<T>): Promise<T> {
+  /** Starts the request at once, or when its turn comes, or rejects it. */
+  private admit<T>(queue: WorkQueue, request: QueuedRequest, execute: Work<T>): Promise<T> {
     this.limit.recordArrival();
     this.startWaiting();
-    return queue.mayStart(this.limit) ? onTurn() : this.waitOrShed(queue, request, onTurn);
+    // Takes the slot before any `await`, or the same slot would be given out again.
+    const start = (hasWaited: boolean): Promise<T> =>
+      request.caller?.isClosed
+        ? Promise.reject(new StorageError('unavailable', 'the client has disconnected'))
+        : this.runInSlot(queue, () => execute({ hasWaited }));
+    return queue.mayStart(this.limit) ? start(false) : this.waitOrShed(queue, request, () => start(true));
   }
 
-  private waitOrShed<T>(queue: WorkQueue, request: QueuedRequest, onTurn: OnTurn<T>): Promise<T> {
+  private waitOrShed<T>(queue: WorkQueue, request: QueuedRequest, start: () => Promise<T>): Promise<T> {
     const bytes = queuedBytes(request);
     // This rejection does not start shedding: a few large values must not lower the limit for all clients.
-    if (this.waitingBytes + bytes > MAX_QUEUED_BYTES) return onTurn(this.createRejection());
+    if (this.waitingBytes + bytes > MAX_QUEUED_BYTES) return Promise.reject(this.createRejection());
     const wasAnswering = this.isStorageAnswering;
     const shed = (): Promise<T> => {
       queue.startShedding();
-      return onTurn(this.createRejection(wasAnswering));
+      return Promise.reject(this.createRejection(wasAnswering));
     };
     if (this.isFull(queue)) return shed();
 
@@ -172,7 +178,7 @@ export class LoadSheddingService {
         this.waitingBytes -= bytes;
         // After a pause of this process, the turn can come later than the deadline.
         const isInTime = hasSlot && performance.now() < request.deadline;
-        resolve(isInTime ? onTurn() : shed());
+        resolve(isInTime ? start() : shed());
       };
       queue.add(endWait, this.maxWaitMs(queue, request.deadline));
     });
@@ -236,10 +242,10 @@ export class LoadSheddingService {
    * The queues also fill in an outage, which operators must not take for an overload. So the error names an
    * overload only if the storage was answering when the request arrived, and still is.
    */
-  private createRejection(wasAnswering = true): StorageError {
+  private createRejection(wasAnswering = true): NoSlotError {
     return wasAnswering && this.isStorageAnswering
-      ? new StorageError('unavailable', 'too many storage operations are in progress', { code: 'rejected' })
-      : new StorageError('unavailable', 'the storage does not answer');
+      ? new NoSlotError('unavailable', 'too many storage operations are in progress', { code: 'rejected' })
+      : new NoSlotError('unavailable', 'the storage does not answer');
   }
 }
 
