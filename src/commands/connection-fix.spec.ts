@@ -3,7 +3,7 @@ import { MisbehavingNode } from '../../test/harness/cassandra/misbehaving-node.j
 import { string } from '../../test/harness/cassandra/results.js';
 import { CassandraSettings } from '../config/sections/cassandra-settings.js';
 import { connectionOptions } from '../modules/storage/cassandra/connection/client-options.js';
-import { probeContactPoint } from '../modules/storage/cassandra/connection/contact-points.js';
+import { identifyContactPoint } from '../modules/storage/cassandra/connection/contact-points.js';
 import { connectionFix } from './connection-fix.js';
 
 // The advice depends on the wording of the driver, so these tests use real connections.
@@ -14,7 +14,9 @@ afterEach(() => node.stop());
 
 async function adviceWith(changes: Partial<CassandraSettings> = {}): Promise<string | undefined> {
   const settings = Object.assign(new CassandraSettings(), { port: node.port }, changes);
-  const error = await probeContactPoint(node.address, connectionOptions(settings)).catch((e: unknown) => e);
+  const error = await identifyContactPoint(node.address, connectionOptions(settings)).catch(
+    (e: unknown) => e,
+  );
   return connectionFix(error, settings);
 }
 

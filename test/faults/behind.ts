@@ -135,7 +135,7 @@ async function cutDuring(testbed: Testbed, action: () => Promise<unknown>): Prom
   await forAll(codfw, (node) => untilRefuses(node, types.consistencies.quorum));
   await cluster.heal();
   await testbed.untilHealthy();
-  // Kask notices the end of the cut with its next probe.
+  // Kask notices the end of the cut with its next replication check.
   const { same } = await secondReads(testbed);
   await patiently(async () => {
     await send(services.eqiad.url('absent'));

@@ -88,7 +88,7 @@ export class Site {
     const { datacenter, options } = this;
     const pod: Pod = { name: `${datacenter} process ${++this.started}`, datacenter, actor: new Actor(true) };
     const log = (line: string) => options.log(`${pod.name}: ${line}`);
-    // Processes that start together would send their probes in the same millisecond.
+    // Processes that start together would send their checks in the same millisecond.
     options.clock.after(options.random.between(0, 1_000), pod.actor, () => {
       pod.service = new options.Service({ ...options, endpoint: pod, log });
     });

@@ -13,7 +13,7 @@ import { connectionOptions } from '../../modules/storage/cassandra/connection/cl
 import {
   resolveAddresses,
   parseIpAddress,
-  probeContactPoint,
+  identifyContactPoint,
 } from '../../modules/storage/cassandra/connection/contact-points.js';
 import { withTimeout } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
@@ -106,7 +106,7 @@ export async function logIn(
   };
   try {
     await withTimeout(
-      probeContactPoint(address, options),
+      identifyContactPoint(address, options),
       LOGIN_TIMEOUT_MS,
       `no answer within ${LOGIN_TIMEOUT_MS / 1000} s`,
     );

@@ -16,7 +16,7 @@ import {
   type TableName,
   type TableStatements,
 } from '../../modules/storage/cassandra/statements.js';
-import { describeProbeError, StorageError } from '../../modules/storage/storage-error.js';
+import { describeCheckError, StorageError } from '../../modules/storage/storage-error.js';
 import { storageTimeoutMs } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
 import { type ClusterState, datacentersWithSessions } from './cluster.js';
@@ -110,7 +110,7 @@ function createTrial(
   const coordinators = new Coordinators(client, {
     isAtLimit: () => false,
     datacenter,
-    probe: { statement: table.statements.get, key, values: [key] },
+    recoveryRead: { statement: table.statements.get, key, values: [key] },
     isMember: (host) => client.isMember(host),
     convertError: toStorageError,
   });
@@ -179,7 +179,7 @@ async function tryOperation(
  * session.
  */
 function describeError(error: unknown): string {
-  return error instanceof StorageError ? describeProbeError(error) : explain(error);
+  return error instanceof StorageError ? describeCheckError(error) : explain(error);
 }
 
 /**

@@ -5,7 +5,7 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { SessionStore } from '../storage/session.store.js';
-import { describeProbeError, StorageError } from '../storage/storage-error.js';
+import { describeCheckError, StorageError } from '../storage/storage-error.js';
 
 /** How often the storage is probed. */
 const PROBE_EVERY_MS = 1_000;
@@ -89,7 +89,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
       const isSlow = error instanceof StorageError && error.isTimeoutOrOverload;
       if (!isSlow) this.startEndsAt = 0;
       if (this.state.up && isSlow) this.up.set(0);
-      else this.update({ up: false, reason: describeProbeError(error) });
+      else this.update({ up: false, reason: describeCheckError(error) });
     }
     if (this.state.up) this.startEndsAt = 0;
     this.isProbing = false;

@@ -37,9 +37,10 @@ export class StorageError extends Error {
 }
 
 /**
- * Returns the reason and the whole message of the cause. Only for probes, whose keys belong to no session.
+ * Returns the reason and the whole message of the cause. Only for Kask's own checks, such as the storage
+ * probe, whose keys belong to no session.
  */
-export function describeProbeError(error: unknown): string {
+export function describeCheckError(error: unknown): string {
   if (!(error instanceof StorageError)) return 'internal error';
   return error.cause instanceof Error ? `${error.reason}: ${error.cause.message}` : error.message;
 }

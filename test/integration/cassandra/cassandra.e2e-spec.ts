@@ -167,7 +167,7 @@ describe('on the wire', () => {
   const executions = (verb: string): Execution[] =>
     proxy.executions.filter((each) => each.cql.startsWith(verb));
 
-  it('the readiness probe reads at LOCAL_QUORUM, at most once a second', async () => {
+  it('the storage probe reads at LOCAL_QUORUM, at most once a second', async () => {
     const before = executions('SELECT').length;
     const began = Date.now();
     for (let i = 0; i < 200; i++) await readiness(behind);
@@ -263,7 +263,7 @@ it('connections that break repeatedly neither end the process nor stay open', as
   }
 });
 
-describe('the readiness probe names a missing table, which kask schema apply creates', () => {
+describe('the storage probe names a missing table, which kask schema apply creates', () => {
   const session = (service: Service) => service.http.get(service.path('key'));
 
   it('for keyspace and table', async () => {
@@ -342,7 +342,7 @@ it('hosts, connections and requests in flight are measured', async () => {
   expect(await metric(kask, 'kask_cassandra_requests_in_flight')).toBeGreaterThanOrEqual(0);
 });
 
-it('the readiness probe reports that no host name can be resolved', async () => {
+it('the storage probe reports that no host name can be resolved', async () => {
   const service = await start({ hosts: ['nowhere.invalid'] });
   expect(await readiness(service)).toEqual({
     status: 503,

@@ -5,7 +5,7 @@ import { MisbehavingNode } from '../../../../test/harness/cassandra/misbehaving-
 import { int, short, string } from '../../../../test/harness/cassandra/results.js';
 import { StorageError } from '../storage-error.js';
 import { explain, toStorageError } from './cassandra-errors.js';
-import { probeContactPoint } from './connection/contact-points.js';
+import { identifyContactPoint } from './connection/contact-points.js';
 
 const code = types.responseErrorCodes;
 const KEY = 'enwiki:MWSession:secret';
@@ -260,8 +260,10 @@ describe('an error that the driver builds', () => {
   it('is a lost connection if the node closes the socket', async () => {
     node.on(OPCODE.query, (_, { socket }) => void socket.end());
     // A client that is connected already would go on reconnecting after its shutdown.
-    const probe = probeContactPoint(node.address, { protocolOptions: { port: node.port, maxVersion: 4 } });
-    expect(await probe.catch(toStorageError)).toMatchObject({ reason: LOST });
+    const contact = identifyContactPoint(node.address, {
+      protocolOptions: { port: node.port, maxVersion: 4 },
+    });
+    expect(await contact.catch(toStorageError)).toMatchObject({ reason: LOST });
   });
 
   it('is a lost connection if the node has none yet', async () => {

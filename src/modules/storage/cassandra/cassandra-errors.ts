@@ -137,7 +137,7 @@ function unavailable(error: Error, reason: string | undefined, code?: StorageErr
 }
 
 /**
- * Returns the messages of all nodes, for probes and logs. They may contain the key if a request for a session
+ * Returns the messages of all nodes, for checks and logs. They may contain the key if a request for a session
  * has failed.
  */
 export function explain(error: unknown): string {

@@ -6,7 +6,7 @@ import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';
 import { CassandraProbeService } from './cassandra-probe.service.js';
 import { ClusterClockService } from './cluster-clock.service.js';
-import { REPLICATION_PROBE_KEY } from './statements.js';
+import { HARMLESS_DELETE_KEY } from './statements.js';
 
 let cassandra: SimulatedCassandra;
 let offsetMs: number | undefined;
@@ -57,7 +57,7 @@ it('deletes with the present time, because an old timestamp keeps expired files 
   expect(cassandra.rows.size).toBe(3);
   for (const [id, { timestamp }] of cassandra.rows) {
     expect(timestamp).toBeGreaterThanOrEqual(startMicros);
-    expect(id).toContain(REPLICATION_PROBE_KEY);
+    expect(id).toContain(HARMLESS_DELETE_KEY);
   }
 });
 

@@ -5,7 +5,7 @@ import { RequestContextService } from '../request-context.service.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService, describeOffset } from './cluster-clock.service.js';
-import { probeDelete, probeRow } from './statements.js';
+import { harmlessDelete, unusedRow } from './statements.js';
 
 /**
  * The largest difference from the clocks of the nodes with which a new process becomes ready. It is generous,
@@ -14,9 +14,9 @@ import { probeDelete, probeRow } from './statements.js';
 const MAX_CLOCK_OFFSET_MS = 60_000;
 
 /**
- * Checks that this process can use the cluster. Until its first success, it checks every table, permission
- * and the clock, so that a rollout stops at the first process with a fault. After that, it reads one row: a
- * fault of one namespace must not make all running processes unready.
+ * The storage probe: checks that this process can use the cluster. Until its first success, it checks every
+ * table, permission and the clock, so that a rollout stops at the first process with a fault. After that, it
+ * reads one row: a fault of one namespace must not make all running processes unready.
  */
 @Injectable()
 export class CassandraProbeService {
@@ -61,7 +61,7 @@ export class CassandraProbeService {
   }
 
   private async read(table: string): Promise<void> {
-    await this.cassandra.run({ statement: 'get', row: probeRow(table) }, this.contexts.create());
+    await this.cassandra.run({ statement: 'get', row: unusedRow(table) }, this.contexts.create());
   }
 
   /**
@@ -69,7 +69,7 @@ export class CassandraProbeService {
    * datacenters.
    */
   private async write(table: string): Promise<void> {
-    const { key, timestamp } = probeDelete();
+    const { key, timestamp } = harmlessDelete();
     await this.cassandra.run(
       { statement: 'deleteLocally', row: { table, key }, timestamp },
       this.contexts.create(),

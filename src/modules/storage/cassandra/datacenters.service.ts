@@ -11,13 +11,19 @@ import { isConnectionLoss, toStorageError } from './cassandra-errors.js';
 import type { ClusterClient } from './connection/cluster-client.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
 import { Coordinators } from './coordinators/coordinators.js';
-import { type BoundStatement, probeDelete, probeRow, STATEMENT_NAMES, statementsFor } from './statements.js';
+import {
+  type BoundStatement,
+  harmlessDelete,
+  unusedRow,
+  STATEMENT_NAMES,
+  statementsFor,
+} from './statements.js';
 
 /**
- * How many random rows a probe of the local nodes reads during a fallback. With more nodes than replicas,
+ * How many random rows the local quorum check reads during a fallback. With more nodes than replicas,
  * only some rows may lack a quorum. A single read would often succeed, and end the fallback too early.
  */
-const PROBED_ROWS = 8;
+const CHECKED_ROWS = 8;
 
 /**
  * Executes a statement in the datacenter that the caller names, and reports how the nodes there answer. Each
@@ -26,7 +32,7 @@ const PROBED_ROWS = 8;
  */
 @Injectable()
 export class DatacentersService {
-  private readonly probedTable: string;
+  private readonly checkedTable: string;
   /** The root logger, which adds no `request_id`: a change of a node affects all requests. */
   private readonly logger: Logger;
   /** The coordinators of each datacenter. They are dropped when their client closes. */
@@ -42,7 +48,7 @@ export class DatacentersService {
     @InjectMetric('kask_cassandra_deprioritizations_total') private readonly deprioritizations: Counter,
   ) {
     this.logger = logger;
-    this.probedTable = defaultTable(settings);
+    this.checkedTable = defaultTable(settings);
     for (const operation of STATEMENT_NAMES) hedges.inc({ operation }, 0);
   }
 
@@ -76,15 +82,15 @@ export class DatacentersService {
   }
 
   /** Resolves if the local nodes execute reads at LOCAL_QUORUM. */
-  probeLocalNodes(deadline: number): Promise<unknown> {
-    const read = () => this.execute(this.local(), this.readProbe(), deadline);
-    return Promise.all(Array.from({ length: PROBED_ROWS }, read));
+  checkLocalQuorum(deadline: number): Promise<unknown> {
+    const read = () => this.execute(this.local(), this.unusedRowRead(), deadline);
+    return Promise.all(Array.from({ length: CHECKED_ROWS }, read));
   }
 
   /** Resolves if the local nodes execute a write at EACH_QUORUM. */
-  probeReplication(deadline: number): Promise<unknown> {
-    const { key, timestamp } = probeDelete();
-    const request = { statement: statementsFor(this.probedTable).delete, key, values: [key], timestamp };
+  checkReplication(deadline: number): Promise<unknown> {
+    const { key, timestamp } = harmlessDelete();
+    const request = { statement: statementsFor(this.checkedTable).delete, key, values: [key], timestamp };
     return this.execute(this.local(), request, deadline);
   }
 
@@ -124,7 +130,7 @@ export class DatacentersService {
     if (existing) return existing;
     const coordinators = new Coordinators(client, {
       datacenter,
-      probe: this.readProbe(),
+      recoveryRead: this.unusedRowRead(),
       isMember: (host) => client.isMember(host),
       convertError: toStorageError,
       isAtLimit: () => !this.shedding.hasFreeSlot,
@@ -143,8 +149,8 @@ export class DatacentersService {
     return coordinators;
   }
 
-  private readProbe(): BoundStatement {
-    const { table, key } = probeRow(this.probedTable);
+  private unusedRowRead(): BoundStatement {
+    const { table, key } = unusedRow(this.checkedTable);
     return { statement: statementsFor(table).get, key, values: [key] };
   }
 

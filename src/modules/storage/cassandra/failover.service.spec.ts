@@ -14,8 +14,8 @@ type Behaviour = 'answers' | 'down' | 'times out' | 'hangs';
 let datacenters: Record<string, Behaviour>;
 let isConnected: boolean;
 let replicates: boolean;
-let probeError: Error;
-let probeMs: number;
+let checkError: Error;
+let checkMs: number;
 let asked: string[];
 let changes: string[];
 let failover: FailoverService;
@@ -52,8 +52,8 @@ beforeEach(() => {
   jest.useFakeTimers();
   datacenters = { eqiad: 'answers', codfw: 'answers', drmrs: 'answers' };
   isConnected = replicates = true;
-  probeError = new Error('failed');
-  probeMs = 0;
+  checkError = new Error('failed');
+  checkMs = 0;
   asked = [];
   changes = [];
   const cluster: DatacentersForFailover = {
@@ -61,10 +61,10 @@ beforeEach(() => {
     remotes: () => (isConnected ? Object.keys(datacenters).slice(1) : undefined),
     areLocalNodesSilent: () => datacenters.eqiad === 'hangs',
     areAllNodesSlow: () => false,
-    probeLocalNodes: () => executeIn('eqiad'),
-    probeReplication: async () => {
-      if (probeMs > 0) await new Promise((resolve) => setTimeout(resolve, probeMs));
-      if (!replicates) throw probeError;
+    checkLocalQuorum: () => executeIn('eqiad'),
+    checkReplication: async () => {
+      if (checkMs > 0) await new Promise((resolve) => setTimeout(resolve, checkMs));
+      if (!replicates) throw checkError;
     },
   };
   const log = jest.fn((line: Record<string, string>) =>
@@ -82,11 +82,11 @@ afterEach(() => {
   jest.useRealTimers();
 });
 
-describe('a probe that Cassandra does not authorize', () => {
+describe('a replication check that Cassandra does not authorize', () => {
   const NO_GRANT = 'User kask has no MODIFY permission on <table kask.values>';
   const refuse = (message: string): void => {
     replicates = false;
-    probeError = toStorageError(new errors.ResponseError(types.responseErrorCodes.unauthorized, message));
+    checkError = toStorageError(new errors.ResponseError(types.responseErrorCodes.unauthorized, message));
   };
 
   it.each([
@@ -142,7 +142,7 @@ describe('catching up', () => {
     expect(failover.currentState()).toBe('catching_up');
   });
 
-  it('follows three failed probes in a row, and lasts as long as the probes have failed', async () => {
+  it('follows three failed checks in a row, and lasts as long as the checks have failed', async () => {
     for (replicates of [false, false, true, false, false]) await pass(1);
     expect(failover.currentState()).toBe('local');
     await pass(120);
@@ -199,10 +199,10 @@ describe('a fallback', () => {
     },
   );
 
-  it('is not ended by probes from before its start', async () => {
+  it('is not ended by checks from before its start', async () => {
     replicates = false;
     await pass(2);
-    probeMs = 500;
+    checkMs = 500;
     await pass(1);
     await fallBackFor(0.5);
     expect(changes).toEqual(['remote codfw']);

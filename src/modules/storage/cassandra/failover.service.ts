@@ -1,26 +1,26 @@
 import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
-import { describeProbeError, StorageError } from '../storage-error.js';
+import { describeCheckError, StorageError } from '../storage-error.js';
 import { DatacenterDownError, isMissingGrant } from './cassandra-errors.js';
 import { type DatacenterAttempt, DatacenterAttempts, type ExecuteIn } from './datacenter-attempts.js';
 import { DatacentersService } from './datacenters.service.js';
 
 /**
- * The interval between probes, and the time limit of each. It has to be one second, because the backlog
- * counts each probe as a second.
+ * The interval between replication checks, and the time limit of each. It has to be one second, because the
+ * backlog counts each check as a second.
  */
-const PROBE_MS = 1_000;
+const CHECK_MS = 1_000;
 /**
- * The time limit of the replication probe while all local nodes are slow: busy nodes may still replicate.
+ * The time limit of the replication check while all local nodes are slow: busy nodes may still replicate.
  * This longer limit is not the default, because it would miss brief network partitions.
  */
-const BUSY_PROBE_TIMEOUT_MS = 2_000;
+const BUSY_CHECK_TIMEOUT_MS = 2_000;
 /**
- * How many replication probes in a row have to fail for the state `isolated`. One is not enough, because a
- * probe can also fail when a single node dies.
+ * How many replication checks in a row have to fail for the state `isolated`. One is not enough, because a
+ * check can also fail when a single node dies.
  */
-const MAX_FAILED_PROBES = 3;
+const MAX_FAILED_CHECKS = 3;
 /**
  * The range of the backlog during an outage. Even a brief outage sets it to `min`. Hints that need longer
  * than `max` are covered by second reads, which continue as long as they find missed writes.
@@ -62,7 +62,7 @@ const STATE_MESSAGES: Record<FailoverState, string> = {
 /** Everything that the failover asks of other parts. */
 export type DatacentersForFailover = Pick<
   DatacentersService,
-  'local' | 'remotes' | 'areLocalNodesSilent' | 'areAllNodesSlow' | 'probeLocalNodes' | 'probeReplication'
+  'local' | 'remotes' | 'areLocalNodesSilent' | 'areAllNodesSlow' | 'checkLocalQuorum' | 'checkReplication'
 >;
 
 /**
@@ -72,8 +72,9 @@ export type DatacentersForFailover = Pick<
  *
  * Terms:
  * - Hints are the writes that Cassandra keeps for an unreachable node, and delivers after its return.
- * - The replication probe is a write at EACH_QUORUM through the local nodes, once a second. It shows whether
+ * - The replication check is a write at EACH_QUORUM through the local nodes, once a second. It shows whether
  *   writes reach every datacenter.
+ * - The local quorum check reads from the local nodes, once a second during a fallback.
  * - The backlog estimates how many seconds the delivery of hints still needs; Kask does not see the hints
  *   themselves. It grows by one a second in `isolated`, and in a fallback while the local nodes fail.
  *   Otherwise it shrinks. One number stands for the hints in both directions.
@@ -90,27 +91,29 @@ export type DatacentersForFailover = Pick<
  *   would fail too.
  * - `catching_up`: the local nodes serve but may lack writes, so second reads confirm their answers. A
  *   process starts here, because it cannot know of earlier outages.
- * - `remote`, the fallback: another datacenter serves. A second probe tests whether the local nodes answer
- *   reads.
+ * - `remote`, the fallback: another datacenter serves.
  *
  * Transitions:
  * - Any state to `remote`: a statement finds the local nodes down, or silent while there is no backlog, and
  *   another datacenter answers it. The backlog restarts at its minimum, and now measures the outage of the
  *   local nodes.
- * - `remote` to `catching_up`: the local nodes answer probes, and the backlog has passed or all remote nodes
- *   are slow. Or the local nodes answer a statement that has failed remotely, or waited there for a second.
- * - `local` or `catching_up` to `isolated`: three replication probes in a row fail, counting those of a
+ * - `remote` to `catching_up`: the local quorum check succeeds, and the backlog has passed or all remote
+ *   nodes are slow. Or the local nodes answer a statement that has failed remotely, or waited there for a
+ *   second.
+ * - `local` or `catching_up` to `isolated`: three replication checks in a row fail, counting those of a
  *   fallback that has just ended.
- * - `isolated` to `catching_up`: a replication probe succeeds.
+ * - `isolated` to `catching_up`: a replication check succeeds.
  * - `catching_up` to `local`: the backlog has passed, and second reads have found no missed write for
  *   `MIN_CATCH_UP`. A new process needs only the reads, not the time. Without another datacenter, the state
- *   changes at the first probe.
+ *   changes when the first replication check is due.
  *
  * These rules always hold:
  * - All statements go first to the same datacenter, so that a client reads what it has written.
  * - A statement that fails remotely goes to the local nodes too, so a fallback fails no request that they
  *   would answer.
- * - Neither probes nor overload start a fallback. The load would overwhelm the other datacenter too.
+ * - Overload starts no fallback, because the load would overwhelm the other datacenter too.
+ * - The two checks start no fallback. The storage probe for readiness does: it is an ordinary read, so a
+ *   process without clients falls back too, and stays ready.
  *
  * Source: ADR 0025 and docs/change/failover.md.
  */
@@ -126,8 +129,8 @@ export class FailoverService implements OnApplicationShutdown {
    * needs.
    */
   private catchUp = { until: 0, readsLeft: MIN_CATCH_UP.reads };
-  private failedProbes = 0;
-  private readonly timer = setInterval(() => void this.probe(), PROBE_MS).unref();
+  private failedChecks = 0;
+  private readonly timer = setInterval(() => void this.runChecks(), CHECK_MS).unref();
   /** The root logger, which adds no `request_id`: a change of datacenter affects all requests. */
   private readonly logger: Logger;
 
@@ -238,32 +241,32 @@ export class FailoverService implements OnApplicationShutdown {
     return all.find((datacenter) => !attempts.includes(datacenter));
   }
 
-  private async probe(): Promise<void> {
+  private async runChecks(): Promise<void> {
     const { datacenters, remote } = this;
     const remotes = datacenters.remotes();
     if (!remotes) return;
     if (remotes.length === 0) return this.enter('local', 'there is no other datacenter');
     const areLocalNodesBusy = !remote && datacenters.areAllNodesSlow(datacenters.local());
-    const deadline = performance.now() + (areLocalNodesBusy ? BUSY_PROBE_TIMEOUT_MS : PROBE_MS);
+    const deadline = performance.now() + (areLocalNodesBusy ? BUSY_CHECK_TIMEOUT_MS : CHECK_MS);
     const [failure, localFailure] = await Promise.all([
-      catchError(datacenters.probeReplication(deadline)),
-      remote && catchError(datacenters.probeLocalNodes(deadline)),
+      catchError(datacenters.checkReplication(deadline)),
+      remote && catchError(datacenters.checkLocalQuorum(deadline)),
     ]);
-    // The results are outdated if the datacenter in use has changed while the probes ran.
+    // The results are outdated if the datacenter in use has changed while the checks ran.
     if (this.remote !== remote) return;
     // The coordinator checks permissions before it asks any replica, so its refusal says nothing about
     // replication.
     if (!remote && isMissingGrant(failure?.cause)) return;
-    this.failedProbes = failure ? this.failedProbes + 1 : 0;
-    if (remote) this.afterProbeInFallback(!localFailure, !failure);
-    else this.afterProbe(failure);
+    this.failedChecks = failure ? this.failedChecks + 1 : 0;
+    if (remote) this.afterCheckInFallback(!localFailure, !failure);
+    else this.afterCheck(failure);
   }
 
-  /** Updates the backlog and the state after a replication probe outside a fallback. */
-  private afterProbe(failure: Error | undefined): void {
-    if (this.failedProbes >= MAX_FAILED_PROBES) {
+  /** Updates the backlog and the state after a replication check outside a fallback. */
+  private afterCheck(failure: Error | undefined): void {
+    if (this.failedChecks >= MAX_FAILED_CHECKS) {
       this.growBacklog();
-      this.enter('isolated', `writes at EACH_QUORUM fail: ${describeProbeError(failure)}`);
+      this.enter('isolated', `writes at EACH_QUORUM fail: ${describeCheckError(failure)}`);
     } else {
       this.backlogSeconds = Math.max(this.backlogSeconds - 1, 0);
       if (this.state === 'isolated') this.startCatchUp('writes at EACH_QUORUM succeed again');
@@ -275,7 +278,7 @@ export class FailoverService implements OnApplicationShutdown {
    * Grows the backlog while the local nodes fail. Once they answer, shrinks it, and ends the fallback when
    * due.
    */
-  private afterProbeInFallback(isLocalUp: boolean, replicates: boolean): void {
+  private afterCheckInFallback(isLocalUp: boolean, replicates: boolean): void {
     if (!isLocalUp) return this.growBacklog();
     this.backlogSeconds -= replicates ? 1 : BACKLOG_DECREASE_WITHOUT_REPLICATION;
     if (this.backlogSeconds <= 0) this.startCatchUp('the local nodes have had time for their hints');
@@ -319,9 +322,9 @@ export class FailoverService implements OnApplicationShutdown {
   }
 }
 
-/** Resolves with the error of a probe, or with undefined if it succeeds. */
-function catchError(probe: Promise<unknown>): Promise<Error | undefined> {
-  return probe.then(
+/** Resolves with the error of a check, or with undefined if it succeeds. */
+function catchError(check: Promise<unknown>): Promise<Error | undefined> {
+  return check.then(
     () => undefined,
     (error: Error) => error,
   );

@@ -100,6 +100,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
     this.logger.error({
       msg: 'ending with deletes that not every datacenter has acknowledged',
       pending: this.pending.size,
+      // During a fallback, this field counts the deletes that the remote datacenter in use lacks.
       not_deleted_locally: this.notDeletedInUse().length,
       reason: this.pending.lastReason,
     });

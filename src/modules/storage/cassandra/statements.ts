@@ -1,5 +1,5 @@
 import { types } from 'cassandra-driver';
-import { PROBE_KEY, type Row, type Session } from '../session.store.js';
+import { UNUSED_KEY, type Row, type Session } from '../session.store.js';
 
 /**
  * The statements that exist for each table:
@@ -7,6 +7,9 @@ import { PROBE_KEY, type Row, type Session } from '../session.store.js';
  *   These and `set` run at LOCAL_QUORUM.
  * - `getEverywhere` is `getWritten` at EACH_QUORUM.
  * - `delete` runs at EACH_QUORUM, `deleteLocally` at LOCAL_QUORUM, and `deleteAtOne` at ONE.
+ *
+ * LOCAL_QUORUM means the datacenter of the coordinator. During a fallback, `deleteLocally` therefore deletes
+ * in a remote datacenter. The names are labels of metrics and traces, so users see a change of them.
  */
 export const STATEMENT_NAMES = [
   'get',
@@ -87,25 +90,25 @@ export function statementsFor(table: string): TableStatements {
 }
 
 /**
- * The key that probes delete. No session has it, because it contains NUL. It is always the same, so that the
- * deletes leave a single tombstone.
+ * The key that the replication check and the first storage probe delete. No session has it, because it
+ * contains NUL. It is always the same, so that the deletes leave a single tombstone.
  */
-export const REPLICATION_PROBE_KEY = `${PROBE_KEY}\0`;
+export const HARMLESS_DELETE_KEY = `${UNUSED_KEY}\0`;
 
 /**
  * Returns the key and timestamp of a delete that removes no session. The timestamp has to be the present
  * time: Cassandra does not drop an expired SSTable while an overlapping one contains an older timestamp.
  */
-export function probeDelete(): { key: string; timestamp: number } {
-  return { key: REPLICATION_PROBE_KEY, timestamp: Date.now() * 1_000 };
+export function harmlessDelete(): { key: string; timestamp: number } {
+  return { key: HARMLESS_DELETE_KEY, timestamp: Date.now() * 1_000 };
 }
 
 /**
- * Returns a random, unused row for a probe to read. A fixed row would always test the same replicas, and fail
- * every probe while only those are down.
+ * Returns a random row without a session, for a read that tests the nodes. A fixed row would always test the
+ * same replicas, and fail every such read while only those are down.
  */
-export function probeRow(table: string): Row {
-  return { table, key: `${PROBE_KEY}:${Math.random()}` };
+export function unusedRow(table: string): Row {
+  return { table, key: `${UNUSED_KEY}:${Math.random()}` };
 }
 
 /**

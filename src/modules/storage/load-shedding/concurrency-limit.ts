@@ -14,8 +14,8 @@ const MAX_LIMIT = 2_048;
  */
 const TARGET_SECONDS = 1.3;
 /**
- * How much longer than its usual latency the storage may take in an overload. It is short, so that probes and
- * requests with several statements still finish in time.
+ * How much longer than its usual latency the storage may take in an overload. It is short, so that the
+ * storage probe and requests with several statements still finish in time.
  */
 const OVERLOAD_DELAY_SECONDS = 0.4;
 /**

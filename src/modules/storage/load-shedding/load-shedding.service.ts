@@ -129,8 +129,8 @@ export class LoadSheddingService {
   }
 
   /**
-   * Runs a client's delete in a slot, even if the client has gone. Rejects with a NoSlotError, without calling
-   * `execute`, if the delete cannot start in time. `deadline` is that of the request.
+   * Runs a client's delete in a slot, even if the client has gone. Rejects with a NoSlotError, without
+   * calling `execute`, if the delete cannot start in time. `deadline` is that of the request.
    */
   async runDelete<T>(deadline: number, execute: Work<T>): Promise<T> {
     if (this.usedConnectionShare >= CONNECTION_SHARE.deletes) throw this.createRejection();

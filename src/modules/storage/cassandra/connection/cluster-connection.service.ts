@@ -70,10 +70,10 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   /** By datacenter, the time of `performance.now()` at which a connection was last lost. */
   private readonly lostAt = new Map<string, number>();
   /**
-   * Cancels the search for a new client. It is aborted while a local node is connected, and when the service
-   * stops.
+   * Cancels the latest search for a new client, when a local node is connected or the service stops. Each
+   * outage of the local nodes gets a new search.
    */
-  private outage = new AbortController();
+  private latestSearch = new AbortController();
   /** Why the last attempt to open a client has failed. Requests without a connection report this reason. */
   private searchError: StorageError | undefined = notConnected('no attempt has ended yet', {
     isTimeoutOrOverload: true,
@@ -96,7 +96,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
 
   async onModuleInit(): Promise<void> {
     const waitMs = Math.min(this.settings.connect_timeout_ms, START_STOP_MS);
-    await Promise.race([this.search(this.outage.signal), sleep(waitMs, undefined, { ref: false })]);
+    await Promise.race([this.search(this.latestSearch.signal), sleep(waitMs, undefined, { ref: false })]);
   }
 
   /**
@@ -104,7 +104,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
    * answers.
    */
   async onApplicationShutdown(): Promise<void> {
-    this.outage.abort();
+    this.latestSearch.abort();
     clearInterval(this.keyspacesTimer);
     const closed = this.client?.removeAllListeners('memberDown').close();
     await Promise.race([closed, sleep(START_STOP_MS, undefined, { ref: false })]);
@@ -175,17 +175,21 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     return this.client!;
   }
 
+  private get isSearching(): boolean {
+    return !this.latestSearch.signal.aborted;
+  }
+
   /**
-   * Tries to open a new client, and resolves after the first attempt. Further attempts follow until a local
-   * node is connected.
+   * Tries to open a new client, and resolves after the first attempt. Further attempts follow until
+   * `signal` cancels the search.
    */
-  private async search(outage: AbortSignal, attempt = 0): Promise<void> {
+  private async search(signal: AbortSignal, attempt = 0): Promise<void> {
     try {
-      const client = await this.openClient(outage, attempt);
-      if (outage.aborted) void client.close();
+      const client = await this.openClient(signal, attempt);
+      if (signal.aborted) void client.close();
       else this.use(client);
     } catch (error) {
-      if (outage.aborted) return;
+      if (signal.aborted) return;
       const reason = isUnauthorized(error) ? LOGIN_REFUSED : NOT_CONNECTED;
       this.searchError =
         error instanceof StorageError
@@ -197,7 +201,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
       else this.logger.debug(line);
     }
     const delayMs = Math.min(RETRY_MS * 2 ** attempt, RECONNECT_MS.max);
-    if (!outage.aborted) setTimeout(() => void this.search(outage, attempt + 1), delayMs).unref();
+    if (!signal.aborted) setTimeout(() => void this.search(signal, attempt + 1), delayMs).unref();
   }
 
   protected async openClient(signal: AbortSignal, attempt: number): Promise<ClusterClient> {
@@ -279,8 +283,8 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     client.on('memberDown', ({ datacenter }: Host) => {
       this.lostAt.set(datacenter, performance.now());
       if (datacenter === client.datacenter) this.logged.clear();
-      if (this.isConnectedTo(client.datacenter) || !this.outage.signal.aborted) return;
-      const { signal } = (this.outage = new AbortController());
+      if (this.isConnectedTo(client.datacenter) || this.isSearching) return;
+      const { signal } = (this.latestSearch = new AbortController());
       // The search for a new client waits, so that the driver can reconnect first: the driver needs only one
       // login for each node.
       setTimeout(() => void this.search(signal), RETRY_MS).unref();
@@ -302,8 +306,8 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
 
   private onMemberUp(client: ClusterClient): void {
     this.events.emit('memberUp');
-    if (this.outage.signal.aborted || !this.isConnectedTo(client.datacenter)) return;
-    this.outage.abort();
+    if (!this.isSearching || !this.isConnectedTo(client.datacenter)) return;
+    this.latestSearch.abort();
     this.searchError = undefined;
     const { datacenter } = client;
     const nodes = client.nodes();

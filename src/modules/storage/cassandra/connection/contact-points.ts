@@ -56,7 +56,7 @@ export async function findContactPoints(
   { connection, stragglerMs = STRAGGLER_MS, skipped = [], signal, onMismatch }: SearchOptions,
 ): Promise<{ contacts: ContactPoint[]; addresses: string[][] }> {
   const resolved = hosts.map((): string[] => []);
-  const probes = new Map<string, Promise<void>>();
+  const attempts = new Map<string, Promise<void>>();
   const answers = new Map<string, ContactPoint>();
   const failures: Record<string, unknown> = {};
   let isOver = false;
@@ -66,7 +66,7 @@ export async function findContactPoints(
   const tryAddress = async (address: string): Promise<void> => {
     if (isOver || signal?.aborted || answers.has(address) || skipped.includes(address)) return;
     try {
-      const contact = await probeContactPoint(address, connection);
+      const contact = await identifyContactPoint(address, connection);
       assertCluster(contact, cluster_name, onMismatch);
       answers.set(address, contact);
       onAnswer();
@@ -77,7 +77,7 @@ export async function findContactPoints(
   };
   const tryHost = async (host: string, i: number): Promise<void> => {
     const addresses = (resolved[i] = await resolveAddresses(host).catch(() => resolved[i]!));
-    await Promise.all(addresses.map((address) => singleFlight(probes, address, tryAddress)));
+    await Promise.all(addresses.map((address) => singleFlight(attempts, address, tryAddress)));
   };
   const tryAll = () => Promise.all(hosts.map(tryHost));
 
@@ -128,7 +128,10 @@ export async function identify(client: Client, options: QueryOptions = {}): Prom
 }
 
 /** Logs in to one node, reads its identity, and disconnects. Rejects with the error of the driver. */
-export async function probeContactPoint(address: string, connection: ClientOptions): Promise<ContactPoint> {
+export async function identifyContactPoint(
+  address: string,
+  connection: ClientOptions,
+): Promise<ContactPoint> {
   const contactPoints = [address];
   // The driver skips a peer without an address, and does not connect to it.
   const translate = (_peer: string, _port: number, callback: () => void): void => callback();

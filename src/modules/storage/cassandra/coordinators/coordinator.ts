@@ -26,7 +26,7 @@ const NO_RETRY = new policies.retry.FallthroughRetryPolicy();
 
 export interface CoordinatorOptions {
   /** A read that tests whether a deprioritized node has recovered. */
-  probe: BoundStatement;
+  recoveryRead: BoundStatement;
   /** Whether a node has reported the expected cluster and datacenter on its current connection. */
   isMember: (host: Host) => boolean;
   onHealthChange?: (address: string, isDeprioritized: boolean, reason: string) => void;
@@ -50,7 +50,7 @@ export interface CoordinatorOptions {
 export class Coordinator {
   readonly address: string;
   readonly health = new NodeHealth({
-    probe: () => this.probe(),
+    sendRecoveryRead: () => this.sendRecoveryRead(),
     onChange: (...change) => this.options.onHealthChange?.(this.address, ...change),
   });
   private lastAnswer = { at: -Infinity, durationMs: 0 };
@@ -115,9 +115,9 @@ export class Coordinator {
     return this.waitingSince === undefined ? 0 : performance.now() - this.waitingSince;
   }
 
-  private probe(): Promise<unknown> {
-    const answer = this.execute(this.options.probe, performance.now() + SLOW_MS);
-    return withTimeout(answer, SLOW_MS, 'the probe was not answered in time');
+  private sendRecoveryRead(): Promise<unknown> {
+    const answer = this.execute(this.options.recoveryRead, performance.now() + SLOW_MS);
+    return withTimeout(answer, SLOW_MS, 'the recovery read was not answered in time');
   }
 
   private async send({ statement, values, timestamp }: BoundStatement, deadline: number) {

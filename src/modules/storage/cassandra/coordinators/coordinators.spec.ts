@@ -16,7 +16,7 @@ const READ: Statement = {
   columns: ['value'],
 };
 const DELETE: Statement = { name: 'delete', cql: 'DELETE', consistency: eachQuorum };
-const PROBE: BoundStatement = { statement: READ, key: 'probe', values: ['probe'] };
+const RECOVERY_READ: BoundStatement = { statement: READ, key: 'unused', values: ['unused'] };
 const LOST = Object.assign(new Error('Socket was closed'), { isSocketError: true });
 const REFUSAL = new errors.ResponseError(code.unavailableException, 'refused');
 
@@ -40,7 +40,7 @@ const fail =
 class FakeNode {
   answer: Answer = succeed;
   isDown = false;
-  /** Without probes. */
+  /** Without recovery reads. */
   readonly requests: unknown[][] = [];
   readonly timestamps: unknown[] = [];
   sent = 0;
@@ -57,7 +57,7 @@ class FakeNode {
 
   execute(cql: string, request: unknown[], { readTimeout, timestamp }: QueryOptions): Promise<object> {
     this.sent++;
-    if (request !== PROBE.values) this.requests.push(request);
+    if (request !== RECOVERY_READ.values) this.requests.push(request);
     this.timestamps.push(timestamp);
     const columns = cql === READ.cql ? [{ name: 'value' }] : null;
     return new Promise((resolve, reject) => {
@@ -135,7 +135,7 @@ beforeEach(() => {
   isAtLimit = false;
   client = new Coordinators(stub<Client>(driver), {
     datacenter: 'eqiad',
-    probe: PROBE,
+    recoveryRead: RECOVERY_READ,
     isMember: (host) => host.isUp(),
     convertError: (error) => error,
     isAtLimit: () => isAtLimit,
@@ -193,7 +193,7 @@ describe('a stalled connection', () => {
     for (let i = 0; i < seconds * 10; i++, await pass(100)) void failureOf(execute());
   }
 
-  it.each([1, 3])('of %i gets neither requests nor probes, so the driver tests it', async (count) => {
+  it.each([1, 3])('of %i gets neither requests nor recovery reads, so the driver tests it', async (count) => {
     const [first] = connect(count);
     first.answer = hang;
     await load(6);
@@ -273,7 +273,7 @@ describe('requests are sent', () => {
     expect(counts()[0]).toBe(6);
     for (const node of nodes) node.answer = succeed;
     await pass(3_000);
-    expect(healthChanges.at(-1)).toBe(`${first.address} recovered: 3 probes succeeded`);
+    expect(healthChanges.at(-1)).toBe(`${first.address} recovered: 3 recovery reads succeeded`);
     await executeTimes(30);
     expect(counts()[0]).toBe(16);
   });
@@ -351,7 +351,7 @@ describe('a request that fails on a node', () => {
     expect(healthChanges).toEqual([]);
   });
 
-  it('keeps a node deprioritized while its probes are slow', async () => {
+  it('keeps a node deprioritized while its recovery reads are slow', async () => {
     const [first] = connect(2);
     first.answer = fail(REFUSAL);
     await executeTimes(10);

@@ -61,7 +61,7 @@ export class HedgePolicy {
 
   constructor({ consistency, columns }: Pick<Statement, 'consistency' | 'columns'>) {
     this.isEachQuorum = consistency === types.consistencies.eachQuorum;
-    // Only a read has columns. The replication probe is a delete, and shares the budget of the deletes.
+    // Only a read has columns. The replication check is a delete, and shares the budget of the deletes.
     this.budget = this.isEachQuorum && !columns ? BUDGETS.eachQuorumDelete : BUDGETS.standard;
     this.currentDelayMs = this.budget.firstDelayMs;
     this.tokens = this.budget.maxTokens;

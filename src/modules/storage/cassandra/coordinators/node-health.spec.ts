@@ -1,7 +1,7 @@
 import { NodeHealth } from './node-health.js';
 
-let probeSucceeds: boolean;
-let probes: number;
+let readSucceeds: boolean;
+let reads: number;
 let changes: string[];
 let health: NodeHealth;
 
@@ -12,11 +12,11 @@ const pass = (ms: number): Promise<void> => jest.advanceTimersByTimeAsync(ms);
 
 beforeEach(() => {
   jest.useFakeTimers();
-  probeSucceeds = false;
-  probes = 0;
+  readSucceeds = false;
+  reads = 0;
   changes = [];
   health = new NodeHealth({
-    probe: () => (probes++, probeSucceeds ? Promise.resolve() : Promise.reject(new Error('failed'))),
+    sendRecoveryRead: () => (reads++, readSucceeds ? Promise.resolve() : Promise.reject(new Error('failed'))),
     onChange: (isDeprioritized, reason) =>
       changes.push(`${isDeprioritized ? 'deprioritized' : 'recovered'}: ${reason}`),
   });
@@ -48,27 +48,30 @@ describe('a node', () => {
     expect(health.isDeprioritized).toBe(true);
   });
 
-  it('is probed once a second, and recovers after three successes in a row', async () => {
+  it('gets a recovery read once a second, and recovers after three successes in a row', async () => {
     fail(5);
-    for (probeSucceeds of [true, true, false, true, true]) await pass(1_000);
-    expect([probes, health.isDeprioritized]).toEqual([5, true]);
+    for (readSucceeds of [true, true, false, true, true]) await pass(1_000);
+    expect([reads, health.isDeprioritized]).toEqual([5, true]);
     await pass(1_000);
     fail(4);
     await pass(10_000);
-    expect([probes, changes]).toEqual([6, ['deprioritized: refused', 'recovered: 3 probes succeeded']]);
+    expect([reads, changes]).toEqual([
+      6,
+      ['deprioritized: refused', 'recovered: 3 recovery reads succeeded'],
+    ]);
   });
 
-  it('needs three new probes if it is deprioritized again', async () => {
-    probeSucceeds = true;
+  it('needs three new recovery reads if it is deprioritized again', async () => {
+    readSucceeds = true;
     for (let i = 0; i < 2; i++, await pass(3_000)) fail(5);
-    expect([probes, health.isDeprioritized]).toEqual([6, false]);
+    expect([reads, health.isDeprioritized]).toEqual([6, false]);
   });
 
-  it.each([0, 5])('is not probed after it was closed with %i failures', async (failures) => {
+  it.each([0, 5])('gets no recovery read after it was closed with %i failures', async (failures) => {
     fail(failures);
     health.close();
     fail(5);
     await pass(10_000);
-    expect(probes).toBe(0);
+    expect(reads).toBe(0);
   });
 });

@@ -6,16 +6,14 @@ const MAX_FAILURE_SCORE = 5;
  * How much a success lowers the score. With 0.25, the score grows if more than a fifth of the requests fail.
  */
 const SUCCESS_CREDIT = 0.25;
-/** How many probes in a row have to succeed before a deprioritized node recovers. */
-const PROBES_TO_RECOVER = 3;
-/** The interval between the probes of a deprioritized node. Other nodes are not probed. */
-const PROBE_INTERVAL_MS = 1_000;
+/** How many recovery reads in a row have to succeed before a deprioritized node recovers. */
+const READS_TO_RECOVER = 3;
+/** The interval between the recovery reads of a deprioritized node. Other nodes get none. */
+const READ_INTERVAL_MS = 1_000;
 
 export interface NodeHealthOptions {
-  /**
-   * Resolves if the node executes a request. Has to settle within a second, so that probes do not overlap.
-   */
-  probe(): Promise<unknown>;
+  /** Resolves if the node executes a read. Has to settle within a second, so that reads do not overlap. */
+  sendRecoveryRead(): Promise<unknown>;
   onChange(isDeprioritized: boolean, reason: string): void;
 }
 
@@ -25,20 +23,20 @@ export interface NodeHealthOptions {
  * retry.
  *
  * Each failure adds 1 to a score, and each success subtracts `SUCCESS_CREDIT`, down to 0. At
- * `MAX_FAILURE_SCORE`, the node is deprioritized. It then gets few requests, so probes test it instead. Only
- * successful probes restore it, with a score of 0; requests do not count meanwhile. A deprioritized node is
- * never excluded: it still serves if the others fail. Source: ADR 0007.
+ * `MAX_FAILURE_SCORE`, the node is deprioritized. It then gets few requests, so recovery reads test it
+ * instead. Only successful recovery reads restore it, with a score of 0; requests do not count meanwhile. A
+ * deprioritized node is never excluded: it still serves if the others fail. Source: ADR 0007.
  */
 export class NodeHealth {
   private failureScore = 0;
-  private successfulProbes = 0;
-  private probeTimer: NodeJS.Timeout | undefined;
+  private successfulReads = 0;
+  private recoveryTimer: NodeJS.Timeout | undefined;
   private isClosed = false;
 
   constructor(private readonly options: NodeHealthOptions) {}
 
   get isDeprioritized(): boolean {
-    return this.probeTimer !== undefined;
+    return this.recoveryTimer !== undefined;
   }
 
   recordSuccess(): void {
@@ -51,23 +49,23 @@ export class NodeHealth {
    */
   recordFailure(reason: string): void {
     if (this.isDeprioritized || this.isClosed || ++this.failureScore < MAX_FAILURE_SCORE) return;
-    this.failureScore = this.successfulProbes = 0;
-    this.probeTimer = setInterval(() => void this.probe(), PROBE_INTERVAL_MS).unref();
+    this.failureScore = this.successfulReads = 0;
+    this.recoveryTimer = setInterval(() => void this.testRecovery(), READ_INTERVAL_MS).unref();
     this.options.onChange(true, reason);
   }
 
-  /** Stops the probes for good, when the node has left the cluster or the driver is closed. */
+  /** Stops the recovery reads for good, when the node has left the cluster or the driver is closed. */
   close(): void {
     this.isClosed = true;
-    clearInterval(this.probeTimer);
+    clearInterval(this.recoveryTimer);
   }
 
-  private async probe(): Promise<void> {
-    const [{ status }] = await Promise.allSettled([this.options.probe()]);
-    this.successfulProbes = status === 'fulfilled' ? this.successfulProbes + 1 : 0;
-    if (this.successfulProbes !== PROBES_TO_RECOVER) return;
-    clearInterval(this.probeTimer);
-    this.probeTimer = undefined;
-    this.options.onChange(false, `${PROBES_TO_RECOVER} probes succeeded`);
+  private async testRecovery(): Promise<void> {
+    const [{ status }] = await Promise.allSettled([this.options.sendRecoveryRead()]);
+    this.successfulReads = status === 'fulfilled' ? this.successfulReads + 1 : 0;
+    if (this.successfulReads !== READS_TO_RECOVER) return;
+    clearInterval(this.recoveryTimer);
+    this.recoveryTimer = undefined;
+    this.options.onChange(false, `${READS_TO_RECOVER} recovery reads succeeded`);
   }
 }
