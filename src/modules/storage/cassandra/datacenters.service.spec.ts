@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
-import type { Host, QueryOptions } from 'cassandra-driver';
+import { errors, type Host, type QueryOptions, types } from 'cassandra-driver';
 import { register } from 'prom-client';
-import { cassandraModule } from '../../../../test/harness/cassandra/cassandra-module.js';
+import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { stub } from '../../../../test/harness/stub.js';
 import { LoadSheddingService } from '../load-shedding/load-shedding.service.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
@@ -12,47 +12,116 @@ import { statementsFor } from './statements.js';
 // These tests show that the coordinators are connected to the other parts. `coordinators.spec.ts` tests their
 // decisions.
 
-const HOSTS = ['slow', 'quick'].map((address) => stub<Host>({ address, datacenter: 'eqiad' }));
 const WRITE = { statement: statementsFor('kask.values').set, key: 'key', values: [], timestamp: 1 };
+const REFUSAL = new errors.ResponseError(types.responseErrorCodes.overloaded, 'overloaded');
+const READ_COLUMNS = ['key', 'value', 'ttl'].map((name) => ({ name }));
 
+/** By address: the latency of each node in milliseconds, or its error. */
+let nodes: Record<string, number | Error>;
 let asked: string[];
+let lines: LoggedLine[];
+let shedding: { hasFreeSlot: boolean };
+let connection: ReturnType<typeof createConnection>;
 let datacenters: DatacentersService;
 
-async function start({ hasFreeSlot }: { hasFreeSlot: boolean }): Promise<void> {
-  asked = [];
-  const client = Object.assign(new EventEmitter(), {
-    hosts: { values: () => HOSTS },
-    isMember: () => true,
-    execute: (_cql: string, _values: unknown[], { host }: QueryOptions) => {
-      asked.push(host!.address);
-      const result = { first: () => undefined };
-      return new Promise((resolve) => setTimeout(resolve, host!.address === 'slow' ? 400 : 5, result));
+function createClient() {
+  const hosts = Object.keys(nodes).map((address) => stub<Host>({ address, datacenter: 'eqiad' }));
+  const execute = async (cql: string, _values: unknown[], { host }: QueryOptions) => {
+    asked.push(host!.address);
+    const answer = nodes[host!.address]!;
+    if (answer instanceof Error) throw answer;
+    await new Promise((resolve) => setTimeout(resolve, answer));
+    return { columns: cql.startsWith('SELECT') ? READ_COLUMNS : null, rows: [], first: () => undefined };
+  };
+  return Object.assign(new EventEmitter(), { hosts: { values: () => hosts }, isMember: () => true, execute });
+}
+
+function createConnection() {
+  return {
+    client: createClient(),
+    clientFor(): Promise<unknown> {
+      return Promise.resolve(this.client);
     },
-  });
-  const module = await cassandraModule()
+    localDatacenter: () => 'eqiad',
+    isConnectedTo: (): boolean => true,
+  };
+}
+
+async function start(answers: typeof nodes): Promise<void> {
+  [nodes, asked, lines, shedding] = [answers, [], [], { hasFreeSlot: true }];
+  connection = createConnection();
+  const module = await cassandraModule(undefined, lines)
     .overrideProvider(ClusterConnectionService)
-    .useValue({ client, clientFor: () => Promise.resolve(client), isConnectedTo: () => true })
+    .useValue(connection)
     .overrideProvider(FailoverService)
     .useValue({})
     .overrideProvider(LoadSheddingService)
-    .useValue({ hasFreeSlot })
+    .useValue(shedding)
     .compile();
   datacenters = module.get(DatacentersService);
   jest.useFakeTimers();
 }
 
+async function write(): Promise<void> {
+  const written = datacenters.execute('eqiad', WRITE, performance.now() + 2_000);
+  await Promise.all([written, jest.advanceTimersByTimeAsync(400)]);
+}
+
+const metric = (name: string) => register.getSingleMetricAsString(`kask_cassandra_${name}_total`);
+
 afterEach(() => jest.useRealTimers());
 
 it.each([
-  { hasFreeSlot: true, nodes: ['slow', 'quick'] },
-  { hasFreeSlot: false, nodes: ['slow'] },
-])('hedges beside a slow node only while the concurrency limit has room: %j', async (limit) => {
-  await start(limit);
-  const written = datacenters.execute('eqiad', WRITE, performance.now() + 2_000);
-  await jest.advanceTimersByTimeAsync(400);
-  await written;
-  expect(asked).toEqual(limit.nodes);
-  expect(await register.getSingleMetricAsString('kask_cassandra_hedges_total')).toContain(
-    `{operation="set"} ${limit.nodes.length - 1}`,
-  );
+  { hasFreeSlot: true, asked: ['slow', 'quick'] },
+  { hasFreeSlot: false, asked: ['slow'] },
+])('hedges beside a slow node only while the concurrency limit has room: %j', async (expected) => {
+  await start({ slow: 400, quick: 5 });
+  shedding.hasFreeSlot = expected.hasFreeSlot;
+  await write();
+  expect(asked).toEqual(expected.asked);
+  expect(await metric('hedges')).toContain(`{operation="set"} ${expected.asked.length - 1}`);
+});
+
+it('counts and logs the retries, the deprioritization and the recovery of a node', async () => {
+  await start({ faulty: REFUSAL, healthy: 5 });
+  for (let i = 0; i < 10; i++) await write();
+  expect(datacenters.countDeprioritized('eqiad')).toBe(1);
+  nodes.faulty = 5;
+  await jest.advanceTimersByTimeAsync(4_000);
+  expect(lines).toMatchObject([
+    { level: 'warn', msg: 'Cassandra node deprioritized after repeated failures', node: 'faulty' },
+    { level: 'info', msg: 'Cassandra node recovered', node: 'faulty' },
+  ]);
+  expect(await metric('retries')).toMatch(/ 5$/);
+  expect(await metric('deprioritizations')).toMatch(/ 1$/);
+});
+
+it('uses the nodes of a new client after the previous one has closed', async () => {
+  await start({ old: 5 });
+  await write();
+  connection.client.emit('close');
+  nodes = { new: 5 };
+  connection.client = createClient();
+  await write();
+  expect(asked).toEqual(['old', 'new']);
+});
+
+it.each([
+  { nodes: { a: 9_000, b: 9_000, c: 5, d: 5 }, areSilent: true },
+  { nodes: { a: 9_000, b: 5, c: 5, d: 5 }, areSilent: false },
+  { nodes: { a: 9_000, b: 9_000, c: 150, d: 5 }, areSilent: false },
+  { nodes: { a: 9_000, b: 9_000, c: 5 }, areSilent: false },
+] as { nodes: Record<string, number>; areSilent: boolean }[])(
+  'reports silence if two nodes hang while two others are quick: %j',
+  async (expected) => {
+    await start(expected.nodes);
+    for (let i = 0; i < 6; i++) await write();
+    expect(datacenters.areLocalNodesSilent(1_000)).toBe(expected.areSilent);
+  },
+);
+
+it('reports neither silence nor slowness for a datacenter without connections', async () => {
+  await start({});
+  connection.isConnectedTo = () => false;
+  expect([datacenters.areLocalNodesSilent(0), datacenters.areAllNodesSlow('eqiad')]).toEqual([false, false]);
 });

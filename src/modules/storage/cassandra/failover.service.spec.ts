@@ -16,6 +16,8 @@ let isConnected: boolean;
 let replicates: boolean;
 let checkError: Error;
 let checkMs: number;
+let checkTimeoutMs: number;
+let slow: string[];
 let asked: string[];
 let changes: string[];
 let failover: FailoverService;
@@ -54,15 +56,17 @@ beforeEach(() => {
   isConnected = replicates = true;
   checkError = new Error('failed');
   checkMs = 0;
+  slow = [];
   asked = [];
   changes = [];
   const cluster: DatacentersForFailover = {
     local: () => 'eqiad',
     remotes: () => (isConnected ? Object.keys(datacenters).slice(1) : undefined),
     areLocalNodesSilent: () => datacenters.eqiad === 'hangs',
-    areAllNodesSlow: () => false,
+    areAllNodesSlow: (datacenter) => slow.includes(datacenter),
     checkLocalQuorum: () => executeIn('eqiad'),
-    checkReplication: async () => {
+    checkReplication: async (deadline) => {
+      checkTimeoutMs = deadline - performance.now();
       if (checkMs > 0) await new Promise((resolve) => setTimeout(resolve, checkMs));
       if (!replicates) throw checkError;
     },
@@ -105,6 +109,15 @@ describe('a replication check that Cassandra does not authorize', () => {
     await pass(600);
     expect(failover.currentState()).toBe('catching_up');
   });
+});
+
+it.each([
+  { slow: [], timeoutMs: 1_000 },
+  { slow: ['eqiad'], timeoutMs: 2_000 },
+])('the replication check gets more time while the local nodes are busy: %j', async (expected) => {
+  slow = expected.slow;
+  await pass(1);
+  expect(checkTimeoutMs).toBe(expected.timeoutMs);
 });
 
 describe('a new process', () => {
@@ -199,6 +212,12 @@ describe('a fallback', () => {
     },
   );
 
+  it('ends early if all remote nodes are slow', async () => {
+    await fallBackFor(30);
+    slow = ['codfw'];
+    expect(await secondsUntil('catching_up')).toBe(1);
+  });
+
   it('is not ended by checks from before its start', async () => {
     replicates = false;
     await pass(2);
@@ -226,6 +245,12 @@ describe('a fallback', () => {
     expect(changes).toEqual(['remote codfw']);
   });
 
+  it('does not begin for a slow statement while the local nodes answer others', async () => {
+    const answer = new Promise((resolve) => setTimeout(resolve, 2_000));
+    await Promise.all([failover.execute((name) => (asked.push(name), answer)), pass(2)]);
+    expect(asked).toEqual(['eqiad']);
+  });
+
   it('takes over the statements that have waited for less than a second', async () => {
     datacenters.eqiad = 'hangs';
     const first = execute();
@@ -237,13 +262,13 @@ describe('a fallback', () => {
   it('is not undone by the late answer to a statement from before its start', async () => {
     let answer!: (datacenter: string) => void;
     datacenters.eqiad = 'down';
-    const slow = failover.execute((name) =>
+    const late = failover.execute((name) =>
       name === 'codfw' ? new Promise((done) => (answer = done)) : executeIn(name),
     );
     datacenters.codfw = 'down';
     await execute();
     answer('codfw');
-    await slow;
+    await late;
     expect(changes).toEqual(['remote drmrs']);
   });
 });

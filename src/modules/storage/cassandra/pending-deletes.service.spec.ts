@@ -1,3 +1,4 @@
+import { errors, types } from 'cassandra-driver';
 import { register } from 'prom-client';
 import {
   cassandraModule,
@@ -9,6 +10,7 @@ import { Settings } from '../../../config/settings.js';
 import { NoSlotError } from '../load-shedding/load-shedding.service.js';
 import { RequestContextService } from '../request-context.service.js';
 import { StorageError } from '../storage-error.js';
+import { toStorageError } from './cassandra-errors.js';
 import { CassandraService, type StatementContext } from './cassandra.service.js';
 import { DeletesService } from './deletes.service.js';
 import { FailoverService } from './failover.service.js';
@@ -91,6 +93,8 @@ describe('DeletesService and PendingDeletesService', () => {
     return result;
   }
 
+  const request = (options: { isFinal?: boolean } = {}) =>
+    deletes.delete({ ...contexts.create(), rows: [rowOf(KEY)], timestamp: 7, ...options });
   const statements = (): string[] => attempts.map(({ statement }) => statement);
   const keysOf = (name: StatementName): Set<string> =>
     new Set(attempts.filter(({ statement }) => statement === name).map(({ key }) => key));
@@ -165,19 +169,36 @@ describe('DeletesService and PendingDeletesService', () => {
       expect(timeouts).toEqual([2_000, 300, 1_100, 2_000]);
     });
 
-    it.each([new TypeError('a bug'), new StorageError('too_large', 'too large')])(
-      'is not repeated after $message',
-      async (error) => {
-        answers = { delete: () => Promise.reject(error) };
-        expect(await remove()).toBe(error);
-        expect(await metric('kask_pending_deletes')).toBe(0);
-      },
-    );
+    it('waits only briefly for all datacenters during a fallback, however slow the link is', async () => {
+      await remove('first');
+      failover.fallbackDatacenter = () => 'codfw';
+      lastStatement.durationMs = 400;
+      await remove('second');
+      expect(attempts.findLast(({ statement }) => statement === 'delete')?.timeoutMs).toBe(300);
+    });
+
+    it.each([
+      new TypeError('a bug'),
+      new StorageError('too_large', 'too large'),
+      toStorageError(new errors.ResponseError(types.responseErrorCodes.unauthorized, 'no MODIFY permission')),
+    ])('is not repeated after $message', async (error) => {
+      answers = { delete: () => Promise.reject(error) };
+      await expect(request({ isFinal: true })).rejects.toBe(error);
+      expect(await metric('kask_pending_deletes')).toBe(0);
+    });
+
+    it('needs a slot during a fallback only while 64 other deletes are in progress', async () => {
+      answers = {};
+      failover.fallbackDatacenter = () => 'codfw';
+      const runDelete = jest.spyOn(NO_LIMIT, 'runDelete');
+      await Promise.all(Array.from({ length: 65 }, () => request()));
+      await request();
+      expect(runDelete).toHaveBeenCalledTimes(1);
+    });
   });
 
   describe('a delete that gets no slot', () => {
     const rejection = new NoSlotError('unavailable', 'no slot');
-    const request = () => deletes.delete({ ...contexts.create(), rows: [rowOf(KEY)], timestamp: 7 });
     beforeEach(() => {
       jest.spyOn(NO_LIMIT, 'runDelete').mockRejectedValue(rejection);
     });
@@ -190,10 +211,27 @@ describe('DeletesService and PendingDeletesService', () => {
       expect(pending.size).toBe(0);
     });
 
-    it('applies locally, and stays pending, if another datacenter is down', async () => {
+    it('still closes its key if it is final', async () => {
+      await expect(request({ isFinal: true })).rejects.toBe(rejection);
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(attempts[0]?.timestamp).toBeGreaterThan((Date.now() + 3 * 3_600_000) * 1_000);
+    });
+
+    it('applies in the datacenter in use while another one is down, and everywhere afterwards', async () => {
       await expect(request()).rejects.toBe(rejection);
       await jest.advanceTimersByTimeAsync(1_000);
       expect([keysOf('deleteLocally'), pending.size]).toEqual([new Set([KEY]), 1]);
+      answers = {};
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(pending.size).toBe(0);
+    });
+
+    it('does not first wait for all datacenters if they have just failed', async () => {
+      await remove('other');
+      await expect(request()).rejects.toBe(rejection);
+      attempts = [];
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(attempts.find(({ key }) => key === KEY)?.statement).toBe('deleteLocally');
     });
 
     it.each([
@@ -254,6 +292,42 @@ describe('DeletesService and PendingDeletesService', () => {
       attempts = [];
       await jest.advanceTimersByTimeAsync(3_000);
       expect(statements().filter((name) => name === 'deleteLocally')).toHaveLength(1);
+    });
+
+    it('waits for a slot before each repeat', async () => {
+      answers.deleteLocally = late;
+      await remove();
+      attempts = [];
+      const runRepeat = jest.spyOn(NO_LIMIT, 'runRepeat').mockReturnValue(new Promise(() => undefined));
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect([runRepeat.mock.calls.map(([scope]) => scope), attempts]).toEqual([['inUse', 'everywhere'], []]);
+    });
+
+    it('gets no further repeat while one is running', async () => {
+      await remove();
+      const start = performance.now();
+      answers = { delete: hang };
+      await jest.advanceTimersByTimeAsync(4_000);
+      expect(repeats(start)).toEqual([1_000, 4_000]);
+    });
+
+    it('is not repeated in a round whose first group has failed', async () => {
+      for (let i = 0; i < 20; i++) await remove(`key${i}`);
+      attempts = [];
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(attempts).toHaveLength(8);
+    });
+
+    it('is not repeated if a request has completed it since the round began', async () => {
+      for (let i = 0; i < 8; i++) await remove(`key${i}`);
+      await remove();
+      answers = { delete: () => new Promise((resolve) => setTimeout(resolve, 10, undefined)) };
+      await jest.advanceTimersByTimeAsync(1_000);
+      answers = {};
+      await remove();
+      attempts = [];
+      await jest.advanceTimersByTimeAsync(10);
+      expect(attempts).toEqual([]);
     });
 
     it('is repeated in a group of 8 first, and then of 64', async () => {
@@ -361,6 +435,16 @@ describe('DeletesService and PendingDeletesService', () => {
       ]);
     });
 
+    it('is logged with the reason of its latest repeat, but not with the message of an unknown error', async () => {
+      await remove();
+      answers = { delete: late };
+      await jest.advanceTimersByTimeAsync(60_000);
+      expect(logs.at(-1)).toMatchObject({ reason: 'Cassandra did not answer in time' });
+      answers = { delete: () => Promise.reject(new TypeError(KEY)) };
+      await jest.advanceTimersByTimeAsync(60_000);
+      expect(logs.at(-1)).toMatchObject({ reason: expect.stringMatching(/^TypeError\n/) as string });
+    });
+
     it('is dropped if 100,000 newer ones are pending', async () => {
       const context = { deadline: performance.now() + TIMEOUT_MS };
       for (let i = 0; i < 100_003; i++)
@@ -396,6 +480,13 @@ describe('DeletesService and PendingDeletesService', () => {
       await rounds.onApplicationShutdown();
       expect(await metric('kask_pending_deletes_total')).toEqual({ added: 100, done: 100, dropped: 0 });
       expect(logs.at(-2)).toMatchObject({ msg: 'trying pending deletes a last time', pending: 100 });
+    });
+
+    it('goes on after a whole group has failed', async () => {
+      for (let i = 0; i < 100; i++) await remove(`key${i}`);
+      attempts = [];
+      await rounds.onApplicationShutdown();
+      expect(keysOf('delete').size).toBe(100);
     });
 
     it('deletes locally what has failed there, although the other datacenter is silent', async () => {

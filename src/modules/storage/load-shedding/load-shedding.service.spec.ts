@@ -3,7 +3,7 @@ import { stub } from '../../../../test/harness/stub.js';
 import { Actor, Clock } from '../../../../test/simulation/model/clock.js';
 import { Random } from '../../../../test/simulation/model/random.js';
 import { Settings } from '../../../config/settings.js';
-import { type QueuedRequest, LoadSheddingService } from './load-shedding.service.js';
+import { type QueuedRequest, LoadSheddingService, NoSlotError } from './load-shedding.service.js';
 import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs } from '../storage-timeout.js';
 
@@ -146,16 +146,19 @@ describe('the kinds of work', () => {
   const KINDS = ['delete', 'inUse', 'get', 'set', 'everywhere'] as const;
   type Kind = (typeof KINDS)[number];
   let service: LoadSheddingService;
+  let results: jest.Mock;
+  let limitGauge: jest.Mock;
 
   beforeEach(() => {
     jest.useFakeTimers();
     start(SETTINGS);
   });
   function start(settings: Settings): void {
+    [results, limitGauge] = [jest.fn(), jest.fn()];
     service = new LoadSheddingService(
       settings,
-      stub<Counter>({ inc: jest.fn() }),
-      stub<Gauge>({ set: jest.fn() }),
+      stub<Counter>({ inc: results }),
+      stub<Gauge>({ set: limitGauge }),
     );
   }
 
@@ -167,6 +170,23 @@ describe('the kinds of work', () => {
     if (kind !== 'delete') return service.runRepeat(kind, execute);
     return service.runDelete(deadline, execute);
   }
+
+  /** Takes all slots with work of one kind, and returns the functions that end each piece with an answer. */
+  function occupy(kind: Kind): (() => void)[] {
+    const ends: (() => void)[] = [];
+    while (service.hasFreeSlot) void submit(kind, () => new Promise<void>((resolve) => ends.push(resolve)));
+    return ends;
+  }
+
+  /** Submits work that hangs once it starts. Its `state` shows what has become of it. */
+  function watch(kind: Kind): { state: string } {
+    const work = { state: 'waits' };
+    const execute = () => new Promise(() => (work.state = 'runs'));
+    submit(kind, execute).catch(() => (work.state = 'rejected'));
+    return work;
+  }
+
+  const pass = (ms: number) => jest.advanceTimersByTimeAsync(ms);
 
   it.each(KINDS)('all start at once while work of the kind %s hangs in every slot', (hanging) => {
     for (let i = 0; i < 2_000; i++)
@@ -213,5 +233,81 @@ describe('the kinds of work', () => {
     const counts = [served.delete + served.inUse, served.get, served.set, served.everywhere];
     expect(counts).toEqual([...counts].sort((a, b) => b - a));
     expect(served.everywhere).toBeGreaterThan(10);
+  });
+
+  it('are not rejected after more requests than there are connections have ended', async () => {
+    for (let i = 0; i < 5_000; i++) await submit('get', () => Promise.resolve());
+    expect(watch('get').state).toBe('runs');
+  });
+
+  it.each([
+    ['delete', 0.45],
+    ['get', 0.75],
+  ] as const)('wait for a share of their time: %s, %d', async (kind, share) => {
+    occupy(kind);
+    const work = watch(kind);
+    await pass(share * TIMEOUT_MS - 2);
+    expect(work.state).toBe('waits');
+    await pass(2);
+    expect(work.state).toBe('rejected');
+  });
+
+  it('wait as long as usual after a rejection if the storage does not answer, as in a pause', async () => {
+    occupy('get');
+    watch('get');
+    await pass(0.75 * TIMEOUT_MS);
+    const work = watch('get');
+    await pass(0.5 * TIMEOUT_MS);
+    expect(work.state).toBe('waits');
+  });
+
+  it('do not start if their turn comes after their deadline, as after a pause of the process', async () => {
+    const ends = occupy('get');
+    const work = watch('get');
+    const clock = jest.spyOn(performance, 'now').mockReturnValue(performance.now() + TIMEOUT_MS);
+    for (const end of ends) end();
+    await pass(0);
+    clock.mockRestore();
+    expect(work.state).toBe('rejected');
+  });
+
+  it('are rejected at once if 1,024 of their kind wait', async () => {
+    occupy('get');
+    const reads = Array.from({ length: 1_025 }, () => watch('get'));
+    await pass(0);
+    expect(reads.slice(-2)).toEqual([{ state: 'waits' }, { state: 'rejected' }]);
+  });
+
+  it('start in the order of arrival, but the newest first after a rejection', async () => {
+    const started: number[] = [];
+    const enqueue = (i: number) => submit('get', () => Promise.resolve(started.push(i))).catch(() => 0);
+    for (const count of [3, 1_025]) {
+      const ends = occupy('get');
+      const reads = Array.from({ length: count }, (_, i) => enqueue(i));
+      for (const end of ends) end();
+      await Promise.all(reads);
+    }
+    expect(started.slice(0, 5)).toEqual([0, 1, 2, 1_023, 1_022]);
+  });
+
+  it('get fewer slots in a surge of arrivals, and the gauge shows the limit', async () => {
+    const [[usual]] = limitGauge.mock.calls as [[number]];
+    for (let i = 0; i < 600; i++) await submit('get', () => pass(100));
+    const [quiet] = limitGauge.mock.lastCall as [number];
+    expect(quiet).toBeLessThan(usual);
+    expect(occupy('get').length).toBeLessThan(quiet);
+  });
+
+  it('leave most slots to requests if they are repeats for other datacenters', () => {
+    const repeats = Array.from({ length: 100 }, () => watch('everywhere'));
+    expect(repeats.filter(({ state }) => state === 'runs').length).toBeLessThan(10);
+  });
+
+  it('are counted here only if they do not reach the store, which counts all others', async () => {
+    const failure = new StorageError('unavailable', 'no quorum');
+    await expect(submit('get', () => Promise.reject(failure))).rejects.toBe(failure);
+    occupy('set');
+    await Promise.all([expect(submit('set', jest.fn())).rejects.toThrow(NoSlotError), pass(TIMEOUT_MS)]);
+    expect(results.mock.calls).toEqual([[{ operation: 'set', result: 'unavailable' }]]);
   });
 });

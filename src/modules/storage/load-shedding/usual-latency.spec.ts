@@ -31,3 +31,12 @@ it('does not learn the latency that the limit itself keeps steady', () => {
   answer(() => 10);
   expect(answer(() => 450, { isLimited: true })).toBe(10);
 });
+
+it('does not learn a latency unless two periods in a row were free of the limit', () => {
+  answer(() => 10);
+  for (let period = 0; period < 10; period++) {
+    latency.record(450, { isLimited: period % 2 === 0 });
+    jest.advanceTimersByTime(4_000);
+  }
+  expect(latency.ms).toBe(10);
+});
