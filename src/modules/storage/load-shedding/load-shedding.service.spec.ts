@@ -126,6 +126,11 @@ it.each([
   expect(await run([...large, { ...burst }])).toMatchObject({ served: 200 });
 });
 
+it('lets more than 4 MiB of small values wait', async () => {
+  const burst = { seconds: 0.001, perSecond: 1_000_000, request: { valueBytes: 8_000 } };
+  expect(await run([burst])).toMatchObject({ started: 1_000 });
+});
+
 it('lets large values wait again after others have waited in vain', async () => {
   const large = { seconds: 0.001, perSecond: 4_000, request: { valueBytes: 1024 * 1024 } };
   const burst = { seconds: 0.001, perSecond: 200_000 };
@@ -269,6 +274,25 @@ describe('the kinds of work', () => {
     await pass(0);
     clock.mockRestore();
     expect(work.state).toBe('rejected');
+  });
+
+  it('do not start if they are reads whose client has disconnected', async () => {
+    const execute = jest.fn();
+    const caller = { isClosed: true, budgetedBytes: 0 };
+    const read = service.run({ operation: 'get', deadline: performance.now() + TIMEOUT_MS, caller }, execute);
+    await expect(read).rejects.toThrow('the client has disconnected');
+    expect(execute).not.toHaveBeenCalled();
+  });
+
+  it('can wait if they are reads, although waiting writes occupy half of the connections', async () => {
+    const settings = new Settings();
+    settings.limits.connections = 1_000;
+    start(settings);
+    occupy('get');
+    const writes = Array.from({ length: 500 }, () => watch('set'));
+    const read = watch('get');
+    await pass(0);
+    expect([writes.at(-1), read]).toEqual([{ state: 'rejected' }, { state: 'waits' }]);
   });
 
   it('are rejected at once if 1,024 of their kind wait', async () => {

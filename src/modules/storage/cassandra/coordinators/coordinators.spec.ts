@@ -202,6 +202,13 @@ describe('a stalled connection', () => {
     expect(first.sent).toBe(sent);
   });
 
+  it('stays stalled when its oldest request times out, while others still wait', async () => {
+    const [node] = connect(1);
+    node.answer = hang;
+    await load(13);
+    expect(client.availableHosts()).toEqual([]);
+  });
+
   it('gets requests again after a late answer', async () => {
     const [node] = connect(1);
     node.answer = hang;
@@ -248,6 +255,7 @@ it.each<[string, boolean, Answer]>([
     (attempt) => setTimeout(() => attempt.answered('row'), 501),
   ],
   ['an answer less than a second ago', false, (attempt) => setTimeout(() => attempt.answered('row'), 400)],
+  ['a quick error a second ago', true, fail(REFUSAL)],
   ['an error less than a second ago', false, (attempt) => setTimeout(() => attempt.failed(REFUSAL), 400)],
 ])('after %s, the nodes count as silent: %s', async (title, areSilent, answer) => {
   connect(1)[0].answer = answer;
@@ -255,7 +263,40 @@ it.each<[string, boolean, Answer]>([
   expect(client.areSilent(1_000)).toBe(areSilent);
 });
 
+describe('some rows may lack a quorum', () => {
+  const answerAfter =
+    (ms: number): Answer =>
+    (attempt) =>
+      setTimeout(() => attempt.answered('row'), ms);
+
+  it.each([
+    [true, 'two of four nodes are down', { count: 4, down: 2, latencyMs: 10 }],
+    [false, 'one node is down', { count: 4, down: 1, latencyMs: 10 }],
+    [false, 'only one node is left', { count: 3, down: 2, latencyMs: 10 }],
+    [false, 'the other nodes are slow, as in an overload', { count: 4, down: 2, latencyMs: 200 }],
+  ])('is %s if %s', async (expected, _, { count, down, latencyMs }) => {
+    for (const node of addNodes(count)) node.answer = answerAfter(latencyMs);
+    await Promise.all([...nodes.map(() => execute()), pass(TIMEOUT_MS)]);
+    for (const node of nodes.slice(0, down)) node.isDown = true;
+    expect(client.mayLackQuorum).toBe(expected);
+  });
+
+  it('is false after two nodes have left the cluster', async () => {
+    addNodes(4);
+    await execute();
+    for (const node of nodes.splice(0, 2)) driver.emit('hostRemove', node);
+    expect(client.mayLackQuorum).toBe(false);
+  });
+});
+
 describe('requests are sent', () => {
+  it('to a node that has answered more than 32 MiB of values', async () => {
+    const [node] = connect(1);
+    const values = ['key', Buffer.alloc(1024 * 1024)];
+    for (let i = 0; i < 40; i++) await execute({ values });
+    expect(node.sent).toBe(40);
+  });
+
   it('to all nodes in turn, also if there are more nodes than replicas', async () => {
     addNodes(4);
     await executeTimes(40);
@@ -326,6 +367,7 @@ describe('a request that fails on a node', () => {
     const [first] = connect(2);
     first.answer = fail(error);
     expect(await failureOf(execute())).toBe(error);
+    await pass(TIMEOUT_MS);
     expect(counts()).toEqual([1, 0]);
   });
 
@@ -335,6 +377,11 @@ describe('a request that fails on a node', () => {
     const failure = (await failureOf(execute())) as errors.NoHostAvailableError;
     expect(Object.values(failure.innerErrors as object)).toEqual([REFUSAL, REFUSAL, REFUSAL]);
     expect([client.deprioritizedNodes, retries]).toEqual([0, 2]);
+  });
+
+  it('is retried beyond three nodes if their connections were lost', async () => {
+    for (const node of addNodes(5).slice(0, 4)) node.answer = fail(LOST);
+    expect(await execute()).toBe('row');
   });
 
   it('is not retried if the driver has wrapped an error of the statement', async () => {
@@ -391,6 +438,33 @@ describe('a request to a node that does not answer', () => {
     expect(await result).toBe('late row');
     await pass(TIMEOUT_MS);
     expect([counts(), hedges, retries]).toEqual([[1, 1, 0], ['read'], 0]);
+  });
+
+  it('is hedged sooner after many quick answers', async () => {
+    connect(2);
+    await executeTimes(100);
+    for (const node of nodes) node.answer = hang;
+    void failureOf(execute());
+    await pass(HEDGE_MS / 2);
+    expect(hedges).toEqual(['read']);
+  });
+
+  it('is not hedged to a node whose last answer was hardly quicker', async () => {
+    for (const node of connect(2)) node.answer = (attempt) => setTimeout(() => attempt.answered('row'), 40);
+    await Promise.all([execute(), execute(), pass(40)]);
+    for (const node of nodes) node.answer = hang;
+    void failureOf(execute());
+    await pass(HEDGE_MS);
+    expect(hedges).toEqual([]);
+  });
+
+  it('is not retried if its first attempt fails after a hedge has succeeded', async () => {
+    const [first] = connect(3);
+    first.answer = hang;
+    await Promise.all([execute(), pass(HEDGE_MS)]);
+    first.close();
+    await pass(0);
+    expect(counts()).toEqual([1, 1, 0]);
   });
 
   it('rejects at its deadline if no node answers, and deprioritizes none', async () => {
