@@ -26,7 +26,7 @@ const READ_SHARE = 0.5;
  * The largest share of its remaining time that a delete waits for the clock to pass the write times that it
  * has read. The rest is for the delete itself.
  */
-const WAIT_SHARE = 0.5;
+const CLOCK_WAIT_SHARE = 0.5;
 /**
  * How much later than the last write the timestamp of a delete is, at least. Each renewal adds one
  * microsecond to the write time, so the delete wins over a thousand concurrent renewals.
@@ -68,7 +68,7 @@ interface DeletePlan extends Pick<RowDelete, 'timestamp'> {
  * 3. `deleteRow` deletes each row at EACH_QUORUM, a quorum of the replicas in each datacenter. If that fails,
  *    it deletes the row in the datacenter in use, so that the logout takes effect there.
  *
- * MediaWiki does not repeat a logout. So a delete that gets no slot in step 1, or fails at EACH_QUORUM in
+ * MediaWiki does not repeat a logout. So a delete that is rejected in step 1, or fails at EACH_QUORUM in
  * step 3, is added to the PendingDeleteList. PendingDeletesService repeats it after the request has ended.
  *
  * Source: ADR 0006 and ADR 0023.
@@ -95,7 +95,8 @@ export class DeletesService {
 
   /**
    * Executes a client's delete in a slot. If no slot becomes free in time, rejects with a NoSlotError, and
-   * defers the delete: it becomes pending without an attempt.
+   * defers the delete: it becomes pending without an attempt. The delete runs without a slot in two cases
+   * that only look like an overload: in a fallback, and if the nodes in use were quick while it waited.
    */
   async delete(request: DeleteRequest): Promise<DeleteResult> {
     this.inProgress.add(request);
@@ -133,7 +134,8 @@ export class DeletesService {
   /**
    * Chooses the timestamp of a plain delete. The time of arrival is enough if all clocks are right. A process
    * whose clock is ahead writes with later timestamps, so the delete goes after the stored write times too.
-   * Never rejects: if the write times are of no use, the plan has the time of arrival, and an error.
+   * Never rejects. If the read fails, or the session was written while the delete waited, the plan has the
+   * time of arrival, and an error.
    */
   private async planDelete(request: DeleteRequest, turn: { hasWaited: boolean }): Promise<DeletePlan> {
     const { rows, timestamp: arrival, trace } = request;
@@ -156,7 +158,7 @@ export class DeletesService {
     // A delete with a timestamp in the future would also delete the next session. So it waits for the clock,
     // unless that takes too long.
     const aheadMs = Math.ceil((afterWrites - this.timestamps.now()) / 1000);
-    if (aheadMs > 0 && aheadMs < remainingMs(request) * WAIT_SHARE) await sleep(aheadMs);
+    if (aheadMs > 0 && aheadMs < remainingMs(request) * CLOCK_WAIT_SHARE) await sleep(aheadMs);
     this.timestamps.next(afterWrites); // The next write has to win, even within the same millisecond.
     return { timestamp: Math.max(arrival, afterWrites) };
   }
@@ -191,7 +193,10 @@ export class DeletesService {
     this.pending.acknowledge(target);
   }
 
-  /** Deletes the row at LOCAL_QUORUM. Rejects unless a quorum acknowledges, even if ONE succeeds. */
+  /**
+   * Deletes the row at LOCAL_QUORUM. If no quorum is available, deletes it at consistency level ONE, and
+   * rejects all the same.
+   */
   async deleteInDatacenterInUse(entry: PendingDelete, context: StatementContext): Promise<void> {
     const request = this.stamp(entry);
     // The datacenter in use can change while the statement runs, and the new one may not get the statement.

@@ -42,7 +42,8 @@ const SCOPES: readonly RepeatScope[] = ['inUse', 'everywhere'];
  * Two rounds start each second:
  * - `everywhere` repeats the pending deletes at EACH_QUORUM.
  * - `inUse` repeats those that the datacenter in use has not acknowledged, at LOCAL_QUORUM. It also makes the
- *   first attempt for deferred deletes, which got no slot during their request.
+ *   first attempt for deferred deletes, which got no slot during their request. That attempt is usually at
+ *   EACH_QUORUM (see `attemptRepeat`).
  *
  * These rules always hold:
  * - Repeats wait for a slot too, except at shutdown, so a backlog cannot overload the nodes.

@@ -128,7 +128,7 @@ export function isAnswerTo(
 /**
  * Declares the statements. Each one has to be:
  * - Idempotent. Retries, hedges and a fallback send it to several nodes, and all of them may execute it.
- * - Ordered by timestamps. A write or delete gets the `timestamp` of its request, and never sets its own.
+ * - Ordered by timestamps. A write or delete gets its `timestamp` from the caller, and never sets its own.
  * - Answered with its key. A read selects `key` first, and lists its `columns`. A write returns no columns.
  *   Any other answer counts as mixed up (`isAnswerTo`), which closes all connections.
  *

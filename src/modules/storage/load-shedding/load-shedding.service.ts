@@ -10,7 +10,7 @@ import { isRecent, WorkQueue } from './work-queue.js';
 
 /**
  * The share of its remaining time that a request may wait in the queue. `usual` is long, so that requests
- * outlast a pause of the storage. A delete waits less, because it may need three statements. `overload`
+ * outlast a pause of the storage. A delete waits less, because it needs several statements. `overload`
  * applies while the storage answers and requests are shed all the same: a long wait would then only occupy
  * the client.
  */
@@ -73,7 +73,7 @@ type Work<T> = (turn: { readonly hasWaited: boolean }) => Promise<T>;
  * These rules always hold:
  * - No kind can starve another, and a share that is not used is free for the others.
  * - A rejected read or write has never reached the storage, so it has changed nothing.
- * - Repeats are never rejected. DeletesService keeps a rejected delete, and so turns it into a repeat.
+ * - Repeats are never rejected. A rejected delete is not lost: DeletesService runs it or has it repeated.
  *
  * Requests can overtake each other here; the stores order writes by their arrival. Source: ADR 0021 and
  * docs/change/overload.md.
