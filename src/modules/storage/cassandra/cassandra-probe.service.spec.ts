@@ -9,11 +9,13 @@ import { ClusterClockService } from './cluster-clock.service.js';
 import { HARMLESS_DELETE_KEY } from './statements.js';
 
 let cassandra: SimulatedCassandra;
+let assertTablesUsable: jest.Mock;
 let offsetMs: number | undefined;
 let probe: CassandraProbeService;
 
 beforeEach(async () => {
-  cassandra = Object.assign(new SimulatedCassandra(), { assertTablesUsable: () => Promise.resolve() });
+  assertTablesUsable = jest.fn();
+  cassandra = Object.assign(new SimulatedCassandra(), { assertTablesUsable });
   offsetMs = undefined;
   const moved = Object.assign(new NamespaceSettings(), { table: 'new', previous: { table: 'old' } });
   const module = await cassandraModule(Object.assign(new Settings(), { namespaces: { moved } }))
@@ -39,6 +41,17 @@ it.each(['kask.values', 'kask.new', 'kask.old'])('fails until it can read and wr
   }
   refuse(table, 'delete'); // as while another datacenter is down
   await probe.run();
+});
+
+it.each([
+  ['unavailable', 'the table is missing'],
+  ['timeout', 'the read has failed'],
+] as const)('with a missing table and an error of the kind %s, reports that %s', async (kind, reason) => {
+  assertTablesUsable.mockRejectedValue(new StorageError('unavailable', 'the table is missing'));
+  cassandra.beforeEach = () => {
+    throw new StorageError(kind, 'the read has failed');
+  };
+  await expect(probe.run()).rejects.toThrow(reason);
 });
 
 it('fails and writes nothing until the clock is less than a minute off', async () => {

@@ -93,12 +93,15 @@ describe('the offset of the clock', () => {
     ]);
   });
 
-  it('is not affected by one node with a wrong clock', async () => {
-    nodes = [{ aheadMs: 0 }, { aheadMs: 60_000 }, { aheadMs: 0 }];
-    await start();
-    await untilMeasured();
-    expect(await offset()).toBeCloseTo(0, 2);
-  });
+  it.each([[[0, 60_000, 0]], [[0, 60_000]], [[0, -60_000]]])(
+    'is not affected by one node with a wrong clock: %j',
+    async (offsets) => {
+      nodes = offsets.map((aheadMs) => ({ aheadMs }));
+      await start();
+      await untilMeasured();
+      expect(await offset()).toBeCloseTo(0, 2);
+    },
+  );
 
   it('is not affected by slow answers', async () => {
     nodes = [{ aheadMs: 0 }, { aheadMs: 700, delayMs: 60 }, { aheadMs: 700, delayMs: 400 }];

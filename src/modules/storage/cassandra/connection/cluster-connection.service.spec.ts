@@ -88,6 +88,35 @@ describe('once connected', () => {
     expect(logger.warn).not.toHaveBeenCalled();
   });
 
+  it('logs a node that goes down, and its return', () => {
+    client.emit('hostDown', REMOTE);
+    client.emit('hostUp', REMOTE);
+    const node = REMOTE.address;
+    expect(logger.warn).toHaveBeenLastCalledWith({
+      msg: 'Cassandra node is down',
+      node,
+      datacenter: 'codfw',
+    });
+    expect(logger.info).toHaveBeenLastCalledWith({ msg: 'Cassandra node is up', node });
+  });
+
+  it('gives a waiting request the client as soon as a node has reconnected', async () => {
+    const onClient = jest.fn();
+    await pass(10_000);
+    client.lose(LOCAL);
+    void connection.clientFor('eqiad', Infinity).then(onClient);
+    client.regain(LOCAL);
+    await pass(0);
+    expect(onClient).toHaveBeenCalledWith(client);
+  });
+
+  it('stops its search at shutdown', async () => {
+    client.lose(LOCAL);
+    await connection.onApplicationShutdown();
+    await pass(10_000);
+    expect(find).not.toHaveBeenCalled();
+  });
+
   it('has one search for the local nodes, whatever the remote ones do', async () => {
     client.lose(LOCAL);
     client.lose(REMOTE);
