@@ -9,7 +9,7 @@ import { UNUSED_KEY, type Row, type Session } from '../session.store.js';
  * - `delete` runs at EACH_QUORUM, `deleteLocally` at LOCAL_QUORUM, and `deleteAtOne` at ONE.
  *
  * LOCAL_QUORUM means the datacenter of the coordinator. During a fallback, `deleteLocally` therefore deletes
- * in a remote datacenter. The names are labels of metrics and traces, so users see a change of them.
+ * in a remote datacenter. The names are labels of metrics, so renaming one changes what operators see.
  */
 export const STATEMENT_NAMES = [
   'get',
