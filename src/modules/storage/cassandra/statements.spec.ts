@@ -1,4 +1,6 @@
+import type { types } from 'cassandra-driver';
 import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
+import { stub } from '../../../../test/harness/stub.js';
 import { statementsFor } from './statements.js';
 
 const row = { table: 'kask.values', key: 'key' };
@@ -19,6 +21,10 @@ describe.each(Object.values(statements))('the statement $name', ({ cql, columns,
     expect(columns).toEqual(selected);
     expect([columns?.[0], typeof readRow]).toEqual(list ? ['key', 'function'] : [undefined, 'undefined']);
   });
+});
+
+it('a row without a value is an absent session', () => {
+  expect(statements.get.readRow?.(stub<types.Row>({ key: row.key, value: null, ttl: null }))).toBeUndefined();
 });
 
 describe('SimulatedCassandra', () => {

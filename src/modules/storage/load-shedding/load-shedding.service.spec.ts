@@ -240,6 +240,21 @@ describe('the kinds of work', () => {
     expect(served.everywhere).toBeGreaterThan(10);
   });
 
+  it.each([
+    { readsPerWrite: 1, next: 'get' },
+    { readsPerWrite: 5, next: 'set' },
+  ])('get a free slot if they use the least of their share: %j', async ({ readsPerWrite, next }) => {
+    const ends: (() => void)[] = [];
+    const execute = () => new Promise<void>((resolve) => ends.push(resolve));
+    for (let i = 0; service.hasFreeSlot; i++) void submit(i % (readsPerWrite + 1) ? 'get' : 'set', execute);
+    const started: Kind[] = [];
+    for (const kind of ['get', 'set'] as const) void submit(kind, () => Promise.resolve(started.push(kind)));
+    expect(started).toEqual([]);
+    ends[0]!();
+    await pass(0);
+    expect(started[0]).toBe(next);
+  });
+
   it('are not rejected after more requests than there are connections have ended', async () => {
     for (let i = 0; i < 5_000; i++) await submit('get', () => Promise.resolve());
     expect(watch('get').state).toBe('runs');
