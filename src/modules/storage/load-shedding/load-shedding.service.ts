@@ -81,9 +81,12 @@ type Work<T> = (turn: { readonly hasWaited: boolean }) => Promise<T>;
 @Injectable()
 export class LoadSheddingService {
   /**
-   * The most urgent kind first. Deletes that the datacenter in use lacks get the most, in two queues, so that
-   * a backlog does not delay new logouts. Reads get more than writes, because users who are logged in mostly
-   * read, and crawlers without cookies only write.
+   * One queue for each kind of work. If two kinds use the same part of their share, the earlier one starts.
+   *
+   * `deletes` and `repeatsInUse` together get the largest share, because their sessions can still be read in
+   * the datacenter in use. They are separate, so that a backlog of repeats does not delay new logouts. Reads
+   * get more than writes, because users who are logged in mostly read, and crawlers without cookies only
+   * write.
    */
   private readonly queues = {
     deletes: new WorkQueue({ share: 0.2 }),
@@ -122,7 +125,8 @@ export class LoadSheddingService {
       if (this.usedConnectionShare >= CONNECTION_SHARE.readsAndWrites) throw this.createRejection();
       return await this.admit(operation === 'get' ? this.queues.reads : this.queues.writes, request, execute);
     } catch (error) {
-      // InstrumentedSessionStore counts the requests that reach the store, and so all deletes.
+      // A rejected read or write never reaches InstrumentedSessionStore, which counts all other results. A
+      // delete is rejected inside the store, so `runDelete` does not count it.
       if (error instanceof NoSlotError) this.results.inc({ operation, result: classifyError(error) });
       throw error;
     }
