@@ -1,6 +1,8 @@
+import { CertificateAuthority } from '../../test/harness/http/certificates.js';
+import { temporaryDirectory } from '../../test/harness/system/temporary-directory.js';
 import { Settings } from '../config/settings.js';
 import { connectionFix } from './connection-fix.js';
-import { checkExpiry } from './doctor/certificates.js';
+import { checkCertificates, checkExpiry } from './doctor/certificates.js';
 import { checkPrevious } from './doctor/previous.js';
 import { checkVerification } from './doctor/verification.js';
 
@@ -23,6 +25,21 @@ it.each([
   const to = Date.now() + left * DAY_MS;
   expect(checkExpiry('tls.cert', 'kask', { from: to - lifetime * DAY_MS, to })).toMatchObject({ verdict });
 });
+
+it.each([
+  ['serverAuth', 'ok', 'fail'],
+  ['clientAuth', 'fail', 'ok'],
+  ['none', 'ok', 'ok'],
+] as const)(
+  'says for a certificate with the usage %s: %s for clients, %s for Cassandra',
+  (usage, ...verdicts) => {
+    const authority = CertificateAuthority.create(temporaryDirectory(), 'Issuer');
+    const { certificate: cert } = authority.issueServer('kask', { usage, days: 100 });
+    const settings = Object.assign(new Settings(), { storage: 'cassandra', tls: { cert } });
+    Object.assign(settings.cassandra, { tls: { cert } });
+    expect(checkCertificates(settings).map(({ verdict }) => verdict)).toEqual(verdicts);
+  },
+);
 
 it('does not advise to verify nodes while the nodes of the cluster are unknown', async () => {
   const settings = new Settings();

@@ -3,6 +3,7 @@ import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Provider } from '@nestjs/common';
 import type { TestingModule } from '@nestjs/testing';
+import { PinoLogger } from 'nestjs-pino';
 import { type Gauge, register } from 'prom-client';
 import { CertificateAuthority, createCertificates } from '../../test/harness/http/certificates.js';
 import { KeyFileWriter } from '../../test/harness/storage/key-file-writer.js';
@@ -114,6 +115,16 @@ it.each(['ca', 'key'] as const)(
     expect(options.secureContext).toBe(secureContext);
   },
 );
+
+it('logs a renewed certificate for Cassandra that is only for servers', async () => {
+  const { ca, clientCertificate: cert, clientKey: key, serverCertificate, serverKey } = createCertificates();
+  const module = await start(CredentialFilesService, { cassandra: { ...cassandra, tls: { ca, cert, key } } });
+  const warn = jest.spyOn(module.get(PinoLogger), 'warn');
+  copyFileSync(serverCertificate, cert);
+  copyFileSync(serverKey, key);
+  expect(await refused()).toEqual([]);
+  expect(warn).toHaveBeenCalledWith(expect.stringMatching(/^cassandra\.tls\.cert has the wrong purpose/));
+});
 
 it('the metrics of expiry and lifetime follow the certificates for Cassandra', async () => {
   const authority = CertificateAuthority.create(certificates.directory, 'Cassandra');

@@ -1,10 +1,13 @@
+import type { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import type { Settings } from '../../config/settings.js';
 import {
   certificateName,
+  hasPurpose,
   parseCertificates,
   isBundle,
+  type Purpose,
   type Validity,
   parseValidity,
 } from '../../config/tls/certificates.js';
@@ -17,17 +20,17 @@ const DAY_MS = 86_400_000;
 const WARNING_MS = 9 * DAY_MS;
 
 /**
- * Checks the dates of the configured certificates. Loading the settings has already refused unreadable files,
- * and keys that do not match.
+ * Checks the dates and purposes of the configured certificates. Loading the settings has already refused
+ * unreadable files, and keys that do not match.
  */
 export function checkCertificates({ tls, cassandra, storage }: Settings): CheckResult[] {
   const toNodes = storage === 'cassandra' ? cassandra.tls : undefined;
   const nodeAuthorities = verifiesNodes(cassandra) ? toNodes?.ca : undefined;
   return [
-    ...checkFile('tls.cert', tls?.cert),
+    ...checkFile('tls.cert', tls?.cert, 'serverAuth'),
     ...checkFile('tls.client_ca', tls?.client_ca),
     ...checkFile('cassandra.tls.ca', nodeAuthorities),
-    ...checkFile('cassandra.tls.cert', toNodes?.cert),
+    ...checkFile('cassandra.tls.cert', toNodes?.cert, 'clientAuth'),
   ];
 }
 
@@ -50,10 +53,18 @@ export function checkExpiry(what: string, names: string, { from, to }: Validity)
   return leftMs < Math.min(WARNING_MS, (to - from) / 4) ? warn(what, found, 'renew it') : ok(what, found);
 }
 
-function checkFile(setting: string, file: string | undefined): CheckResult[] {
+/** @param purpose of the first certificate, if Kask shows that certificate to its peers */
+function checkFile(setting: string, file: string | undefined, purpose?: Purpose): CheckResult[] {
   const certificates = file ? parseCertificates(readFileSync(file, 'utf8')) : [];
+  const [own] = certificates;
+  if (own && purpose && !hasPurpose(own, purpose)) {
+    const fix = `get a certificate whose extended key usage has ${purpose}`;
+    return [fail(setting, `${namesOf(own)}, wrong purpose`, fix)];
+  }
   if (isBundle(certificates)) return [ok(setting, `${certificates.length} authorities`)];
-  return certificates.map((each) =>
-    checkExpiry(setting, each.subjectAltName ?? certificateName(each), parseValidity(each)),
-  );
+  return certificates.map((each) => checkExpiry(setting, namesOf(each), parseValidity(each)));
+}
+
+function namesOf(certificate: X509Certificate): string {
+  return certificate.subjectAltName ?? certificateName(certificate);
 }

@@ -13,7 +13,7 @@ const INTERVAL_MS = 1_000;
  */
 export class FileWatch {
   /** The versions of the files at the last call of `onChange`, or else at construction. */
-  private reported: string;
+  private reported: string | undefined;
   private timer: NodeJS.Timeout | undefined;
 
   constructor(private readonly files: readonly string[]) {
@@ -42,6 +42,11 @@ export class FileWatch {
         onFailure(`the reload failed with ${(error as Error).name} (${errorCode(error)})`);
       }
     }, INTERVAL_MS).unref();
+  }
+
+  /** Makes the next poll treat the files as changed. */
+  markChanged(): void {
+    this.reported = undefined;
   }
 
   close(): void {

@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import type { ValidationReport } from '../reader/validation-report.js';
-import { certificateBlocks, certificateName, parseValidity } from './certificates.js';
+import { certificateBlocks, certificateName, parseValidity, type Purpose } from './certificates.js';
 import { parseTrustSettings } from './trust-settings.js';
 
 /** The object identifiers of the purposes of a certificate (RFC 5280 section 4.2.1.12), as DER in hex. */
@@ -28,10 +28,7 @@ export interface Authority {
 }
 
 /** Throws if the PEM text has no certificate, or an invalid one. */
-export function parseAuthorities(
-  pem: string,
-  purpose: 'clientAuth' | 'serverAuth' = 'clientAuth',
-): Authority[] {
+export function parseAuthorities(pem: string, purpose: Purpose = 'clientAuth'): Authority[] {
   const applies = (id: string) => id === PURPOSES[purpose] || id === PURPOSES.any;
   return certificateBlocks(pem).map((block) => {
     const certificate = new X509Certificate(block);

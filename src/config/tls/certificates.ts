@@ -6,6 +6,18 @@ import { X509Certificate } from 'node:crypto';
  */
 const BLOCK_START = /(?<=(?:^|\n)\uFEFF?)(?=-----BEGIN )/;
 
+/**
+ * The object identifiers of the extended key usages that allow each purpose (RFC 5280 section 4.2.1.12).
+ * Cassandra accepts anyExtendedKeyUsage from a client, but curl and Node.js refuse it from a server.
+ */
+const USAGES = {
+  serverAuth: ['1.3.6.1.5.5.7.3.1'],
+  clientAuth: ['1.3.6.1.5.5.7.3.2', '2.5.29.37.0'],
+};
+
+/** The side of a TLS connection that shows a certificate. */
+export type Purpose = keyof typeof USAGES;
+
 /** The period in which a certificate is valid, as Unix times in milliseconds. */
 export interface Validity {
   from: number;
@@ -31,6 +43,12 @@ export function parseCertificates(pem: string): X509Certificate[] {
 
 export function parseValidity({ validFrom, validTo }: X509Certificate): Validity {
   return { from: Date.parse(validFrom), to: Date.parse(validTo) };
+}
+
+/** Whether a certificate may be used for a purpose. One that states no purpose may be used for all. */
+export function hasPurpose({ keyUsage }: X509Certificate, purpose: Purpose): boolean {
+  // Despite its name and its type, `keyUsage` is the extended key usage, and undefined without one.
+  return !keyUsage || USAGES[purpose].some((usage) => keyUsage.includes(usage));
 }
 
 /** Throws if the list is empty. */

@@ -1,12 +1,13 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tls from 'node:tls';
-import { CertificateAuthority } from '../../../test/harness/http/certificates.js';
+import { CertificateAuthority, type Terms } from '../../../test/harness/http/certificates.js';
 import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import { InvalidSettings, SettingsSource } from '../reader/settings-source.js';
+import { ValidationReport } from '../reader/validation-report.js';
 import { serverContextOptions } from './tls-context.js';
-import { serverValidities } from './tls-files.js';
+import { readTlsFiles, serverValidities } from './tls-files.js';
 
 const directory = temporaryDirectory();
 const file = (name: string) => join(directory, name);
@@ -144,6 +145,67 @@ describe('the certificate of the service', () => {
   it('is reported with its key, under the names of their variables', () => {
     const { faults } = load('tls: {cert: /none.crt}', { KASK_TLS_KEY: '/none.key' });
     expect(faults.map((fault) => fault.split(' ', 1)[0])).toEqual(['tls.cert', 'KASK_TLS_KEY']);
+  });
+});
+
+describe('the purpose and the dates of a certificate', () => {
+  const MINUTE_IN_DAYS = 1 / 1_440;
+  const authority = CertificateAuthority.create(file('terms'), 'Issuer');
+  function issue(name: string, terms: Terms = {}) {
+    const { certificate, key } = authority.issueServer(name, { names: ['kask.example'], ...terms });
+    return { cert: certificate, key };
+  }
+  const working = readTlsFiles(issue('working'), new ValidationReport());
+
+  describe.each<[Terms, string]>([
+    [{ usage: 'clientAuth' }, 'has the wrong purpose: its extended key usage lacks serverAuth'],
+    [{ usage: 'anyExtendedKeyUsage' }, 'has the wrong purpose'],
+    [{ days: -MINUTE_IN_DAYS }, 'expired on'],
+    [{ beginsInDays: 6 * MINUTE_IN_DAYS }, 'is not valid before'],
+  ])('with %j', (terms, reason) => {
+    it('keep the previous certificate in use at a reload', () => {
+      const report = new ValidationReport();
+      expect(readTlsFiles(issue('renewed', terms), report, working)).toEqual(working);
+      expect(report.faults).toEqual([expect.stringMatching(`^tls.cert ${reason}`)]);
+    });
+
+    it('cause only a warning at a start', () => {
+      expect(load(`tls: ${JSON.stringify(issue('first', terms))}`)).toMatchObject({
+        faults: [],
+        warnings: expect.arrayContaining([expect.stringMatching(`^tls.cert .*${reason}`)]),
+      });
+    });
+
+    it('are no fault at a reload if the certificate is in use already', () => {
+      const [tls, report] = [issue('first', terms), new ValidationReport()];
+      readTlsFiles(tls, report, readTlsFiles(tls, report));
+      expect(report.faults).toEqual([]);
+    });
+  });
+
+  it.each<Terms>([{}, { usage: 'none' }, { beginsInDays: 4 * MINUTE_IN_DAYS }])(
+    'allow a reload with %j',
+    (terms) => {
+      const [tls, report] = [issue('renewed', terms), new ValidationReport()];
+      expect(readTlsFiles(tls, report, working)?.cert).toBe(readFileSync(tls.cert, 'utf8'));
+      expect(report.faults).toEqual([]);
+    },
+  );
+
+  it('do not matter at a reload for the rest of the chain', () => {
+    const [tls, report] = [issue('renewed'), new ValidationReport()];
+    appendFileSync(tls.cert, readFileSync(authority.certify(authority, -1)));
+    expect(readTlsFiles(tls, report, working)?.cert).toBe(readFileSync(tls.cert, 'utf8'));
+  });
+
+  it.each<[Terms['usage'], string[]]>([
+    ['serverAuth', ['cassandra.tls.cert has the wrong purpose: its extended key usage lacks clientAuth']],
+    ['clientAuth', []],
+    ['anyExtendedKeyUsage', []],
+    ['none', []],
+  ])('of Kask for Cassandra with the usage %s cause the warnings %j', (usage, warnings) => {
+    const { cert, key } = issue('for-nodes', { usage });
+    expect(nodes(`ca: DIR/one.crt, cert: ${cert}, key: ${key}`)).toEqual({ faults: [], warnings });
   });
 });
 

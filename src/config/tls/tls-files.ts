@@ -7,9 +7,11 @@ import { checkClientAuthorities, parseAuthorities, trustsServers } from './autho
 import {
   certificateName,
   firstToExpire,
+  hasPurpose,
   isBundle,
   parseCertificates,
   parseValidity,
+  type Purpose,
   type Validity,
 } from './certificates.js';
 import type { Settings, TlsSettings } from '../settings.js';
@@ -20,6 +22,15 @@ const UNVERIFIED_NODES =
 
 const NODE_AUTHORITIES =
   'the path of a PEM file with certificates, or enable_host_verification: false, the default of the Go service';
+
+/** The purpose that the certificate of each section needs. */
+const PURPOSE_OF_SECTION = { tls: 'serverAuth', 'cassandra.tls': 'clientAuth' } satisfies Record<
+  string,
+  Purpose
+>;
+
+/** How far in the future a reloaded certificate may begin, because its issuer's clock can be ahead. */
+const MAX_EARLY_MINUTES = 5;
 
 /** A parser for each kind of PEM file, which throws for any other content. The keys appear in messages. */
 const PARSERS = {
@@ -72,13 +83,16 @@ function checkNodeAuthorities(
  * Reads and checks the files of the `tls` section, and adds their faults to the report. If the certificate
  * with its key, or `client_ca`, is invalid, that part is taken from `previous`: a faulty certificate must not
  * delay the removal of an authority. Without `previous`, the result is then undefined.
+ *
+ * A certificate that clients would refuse is invalid only if it would replace that of `previous`. At a start
+ * it causes a warning, because the Go service starts with it.
  */
 export function readTlsFiles(
   tls: TlsSettings,
   report: ValidationReport,
   previous?: TlsFiles,
 ): TlsFiles | undefined {
-  const identity = unlessFaulty(report, () => readIdentity('tls', tls, report)) ?? previous;
+  const identity = unlessFaulty(report, () => readServerIdentity(tls, report, previous)) ?? previous;
   const trust = unlessFaulty(report, () => readClientCa(tls, report)) ?? previous;
   if (!identity || !trust) return undefined;
   const files = { cert: identity.cert, key: identity.key, clientCa: trust.clientCa };
@@ -93,6 +107,45 @@ function unlessFaulty<T>(report: ValidationReport, read: () => T): T | undefined
   const faultsBefore = report.faults.length;
   const result = read();
   return report.faults.length > faultsBefore ? undefined : result;
+}
+
+function readServerIdentity(
+  tls: TlsSettings,
+  report: ValidationReport,
+  previous?: TlsFiles,
+): Pick<TlsFiles, 'cert' | 'key'> | undefined {
+  const identity = readIdentity('tls', tls, report);
+  const isReplacement = identity && previous && identity.cert !== previous.cert;
+  const reason = isReplacement && whyClientsRefuse(new X509Certificate(identity.cert));
+  const expected = `a certificate for serverAuth that is valid now, or within ${MAX_EARLY_MINUTES} minutes`;
+  if (reason) report.fault('tls.cert', reason, expected);
+  return identity;
+}
+
+/**
+ * Judges only the server's own certificate. A client may have another path to its authority than the chain in
+ * the file.
+ */
+function whyClientsRefuse(certificate: X509Certificate): string | undefined {
+  const { from, to } = parseValidity(certificate);
+  if (!hasPurpose(certificate, 'serverAuth')) return wrongPurpose('serverAuth');
+  if (to < Date.now()) return `expired on ${certificate.validTo}`;
+  if (from > Date.now() + MAX_EARLY_MINUTES * 60_000) return `is not valid before ${certificate.validFrom}`;
+  return undefined;
+}
+
+function wrongPurpose(purpose: Purpose): string {
+  return `has the wrong purpose: its extended key usage lacks ${purpose}`;
+}
+
+/**
+ * Returns when the first certificate in a file becomes valid, as Unix time in milliseconds. Returns Infinity
+ * if that time has passed, or if the file is invalid.
+ */
+export function nextStart(file: string): number {
+  const pem = parsePem(file, 'certificates');
+  const from = typeof pem === 'string' ? parseValidity(new X509Certificate(pem)).from : 0;
+  return from > Date.now() ? from : Infinity;
 }
 
 function readClientCa(
@@ -137,13 +190,15 @@ export function cassandraValidities(tls: CassandraTlsSettings): FileValidities {
 
 /** Reads a certificate and its private key. Returns undefined unless both are set and usable together. */
 function readIdentity(
-  section: string,
+  section: keyof typeof PURPOSE_OF_SECTION,
   files: Partial<Pick<TlsFiles, 'cert' | 'key'>>,
   report: ValidationReport,
 ): Pick<TlsFiles, 'cert' | 'key'> | undefined {
   const cert = readCertificates(`${section}.cert`, files.cert, report);
   const key = readPem(`${section}.key`, files.key, { content: 'an unencrypted private key', report });
   if (!cert || !key) return undefined;
+  const purpose = PURPOSE_OF_SECTION[section];
+  if (!hasPurpose(new X509Certificate(cert), purpose)) report.warn(`${section}.cert`, wrongPurpose(purpose));
   const reason = whyUnusable(cert, key);
   if (!reason) return { cert, key };
   const names = `${report.displayName(`${section}.cert`)} and ${report.displayName(`${section}.key`)}`;

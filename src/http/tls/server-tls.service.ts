@@ -9,12 +9,12 @@ import { Settings, type TlsSettings } from '../../config/settings.js';
 import { ValidationReport } from '../../config/reader/validation-report.js';
 import { nextTrustChange } from '../../config/tls/authorities.js';
 import { serverContextOptions, type TlsFiles } from '../../config/tls/tls-context.js';
-import { serverValidities, readTlsFiles } from '../../config/tls/tls-files.js';
+import { nextStart, readTlsFiles, serverValidities } from '../../config/tls/tls-files.js';
 import { StartError } from '../../config/start-error.js';
 import { ConnectionsService } from '../connections/connections.service.js';
 
 /**
- * How often the clock is compared with the dates of the trusted authorities. A single timeout would miss a
+ * How often the clock is compared with the dates of certificates. A single timeout would miss a
  * step of the clock, and cannot be longer than 25 days.
  */
 const DATE_CHECK_MS = 1_000;
@@ -37,6 +37,8 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   private files: TlsFiles;
   /** When a trusted authority expires or becomes valid next, as Unix time in milliseconds. */
   private trustChangesAt = Infinity;
+  /** When a refused certificate becomes valid, as Unix time in milliseconds. */
+  private reloadAt = Infinity;
   private dateCheck: NodeJS.Timeout | undefined;
 
   constructor(
@@ -66,7 +68,10 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
       () => this.reload(),
       (fault) => this.refuse([fault]),
     );
-    this.dateCheck = setInterval(() => this.checkDates(), DATE_CHECK_MS).unref();
+    this.dateCheck = setInterval(() => {
+      this.checkAuthorities();
+      this.checkRefusedCertificate();
+    }, DATE_CHECK_MS).unref();
   }
 
   onApplicationShutdown(): void {
@@ -88,6 +93,7 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
       this.logger.info({ changed }, 'TLS files reloaded');
     }
     if (files.clientCa !== previous.clientCa) this.connections.closeTlsConnections();
+    this.reloadAt = faults.length > 0 ? nextStart(this.settings.cert) : Infinity;
     if (faults.length > 0) this.refuse(faults);
     else this.isRefused.set({ file: 'tls' }, 0);
   }
@@ -99,11 +105,18 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /** Enforces the dates of trusted intermediate authorities, which OpenSSL ignores. */
-  private checkDates(): void {
+  private checkAuthorities(): void {
     if (Date.now() < this.trustChangesAt) return;
     this.apply(this.files);
     this.logger.warn('an authority in tls.client_ca has expired or become valid');
     this.connections.closeTlsConnections();
+  }
+
+  /** Reloads a certificate that has come too early, or the previous one would expire while in use. */
+  private checkRefusedCertificate(): void {
+    if (Date.now() < this.reloadAt) return;
+    this.reloadAt = Infinity;
+    this.watch.markChanged();
   }
 
   /**

@@ -18,8 +18,18 @@ export interface KeyPair {
   key: string;
 }
 
-/** The names of a server. */
-export interface ServerIdentity {
+/** What a certificate may be used for, and when. */
+export interface Terms {
+  /** The extended key usage, or `none` to omit that extension. Defaults to that of a server or a client. */
+  usage?: keyof typeof PURPOSES | 'none';
+  /** Days until it expires. Negative for an expired certificate. */
+  days?: number;
+  /** Days until it becomes valid. By default, it has begun a month ago. */
+  beginsInDays?: number;
+}
+
+/** Options of a server certificate. */
+export interface ServerIdentity extends Terms {
   names?: string[];
   /** IPv4 addresses. */
   addresses?: string[];
@@ -33,13 +43,10 @@ export type KeyType = 'ec' | 'rsa' | 'ed25519';
 export type Trust = Partial<Record<'trust' | 'reject', keyof typeof PURPOSES>>;
 
 /** Options of a client certificate. */
-export interface ClientIdentity {
+export interface ClientIdentity extends Terms {
   /** DNS names. Defaults to the common name. */
   names?: string[];
   uris?: string[];
-  usage?: 'clientAuth' | 'serverAuth';
-  /** Days until it expires. Negative for an expired certificate. */
-  days?: number;
   /** The field that gets an object identifier that is too long for OpenSSL to print. */
   unprintable?: 'subject' | 'usage';
 }
@@ -60,14 +67,13 @@ export interface Certificates {
   strangerKey: string;
 }
 
-interface Request extends Pick<ClientIdentity, 'unprintable'> {
+interface Request extends Terms, Pick<ClientIdentity, 'unprintable'> {
   commonName: string;
   subjects: Buffer[];
-  usage: 'clientAuth' | 'serverAuth';
-  days?: number;
+  usage: NonNullable<Terms['usage']>;
 }
 
-interface Content {
+interface Content extends Pick<Terms, 'beginsInDays'> {
   commonName: string;
   /** The type of the attribute that has `commonName`. */
   nameType?: string;
@@ -182,7 +188,7 @@ export class CertificateAuthority {
       ...names.map((name) => element(NAME_TAGS.dns, Buffer.from(name, 'latin1'))),
       ...addresses.map((address) => element(NAME_TAGS.address, Buffer.from(address.split('.').map(Number)))),
     ];
-    return this.issue(file, { commonName, subjects, usage: 'serverAuth' });
+    return this.issue(file, { usage: 'serverAuth', ...identity, commonName, subjects });
   }
 
   issueClient(
@@ -197,21 +203,23 @@ export class CertificateAuthority {
     return this.issue(file, { commonName, subjects, usage, ...more });
   }
 
-  private issue(file: string, { commonName, subjects, usage, days = DAYS, unprintable }: Request): KeyPair {
+  private issue(file: string, request: Request): KeyPair {
+    const { commonName, subjects, usage, days = DAYS, beginsInDays, unprintable } = request;
     const at = (extension: string) => path.join(this.directory, `${file}.${extension}`);
     const { publicKey, privateKey } = generateKeys(this.issuedKeyType);
-    const purposes = [PURPOSES[usage], ...(unprintable === 'usage' ? [objectIdentifier(UNPRINTABLE)] : [])];
-    const extensions = [extension('extKeyUsage', sequence(...purposes))];
+    const others = unprintable === 'usage' ? [objectIdentifier(UNPRINTABLE)] : [];
+    const extensions =
+      usage === 'none' ? [] : [extension('extKeyUsage', sequence(PURPOSES[usage], ...others))];
     // Without a subject, the names are critical (RFC 5280 section 4.2.1.6).
     if (subjects.length > 0)
       extensions.push(extension('subjectAltName', sequence(...subjects), commonName === ''));
     const nameType = unprintable === 'subject' ? UNPRINTABLE : COMMON_NAME;
-    this.write(at('pem'), { commonName, nameType, publicKey, extensions, days });
+    this.write(at('pem'), { commonName, nameType, publicKey, extensions, days, beginsInDays });
     writeKey(at('key'), privateKey);
     return { certificate: at('pem'), key: at('key') };
   }
 
-  private write(file: string, { commonName, nameType, publicKey, extensions, days }: Content): void {
+  private write(file: string, { commonName, nameType, publicKey, extensions, ...period }: Content): void {
     const keyType = this.key.asymmetricKeyType as KeyType;
     // The first byte keeps the ASN.1 integer positive.
     const serialNumber = element(TAGS.integer, Buffer.of(1), randomBytes(15));
@@ -220,7 +228,7 @@ export class CertificateAuthority {
       serialNumber,
       ALGORITHMS[keyType],
       nameOf(this.commonName),
-      validity(days),
+      validity(period),
       nameOf(commonName, nameType),
       publicKey.export({ type: 'spki', format: 'der' }),
       element(EXTENSIONS_TAG, sequence(...extensions)),
@@ -249,10 +257,13 @@ function extension(name: keyof typeof EXTENSIONS, value: Buffer, isCritical = fa
   return sequence(objectIdentifier(EXTENSIONS[name]), ...critical, element(TAGS.octetString, value));
 }
 
-/** Begins 30 days earlier, so that a certificate with few days left is due for renewal. */
-function validity(days: number): Buffer {
+/** By default, begins 30 days earlier, so that a certificate with few days left is due for renewal. */
+function validity({
+  days,
+  beginsInDays = Math.min(days, 0) - 30,
+}: Pick<Content, 'days' | 'beginsInDays'>): Buffer {
   const at = (offset: number) => utcTime(new Date(Date.now() + offset * DAY_MS));
-  return sequence(at(Math.min(days, 0) - 30), at(days));
+  return sequence(at(beginsInDays), at(days));
 }
 
 /** Writes PKCS#8, which Cassandra's PEMBasedSslContextFactory requires. */

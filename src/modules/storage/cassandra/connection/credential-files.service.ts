@@ -48,6 +48,7 @@ export class CredentialFilesService implements OnApplicationShutdown {
     if (secretFile(PASSWORD_SETTING) && !readCurrentSecret(PASSWORD_SETTING))
       report.fault(PASSWORD_SETTING, 'is in a file that is empty or cannot be read', 'a password');
     if (report.faults.length > 0) return this.refuse(report.faults);
+    for (const warning of report.warnings) this.logger.warn(warning);
     this.isRefused.set({ file: 'cassandra' }, 0);
     this.reportExpiries();
   }
