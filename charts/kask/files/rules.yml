@@ -94,7 +94,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: Refused client certificates exceed 1 % of the requests
-          description: '{{ $value | printf "%.1f" }} connections a second have a client certificate that is expired or not trusted.'
+          description: '{{ $value | printf "%.1f" }} connections a second are refused, because the client certificate is missing, expired or not trusted.'
           runbook_url: docs/run/runbook.md#kaskclientcertificatesrefused
           dashboard: *dashboard
       - alert: KaskHandshakesFail

@@ -260,6 +260,20 @@ describe('a TLS handshake', () => {
     expect([client.bytesRead, await closedFor(connections, 'tls')]).toEqual([0, 1]);
   });
 
+  it.each(['TLSv1.2', 'TLSv1.3'] as const)(
+    'of %s without a client certificate counts as a refused certificate',
+    async (maxVersion) => {
+      const { client: socket } = await openTcp();
+      connectTls({ socket, host, ca, maxVersion }).on('error', () => undefined);
+      await once(server, 'clientError');
+      const counts = [
+        await closedFor(connections, 'client_certificate'),
+        await closedFor(connections, 'tls'),
+      ];
+      expect(counts).toEqual([1, 0]);
+    },
+  );
+
   it('does not wait for those that stall, and ends none of them', async () => {
     for (let i = 0; i < 100; i++) {
       const { client } = await openTcp();

@@ -8,6 +8,8 @@ import { COMMON_HEADERS } from '../headers.js';
 import { ProblemException, PROBLEM_CONTENT_TYPE } from '../problems/problem.exception.js';
 
 const TIMEOUT = 'ERR_HTTP_REQUEST_TIMEOUT';
+/** OpenSSL ends the handshake with this error if the client sends no certificate, but has to. */
+const NO_CERTIFICATE = 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE';
 
 interface Fault {
   problem: ProblemException;
@@ -38,7 +40,8 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
     const { code = '' } = error;
     const tlsFault = isTlsError(code) ? code : connections.has(socket) ? undefined : certificateFault(socket);
     if (tlsFault !== undefined) {
-      connections.closed.inc({ reason: isTlsError(code) ? 'tls' : 'client_certificate' });
+      const isCertificateFault = code === NO_CERTIFICATE || !isTlsError(code);
+      connections.closed.inc({ reason: isCertificateFault ? 'client_certificate' : 'tls' });
       handshakeLines.warn({ msg: 'TLS handshake failed', peer: findPeerAddress(socket), reason: tlsFault });
       return void socket.destroy();
     }

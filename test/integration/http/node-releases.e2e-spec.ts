@@ -43,12 +43,13 @@ async function shakeHands(url: string): Promise<void> {
   }
 }
 
-async function start(release: string): Promise<KaskProcess> {
+async function start(release: string, client_auth = 'optional'): Promise<KaskProcess> {
   const [node, { options }] = await Promise.all([nodeRelease(release), imageRuntime()]);
   const { certificate: cert, key } = server;
-  const tls = { cert, key, client_ca: authority.certificate, client_auth: 'optional' };
+  const tls = { cert, key, client_ca: authority.certificate, client_auth };
+  const management = { listen_address: '127.0.0.1', listen_port: 0 };
   return KaskProcess.start(
-    { storage: 'embedded', tls, authorization: APP_PERMISSIONS },
+    { storage: 'embedded', tls, authorization: APP_PERMISSIONS, management },
     { under: [node], env: { NODE_OPTIONS: options } },
   );
 }
@@ -63,6 +64,17 @@ it.each(OLD_RELEASES)(
     const growthMib = residentMib([kask.pid]) - before;
     process.stdout.write(`${Math.round(growthMib)} MiB more on Node.js ${release}\n`);
     expect(growthMib).toBeLessThan(30);
+  },
+);
+
+it.each([...OLD_RELEASES, IMAGE_RELEASE])(
+  'a missing certificate counts as a refused one on Node.js %s',
+  async (release) => {
+    const kask = await start(release, 'required');
+    await new Promise((resolve) => get(kask.url('key'), { rejectUnauthorized: false }).on('error', resolve));
+    await kask.waitForLog(({ msg }) => msg === 'TLS handshake failed');
+    const metrics = await (await fetch(`${kask.management}/metrics`)).text();
+    expect(metrics).toContain('kask_http_connections_closed_total{reason="client_certificate"} 1\n');
   },
 );
 

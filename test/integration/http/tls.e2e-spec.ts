@@ -205,8 +205,8 @@ describe('client certificates', () => {
       forServers: 'refused',
     });
     const counted = await metrics(shows(client));
-    expect(counted).toContain('kask_http_connections_closed_total{reason="tls"} 1\n');
-    expect(counted).toContain('kask_http_connections_closed_total{reason="client_certificate"} 3\n');
+    expect(counted).toContain('kask_http_connections_closed_total{reason="tls"} 0\n');
+    expect(counted).toContain('kask_http_connections_closed_total{reason="client_certificate"} 4\n');
     expect(lines('TLS handshake failed').map(({ peer }) => peer)).toEqual(Array(4).fill('127.0.0.1'));
   });
 
