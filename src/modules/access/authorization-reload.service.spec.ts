@@ -103,6 +103,37 @@ describe('AuthorizationReloadService', () => {
   });
 });
 
+describe('a change of the section tls', () => {
+  const { serverCertificate: cert, serverKey: key, ca, strangerCa } = createCertificates();
+  const TLS = { cert, key, client_ca: ca, client_auth: 'required' };
+  const before = stringify({ tls: TLS }) + allow('read');
+
+  it.each([
+    ['another client_ca', { ...TLS, client_ca: strangerCa }],
+    ['another client_auth', { ...TLS, client_auth: 'optional' }],
+    ['no tls', undefined],
+  ])('to %s is reported, and does not delay a revocation', async (_, tls) => {
+    const { applied, refused, errors } = await change(
+      before,
+      stringify({ tls, log_level: 'info' }) + allow(''),
+    );
+    expect([applied?.authorization?.clients?.['spiffe://a/b']?.may, refused]).toEqual([[], 1]);
+    expect(errors).toEqual([expect.stringContaining('requires a restart')]);
+  });
+
+  it.each([
+    ['is still reported after a further change', strangerCa, 1],
+    ['is no longer reported once it is undone', ca, 0],
+  ])('%s', async (_, client_ca, refused) => {
+    const later = (file: string) => {
+      writeFileSync(file, stringify({ tls: { ...TLS, client_ca } }) + allow('read, write'));
+      jest.advanceTimersByTime(2_000);
+    };
+    const after = stringify({ tls: { ...TLS, client_ca: strangerCa } }) + allow('read');
+    expect(await change(before, after, { later })).toMatchObject({ refused });
+  });
+});
+
 describe('a revocation applies although every other file', () => {
   const at = (name: string) => path.join(directory, name);
   const { serverCertificate: cert, serverKey: key, ca } = createCertificates();

@@ -3,7 +3,7 @@ import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } f
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
-import { isAuthenticationRequired, Settings } from '../../config/settings.js';
+import { isAuthenticationRequired, Settings, type TlsSettings } from '../../config/settings.js';
 import { type LoadedSettings, SettingsSource } from '../../config/reader/settings-source.js';
 import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { AccessGuard } from './access.guard.js';
@@ -17,13 +17,17 @@ const RETRY_MS = 5_000;
 const NEEDS_RESTART = 'a change of authentication requires a restart';
 const WOULD_OPEN =
   'after a restart, these settings would open the service to every client; to keep it closed, set authentication: required';
+const TLS_NEEDS_RESTART =
+  'a change of the section tls requires a restart: until then, Kask uses the previous paths, and trusts the authorities in the previous tls.client_ca';
 
 /**
  * Reloads `authorization` when the settings file changes, so that a permission can be revoked without a
- * restart.
+ * restart. Reports a change of `tls`, because the operator may believe that it has locked out a client.
  */
 @Injectable()
 export class AuthorizationReloadService implements OnApplicationBootstrap, OnApplicationShutdown {
+  /** The section `tls` with which the server has started. */
+  private readonly tls: TlsSettings | undefined;
   private retry: NodeJS.Timeout | undefined;
   private loggedReason: string | undefined;
 
@@ -35,6 +39,7 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
     private readonly logger: PinoLogger,
     @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
   ) {
+    this.tls = settings.tls;
     isRefused.set({ file: 'settings' }, 0);
   }
 
@@ -60,7 +65,9 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
     clearTimeout(this.retry);
     try {
       this.apply(this.source.reload());
-      this.isRefused.set({ file: 'settings' }, 0);
+      const isTlsChanged = !isDeepStrictEqual(this.settings.tls, this.tls);
+      if (isTlsChanged) this.logger.error(TLS_NEEDS_RESTART);
+      this.isRefused.set({ file: 'settings' }, isTlsChanged ? 1 : 0);
     } catch (error) {
       this.refuse(error instanceof Error ? error.message : typeof error);
     }
