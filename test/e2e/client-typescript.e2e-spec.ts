@@ -1,7 +1,7 @@
 import { createPrivateKey } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { createServer, type RequestListener, type Server } from 'node:http';
+import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
 import https from 'node:https';
 import net, { type AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -17,8 +17,10 @@ import {
 } from '../../clients/typescript/src/kask-client.js';
 import { ALL_BYTES } from '../contract/http-contract.js';
 import { Application } from '../harness/service/application.js';
-import { CertificateAuthority, createCertificates } from '../harness/http/certificates.js';
+import { readPems } from '../harness/http/certificate-shapes.js';
+import { CertificateAuthority, createCertificates, type KeyPair } from '../harness/http/certificates.js';
 import { freePort } from '../harness/system/free-ports.js';
+import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
 const BASE = '/sessions/v1/';
 /** No message or inspected object may contain the secret part of this key. */
@@ -304,6 +306,92 @@ describe('KaskClient with TLS', () => {
   it('refuses TLS options for an http: URL', () => {
     expect(() => clientOf('http://127.0.0.1:1', { tls })).toThrow(/https:/);
     expect(() => clientOf('ftp://127.0.0.1:1')).toThrow(TypeError);
+  });
+});
+
+describe('KaskClient.setSecureContext', () => {
+  const authority = CertificateAuthority.create(temporaryDirectory(), 'Root');
+  const pemsOf = ({ certificate: cert, key }: KeyPair) => readPems({ cert, key });
+  const ca = readFileSync(authority.certificate, 'utf8');
+  const first = pemsOf(authority.issueClient('first'));
+  const renewed = pemsOf(authority.issueClient('renewed'));
+  const ofOtherType = pemsOf(authority.issueAuthority('Other', { keyType: 'ed25519' }).issueClient('other'));
+  let server: https.Server;
+  let client: KaskClient;
+  /** The name in the client certificate of each connection. */
+  let handshakes: string[];
+
+  beforeEach(async () => {
+    const identity = pemsOf(authority.issueServer('server', { addresses: ['127.0.0.1'] }));
+    server = https.createServer({ ...identity, ca, requestCert: true });
+    handshakes = [];
+    server.on('secureConnection', (socket: nodeTls.TLSSocket) => {
+      const name = String(socket.getPeerCertificate().subject.CN);
+      handshakes.push(socket.isSessionReused() ? `${name}, resumed` : name);
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const origin = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    client = clientOf(origin, { tls: { ca, ...first }, retries: 0 });
+  });
+  afterEach(() => server.close().closeAllConnections());
+
+  /** Writes a value. The server then keeps or closes the connection. */
+  async function write(connection: 'keep-alive' | 'close', beforeResponse?: () => void): Promise<void> {
+    server.once('request', (_, response: ServerResponse) => {
+      beforeResponse?.();
+      response.writeHead(201, { connection }).end();
+    });
+    await client.set(KEY, 'value');
+  }
+
+  it('uses neither a kept connection nor a TLS session of the previous certificate', async () => {
+    await write('close');
+    await write('keep-alive');
+    client.setSecureContext(renewed);
+    await write('close');
+    await write('close');
+    expect(handshakes).toEqual(['first', 'first, resumed', 'renewed', 'renewed, resumed']);
+  });
+
+  it('lets a call in progress finish, and does not use its connection again', async () => {
+    await write('keep-alive', () => client.setSecureContext(renewed));
+    await write('keep-alive');
+    expect(handshakes).toEqual(['first', 'renewed']);
+  });
+
+  it('keeps its connection if the files are unchanged', async () => {
+    await write('keep-alive');
+    client.setSecureContext({ ca, ...first });
+    await write('keep-alive');
+    expect(handshakes).toEqual(['first']);
+  });
+
+  it('accepts lists, as node:tls does', async () => {
+    client.setSecureContext({ ca: [ca], cert: [renewed.cert], key: [{ pem: renewed.key }] });
+    await write('close');
+    expect(handshakes).toEqual(['renewed']);
+  });
+
+  it.each([
+    ['a new certificate with the old key', { cert: renewed.cert }],
+    ['a new key of another type with the old certificate', { key: ofOtherType.key }],
+    ['an empty certificate', { ...renewed, cert: '' }],
+    ['an empty key', { ...renewed, key: '' }],
+    ['an empty certificate and an empty key', { cert: '', key: '' }],
+    ['a certificate without a key', { ...renewed, key: undefined }],
+    ['half a certificate', { ...renewed, cert: renewed.cert.slice(0, 200) }],
+    ['half a chain', { ...renewed, cert: renewed.cert + ca.slice(0, 200) }],
+    ['half a key', { ...renewed, key: renewed.key.slice(0, 100) }],
+    ['an empty ca', { ca: Buffer.alloc(0) }],
+    ['half a ca', { ca: ca.slice(0, 200) }],
+  ])('throws for %s, and keeps the previous files', async (_title, tls) => {
+    expect(() => client.setSecureContext(tls)).toThrow('The option tls is invalid');
+    await write('close');
+    expect(handshakes).toEqual(['first']);
+  });
+
+  it('throws for an http: URL', () => {
+    expect(() => clientOf('http://127.0.0.1:1').setSecureContext(renewed)).toThrow(/https:/);
   });
 });
 

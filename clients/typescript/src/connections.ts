@@ -1,9 +1,10 @@
-import { X509Certificate } from 'node:crypto';
+import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import http, { type ClientRequest, type IncomingMessage } from 'node:http';
 import https from 'node:https';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { urlToHttpOptions } from 'node:url';
+import { isDeepStrictEqual } from 'node:util';
 import { KaskUnavailable } from './errors.js';
 import type { KaskRequest, KaskResponse } from './responses.js';
 
@@ -18,6 +19,7 @@ const CONNECT_TIMEOUT_MS = 1_200;
  * earliest, and Kask after 72 s.
  */
 const IDLE_TIMEOUT_MS = 8_000;
+const AGENT_OPTIONS = { keepAlive: true, timeout: IDLE_TIMEOUT_MS };
 /** The error codes if the server closes the connection during or after the TLS handshake. */
 const CLOSED = /^(ECONNRESET|EPIPE|ERR_SSL_.*_ALERT_.*)$/;
 
@@ -27,15 +29,25 @@ export class Connections {
   // session key.
   readonly #protocol: typeof http | typeof https;
   readonly #options: http.RequestOptions & { agent: http.Agent };
-  readonly #certificate: string | Buffer | undefined;
+  #tls: ClientTls = {};
 
-  constructor(url: URL, tls?: ClientTls) {
+  constructor(url: URL) {
     const { hostname, port, protocol } = urlToHttpOptions(url);
     this.#protocol = protocol === 'https:' ? https : http;
-    const secure = tls && parseTls(tls);
-    const agent = new this.#protocol.Agent({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, ...secure });
-    this.#options = { hostname, port, agent };
-    this.#certificate = [tls?.cert].flat()[0];
+    this.#options = { hostname, port, agent: new this.#protocol.Agent(AGENT_OPTIONS) };
+  }
+
+  /** Throws a TypeError, and changes nothing, if the resulting options are invalid. */
+  setSecureContext(changes: ClientTls): void {
+    if (this.#protocol !== https) throw new TypeError('The option tls needs a URL with https:');
+    const tls = { ...this.#tls, ...changes };
+    if (isDeepStrictEqual(tls, this.#tls)) return;
+    // The connections and the TLS sessions of the previous agent would keep the previous certificate. Its
+    // requests in flight finish, and their connections end at the idle timeout.
+    const agent = new https.Agent({ ...AGENT_OPTIONS, ...parseTls(tls) });
+    this.#closeIdle();
+    this.#options.agent = agent;
+    this.#tls = tls;
   }
 
   async send({ method, path, headers, body }: KaskRequest, signal: AbortSignal): Promise<KaskResponse> {
@@ -73,8 +85,9 @@ export class Connections {
    * refuses a certificate.
    */
   #certificateHint(error: unknown): string {
-    if (!this.#certificate || !CLOSED.test((error as NodeJS.ErrnoException).code ?? '')) return '';
-    const expiry = new Date(new X509Certificate(this.#certificate).validTo);
+    const [certificate] = [this.#tls.cert].flat();
+    if (!certificate || !CLOSED.test((error as NodeJS.ErrnoException).code ?? '')) return '';
+    const expiry = new Date(new X509Certificate(certificate).validTo);
     return expiry.getTime() <= Date.now()
       ? `. The client certificate expired at ${expiry.toISOString()}`
       : '. Kask may have refused the client certificate';
@@ -86,7 +99,10 @@ export class Connections {
  * each connection, which blocks the process for tens of milliseconds if `ca` is the system's bundle.
  */
 function parseTls(tls: ClientTls): https.AgentOptions {
+  if (tls.ca === '')
+    throw new TypeError('The option tls.ca is empty. To trust the default authorities, omit it');
   try {
+    assertComplete(tls);
     // Trusts an intermediate authority in `ca` without its root, as curl does.
     const secureContext = createSecureContext({ allowPartialTrustChain: tls.ca !== undefined, ...tls });
     // The agent would copy the PEM texts into the name of its pool for each request.
@@ -97,6 +113,23 @@ function parseTls(tls: ClientTls): https.AgentOptions {
     // The original message can contain the passphrase.
     throw new TypeError(`The option tls is invalid (${code}): ${advice}`);
   }
+}
+
+/**
+ * Throws for what files can contain in the middle of a renewal, and `createSecureContext` accepts although
+ * every handshake fails: no authority, an empty certificate or key, or a key of another type than the
+ * certificate.
+ */
+function assertComplete({ ca, cert, key, passphrase }: ClientTls): void {
+  for (const pem of [ca ?? []].flat()) new X509Certificate(pem);
+  const certificates = [cert ?? []].flat().map((pem) => new X509Certificate(pem));
+  const keys = [key ?? []]
+    .flat()
+    .map((each) => (typeof each === 'object' && 'pem' in each ? each : { pem: each }))
+    .map(({ pem, ...own }) => createPrivateKey({ key: pem, passphrase, ...own }));
+  const pairs = certificates.filter((each) => keys.some((one) => each.checkPrivateKey(one)));
+  if (pairs.length < Math.max(certificates.length, keys.length))
+    throw Object.assign(new Error(), { code: 'ERR_OSSL_X509_KEY_VALUES_MISMATCH' });
 }
 
 /**

@@ -14,7 +14,7 @@ export interface KaskClientOptions {
   timeoutMs?: number;
   /** Maximum number of retries, if a retry is safe. Default 2. */
   retries?: number;
-  /** Parsed once, when the client is created. */
+  /** Parsed when the client is created. `setSecureContext` takes a renewed certificate. */
   tls?: ClientTls;
 }
 
@@ -57,14 +57,11 @@ export class KaskClient {
   /** Throws a TypeError if `url` or `tls` is invalid, such as a key with a wrong passphrase. */
   constructor({ url, timeoutMs = 3000, retries = 2, tls }: KaskClientOptions) {
     const base = new URL(url);
-    if (base.protocol !== 'https:' && (base.protocol !== 'http:' || tls))
-      throw new TypeError(
-        `Unsupported protocol ${base.protocol} in the URL; use https:, or http: without the option tls`,
-      );
-    if (tls?.ca === '')
-      throw new TypeError('The option tls.ca is empty. To trust the default authorities, omit it');
+    if (base.protocol !== 'https:' && base.protocol !== 'http:')
+      throw new TypeError(`Unsupported protocol ${base.protocol} in the URL; use https: or http:`);
     this.#basePath = base.pathname.replace(/\/*$/, '/');
-    this.#connections = new Connections(base, tls);
+    this.#connections = new Connections(base);
+    if (tls) this.setSecureContext(tls);
     this.#timeoutMs = timeoutMs;
     this.#retries = retries;
   }
@@ -108,6 +105,17 @@ export class KaskClient {
     if (isMalformed(key)) return false;
     const headers = ttlHeader(options);
     return (await this.#send({ method: 'PATCH', path: this.#path(key), headers }, options)) !== undefined;
+  }
+
+  /**
+   * Replaces the given parts of the option `tls`, such as `cert` and `key` after a renewal. Calls in progress
+   * finish, and later ones open new connections. Does nothing if the parts are unchanged.
+   *
+   * Throws a TypeError if the result is invalid, such as a new certificate with the old key. The previous
+   * options then stay in use.
+   */
+  setSecureContext(tls: ClientTls): void {
+    this.#connections.setSecureContext(tls);
   }
 
   /** Closes all connections. Idle connections do not keep a process alive. */
