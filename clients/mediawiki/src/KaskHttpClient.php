@@ -204,8 +204,18 @@ class KaskHttpClient extends MultiHttpClient {
 			'DELETE' => $response->isUnavailable(),
 			default => false,
 		};
+		if ( !$isRepeated ) {
+			return $response;
+		}
 		// A new connection may reach another process of Kask.
-		return $isRepeated ? $this->attempt( $request, [ CURLOPT_FRESH_CONNECT => true ] ) : $response;
+		$options = [ CURLOPT_FRESH_CONNECT => true ];
+		if ( $request['method'] === 'DELETE' ) {
+			// The last try may use all its time to connect. After a pause, Kask has a queue of TLS handshakes, and
+			// never learns of a logout whose client gives up in that queue.
+			$options[CURLOPT_CONNECTTIMEOUT_MS] =
+				max( $this->options[CURLOPT_CONNECTTIMEOUT_MS], $this->options[CURLOPT_TIMEOUT_MS] );
+		}
+		return $this->attempt( $request, $options );
 	}
 
 	private function attempt( array $request, array $options = [] ): KaskResponse {

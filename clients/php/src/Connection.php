@@ -11,7 +11,6 @@ use ValueError;
 /** @internal A connection to Kask that stays open between calls. */
 final class Connection
 {
-    private const CONNECT_TIMEOUT_MS = 1_200;
     /**
      * A request can fail if the server closes the idle connection just when the request is sent. HAProxy is often set to close
      * one after 10 s. curl may round the idle time down, so the limit is up to 8 s.
@@ -60,6 +59,7 @@ final class Connection
     /**
      * @param array<string, string> $headers
      * @param int $deadlineMs as returned by nowMs()
+     * @param int $connectTimeoutMs for the TCP and TLS handshakes together; the deadline also ends them
      */
     public function send(
         string $method,
@@ -67,6 +67,7 @@ final class Connection
         array $headers,
         #[SensitiveParameter] ?string $value,
         int $deadlineMs,
+        int $connectTimeoutMs,
     ): Response {
         $isIdle = self::nowMs() - $this->lastUsedMs >= self::WRITE_IDLE_MS;
         if ($value !== null && $isIdle && isset($this->options[CURLOPT_SHARE])) {
@@ -87,7 +88,7 @@ final class Connection
             CURLOPT_PROXY => '',
             CURLOPT_CUSTOMREQUEST => $method,
             CURLOPT_HTTPHEADER => [...array_map(self::line(...), array_keys($headers), $headers), 'Expect:'],
-            CURLOPT_CONNECTTIMEOUT_MS => self::CONNECT_TIMEOUT_MS,
+            CURLOPT_CONNECTTIMEOUT_MS => $connectTimeoutMs,
             CURLOPT_TIMEOUT_MS => max(1, $deadlineMs - self::nowMs()),
             CURLOPT_MAXAGE_CONN => self::MAX_IDLE_SECONDS,
             // A resumed TLS session keeps the old client certificate after a renewal.

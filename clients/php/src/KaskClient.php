@@ -11,6 +11,7 @@ final class KaskClient
 {
     private const MAX_KEY_BYTES = 1_024;
     private const TRIES = 2;
+    private const CONNECT_TIMEOUT_MS = 1_200;
     private const SUCCESS = ['GET' => 200, 'PUT' => 201, 'PATCH' => 204, 'DELETE' => 204];
     /** Pause before a retry, unless Kask sends Retry-After. The jitter keeps clients from retrying at the same time. */
     private const PAUSE_MS = 50;
@@ -91,8 +92,11 @@ final class KaskClient
         // A repeated write could undo a later write or delete.
         $isRepeatable = $method !== 'PUT';
         for ($try = 1;; $try++) {
+            // The last try of a delete may use all its time to connect. After a pause, Kask has a queue of TLS handshakes, and never
+            // learns of a logout whose client gives up in that queue.
+            $connectTimeoutMs = $method === 'DELETE' && $try === self::TRIES ? $this->timeoutMs : self::CONNECT_TIMEOUT_MS;
             try {
-                $response = $this->connection->send($method, $key, $headers, $value, $deadlineMs);
+                $response = $this->connection->send($method, $key, $headers, $value, $deadlineMs, $connectTimeoutMs);
                 return self::check($method, $response);
             } catch (KaskUnavailable $unavailable) {
                 $isSafe = $isRepeatable || !$unavailable->outcomeUnknown;

@@ -2,7 +2,7 @@
 
 // A page that sends requests with the PHP client or with the HTTP client of the MediaWiki extension. Input, as the body or the argument:
 // {client, options: named arguments of KaskClient and the working `directory`,
-// steps: ["read" | "write" | "idle" | "leave-directory" | "start-child" | "end-child" | {fork: steps} | [file to copy, target]]}.
+// steps: ["read" | "write" | "delete" | "idle" | "leave-directory" | "start-child" | "end-child" | {fork: steps} | [file to copy, target]]}.
 // Output: warnings, and then "ok" or an error message.
 
 declare(strict_types=1);
@@ -31,7 +31,11 @@ function phpClient(array $options): array
 {
     require __DIR__ . '/../../../clients/php/autoload.php';
     $client = new KaskClient(...$options);
-    return ['read' => fn () => $client->get('key'), 'write' => fn () => $client->set('key', 'value', 60)];
+    return [
+        'read' => fn () => $client->get('key'),
+        'write' => fn () => $client->set('key', 'value', 60),
+        'delete' => fn () => $client->delete('key'),
+    ];
 }
 
 function extensionClient(array $options): array
@@ -58,6 +62,7 @@ function extensionClient(array $options): array
     return [
         'read' => fn () => $client->run($request + ['method' => 'GET']),
         'write' => fn () => $client->run($request + ['method' => 'POST', 'body' => 'value']),
+        'delete' => fn () => $client->run($request + ['method' => 'DELETE']),
     ];
 }
 

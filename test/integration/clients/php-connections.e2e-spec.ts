@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { copyFileSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { createServer as createPlainServer, type ServerResponse } from 'node:http';
 import { createServer } from 'node:https';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, connect, createServer as createTcpServer } from 'node:net';
 import path from 'node:path';
 import type { TLSSocket } from 'node:tls';
 import { CertificateAuthority, type ClientIdentity } from '../../harness/http/certificates.js';
@@ -22,7 +22,7 @@ jest.setTimeout(120_000);
 const PAGE = path.join(REPOSITORY, 'test/harness/clients/php-connection-page.php');
 const SECONDS_PER_DAY = 86_400;
 
-type Step = 'read' | 'write' | 'idle' | 'leave-directory' | [fileToCopy: string, target: string];
+type Step = 'read' | 'write' | 'delete' | 'idle' | 'leave-directory' | [fileToCopy: string, target: string];
 
 const directory = temporaryDirectory();
 const reaper = new ProcessReaper(directory);
@@ -55,7 +55,7 @@ function startKask(port: number): Promise<KaskProcess> {
     storage: 'embedded',
     listen_port: port,
     tls: { cert: server.certificate, key: server.key, client_ca: ca, client_auth: 'required' },
-    authorization: { clients: { app: { may: ['read', 'write'] }, reader: { may: ['read'] } } },
+    authorization: { clients: { app: { may: ['read', 'write', 'delete'] }, reader: { may: ['read'] } } },
   });
 }
 
@@ -152,6 +152,25 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
       'app',
       'renewed',
     ]);
+  });
+
+  it.each([
+    ['delete', /^ok$/],
+    ['read', /Timeout was reached/],
+    ['write', /Timeout was reached/],
+  ] as const)('ends a %s with %s if each handshake waits for 3 s', async (step, result) => {
+    const page = await startWorker(release.php);
+    const queue = createTcpServer((socket) => {
+      socket.on('error', () => undefined);
+      setTimeout(() => {
+        const upstream = connect(Number(new URL(kask.origin).port), '127.0.0.1').on('error', () => undefined);
+        socket.pipe(upstream).pipe(socket);
+      }, 3_000).unref();
+    });
+    await once(queue.unref().listen(0, '127.0.0.1'), 'listening');
+    const url = `https://127.0.0.1:${(queue.address() as AddressInfo).port}${kask.path('')}`;
+    expect(await page({ url, timeoutMs: 30_000 }, [step])).toMatch(result);
+    queue.close();
   });
 
   it('resolves relative paths when the client is created', async () => {
