@@ -119,7 +119,7 @@ async function run(isChosen: (name: string) => boolean): Promise<void> {
         workers,
       }),
     );
-    const measures = names.flatMap((name) => [`${name}: served, %`, 'lost logouts']);
+    const measures = names.flatMap((name) => [`${name}: served, %`, 'lost logouts', 'with a repeat']);
     parts.push(table(['Path', 'Trouble', ...measures], lines));
   }
   const failures: string[][] = [];

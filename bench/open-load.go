@@ -1,5 +1,5 @@
 // Sends requests at a fixed rate, whether or not the service keeps up, and prints one line of JSON for each.
-// It repeats no request.
+// It repeats no request, except with -repeat-deletes.
 //
 // Like a PHP worker, a request that finds no idle connection opens its own. vegeta instead gives each freed
 // connection to its oldest request, which in an overload times out and closes it. A client in Node.js needs more
@@ -33,6 +33,7 @@ var (
 	writeShare     = flag.Float64("write-share", 0, "share of writes, from 0 to 1")
 	logoutPrefix   = flag.String("logout-prefix", "", "like prefix, for the sessions that log out, from number 0")
 	logoutEvery    = flag.Int("logout-every", 0, "makes one of so many requests a final delete; 0 for none")
+	repeatDeletes  = flag.Bool("repeat-deletes", false, "repeats a failed delete once, as our MediaWiki extension does")
 	rate           = flag.Int("rate", 1, "requests a second")
 	seconds        = flag.Int("seconds", 1, "length of the load")
 	startAt        = flag.Int64("start-at", 0, "earliest time of the first request, in Unix milliseconds")
@@ -93,7 +94,11 @@ func main() {
 		running.Add(1)
 		go func() {
 			defer running.Done()
-			status := pools[rand.Intn(len(pools))].send(newRequest(i), sentAt.Add(*timeout))
+			request := newRequest(i)
+			status := pools[rand.Intn(len(pools))].send(request, sentAt.Add(*timeout))
+			if *repeatDeletes && request.Method == "DELETE" && (status == 0 || status >= 500) {
+				status = repeat(newRequest(i))
+			}
 			lines[i] = fmt.Sprintf(`{"sentAt":%d,"latencyMs":%d,"status":%d}`,
 				sentAt.Sub(start).Milliseconds(), time.Since(sentAt).Milliseconds(), status)
 		}()
@@ -106,7 +111,7 @@ func main() {
 // handshakes.
 func fillPool() {
 	for range poolSize {
-		c, err := open(newRequest(0))
+		c, err := open(newRequest(0), *connectTimeout)
 		if err != nil {
 			return
 		}
@@ -159,6 +164,22 @@ func (idle pool) send(request *http.Request, deadline time.Time) int {
 	return response.StatusCode
 }
 
+// repeat is like send, but on a connection of its own, whose handshakes may take the whole time of a request.
+func repeat(request *http.Request) int {
+	deadline := time.Now().Add(*timeout)
+	c, err := open(request, *timeout)
+	if err != nil {
+		return 0
+	}
+	defer c.Close()
+	c.SetDeadline(deadline)
+	response, err := exchange(c, request)
+	if err != nil {
+		return 0
+	}
+	return response.StatusCode
+}
+
 func exchange(c *connection, request *http.Request) (*http.Response, error) {
 	// If the write fails, so does the read.
 	request.Write(c)
@@ -182,19 +203,19 @@ func (idle pool) connect(request *http.Request) (*connection, error) {
 			}
 			c.Close()
 		default:
-			return open(request)
+			return open(request, *connectTimeout)
 		}
 	}
 }
 
-func open(request *http.Request) (*connection, error) {
+func open(request *http.Request, limit time.Duration) (*connection, error) {
 	host := request.URL.Host
 	if *nextHost != "" && !start.IsZero() && time.Since(start) >= *nextAfter {
 		host = *nextHost
 	}
 	// With one local address, the search for a free port would take most of the CPU time.
 	local := &net.TCPAddr{IP: net.IPv4(127, 254, 0, byte(1+rand.Intn(254)))}
-	dialer := &net.Dialer{Timeout: *connectTimeout, LocalAddr: local}
+	dialer := &net.Dialer{Timeout: limit, LocalAddr: local}
 	dial := dialer.Dial
 	if request.URL.Scheme == "https" {
 		dial = (&tls.Dialer{NetDialer: dialer, Config: tlsConfig}).Dial

@@ -23,8 +23,11 @@ export interface OpenLoad {
   /** Gives each request to one of so many workers, chosen at random. Each keeps its own connection. */
   workers?: number;
   clientCertificate?: KeyPair;
-  /** Makes one of `every` requests a final delete. Their keys are `prefix` and a number, from 0. */
-  logouts?: { prefix: string; every: number };
+  /**
+   * Makes one of `every` requests a final delete. Their keys are `prefix` and a number, from 0. With
+   * `isRepeated`, a delete without a response or with 5xx is sent once more, as by our MediaWiki extension.
+   */
+  logouts?: { prefix: string; every: number; isRepeated?: boolean };
   /** The host and port to which a load balancer moves new connections, and when it begins to do so. */
   next?: { host: string; afterSeconds: number };
 }
@@ -55,6 +58,7 @@ export async function offer(load: OpenLoad): Promise<OpenOutcome[]> {
     workers: load.workers ?? 0,
     ...(clientCertificate && { cert: clientCertificate.certificate, key: clientCertificate.key }),
     ...(logouts && { 'logout-prefix': baseUrl + logouts.prefix, 'logout-every': logouts.every }),
+    'repeat-deletes': logouts?.isRepeated ?? false,
     ...(next && { 'next-host': next.host, 'next-after': `${next.afterSeconds}s` }),
   };
   const args = Object.entries(flags).map(([name, value]) => `-${name}=${value}`);

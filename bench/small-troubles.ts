@@ -47,6 +47,8 @@ interface Path {
   rate: number;
   closesConnections?: boolean;
   workers?: number;
+  /** Whether clients repeat a failed delete, as our MediaWiki extension does. */
+  repeatsDeletes?: boolean;
   /** The program that checks client certificates. Without it, there is no TLS. */
   mutualTls?: 'service' | 'sidecar';
 }
@@ -109,8 +111,8 @@ interface SmallTroublesOptions {
 }
 
 /**
- * Returns a line for each path and trouble, with the share of served requests and the lost logouts of each
- * peer. One peer gets requests at a time, in a random order. Needs root.
+ * Returns a line for each path and trouble. For each peer, it has the share of served requests and the lost
+ * logouts if clients repeat nothing, and the lost logouts if they repeat a failed delete. Needs root.
  */
 export async function compareSmallTroubles(
   candidates: Candidate[],
@@ -120,25 +122,45 @@ export async function compareSmallTroubles(
   const lines: string[][] = [];
   for (const route of PATHS.map((each) => (each.closesConnections ? each : { ...each, workers }))) {
     const troubles = SMALL_TROUBLES.filter(({ title }) => cells.test(`${route.title}, ${title}`));
-    if (troubles.length === 0) continue;
-    const pods: Pod[] = [];
-    try {
-      for (const candidate of candidates) pods.push(await Pod.start(candidate, route, site));
-      for (const [i, trouble] of troubles.entries()) {
-        const row: Cell[] = [];
-        for (const [column, pod] of shuffled([...pods.entries()])) row[column] = await pod.run(trouble);
-        const figures = row.map(formatCell);
-        const failed = row.map(({ outcomes }) => outcomes.filter(({ isServed }) => !isServed).length);
-        console.error(
-          `${route.title}, ${trouble.title}: ${figures.join(' | ')}; failed: ${failed.join(' | ')}`,
-        );
-        lines.push([i === 0 ? `${route.title}, ${route.rate}/s` : '', trouble.title, ...figures.flat()]);
-      }
-    } finally {
-      await Promise.all(pods.map((pod) => pod.remove()));
+    const once = await runTroubles(troubles, { candidates, route, site });
+    // If no delete has failed, clients have nothing to repeat, and a second run would be the same.
+    const failing = troubles.filter((trouble) => once.get(trouble)!.some(hasFailedDelete));
+    const twice = await runTroubles(failing, { candidates, route: { ...route, repeatsDeletes: true }, site });
+    for (const [i, trouble] of troubles.entries()) {
+      const figures = once
+        .get(trouble)!
+        .flatMap((cell, column) => [...formatCell(cell), formatLost(twice.get(trouble)?.[column] ?? cell)]);
+      lines.push([i === 0 ? `${route.title}, ${route.rate}/s` : '', trouble.title, ...figures]);
     }
   }
   return lines;
+}
+
+/**
+ * Starts a pod of each candidate, and returns their cells for each trouble. One pod gets requests at a time,
+ * in a random order.
+ */
+async function runTroubles(
+  troubles: SmallTrouble[],
+  { candidates, route, site }: { candidates: Candidate[]; route: Path; site: Site },
+): Promise<Map<SmallTrouble, Cell[]>> {
+  const rows = new Map<SmallTrouble, Cell[]>();
+  if (troubles.length === 0) return rows;
+  const pods: Pod[] = [];
+  try {
+    for (const candidate of candidates) pods.push(await Pod.start(candidate, route, site));
+    for (const trouble of troubles) {
+      const row: Cell[] = [];
+      for (const [column, pod] of shuffled([...pods.entries()])) row[column] = await pod.run(trouble);
+      const title = `${route.title}, ${trouble.title}${route.repeatsDeletes ? ', with a repeat' : ''}`;
+      const failed = row.map(({ outcomes }) => outcomes.filter(({ isServed }) => !isServed).length);
+      console.error(`${title}: ${row.map(formatCell).join(' | ')}; failed: ${failed.join(' | ')}`);
+      rows.set(trouble, row);
+    }
+    return rows;
+  } finally {
+    await Promise.all(pods.map((pod) => pod.remove()));
+  }
 }
 
 interface Cell {
@@ -148,9 +170,17 @@ interface Cell {
   lost: string[];
 }
 
-function formatCell({ outcomes, logouts, lost }: Cell): string[] {
-  const served = outcomes.filter(({ isServed }) => isServed).length / outcomes.length;
-  return [String(Math.floor(100 * served)), lost.length === 0 ? '0' : `${lost.length} of ${logouts.length}`];
+function hasFailedDelete({ outcomes }: Cell): boolean {
+  return outcomes.some(({ isServed }, i) => i % LOGOUT_EVERY === 0 && !isServed);
+}
+
+function formatCell(cell: Cell): string[] {
+  const served = cell.outcomes.filter(({ isServed }) => isServed).length / cell.outcomes.length;
+  return [String(Math.floor(100 * served)), formatLost(cell)];
+}
+
+function formatLost({ logouts, lost }: Cell): string {
+  return lost.length === 0 ? '0' : `${lost.length} of ${logouts.length}`;
 }
 
 async function pause(target: { signal(name: NodeJS.Signals): void }, end: Promise<unknown>): Promise<void> {
@@ -232,7 +262,7 @@ class Pod {
 
   /** Sends the load of the path before, during and after a trouble. */
   async run({ seconds: troubleSeconds, movesClients, inject }: SmallTrouble): Promise<Cell> {
-    const { rate, mutualTls, workers } = this.route;
+    const { rate, mutualTls, workers, repeatsDeletes: isRepeated } = this.route;
     const seconds = BEFORE_SECONDS + troubleSeconds + AFTER_SECONDS;
     const prefix = `${randomUUID()}-`;
     const logouts = Array.from({ length: (rate * seconds) / LOGOUT_EVERY }, (_, i) => prefix + i);
@@ -243,7 +273,14 @@ class Pod {
     const openingMs = OPENING_MS + (workers ? WORKERS_OPENING_MS : 0);
     const startsAt = Date.now() + openingMs;
     const [outcomes] = await Promise.all([
-      this.offer({ rate, seconds, workers, logouts: { prefix, every: LOGOUT_EVERY }, next, startsAt }),
+      this.offer({
+        rate,
+        seconds,
+        workers,
+        logouts: { prefix, every: LOGOUT_EVERY, isRepeated },
+        next,
+        startsAt,
+      }),
       sleep(openingMs + BEFORE_SECONDS * 1_000).then(() => inject(this, sleep(troubleSeconds * 1_000))),
     ]);
     // The proxy would otherwise keep every statement of the run.
