@@ -85,10 +85,13 @@ final class KaskSessionHandler implements
         if (session_status() === PHP_SESSION_ACTIVE || headers_sent()) {
             throw new LogicException('Call register() before session_start(), and before any output');
         }
+        // Some hosts have ini_set in disable_functions.
+        if (function_exists('ini_set')) {
+            ini_set('session.use_strict_mode', '1');
+        }
         // PHP does not warn if php_admin_value has locked a setting, and session_set_save_handler() still returns true.
-        ini_set('session.use_strict_mode', '1');
         if (!self::isOn('session.use_strict_mode')) {
-            throw new LogicException('session.use_strict_mode is locked off. Remove its php_admin_value or php_admin_flag');
+            throw new LogicException('session.use_strict_mode is off, and locked. Turn it on in the configuration of PHP or of its pool');
         }
         // With `true`, PHP would save the session before the destructors run, and lose their changes.
         session_set_save_handler($this, false);
@@ -105,9 +108,10 @@ final class KaskSessionHandler implements
         return true;
     }
 
+    /** Returns 32 characters, as PHP does by default. Applications keep ids in columns of that size. */
     public function create_sid(): string
     {
-        return $this->newId = bin2hex(random_bytes(32));
+        return $this->newId = bin2hex(random_bytes(16));
     }
 
     public function validateId(#[SensitiveParameter] string $id): bool
@@ -174,7 +178,7 @@ final class KaskSessionHandler implements
      */
     public function destroy(#[SensitiveParameter] string $id): bool
     {
-        $this->kask->delete($this->prefix . $id, final: $this->validatedId === $id);
+        $this->kask->delete($this->keyOf($id), final: $this->validatedId === $id);
         return true;
     }
 
@@ -196,6 +200,15 @@ final class KaskSessionHandler implements
         return ['prefix' => $this->prefix, 'ttlSeconds' => $this->ttlSeconds];
     }
 
+    /**
+     * Returns the key of a session in Kask. The id is the user's cookie, and must not be in the URL, which proxies and error trackers
+     * log. The hash has no secret, so that a change of the secret moves no session.
+     */
+    private function keyOf(#[SensitiveParameter] string $id): string
+    {
+        return $this->prefix . hash('sha256', $id);
+    }
+
     /** Returns null if the session is absent or has no valid signature. */
     private function load(#[SensitiveParameter] string $id): ?string
     {
@@ -203,7 +216,7 @@ final class KaskSessionHandler implements
         if ($this->isStarting && $this->newId === $id) {
             return null;
         }
-        $key = $this->prefix . $id;
+        $key = $this->keyOf($id);
         $stored = $this->kask->get($key);
         $verified = $stored === null ? null : $this->signer->verify($key, $stored->value);
         if ($verified === null) {
@@ -218,7 +231,7 @@ final class KaskSessionHandler implements
     {
         // Even a failed write may take effect.
         $this->newId = $this->emptyId = null;
-        $key = $this->prefix . $id;
+        $key = $this->keyOf($id);
         $value = $this->signer->sign($key, $data);
         $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->set($key, $value, $ttlSeconds));
     }
@@ -229,7 +242,7 @@ final class KaskSessionHandler implements
         try {
             $this->store($id, $data);
         } catch (KaskException) {
-            $this->kask->delete($this->prefix . $id);
+            $this->kask->delete($this->keyOf($id));
         }
     }
 
@@ -257,7 +270,7 @@ final class KaskSessionHandler implements
     private function renew(#[SensitiveParameter] string $id): bool
     {
         if (($this->lastRead['id'] ?? null) !== $id || $this->lastRead['isCurrent']) {
-            return $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->touch($this->prefix . $id, $ttlSeconds));
+            return $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->touch($this->keyOf($id), $ttlSeconds));
         }
         // A new signature needs a write, which can overwrite a concurrent change. A second read makes that unlikely.
         $value = $this->load($id);

@@ -11,6 +11,7 @@ import { REPOSITORY } from '../repository.js';
 import type { Service } from '../service/service.js';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { temporaryDirectory } from '../system/temporary-directory.js';
+import { phpSessionKey } from './php.js';
 
 const PAGE = path.join(REPOSITORY, 'test/harness/clients/php-website.php');
 
@@ -51,7 +52,7 @@ export interface Store {
 export const kaskStore = (kask: Service): Store => ({
   address: { kaskUrl: kask.url('') },
   async age(ids, seconds) {
-    for (const url of ids.map((id) => kask.url(`shop:${id}`))) {
+    for (const url of ids.map((id) => kask.url(phpSessionKey('shop:', id)))) {
       const left = Number((await fetch(url, { method: 'HEAD' })).headers.get('kask-ttl')) - seconds;
       await fetch(
         url,

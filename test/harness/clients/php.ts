@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import path from 'node:path';
 import { installFromCondaForge } from '../system/install-once.js';
 import { REPOSITORY } from '../repository.js';
@@ -16,6 +17,11 @@ export async function fetchPhp85(): Promise<string> {
   // The package of PHP needs libcurl, but does not declare it.
   await installFromCondaForge(directory, ['php=8.5.9', 'libcurl']);
   return path.join(directory, 'env/bin/php');
+}
+
+/** Returns the key under which KaskSessionHandler stores a session. */
+export function phpSessionKey(prefix: string, id = ''): string {
+  return prefix + createHash('sha256').update(id).digest('hex');
 }
 
 /** Runs a PHP script and returns its output. */

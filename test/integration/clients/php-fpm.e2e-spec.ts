@@ -52,6 +52,7 @@ describe('register()', () => {
     ['php_admin_value[session.save_handler] = files', 'session.save_handler'],
     ['php_admin_value[session.use_strict_mode] = 0', 'session.use_strict_mode'],
     ['php_admin_flag[session.use_strict_mode] = off', 'session.use_strict_mode'],
+    ['php_admin_value[disable_functions] = ini_set', 'session.use_strict_mode'],
     ['php_flag[session.auto_start] = on', 'session.auto_start'],
   ])('fails the page and names the setting with %s', async (line, setting) => {
     fpm = await PhpFpm.start(line);
@@ -73,7 +74,8 @@ describe('register()', () => {
     'php_value[session.use_strict_mode] = 0',
     'php_admin_flag[session.use_strict_mode] = on',
     'php_admin_flag[session.auto_start] = off',
-  ])('stores sessions in Kask with %s', async (line) => {
+    'php_admin_value[disable_functions] = ini_set\nphp_flag[session.use_strict_mode] = on',
+  ])('stores sessions in Kask with %j', async (line) => {
     const page = writePage(`$handler->register(); ${COUNT_VISITS}`);
     // PHP's own handler cannot store a session in this directory.
     expect(await visit(page, line, 'php_admin_value[session.save_path] = /absent')).toEqual(['1', '2', '3']);

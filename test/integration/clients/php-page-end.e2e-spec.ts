@@ -61,7 +61,7 @@ describe.each([
     const output = await runPage(
       `session_start(); echo 'id=', session_id(), ' '; $_SESSION['early'] = 1; ${ending}`,
     );
-    const id = /id=(\w{64})/.exec(output)?.[1];
+    const id = /id=(\w{32})/.exec(output)?.[1];
     const next = `session_id('${id}'); session_start(); echo implode(' ', array_keys($_SESSION));`;
     expect(await runPage(next)).toBe(expected);
   });

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { createServer, type Server } from 'node:http';
+import { createServer, type IncomingMessage, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { CookieJar } from '../../harness/http/cookie-jar.js';
@@ -10,7 +10,7 @@ import { ProcessReaper } from '../../harness/system/process-reaper.js';
 import { textOf } from '../../harness/http/html-form.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { originOf } from '../../harness/mediawiki/mediawiki.js';
-import { runPhp } from '../../harness/clients/php.js';
+import { phpSessionKey, runPhp } from '../../harness/clients/php.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { requestCounts } from '../../harness/monitoring/metrics.js';
 import { freePort } from '../../harness/system/free-ports.js';
@@ -78,7 +78,7 @@ describe('the example application', () => {
     return cookies;
   }
 
-  const keyOf = (cookies: CookieJar): string => `example:${cookies.get('PHPSESSID')}`;
+  const keyOf = (cookies: CookieJar): string => phpSessionKey('example:', cookies.get('PHPSESSID'));
 
   beforeAll(async () => {
     data = temporaryDirectory();
@@ -117,10 +117,11 @@ describe('the example application', () => {
     const cookies = new CookieJar(new Map([['PHPSESSID', ID]]));
     await open(cookies, { name: 'Ada' });
     const first = cookies.get('PHPSESSID');
-    expect(first).toMatch(/^[0-9a-f]{64}$/);
+    expect(first).toMatch(/^[0-9a-f]{32}$/);
     await open(cookies, { name: 'Grace' });
     expect(cookies.get('PHPSESSID')).not.toBe(first);
-    for (const id of [ID, first]) expect((await fetch(kask.url(`example:${id}`))).status).toBe(404);
+    for (const id of [ID, first])
+      expect((await fetch(kask.url(phpSessionKey('example:', id)))).status).toBe(404);
   });
 
   it('stores a session once, and then reads and renews it on each page', async () => {
@@ -178,21 +179,39 @@ describe('KaskSessionHandler', () => {
     for (const empty of ['', 'a:0:{}']) {
       const results = await call(plain, ['write', ID, value], ['close'], ['read', ID], ['write', ID, empty]);
       expect(results).toEqual([true, true, value, true]);
-      expect(await get(`app:${ID}`)).toBe(empty);
+      expect(await get(phpSessionKey('app:', ID))).toBe(empty);
     }
   });
 
   it.each([
     ['a NUL', 'a\0'],
     ['2,000 characters', 'a'.repeat(2_000)],
-  ])('finds no session for an id with %s without strict mode, and cannot store one', async (_, id) => {
+  ])('treats an id with %s like any other without strict mode', async (_, id) => {
     const calls: Call[] = [
       ['read', id],
-      ['updateTimestamp', id, 'a|i:1;'],
-      ['destroy', id],
       ['write', id, 'a|i:1;'],
+      ['read', id],
+      ['destroy', id],
     ];
-    expect(await call(plain, ...calls)).toMatchObject(['', true, true, { problem: 'bad_request' }]);
+    expect(await call(plain, ...calls)).toEqual(['', true, 'a|i:1;', true]);
+  });
+
+  it.each(['"a\\0"', `str_repeat('a', 2000)`])(
+    'has a client that finds no session for the key %s, and cannot store one',
+    async (key) => {
+      const script = `require '${CLIENT}/autoload.php';
+        $kask = new Kask\\KaskClient($argv[1]);
+        echo json_encode([$kask->get(${key}), $kask->touch(${key}, 60), $kask->delete(${key})]);
+        try { $kask->set(${key}, 'value', 60); } catch (Kask\\KaskRefused $refused) { echo $refused->problem; }`;
+      expect(await runPhp(['-r', script, plain.url])).toBe('[null,false,true]bad_request');
+    },
+  );
+
+  it('does not accept the key of a session, or its hash, as an id', async () => {
+    const [key, hash] = [phpSessionKey('app:', ID), phpSessionKey('', ID)];
+    const calls: Call[] = [ID, key, hash].map((id) => ['read', id]);
+    const results = await call(plain, ['write', ID, 'a|i:1;'], ...calls, ['destroy', ID]);
+    expect(results).toEqual([true, 'a|i:1;', '', '', true]);
   });
 
   it('reads a session again in a worker that never calls open or close', async () => {
@@ -219,13 +238,13 @@ describe('KaskSessionHandler', () => {
       );
       expect(results).toEqual([true, false, '', true]);
     }
-    const signedForAnotherKey = await (await fetch(kask.url(`app:${ID}`))).text();
-    await fetch(kask.url(`cart:${ID}`), { method: 'PUT', body: signedForAnotherKey });
+    const signedForAnotherKey = await (await fetch(kask.url(phpSessionKey('app:', ID)))).text();
+    await fetch(kask.url(phpSessionKey('cart:', ID)), { method: 'PUT', body: signedForAnotherKey });
     expect(await call({ ...plain, prefix: 'cart:' }, ['read', ID], ['write', ID, 'n|i:1;'])).toEqual([
       '',
       true,
     ]);
-    expect(await get(`cart:${ID}`)).toBe('n|i:1;');
+    expect(await get(phpSessionKey('cart:', ID))).toBe('n|i:1;');
   });
 
   it.each(['old', UNSIGNED])('reads all sessions while the secret changes from %j', async (old) => {
@@ -240,8 +259,8 @@ describe('KaskSessionHandler', () => {
     );
     expect(results).toEqual([true, 'a|i:1;', true, '', 'a|i:2;']);
     // A renewal signs the session with the new secret.
-    const body = Buffer.from(await (await fetch(kask.url(`app:${ID}`))).arrayBuffer());
-    await fetch(kask.url(`app:${ID}`), { method: 'PUT', body, headers: { 'Kask-TTL': '60' } });
+    const body = Buffer.from(await (await fetch(kask.url(phpSessionKey('app:', ID)))).arrayBuffer());
+    await fetch(kask.url(phpSessionKey('app:', ID)), { method: 'PUT', body, headers: { 'Kask-TTL': '60' } });
     await call(after, ['read', ID], ['updateTimestamp', ID, 'a|i:2;']);
     expect(await call(plain, ['read', ID], ['destroy', ID])).toEqual(['a|i:2;', true]);
   });
@@ -260,7 +279,7 @@ describe('KaskSessionHandler', () => {
 
   it('does not restore a deleted session by a renewal', async () => {
     expect(await call(plain, ['updateTimestamp', ID, 'a|i:1;'])).toEqual([true]);
-    expect(await get(`app:${ID}`)).toBeUndefined();
+    expect(await get(phpSessionKey('app:', ID))).toBeUndefined();
   });
 
   it('stores a new session under the id of an expired one in a worker that never calls open, as Laravel does', async () => {
@@ -305,9 +324,9 @@ describe('KaskSessionHandler', () => {
 
     /** Returns the session after the write of a slow page, which has read it earlier. */
     async function afterLateWrite(): Promise<string | undefined> {
-      expect(await get(`app:${id}`)).toBeUndefined();
+      expect(await get(phpSessionKey('app:', id))).toBeUndefined();
       expect(await call(other, ['write', id, ADA])).toEqual([true]);
-      return get(`app:${id}`);
+      return get(phpSessionKey('app:', id));
     }
 
     it.each([
@@ -354,8 +373,8 @@ describe('KaskSessionHandler', () => {
         const log = await runPage(page(code));
         expect(log).toContain('max_ttl');
         expect(log).not.toContain(id);
-        expect(await get(`app:${id}`)).toBe(value);
-        const { headers } = await fetch(kask.url(`app:${id}`));
+        expect(await get(phpSessionKey('app:', id))).toBe(value);
+        const { headers } = await fetch(kask.url(phpSessionKey('app:', id)));
         expect(Math.round(Number(headers.get('kask-ttl')) / 86_400)).toBe(10);
       });
 
@@ -376,7 +395,9 @@ describe('KaskSessionHandler', () => {
 
     it('keeps a login under a new id whose empty first page is still running, without strict mode', async () => {
       const login = `(clone $handler)->write(session_id(), '${ADA}');`;
-      expect(await get(`app:${await runPage(`${NOT_STRICT} session_start(); ${login}`)}`)).toBe(ADA);
+      expect(await get(phpSessionKey('app:', await runPage(`${NOT_STRICT} session_start(); ${login}`)))).toBe(
+        ADA,
+      );
     });
   });
 
@@ -559,6 +580,17 @@ describe('KaskSessionHandler with a failing server', () => {
       expect(await runPhp(['-r', script, handler.url])).toBe(String(failure.status));
       expect(requests.join(' ')).toBe(expected);
     }
+  });
+
+  it('puts the session id into no request', async () => {
+    const heads: unknown[] = [];
+    const record = ({ url, rawHeaders }: IncomingMessage) => heads.push([url, rawHeaders]);
+    server.on('request', record);
+    replies = [found, done, { status: 201 }, overBudget, done, done];
+    await call(handler, read, renew, write, ['write', ID, ''], destroy);
+    server.off('request', record);
+    expect(requests.join(' ')).toBe('GET PATCH PUT PUT DELETE DELETE');
+    expect(JSON.stringify(heads)).not.toContain(ID);
   });
 
   it('waits for Retry-After', async () => {
