@@ -13,6 +13,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { PhpFpm } from '../../harness/clients/php-fpm.js';
+import { phpSessionKey } from '../../harness/clients/php.js';
 import { createFreshClone } from '../../harness/guides/fresh-clone.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { fencesOf } from '../../harness/guides/manual-blocks.js';
@@ -92,9 +93,10 @@ describe('the PHP client, installed as the README says, after the clone is delet
     return execFileSync(command, args, { cwd: shop, env, encoding: 'utf8', stdio: 'pipe' });
   }
 
-  it('stores a session in the first example', async () => {
+  it('stores a session in the first example, under the key that the README gives', async () => {
     const id = run('php', '-r', `${blockOf('Use')} echo session_id();`);
-    expect(await (await fetch(kask.url(`shop:${id}`))).text()).toContain('visits|i:1;');
+    const key = run('sh', '-ec', `id=${id}\n${blockOf('Keys')}`).trim();
+    expect(await (await fetch(kask.url(key))).text()).toContain('visits|i:1;');
   });
 
   it.each([
@@ -116,7 +118,7 @@ describe('the PHP client, installed as the README says, after the clone is delet
       $session->start();
       $session->save();
       echo $session->getId();`;
-    const { headers } = await fetch(kask.url(`shop:${run('php', '-r', script)}`));
+    const { headers } = await fetch(kask.url(phpSessionKey('shop:', run('php', '-r', script))));
     // In hours, because the TTL has begun to count down.
     expect(Math.round(Number(headers.get('kask-ttl')) / 3_600)).toBe(ttlHours);
   });
@@ -143,7 +145,7 @@ describe('the PHP client, installed as the README says, after the clone is delet
       fpm = await startPool(kask.origin);
       const { cookie } = await fpm.request(site, { uri: '/log-in' });
       expect((await fpm.request(site, { cookie })).body).toBe('Ada');
-      const url = kask.url(`shop:${cookie?.split('=')[1]}`);
+      const url = kask.url(phpSessionKey('shop:', cookie?.split('=')[1]));
       const session = await (await fetch(url)).text();
       expect(session).toContain('Ada');
       await fpm.request(site, { uri: '/log-out', cookie });

@@ -40,9 +40,9 @@ function documented(heading: string, language = 'php'): string {
 function placed(text: string, replacements: Record<string, string>): string {
   const all = {
     "wfLoadExtension( 'Kask' )": `wfLoadExtension( 'Kask', '${REPOSITORY}/clients/mediawiki/extension.json' )`,
-    '/etc/mediawiki/kask-ca.pem': certificates.ca,
-    '/etc/mediawiki/client.pem': certificates.clientCertificate,
-    '/etc/mediawiki/client.key': certificates.clientKey,
+    '/etc/mediawiki/kask/ca.crt': certificates.ca,
+    '/etc/mediawiki/kask/tls.crt': certificates.clientCertificate,
+    '/etc/mediawiki/kask/tls.key': certificates.clientKey,
     ...replacements,
   };
   return Object.entries(all).reduce((made, [from, to]) => made.replaceAll(from, to), text);
