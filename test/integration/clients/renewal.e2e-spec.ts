@@ -71,8 +71,7 @@ interface Caller {
 }
 
 function runNodeClient({ log, key, reconnects }: Caller): Promise<unknown> {
-  const program = `${placed(nodeClientBlock('Mutual TLS')).replace('10_000', '100')}
-    import { appendFileSync, existsSync } from 'node:fs';
+  const program = `import { appendFileSync, existsSync } from 'node:fs';
     import { setTimeout as sleep } from 'node:timers/promises';
     const note = (line) => appendFileSync('${log}', line + '\\n');
     const round = async () => {
@@ -82,6 +81,7 @@ function runNodeClient({ log, key, reconnects }: Caller): Promise<unknown> {
     };
     note('ready');
     while (!existsSync('${running}')) await sleep(50);
+    ${placed(nodeClientBlock('Mutual TLS')).replace('10_000', '100')}
     for (; existsSync('${running}'); await sleep(50)) {
       await round().then(() => note('ok'), note);
       if (${reconnects}) client.close();
@@ -141,7 +141,6 @@ async function roundsAfter(callers: Caller[], time = 0): Promise<void> {
 
 beforeAll(async () => {
   installNodeClient(directory, {});
-  renewClient(Date.now() + DAY_MS);
   renewServer(Date.now() + DAY_MS);
   const [cert, key, client_ca] = ['tls.crt', 'tls.key', 'ca.crt'].map((name) =>
     path.join(links.server, name),
