@@ -366,8 +366,11 @@ describe('KaskClient.setSecureContext', () => {
     expect(handshakes).toEqual(['first']);
   });
 
-  it('accepts lists, as node:tls does', async () => {
-    client.setSecureContext({ ca: [ca], cert: [renewed.cert], key: [{ pem: renewed.key }] });
+  it.each([
+    ['lists', { ca: [ca], cert: [renewed.cert], key: [{ pem: renewed.key }] }],
+    ['a passphrase of null', { ...renewed, passphrase: null as unknown as string }],
+  ])('accepts %s, as node:tls does', async (_title, tls) => {
+    client.setSecureContext(tls);
     await write('close');
     expect(handshakes).toEqual(['renewed']);
   });
@@ -384,6 +387,7 @@ describe('KaskClient.setSecureContext', () => {
     ['half a key', { ...renewed, key: renewed.key.slice(0, 100) }],
     ['an empty ca', { ca: Buffer.alloc(0) }],
     ['half a ca', { ca: ca.slice(0, 200) }],
+    ['half of the second authority in ca', { ca: first.cert + ca.slice(0, 200) }],
   ])('throws for %s, and keeps the previous files', async (_title, tls) => {
     expect(() => client.setSecureContext(tls)).toThrow('The option tls is invalid');
     await write('close');

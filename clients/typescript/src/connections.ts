@@ -116,17 +116,23 @@ function parseTls(tls: ClientTls): https.AgentOptions {
 }
 
 /**
- * Throws for what files can contain in the middle of a renewal, and `createSecureContext` accepts although
- * every handshake fails: no authority, an empty certificate or key, or a key of another type than the
+ * Throws for the contents that files can have in the middle of a renewal, and that `createSecureContext`
+ * accepts although handshakes then fail: an empty or cut-off file, or a key of another type than the
  * certificate.
  */
 function assertComplete({ ca, cert, key, passphrase }: ClientTls): void {
-  for (const pem of [ca ?? []].flat()) new X509Certificate(pem);
+  for (const pem of [ca ?? []].flat().map(String)) {
+    const lastBlock = pem.slice(pem.lastIndexOf('-----BEGIN'));
+    if (!/-----END [\w ]+-----/.test(lastBlock))
+      throw Object.assign(new Error(), { code: 'ERR_OSSL_PEM_BAD_END_LINE' });
+  }
   const certificates = [cert ?? []].flat().map((pem) => new X509Certificate(pem));
   const keys = [key ?? []]
     .flat()
     .map((each) => (typeof each === 'object' && 'pem' in each ? each : { pem: each }))
-    .map(({ pem, ...own }) => createPrivateKey({ key: pem, passphrase, ...own }));
+    .map((each) =>
+      createPrivateKey({ key: each.pem, passphrase: each.passphrase ?? passphrase ?? undefined }),
+    );
   const pairs = certificates.filter((each) => keys.some((one) => each.checkPrivateKey(one)));
   if (pairs.length < Math.max(certificates.length, keys.length))
     throw Object.assign(new Error(), { code: 'ERR_OSSL_X509_KEY_VALUES_MISMATCH' });

@@ -118,7 +118,10 @@ export class KaskClient {
     this.#connections.setSecureContext(tls);
   }
 
-  /** Closes all connections. Idle connections do not keep a process alive. */
+  /**
+   * Closes all connections, except those that were busy at a `setSecureContext`: these end when they have
+   * been idle for 8 s. Idle connections do not keep a process alive.
+   */
   close(): void {
     this.#connections.close();
   }
