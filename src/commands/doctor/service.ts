@@ -29,6 +29,12 @@ const RELOADED_FILES: Partial<Record<string, string>> = {
   cassandra: 'a file of cassandra.tls, or the password file',
 };
 
+/** The remedies for the files that can be right although the process has refused them. */
+const RELOAD_REMEDIES: Partial<Record<string, string>> = {
+  settings: 'correct the file, or restart the process if the log asks for that',
+  encryption: 'if the file is wrong, restore it; if the process has the wrong row secret, restart it',
+};
+
 /**
  * The number of failed second reads (docs/change/failover.md) up to which doctor does not warn. A few fail in
  * every outage.
@@ -94,10 +100,7 @@ function checkReadiness({ error: { service, storage } }: Readiness): CheckResult
 /** Fails for each kind of file whose present content the process has refused. */
 function checkReloads(metrics: string): CheckResult[] {
   return [...metrics.matchAll(/^kask_reload_refused{file="(\w+)"} 1$/gm)].map(([, file = '']) => {
-    const remedy =
-      file === 'encryption'
-        ? 'if the file is wrong, restore it; if the process has the wrong row secret, restart it'
-        : 'correct the file';
+    const remedy = RELOAD_REMEDIES[file] ?? 'correct the file';
     return fail(
       `reload of ${RELOADED_FILES[file] ?? file}`,
       'refused, so the process still uses the previous content',

@@ -112,7 +112,10 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     this.connections.closeTlsConnections();
   }
 
-  /** Reloads a certificate that has come too early, or the previous one would expire while in use. */
+  /**
+   * Reloads a certificate that has come too early, once it is valid. Otherwise, the previous one would expire
+   * while in use.
+   */
   private checkRefusedCertificate(): void {
     if (Date.now() < this.reloadAt) return;
     this.reloadAt = Infinity;
