@@ -24,10 +24,7 @@ const NODE_AUTHORITIES =
   'the path of a PEM file with certificates, or enable_host_verification: false, the default of the Go service';
 
 /** The purpose that the certificate of each section needs. */
-const PURPOSE_OF_SECTION = { tls: 'serverAuth', 'cassandra.tls': 'clientAuth' } satisfies Record<
-  string,
-  Purpose
->;
+const PURPOSE_OF_SECTION = { tls: 'serverAuth', 'cassandra.tls': 'clientAuth' } as const;
 
 /** How far in the future a reloaded certificate may begin, because its issuer's clock can be ahead. */
 const MAX_EARLY_MINUTES = 5;
