@@ -6,6 +6,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "kask.name" . }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.labels" . | nindent 4 }}
 spec:
@@ -20,6 +21,7 @@ apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
   name: {{ include "kask.name" . }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.labels" . | nindent 4 }}
 spec:

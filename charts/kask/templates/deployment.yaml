@@ -21,6 +21,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ include "kask.name" . }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.labels" . | nindent 4 }}
   {{- if $omitsReplicas }}

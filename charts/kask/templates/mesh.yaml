@@ -5,6 +5,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "kask.name" . }}-envoy-config-volume
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.labels" . | nindent 4 }}
 data:
@@ -34,6 +35,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ include "kask.mesh.secret" . }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.labels" . | nindent 4 }}
 type: kubernetes.io/tls
@@ -52,6 +54,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ include "kask.mesh.secret" . }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.labels" . | nindent 4 }}
 spec:

@@ -10,6 +10,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "kask.name" $ }}-metrics
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.labels" $ | nindent 4 }}
     component: metrics
@@ -34,6 +35,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ include "kask.name" $ }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.textMap" (list (include "kask.labels" $ | fromYaml) .labels) | nindent 4 }}
 spec:
@@ -95,6 +97,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ include "kask.name" $ }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.textMap" (list (include "kask.labels" $ | fromYaml) .labels) | nindent 4 }}
 spec:
@@ -128,6 +131,7 @@ apiVersion: monitoring.coreos.com/v1alpha1
 kind: AlertmanagerConfig
 metadata:
   name: {{ include "kask.name" $ }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.textMap" (list (include "kask.labels" $ | fromYaml) .labels) | nindent 4 }}
 spec:
@@ -150,6 +154,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "kask.name" $ }}-dashboard
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.textMap" (list (include "kask.labels" $ | fromYaml) .labels) | nindent 4 }}
 data:

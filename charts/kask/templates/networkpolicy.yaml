@@ -9,6 +9,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "kask.name" . }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.labels" . | nindent 4 }}
 spec:
@@ -55,6 +56,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "kask.name" . }}-test
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- $test | nindent 4 }}
 spec:
@@ -81,6 +83,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "kask.name" . }}-schema
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- $schema | nindent 4 }}
   annotations:

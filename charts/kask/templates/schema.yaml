@@ -41,6 +41,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.hookSelector" $hook | nindent 4 }}
   annotations:
@@ -55,6 +56,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.hookSelector" $hook | nindent 4 }}
   annotations:

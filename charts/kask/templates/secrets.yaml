@@ -7,6 +7,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ .secret }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.labels" $ | nindent 4 }}
 type: Opaque

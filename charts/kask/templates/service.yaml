@@ -9,6 +9,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "kask.service" . }}
+  namespace: {{ quote $.Release.Namespace }}
   labels:
     {{- include "kask.labels" . | nindent 4 }}
   {{- with include "kask.textMap" (list $service.annotations) }}

@@ -24,7 +24,12 @@ export function productionValues(deployment: string, environment: string): strin
 export interface Manifest {
   apiVersion: string;
   kind: string;
-  metadata: { name: string; labels?: Record<string, string>; annotations?: Record<string, string> };
+  metadata: {
+    name: string;
+    namespace?: string;
+    labels?: Record<string, string>;
+    annotations?: Record<string, string>;
+  };
   spec?: unknown;
   data?: Record<string, string>;
   stringData?: Record<string, string>;
@@ -35,6 +40,7 @@ export interface RenderOptions {
   /** Files of values. The values of the call override them. */
   files?: string[];
   release?: string;
+  namespace?: string;
   kubernetes?: string;
   chart?: string;
 }
@@ -50,10 +56,16 @@ export function fetchHelm(): Promise<void> {
 /** Renders the manifests of the chart. */
 export function render(
   values: object,
-  { files = [], release = 'production', kubernetes, chart = CHART }: RenderOptions = {},
+  {
+    files = [],
+    release = 'production',
+    namespace = 'sessions',
+    kubernetes,
+    chart = CHART,
+  }: RenderOptions = {},
 ) {
   const version = kubernetes ? ['--kube-version', kubernetes] : [];
-  const text = helm(['template', release, chart, '--namespace', 'sessions', ...version], values, files);
+  const text = helm(['template', release, chart, '--namespace', namespace, ...version], values, files);
   // Kubernetes reads YAML 1.1, in which 0440 is an octal number.
   const documents = parseAllDocuments(text, { version: '1.1' });
   // Helm accepts a key twice, but strict tools that apply its output do not.

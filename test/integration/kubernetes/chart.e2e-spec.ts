@@ -103,6 +103,32 @@ it('the chart renders valid manifests for the oldest supported Kubernetes', () =
   expect(schemas.faults(manifests, '1.27')).toEqual([]);
 });
 
+// Helm adds a missing namespace when it installs, but tools that apply the output of `helm template` may not.
+describe('the Kubernetes namespace of the release', () => {
+  // Without quotes, YAML reads the last two names as a number and a boolean.
+  it.each(['sessions', '123', 'no'])('is in every object: %s', (namespace) => {
+    const mesh = { enabled: true, certs: { cert: '-----BEGIN', key: 'PEM' } };
+    const releases = [
+      example('everything', { namespace }),
+      example('production', { namespace }),
+      chart({ mesh }, { namespace }),
+    ];
+    const objects = releases.flatMap(({ manifests }) => manifests);
+    const others = objects.filter(({ metadata }) => metadata.namespace !== namespace);
+    expect(others.map(({ kind, metadata }) => `${kind} ${metadata.name}`)).toEqual([]);
+  });
+
+  it('is in the template of every object, also if no values of a test enable the object', () => {
+    const templates = path.join(CHART, 'templates');
+    const files = readdirSync(templates, { recursive: true, encoding: 'utf8' });
+    for (const file of files.filter((name) => path.extname(name))) {
+      const template = readFileSync(path.join(templates, file), 'utf8');
+      const count = (pattern: RegExp) => ({ [file]: template.match(pattern)?.length });
+      expect(count(/^ {2}namespace: {{ quote \$\.Release\.Namespace }}$/gm)).toEqual(count(/^kind:/gm));
+    }
+  });
+});
+
 describe.each(VALUES)('with the values of ci/%s the chart', (name) => {
   it('passes the lint', () => {
     expect(lint(valuesFiles(name))).toContain('0 chart(s) failed');

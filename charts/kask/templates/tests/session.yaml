@@ -6,6 +6,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "kask.name" . }}-test
+  namespace: {{ quote $.Release.Namespace }}
   {{- include "kask.hookMetadata" $hook | nindent 2 }}
 spec:
   {{- include "kask.hookPod" $hook | nindent 2 }}
