@@ -46,7 +46,8 @@ main_app:
   # docs/run/capacity.md explains the CPU values, and has the rule for the number of pods.
   requests:
     cpu: 500m
-    memory: 150Mi
+    # If the memory limit is below this default, the chart requests the limit.
+    memory: 200Mi
   # The memory limit also determines the heap size of Node.js, the connection limit and the maximum size of a value.
   limits:
     cpu: '1'

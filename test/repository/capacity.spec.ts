@@ -6,7 +6,7 @@ import { listingOf } from '../harness/guides/manual-blocks.js';
 import { REPOSITORY } from '../harness/repository.js';
 
 interface Values {
-  main_app: Partial<Record<'requests' | 'limits', { cpu: string }>>;
+  main_app: Partial<Record<'requests' | 'limits', { cpu: string; memory?: string }>>;
 }
 
 const read = (file: string) => readFileSync(path.join(REPOSITORY, file), 'utf8');
@@ -24,4 +24,12 @@ it.each([
 ])('%s sets the CPU values of capacity.md', (_, yaml) => {
   const { requests, limits } = (parse(yaml) as Values).main_app;
   expect(capacity).toContain(`request \`${requests?.cpu}\` and set a limit of \`${limits?.cpu}\``);
+});
+
+it('the chart requests the memory of capacity.md, which covers the peak in the README', () => {
+  const { requests } = (parse(read('charts/kask/values.yaml')) as Values).main_app;
+  const requestMib = Number(/^(\d+)Mi$/.exec(requests?.memory ?? '')?.[1]);
+  const peakMib = Number(/Peak memory +\| +\d+ to (\d+) MiB/.exec(read('README.md'))?.[1]);
+  expect(requestMib).toBeGreaterThanOrEqual(peakMib);
+  expect(capacity).toContain(`**Memory**: request ${requestMib} MiB`);
 });

@@ -51,7 +51,7 @@ main_app:
   service_name: kask
   log_level: info
   cassandra: {keyspace: kask, table: values}
-  requests: {cpu: 500m, memory: 150Mi}
+  requests: {cpu: 500m, memory: 200Mi}
   limits: {cpu: '1', memory: 256Mi}
 config: {}
 management: {listen_address: 0.0.0.0, port: 9090}

@@ -55,7 +55,7 @@ containers:
       {{- $times := dict "periodSeconds" 2 "timeoutSeconds" 2 "failureThreshold" 2 }}
       {{- include "kask.probe" (dict "root" . "given" .Values.main_app.readiness_probe "path" (ternary "/healthz" "/healthz/ready" $staysReady) "times" $times) | nindent 6 }}
     resources:
-      {{- toYaml (dict "requests" .Values.main_app.requests "limits" .Values.main_app.limits) | nindent 6 }}
+      {{- include "kask.resources" . | nindent 6 }}
     securityContext:
       {{- toYaml .Values.securityContext | nindent 6 }}
     volumeMounts:
@@ -103,6 +103,19 @@ volumes:
   {{- with include "kask.mesh.volumes" . }}
   {{- . | trim | nindent 2 }}
   {{- end }}
+{{- end }}
+
+{{/* Lowers the default memory request to the limit, because Kubernetes refuses a request above the limit. */}}
+{{- define "kask.resources" -}}
+{{- $requests := .Values.main_app.requests }}
+{{- $limit := (.Values.main_app.limits).memory }}
+{{- $default := (include "kask.defaultValues" . | fromYaml).main_app.requests.memory }}
+{{- if and $limit (eq (toString ($requests).memory) $default) }}
+  {{- if lt (include "kask.quantity" $limit | float64) (include "kask.quantity" $default | float64) }}
+    {{- $requests = set (deepCopy $requests) "memory" $limit }}
+  {{- end }}
+{{- end }}
+{{- toYaml (dict "requests" $requests "limits" .Values.main_app.limits) }}
 {{- end }}
 
 {{/* The variables of the service. One in `main_app.env` replaces the chart's, except that NODE_OPTIONS is appended to the chart's. */}}

@@ -494,6 +494,20 @@ it('only Secrets contain secrets', () => {
   expect(open('hunter2')).toEqual(open('hunter3'));
 });
 
+describe('the memory request', () => {
+  // Kubernetes refuses a pod whose request is above its limit.
+  it.each<[main_app: object, memory: string]>([
+    [{}, '200Mi'],
+    [{ limits: { memory: null } }, '200Mi'],
+    [{ limits: { memory: '150Mi' } }, '150Mi'],
+    [{ limits: { memory: '200M' } }, '200M'],
+    [{ limits: { memory: '150Mi' }, requests: { memory: '100Mi' } }, '100Mi'],
+    [{ requests: { memory: '1Gi' } }, '1Gi'],
+  ])('follows a lower limit only if it is the default: %j requests %s', (main_app, memory) => {
+    expect(chart({ main_app }).container.resources).toMatchObject({ requests: { cpu: '500m', memory } });
+  });
+});
+
 describe('the memory limit', () => {
   /** The chart replaces the variable, so it has to repeat the other flags of the image. */
   const [, FLAGS] =
