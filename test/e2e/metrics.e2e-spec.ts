@@ -6,6 +6,7 @@ import { createCertificates } from '../harness/http/certificates.js';
 import { type Metric, section } from '../harness/monitoring/documented-metrics.js';
 import { tally } from '../harness/monitoring/metrics.js';
 import { exchange, LAST_CHUNK, type RawRequest } from '../harness/http/raw-http.js';
+import { SESSION_RESPONSES } from '../harness/http/session-responses.js';
 import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
@@ -192,6 +193,8 @@ it.each([
   expect(first).toContain('kask_storage_operations_total{"operation":"get","result":"rejected"}');
   expect(first).toContain('kask_http_route_requests_total{"route":"unmatched","code":"404","method":"GET"}');
   expect(first).toContain('http_requests_total{"code":"499","method":"DELETE"}');
+  for (const { code, method } of SESSION_RESPONSES)
+    expect(first).toContain(`http_requests_total{"code":"${code}","method":"${method}"}`);
 });
 
 it('histograms have the buckets that dashboards expect', async () => {

@@ -9,15 +9,15 @@ import type { Counter, Gauge, Histogram } from 'prom-client';
 
 /** The statuses that a request for a session can get, by method, in addition to COMMON_STATUSES. */
 const STATUSES = {
-  GET: [200, 404],
-  HEAD: [200, 404],
-  POST: [201, 408, 413, 415],
-  PUT: [201, 408, 413, 415],
-  PATCH: [204, 404, 415],
-  DELETE: [202, 204],
+  GET: [200],
+  HEAD: [200],
+  POST: [201, 413, 415],
+  PUT: [201, 413, 415],
+  PATCH: [204, 413, 415],
+  DELETE: [202, 204, 413],
 };
 /** The statuses that every method can get. 499 means that the client has disconnected. */
-const COMMON_STATUSES = [400, 401, 403, 429, 499, 500, 503, 504];
+const COMMON_STATUSES = [400, 401, 403, 404, 408, 429, 431, 499, 500, 503, 504];
 
 /** The label `route` of a request that matches no route. */
 export const UNMATCHED = 'unmatched';
@@ -69,8 +69,7 @@ export class RequestMetrics {
       routes.inc({ route: UNMATCHED, code: 404, method }, 0);
     }
     // Each histogram has 13 series, so only those that the objectives read start at 0.
-    for (const method of ['GET', 'HEAD'] as const)
-      for (const code of STATUSES[method]) durations.zero({ code, method });
+    for (const method of ['GET', 'HEAD']) for (const code of [200, 404]) durations.zero({ code, method });
   }
 
   /**
