@@ -69,10 +69,11 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
   'Now: are users hurt, and in which datacenter?': [
     stat('Failed requests', {
       description:
-        'Share of the requests of the last two minutes that failed, were refused, or had a wrong path. Refused renewals do not count. Vanished: the deployment has less than a tenth of its usual requests. Misses: it finds few sessions.',
+        'Share of the requests of the last two minutes that failed, were refused, or had a wrong path. Absent sessions and renewals that get 429 do not count. Vanished: the deployment has less than a tenth of its usual requests. Misses: the datacenter finds few sessions.',
       unit: 'percentunit',
       query: whileUp(
-        `${VANISHED} * ${during('KaskRequestsVanished')} or ${MISSING} * ${during('KaskSessionsMissing')}` +
+        `${VANISHED} * (group by (datacenter) (up) and on () ALERTS{alertname="KaskRequestsVanished"})` +
+          ` or ${MISSING} * group by (datacenter) (ALERTS{alertname="KaskSessionsMissing"})` +
           ` or (${failures('datacenter', { window: NOW })} + (${TURNED_AWAY_FAILURES} or 0 * ${TARGETS}))` +
           ` / sum by (datacenter) (rate(http_requests_total${NOW}) or ${TURNED_AWAY})`,
       ),
@@ -208,7 +209,7 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
       series: { '{{namespace}}': 'min by (namespace) (kask_namespace_default_ttl_seconds)' },
       shadesOf: 'blue',
       legendValues: ['lastNotNull'],
-      runbook: 'kaskttlchanged',
+      runbook: 'sessions-expire-too-early',
     }),
     graph('Pending logouts', {
       description:
@@ -224,16 +225,17 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
 };
 
 /**
- * Failures are 5xx and 499, as in rules.yml. Users also notice refusals, except those of renewals.
- * `counters` are added to the failures.
+ * Sums the requests that KaskRequestsFail and KaskRequestsRefused count: all whose status is not fine for
+ * their method. `counters` are added to them.
  */
 function failures(
   by: string,
   { window = '', counters = [] }: { window?: string; counters?: string[] },
 ): string {
   const series = [
-    'http_requests_total{code=~"499|5.."}',
-    'http_requests_total{code=~"4..", code!~"404|499", method!="PATCH"}',
+    'http_requests_total{method=~"GET|HEAD", code!~"2..|404"}',
+    'http_requests_total{method="PATCH", code!~"2..|404|429"}',
+    'http_requests_total{method!~"GET|HEAD|PATCH", code!~"2.."}',
     ...counters,
   ];
   return `sum by (${by}) (${series.map((each) => `rate(${each}${window})`).join(' or ')})`;
@@ -245,11 +247,6 @@ function reads(series: 'bucket' | 'count', labels = ''): string {
 
 function storageOperations(labels = ''): string {
   return `sum without (operation, result) (rate(kask_storage_operations_total${labels}${NOW}))`;
-}
-
-/** Is 1 for every datacenter while the alert is pending or fires. */
-function during(alert: string): string {
-  return `(group by (datacenter) (up) and on () ALERTS{alertname="${alert}"})`;
 }
 
 function inState(state: string): string {

@@ -49,6 +49,15 @@ it.each([
   expect(/\(backup-and-restore\.md#(.*?)\)/.exec(entry.split('\n##')[0]!)?.[1]).toBe(anchor);
 });
 
+it('each entry of the runbook with a step for Kubernetes has one for systemd', () => {
+  const lacking = runbook
+    .split(/^#+ /m)
+    // cert-manager runs only in Kubernetes.
+    .filter((entry) => /kubectl (?!describe certificate)|\b(a|its|their|each|the) pods?\b/.test(entry))
+    .filter((entry) => !/systemctl|journalctl/.test(entry));
+  expect(lacking.map((entry) => entry.split('\n')[0])).toEqual([]);
+});
+
 it('all rules use documented metrics', () => {
   expect(RULES.flatMap(({ expr }) => undocumentedMetrics(expr, recorded))).toEqual([]);
 });

@@ -1,6 +1,7 @@
 # Inhibition rules for the alerts in rules.yml. Copy them into alertmanager.yml. Without them, one fault can cause several pages.
 # While a source fires, Alertmanager suppresses the targets that have the same values for the labels in `equal`.
 # A source is always at least as serious as its targets, so that no rule hides a worse fault (ADR 0031).
+# Give pages a `repeat_interval` of 30 minutes, as in docs/run/monitoring.md. Otherwise an inhibition can hide a later page for hours.
 inhibit_rules:
   # KaskRequestsVanished has no label `datacenter`, so this rule suppresses it only in a Prometheus for a single datacenter.
   - source_matchers: ['alertname="KaskStorageDown"']
@@ -45,9 +46,6 @@ inhibit_rules:
   - source_matchers: ['alertname="KaskReadsVerySlow"']
     target_matchers: ['alertname="KaskReadsSlow"']
     equal: [job, kubernetes_namespace, datacenter]
-  - source_matchers: ['alertname="KaskNamespaceOverBudget"']
-    target_matchers: ['alertname="KaskNamespaceNearBudget"']
-    equal: [job, kubernetes_namespace, kask_namespace]
   - source_matchers: ['alertname=~"KaskCertificateExpiresSoon|KaskSidecarCertificateExpiresSoon"']
     target_matchers: ['alertname=~"KaskCertificateExpires|KaskSidecarCertificateExpires"']
     equal: [job, kubernetes_namespace, file, envoy_tls_certificate]

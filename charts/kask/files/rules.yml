@@ -24,7 +24,7 @@ groups:
             {{ $value | humanizePercentage }} of the requests{{ with $labels.datacenter }} in {{ . }}{{ end }} fail with status {{ $labels.code }}:
             {{ if eq $labels.code "499" }}the client gives up before Kask responds.
             {{- else if eq $labels.code "500" }}Kask has a fault, or lacks an encryption key.
-            {{- else if eq $labels.code "503" }}the storage is unavailable or overloaded.
+            {{- else if eq $labels.code "503" }}the storage is down, is overloaded, or refuses them, as after a revoked permission. Run kask doctor.
             {{- else }}the storage is too slow.{{ end }}
           runbook_url: docs/run/runbook.md#kaskrequestsfail
           dashboard: &dashboard /d/kask?var-job={{ $labels.job }}&var-namespace={{ $labels.kubernetes_namespace }}
@@ -54,42 +54,36 @@ groups:
           description: '{{ $value | humanizePercentage }} of the deletes{{ with $labels.datacenter }} in {{ . }}{{ end }} fail, so sessions can stay valid after a logout.'
           runbook_url: docs/run/runbook.md#kasklogoutsfail
           dashboard: *dashboard
-      - alert: KaskWritesInvalid
+      # Each selector leaves out the statuses that are fine for its methods, and 499 and 5xx, which the alerts above count.
+      # 404 is an absent session, and 429 for PATCH a renewal that Kask postpones. Each method has its own share, because logouts are few.
+      - alert: KaskRequestsRefused
         expr: |
-          sum by (job, kubernetes_namespace, datacenter, code) (rate(http_requests_total{job="kask", method=~"POST|PUT", code=~"400|413"}[2m]))
-          / ignoring (code) group_left
-          sum by (job, kubernetes_namespace, datacenter) (rate(http_requests_total{job="kask", method=~"POST|PUT"}[2m]))
-          > 0.1
-        for: 3m
-        labels: { severity: page }
-        annotations:
-          summary: Over 10 % of the writes are invalid or too large
-          description: >-
-            {{ $value | humanizePercentage }} of the writes{{ with $labels.datacenter }} in {{ . }}{{ end }} get status {{ $labels.code }}:
-            {{ if eq $labels.code "413" }}the value is too large.
-            {{- else }}the body is empty, or the key or a header is invalid.{{ end }}
-          runbook_url: docs/run/runbook.md#kaskwritesinvalid
-          dashboard: *dashboard
-      # Each method counts separately, because a client may lack only the permission for its few deletes.
-      - alert: KaskClientsRefused
-        expr: |
-          sum by (job, kubernetes_namespace, method) (rate(http_requests_total{job="kask", code=~"401|403"}[2m]))
-          / sum by (job, kubernetes_namespace, method) (rate(http_requests_total{job="kask"}[2m]))
+          sum by (job, kubernetes_namespace, datacenter, method, code) (
+            rate(http_requests_total{job="kask", method=~"GET|HEAD", code!~"2..|404|499|5.."}[2m])
+            or rate(http_requests_total{job="kask", method="PATCH", code!~"2..|404|429|499|5.."}[2m])
+            or rate(http_requests_total{job="kask", method!~"GET|HEAD|PATCH", code!~"2..|499|5.."}[2m])
+          ) / ignoring (code) group_left
+          sum by (job, kubernetes_namespace, datacenter, method) (rate(http_requests_total{job="kask"}[2m]))
           > 0.05
         for: 3m
         labels: { severity: page }
         annotations:
-          summary: Over 5 % of the requests of one method get 401 or 403
-          description: '{{ $value | humanizePercentage }} of the {{ $labels.method }} requests get 401 or 403.'
-          runbook_url: docs/run/runbook.md#kaskclientsrefused
+          summary: Over 5 % of the requests of one method are refused with the same status
+          description: >-
+            {{ $value | humanizePercentage }} of the {{ $labels.method }} requests{{ with $labels.datacenter }} in {{ . }}{{ end }} get status {{ $labels.code }}
+            {{- if eq $labels.method "DELETE" }}, so sessions stay valid after a logout
+            {{- else if eq $labels.method "PATCH" }}, so sessions can expire while they are in use
+            {{- else if eq $labels.method "POST" "PUT" }}, so logins and edits can fail{{ end }}.
+          runbook_url: docs/run/runbook.md#kaskrequestsrefused
           dashboard: *dashboard
       # Session requests a second in all datacenters. A switchover does not change this sum.
+      # Alerts compare other series with it by `on`, because the Prometheus operator can add a label to recorded series.
       - record: job:kask_requests:rate2m
         expr: sum by (job, kubernetes_namespace) (rate(http_requests_total{job="kask"}[2m]))
       - alert: KaskClientCertificatesRefused
         expr: |
           sum by (job, kubernetes_namespace) (rate(kask_http_connections_closed_total{job="kask", reason="client_certificate"}[2m]))
-          > 0.01 * job:kask_requests:rate2m{job="kask"}
+          > on (job, kubernetes_namespace) 0.01 * job:kask_requests:rate2m{job="kask"}
         for: 3m
         labels: { severity: page }
         annotations:
@@ -111,7 +105,7 @@ groups:
       - alert: KaskWrongPaths
         expr: |
           sum by (job, kubernetes_namespace) (rate(kask_http_route_requests_total{job="kask", route="unmatched", code="404"}[2m]))
-          > 0.05 * job:kask_requests:rate2m{job="kask"} + 0.5
+          > on (job, kubernetes_namespace) 0.05 * job:kask_requests:rate2m{job="kask"} + 0.5
         for: 3m
         labels: { severity: page }
         annotations:
@@ -166,7 +160,7 @@ groups:
       # cookie. To exclude namespaces, list them between the quotes after `namespace!~`.
       - alert: KaskSessionsMissing
         expr: |
-          sum by (job, kubernetes_namespace, namespace) (
+          sum by (job, kubernetes_namespace, datacenter, namespace) (
             sum without (result) (rate(kask_namespace_operations_total{job="kask", operation="get", result="miss", namespace!~""}[3m]))
             > 0.4 * sum without (result) (rate(kask_namespace_operations_total{job="kask", operation="get", result=~"ok|miss"}[3m]))
           ) > 1.1
@@ -174,7 +168,7 @@ groups:
         labels: { severity: page, kask_namespace: '{{ $labels.namespace }}', namespace: '' }
         annotations:
           summary: A process finds no session for over 40 % of its reads, and there is more than one such miss a second
-          description: '{{ $value | printf "%.1f" }} reads a second find no session in namespace {{ $labels.namespace }}, so users are probably logged out.'
+          description: '{{ $value | printf "%.1f" }} reads a second{{ with $labels.datacenter }} in {{ . }}{{ end }} find no session in namespace {{ $labels.namespace }}, so users are probably logged out.'
           runbook_url: docs/run/runbook.md#kasksessionsmissing
           dashboard: *dashboard
       # The inner count has one series for each distinct secret. The outer count is the number of secrets with the same name.
@@ -208,31 +202,6 @@ groups:
           summary: An encrypted session was changed outside Kask
           description: 'In 15 minutes, {{ $value | printf "%.0f" }} reads found a session that was changed or moved outside Kask.'
           runbook_url: docs/run/runbook.md#kasksessionsdamaged
-          dashboard: *dashboard
-      - record: namespace:kask_default_ttl_seconds:min
-        expr: min by (job, kubernetes_namespace, namespace) (kask_namespace_default_ttl_seconds{job="kask"})
-      # A short TTL causes too few misses for KaskSessionsMissing, because users log in again.
-      - alert: KaskTtlChanged
-        expr: |
-          namespace:kask_default_ttl_seconds:min{job="kask"}
-          != quantile_over_time(0.5, namespace:kask_default_ttl_seconds:min{job="kask"}[2d])
-        labels: { severity: ticket, kask_namespace: '{{ $labels.namespace }}', namespace: '' }
-        annotations:
-          summary: The default TTL differs from its median of the last two days
-          description: 'Sessions in namespace {{ $labels.namespace }} now {{ if $value }}expire after {{ $value | humanizeDuration }}{{ else }}never expire{{ end }}.'
-          runbook_url: docs/run/runbook.md#kaskttlchanged
-          dashboard: *dashboard
-      - alert: KaskNamespaceNearBudget
-        expr: |
-          max by (job, kubernetes_namespace, namespace) (
-            rate(kask_namespace_budget_used_bytes_total{job="kask"}[5m]) / kask_namespace_budget_bytes_per_second{job="kask"}
-          ) > 0.7
-        for: 10m
-        labels: { severity: ticket, kask_namespace: '{{ $labels.namespace }}', namespace: '' }
-        annotations:
-          summary: A process uses over 70 % of a write budget
-          description: 'A process uses {{ $value | humanizePercentage }} of the write budget of namespace {{ $labels.namespace }}.'
-          runbook_url: docs/run/runbook.md#kasknamespacenearbudget
           dashboard: *dashboard
       - alert: KaskNamespaceOverBudget
         expr: |
@@ -444,15 +413,6 @@ groups:
           summary: A process uses over 80 % of its connection limit
           description: '{{ or $labels.pod $labels.instance }} uses {{ $value | humanizePercentage }} of its connection limit.'
           runbook_url: docs/run/runbook.md#kaskconnectionsnearlimit
-          dashboard: *dashboard
-      - alert: KaskLogLinesDropped
-        expr: increase(kask_log_lines_dropped_total{job="kask"}[15m]) > 0
-        for: 5m
-        labels: { severity: ticket }
-        annotations:
-          summary: A process drops log lines
-          description: 'In 15 minutes, {{ or $labels.pod $labels.instance }} has dropped {{ $value | printf "%.0f" }} lines for {{ $labels.output }}.'
-          runbook_url: docs/run/runbook.md#kaskloglinesdropped
           dashboard: *dashboard
       # TLS files are also invalid for a moment when a certificate has arrived, but not its key.
       - alert: KaskReloadRefused

@@ -1,8 +1,12 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import path from 'node:path';
-import { stringify } from 'yaml';
+import { json } from 'node:stream/consumers';
+import { parse, stringify } from 'yaml';
+import { listingOf } from '../guides/manual-blocks.js';
 import { eventually, Hopeless } from '../poll.js';
 import { freePort } from '../system/free-ports.js';
 import { ProcessReaper } from '../system/process-reaper.js';
@@ -11,23 +15,58 @@ import { INHIBIT_RULES } from './alerts.js';
 
 const START_MS = 60_000;
 
+/** A minute of the guide's configuration passes in this time. */
+export const MINUTE_MS = 200;
+
 type Labels = Record<string, string>;
 
-/** An Alertmanager with Kask's inhibition rules, which sends no notifications. */
+interface Alert {
+  labels: Labels;
+  annotations?: Labels;
+  /** Resolves the alert at this time. */
+  endsAt?: Date;
+}
+
+interface Configuration {
+  route: { routes: object[] };
+  receivers: { name: string; webhook_configs: [{ url: string }] }[];
+}
+
+interface Notification {
+  receiver: string;
+  alerts: (Alert & { status: 'firing' | 'resolved' })[];
+}
+
+/** An Alertmanager with the configuration in monitoring.md, and Kask's inhibition rules. */
 export class Alertmanager {
+  /** Each firing alert of each notification so far. */
+  readonly received: (Alert & { receiver: string })[] = [];
+
   private constructor(
     private readonly child: ChildProcess,
     private readonly reaper: ProcessReaper,
     private readonly origin: string,
-  ) {}
+    private readonly webhook: Server,
+  ) {
+    webhook.on('request', (request: IncomingMessage, response: ServerResponse) => {
+      void json(request).then((body) => {
+        const { receiver, alerts } = body as Notification;
+        for (const alert of alerts) if (alert.status === 'firing') this.received.push({ ...alert, receiver });
+        response.end();
+      });
+    });
+  }
 
-  static async start(): Promise<Alertmanager> {
+  /** `firstRoutes` is the YAML text of entries that precede the routes of the guide. */
+  static async start(firstRoutes = '[]'): Promise<Alertmanager> {
     const directory = temporaryDirectory();
-    const configuration = {
-      route: { receiver: 'none' },
-      receivers: [{ name: 'none' }],
-      inhibit_rules: INHIBIT_RULES,
-    };
+    const webhook = createServer().listen(0, '127.0.0.1');
+    await once(webhook, 'listening');
+    const example = parseFaster(listingOf('monitoring.md', 'Set up Alertmanager', 'yaml')) as Configuration;
+    example.route.routes.unshift(...(parseFaster(firstRoutes) as object[]));
+    for (const { webhook_configs } of example.receivers)
+      webhook_configs[0].url = `http://127.0.0.1:${(webhook.address() as AddressInfo).port}`;
+    const configuration = { ...example, inhibit_rules: INHIBIT_RULES };
     writeFileSync(path.join(directory, 'alertmanager.yml'), stringify(configuration));
     const address = `127.0.0.1:${await freePort()}`;
     const options = {
@@ -49,14 +88,14 @@ export class Alertmanager {
       if (child.exitCode !== null) throw new Hopeless(`Alertmanager ended:\n${log}`);
       if (!(await fetch(`http://${address}/-/ready`)).ok) throw new Error('Alertmanager is not ready');
     }, START_MS);
-    return new Alertmanager(child, reaper, `http://${address}`);
+    return new Alertmanager(child, reaper, `http://${address}`, webhook);
   }
 
-  async fire(alerts: Labels[]): Promise<void> {
+  async post(alerts: Alert[]): Promise<void> {
     const response = await fetch(`${this.origin}/api/v2/alerts`, {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
-      body: JSON.stringify(alerts.map((labels) => ({ labels }))),
+      body: JSON.stringify(alerts),
     });
     if (!response.ok) throw new Error(await response.text());
   }
@@ -72,5 +111,18 @@ export class Alertmanager {
     await once(this.child, 'exit');
     this.reaper.watch([]);
     await this.reaper.finish();
+    this.webhook.close();
   }
+}
+
+/** Parses YAML, and shortens each duration, such as `30m`, by the scale of MINUTE_MS. */
+function parseFaster(text: string): unknown {
+  const minutes = { s: 1 / 60, m: 1, h: 60 };
+  return parse(
+    text.replace(
+      /: (\d+)([smh])$/gm,
+      (_, count: string, unit: keyof typeof minutes) =>
+        `: ${Math.ceil(Number(count) * minutes[unit] * MINUTE_MS)}ms`,
+    ),
+  );
 }

@@ -2,9 +2,21 @@ import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { ALERT_NAMES, NOTIFYING, NOTIFYING_RULE, RULE_GROUPS, RULES_FILE } from './alerts.js';
+import { ALERT_NAMES, NOTIFYING, NOTIFYING_RULE, RULE_GROUPS } from './alerts.js';
 import type { Sample } from './prometheus.js';
 import { temporaryDirectory } from '../system/temporary-directory.js';
+
+/**
+ * Kask's rules, and the model of Alertmanager. Kask's recorded series get one more label, as they do from a
+ * Prometheus operator that enforces a label.
+ */
+const GROUPS = [
+  ...RULE_GROUPS.map((group) => ({
+    ...group,
+    rules: group.rules.map((rule) => (rule.record ? { ...rule, labels: { enforced: 'yes' } } : rule)),
+  })),
+  { name: NOTIFYING, rules: [NOTIFYING_RULE] },
+];
 
 export interface Evaluation {
   /** The time between two values. */
@@ -49,8 +61,8 @@ export async function evaluate({
       ? []
       : ALERT_NAMES.map((alertname) => ({ alertname, eval_time: `${describeAt}m` }));
   const output = await test({
-    rule_files: [RULES_FILE, 'notifying.yml'],
-    group_eval_order: [...RULE_GROUPS.map(({ name }) => name), NOTIFYING],
+    rule_files: ['rules.yml'],
+    group_eval_order: GROUPS.map(({ name }) => name),
     evaluation_interval: `${evaluationSeconds}s`,
     tests: [{ interval, input_series, promql_expr_test, alert_rule_test }],
   });
@@ -72,8 +84,7 @@ async function test(content: object): Promise<string> {
   const directory = temporaryDirectory();
   const file = path.join(directory, 'test.yml');
   writeFileSync(file, JSON.stringify(content));
-  const groups = [{ name: NOTIFYING, rules: [NOTIFYING_RULE] }];
-  writeFileSync(path.join(directory, 'notifying.yml'), JSON.stringify({ groups }));
+  writeFileSync(path.join(directory, 'rules.yml'), JSON.stringify({ groups: GROUPS }));
   const { stdout, stderr } = await promisify(execFile)('promtool', ['test', 'rules', file]).catch(
     (error: { stdout: string; stderr: string }) => error,
   );

@@ -1,5 +1,8 @@
-// Calibrates `NOTIFYING_RULE`, the model of Alertmanager with which the other tests of the alerts run.
-import { Alertmanager } from '../../harness/monitoring/alertmanager.js';
+// Runs a real Alertmanager with the routes of the guide. The first test calibrates `NOTIFYING_RULE`, the
+// model of Alertmanager with which the other tests of the alerts run.
+import { setTimeout as sleep } from 'node:timers/promises';
+import { listingOf } from '../../harness/guides/manual-blocks.js';
+import { Alertmanager, MINUTE_MS } from '../../harness/monitoring/alertmanager.js';
 import { ALERT_NAMES, NOTIFYING } from '../../harness/monitoring/alerts.js';
 import { evaluate } from '../../harness/monitoring/promtool.js';
 import { eventually } from '../../harness/poll.js';
@@ -38,10 +41,7 @@ const seriesOf = (labels: Labels) =>
     .join()}}`;
 
 let alertmanager: Alertmanager;
-beforeAll(async () => {
-  alertmanager = await Alertmanager.start();
-});
-afterAll(() => alertmanager?.stop());
+afterEach(() => alertmanager?.stop());
 
 it('a real Alertmanager suppresses the same alerts as the model', async () => {
   const { results } = await evaluate({
@@ -51,6 +51,51 @@ it('a real Alertmanager suppresses the same alerts as the model', async () => {
   });
   const modelled = namesOf(results[0]!.map(({ metric }) => metric));
   expect(modelled.length).toBeLessThan(ALERTS.length);
-  await alertmanager.fire(ALERTS);
+  alertmanager = await Alertmanager.start();
+  await alertmanager.post(ALERTS.map((labels) => ({ labels })));
   await eventually(async () => expect(namesOf(await alertmanager.notifying())).toEqual(modelled), 30_000);
+});
+
+it('pages for a fault that returns after it has ended during an inhibition', async () => {
+  alertmanager = await Alertmanager.start();
+  const page = (alertname: string) => ({ ...EQIAD, alertname, severity: 'page' });
+  const slow = (fault: string) => ({ labels: page('KaskReadsVerySlow'), annotations: { fault } });
+  const down = { labels: page('KaskStorageDown') };
+  const untilPaged = (alert: object) =>
+    eventually(() => {
+      expect(alertmanager.received).toContainEqual(expect.objectContaining({ ...alert, receiver: 'pager' }));
+    }, 120 * MINUTE_MS);
+
+  await alertmanager.post([slow('first')]);
+  await untilPaged(slow('first'));
+  await alertmanager.post([down]);
+  await untilPaged(down);
+  await alertmanager.post([{ ...slow('first'), endsAt: new Date() }]);
+  // The two waits are the input: an outage of 22 minutes, and 20 good minutes.
+  await sleep(22 * MINUTE_MS);
+  await alertmanager.post([{ ...down, endsAt: new Date() }]);
+  await sleep(20 * MINUTE_MS);
+  await alertmanager.post([slow('second')]);
+  await untilPaged(slow('second'));
+});
+
+it("with the guide's routes for crawlers, pages for 429 only in other namespaces", async () => {
+  alertmanager = await Alertmanager.start(listingOf('monitoring.md', 'Budgets that refuse crawlers', 'yaml'));
+  const refused = { alertname: 'KaskRequestsRefused', severity: 'page' };
+  const overBudget = { alertname: 'KaskNamespaceOverBudget', severity: 'ticket' };
+  const routed = [
+    { labels: { ...refused, code: '429' }, receiver: 'tickets' },
+    { labels: { ...refused, code: '400' }, receiver: 'pager' },
+    { labels: { ...overBudget, kask_namespace: 'anonymous' }, receiver: 'tickets' },
+    { labels: { ...overBudget, kask_namespace: 'other' }, receiver: 'pager' },
+  ];
+  await alertmanager.post(routed.map(({ labels }) => ({ labels })));
+  await eventually(() => {
+    const received = alertmanager.received.map(({ labels, receiver }) =>
+      JSON.stringify({ labels, receiver }),
+    );
+    expect(new Set([...new Set(received)].map((text) => JSON.parse(text) as unknown))).toEqual(
+      new Set(routed),
+    );
+  }, 30_000);
 });

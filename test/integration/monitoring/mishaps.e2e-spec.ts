@@ -1,5 +1,6 @@
 // Evaluates the rules, the inhibition rules and the first row of the dashboard for whole sites. Times are in
 // minutes.
+import { SESSION_RESPONSES } from '../../harness/http/session-responses.js';
 import { ALERT_NAMES, FIRING, NOTIFYING } from '../../harness/monitoring/alerts.js';
 import { FIRST_ROW, PANELS, tilesOf, withVariables } from '../../harness/monitoring/dashboard.js';
 import {
@@ -28,7 +29,6 @@ const WRITE = requests(201, 'POST');
 const DELETE = requests(204, 'DELETE');
 const WRONG_PATH = 'kask_http_route_requests_total{route="unmatched",code="404"}';
 const BUSY = 'kask_event_loop_active_seconds_total';
-const TTL = 'kask_namespace_default_ttl_seconds{namespace="other"}';
 const closed = (reason: string) => `kask_http_connections_closed_total{reason="${reason}"}`;
 const undecryptable = (reason: string) => `kask_encryption_decryption_failures_total{reason="${reason}"}`;
 const stored = (result: string) => `kask_storage_operations_total{result="${result}"}`;
@@ -57,7 +57,6 @@ const HEALTHY: Metrics = {
   kask_storage_up: 1,
   kask_clock_offset_seconds: NaN,
   [BUSY]: 0.4,
-  [TTL]: 86_400,
   [OK]: 1,
   [WRITE]: 0.24,
   [DELETE]: 0.01,
@@ -202,22 +201,36 @@ const FAULTS: Record<string, [Site, Expected]> = {
     inEqiad({ [OK]: 10, [DELETE]: 0, [requests(504, 'DELETE')]: 0.02 }),
     { alerts: ['LogoutsFail eqiad'], says: '100% of the deletes in eqiad fail' },
   ],
+  'a revoked permission to modify the table': [
+    inEqiad({ [WRITE]: 0, [requests(503, 'POST')]: 0.24 }),
+    { alerts: ['RequestsFail eqiad 503'], says: 'as after a revoked permission. Run kask doctor.' },
+  ],
   'empty writes': [
     inEqiad({ [WRITE]: 0, [requests(400, 'POST')]: 0.24 }),
     {
-      alerts: ['WritesInvalid eqiad 400'],
-      says: '100% of the writes in eqiad get status 400: the body is empty',
+      alerts: ['RequestsRefused eqiad 400'],
+      says: '100% of the POST requests in eqiad get status 400, so logins and edits can fail.',
     },
   ],
   'logins that are too large': [
     inEqiad({ [requests(413, 'POST')]: 0.1 }),
-    { alerts: ['WritesInvalid eqiad 413'], says: 'too large', tiles: failed('red') },
+    { alerts: ['RequestsRefused eqiad 413'], tiles: failed('red') },
   ],
-  'lost permissions': [everywhere(failing(403)), { alerts: ['ClientsRefused'], tiles: failed('red') }],
-  'one client without a certificate': [inOneProcess(failing(401)), { alerts: ['ClientsRefused'], lasts: 10 }],
+  'lost permissions': [
+    everywhere(failing(403)),
+    { alerts: ['RequestsRefused codfw 403', 'RequestsRefused eqiad 403'], tiles: failed('red') },
+  ],
+  'one client without a certificate': [
+    inOneProcess(failing(401)),
+    { alerts: ['RequestsRefused eqiad 401'], says: '25% of the GET requests in eqiad get status 401.' },
+  ],
   'no permission to delete': [
-    everywhere({ [DELETE]: 0, [requests(403, 'DELETE')]: 0.02 }),
-    { alerts: ['ClientsRefused'], says: '100% of the DELETE requests' },
+    inEqiad({ [DELETE]: 0, [requests(403, 'DELETE')]: 0.02 }),
+    { alerts: ['RequestsRefused eqiad 403'], says: 'get status 403, so sessions stay valid after a logout.' },
+  ],
+  'renewals with a TTL above max_ttl': [
+    inEqiad({ [requests(400, 'PATCH')]: 0.1 }),
+    { alerts: ['RequestsRefused eqiad 400'], says: 'get status 400, so sessions can expire' },
   ],
   'expired client certificates': [
     everywhere({ ...IDLE, [closed('client_certificate')]: 1 }),
@@ -245,7 +258,15 @@ const FAULTS: Record<string, [Site, Expected]> = {
   'slow reads': [inEqiad(reads(1, 0.2)), { alerts: ['ReadsSlow eqiad'], within: 65, lasts: 70 }],
   'a wrong table': [
     everywhere({ [operations('miss')]: 1 }),
-    { alerts: ['SessionsMissing'], says: 'in namespace other', tiles: failed('red: misses') },
+    {
+      alerts: ['SessionsMissing codfw', 'SessionsMissing eqiad'],
+      says: 'in eqiad find no session in namespace other',
+      tiles: failed('red: misses'),
+    },
+  ],
+  'a wrong table in the other datacenter': [
+    where(({ datacenter }) => datacenter === 'codfw', { [operations('miss')]: 1 }),
+    { alerts: ['SessionsMissing codfw'], tiles: failed('green') },
   ],
   'two row secrets under one name, without misses': [
     ({ process }) => ({ ...HEALTHY, [rowSecret(process === 0 ? 'b' : 'a')]: 1 }),
@@ -266,21 +287,13 @@ const FAULTS: Record<string, [Site, Expected]> = {
     everywhere({ [undecryptable('damaged')]: 1 }),
     { alerts: ['SessionsDamaged'], within: 7, endsAfter: 16 },
   ],
-  'a TTL of a minute in one datacenter': [
-    inEqiad({ [TTL]: 60 }),
-    { alerts: ['TtlChanged'], says: 'Sessions in namespace other now expire after 1m 0s.' },
-  ],
-  'no expiry': [everywhere({ [TTL]: 0 }), { alerts: ['TtlChanged'], says: 'now never expire.' }],
-  'many writes': [
-    everywhere({
-      'kask_namespace_budget_used_bytes_total{namespace="other"}': 9,
-      'kask_namespace_budget_bytes_per_second{namespace="other"}': 10,
-    }),
-    { alerts: ['NamespaceNearBudget'], within: 16, lasts: 20 },
-  ],
   'refused logins': [
     everywhere({ [requests(429, 'POST')]: 1, [operations('over_budget')]: 1 }),
-    { alerts: ['NamespaceOverBudget'], within: 7, tiles: failed('red') },
+    {
+      alerts: ['NamespaceOverBudget', 'RequestsRefused codfw 429', 'RequestsRefused eqiad 429'],
+      within: 7,
+      tiles: failed('red'),
+    },
   ],
   'refused renewals': [
     everywhere({ [requests(429, 'PATCH')]: 1, [operations('over_budget')]: 1 }),
@@ -348,10 +361,6 @@ const FAULTS: Record<string, [Site, Expected]> = {
     inEqiad({ kask_http_connections: 9, kask_http_connections_limit: 10 }),
     { alerts: ['ConnectionsNearLimit eqiad'], within: 6 },
   ],
-  'a dead syslog daemon': [
-    inEqiad({ 'kask_log_lines_dropped_total{output="syslog"}': 1 }),
-    { alerts: ['LogLinesDropped eqiad'], within: 7, endsAfter: 16 },
-  ],
   'an unusable file': [
     inEqiad({ 'kask_reload_refused{file="tls"}': 1 }),
     { alerts: ['ReloadRefused eqiad'], within: 6 },
@@ -395,6 +404,10 @@ const TWO_FAULTS: Record<string, [Site, string[]]> = {
       ...(minute > 10 && IDLE),
     }),
     ['RequestsVanished', 'StorageDown codfw'],
+  ],
+  'misses in codfw, and then in eqiad': [
+    where(({ datacenter, minute }) => datacenter === 'codfw' || minute > 10, { [operations('miss')]: 1 }),
+    ['SessionsMissing codfw', 'SessionsMissing eqiad'],
   ],
   'a lost site, and then three crashes': [secondFault(3, { up: 0 }), [...LOST_SITE, 'ProcessesDown eqiad']],
   'a lost site, and then one crash': [secondFault(1, { up: 0 }), [...LOST_SITE, 'ProcessDown eqiad']],
@@ -463,13 +476,14 @@ const HARMLESS: Record<string, [Site, tiles?: object]> = {
     inEqiad({ [OK]: 100, [requests(504)]: 0.1, [stored('ok')]: 100, [stored('timeout')]: 0.1 }),
     { Storage: 'green: Normal' },
   ],
+  'absent sessions while pods are replaced': [
+    ({ minute, process }) =>
+      minute % 4 === process ? {} : { ...HEALTHY, [requests(404)]: 0.5, [requests(404, 'PATCH')]: 0.1 },
+  ],
   'a crawler that raises the misses to a third': [
     everywhere({ [operations('ok')]: 2, [operations('miss')]: 1 }),
   ],
   'a browser that polls with an old cookie': [inOneProcess({ [operations('miss')]: 1 })],
-  'a new namespace with a short TTL': [
-    everywhere({ 'kask_namespace_default_ttl_seconds{namespace="new"}': 60 }),
-  ],
   'a high load': [everywhere({ [BUSY]: 0.85 })],
   'a busy pod with the memory limit of the chart': [
     everywhere({ process_resident_memory_bytes: 240 * 2 ** 20, kask_memory_limit_bytes: 256 * 2 ** 20 }),
@@ -601,6 +615,62 @@ describe('with four processes in each of two datacenters', () => {
       queries: [{ expression: `last_over_time(${FIRING}[1d])`, minute: minutes }],
     });
     expect(results).toEqual([[]]);
+  });
+});
+
+describe('if every request of a method gets one status', () => {
+  /** The errors that are fine. They cause no page, and the dashboard does not count them. */
+  const EXCEPTIONS: Record<string, string> = {
+    'GET 404': 'the session is absent, and KaskSessionsMissing pages for many misses',
+    'HEAD 404': 'as for GET',
+    'PATCH 404': 'the session has expired, or its user has logged out',
+    'PATCH 429': 'Kask postpones the renewal, and KaskNamespaceOverBudget opens a ticket',
+  };
+  /** All methods but GET are as rare as logouts. */
+  const rateOf = (method: string) => (method === 'GET' ? 1.2 : 0.01);
+  const answers = SESSION_RESPONSES.map(({ method, code }) => ({ method, code, name: `${method} ${code}` }));
+  const errors = answers.filter(({ code }) => code >= 400).map(({ name }) => name);
+  const harmful = errors.filter((name) => !EXCEPTIONS[name]).sort();
+  const deploymentsOf = (samples: Sample[]) =>
+    [...new Set(samples.map(({ metric }) => metric.kubernetes_namespace))].sort();
+
+  function metricsAt(minute: number, answer: { method: string; code: number }): Metrics {
+    const series = [...new Set(answers.map(({ method }) => method))].map((method) => {
+      const code = method === answer.method && minute > 5 ? answer.code : 200;
+      return [requests(code, method), rateOf(method)] as const;
+    });
+    return { up: 1, ...Object.fromEntries(series) };
+  }
+
+  let pages: Sample[];
+  let panels: Sample[][];
+  beforeAll(async () => {
+    const series = answers.flatMap(({ name, ...answer }) => [
+      ...scrapeSite(({ minute }) => metricsAt(minute, answer), { minutes: 12, processes: 4, name }),
+    ]);
+    const shown = ['Failed requests', 'Failures by process'].flatMap((title) => {
+      const { expr } = PANELS.find((panel) => panel.title === title)!.targets[0]!;
+      return answers.map(({ name: namespace }) => {
+        const query = withVariables(expr, { namespace, rateInterval: '4m' });
+        return `label_replace((${query}) > 0, "kubernetes_namespace", "${namespace}", "", "")`;
+      });
+    });
+    const { results } = await evaluate({
+      intervalSeconds: 60,
+      series: new Map(series),
+      queries: [`${NOTIFYING}{severity="page"}`, ...shown].map((expression) => ({ expression, minute: 12 })),
+    });
+    pages = results.shift()!;
+    panels = [results.slice(0, answers.length).flat(), results.slice(answers.length).flat()];
+  });
+
+  it('pages for each error in the OpenAPI document, but for the exceptions', () => {
+    expect(errors).toEqual(expect.arrayContaining(Object.keys(EXCEPTIONS)));
+    expect(deploymentsOf(pages)).toEqual(harmful);
+  });
+
+  it('counts the same errors on the dashboard', () => {
+    expect(panels.map(deploymentsOf)).toEqual([harmful, harmful]);
   });
 });
 
