@@ -61,7 +61,7 @@ groups:
           sum by (job, kubernetes_namespace, datacenter, method, code) (
             rate(http_requests_total{job="kask", method=~"GET|HEAD", code!~"2..|404|499|5.."}[2m])
             or rate(http_requests_total{job="kask", method="PATCH", code!~"2..|404|429|499|5.."}[2m])
-            or rate(http_requests_total{job="kask", method!~"GET|HEAD|PATCH", code!~"2..|499|5.."}[2m])
+            or rate(http_requests_total{job="kask", method=~"POST|PUT|DELETE", code!~"2..|499|5.."}[2m])
           ) / ignoring (code) group_left
           sum by (job, kubernetes_namespace, datacenter, method) (rate(http_requests_total{job="kask"}[2m]))
           > 0.05

@@ -32,15 +32,17 @@ interface Configuration {
   receivers: { name: string; webhook_configs: [{ url: string }] }[];
 }
 
+/** Pagers open one incident for each `groupKey`. */
 interface Notification {
   receiver: string;
+  groupKey: string;
   alerts: (Alert & { status: 'firing' | 'resolved' })[];
 }
 
 /** An Alertmanager with the configuration in monitoring.md, and Kask's inhibition rules. */
 export class Alertmanager {
   /** Each firing alert of each notification so far. */
-  readonly received: (Alert & { receiver: string })[] = [];
+  readonly received: (Alert & Omit<Notification, 'alerts'>)[] = [];
 
   private constructor(
     private readonly child: ChildProcess,
@@ -50,8 +52,9 @@ export class Alertmanager {
   ) {
     webhook.on('request', (request: IncomingMessage, response: ServerResponse) => {
       void json(request).then((body) => {
-        const { receiver, alerts } = body as Notification;
-        for (const alert of alerts) if (alert.status === 'firing') this.received.push({ ...alert, receiver });
+        const { receiver, groupKey, alerts } = body as Notification;
+        for (const alert of alerts)
+          if (alert.status === 'firing') this.received.push({ ...alert, receiver, groupKey });
         response.end();
       });
     });

@@ -77,6 +77,23 @@ it('pages for a fault that returns after it has ended during an inhibition', asy
   await sleep(20 * MINUTE_MS);
   await alertmanager.post([slow('second')]);
   await untilPaged(slow('second'));
+  // The wait allows for a busy machine, so it would also pass with an interval of two hours.
+  expect(listingOf('monitoring.md', 'Set up Alertmanager', 'yaml')).toContain('repeat_interval: 30m');
+});
+
+it('opens another incident for the same fault in another datacenter or installation', async () => {
+  alertmanager = await Alertmanager.start();
+  const places: Labels[] = [
+    {},
+    { datacenter: 'codfw' },
+    { job: 'staging' },
+    { kubernetes_namespace: 'staging' },
+  ];
+  const missing = { ...EQIAD, alertname: 'KaskSessionsMissing', severity: 'page' };
+  await alertmanager.post(places.map((place) => ({ labels: { ...missing, ...place } })));
+  await eventually(() => {
+    expect(new Set(alertmanager.received.map(({ groupKey }) => groupKey)).size).toBe(places.length);
+  }, 30_000);
 });
 
 it("with the guide's routes for crawlers, pages for 429 only in other namespaces", async () => {

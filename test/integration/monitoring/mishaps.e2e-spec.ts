@@ -476,6 +476,7 @@ const HARMLESS: Record<string, [Site, tiles?: object]> = {
     inEqiad({ [OK]: 100, [requests(504)]: 0.1, [stored('ok')]: 100, [stored('timeout')]: 0.1 }),
     { Storage: 'green: Normal' },
   ],
+  'a health check with OPTIONS': [inOneProcess({ [requests(405, 'OPTIONS')]: 0.2 }), failed('green')],
   'absent sessions while pods are replaced': [
     ({ minute, process }) =>
       minute % 4 === process ? {} : { ...HEALTHY, [requests(404)]: 0.5, [requests(404, 'PATCH')]: 0.1 },
@@ -626,7 +627,10 @@ describe('if every request of a method gets one status', () => {
     'PATCH 404': 'the session has expired, or its user has logged out',
     'PATCH 429': 'Kask postpones the renewal, and KaskNamespaceOverBudget opens a ticket',
   };
-  /** All methods but GET are as rare as logouts. */
+  /**
+   * Each method but GET has 0.8 % of the requests. Below 0.5 %, only DELETE would page for 499 and 5xx, as
+   * monitoring.md says in its limits.
+   */
   const rateOf = (method: string) => (method === 'GET' ? 1.2 : 0.01);
   const answers = SESSION_RESPONSES.map(({ method, code }) => ({ method, code, name: `${method} ${code}` }));
   const errors = answers.filter(({ code }) => code >= 400).map(({ name }) => name);

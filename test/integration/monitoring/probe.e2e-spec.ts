@@ -68,8 +68,8 @@ beforeAll(async () => {
     scrape
       .replace('30s', '1s')
       .replaceAll(/wiki\d.example.org:9115/g, address)
-      .replaceAll(/kask\d.example.org:8081/g, host)
-      .replace('sessions.example.org:8081', `127.0.0.1:${balancerPort}`),
+      .replaceAll(/kask\d.example.org:8080/g, host)
+      .replace('sessions.example.org:8080', `127.0.0.1:${balancerPort}`),
   ) as { scrape_configs: object[] };
   const targets = [{ job: 'kask', address: new URL(kask.management).host }];
   prometheus = await Prometheus.start(targets, rules, scrape_configs);
