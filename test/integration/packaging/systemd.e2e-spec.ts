@@ -85,8 +85,8 @@ describe('the units for repairs in cassandra.md', () => {
 
 describe("the runbook's pattern for journalctl", () => {
   it('finds errors and failed starts, and no other log lines', () => {
-    const [, pattern = ''] =
-      /--grep '(.*)'/.exec(listingOf('runbook.md', 'Commands and terms', 'sh not-run-here')) ?? [];
+    const command = fencesOfPage('runbook.md').find(({ text }) => text.startsWith('journalctl'))!;
+    const [, pattern = ''] = /--grep '(.*)'/.exec(command.text) ?? [];
     const lines: string[] = [];
     const logger = createLogger(
       { service_name: 'kask', log_level: 'info' },
