@@ -225,8 +225,8 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
 };
 
 /**
- * Sums the requests that KaskRequestsFail and KaskRequestsRefused count: all whose status is not fine for
- * their method. `counters` are added to them.
+ * Returns a query for the rate of the requests that KaskRequestsFail and KaskRequestsRefused count. Each
+ * selector leaves out the statuses that are fine for its methods. The rates of `counters` are added.
  */
 function failures(
   by: string,

@@ -54,8 +54,9 @@ groups:
           description: '{{ $value | humanizePercentage }} of the deletes{{ with $labels.datacenter }} in {{ . }}{{ end }} fail, so sessions can stay valid after a logout.'
           runbook_url: docs/run/runbook.md#kasklogoutsfail
           dashboard: *dashboard
-      # Each selector leaves out the statuses that are fine for its methods, and 499 and 5xx, which the alerts above count.
-      # 404 is an absent session, and 429 for PATCH a renewal that Kask postpones. Each method has its own share, because logouts are few.
+      # Each selector leaves out the statuses that are fine for its methods: success, 404 for an absent session, and 429 for a renewal
+      # that Kask postpones. The selectors also leave out 499 and 5xx, because the alerts above count these.
+      # Each method has its own share, because logouts are so few that they would vanish among all requests.
       - alert: KaskRequestsRefused
         expr: |
           sum by (job, kubernetes_namespace, datacenter, method, code) (
@@ -77,7 +78,7 @@ groups:
           runbook_url: docs/run/runbook.md#kaskrequestsrefused
           dashboard: *dashboard
       # Session requests a second in all datacenters. A switchover does not change this sum.
-      # Alerts compare other series with it by `on`, because the Prometheus operator can add a label to recorded series.
+      # The Prometheus operator can add a label to a recorded series, so a comparison with another series needs `on (…)`.
       - record: job:kask_requests:rate2m
         expr: sum by (job, kubernetes_namespace) (rate(http_requests_total{job="kask"}[2m]))
       - alert: KaskClientCertificatesRefused

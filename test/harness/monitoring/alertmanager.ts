@@ -15,7 +15,7 @@ import { INHIBIT_RULES } from './alerts.js';
 
 const START_MS = 60_000;
 
-/** A minute of the guide's configuration passes in this time. */
+/** The tests shorten the guide's durations: each of its minutes lasts this many milliseconds. */
 export const MINUTE_MS = 200;
 
 type Labels = Record<string, string>;
@@ -65,8 +65,10 @@ export class Alertmanager {
     const directory = temporaryDirectory();
     const webhook = createServer().listen(0, '127.0.0.1');
     await once(webhook, 'listening');
-    const example = parseFaster(listingOf('monitoring.md', 'Set up Alertmanager', 'yaml')) as Configuration;
-    example.route.routes.unshift(...(parseFaster(firstRoutes) as object[]));
+    const example = parseWithShortDurations(
+      listingOf('monitoring.md', 'Set up Alertmanager', 'yaml'),
+    ) as Configuration;
+    example.route.routes.unshift(...(parseWithShortDurations(firstRoutes) as object[]));
     for (const { webhook_configs } of example.receivers)
       webhook_configs[0].url = `http://127.0.0.1:${(webhook.address() as AddressInfo).port}`;
     const configuration = { ...example, inhibit_rules: INHIBIT_RULES };
@@ -119,7 +121,7 @@ export class Alertmanager {
 }
 
 /** Parses YAML, and shortens each duration, such as `30m`, by the scale of MINUTE_MS. */
-function parseFaster(text: string): unknown {
+function parseWithShortDurations(text: string): unknown {
   const minutes = { s: 1 / 60, m: 1, h: 60 };
   return parse(
     text.replace(

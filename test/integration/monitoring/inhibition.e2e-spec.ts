@@ -108,11 +108,9 @@ it("with the guide's routes for crawlers, pages for 429 only in other namespaces
   ];
   await alertmanager.post(routed.map(({ labels }) => ({ labels })));
   await eventually(() => {
-    const received = alertmanager.received.map(({ labels, receiver }) =>
-      JSON.stringify({ labels, receiver }),
-    );
-    expect(new Set([...new Set(received)].map((text) => JSON.parse(text) as unknown))).toEqual(
-      new Set(routed),
-    );
+    const received = alertmanager.received.map(({ labels, receiver }) => ({ labels, receiver }));
+    // Alertmanager repeats its notifications, so an alert can arrive several times.
+    expect(received).toEqual(expect.arrayContaining(routed));
+    expect(routed).toEqual(expect.arrayContaining(received));
   }, 30_000);
 });
