@@ -23,6 +23,18 @@ it.each([...alerts])('%s has a severity and annotations', (name, { labels, annot
   });
 });
 
+// A client takes the 404 of a wrong path for an absent session, and logs its user out.
+it('KaskWrongPaths is a page', () => {
+  expect(alerts.get('KaskWrongPaths')?.labels?.severity).toBe('page');
+});
+
+it('the guide warns before its scrape examples that installations need different labels', () => {
+  const [, section = ''] = read('docs/run/monitoring.md').split('### Scrape Kask');
+  expect(section.split('```')[0]).toMatch(
+    /share an Alertmanager must differ in .*`job` or `kubernetes_namespace`/,
+  );
+});
+
 it('no rule has more than eight lines (ADR 0031)', () => {
   expect(RULES.filter(({ expr }) => expr.trim().split('\n').length > 8)).toEqual([]);
 });

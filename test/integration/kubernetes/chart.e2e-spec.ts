@@ -798,6 +798,15 @@ describe('monitoring', () => {
     });
   });
 
+  // The job `kubernetes-pods` of the community's Prometheus chart copies the labels of a pod to its target.
+  it("gives the pods the labels that the rules need with the guide's podLabels", () => {
+    const guide = readFileSync(path.join(REPOSITORY, 'docs/run/monitoring.md'), 'utf8');
+    const [, values = ''] = /`(podLabels: .*?)`/.exec(guide) ?? [];
+    expect(chart(parse(values) as object).deployment).toMatchObject({
+      template: { metadata: { labels: { job: 'kask', datacenter: 'eqiad' } } },
+    });
+  });
+
   it('has no annotations if they are disabled', () => {
     const { annotations } = chart({ monitoring: { annotations: false } });
     expect(annotations).not.toHaveProperty(['prometheus.io/scrape']);
