@@ -7,7 +7,7 @@ import { TimestampsService } from '../timestamps.service.js';
 import { isMissingGrant } from './cassandra-errors.js';
 import { CassandraService, type StatementContext } from './cassandra.service.js';
 import { FailoverService } from './failover.service.js';
-import { FINAL, type PendingDelete, PendingDeleteList, type RowDelete } from './pending-delete-list.js';
+import { FINAL, PendingDeleteList, type RowDelete } from './pending-delete-list.js';
 
 /**
  * How many deletes may be in progress during a fallback before further ones need a slot. Each delete then
@@ -197,13 +197,13 @@ export class DeletesService {
    * Deletes the row at LOCAL_QUORUM. If no quorum is available, deletes it at consistency level ONE, and
    * rejects all the same.
    */
-  async deleteInDatacenterInUse(entry: PendingDelete, context: StatementContext): Promise<void> {
-    const request = this.stamp(entry);
+  async deleteInDatacenterInUse(target: RowDelete, context: StatementContext): Promise<void> {
+    const request = this.stamp(target);
     // The datacenter in use can change while the statement runs, and the new one may not get the statement.
     const datacenter = this.datacenterInUse;
     try {
       await this.cassandra.run({ statement: 'deleteLocally', ...request }, context);
-      entry.deletedIn = datacenter;
+      this.pending.acknowledgeIn(datacenter, target);
     } catch (error) {
       // Cassandra refuses a delete without a quorum before it writes. At consistency level ONE it deletes at
       // every replica that is up.

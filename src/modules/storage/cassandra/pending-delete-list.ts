@@ -19,18 +19,18 @@ export interface RowDelete {
   readonly timestamp: number | typeof FINAL;
 }
 
-export interface PendingDelete extends RowDelete {
+/** A pending delete. Only the list reads and changes the fields that RowDelete lacks. */
+interface Entry extends RowDelete {
   /** When the first delete of this row became pending, as a time of `performance.now()`. */
   readonly since: number;
   /** The number of failed repeats, which decides the order within a round. */
   readonly failures: Record<RepeatScope, number>;
-  /** Whether the delete got no slot during its request, and its first attempt has not ended yet. */
-  isDeferred: boolean;
   /**
-   * The datacenter that was in use when the last successful delete at LOCAL_QUORUM began: `local`, or the
-   * name of a remote one.
+   * - `deferred`: the delete got no slot during its request, and no attempt has ended yet.
+   * - `failed`: all attempts have failed.
+   * - `deletedIn`: the datacenter that was in use when the last successful delete at LOCAL_QUORUM began.
    */
-  deletedIn?: string;
+  state: 'deferred' | 'failed' | { readonly deletedIn: string };
 }
 
 /** The values of the label `event` of `kask_pending_deletes_total`. */
@@ -46,7 +46,7 @@ export class PendingDeleteList extends EventEmitter<Record<(typeof PENDING_DELET
   /** Why the latest delete became pending, or the latest repeat failed. Contains no session key. */
   lastReason = '';
   /** By `rowId`. */
-  private readonly entries = new Map<string, PendingDelete>();
+  private readonly entries = new Map<string, Entry>();
   private keyCharacters = 0;
 
   get size(): number {
@@ -58,8 +58,26 @@ export class PendingDeleteList extends EventEmitter<Record<(typeof PENDING_DELET
     return this.oldest ? (performance.now() - this.oldest.since) / 1000 : 0;
   }
 
-  filter(matches: (entry: PendingDelete) => boolean): PendingDelete[] {
-    return [...this.entries.values()].filter(matches);
+  /**
+   * Returns the deletes that a round has to repeat, those with the fewest failures first. Every delete is due
+   * in at least one scope:
+   * - `inUse`: unless the datacenter in use has acknowledged it. After a change of datacenter, the deletes of
+   *   the previous one are due again, because the new one may still have these sessions.
+   * - `everywhere`: unless it is deferred.
+   *
+   * @param datacenterInUse `local`, or the name of a remote datacenter
+   */
+  due(scope: RepeatScope, datacenterInUse: string): RowDelete[] {
+    const isDue = ({ state }: Entry): boolean =>
+      scope === 'everywhere'
+        ? state !== 'deferred'
+        : typeof state === 'string' || state.deletedIn !== datacenterInUse;
+    return [...this.entries.values()].filter(isDue).sort((a, b) => a.failures[scope] - b.failures[scope]);
+  }
+
+  /** Returns whether a delete got no slot during its request, and no attempt has ended since. */
+  isDeferred(target: RowDelete): boolean {
+    return this.coveredBy(target)?.state === 'deferred';
   }
 
   has(row: Row): boolean {
@@ -67,19 +85,27 @@ export class PendingDeleteList extends EventEmitter<Record<(typeof PENDING_DELET
   }
 
   /**
-   * Returns the entry of the row. If it has one already, the later timestamp and the earlier age are kept.
+   * Returns the pending delete of the row. If the row has one already, the later timestamp and the earlier
+   * age are kept.
    */
   add(
     target: RowDelete,
     { reason, isDeferred = false }: { reason: string; isDeferred?: boolean },
-  ): PendingDelete {
+  ): RowDelete {
     this.lastReason = reason;
     // Copies only the table and the key, because an EncryptedRow would also keep its session key in memory.
     const row = { table: target.row.table, key: target.row.key };
     const previous = this.entries.get(rowId(row));
     if (previous && !covers(target, previous)) return previous;
     const since = previous?.since ?? performance.now();
-    const entry = { ...target, row, since, isDeferred, failures: { inUse: 0, everywhere: 0 } };
+    const state = isDeferred ? 'deferred' : 'failed';
+    const entry: Entry = {
+      timestamp: target.timestamp,
+      row,
+      since,
+      state,
+      failures: { inUse: 0, everywhere: 0 },
+    };
     this.entries.set(rowId(row), entry);
     if (previous) return entry;
     this.keyCharacters += row.key.length;
@@ -91,11 +117,31 @@ export class PendingDeleteList extends EventEmitter<Record<(typeof PENDING_DELET
 
   /** Records a success at EACH_QUORUM. A pending delete of the row with a later timestamp stays pending. */
   acknowledge(target: RowDelete): void {
-    const entry = this.entries.get(rowId(target.row));
-    if (entry && covers(target, entry)) this.remove(target.row, 'done');
+    if (this.coveredBy(target)) this.remove(target.row, 'done');
   }
 
-  private get oldest(): PendingDelete | undefined {
+  /** Records a success at LOCAL_QUORUM, with the datacenter that was in use when the statement began. */
+  acknowledgeIn(datacenter: string, target: RowDelete): void {
+    const entry = this.coveredBy(target);
+    if (entry) entry.state = { deletedIn: datacenter };
+  }
+
+  /** Records a failed repeat. The reason must not contain a session key. */
+  recordFailure(target: RowDelete, { scope, reason }: { scope: RepeatScope; reason: string }): void {
+    this.lastReason = reason;
+    const entry = this.coveredBy(target);
+    if (!entry) return;
+    entry.failures[scope]++;
+    if (entry.state === 'deferred') entry.state = 'failed';
+  }
+
+  /** Returns the entry of the row, unless it has a later timestamp, about which the attempt says nothing. */
+  private coveredBy(attempt: RowDelete): Entry | undefined {
+    const entry = this.entries.get(rowId(attempt.row));
+    return entry && covers(attempt, entry) ? entry : undefined;
+  }
+
+  private get oldest(): Entry | undefined {
     return this.entries.values().next().value;
   }
 

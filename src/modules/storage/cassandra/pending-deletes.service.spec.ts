@@ -1,4 +1,5 @@
 import { errors, types } from 'cassandra-driver';
+import fc from 'fast-check';
 import { register } from 'prom-client';
 import {
   cassandraModule,
@@ -6,9 +7,11 @@ import {
   NO_LIMIT,
 } from '../../../../test/harness/cassandra/cassandra-module.js';
 import { rowOf } from '../../../../test/harness/storage/stored-sessions.js';
+import { MAX_PENDING_DELETES } from '../../../config/capacity.js';
 import { Settings } from '../../../config/settings.js';
 import { NoSlotError } from '../load-shedding/load-shedding.service.js';
 import { RequestContextService } from '../request-context.service.js';
+import type { Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 import { toStorageError } from './cassandra-errors.js';
 import { CassandraService, type StatementContext } from './cassandra.service.js';
@@ -52,7 +55,8 @@ describe('DeletesService and PendingDeletesService', () => {
   let pending: PendingDeleteList;
   let rounds: PendingDeletesService;
 
-  beforeEach(async () => {
+  async function start(): Promise<void> {
+    jest.useRealTimers();
     answers = { delete: refuse };
     attempts = [];
     logs = [];
@@ -76,7 +80,9 @@ describe('DeletesService and PendingDeletesService', () => {
     rounds = module.get(PendingDeletesService);
     contexts = module.get(RequestContextService);
     jest.useFakeTimers();
-  });
+  }
+
+  beforeEach(start);
   afterEach(() => {
     jest.useRealTimers();
     jest.restoreAllMocks();
@@ -93,7 +99,7 @@ describe('DeletesService and PendingDeletesService', () => {
     return result;
   }
 
-  const request = (options: { isFinal?: boolean } = {}) =>
+  const request = (options: { isFinal?: boolean; rows?: Row[]; timestamp?: number } = {}) =>
     deletes.delete({ ...contexts.create(), rows: [rowOf(KEY)], timestamp: 7, ...options });
   const statements = (): string[] => attempts.map(({ statement }) => statement);
   const keysOf = (name: StatementName): Set<string> =>
@@ -223,6 +229,17 @@ describe('DeletesService and PendingDeletesService', () => {
       expect([keysOf('deleteLocally'), pending.size]).toEqual([new Set([KEY]), 1]);
       answers = {};
       await jest.advanceTimersByTimeAsync(1_000);
+      expect(pending.size).toBe(0);
+    });
+
+    it.each([
+      ['by the next round', () => jest.advanceTimersByTimeAsync(1_000)],
+      ['at shutdown', () => rounds.onApplicationShutdown()],
+    ])('is completed %s if another request has deleted the row locally', async (_, repeat) => {
+      await expect(request({ isFinal: true })).rejects.toBe(rejection);
+      expect(await remove()).toBe('pending');
+      answers = {};
+      await repeat();
       expect(pending.size).toBe(0);
     });
 
@@ -465,6 +482,86 @@ describe('DeletesService and PendingDeletesService', () => {
       for (let i = 0; i < 8_003; i++)
         await deletes.deleteRow({ row: rowOf(String(i).padEnd(1_000)), timestamp: 1 }, context);
       expect(await metric('kask_pending_deletes')).toBe(8_000);
+    });
+
+    it('is not dropped because of the keys of deletes that have been completed', async () => {
+      const large = { row: rowOf('x'.repeat(MAX_PENDING_DELETES.keyCharacters)), timestamp: 1 };
+      pending.add(large, { reason: 'too few replicas' });
+      pending.acknowledge(large);
+      await remove();
+      expect(await metric('kask_pending_deletes_total')).toEqual({ added: 2, done: 1, dropped: 0 });
+    });
+  });
+
+  describe('after any order of deletes, deferrals, failures and changes of datacenter', () => {
+    const logout = fc.record({
+      key: fc.constantFrom('a', 'b'),
+      isFinal: fc.boolean(),
+      hasSlot: fc.boolean(),
+      timestamp: fc.integer({ min: 10_000, max: 10_003 }),
+    });
+    const slow: Answer = () => new Promise((resolve) => setTimeout(resolve, 250, undefined));
+    const behaviours = { succeed, slow, refuse, hang };
+    const behaviour = fc.constantFrom('succeed', 'slow', 'refuse', 'hang');
+    /** Each step sets the state of the cluster, sends some logouts, and lets time pass. */
+    const step = fc.record({
+      everywhere: behaviour,
+      locally: behaviour,
+      fallback: fc.constantFrom(undefined, undefined, 'codfw'),
+      logouts: fc.array(logout, { maxLength: 3 }),
+      waitMs: fc.constantFrom(0, 100, 1_000),
+    });
+    type Logout = typeof logout extends fc.Arbitrary<infer Value> ? Value : never;
+
+    /** The attempts that Cassandra has acknowledged, each with the datacenter that was in use. */
+    let applied: (Attempt & { datacenter: string })[];
+
+    function setCluster(everywhere: Answer, locally: Answer): void {
+      const recording = (answer: Answer) => async (attempt: Attempt) => {
+        const datacenter = deletes.datacenterInUse;
+        await answer(attempt);
+        return void applied.push({ ...attempt, datacenter });
+      };
+      answers = { delete: recording(everywhere), deleteLocally: recording(locally) };
+    }
+
+    function send({ key, hasSlot, ...options }: Logout): void {
+      const runDelete = jest.spyOn(NO_LIMIT, 'runDelete');
+      if (!hasSlot) runDelete.mockRejectedValue(new NoSlotError('unavailable', 'no slot'));
+      request({ rows: [rowOf(key)], ...options }).catch(() => undefined);
+      runDelete.mockRestore();
+    }
+
+    /** Returns the logouts that no acknowledged attempt covers, in this datacenter or in all of them. */
+    function notApplied(logouts: Logout[], datacenter?: string): Logout[] {
+      const found = applied.filter((each) => each.statement === 'delete' || each.datacenter === datacenter);
+      const inThreeHours = (Date.now() + 3 * 3_600_000) * 1_000;
+      return logouts.filter(({ key, isFinal, timestamp }) =>
+        found.every((each) => each.key !== key || each.timestamp! < (isFinal ? inThreeHours : timestamp)),
+      );
+    }
+
+    it('every delete reaches the datacenter in use once that is healthy, and then all datacenters', async () => {
+      const property = fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 6 }), async (steps) => {
+        await start();
+        applied = [];
+        for (const { everywhere, locally, fallback, logouts, waitMs } of steps) {
+          setCluster(behaviours[everywhere], behaviours[locally]);
+          failover.fallbackDatacenter = () => fallback;
+          logouts.forEach(send);
+          await jest.advanceTimersByTimeAsync(waitMs);
+        }
+        const sent = steps.flatMap(({ logouts }) => logouts);
+
+        setCluster(refuse, succeed);
+        await jest.advanceTimersByTimeAsync(2 * TIMEOUT_MS + 2_000);
+        expect(notApplied(sent, deletes.datacenterInUse)).toEqual([]);
+
+        setCluster(succeed, succeed);
+        await jest.advanceTimersByTimeAsync(1_000);
+        expect([notApplied(sent), pending.size]).toEqual([[], 0]);
+      });
+      await fc.assert(property, { seed: 1 });
     });
   });
 

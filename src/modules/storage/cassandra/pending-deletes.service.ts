@@ -9,7 +9,7 @@ import { LoadSheddingService, type RepeatScope } from '../load-shedding/load-she
 import { RequestContextService } from '../request-context.service.js';
 import { StorageError } from '../storage-error.js';
 import { DeletesService } from './deletes.service.js';
-import { PENDING_DELETE_EVENTS, type PendingDelete, PendingDeleteList } from './pending-delete-list.js';
+import { PENDING_DELETE_EVENTS, PendingDeleteList, type RowDelete } from './pending-delete-list.js';
 
 /**
  * The interval between rounds of repeats. It needs no backoff, because a round ends as soon as a whole group
@@ -103,7 +103,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
       msg: 'ending with deletes that not every datacenter has acknowledged',
       pending: this.pending.size,
       // During a fallback, this field counts the deletes that the remote datacenter in use lacks.
-      not_deleted_locally: this.notDeletedInUse().length,
+      not_deleted_locally: this.pending.due('inUse', this.deletes.datacenterInUse).length,
       reason: this.pending.lastReason,
     });
   }
@@ -155,9 +155,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
    * first, so that rows whose replicas stay down do not block the others.
    */
   private async repeatAll(scope: RepeatScope): Promise<void> {
-    const entries =
-      scope === 'inUse' ? this.notDeletedInUse() : this.pending.filter(({ isDeferred }) => !isDeferred);
-    entries.sort((a, b) => a.failures[scope] - b.failures[scope]);
+    const entries = this.pending.due(scope, this.deletes.datacenterInUse);
     for (let size = this.isStopped ? GROUP_SIZE : FIRST_GROUP_SIZE; entries.length > 0; size = GROUP_SIZE) {
       const results = await Promise.all(entries.splice(0, size).map((entry) => this.repeat(entry, scope)));
       if (!this.isStopped && !results.includes(true)) return;
@@ -165,7 +163,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
   }
 
   /** Returns whether the attempt has succeeded. Never rejects. */
-  private async repeat(entry: PendingDelete, scope: RepeatScope): Promise<boolean> {
+  private async repeat(entry: RowDelete, scope: RepeatScope): Promise<boolean> {
     // The other round, or a later request, may have completed the delete since this round began.
     if (!this.pending.has(entry.row)) return true;
     const attempt = () => this.attemptRepeat(entry, scope);
@@ -173,11 +171,9 @@ export class PendingDeletesService implements OnApplicationShutdown {
       await (this.isStopped ? attempt() : this.shedding.runRepeat(scope, attempt));
       return true;
     } catch (error) {
-      entry.failures[scope]++;
-      this.pending.lastReason = error instanceof StorageError ? error.message : stackWithoutMessage(error);
+      const reason = error instanceof StorageError ? error.message : stackWithoutMessage(error);
+      this.pending.recordFailure(entry, { scope, reason });
       return false;
-    } finally {
-      entry.isDeferred = false;
     }
   }
 
@@ -185,19 +181,12 @@ export class PendingDeletesService implements OnApplicationShutdown {
    * Sends one repeat. A deferred delete goes to all datacenters at once if that is likely to succeed, so that
    * it costs overloaded nodes one statement instead of two.
    */
-  private attemptRepeat(entry: PendingDelete, scope: RepeatScope): Promise<void> {
+  private attemptRepeat(entry: RowDelete, scope: RepeatScope): Promise<void> {
     const inUse = () => this.deletes.deleteInDatacenterInUse(entry, this.contexts.create());
     const everywhere = () => this.deletes.deleteEverywhere(entry, this.contexts.create());
     if (scope === 'everywhere') return everywhere();
-    return entry.isDeferred && !this.deletes.hasEachQuorumFailed ? everywhere().catch(inUse) : inUse();
-  }
-
-  /**
-   * Returns the pending deletes that the datacenter in use has not acknowledged. After a change of
-   * datacenter, they include those of the previous one, because the new one may still have these sessions.
-   */
-  private notDeletedInUse(): PendingDelete[] {
-    return this.pending.filter(({ deletedIn }) => deletedIn !== this.deletes.datacenterInUse);
+    const triesEverywhere = this.pending.isDeferred(entry) && !this.deletes.hasEachQuorumFailed;
+    return triesEverywhere ? everywhere().catch(inUse) : inUse();
   }
 
   private logReminder(): void {
