@@ -1,4 +1,5 @@
 import { ConnectionsService } from '../../src/http/connections/connections.service.js';
+import { ReadPacer } from '../../src/http/connections/read-pacer.js';
 import { GracefulShutdownService } from '../../src/modules/health/graceful-shutdown.service.js';
 import { RawConnection, requestBytes } from '../harness/http/raw-http.js';
 import { controlTimers } from '../harness/jest/timers.js';
@@ -78,6 +79,28 @@ it.each([
   endWait();
   await Promise.all(clients.map((client) => client.untilEnded()));
   await drained;
+});
+
+it('answers the requests that have arrived during a stall of the process', async () => {
+  await beginStop(1_000);
+  await untilDraining();
+  const answers = clients.map(logOut);
+  // After a stall, a timer runs once before the sockets are read.
+  now += 1_100;
+  jest.advanceTimersByTime(50);
+  expect(await Promise.all(answers)).toEqual(clients.map(() => 'close'));
+});
+
+it('closes no idle connection while some are paused, because their requests may wait in the kernel', async () => {
+  await beginStop(1_000);
+  await untilDraining();
+  const hasPaused = jest.spyOn(ReadPacer.prototype, 'hasPaused', 'get').mockReturnValue(true);
+  pass(1_000);
+  hasPaused.mockRestore();
+  const answers = clients.map(logOut);
+  // The connections that were resumed last are read only after the next timer.
+  jest.advanceTimersByTime(50);
+  expect(await Promise.all(answers)).toEqual(clients.map(() => 'close'));
 });
 
 it.each([
