@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import type { RequestListener, Server, ServerResponse } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { promisify } from 'node:util';
 import { pino } from 'pino';
@@ -378,6 +378,79 @@ describe('a TLS handshake', () => {
       server.on('secureConnection', (socket: Socket) => resolve(socket.destroyed)),
     );
     expect(isDestroyed).toBe(true);
+  });
+});
+
+describe('the check of the time limits', () => {
+  const GET = 'GET / HTTP/1.1\r\nHost: a\r\n\r\n';
+  const files = createCertificates({ addresses: ['127.0.0.1'] });
+  let server: Server;
+  let connections: ConnectionsService;
+  let client: RawConnection;
+  let socket: Socket;
+  let elapsedMs: number;
+
+  beforeEach(async () => {
+    const [start, unixStart] = [Math.ceil(performance.now()), Date.now()];
+    elapsedMs = 0;
+    jest.spyOn(performance, 'now').mockImplementation(() => start + elapsedMs);
+    jest.spyOn(Date, 'now').mockImplementation(() => unixStart + elapsedMs);
+    server = createServer({
+      cert: readFileSync(files.serverCertificate),
+      key: readFileSync(files.serverKey),
+    });
+    connections = createConnections();
+    connections.track(server, { isManagement: false });
+    server.on('request', (request, response) => connections.of(request).begin(response));
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const secured = once(server, 'secureConnection');
+    const origin = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    client = await RawConnection.open(origin, readFileSync(files.ca));
+    [socket] = (await secured) as [Socket];
+  });
+  afterEach(() => {
+    jest.restoreAllMocks();
+    client.destroy();
+    server.close().closeAllConnections();
+  });
+
+  /** Runs the check from a timer, as ServersService does, and resolves with whether the connection is open. */
+  async function isOpenAt(ms: number, beforeCheck?: () => void): Promise<boolean> {
+    await sleep(0);
+    elapsedMs = ms;
+    beforeCheck?.();
+    connections.closeOverdue();
+    await nextTurn();
+    return socket.writable;
+  }
+
+  describe.each([
+    ['an idle connection', 72_000, () => undefined],
+    ['an idle connection after a reload', 5_000, () => connections.closeTlsConnections()],
+  ])('of %s', (_, limitMs, begin) => {
+    beforeEach(begin);
+
+    it(`closes it after ${limitMs} ms`, async () => {
+      expect([await isOpenAt(limitMs - 1), await isOpenAt(limitMs)]).toEqual([true, false]);
+    });
+
+    it('keeps it if a request has arrived during a stall of the process', async () => {
+      expect(await isOpenAt(limitMs, () => client.send(GET))).toBe(true);
+    });
+  });
+
+  it('gives a request in flight nine seconds after a reload', async () => {
+    client.send(GET);
+    await once(server, 'request');
+    connections.closeTlsConnections();
+    expect([await isOpenAt(8_999), await isOpenAt(9_000)]).toEqual([true, false]);
+  });
+
+  it('gives a connection no more time because of a second reload', async () => {
+    connections.closeTlsConnections();
+    elapsedMs = 4_000;
+    connections.closeTlsConnections();
+    expect(await isOpenAt(5_000)).toBe(false);
   });
 });
 
