@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
-import { createCertificates } from '../../../test/harness/http/certificates.js';
+import { CertificateAuthority, createCertificates } from '../../../test/harness/http/certificates.js';
+import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import { selectIdentities, parseCertificateNames, parseForwardedHeader } from './client-names.js';
 
 describe('parseCertificateNames', () => {
@@ -62,6 +63,17 @@ describe('parseForwardedHeader', () => {
       dns: ['client'],
     });
     expect(parseForwardedHeader(`Hash=0a;URI=;DNS=a;${pair}`)).toBeUndefined();
+  });
+
+  it('reads the names of each certificate, also from its cache', () => {
+    const authority = CertificateAuthority.create(temporaryDirectory(), 'Clients');
+    const names = ['web-1', 'web-2', 'web-3'];
+    const headers = names.map((name) => {
+      const { certificate } = authority.issueClient(name);
+      return `Hash=0a;Cert="${encodeURIComponent(readFileSync(certificate, 'utf8'))}"`;
+    });
+    const found = [...headers, ...headers].flatMap((header) => parseForwardedHeader(header)?.dns);
+    expect(found).toEqual([...names, ...names]);
   });
 
   it('takes linear time', () => {
