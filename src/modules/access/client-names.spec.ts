@@ -66,7 +66,9 @@ describe('parseForwardedHeader', () => {
   });
 
   it('reads the names of each certificate, also from its cache', () => {
-    const authority = CertificateAuthority.create(temporaryDirectory(), 'Clients');
+    // Ed25519 signatures have a fixed length, so the certificates have the same length and the same start.
+    const root = CertificateAuthority.create(temporaryDirectory(), 'Root');
+    const authority = root.issueAuthority('Clients', { keyType: 'ed25519' });
     const names = ['web-1', 'web-2', 'web-3'];
     const headers = names.map((name) => {
       const { certificate } = authority.issueClient(name);
