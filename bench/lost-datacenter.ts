@@ -3,6 +3,7 @@ import type { CassandraCluster } from '../test/harness/cassandra/cluster.js';
 import { failoverState } from '../test/harness/cassandra/failover-state.js';
 import { patiently } from '../test/harness/poll.js';
 import type { KaskProcess } from '../test/harness/service/kask.js';
+import { SessionModel } from '../test/harness/storage/session-model.js';
 import { send } from './client.js';
 import { RECOVERY_MS, SESSIONS, underLoad, VALUE_BYTES, WRITE_SHARE } from './failures.js';
 import { DATACENTER, type Peer } from './peers.js';
@@ -37,12 +38,9 @@ export async function compareLostDatacenter(peers: Peer[], cluster: CassandraClu
   return [failed, ['', 'wrong answers', ...wrong], p99];
 }
 
-/**
- * Has sessions of its own. An answer is wrong if a session is absent, or older than a write that was
- * acknowledged before the read.
- */
+/** Has sessions of its own. A SessionModel checks each read. */
 class CheckingClient {
-  private readonly acknowledged = new Map<number, number>();
+  private readonly models = Array.from({ length: SESSIONS }, () => new SessionModel<number>());
   private readonly inWrites = new Set<number>();
   private writes = 0;
 
@@ -63,18 +61,20 @@ class CheckingClient {
 
   private async write(key: number): Promise<Outcome> {
     const number = ++this.writes;
+    const acknowledge = this.models[key]!.beginChange(number);
     this.inWrites.add(key);
     const { status, durationMs } = await this.send(key, Buffer.alloc(VALUE_BYTES, `${number} `));
     this.inWrites.delete(key);
-    if (status === 201) this.acknowledged.set(key, number);
+    if (status === 201) acknowledge();
     return { hasFailed: status !== 201, durationMs };
   }
 
   private async read(key: number): Promise<Outcome> {
-    const oldest = this.acknowledged.get(key)!;
+    const judge = this.models[key]!.beginRead();
     const { status, body, durationMs } = await this.send(key);
-    const isWrong = status === 404 || (status === 200 && parseInt(body.toString()) < oldest);
-    return { hasFailed: status !== 200 && status !== 404, isWrong, durationMs };
+    const hasFailed = status !== 200 && status !== 404;
+    const isWrong = !hasFailed && judge(status === 200 ? parseInt(body.toString()) : undefined) !== 'ok';
+    return { hasFailed, isWrong, durationMs };
   }
 
   private send(key: number, value?: Buffer) {

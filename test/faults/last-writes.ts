@@ -25,7 +25,7 @@ type Case = Partial<Record<'parted' | 'healed', (session: Session) => Promise<vo
 
 /**
  * Writes sessions on both sides of a partition. With right clocks, the last write sets the value and the
- * expiry everywhere.
+ * expiry everywhere. SessionModel does not apply, because it has no expiry.
  */
 export class LastWrites {
   private readonly cases: Record<string, Case> = {

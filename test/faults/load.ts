@@ -1,5 +1,6 @@
 import { eventually } from '../harness/poll.js';
 import { type Reply, send } from '../harness/http/send.js';
+import { SessionModel } from '../harness/storage/session-model.js';
 
 export const DATACENTERS = ['eqiad', 'codfw'] as const;
 export type Datacenter = (typeof DATACENTERS)[number];
@@ -37,19 +38,18 @@ const SATURATING_CLIENTS = 8;
 const TICK_MS = 5;
 
 /**
- * Clients in one datacenter that start requests at a constant rate, however long the answers take. Each
- * answer is checked against the writes and logouts that were acknowledged before its request began.
+ * Clients in one datacenter that start requests at a constant rate, however long the answers take. A
+ * SessionModel checks each read and renewal.
  */
 export class Load {
   readonly samples: Sample[] = [];
-  /** By session, the number of the last write that was acknowledged. */
-  readonly latest = new Map<string, number>();
   /** By session, the answer to its DELETE, such as `202 delete_pending`. */
   readonly deleted = new Map<string, string>();
   /** Sessions that were written and not deleted, oldest first. */
-  private readonly sessions: string[] = [];
+  readonly sessions: string[] = [];
   /** Sessions whose logout was acknowledged, oldest first. */
   private readonly loggedOut: string[] = [];
+  private readonly models = new Map<string, SessionModel<number>>();
   private readonly inWrites = new Set<string>();
   private readonly running = new Set<Promise<void>>();
   private timer: NodeJS.Timeout | undefined;
@@ -97,12 +97,11 @@ export class Load {
 
   /** Checks that clients read the latest value of every session that was not deleted. */
   async expectLatestValues(): Promise<void> {
-    for (const [session, value] of [...this.latest])
+    for (const session of [...this.sessions])
       await eventually(async () => {
+        const judge = this.models.get(session)!.beginRead();
         const { status, body } = await send(this.service.url(session));
-        if (this.deleted.has(session)) return;
-        // A write without an answer may have replaced the value.
-        expect([session, status, parseInt(body.toString()) >= value]).toEqual([session, 200, true]);
+        expect([session, status, judge(parseInt(body.toString()))]).toEqual([session, 200, 'ok']);
       }, 10_000);
   }
 
@@ -121,6 +120,7 @@ export class Load {
 
   private async create(): Promise<boolean> {
     const session = `session${Load.sessionCount++}`;
+    this.models.set(session, new SessionModel());
     const isStored = await this.write(session);
     if (isStored) this.sessions.push(session);
     return isStored;
@@ -130,9 +130,9 @@ export class Load {
   private async write(session: string): Promise<boolean> {
     if (this.inWrites.has(session)) return false;
     this.inWrites.add(session);
-    const value = ++Load.writeCount;
+    const acknowledge = this.models.get(session)!.beginChange(++Load.writeCount);
     const isStored = (await this.request('POST', session, 201)).status === 201;
-    if (isStored) this.latest.set(session, value);
+    if (isStored) acknowledge();
     this.inWrites.delete(session);
     return isStored;
   }
@@ -141,16 +141,18 @@ export class Load {
   private async delete(): Promise<void> {
     const session = this.sessions.shift() as string;
     this.deleted.set(session, 'no answer yet');
-    this.latest.delete(session);
+    const acknowledge = this.models.get(session)!.beginChange(undefined);
     const headers = { 'kask-final': String(this.deleted.size % 2 === 0) };
     const reply = await this.request('DELETE', session, 204, headers);
     this.deleted.set(session, describeReply(reply));
-    if (reply.status === 202 || reply.status === 204) this.loggedOut.push(session);
+    if (reply.status !== 202 && reply.status !== 204) return;
+    acknowledge();
+    this.loggedOut.push(session);
   }
 
   private async request(method: string, session: string, expected: number, headers = {}): Promise<Reply> {
     const at = performance.now();
-    const acknowledged = this.latest.get(session) ?? 0;
+    const judge = (this.models.get(session) ?? new SessionModel()).beginRead();
     const body = method === 'POST' ? Buffer.alloc(VALUE_BYTES, `${Load.writeCount} `) : undefined;
     const reply = await send(this.service.url(session), {
       method,
@@ -158,11 +160,10 @@ export class Load {
       body,
       timeoutMs: CLIENT_TIMEOUT_MS,
     });
-    const isDeleted = reply.status === 404 && this.deleted.has(session);
-    let failure = reply.status === expected || isDeleted ? undefined : `${method} ${describeReply(reply)}`;
-    if (reply.status === 200 && expected === 404) failure = 'GET alive after its logout';
-    else if (reply.status === 200 && parseInt(reply.body.toString()) < acknowledged)
-      failure = 'GET older value';
+    const isRightMiss = reply.status === 404 && method !== 'POST' && judge(undefined) === 'ok';
+    let failure = reply.status === expected || isRightMiss ? undefined : `${method} ${describeReply(reply)}`;
+    const verdict = reply.status === 200 ? judge(parseInt(reply.body.toString())) : 'ok';
+    if (verdict !== 'ok') failure = verdict === 'outdated' ? 'GET older value' : 'GET alive after its logout';
     this.samples.push({ at, durationMs: reply.durationMs, failure });
     return reply;
   }

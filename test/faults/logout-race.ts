@@ -33,7 +33,10 @@ export interface RacedSession {
   writesAfterLogout: number;
 }
 
-/** Users who log in and out, while other pages of their sessions read, write and renew them. */
+/**
+ * Users who log in and out, while other pages of their sessions read, write and renew them. SessionModel does
+ * not apply: wrong clocks reorder the writes, and a 202 ends a session in only one datacenter.
+ */
 export class LogoutRace {
   /** Sessions whose race has ended. */
   readonly sessions: RacedSession[] = [];

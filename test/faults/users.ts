@@ -45,7 +45,7 @@ export class Users {
   /** The stored and the deleted sessions of both services. */
   get sessions(): { key: string }[] {
     return this.loads
-      .flatMap(({ latest, deleted }) => [...latest.keys(), ...deleted.keys()])
+      .flatMap(({ sessions, deleted }) => [...sessions, ...deleted.keys()])
       .map((key) => ({ key }));
   }
 

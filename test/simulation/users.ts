@@ -1,3 +1,4 @@
+import { type ReadVerdict, SessionModel } from '../harness/storage/session-model.js';
 import type { Cluster } from './model/cluster.js';
 import type { Surroundings } from './model/node.js';
 import type { Service } from './service.js';
@@ -11,17 +12,8 @@ const RECENT_LOGOUTS = 60;
  */
 export const CLOCK_RESOLUTION_MS = 3;
 
-/**
- * The judgement of one answer:
- *
- * - `ok`: the answer is right.
- * - `failed`: an error, or no answer before the client's timeout.
- * - `absent`: a session that should exist was not found.
- * - `outdated`: the value is older than the last acknowledged write.
- * - `alive`: a session was found after its logout.
- * - `undone`: a session was found after a final logout that got 204.
- */
-export type Verdict = 'ok' | 'failed' | 'absent' | 'outdated' | 'alive' | 'undone';
+/** The judgement of one answer. `failed` is an error, or no answer before the client's timeout. */
+export type Verdict = ReadVerdict | 'failed';
 
 export interface Answer {
   readonly operation: 'read' | 'write' | 'logout';
@@ -52,21 +44,16 @@ interface Request {
 
 interface Session {
   readonly key: string;
-  /** The last acknowledged value, or 0 if there is none. Values are numbers that increase with each write. */
-  version: number;
+  /** Each write has a new number as its value. */
+  readonly model: SessionModel<number>;
   /**
    * Whether a write is on its way to a process. Once it has arrived, a further write or logout may overlap
    * it, and has to win.
    */
   isBusy: boolean;
-  /** How far the logout has come. While it is only `sent`, a read may find the session or not. */
-  logout?: 'sent' | 'acknowledged' | 'final';
 }
 
-/**
- * The clients of one datacenter. Each answer is checked against what was acknowledged before its request
- * began.
- */
+/** The clients of one datacenter. A SessionModel checks each read. */
 export class Users {
   /** The sites to which faults have sent these users. The last site gets the requests. */
   readonly detours: Site[] = [];
@@ -83,8 +70,9 @@ export class Users {
     private readonly options: UsersOptions,
   ) {
     while (this.sessions.length < options.sessions) {
-      const session = { ...this.newSession(), version: this.counter };
-      options.cluster.preload(session.key, encode(session.version));
+      const session = this.newSession();
+      session.model.set(this.counter);
+      options.cluster.preload(session.key, encode(this.counter));
       this.sessions.push(session);
     }
   }
@@ -119,28 +107,25 @@ export class Users {
   }
 
   private newSession(): Session {
-    return { key: `${this.home.datacenter}:${++this.counter}`, version: 0, isBusy: false };
+    return { key: `${this.home.datacenter}:${++this.counter}`, model: new SessionModel(), isBusy: false };
   }
 
   private read(session: Session, method: 'get' | 'renew', site?: Site): void {
-    const { key, version, logout } = session;
-    this.send({ operation: 'read', site }, async (service) => {
-      const value = await service[method](key);
-      if (!value) return version > 0 && !session.logout ? 'absent' : 'ok';
-      if (logout === 'final') return 'undone';
-      if (logout === 'acknowledged') return 'alive';
-      return value.readUInt32BE() < version ? 'outdated' : 'ok';
-    });
+    const judge = session.model.beginRead();
+    this.send({ operation: 'read', site }, async (service) =>
+      judge((await service[method](session.key))?.readUInt32BE()),
+    );
   }
 
   private write(session: Session): void {
     const version = ++this.counter;
     if (session.isBusy) return this.read(session, 'get');
     session.isBusy = true;
+    const acknowledge = session.model.beginChange(version);
     let hasArrived = false;
     const onEnd = (verdict: Verdict): void => {
       if (!hasArrived) session.isBusy = false;
-      if (verdict === 'ok') session.version = Math.max(session.version, version);
+      if (verdict === 'ok') acknowledge();
     };
     this.send({ operation: 'write', onEnd }, (service) => {
       const { clock } = this.options;
@@ -154,12 +139,12 @@ export class Users {
   private logOut(session: Session): void {
     const isFinal = this.loggedOut.push(session) % 2 === 0;
     this.sessions.splice(this.sessions.indexOf(session), 1);
-    session.logout = 'sent';
+    const acknowledge = session.model.beginChange(undefined);
     this.send({ operation: 'logout', deletedKey: session.key }, async (service) => {
       const overlapsWrite = session.isBusy;
       const isEverywhere = await service.delete(session.key, isFinal);
-      if (isEverywhere && isFinal && service.closesKeys) session.logout = 'final';
-      else if (!overlapsWrite) session.logout = 'acknowledged';
+      if (isEverywhere && isFinal && service.closesKeys) session.model.isClosed = true;
+      else if (!overlapsWrite) acknowledge();
       return 'ok';
     });
   }
@@ -169,7 +154,7 @@ export class Users {
    * the given site.
    */
   private useOldCookie(session: Session, site: Site): void {
-    if (session.logout !== 'final') return this.read(session, 'get');
+    if (!session.model.isClosed) return this.read(session, 'get');
     if (this.counter % 3 === 0) this.write(session);
     else this.read(session, 'get', site.pods.length > 0 ? site : undefined);
   }

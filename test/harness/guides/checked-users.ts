@@ -4,6 +4,7 @@ import type { IncomingMessage } from 'node:http';
 import { Agent, request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { SessionModel } from '../storage/session-model.js';
 import type { Datacenter, GuideMachine } from './guide-machine.js';
 
 /** Limits the rate of requests, so that the nodes have CPU time to start. */
@@ -11,20 +12,11 @@ const PAUSE_MS = 250;
 /** A busy machine can make single requests time out. A wrong answer is never repeated. */
 const ATTEMPTS = 4;
 
-const noCounts = () => ({
-  requests: 0,
-  pending: 0,
-  repeated: 0,
-  failed: 0,
-  absent: 0,
-  outdated: 0,
-  revived: 0,
-});
+const noCounts = () => ({ requests: 0, pending: 0, repeated: 0, failed: 0, wrong: 0 });
 
-/** Users of the service of install.md. Each read is checked against the last acknowledged write or logout. */
+/** Users of the service of install.md, with one request at a time. A SessionModel checks each read. */
 export class CheckedUsers {
-  /** The value of each user's session; undefined after a logout. */
-  private readonly sessions: (string | undefined)[] = [];
+  private readonly sessions: SessionModel<string>[] = [];
   private readonly agent: Agent;
   private counts = noCounts();
 
@@ -55,7 +47,7 @@ export class CheckedUsers {
     for (let round = 0; round < rounds; round++) {
       const user = this.sessions.length;
       await this.change(datacenter, user, 'logged in');
-      const earlier = this.sessions.findIndex((value, i) => i >= user / 2 && value !== undefined);
+      const earlier = this.sessions.findIndex(({ value }, i) => i >= user / 2 && value !== undefined);
       await this.check(datacenter, earlier);
       await this.change(datacenter, earlier, user % 4 === 0 ? undefined : `changed in round ${user}`);
       await this.check(datacenter, earlier);
@@ -75,13 +67,10 @@ export class CheckedUsers {
 
   /** From now on, a read that finds one of the present sessions is wrong. */
   markLoggedOut(): void {
-    this.sessions.fill(undefined);
+    for (const session of this.sessions) session.set(undefined);
   }
 
-  /**
-   * Returns the counts since the previous call. `pending` counts logouts with 202, `revived` reads of a
-   * session after its logout.
-   */
+  /** Returns the counts since the previous call. `pending` counts logouts with 202. */
   takeCounts(): ReturnType<typeof noCounts> {
     const { counts } = this;
     this.counts = noCounts();
@@ -92,19 +81,18 @@ export class CheckedUsers {
     const { status } = await this.send(datacenter, user, { method: value ? 'PUT' : 'DELETE', value });
     if (status === 202) this.counts.pending++;
     else if (status !== 201 && status !== 204) this.counts.failed++;
-    this.sessions[user] = value;
+    // Even a change that has failed has to apply, because the guides promise that no request fails.
+    (this.sessions[user] ??= new SessionModel()).set(value);
   }
 
   private async check(datacenter: Datacenter, user: number): Promise<void> {
-    const expected = this.sessions[user];
+    const judge = this.sessions[user]!.beginRead();
     const { status, body } = await this.send(datacenter, user, { method: 'GET' });
-    if (status !== 200 && status !== 404) this.counts.failed++;
-    else if ((status === 200 ? body : undefined) !== expected) {
-      const fault = status === 404 ? 'absent' : expected ? 'outdated' : 'revived';
-      this.counts[fault]++;
-      process.stdout.write(`${fault} in ${datacenter}: user ${user} of ${this.sessions.length}
-`);
-    }
+    if (status !== 200 && status !== 404) return void this.counts.failed++;
+    const verdict = judge(status === 200 ? body : undefined);
+    if (verdict === 'ok') return;
+    this.counts.wrong++;
+    process.stdout.write(`${verdict} in ${datacenter}: user ${user} of ${this.sessions.length}\n`);
   }
 
   private async send(

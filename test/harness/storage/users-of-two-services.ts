@@ -1,17 +1,15 @@
 import { randomUUID } from 'node:crypto';
 import type request from 'supertest';
+import { SessionModel } from './session-model.js';
 
 export type Service = ReturnType<typeof request>;
 /** The services before and after a restart. */
 export type Pair = readonly [Service, Service];
 
-/**
- * Users whose requests reach either of two services. Both have to return the last acknowledged state of each
- * session.
- */
+/** Users of two services at once. No request may fail, and a SessionModel checks each read. */
 export class Users {
-  /** Values by path. Undefined after a logout. */
-  private readonly sessions = new Map<string, string | undefined>();
+  /** By path. */
+  private readonly sessions = new Map<string, SessionModel<string>>();
   private readonly id = randomUUID();
   private steps = 0;
 
@@ -34,7 +32,7 @@ export class Users {
 
   /** Gives all sessions a new TTL. Users that have never been active renew theirs; the others write. */
   async stayLoggedIn(service: Service, ttlSeconds: number): Promise<void> {
-    for (const [path, value] of this.sessions) {
+    for (const [path, { value }] of this.sessions) {
       if (value === undefined) continue;
       const sent = path.endsWith(':idle') ? service.patch(path) : service.put(path).send(value);
       await sent.set('Kask-TTL', String(ttlSeconds)).expect(path.endsWith(':idle') ? 204 : 201);
@@ -52,7 +50,8 @@ export class Users {
     const [one, two] = pair;
     const change = async (service: Service, path: string, value?: string): Promise<void> => {
       await (value ? service.post(path).send(value).expect(201) : service.delete(path).expect(204));
-      this.sessions.set(path, value);
+      if (!this.sessions.has(path)) this.sessions.set(path, new SessionModel());
+      this.sessions.get(path)!.set(value);
       await this.check(step, pair, path);
     };
     if (this.steps === 0) await change(one, `${user}:idle`, 'idle');
@@ -67,9 +66,11 @@ export class Users {
   }
 
   private async check(step: string, pair: Pair, path: string): Promise<void> {
+    const judge = this.sessions.get(path)!.beginRead();
     const responses = await Promise.all(pair.map((service) => service.get(path)));
-    const found = responses.map(({ status, body }) => (status === 200 ? String(body) : status));
-    const expected = this.sessions.get(path) ?? 404;
-    expect({ step, path, found }).toEqual({ step, path, found: [expected, expected] });
+    const verdicts = responses.map(({ status, body }) =>
+      status === 200 || status === 404 ? judge(status === 200 ? String(body) : undefined) : status,
+    );
+    expect({ step, path, verdicts }).toEqual({ step, path, verdicts: ['ok', 'ok'] });
   }
 }

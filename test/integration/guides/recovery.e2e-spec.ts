@@ -173,7 +173,7 @@ async function expectRecovered(datacenters: readonly Datacenter[] = BOTH): Promi
   const counts = users.takeCounts();
   const summary = Object.entries(counts).map(([name, count]) => `${count} ${name}`);
   process.stdout.write(`${expect.getState().currentTestName}: ${summary.join(', ')}\n`);
-  expect(counts).toMatchObject({ failed: 0, absent: 0, outdated: 0, revived: 0 });
+  expect(counts).toMatchObject({ failed: 0, wrong: 0 });
   expect(counts.repeated).toBeLessThan(counts.requests / 50);
   expect(warnings.filter((line) => !EXPECTED_WARNINGS.some((each) => each.test(line)))).toEqual([]);
 }
