@@ -1,14 +1,20 @@
+import { CLOSED_SECONDS } from '../../src/modules/storage/session.store.js';
 import { type Clock, EPOCH_MS } from './model/clock.js';
 import { type Cluster, QUORUM } from './model/cluster.js';
 import type { Cell, Node } from './model/node.js';
 import type { Pod } from './site.js';
-import { CLOCK_RESOLUTION_MS } from './users.js';
+import { CLOCK_RESOLUTION_MS, type Logout } from './users.js';
 
 /**
  * The age below which a delete is not judged at the end of a run, because its request may still be running.
  * It is shorter than the shortest aftermath, so all deletes from the time of the faults are judged.
  */
 const IN_FLIGHT_MS = 15_000;
+/**
+ * How far ahead the tombstone of a final delete has to be, so that the tombstone of a plain delete does not
+ * count for it. No run lasts that long.
+ */
+const CLOSED_MS = (CLOSED_SECONDS * 1_000) / 2;
 
 export interface DeleteResults {
   /** The deletes that processes have received, and the statements that coordinators have got for them. */
@@ -34,7 +40,8 @@ export interface Percentiles {
 interface Delete {
   readonly pod: Pod;
   readonly receivedAt: number;
-  /** The replicas that have got a tombstone which is at least as new as this delete. */
+  readonly closesKey: boolean;
+  /** The replicas that have got a tombstone which is new enough for this delete. */
   readonly replicas: Node[];
   localMs: number;
   lastStatementAt: number;
@@ -57,9 +64,21 @@ export class Deletes {
     for (const node of cluster.nodes) node.onTombstone = (key, cell) => this.recordTombstone(node, key, cell);
   }
 
-  receive(key: string, pod: Pod): void {
-    const entry = { pod, receivedAt: this.clock.now, replicas: [], localMs: Infinity, lastStatementAt: 0 };
-    this.byKey.set(key, [...(this.byKey.get(key) ?? []), entry]);
+  receive({ key, isFinal }: Logout, pod: Pod): void {
+    const earlier = this.byKey.get(key) ?? [];
+    const closesKey = isFinal && pod.service!.closesKeys;
+    // A replica that has the tombstone of an earlier final delete needs no further one.
+    const replicas = [...(earlier.find((each) => each.closesKey)?.replicas ?? [])];
+    const entry = {
+      pod,
+      receivedAt: this.clock.now,
+      closesKey,
+      replicas,
+      localMs: Infinity,
+      lastStatementAt: 0,
+    };
+    if (hasApplied(entry, pod.datacenter)) entry.localMs = 0;
+    this.byKey.set(key, [...earlier, entry]);
   }
 
   /** `healedAt` is the virtual time at which the last fault has ended. */
@@ -87,7 +106,8 @@ export class Deletes {
   private recordTombstone(node: Node, key: string, { timestamp }: Cell): void {
     const coversUntil = timestamp / 1_000 - EPOCH_MS + CLOCK_RESOLUTION_MS;
     for (const entry of this.byKey.get(key) ?? []) {
-      if (entry.receivedAt > coversUntil || entry.replicas.includes(node)) continue;
+      const neededUntil = entry.receivedAt + (entry.closesKey ? CLOSED_MS : 0);
+      if (neededUntil > coversUntil || entry.replicas.includes(node)) continue;
       entry.replicas.push(node);
       if (entry.localMs === Infinity && hasApplied(entry, entry.pod.datacenter))
         entry.localMs = this.clock.now - entry.receivedAt;

@@ -18,6 +18,8 @@ export interface Schedule extends Layout {
   /** How long the service has to return to normal after the last fault. The default is an hour. */
   readonly maxAftermathSeconds?: number;
   readonly clientTimeoutMs: number;
+  /** Whether some logouts send a second DELETE. The default is no, as in `test/faults`. */
+  readonly deletesTwice?: boolean;
   readonly faults: readonly Fault[];
 }
 
@@ -79,6 +81,7 @@ export function generateSchedule(seed: number): Schedule {
     sessions: random.pick([20, 100, 400]),
     perSecond: datacenters.map(() => perSecond),
     clientTimeoutMs: MEDIAWIKI_TIMEOUT_MS,
+    deletesTwice: seed % 2 === 1,
     faults,
   };
   const chance = 1 - random.next();

@@ -94,6 +94,12 @@ describe('Kask', () => {
     expect(await run(light(faults))).toMatchObject({ failed: 0, failedLogouts: 0 });
   });
 
+  it('completes a deferred final delete that a plain delete follows while a datacenter is down', async () => {
+    const faults = [codfw('nodes killed', [4, 12]), eqiad('flood', [6, 4], { traffic: 'final deletes' })];
+    const { failedLogouts } = await run(light(faults, { deletesTwice: true, maxAftermathSeconds: 120 }));
+    expect(failedLogouts).toBeGreaterThan(0);
+  });
+
   it('slows no more than 100 reads of each process in a deployment', async () => {
     const { slow, failed } = await run(testbed([eqiad('deployment', [12, 0])]));
     expect(failed).toBe(0);
@@ -127,18 +133,21 @@ describe('the simulation', () => {
     expect(violations).toEqual([]);
   });
 
-  it.each<[string, object]>([
-    ['a request failed in eqiad', { set: () => Promise.reject(new Error('failed')) }],
-    ['a final logout that got 204 was undone', { closesKeys: true }],
-    ['a delete was dropped', { delete: () => Promise.reject(new Error('failed')) }],
-    ['eqiad process 1 still limps', { abnormality: () => 'limps' }],
-  ])('reports that %s', async (violation, defect) => {
+  it.each<[string[], object]>([
+    [['a request failed in eqiad'], { set: () => Promise.reject(new Error('failed')) }],
+    // The tombstone of a plain delete does not count for a final one.
+    [['a final logout that got 204 was undone', 'a delete was dropped'], { closesKeys: true }],
+    [['a delete was dropped'], { delete: () => Promise.reject(new Error('failed')) }],
+    [['eqiad process 1 still limps'], { abnormality: () => 'limps' }],
+  ])('reports %j', async (violations, defect) => {
     class Defective extends PlainClient {
       readonly defect = Object.assign(this, defect);
     }
     const schedule = testbed([eqiad('hints late', [0, 600])], {
-      perSecond: [/logout|delete/.test(violation) ? 10 : 0.1, 0],
+      perSecond: [/logout|delete/.test(violations.join()) ? 10 : 0.1, 0],
     });
-    expect((await simulate(schedule, Defective)).violations).toEqual([expect.stringContaining(violation)]);
+    expect((await simulate(schedule, Defective)).violations).toEqual(
+      violations.map((text): unknown => expect.stringContaining(text)),
+    );
   });
 });

@@ -9,7 +9,7 @@ import { Recovery, type Served } from './recovery.js';
 import type { Schedule } from './schedule.js';
 import type { ServiceClass } from './service.js';
 import { type Pod, Site } from './site.js';
-import { type Answer, type Verdict, Users } from './users.js';
+import { type Answer, type Logout, type Verdict, Users } from './users.js';
 import { Wiki } from './wiki.js';
 
 /** When the users send their first requests. The processes need the time before to start and become ready. */
@@ -94,7 +94,7 @@ class Simulation {
     const random = (this.random = new Random(schedule.seed).fork());
     const model = { clock, network: new Network(clock), random: random.fork() };
     const surroundings = (this.surroundings = { ...model, cluster: new Cluster(schedule, model) });
-    const { datacenters, processes, sessions, perSecond, clientTimeoutMs } = schedule;
+    const { datacenters, processes, sessions, perSecond, clientTimeoutMs, deletesTwice } = schedule;
     const log = (text: string) => this.log(text);
     const sites = (this.sites = datacenters.map(
       (name) => new Site(name, { ...surroundings, Service, processes, log }),
@@ -106,8 +106,9 @@ class Simulation {
       sites,
       sessions,
       clientTimeoutMs,
+      deletesTwice,
       onAnswer: (answer: Answer) => this.record(answer),
-      onDelete: (key: string, pod: Pod) => this.deletes.receive(key, pod),
+      onDelete: (logout: Logout, pod: Pod) => this.deletes.receive(logout, pod),
     };
     this.users = sites.map(
       (site, i) => new Users(site, { ...options, random: random.fork(), perSecond: perSecond[i]! }),

@@ -28,17 +28,22 @@ export interface UsersOptions extends Surroundings {
   readonly sessions: number;
   readonly perSecond: number;
   readonly clientTimeoutMs: number;
+  readonly deletesTwice?: boolean;
   readonly onAnswer: (answer: Answer) => void;
   /** Called when a process receives a delete. */
-  readonly onDelete: (key: string, pod: Pod) => void;
+  readonly onDelete: (logout: Logout, pod: Pod) => void;
+}
+
+export interface Logout {
+  readonly key: string;
+  readonly isFinal: boolean;
 }
 
 interface Request {
   readonly operation: Answer['operation'];
   /** The default is the site that serves these users at the moment. */
   readonly site?: Site;
-  /** The key of a logout. */
-  readonly deletedKey?: string;
+  readonly logout?: Logout;
   readonly onEnd?: (verdict: Verdict) => void;
 }
 
@@ -64,6 +69,7 @@ export class Users {
   private readonly sessions: Session[] = [];
   private readonly loggedOut: Session[] = [];
   private counter = 0;
+  private finalLogouts = 0;
 
   constructor(
     private readonly home: Site,
@@ -140,12 +146,11 @@ export class Users {
     const isFinal = this.loggedOut.push(session) % 2 === 0;
     this.sessions.splice(this.sessions.indexOf(session), 1);
     const acknowledge = session.model.beginChange(undefined);
-    this.send({ operation: 'logout', deletedKey: session.key }, async (service) => {
+    this.sendLogout({ key: session.key, isFinal }, async (service, logout) => {
       const overlapsWrite = session.isBusy;
-      const isEverywhere = await service.delete(session.key, isFinal);
-      if (isEverywhere && isFinal && service.closesKeys) session.model.isClosed = true;
+      const isEverywhere = await service.delete(logout.key, logout.isFinal);
+      if (isEverywhere && logout.isFinal && service.closesKeys) session.model.isClosed = true;
       else if (!overlapsWrite) acknowledge();
-      return 'ok';
     });
   }
 
@@ -159,10 +164,27 @@ export class Users {
     else this.read(session, 'get', site.pods.length > 0 ? site : undefined);
   }
 
+  /**
+   * Runs `call` for each DELETE of a logout. With `deletesTwice`, a plain DELETE follows every second final
+   * one, as in MediaWiki, and any other DELETE is repeated once if it fails.
+   */
+  sendLogout(
+    first: Logout,
+    call: (service: Service, logout: Logout) => Promise<unknown>,
+    done?: Request['onEnd'],
+  ): void {
+    const send = (logout: Logout, onEnd: Request['onEnd']): void =>
+      this.send({ operation: 'logout', logout, onEnd }, (service) => call(service, logout).then(() => 'ok'));
+    if (!this.options.deletesTwice) return send(first, done);
+    if (first.isFinal && this.finalLogouts++ % 2 === 0)
+      return send(first, () => send({ ...first, isFinal: false }, done));
+    send(first, (verdict) => (verdict === 'failed' ? send(first, done) : done?.(verdict)));
+  }
+
   /** Runs `call` in the next process of the site. A rejection or a timeout gives the verdict `failed`. */
   send(request: Request, call: (service: Service) => Promise<Verdict>): void {
     const { clock, clientTimeoutMs, onAnswer, onDelete } = this.options;
-    const { operation, site = this.detours.at(-1) ?? this.home, deletedKey, onEnd } = request;
+    const { operation, site = this.detours.at(-1) ?? this.home, logout, onEnd } = request;
     const sentAt = clock.now;
     if (this.surgePerSecond > 0 || this.floods > 0) site.markUnhealthy()();
     const end = (verdict: Verdict): void => {
@@ -178,7 +200,7 @@ export class Users {
     // A paused process does not see a request whose client has given up.
     clock.after(0, pod.actor, () => {
       if (!timeout.run) return;
-      if (deletedKey) onDelete(deletedKey, pod);
+      if (logout) onDelete(logout, pod);
       call(service).then(end, () => end('failed'));
     }).isMessage = true;
   }

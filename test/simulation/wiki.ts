@@ -184,8 +184,10 @@ export class Wiki {
         service.set(key, VALUE).then(() => 'ok'),
       );
     if (action === 'delete' || action === 'close')
-      return users.send({ operation: 'logout', deletedKey: key, onEnd: done }, (service) =>
-        service.delete(key, action === 'close').then(() => 'ok'),
+      return users.sendLogout(
+        { key, isFinal: action === 'close' },
+        (service, { isFinal }) => service.delete(key, isFinal),
+        done,
       );
     let isMiss = false;
     users.send(
