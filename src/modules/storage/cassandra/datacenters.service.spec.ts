@@ -5,6 +5,7 @@ import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassa
 import { stub } from '../../../../test/harness/stub.js';
 import { LoadSheddingService } from '../load-shedding/load-shedding.service.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
+import { Coordinators } from './coordinators/coordinators.js';
 import { DatacentersService } from './datacenters.service.js';
 import { FailoverService } from './failover.service.js';
 import { statementsFor } from './statements.js';
@@ -69,7 +70,7 @@ async function write(): Promise<void> {
 
 const metric = (name: string) => register.getSingleMetricAsString(`kask_cassandra_${name}_total`);
 
-afterEach(() => jest.useRealTimers());
+afterEach(() => jest.restoreAllMocks().useRealTimers());
 
 it.each([
   { hasFreeSlot: true, asked: ['slow', 'quick'] },
@@ -104,6 +105,53 @@ it('uses the nodes of a new client after the previous one has closed', async () 
   connection.client = createClient();
   await write();
   expect(asked).toEqual(['old', 'new']);
+});
+
+describe('a statement that is in flight when its client is replaced', () => {
+  const SOCKET_CLOSED = Object.assign(new Error('Socket was closed'), { isSocketError: true });
+  const NO_QUORUM = new errors.ResponseError(types.responseErrorCodes.unavailableException, 'unavailable');
+
+  /** Replaces the client as soon as the node `old` gets a statement. */
+  function replaceDuringStatement(nextNodes: typeof nodes, onReplaced?: () => void): void {
+    const { client } = connection;
+    const { execute } = client;
+    client.execute = (cql, values, options) => {
+      if (options.host!.address !== 'old') return execute(cql, values, options);
+      asked.push('old');
+      client.emit('close');
+      nodes = nextNodes;
+      connection.client = createClient();
+      onReplaced?.();
+      return Promise.reject(SOCKET_CLOSED);
+    };
+  }
+
+  it('is repeated with its timestamp and its deadline', async () => {
+    await start({ old: 5 });
+    const execute = jest.spyOn(Coordinators.prototype, 'execute');
+    const deadline = performance.now() + 2_000;
+    replaceDuringStatement({ new: 5 });
+    await write();
+    expect(asked).toEqual(['old', 'new']);
+    expect(execute.mock.calls).toEqual([
+      [WRITE, deadline],
+      [WRITE, deadline],
+    ]);
+  });
+
+  it.each([REFUSAL, NO_QUORUM])('is repeated also if another node has answered "$message"', async (error) => {
+    await start({ refusing: error, old: 5 });
+    replaceDuringStatement({ new: 5 });
+    await write();
+    expect(asked).toEqual(['refusing', 'old', 'new']);
+  });
+
+  it('is repeated only once', async () => {
+    await start({ old: 5 });
+    replaceDuringStatement({ old: 5 }, () => replaceDuringStatement({ new: 5 }));
+    await expect(write()).rejects.toThrow('a connection to Cassandra was lost');
+    expect(asked).toEqual(['old', 'old']);
+  });
 });
 
 it.each([

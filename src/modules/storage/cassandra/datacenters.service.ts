@@ -63,8 +63,8 @@ export class DatacentersService {
   }
 
   /**
-   * Executes a statement on the nodes of one datacenter. If all connections break meanwhile, it waits for a
-   * new one, as later statements do, and is sent once more.
+   * Executes a statement on the nodes of one datacenter. If all connections break meanwhile, or the client is
+   * replaced, the statement waits for a new connection, as later statements do, and is sent once more.
    */
   async execute(
     datacenter: string,
@@ -76,7 +76,10 @@ export class DatacentersService {
       try {
         return await this.getOrCreateCoordinators(client, datacenter).execute(request, deadline);
       } catch (error) {
-        if (isRepeated || !isConnectionLoss(error) || this.connection.isConnectedTo(datacenter)) throw error;
+        // Any error of a replaced client counts: one node's refusal hides that another attempt was cut off.
+        const isReplaced = client !== this.connection.client;
+        const isDisconnected = isConnectionLoss(error) && !this.connection.isConnectedTo(datacenter);
+        if (isRepeated || !(isReplaced || isDisconnected)) throw error;
       }
     }
   }
