@@ -24,8 +24,9 @@ class FakeClient extends EventEmitter {
   nodes = () => [LOCAL, REMOTE];
   members = (datacenter?: string) =>
     [...this.up].filter((node) => !datacenter || node.datacenter === datacenter);
+  isUndiscoveredNode = () => true;
   execute = () => Promise.resolve();
-  close = () => Promise.resolve();
+  close = () => Promise.resolve(this.up.forEach((node) => this.lose(node)));
 
   lose(node: ContactPoint): void {
     this.up.delete(node);
@@ -148,6 +149,20 @@ describe('once connected', () => {
       expect(logger.error).toHaveBeenCalledTimes(outages);
       client.regain(LOCAL);
     }
+  });
+
+  it('waits for a remote node to which only the replaced client was connected', async () => {
+    const next = new FakeClient();
+    next.lose(REMOTE);
+    open.mockResolvedValue(next);
+    find.mockResolvedValue({ contacts: [LOCAL], addresses: [] });
+    client.lose(LOCAL);
+    await pass(RETRY_MS);
+    const waiting = connection.clientFor('codfw', Infinity);
+    next.regain(REMOTE);
+    await expect(waiting).resolves.toBe(next);
+    await pass(10_000);
+    expect(find).toHaveBeenCalledTimes(1);
   });
 
   it('does not wait for the local nodes again when a new client reaches only remote ones', async () => {

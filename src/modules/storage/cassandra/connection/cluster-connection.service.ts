@@ -270,7 +270,8 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   }
 
   private use(client: ClusterClient): void {
-    void this.client?.removeAllListeners('memberDown').close();
+    // Closing emits `memberDown`, so a datacenter that the new client still lacks gets `RECONNECT_GRACE_MS`.
+    void this.client?.close();
     this.client = client;
     this.searchError = undefined;
     // At the start, local nodes get the same time to connect as after a reset.
