@@ -7,8 +7,15 @@ import { Injectable } from '@nestjs/common';
  */
 const STEP_MICROS = 20;
 /**
+ * How far renewals that are still on their way can advance a write time. Each renewal adds one microsecond,
+ * so the margin allows for a thousand. A second read takes write times within the margin for the same write.
+ * A delete is at least this much later than the write that it has read, so it removes all of them.
+ */
+export const RENEWAL_MARGIN_MICROS = 1_000;
+/**
  * How far `earliest` may be ahead and still advance the following timestamps. A later time comes from the
- * wrong clock of another process, which must not spread to other sessions.
+ * wrong clock of another process, which must not spread to other sessions. It has to exceed
+ * `RENEWAL_MARGIN_MICROS`, so that a write wins over the delete before it.
  */
 const MAX_AHEAD_MICROS = 2_000;
 /**

@@ -1,9 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Inject, Injectable } from '@nestjs/common';
+import { QUICK_MS } from '../load-shedding/concurrency-limit.js';
 import { LoadSheddingService, NoSlotError } from '../load-shedding/load-shedding.service.js';
 import { CLOSED_SECONDS, type DeleteOptions, type DeleteResult, type Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
-import { TimestampsService } from '../timestamps.service.js';
+import { RENEWAL_MARGIN_MICROS, TimestampsService } from '../timestamps.service.js';
 import { isMissingGrant } from './cassandra-errors.js';
 import { CassandraService, type StatementContext } from './cassandra.service.js';
 import { FailoverService } from './failover.service.js';
@@ -15,8 +16,6 @@ import { FINAL, PendingDeleteList, type RowDelete } from './pending-delete-list.
  * suffices for 25 logouts a second over a very slow link.
  */
 const UNLIMITED_IN_FALLBACK = 64;
-/** The latency below which the nodes in use count as having no queue. */
-const QUICK_MS = 100;
 /**
  * Share of the remaining time of a delete for reading the write times of its rows. With the default limit,
  * this leaves the read enough time to fall back to another datacenter.
@@ -27,11 +26,6 @@ const READ_SHARE = 0.5;
  * has read. The rest is for the delete itself.
  */
 const CLOCK_WAIT_SHARE = 0.5;
-/**
- * How much later than the last write the timestamp of a delete is, at least. Each renewal adds one
- * microsecond to the write time, so the delete wins over a thousand concurrent renewals.
- */
-const DELETE_MARGIN_MICROS = 1_000;
 /**
  * How long the delete of a row waits for that of the previous row. During a move, the older row should go
  * first, but a slow delete must not use up the time of the next one.
@@ -154,7 +148,7 @@ export class DeletesService {
       const errorAfterDelete = new StorageError('unavailable', reason, { code: 'rejected' });
       return { timestamp: arrival, errorAfterDelete };
     }
-    const afterWrites = Math.max(...writeTimes) + DELETE_MARGIN_MICROS;
+    const afterWrites = Math.max(...writeTimes) + RENEWAL_MARGIN_MICROS;
     // A delete with a timestamp in the future would also delete the next session. So it waits for the clock,
     // unless that takes too long.
     const aheadMs = Math.ceil((afterWrites - this.timestamps.now()) / 1000);

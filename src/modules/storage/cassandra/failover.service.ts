@@ -33,11 +33,17 @@ const BACKLOG_SECONDS = { min: 5, max: 600 };
  */
 const BACKLOG_DECREASE_WITHOUT_REPLICATION = 0.1;
 /**
- * The minimum length of the state `catching_up`: a time, and a number of second reads in a row without a
- * missed write. Time alone would prove nothing, because clients may return long after an outage. With 80, a
- * new process slows fewer than 100 reads, including those that are still running when the state ends.
+ * How many second reads in a row have to find no missed write before `catching_up` ends. With 80, a new
+ * process slows fewer than 100 reads, including those that are still running when the state ends.
+ * `ReadConfirmationService` exempts the same number from its limit for busy nodes, so that a new process can
+ * confirm all the reads that it needs.
  */
-const MIN_CATCH_UP = { ms: 60_000, reads: 80 };
+export const CATCH_UP_READS = 80;
+/**
+ * The minimum length of the state `catching_up`. Time alone would prove nothing, because clients may return
+ * long after an outage.
+ */
+const MIN_CATCH_UP = { ms: 60_000, reads: CATCH_UP_READS };
 /**
  * How long a statement waits, and the local nodes have to be silent, before another datacenter gets the
  * statement too. One second leaves that datacenter more than half of a request's default time limit. It also

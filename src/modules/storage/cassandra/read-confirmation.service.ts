@@ -3,8 +3,9 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { Counter } from 'prom-client';
 import type { Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
+import { RENEWAL_MARGIN_MICROS } from '../timestamps.service.js';
 import { CassandraService, type StatementContext, type StatementRunner } from './cassandra.service.js';
-import { FailoverService } from './failover.service.js';
+import { CATCH_UP_READS, FailoverService } from './failover.service.js';
 import type { SelectedColumns } from './statements.js';
 
 /** The longest time by which a second read delays a request. After it, the client gets the local answer. */
@@ -24,11 +25,6 @@ const MAX_RUNNING = { usual: 16, busy: { hits: 3, misses: 4 } };
 /** The duration of a first read above which its second read has the `busy` limit. */
 const BUSY_LATENCY_MS = 50;
 /**
- * How many reads after the start of the process have the `usual` limit, however slow they are. After a loss
- * of power, nodes are slow at first, just when they most likely lack writes.
- */
-const STARTUP_READS = 80;
-/**
  * How long a second read still counts as running after a timeout or an overload error. While a replica hangs,
  * the read blocks a thread of its coordinator, and local reads need the same threads. Cassandra frees the
  * thread after its `read_request_timeout` of five seconds, of which the read has usually spent `TIMEOUT_MS`.
@@ -39,12 +35,6 @@ const BLOCKED_AFTER_TIMEOUT_MS = 4_000;
  * may still deliver it.
  */
 const RECENT_WRITE_MS = 5_000;
-/**
- * The difference below which two write times belong to the same write. A renewal writes the value again with
- * its write time plus one microsecond, so a renewal that is still on its way would otherwise look like an
- * old, missed write. The value allows for a thousand renewals.
- */
-const SAME_WRITE_MICROS = 1_000;
 
 /**
  * The outcomes of a second read, as labels of the metric:
@@ -105,7 +95,9 @@ export class ReadConfirmationService {
     const first = failover.needsSecondReads() ? 'getWritten' : statement;
     const local = await cassandra.run({ statement: first, row }, context);
     if (!failover.needsSecondReads()) return local;
-    const isSlow = ++this.reads > STARTUP_READS && performance.now() - start > BUSY_LATENCY_MS;
+    // The first reads of a process have the `usual` limit, however slow they are. After a loss of power,
+    // nodes are slow at first, just when they most likely lack writes.
+    const isSlow = ++this.reads > CATCH_UP_READS && performance.now() - start > BUSY_LATENCY_MS;
     const limit = isSlow ? MAX_RUNNING.busy[local ? 'hits' : 'misses'] : MAX_RUNNING.usual;
     if (this.running < limit) return this.confirm(local, row, context);
     this.outcomes.inc({ outcome: 'skipped' });
@@ -144,8 +136,9 @@ function compare(local: ReadResult, merged: ReadResult): SecondReadOutcome {
   // reads.
   if (!merged) return local ? 'deleted' : 'same';
   const { writtenAt = 0 } = merged;
+  // Without the margin, a renewal that is still on its way would look like an old, missed write.
   // A first read that began before `catching_up` may not have selected the write time. It counts as `same`.
-  if (local && (local.writtenAt === undefined || writtenAt < local.writtenAt + SAME_WRITE_MICROS))
+  if (local && (local.writtenAt === undefined || writtenAt < local.writtenAt + RENEWAL_MARGIN_MICROS))
     return 'same';
   return Date.now() - writtenAt / 1_000 > RECENT_WRITE_MS ? 'missed_write' : 'recent_write';
 }

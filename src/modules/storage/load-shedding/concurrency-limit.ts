@@ -29,11 +29,16 @@ const SURGE_FACTOR = 1.5;
  */
 const INITIAL_PER_SECOND = 110;
 /**
- * When one request is answered within `quick`, all requests that have run for `hanging` lose their slots, and
- * go on running. The quick answer shows that the storage has no queue. So their replicas are probably down,
- * and they add no load.
+ * The latency below which the storage counts as having no queue. The concurrency limit, deletes and the
+ * failover all use it to distinguish lost nodes from an overload. With different values, one of them would
+ * add load while another one sheds it.
  */
-const DURATION_MS = { quick: 100, hanging: 500 };
+export const QUICK_MS = 100;
+/**
+ * When one request is answered within `QUICK_MS`, all requests that have run for this time lose their slots,
+ * and go on running. Their replicas are probably down, so they add no load.
+ */
+const HANGING_MS = 500;
 /**
  * The longest time between two events that counts in a rate. The rest of a gap is ignored, so that a quiet
  * time or a short pause of the storage does not erase a rate. Rates of arrivals therefore stay above ten a
@@ -92,7 +97,7 @@ interface Slot {
  * below that number, and the storage's queue shrinks. During an overload, which means during a surge of
  * arrivals or while requests are shed, the target is only 0.4 s more than the usual latency of the storage.
  *
- * A request keeps its slot until it ends, unless it hangs while others are quick (DURATION_MS). The limit
+ * A request keeps its slot until it ends, unless it hangs while others are quick (HANGING_MS). The limit
  * always stays between MIN_LIMIT and MAX_LIMIT. This class only counts: LoadSheddingService decides which
  * requests start, and queues the others. Source: ADR 0021.
  */
@@ -151,7 +156,7 @@ export class ConcurrencyLimit {
     this.slots.delete(slot);
     this.usualLatency.record(durationMs, { isLimited });
     this.answers.add(1, this.maxAnswerGapMs);
-    if (durationMs <= DURATION_MS.quick) this.freeHangingSlots(now);
+    if (durationMs <= QUICK_MS) this.freeHangingSlots(now);
   }
 
   /**
@@ -173,7 +178,7 @@ export class ConcurrencyLimit {
 
   private freeHangingSlots(now: number): void {
     for (const slot of this.slots) {
-      if (now - slot.startedAt < DURATION_MS.hanging) return;
+      if (now - slot.startedAt < HANGING_MS) return;
       this.slots.delete(slot);
     }
   }

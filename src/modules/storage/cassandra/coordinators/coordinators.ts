@@ -1,14 +1,9 @@
 import { type Client, errors, type Host, type types } from 'cassandra-driver';
+import { QUICK_MS } from '../../load-shedding/concurrency-limit.js';
 import type { BoundStatement, Statement } from '../statements.js';
 import { Coordinator, type CoordinatorOptions, SLOW_MS } from './coordinator.js';
 import { HedgePolicy } from './hedge-policy.js';
 import { type Attempt, type ExecutionOptions, RequestExecution } from './request-execution.js';
-
-/**
- * The latency below which a node is clearly not overloaded. `mayLackQuorum` uses it to distinguish lost nodes
- * from an overload of all nodes.
- */
-const QUICK_MS = 100;
 
 export interface CoordinatorsOptions extends CoordinatorOptions, ExecutionOptions {
   /** Only nodes of this datacenter receive requests. */
