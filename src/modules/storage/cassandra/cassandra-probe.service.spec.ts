@@ -1,10 +1,13 @@
 import { cassandraModule } from '../../../../test/harness/cassandra/cassandra-module.js';
+import { OPCODE } from '../../../../test/harness/cassandra/frames.js';
+import * as real from '../../../../test/harness/cassandra/real-driver.js';
 import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
+import { eventually } from '../../../../test/harness/poll.js';
 import { NamespaceSettings } from '../../../config/sections/namespace-settings.js';
 import { Settings } from '../../../config/settings.js';
 import { StorageError } from '../storage-error.js';
-import { CassandraService } from './cassandra.service.js';
 import { CassandraProbeService } from './cassandra-probe.service.js';
+import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 import { HARMLESS_DELETE_KEY } from './statements.js';
 
@@ -87,4 +90,19 @@ it('reads another row each time, because only some replicas may be down', async 
   cassandra.beforeEach = ({ row }) => void keys.add(row.key);
   for (let i = 0; i < 3; i++) await probe.run();
   expect(keys.size).toBe(3);
+});
+
+describe('with the real driver', () => {
+  real.useRealDriver();
+
+  it('lets the probe report slowness while a stalled connection stays open, and an outage after that', async () => {
+    await real.start();
+    const probe = () => real.app.get(CassandraProbeService).run();
+    real.node.on(OPCODE.execute, () => undefined);
+    await expect(real.read()).rejects.toMatchObject({ kind: 'timeout' });
+    await eventually(() => expect(real.cassandra.connectedHosts()).toEqual([]), 30_000);
+    await expect(probe()).rejects.toMatchObject({ isTimeoutOrOverload: true });
+    real.shutOut(real.node);
+    await eventually(() => expect(probe()).rejects.toMatchObject({ isTimeoutOrOverload: false }), 30_000);
+  });
 });

@@ -1,9 +1,15 @@
 import { EventEmitter } from 'node:events';
+import { inspect } from 'node:util';
 import { errors, type Host, type QueryOptions, types } from 'cassandra-driver';
 import { register } from 'prom-client';
 import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
+import { OPCODE } from '../../../../test/harness/cassandra/frames.js';
+import * as real from '../../../../test/harness/cassandra/real-driver.js';
+import { rows, sessionRows, string, TYPE, VOID } from '../../../../test/harness/cassandra/results.js';
+import { eventually } from '../../../../test/harness/poll.js';
 import { stub } from '../../../../test/harness/stub.js';
 import { LoadSheddingService } from '../load-shedding/load-shedding.service.js';
+import { toStorageError } from './cassandra-errors.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
 import { Coordinators } from './coordinators/coordinators.js';
 import { DatacentersService } from './datacenters.service.js';
@@ -172,4 +178,111 @@ it('reports neither silence nor slowness for a datacenter without connections', 
   await start({});
   connection.isConnectedTo = () => false;
   expect([datacenters.areLocalNodesSilent(0), datacenters.areAllNodesSlow('eqiad')]).toEqual([false, false]);
+});
+
+describe('with the real driver', () => {
+  real.useRealDriver();
+
+  it('reports the refusal of a node that cannot prepare a statement again', async () => {
+    await real.start();
+    const { unprepared, invalid } = types.responseErrorCodes;
+    const id = string(statementsFor(real.row.table).get.cql);
+    real.node.on(OPCODE.execute, (request, from) => from.replyError(request, unprepared, '', id));
+    real.node.on(OPCODE.prepare, (request, from) => from.replyError(request, invalid));
+    await expect(real.read()).rejects.toMatchObject({ reason: 'Cassandra does not accept the statement' });
+  });
+
+  it.each([
+    ['a new address', false],
+    ['the address of a left-over row of system.peers', true],
+  ])('sends statements in turn also to a node that joins at %s', async (_, isLeftOver) => {
+    if (isLeftOver) real.node.peers = [{ address: '127.0.0.2' }];
+    await real.start();
+    const joining = await real.addNode();
+    real.join(real.node, joining);
+    real.node.announce(joining);
+    await eventually(() => expect(real.cassandra.connectedHosts()).toHaveLength(2), 20_000);
+    for (let i = 0; i < 10; i++) await real.read();
+    expect(joining.executions().length).toBeGreaterThanOrEqual(5);
+  });
+
+  it('sends no further values while a node leaves 32 MiB without an answer', async () => {
+    await real.start();
+    real.node.on(OPCODE.execute, () => undefined);
+    const unanswered = real.write(Buffer.alloc(32 * 1024 * 1024 + 1)).catch(() => undefined);
+    await expect(real.write()).rejects.toMatchObject({ reason: 'every connection to Cassandra is busy' });
+    real.node.lastConnection.cut();
+    await unanswered;
+  });
+
+  describe('after the loss of all connections', () => {
+    it('repeats a request that was in flight', async () => {
+      await real.start();
+      real.node.on(OPCODE.execute, (_, from) => {
+        real.node.behave(OPCODE.execute);
+        from.cut();
+      });
+      await real.write();
+      expect(real.node.rows.get(real.KEY)).toEqual(real.VALUE);
+    });
+
+    it('repeats a request only once', async () => {
+      await real.start();
+      real.node.on(OPCODE.execute, (_, from) => from.cut());
+      await expect(real.write()).rejects.toThrow('a connection to Cassandra was lost');
+      expect(real.node.executions().filter(({ statement }) => statement === 'set')).toHaveLength(2);
+    });
+
+    it.each([
+      ['has failed for another reason', new Error('refused'), false],
+      [
+        'has already been retried on the nodes that are still connected',
+        toStorageError(new Error('No connection available')),
+        true,
+      ],
+    ])('does not repeat a request that %s', async (_, error, isConnected) => {
+      await real.start();
+      jest.spyOn(Coordinators.prototype, 'execute').mockImplementationOnce(() => {
+        jest.spyOn(real.app.get(ClusterConnectionService), 'isConnectedTo').mockReturnValueOnce(isConnected);
+        return Promise.reject(error);
+      });
+      await expect(real.read()).rejects.toBe(error);
+    });
+  });
+
+  describe('the answer to another request', () => {
+    const { text, blob, bigint } = TYPE;
+    const time = Buffer.alloc(8);
+    const run = (statement: 'getWritten' | 'getWriteTime') => () =>
+      real.cassandra.run({ statement, row: real.row }, real.newContext());
+
+    it.each<[string, () => Promise<unknown>, Buffer]>([
+      ['another key for a read', real.read, sessionRows(real.OTHER_KEY, real.VALUE)],
+      [
+        'another key for the read of a renewal',
+        run('getWritten'),
+        rows({ key: text, value: blob, ttl: TYPE.int, written: bigint }, [
+          [real.OTHER_KEY, real.VALUE, null, time],
+        ]),
+      ],
+      [
+        'another key for a write time',
+        run('getWriteTime'),
+        rows({ key: text, written: bigint }, [[real.OTHER_KEY, time]]),
+      ],
+      ['a write time for a read', real.read, rows({ key: text, written: bigint }, [[real.KEY, time]])],
+      ['no result for a read', real.read, VOID],
+      ['a result for a write', real.write, sessionRows(real.KEY, undefined)],
+    ])('is refused, and its connection replaced: %s', async (_, request, answer) => {
+      await real.start();
+      const connection = real.node.lastConnection;
+      real.node.on(OPCODE.execute, (message, from) => from.reply(message, OPCODE.result, answer));
+      const error = await request().catch((failure: unknown) => failure);
+      expect(error).toMatchObject({ reason: expect.stringContaining('answer to another request') as string });
+      expect(inspect(error, { depth: null })).not.toContain('MWSession');
+      real.node.behave(OPCODE.execute);
+      await eventually(real.read);
+      await eventually(() => expect(connection.isOpen).toBe(false));
+    });
+  });
 });

@@ -1,4 +1,25 @@
+import { once } from 'node:events';
+import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import tls, { type TLSSocket } from 'node:tls';
+import { OPCODE } from '../../../../../test/harness/cassandra/frames.js';
+import {
+  addNode,
+  app,
+  join,
+  lines,
+  node,
+  reconnect,
+  replaceNode,
+  start,
+  useRealDriver,
+} from '../../../../../test/harness/cassandra/real-driver.js';
+import { string } from '../../../../../test/harness/cassandra/results.js';
+import { CertificateAuthority } from '../../../../../test/harness/http/certificates.js';
+import { eventually } from '../../../../../test/harness/poll.js';
+import { temporaryDirectory } from '../../../../../test/harness/system/temporary-directory.js';
 import { checkNodeIdentity } from './client-options.js';
+import { ClusterConnectionService } from './cluster-connection.service.js';
 
 const ADDRESS = '10.64.0.7';
 const NAMES = ['sessionstore1001.eqiad.wmnet', '10.64.0.1', '*.codfw.wmnet'];
@@ -51,4 +72,78 @@ it('the error contains the names of the certificate', () => {
     'the certificate of node 10.64.0.7 is for DNS:other.example.org: ' +
       'neither its address nor a name in cassandra.hosts or cassandra.tls.server_names',
   );
+});
+
+describe('with the real driver', () => {
+  useRealDriver();
+
+  it('does not let the driver sort the tokens of the ring', async () => {
+    join(node, await addNode());
+    await start();
+    expect(app.get(ClusterConnectionService).client?.metadata.getTokenRanges().size).toBe(0);
+  });
+
+  it('logs in with the current password, and with the last one while its file is missing', async () => {
+    const file = path.join(temporaryDirectory(), 'password');
+    writeFileSync(file, 'first\n');
+    jest.replaceProperty(process, 'env', { KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE: file });
+    node.on(OPCODE.startup, (message, from) => from.reply(message, OPCODE.authenticate, string('Password')));
+    const password = () =>
+      String(node.messages.findLast(({ opcode }) => opcode === OPCODE.authResponse)?.body)
+        .split('\0')
+        .at(-1);
+    await start({ authentication: { username: 'kask', password: 'first' } });
+    expect(password()).toBe('first');
+    writeFileSync(file, 'second\n');
+    await reconnect();
+    expect(password()).toBe('second');
+    rmSync(file);
+    await reconnect();
+    expect(password()).toBe('second');
+  });
+
+  it('presents the current certificate, and the last one while it does not fit its key', async () => {
+    const authority = CertificateAuthority.create(temporaryDirectory(), 'CA');
+    const server = authority.issueServer('server', { addresses: ['127.0.0.1'] });
+    const [used, renewed] = [authority.issueClient('first'), authority.issueClient('renewed')];
+    const [ca, cert, key] = [authority.certificate, server.certificate, server.key].map((file) =>
+      readFileSync(file),
+    );
+    await replaceNode({ tls: { ca, cert, key, requestCert: true } });
+    const name = () => (node.lastConnection.socket as TLSSocket).getPeerCertificate().subject.CN;
+    await start({ tls: { ca: authority.certificate, cert: used.certificate, key: used.key } });
+    copyFileSync(renewed.certificate, used.certificate);
+    await reconnect();
+    expect(name()).toBe('first');
+    copyFileSync(renewed.key, used.key);
+    await reconnect();
+    expect(name()).toBe('renewed');
+  });
+
+  describe('a remote datacenter', () => {
+    it('is logged once, and the authorities are parsed once, however often its certificate is refused', async () => {
+      const directory = temporaryDirectory();
+      const remote = { address: '127.0.0.2', datacenter: 'codfw', release: node.release };
+      const authority = CertificateAuthority.create(directory, 'CA');
+      const identityOf = (issuer: CertificateAuthority, name: string) => {
+        const { certificate, key } = issuer.issueServer(name, { addresses: [node.address, remote.address] });
+        return { cert: readFileSync(certificate), key: readFileSync(key) };
+      };
+      const stranger = identityOf(
+        CertificateAuthority.create(path.join(directory, 'other'), 'other CA'),
+        'remote',
+      );
+      await replaceNode({ tls: identityOf(authority, 'local') });
+      let attempts = 0;
+      const unverified = tls.createServer(stranger).on('connection', () => attempts++);
+      await once(unverified.listen(node.port, remote.address).unref(), 'listening');
+      node.peers = [remote];
+      const parse = jest.spyOn(tls, 'createSecureContext');
+      await start({ local_dc: 'eqiad', tls: { ca: authority.certificate } });
+      await eventually(() => expect(attempts).toBeGreaterThan(4), 20_000);
+      unverified.close();
+      expect(lines.filter(({ level }) => level !== 'info').length).toBeLessThanOrEqual(1);
+      expect(parse).toHaveBeenCalledTimes(1);
+    });
+  });
 });

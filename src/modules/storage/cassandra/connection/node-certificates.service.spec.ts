@@ -1,15 +1,18 @@
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer, type Server } from 'node:net';
 import path from 'node:path';
 import { createServer as createTlsServer } from 'node:tls';
 import type { PinoLogger } from 'nestjs-pino';
-import { Gauge } from 'prom-client';
+import { Gauge, register } from 'prom-client';
+import * as real from '../../../../../test/harness/cassandra/real-driver.js';
 import { CertificateAuthority, type ClientIdentity } from '../../../../../test/harness/http/certificates.js';
 import { eventually } from '../../../../../test/harness/poll.js';
 import { stub } from '../../../../../test/harness/stub.js';
 import { temporaryDirectory } from '../../../../../test/harness/system/temporary-directory.js';
 import { Settings } from '../../../../config/settings.js';
+import { parseValidity } from '../../../../config/tls/certificates.js';
 import { cassandraTlsOptions } from './client-options.js';
 import { CHECK_INTERVAL_MS, NodeCertificatesService } from './node-certificates.service.js';
 
@@ -185,4 +188,26 @@ it('skips nodes that hang, close the connection or are down', async () => {
 
 it('checks no node without verification, because an expiry then does no harm', () => {
   expect(start({ enable_host_verification: false }).nodeAddresses).not.toHaveBeenCalled();
+});
+
+describe('with the real driver', () => {
+  real.useRealDriver();
+
+  it.each([
+    ['is about to expire', 1],
+    ['has expired before the start', -1],
+  ])('has metrics for the certificate of a node that %s', async (_, days) => {
+    const authority = CertificateAuthority.create(temporaryDirectory(), 'CA');
+    const server = authority.issueClient('node', 'node.test', { usage: 'serverAuth', days });
+    const cert = readFileSync(server.certificate);
+    await real.replaceNode({ tls: { cert, key: readFileSync(server.key) } });
+    await real.init({ tls: { ca: authority.certificate, server_names: ['node.test'] } });
+    service = real.app.get(NodeCertificatesService);
+    const { from, to } = parseValidity(new X509Certificate(cert));
+    const metric = (name: string) => register.getSingleMetricAsString(`kask_tls_${name}_seconds`);
+    await eventually(async () => {
+      expect(await metric('expiry_timestamp')).toContain(`{file="cassandra_node"} ${to / 1_000}`);
+      expect(await metric('lifetime')).toContain(`{file="cassandra_node"} ${(to - from) / 1_000}`);
+    }, 30_000);
+  });
 });
