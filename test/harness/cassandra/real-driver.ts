@@ -1,4 +1,5 @@
 import { promises as dns } from 'node:dns';
+import { TLSSocket } from 'node:tls';
 import type { TestingModule } from '@nestjs/testing';
 import { CassandraSettings } from '../../../src/config/sections/cassandra-settings.js';
 import { Settings } from '../../../src/config/settings.js';
@@ -40,10 +41,17 @@ export function useRealDriver(): void {
 
   afterEach(async () => {
     await app.close();
-    await Promise.all([node, ...others].map((each) => each.stop()));
+    await Promise.all([node, ...others].map(stopNode));
     jest.restoreAllMocks();
     expect(JSON.stringify(lines)).not.toContain('MWSession');
   });
+}
+
+/** Resets open connections first: after an ordinary close during a login, the driver keeps its timers. */
+function stopNode(each: MisbehavingNode): Promise<void> {
+  for (const { socket } of each.connections)
+    if (socket.readyState === 'open' && !(socket instanceof TLSSocket)) socket.resetAndDestroy();
+  return each.stop();
 }
 
 /** Starts the store, which may not be connected yet. */
