@@ -25,6 +25,7 @@ const SECRET = 'a secret of the application';
 /** Becomes `Signature::None`. */
 const UNSIGNED = { unsigned: true };
 const SIGNATURE = /^hmac-sha256\.[\w+/]{43}=\./;
+const EXAMPLES = path.join(REPOSITORY, 'test/stored-examples/php-client.json');
 
 type Call = [method: string, ...values: string[]];
 
@@ -36,6 +37,9 @@ interface Handler {
   timeoutMs?: number;
   cert?: string;
 }
+
+/** A session that the client of Kask 2.0.0 has stored. It has no signature if `secret` is null. */
+type StoredExample = Record<'name' | 'id' | 'session' | 'key' | 'stored', string> & { secret: string | null };
 
 /** Calls methods of several handlers in one PHP process and returns the results. */
 async function callEach(...calls: [Handler, ...Call][]): Promise<unknown[]> {
@@ -172,6 +176,19 @@ describe('KaskSessionHandler', () => {
     other = { ...plain };
   });
   afterAll(() => kask?.stop());
+
+  // If this test fails, an upgrade would log out all users: correct the client, and never the example.
+  it.each(JSON.parse(readFileSync(EXAMPLES, 'utf8')) as StoredExample[])(
+    'reads the stored example of $name, and writes the same',
+    async ({ secret, id, session, key, stored }) => {
+      const handler = { ...plain, secret: secret ?? [UNSIGNED, SECRET] };
+      await fetch(kask.url(key), { method: 'PUT', body: stored });
+      expect(await call(handler, ['validateId', id], ['read', id])).toEqual([true, session]);
+      await fetch(kask.url(key), { method: 'DELETE' });
+      await call(handler, ['write', id, session]);
+      expect(await (await fetch(kask.url(key))).text()).toBe(stored);
+    },
+  );
 
   it('stores values byte for byte, also an empty session', async () => {
     const value = 'n|s:4:"a\u0000|😀";';
