@@ -43,6 +43,8 @@ const endToEnd = { ...shared, setupFilesAfterEnv: ['<rootDir>/test/harness/jest/
 
 /** Matches the suites that `npm test` leaves out because of their duration. */
 const SLOW = String.raw`\.slow\.(e2e-)?spec\.ts$`;
+/** Matches the integration suites that need only Node.js on Linux. */
+const WITHOUT_CASSANDRA = 'test/integration/(process/|http/(tls|limits)[.])';
 
 export default {
   testTimeout: 60_000,
@@ -79,13 +81,13 @@ export default {
       globalTeardown: '<rootDir>/test/harness/jest/global-teardown.ts',
       displayName: 'integration',
       testMatch: ['<rootDir>/test/integration/**/*.e2e-spec.ts'],
-      testPathIgnorePatterns: ['<rootDir>/test/integration/process/'],
+      testPathIgnorePatterns: [WITHOUT_CASSANDRA],
     },
     // Tests that need no Cassandra, but are too slow for `npm test`: most of them start a process.
     {
       ...endToEnd,
       displayName: 'integration',
-      testMatch: ['<rootDir>/test/integration/process/**/*.e2e-spec.ts'],
+      testRegex: `${WITHOUT_CASSANDRA}.*e2e-spec[.]ts$`,
     },
     // Clusters under load. They need the whole machine, so no other suite runs at the same time.
     { ...endToEnd, displayName: 'faults', testMatch: ['<rootDir>/test/faults/*.e2e-spec.ts'] },

@@ -16,19 +16,28 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - node-version-file: .nvmrc
+          # The oldest release that `engines` in package.json allows.
+          - node-version: 20.19.0
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version-file: .nvmrc
+          node-version-file: ${{ matrix.node-version-file }}
+          node-version: ${{ matrix.node-version }}
           cache: npm
       - run: npm ci
-      - run: npm run check
+      - if: matrix.node-version-file
+        run: npm run check
       - run: npm test
       - run: npx jest --selectProjects slow
-      - run: npx jest test/integration/process/
+      - run: npx jest test/integration/process/ test/integration/http/tls test/integration/http/limits
 
   # The runner has Java 17 and Maven, with which the tests fetch and start Cassandra.
   cassandra:

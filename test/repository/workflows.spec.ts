@@ -1,14 +1,22 @@
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
 import { REPOSITORY } from '../harness/repository.js';
 
+interface Job {
+  if?: string;
+  env?: Record<string, string>;
+  strategy?: { matrix: { include: Record<string, string>[] } };
+  steps: { if?: string; run?: string; with?: Record<string, unknown> }[];
+}
+
 interface Workflow {
   on: Record<string, unknown>;
-  jobs: Record<string, { if?: string; env?: Record<string, string>; steps: { if?: string; run?: string }[] }>;
+  jobs: Record<string, Job>;
 }
 
 const read = (file: string) => readFileSync(path.join(REPOSITORY, file), 'utf8');
+const workflow = parse(read('.github/workflows/ci.yml')) as Workflow;
 
 /** Returns the integration suites that test the chart, the alert rules or a PHP client. */
 function suitesOfChartRulesAndClients(): string[] {
@@ -34,7 +42,6 @@ function unconditionalJestArguments({ jobs }: Workflow): string[] {
 }
 
 it('every pull request runs the suites of the chart, the alert rules and the PHP clients', () => {
-  const workflow = parse(read('.github/workflows/ci.yml')) as Workflow;
   // The value is null if the event has no filter, such as `paths`.
   expect(workflow.on).toHaveProperty('pull_request', null);
 
@@ -42,4 +49,35 @@ it('every pull request runs the suites of the chart, the alert rules and the PHP
   const suites = suitesOfChartRulesAndClients();
   expect(suites).not.toEqual([]);
   expect(suites.filter((suite) => !selected.some((prefix) => suite.startsWith(prefix)))).toEqual([]);
+});
+
+it('every pull request runs the suites of TLS and of the limits for connections', () => {
+  const selected = unconditionalJestArguments(workflow);
+  const suites = ['tls', 'limits'].map((name) => `test/integration/http/${name}.e2e-spec.ts`);
+  expect(suites.filter((suite) => !existsSync(path.join(REPOSITORY, suite)))).toEqual([]);
+  expect(suites.filter((suite) => !selected.some((prefix) => suite.startsWith(prefix)))).toEqual([]);
+});
+
+it('every pull request runs npm test on the Node.js release of the image, and on the oldest supported one', () => {
+  const { engines } = JSON.parse(read('package.json')) as { engines: { node: string } };
+  const oldest = engines.node.replace(/^>=(\d+\.\d+)$/, '$1.0');
+  const job = Object.values(workflow.jobs).find(
+    (each) => !each.if && each.steps.some((step) => !step.if && step.run === 'npm test'),
+  );
+  expect(job?.strategy?.matrix.include).toEqual([
+    { 'node-version-file': '.nvmrc' },
+    { 'node-version': oldest },
+  ]);
+  expect(job?.steps.map((step) => step.with)).toContainEqual(
+    expect.objectContaining({
+      'node-version-file': '${{ matrix.node-version-file }}',
+      'node-version': '${{ matrix.node-version }}',
+    }),
+  );
+});
+
+it('a release is published only after the tests of a pull request', () => {
+  expect(parse(read('.github/workflows/release.yml'))).toMatchObject({
+    jobs: { ci: { uses: './.github/workflows/ci.yml' }, publish: { needs: 'ci' } },
+  });
 });
