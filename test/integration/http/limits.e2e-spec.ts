@@ -23,7 +23,9 @@ let kask: Service;
 afterEach(() => kask?.stop());
 
 /** Starts a process, whose memory can be measured. */
-const startProcess = async () => (kask = await KaskProcess.start({ storage: 'embedded' }));
+const startProcess = async (env = {}) => (kask = await KaskProcess.start({ storage: 'embedded' }, { env }));
+/** Without this, the memory of a process depends on when it has last collected its garbage. */
+const COLLECTING = { NODE_OPTIONS: '--expose-gc --import=data:text/javascript,setInterval(gc,500).unref()' };
 
 async function open(count: number, bytes: string | Buffer = ''): Promise<RawConnection[]> {
   const connections: RawConnection[] = [];
@@ -126,7 +128,7 @@ describe('a slow client', () => {
   });
 
   it('occupies memory for at most four of the largest responses', async () => {
-    const { pid } = await startProcess();
+    const { pid } = await startProcess(COLLECTING);
     await exchange(kask.origin, { method: 'PUT', target: TARGET, body: Buffer.alloc(8 * MEBIBYTE) });
     const before = residentMib([pid]);
     const readers = await open(40);
