@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { copyFileSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { type IncomingMessage, request as requestInClear } from 'node:http';
 import { Agent, request as requestByTls, type RequestOptions } from 'node:https';
@@ -342,6 +343,19 @@ describe('a reload of authorization', () => {
     connection.destroy();
   });
 
+  it('closes a TLS connection that sends no further request', async () => {
+    const kask = await Application.start({ tls, authorization });
+    const secured = once(kask.app.getHttpServer(), 'secureConnection');
+    const connection = await RawConnection.open(kask.origin, readFileSync(certificates.ca));
+    const [socket] = (await secured) as [TLSSocket];
+    change(kask, revoked);
+    const clock = jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 9_000);
+    jest.advanceTimersByTime(1_000);
+    clock.mockRestore();
+    expect(socket.destroyed).toBe(true);
+    connection.destroy();
+  });
+
   it('revokes the only client, and a namespace that the same edit adds', async () => {
     const only = (client: object) => ({ clients: { [WEB]: client } });
     const kask = await Application.start({ authorization: only({ may: ['read'] }) });
@@ -356,6 +370,11 @@ describe('a reload of authorization', () => {
     expect(await reload(only({ may: ['read'], namespaces: ['other'] }), { namespaces })).toEqual([403, 404]);
     expect(await reload({ clients: {} })).toEqual([403, 403]);
   });
+});
+
+it('a certificate identifies no client with client_auth: none, although client_ca trusts it', async () => {
+  const kask = await Application.start({ tls: { ...tls, client_auth: 'none' }, authorization });
+  expect((await ask(kask.origin, 'GET', kask.path('dewiki:x'), { certificate: web })).status).toBe(401);
 });
 
 it('a TLS session that began without a certificate stays anonymous when it is resumed', async () => {

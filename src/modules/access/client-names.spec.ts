@@ -12,6 +12,7 @@ describe('parseCertificateNames', () => {
     ['DNS:"a\\", DNS:\\"b"', { uris: [], dns: ['a", DNS:"b'] }],
     ['othername:<unsupported>, DNS:a', { uris: [], dns: ['a'] }],
     ['DirName:"CN=a, DNS:admin", URI:spiffe://x/y', { uris: ['spiffe://x/y'], dns: [] }],
+    ['DirName:"CN=a,O=b", URI:"spiffe://x/y,z"', { uris: ['spiffe://x/y,z'], dns: [] }],
     ['DNS:a, nothing', undefined],
     ['DNS:a"b, URI:x', undefined],
     ['DNS:"a', undefined],
@@ -30,6 +31,8 @@ describe('parseForwardedHeader', () => {
     ['Hash=0a;URI=', [], []],
     ['URI="spiffe://m/w,1;2"', ['spiffe://m/w,1;2'], []],
     ['Subject="CN=a,URI=spiffe://forged";URI=spiffe://real', ['spiffe://real'], []],
+    ['Subject="CN=a";URI="spiffe://m/w";DNS=a', ['spiffe://m/w'], ['a']],
+    ['XCert=a;CertX=a;XURI=spiffe://forged;URIX=spiffe://forged;XDNS=forged;DNSX=forged', [], []],
   ])('reads %s', (header, uris, dns) => expect(parseForwardedHeader(header)).toEqual({ uris, dns }));
 
   it.each([

@@ -35,6 +35,7 @@ describe('Permissions', () => {
     ['spiffe://prod/ns/mw/sa/', ['read']],
     ['spiffe://prod/ns/mw/sa/job-7/x', []],
     ['spiffe://prod/ns/mw/sa', []],
+    ['x-spiffe://prod/ns/mw/sa/job-7', []],
     ['spiffe://prod/ns/MW/sa/web', []],
     ['spiffe://prod/ns/mw/sa/*', ['read']],
     ['scraper.example', ['metrics']],
