@@ -228,6 +228,13 @@ describe('client certificates', () => {
     expect(clients(settings).faults).toEqual([expect.stringMatching(fault)]);
   });
 
+  it('are not configured by a file that rejects its only authority', () => {
+    const client_ca = makeIdentity('rejected').withTrust({ reject: 'clientAuth' });
+    expect(clients(`client_ca: ${client_ca}, client_auth: required`).faults).toEqual([
+      expect.stringMatching(/^tls\.client_ca trusts no authority for clients/),
+    ]);
+  });
+
   const NO_IDENTITY = /^authentication: required, but no client can identify itself, because tls is set /;
 
   it.each([

@@ -7,7 +7,7 @@ import { Counter, Gauge } from 'prom-client';
 import { CertificateAuthority, type Terms } from '../../../test/harness/http/certificates.js';
 import { stub } from '../../../test/harness/stub.js';
 import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
-import type { Settings } from '../../config/settings.js';
+import type { Settings, TlsSettings } from '../../config/settings.js';
 import type { ConnectionsService } from '../connections/connections.service.js';
 import { ServerTlsService } from './server-tls.service.js';
 
@@ -16,6 +16,24 @@ const authority = CertificateAuthority.create(temporaryDirectory(), 'Issuer');
 
 beforeEach(() => jest.useFakeTimers());
 afterEach(() => jest.useRealTimers());
+
+/** Starts the service with a server that only passes on each new secure context. */
+function start(tls: TlsSettings, setSecureContext: (options: SecureContextOptions) => unknown) {
+  const metric = { name: 'metric', help: 'metric', labelNames: ['file', 'result'], registers: [] };
+  const isRefused = new Gauge(metric);
+  const [error, closeTlsConnections] = [jest.fn(), jest.fn()];
+  new ServerTlsService(
+    stub<Settings>({ tls }),
+    stub<HttpAdapterHost>({ httpAdapter: { getHttpServer: () => ({ setSecureContext }) } }),
+    stub<ConnectionsService>({ closeTlsConnections }),
+    stub<PinoLogger>({ info: jest.fn(), warn: jest.fn(), error }),
+    new Counter(metric),
+    isRefused,
+    new Gauge(metric),
+    new Gauge(metric),
+  ).onModuleInit();
+  return { isRefused, error, closeTlsConnections };
+}
 
 /** Starts the service with a valid certificate, and replaces that by one with these terms. */
 function renewWith(terms: Terms) {
@@ -29,22 +47,8 @@ function renewWith(terms: Terms) {
     names.set(readFileSync(certificate, 'utf8'), name);
   }
   let inUse: string | undefined;
-  const server = { setSecureContext: ({ cert }: SecureContextOptions) => (inUse = names.get(cert)) };
-  const metric = { name: 'metric', help: 'metric', labelNames: ['file', 'result'], registers: [] };
-  const isRefused = new Gauge(metric);
-  const error = jest.fn();
-
   install('first', {});
-  new ServerTlsService(
-    stub<Settings>({ tls }),
-    stub<HttpAdapterHost>({ httpAdapter: { getHttpServer: () => server } }),
-    stub<ConnectionsService>({}),
-    stub<PinoLogger>({ info: jest.fn(), warn: jest.fn(), error }),
-    new Counter(metric),
-    isRefused,
-    new Gauge(metric),
-    new Gauge(metric),
-  ).onModuleInit();
+  const { isRefused, error } = start(tls, ({ cert }) => (inUse = names.get(cert)));
   install('renewed', terms);
 
   return async function stateAfter(ms: number) {
@@ -68,5 +72,33 @@ describe('ServerTlsService', () => {
   it('reads a certificate that is early and only for clients only once more', async () => {
     const stateAfter = renewWith({ usage: 'clientAuth', beginsInDays: 1 / 24 });
     expect(await stateAfter(70 * MINUTE_MS)).toEqual({ inUse: 'first', refused: 1, errors: 2 });
+  });
+
+  it('stops trusting an authority when the previous tls.client_ca is restored', () => {
+    const { certificate: cert, key } = authority.issueServer('server', {});
+    const client_ca = path.join(temporaryDirectory(), 'client-ca.pem');
+    copyFileSync(authority.certificate, client_ca);
+    let inUse: string | undefined;
+    start({ cert, key, client_ca, client_auth: 'required' }, ({ ca }) => (inUse = String(ca)));
+    for (const { certificate } of [CertificateAuthority.create(temporaryDirectory(), 'Wrong'), authority]) {
+      copyFileSync(certificate, client_ca);
+      jest.advanceTimersByTime(2_000);
+      expect(inUse).toBe(readFileSync(certificate, 'utf8'));
+    }
+  });
+
+  it('stops trusting an intermediate authority when it expires, and closes the connections once', () => {
+    const { certificate: cert, key } = authority.issueServer('server', {});
+    const client_ca = authority.issueAuthority('Clients', { days: 1 }).withTrust({ trust: 'clientAuth' });
+    let isTrusted: boolean | undefined;
+    const { closeTlsConnections } = start(
+      { cert, key, client_ca, client_auth: 'required' },
+      ({ ca }) => (isTrusted = String(ca).includes('BEGIN TRUSTED CERTIFICATE')),
+    );
+    jest.advanceTimersByTime(3_000);
+    expect([isTrusted, closeTlsConnections.mock.calls.length]).toEqual([true, 0]);
+    jest.setSystemTime(Date.now() + 24 * 60 * MINUTE_MS);
+    jest.advanceTimersByTime(3_000);
+    expect([isTrusted, closeTlsConnections.mock.calls.length]).toEqual([false, 1]);
   });
 });

@@ -40,7 +40,8 @@ export interface ServerIdentity extends Terms {
 export type KeyType = 'ec' | 'rsa' | 'ed25519';
 
 /** The purposes of `openssl x509 -addtrust` and `-addreject`. */
-export type Trust = Partial<Record<'trust' | 'reject', keyof typeof PURPOSES>>;
+export type Trust = Partial<Record<'trust' | 'reject', Purpose | Purpose[]>>;
+type Purpose = keyof typeof PURPOSES;
 
 /** Options of a client certificate. */
 export interface ClientIdentity extends Terms {
@@ -172,12 +173,12 @@ export class CertificateAuthority {
 
   /** Writes the authority as a `TRUSTED CERTIFICATE`, as `openssl x509 -trustout` does. Returns the path. */
   withTrust({ trust, reject }: Trust): string {
-    const list = (tag: number, purpose?: keyof typeof PURPOSES) =>
-      purpose ? [element(tag, PURPOSES[purpose])] : [];
+    const list = (tag: number, purposes?: Purpose | Purpose[]) =>
+      purposes ? [element(tag, ...[purposes].flat().map((each) => PURPOSES[each]))] : [];
     // OpenSSL's X509_CERT_AUX: a SEQUENCE with the trusted purposes, and the rejected ones in [0].
     const settings = sequence(...list(TAGS.sequence, trust), ...list(0xa0, reject));
     const { raw } = new X509Certificate(readFileSync(this.certificate));
-    const file = path.join(this.directory, `trust-${trust}-reject-${reject}.pem`);
+    const file = path.join(this.directory, `trust-${String(trust)}-reject-${String(reject)}.pem`);
     writePem(file, 'TRUSTED CERTIFICATE', Buffer.concat([raw, settings]));
     return file;
   }
