@@ -20,7 +20,10 @@ describe('EncryptedRow', () => {
   });
 
   it('encrypts the same value differently each time', () => {
+    // Uninitialized memory would look like a random nonce.
+    const allocate = jest.spyOn(Buffer, 'allocUnsafe').mockImplementation((size) => Buffer.alloc(size));
     const [first, second] = [row.encrypt(VALUE), row.encrypt(VALUE)];
+    allocate.mockRestore();
     expect(first.subarray(22)).not.toEqual(second.subarray(22));
     expect(first.includes('JSON')).toBe(false);
   });
