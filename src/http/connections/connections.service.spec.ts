@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process';
+import { X509Certificate } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import type { RequestListener, Server, ServerResponse } from 'node:http';
@@ -28,7 +29,7 @@ const createConnections = () =>
 
 /** A connection without a server: requests are answered when the test says so. */
 function fakeConnection() {
-  const methods = { destroy: jest.fn(), end: jest.fn() };
+  const methods = { destroy: jest.fn(), destroySoon: jest.fn(), end: jest.fn() };
   const state = { writable: true, writableLength: 0, bytesRead: 0 };
   const socket = Object.assign(new EventEmitter(), state, methods);
   const connection = createConnections().of({ socket: stub<Socket>(socket) });
@@ -37,10 +38,9 @@ function fakeConnection() {
     const methods = { setHeader: jest.fn() };
     const response = Object.assign(new EventEmitter(), methods, {
       writableEnded: false,
-      req: { complete: true },
+      req: { complete: true, headers: {}, rawHeaders: [] },
     });
-    connection.begin(stub<ServerResponse>(response));
-    return { response };
+    return { response, isExecuted: connection.begin(stub<ServerResponse>(response)) };
   };
   return { socket, connection, send };
 }
@@ -213,6 +213,7 @@ describe('a TLS handshake', () => {
   const host = '127.0.0.1';
   const files = createCertificates({ addresses: [host] });
   const ca = readFileSync(files.ca);
+  const expiresAt = Date.parse(new X509Certificate(readFileSync(files.clientCertificate)).validTo);
   let server: Server;
   let connections: ConnectionsService;
 
@@ -251,6 +252,47 @@ describe('a TLS handshake', () => {
       expect(connection.socket).toBe(socket);
     }
     expect(connections.count).toBe(3);
+  });
+
+  it('begins a connection that is closed nine seconds after the client certificate has expired', async () => {
+    const { client, connection } = await openTcp();
+    startTls(client);
+    await once(server, 'secureConnection');
+    const isClosed = [expiresAt - 1, expiresAt + 9_000].map((unixMs) => {
+      jest.spyOn(Date, 'now').mockReturnValue(unixMs);
+      connections.closeOverdue();
+      return connection.isClosed;
+    });
+    expect(isClosed).toEqual([false, true]);
+  });
+
+  it('begins a connection that ends with the next response once the client certificate has expired', async () => {
+    server.on('request', (request, response) => connections.of(request).begin(response));
+    const secure = startTls((await openTcp()).client);
+    await once(server, 'secureConnection');
+    jest.spyOn(Date, 'now').mockReturnValue(expiresAt);
+    connections.closeOverdue();
+    secure.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
+    const [, response] = (await once(server, 'request')) as [unknown, ServerResponse];
+    expect(response.getHeader('connection')).toBe('close');
+  });
+
+  it('rejects an expired certificate that OpenSSL accepts, as in a resumed session', async () => {
+    jest.spyOn(Date, 'now').mockReturnValue(expiresAt);
+    const { client, connection } = await openTcp();
+    startTls(client);
+    await once(server, 'secureConnection');
+    expect(connection.isClosed).toBe(true);
+  });
+
+  it('does not protect its connection from a reload that happens meanwhile', async () => {
+    const { client, connection } = await openTcp();
+    connections.closeTlsConnections();
+    startTls(client);
+    await once(server, 'secureConnection');
+    jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 9_000);
+    connections.closeOverdue();
+    expect(connection.isClosed).toBe(true);
   });
 
   it('is refused for a request without TLS', async () => {
@@ -439,6 +481,23 @@ describe('the check of the time limits', () => {
     });
   });
 
+  it.each([
+    [false, undefined],
+    [true, 'close'],
+  ])('after 15 s, with recycling %s, sets the header Connection to %s', async (isRecycling, header) => {
+    connections.recycleWhile(() => isRecycling);
+    await isOpenAt(15_000);
+    client.send(GET);
+    const [, response] = (await once(server, 'request')) as [unknown, ServerResponse];
+    expect(response.getHeader('connection')).toBe(header);
+  });
+
+  it('does not count a connection with a request in flight as idle', async () => {
+    client.send(GET);
+    await once(server, 'request');
+    expect(await isOpenAt(72_000)).toBe(true);
+  });
+
   it('gives a request in flight nine seconds after a reload', async () => {
     client.send(GET);
     await once(server, 'request');
@@ -499,6 +558,25 @@ describe('a connection', () => {
     expect(connection.isBusy).toBe(true);
     response.writableEnded = true;
     expect(connection.isBusy).toBe(false);
+  });
+
+  it('executes no request after a dropped one, because the client sends both again', () => {
+    const { send } = fakeConnection();
+    const [first, dropped] = [send(), send()];
+    first.response.writableEnded = true;
+    expect([first, dropped, send()].map(({ isExecuted }) => isExecuted)).toEqual([true, false, false]);
+  });
+
+  it('counts as closed once its client has closed the sending side', () => {
+    const { socket, connection } = fakeConnection();
+    Object.assign(socket, { destroyed: false, readableEnded: true });
+    expect(connection.isClosed).toBe(true);
+  });
+
+  it('executes no request once it cannot send a response', () => {
+    const { socket, send } = fakeConnection();
+    socket.writable = false;
+    expect(send().isExecuted).toBe(false);
   });
 
   it('is closed if its client does not read the last response for 30 s', () => {

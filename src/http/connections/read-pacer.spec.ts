@@ -1,5 +1,6 @@
 import { IncomingMessage, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { stub } from '../../../test/harness/stub.js';
 import type { HttpConnection } from './connection.js';
 import { ReadPacer, READS_PER_TURN } from './read-pacer.js';
@@ -16,4 +17,19 @@ it.each([
     response.emit('close');
   }
   expect(socket.isPaused()).toBe(isPaused);
+});
+
+it('resumes every paused connection without a further request, a limited number in each turn', async () => {
+  const pacer = new ReadPacer();
+  const sockets = Array.from({ length: 3 * READS_PER_TURN }, () => new Socket());
+  const responses = sockets.map((socket) => new ServerResponse(new IncomingMessage(socket)));
+  const state = () => [sockets.filter((socket) => socket.isPaused()).length, pacer.hasPaused];
+  for (const response of responses) pacer.pace(response, stub<HttpConnection>({ requestsInFlight: 0 }));
+  await nextTurn();
+  for (const response of responses) response.emit('close');
+  expect(state()).toEqual([2 * READS_PER_TURN, true]);
+  await nextTurn();
+  expect(state()).toEqual([READS_PER_TURN, true]);
+  await nextTurn();
+  expect(state()).toEqual([0, false]);
 });

@@ -15,16 +15,18 @@ describe('ReadinessService', () => {
   let folder: string;
   let depool_file: string;
   let isRecycling: () => boolean;
+  let storage: StorageHealthIndicator;
   let readiness: ReadinessService;
 
   beforeEach(() => {
     folder = path.join(temporaryDirectory(), 'run');
     mkdirSync(folder);
     depool_file = path.join(folder, 'depooled');
+    storage = stub<StorageHealthIndicator>({ state: { up: true } });
     readiness = new ReadinessService(
       new HealthIndicatorService(),
       stub<ConnectionsService>({ recycleWhile: (condition) => (isRecycling = condition) }),
-      stub<StorageHealthIndicator>({ state: { up: true } }),
+      storage,
       stub<Settings>({ depool_file }),
       stub<PinoLogger>({ info: jest.fn(), warn: jest.fn(), error: jest.fn() }),
       stub<Gauge>({ set: jest.fn() }),
@@ -51,6 +53,11 @@ describe('ReadinessService', () => {
     writeFileSync(folder, 'not a folder');
     await readiness.onApplicationBootstrap();
     expect(state()).toEqual(POOLED);
+  });
+
+  it('recycles connections while the storage is down', () => {
+    storage.state = { up: false, reason: 'no node is up' };
+    expect(isRecycling()).toBe(true);
   });
 
   it('is not ready in a shutdown', () => {
