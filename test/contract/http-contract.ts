@@ -656,6 +656,7 @@ export function describeHttpContract(
       [{ 'Sec-Fetch-Site': 'anything' }, ['POST', 'GET', 'DELETE']],
       [{ Origin: 'http://evil.example' }, ['POST', 'PUT', 'PATCH', 'DELETE']],
       [{ Origin: 'http://kask.test' }, ['POST', 'PUT', 'PATCH', 'DELETE']],
+      [{ Host: 'localhost', Origin: 'http://localhost' }, ['POST', 'PUT', 'PATCH', 'DELETE']],
       [{ Origin: 'null' }, ['POST', 'PUT', 'PATCH', 'DELETE']],
     ])('has no access from a page: %p', async (headers, methods) => {
       for (const method of methods) expect(await status(method, 'of-a-page', 'x', headers)).toBe(403);
@@ -743,7 +744,7 @@ export function describeHttpContract(
 
     it('stores sessions that never expire if default_ttl is 0', async () => {
       for (const headers of [{}, { 'Kask-TTL': '0' }] as Headers[]) {
-        await at({ method: 'PUT', target: '/lasting', body: 'x', headers });
+        expect((await at({ method: 'PUT', target: '/lasting', body: 'x', headers })).status).toBe(201);
         expect((await at({ target: '/lasting' })).headers['kask-ttl']).toBe('0');
       }
     });

@@ -38,6 +38,7 @@ describe('with the docs page', () => {
     ['[::1]:8080', 'http://[::1]:8080', 201],
     ['127.0.0.1:8080', 'http://evil.example', 403],
     ['127.0.0.1:8080', 'http://127.0.0.1:9090', 403],
+    ['localhost', 'http://localhost.evil.example', 403],
     // DNS rebinding: the owner of this name can point it to the address of the service.
     ['evil.example:8080', 'http://evil.example:8080', 403],
     ['kask.test', undefined, 201],
