@@ -1,8 +1,11 @@
+import { execFileSync } from 'node:child_process';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { ConnectionsService } from '../../src/http/connections/connections.service.js';
 import { ReadPacer } from '../../src/http/connections/read-pacer.js';
 import { GracefulShutdownService } from '../../src/modules/health/graceful-shutdown.service.js';
+import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { RawConnection, requestBytes } from '../harness/http/raw-http.js';
-import { controlTimers } from '../harness/jest/timers.js';
+import { CLOCKS_AND_IO, controlTimers } from '../harness/jest/timers.js';
 import { eventually } from '../harness/poll.js';
 import { Application } from '../harness/service/application.js';
 
@@ -81,26 +84,73 @@ it.each([
   await drained;
 });
 
-it('answers the requests that have arrived during a stall of the process', async () => {
-  await beginStop(1_000);
-  await untilDraining();
-  const answers = clients.map(logOut);
-  // After a stall, a timer runs once before the sockets are read.
-  now += 1_100;
-  jest.advanceTimersByTime(50);
-  expect(await Promise.all(answers)).toEqual(clients.map(() => 'close'));
+describe('a stop of a process that stalls or lacks CPU time', () => {
+  /** Runs one check of the drain, from a timer. */
+  async function check(before?: () => void): Promise<void> {
+    await sleep(0);
+    before?.();
+    jest.advanceTimersByTime(50);
+    await nextTurn();
+  }
+
+  it.each([
+    ['at its start', 0],
+    ['just before it closes idle connections', 1_000],
+  ])('answers the requests of a stall %s', async (_, quietMs) => {
+    // Only the test advances the timers.
+    jest.useFakeTimers({ doNotFake: CLOCKS_AND_IO });
+    await beginStop(1_000);
+    await untilDraining();
+    await check(() => (now += quietMs));
+    let answers: Promise<unknown>[] = [];
+    await check(() => {
+      answers = clients.map(logOut);
+      now += 1_100;
+    });
+    expect(await Promise.all(answers)).toEqual(clients.map(() => 'close'));
+  });
+
+  it('waits until paused connections have been resumed and read', async () => {
+    jest.useFakeTimers({ doNotFake: CLOCKS_AND_IO });
+    await beginStop(1_000);
+    await untilDraining();
+    const hasPaused = jest.spyOn(ReadPacer.prototype, 'hasPaused', 'get').mockReturnValue(true);
+    await check(() => (now += 1_000));
+    await check();
+    await check(() => hasPaused.mockRestore());
+    expect(await Promise.all(clients.map(logOut))).toEqual(clients.map(() => 'close'));
+  });
+
+  it('applies the logouts on connections that still wait to be accepted', async () => {
+    await beginStop(600_000);
+    const remove = jest.spyOn(kask.app.get(SessionStore), 'delete');
+    const logout = String(requestBytes({ method: 'DELETE', target: kask.path('key') }));
+    const send = `for (let i = 0; i < 5; i++) {
+      const socket = require('node:net').connect(${new URL(kask.origin).port}, '127.0.0.1');
+      socket.write(${JSON.stringify(logout)}, () => socket.destroy());
+    }`;
+    // This process stalls until the other one has ended.
+    execFileSync(process.execPath, ['-e', send]);
+    shutdown.skipDelay('SIGINT');
+    await drained;
+    await eventually(() => expect(remove).toHaveBeenCalledTimes(5));
+  });
 });
 
-it('closes no idle connection while some are paused, because their requests may wait in the kernel', async () => {
-  await beginStop(1_000);
+it('stops listening after a second, even if new connections keep arriving', async () => {
+  await beginStop(600_000);
+  const connect = () =>
+    void RawConnection.open(kask.origin).then(
+      (client) => client.destroy(),
+      () => undefined,
+    );
+  kask.app.getHttpServer().on('connection', () => {
+    now += 100;
+    connect();
+  });
+  for (let i = 0; i < 3; i++) connect();
+  shutdown.skipDelay('SIGINT');
   await untilDraining();
-  const hasPaused = jest.spyOn(ReadPacer.prototype, 'hasPaused', 'get').mockReturnValue(true);
-  pass(1_000);
-  hasPaused.mockRestore();
-  const answers = clients.map(logOut);
-  // The connections that were resumed last are read only after the next timer.
-  jest.advanceTimersByTime(50);
-  expect(await Promise.all(answers)).toEqual(clients.map(() => 'close'));
 });
 
 it.each([
