@@ -10,7 +10,7 @@ const host = '127.0.0.1';
 const { ca, serverCertificate, serverKey } = createCertificates({ addresses: [host] });
 const files = { cert: readFileSync(serverCertificate, 'utf8'), key: readFileSync(serverKey, 'utf8') };
 
-/** Resolves with the version that a server with these settings and this client agree on, or with `refused`. */
+/** Resolves with the version that the server and the client agree on, or with `refused`. */
 async function negotiate(settings: Partial<TlsSettings>, options: ConnectionOptions): Promise<string | null> {
   const server = createServer(serverContextOptions(files, { ...files, ...settings }));
   server.on('secureConnection', (socket) => socket.on('error', () => undefined));

@@ -456,7 +456,7 @@ describe('the check of the time limits', () => {
     server.close().closeAllConnections();
   });
 
-  /** Runs the check from a timer, as ServersService does, and resolves with whether the connection is open. */
+  /** Runs the check from a timer, as ServersService does. Resolves with whether the connection is open. */
   async function isOpenAt(ms: number, beforeCheck?: () => void): Promise<boolean> {
     await sleep(0);
     elapsedMs = ms;

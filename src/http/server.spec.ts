@@ -1,0 +1,16 @@
+import path from 'node:path';
+import { temporaryDirectory } from '../../test/harness/system/temporary-directory.js';
+import { createServer, listenOn } from './server.js';
+
+// With the default of Node.js, 511, a short pause would lose logouts (ADR 0029). The test does not fill the
+// queue, because the kernel of the machine may have a lower limit.
+it.each([
+  ['a TCP port', { listen_port: 0 }],
+  ['a Unix socket', { listen_socket: path.join(temporaryDirectory(), 'kask.sock') }],
+])('listenOn asks for a queue of 4,096 connections on %s', async (_, address) => {
+  const server = createServer();
+  const listen = jest.spyOn(server, 'listen');
+  await listenOn(server, address);
+  server.close();
+  expect(listen).toHaveBeenCalledWith(expect.objectContaining({ backlog: 4_096 }));
+});
