@@ -60,7 +60,7 @@ it('every pull request runs the suites of TLS and of the limits for connections'
 
 it('every pull request runs npm test on the Node.js release of the image, and on the oldest supported one', () => {
   const { engines } = JSON.parse(read('package.json')) as { engines: { node: string } };
-  const oldest = engines.node.replace(/^>=(\d+\.\d+)$/, '$1.0');
+  const oldest = engines.node.replace('>=', '');
   const job = Object.values(workflow.jobs).find(
     (each) => !each.if && each.steps.some((step) => !step.if && step.run === 'npm test'),
   );
