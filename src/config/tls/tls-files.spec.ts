@@ -161,7 +161,7 @@ describe('the purpose and the dates of a certificate', () => {
     [{ usage: 'clientAuth' }, 'has the wrong purpose: its extended key usage lacks serverAuth'],
     [{ usage: 'anyExtendedKeyUsage' }, 'has the wrong purpose'],
     [{ days: -MINUTE_IN_DAYS }, 'expired on'],
-    [{ beginsInDays: 6 * MINUTE_IN_DAYS }, 'is not valid before'],
+    [{ beginsInDays: MINUTE_IN_DAYS }, 'is not valid before'],
   ])('with %j', (terms, reason) => {
     it('keep the previous certificate in use at a reload', () => {
       const report = new ValidationReport();
@@ -183,14 +183,11 @@ describe('the purpose and the dates of a certificate', () => {
     });
   });
 
-  it.each<Terms>([{}, { usage: 'none' }, { beginsInDays: 4 * MINUTE_IN_DAYS }])(
-    'allow a reload with %j',
-    (terms) => {
-      const [tls, report] = [issue('renewed', terms), new ValidationReport()];
-      expect(readTlsFiles(tls, report, working)?.cert).toBe(readFileSync(tls.cert, 'utf8'));
-      expect(report.faults).toEqual([]);
-    },
-  );
+  it.each<Terms>([{}, { usage: 'none' }, { beginsInDays: 0 }])('allow a reload with %j', (terms) => {
+    const [tls, report] = [issue('renewed', terms), new ValidationReport()];
+    expect(readTlsFiles(tls, report, working)?.cert).toBe(readFileSync(tls.cert, 'utf8'));
+    expect(report.faults).toEqual([]);
+  });
 
   it('do not matter at a reload for the rest of the chain', () => {
     const [tls, report] = [issue('renewed'), new ValidationReport()];

@@ -26,9 +26,6 @@ const NODE_AUTHORITIES =
 /** The purpose that the certificate of each section needs. */
 const PURPOSE_OF_SECTION = { tls: 'serverAuth', 'cassandra.tls': 'clientAuth' } as const;
 
-/** How far in the future a reloaded certificate may begin, because its issuer's clock can be ahead. */
-const MAX_EARLY_MINUTES = 5;
-
 /** A parser for each kind of PEM file, which throws for any other content. The keys appear in messages. */
 const PARSERS = {
   certificates: parseAuthorities,
@@ -114,8 +111,7 @@ function readServerIdentity(
   const identity = readIdentity('tls', tls, report);
   const isReplacement = identity && previous && identity.cert !== previous.cert;
   const reason = isReplacement && whyClientsRefuse(new X509Certificate(identity.cert));
-  const expected = `a certificate for serverAuth that is valid now, or within ${MAX_EARLY_MINUTES} minutes`;
-  if (reason) report.fault('tls.cert', reason, expected);
+  if (reason) report.fault('tls.cert', reason, 'a certificate for serverAuth that is valid now');
   return identity;
 }
 
@@ -127,7 +123,7 @@ function whyClientsRefuse(certificate: X509Certificate): string | undefined {
   const { from, to } = parseValidity(certificate);
   if (!hasPurpose(certificate, 'serverAuth')) return wrongPurpose('serverAuth');
   if (to < Date.now()) return `expired on ${certificate.validTo}`;
-  if (from > Date.now() + MAX_EARLY_MINUTES * 60_000) return `is not valid before ${certificate.validFrom}`;
+  if (from > Date.now()) return `is not valid before ${certificate.validFrom}`;
   return undefined;
 }
 
@@ -136,13 +132,13 @@ function wrongPurpose(purpose: Purpose): string {
 }
 
 /**
- * Returns when the first certificate in a file becomes valid, as Unix time in milliseconds. Returns Infinity
- * if that time has passed, or if the file is invalid.
+ * Returns when the first certificate in a file becomes valid. Returns Infinity if that time is not later than
+ * `after`, or if the file is invalid. Both times are Unix times in milliseconds.
  */
-export function nextStart(file: string): number {
+export function nextStart(file: string, after: number): number {
   const pem = parsePem(file, 'certificates');
   const from = typeof pem === 'string' ? parseValidity(new X509Certificate(pem)).from : 0;
-  return from > Date.now() ? from : Infinity;
+  return from > after ? from : Infinity;
 }
 
 function readClientCa(

@@ -63,10 +63,34 @@ describe('ServerTlsService', () => {
     expect(await stateAfter(10 * MINUTE_MS)).toEqual({ inUse: 'first', refused: 1, errors: 1 });
   });
 
-  it('uses a certificate that has come an hour early as soon as it is valid', async () => {
-    const stateAfter = renewWith({ beginsInDays: 1 / 24 });
-    expect(await stateAfter(60 * MINUTE_MS - 2_000)).toEqual({ inUse: 'first', refused: 1, errors: 1 });
-    expect(await stateAfter(4_000)).toEqual({ inUse: 'renewed', refused: 0, errors: 1 });
+  it.each([0.1, 4, 60])(
+    'uses a certificate that has come %d minutes early as soon as it is valid',
+    async (minutes) => {
+      const stateAfter = renewWith({ beginsInDays: minutes / 1_440 });
+      expect(await stateAfter(minutes * MINUTE_MS - 2_000)).toEqual({
+        inUse: 'first',
+        refused: 1,
+        errors: 1,
+      });
+      expect(await stateAfter(4_000)).toEqual({ inUse: 'renewed', refused: 0, errors: 1 });
+    },
+  );
+
+  it('uses a certificate that becomes valid at any moment of its reload', async () => {
+    const now = Date.now.bind(Date);
+    // The clock passes the start of the certificate before the first reading of the time, the second, and so on.
+    for (let reading = 1, readings = 1; reading <= readings; reading++) {
+      const stateAfter = renewWith({ beginsInDays: 1 / 24 });
+      readings = 0;
+      const clock = jest.spyOn(Date, 'now').mockImplementation(() => {
+        if (++readings === reading) jest.setSystemTime(now() + 60 * MINUTE_MS);
+        return now();
+      });
+      await stateAfter(2_000);
+      clock.mockRestore();
+      expect([reading, await stateAfter(3_000)]).toMatchObject([reading, { inUse: 'renewed', refused: 0 }]);
+      jest.clearAllTimers();
+    }
   });
 
   it('reads a certificate that is early and only for clients only once more', async () => {

@@ -82,6 +82,8 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   /** Applies the valid files, even if another one is refused. */
   private reload(): void {
     const previous = this.files;
+    // Taken first, because a certificate can be refused as early, and become valid before this method ends.
+    const startedAt = Date.now();
     const { files = previous, faults, warnings } = this.read(previous);
     const changed = Object.entries(SETTING_OF_FILE)
       .filter(([name]) => files[name as keyof TlsFiles] !== previous[name as keyof TlsFiles])
@@ -93,7 +95,7 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
       this.logger.info({ changed }, 'TLS files reloaded');
     }
     if (files.clientCa !== previous.clientCa) this.connections.closeTlsConnections();
-    this.reloadAt = faults.length > 0 ? nextStart(this.settings.cert) : Infinity;
+    this.reloadAt = faults.length > 0 ? nextStart(this.settings.cert, startedAt) : Infinity;
     if (faults.length > 0) this.refuse(faults);
     else this.isRefused.set({ file: 'tls' }, 0);
   }
