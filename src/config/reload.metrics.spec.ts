@@ -145,3 +145,13 @@ it('the metrics of expiry and lifetime follow the certificates for Cassandra', a
     );
   }
 });
+
+it('forgets the expiry of cassandra.tls.ca when the file becomes the bundle of an operating system', async () => {
+  const expiries = () => register.getSingleMetricAsString('kask_tls_expiry_timestamp_seconds');
+  copyFileSync(certificates.ca, file);
+  await start(CredentialFilesService, { cassandra });
+  expect(await expiries()).toContain('cassandra_ca');
+  writeFileSync(file, readFileSync(certificates.ca, 'utf8').repeat(13));
+  jest.advanceTimersByTime(2_000);
+  expect(await expiries()).not.toContain('cassandra_ca');
+});

@@ -5,7 +5,7 @@ import type { Settings } from '../../config/settings.js';
 import {
   certificateName,
   hasPurpose,
-  parseCertificates,
+  relevantCertificates,
   isBundle,
   type Purpose,
   type Validity,
@@ -55,7 +55,7 @@ export function checkExpiry(what: string, names: string, { from, to }: Validity)
 
 /** @param purpose of the first certificate, if Kask shows that certificate to its peers */
 function checkFile(setting: string, file: string | undefined, purpose?: Purpose): CheckResult[] {
-  const certificates = file ? parseCertificates(readFileSync(file, 'utf8')) : [];
+  const certificates = file ? relevantCertificates(readFileSync(file, 'utf8')) : [];
   const [own] = certificates;
   if (own && purpose && !hasPurpose(own, purpose)) {
     const fix = `get a certificate whose extended key usage has ${purpose}`;

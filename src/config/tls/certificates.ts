@@ -15,6 +15,9 @@ const USAGES = {
   clientAuth: ['1.3.6.1.5.5.7.3.2', '2.5.29.37.0'],
 };
 
+/** An authority that lives for less than nine days is short-lived: only a machine renews it that often. */
+const SHORT_LIFETIME_MS = 9 * 86_400_000;
+
 /** The side of a TLS connection that shows a certificate. */
 export type Purpose = keyof typeof USAGES;
 
@@ -36,9 +39,20 @@ export function certificateBlocks(pem: string): string[] {
   return blocks;
 }
 
-/** Returns the certificates of a PEM text in their order. Throws if the text has none, or an invalid one. */
-export function parseCertificates(pem: string): X509Certificate[] {
-  return certificateBlocks(pem).map((block) => new X509Certificate(block));
+/**
+ * Returns the certificates of a PEM text whose dates matter, in their order. Omits a short-lived authority if
+ * another short-lived one begins and ends later: an issuer such as SPIRE keeps the authorities that it has
+ * replaced in its bundle, even after their expiry. Throws if the text has no certificate, or an invalid one.
+ */
+export function relevantCertificates(pem: string): X509Certificate[] {
+  const certificates = certificateBlocks(pem).map((block) => new X509Certificate(block));
+  const shortLived = certificates
+    .map((certificate) => ({ certificate, ...parseValidity(certificate) }))
+    .filter(({ certificate, from, to }) => certificate.ca && to - from < SHORT_LIFETIME_MS);
+  const replaced = shortLived.filter((old) =>
+    shortLived.some(({ from, to }) => from > old.from && to > old.to),
+  );
+  return certificates.filter((each) => !replaced.some(({ certificate }) => certificate === each));
 }
 
 export function parseValidity({ validFrom, validTo }: X509Certificate): Validity {

@@ -9,7 +9,7 @@ import {
   firstToExpire,
   hasPurpose,
   isBundle,
-  parseCertificates,
+  relevantCertificates,
   parseValidity,
   type Purpose,
   type Validity,
@@ -154,13 +154,13 @@ function readClientCa(
   return { clientCa };
 }
 
-/** For each file, the validity of the certificate that expires first. */
+/** For each file, the validity of the relevant certificate that expires first. */
 export type FileValidities = [file: string, validity: Validity][];
 
 /** Returns the validities of `cert`, and of `client_ca` if it is set. */
 export function serverValidities({ cert, clientCa }: TlsFiles): FileValidities {
   return Object.entries({ cert, client_ca: clientCa }).flatMap(([name, pem]) =>
-    pem ? [[name, firstToExpire(parseCertificates(pem).map(parseValidity))]] : [],
+    pem ? [[name, firstToExpire(relevantCertificates(pem).map(parseValidity))]] : [],
   );
 }
 
@@ -175,7 +175,7 @@ export function cassandraValidities(tls: CassandraTlsSettings): FileValidities {
   };
   return Object.entries(files).flatMap(([name, file]) => {
     const pem = file && parsePem(file, 'certificates');
-    const certificates = pem && typeof pem === 'string' ? parseCertificates(pem) : [];
+    const certificates = pem && typeof pem === 'string' ? relevantCertificates(pem) : [];
     if (certificates.length === 0 || isBundle(certificates)) return [];
     return [[name, firstToExpire(certificates.map(parseValidity))]];
   });
@@ -223,7 +223,7 @@ function readCertificates(
 /** Refuses a revocation list, and warns of certificates that are not valid now. */
 function checkCertificates(path: string, pem: string, report: ValidationReport): void {
   if (pem.includes('-----BEGIN X509 CRL-----')) refuseRevocationList(`a block in ${path}`, report);
-  const certificates = parseCertificates(pem);
+  const certificates = relevantCertificates(pem);
   if (isBundle(certificates)) return;
   for (const each of certificates) {
     const { validFrom, validTo } = each;

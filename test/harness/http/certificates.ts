@@ -165,9 +165,10 @@ export class CertificateAuthority {
   }
 
   /** Issues another certificate for the name and key of an authority, as a renewal does. Returns the path. */
-  certify({ commonName, key }: CertificateAuthority, days: number): string {
+  certify({ commonName, key }: CertificateAuthority, days: number, beginsInDays?: number): string {
     const file = path.join(mkdtempSync(path.join(this.directory, 'certified-')), 'ca.pem');
-    this.write(file, { commonName, publicKey: createPublicKey(key), extensions: [IS_AUTHORITY], days });
+    const publicKey = createPublicKey(key);
+    this.write(file, { commonName, publicKey, extensions: [IS_AUTHORITY], days, beginsInDays });
     return file;
   }
 
