@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
+import ignore from 'ignore';
 import { readable } from '../../../scripts/readable-log.js';
 import { sharedCassandra, uniqueKeyspace } from '../../harness/cassandra/shared-cluster.js';
 import { createFreshClone, runInClone } from '../../harness/guides/fresh-clone.js';
@@ -59,6 +60,40 @@ describe('README.md', () => {
     expect(run(script).trimEnd()).toMatch(printed(output));
     expect((await fetch(`${kask.origin}/docs`)).status).toBe(200);
     expect(await kask.stop()).toBe(0);
+  });
+
+  describe('"Try mutual TLS"', () => {
+    const [install = '', make = '', serve = '', ...requests] = commandsOf('Try mutual TLS');
+    beforeAll(() => run(`${install}\n${make}`));
+
+    it('serves the writer, and refuses the reader and the stranger', async () => {
+      const kask = await start(serve);
+      const output = blocks.find(
+        ({ heading, info }) => heading === 'Try mutual TLS' && info === 'text',
+      )!.text;
+      const script = requests.join('\n').replace('8080', new URL(kask.origin).port);
+      // The stranger's curl exits with an error.
+      expect(run(`${script} || true`).trimEnd()).toBe(output);
+      await kask.waitForLog(({ msg }) => msg === 'TLS handshake failed');
+      expect(await kask.stop()).toBe(0);
+    });
+
+    it('does not overwrite the certificates in a second run', () => {
+      const before = run('cat certificates/*/*');
+      expect(() => run(make)).toThrow('exists already');
+      expect(run('cat certificates/*/*')).toBe(before);
+    });
+
+    it('keeps the keys from other users, git, the image and the package', () => {
+      expect(run('stat -c %a certificates/*/tls.key | sort -u')).toBe('600\n');
+      expect(run('npm pack --dry-run --json --ignore-scripts')).not.toContain('"certificates/');
+      for (const file of ['.gitignore', '.dockerignore'])
+        expect(
+          ignore()
+            .add(run(`cat ${file}`))
+            .ignores('certificates/root/tls.key'),
+        ).toBe(true);
+    });
   });
 
   it('leads to the page on HTTP, whose requests get the documented statuses', async () => {
