@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readFileSync, realpathSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { Agent, request } from 'node:https';
 import { text } from 'node:stream/consumers';
@@ -17,13 +17,10 @@ const noCounts = () => ({ requests: 0, pending: 0, repeated: 0, failed: 0, wrong
 /** Users of the service of install.md, with one request at a time. A SessionModel checks each read. */
 export class CheckedUsers {
   private readonly sessions: SessionModel<string>[] = [];
-  private readonly agent: Agent;
+  private readonly agent = new Agent({ servername: 'sessions.example', keepAlive: true });
   private counts = noCounts();
 
-  constructor(private readonly machine: GuideMachine) {
-    const ca = readFileSync(machine.here('/root/ca.crt'));
-    this.agent = new Agent({ ca, servername: 'sessions.example', keepAlive: true });
-  }
+  constructor(private readonly machine: GuideMachine) {}
 
   /** Uses a datacenter until the steps have ended. */
   async during(datacenter: Datacenter, steps: () => Promise<unknown>): Promise<void> {
@@ -102,7 +99,12 @@ export class CheckedUsers {
   ): Promise<{ status: number; body?: string }> {
     const url = `https://127.0.0.1:${this.machine.server(datacenter).ports.sessions}/sessions/v1/user${user}`;
     const exchange = async () => {
-      const sent = request(url, { method, agent: this.agent }).end(value);
+      // The agent opens a new connection when the files have changed.
+      const files = realpathSync(this.machine.here('/etc/shop/kask'));
+      const [ca, cert, key] = ['ca.crt', 'tls.crt', 'tls.key'].map((name) =>
+        readFileSync(`${files}/${name}`),
+      );
+      const sent = request(url, { method, agent: this.agent, ca, cert, key }).end(value);
       const [response] = (await once(sent, 'response')) as [IncomingMessage];
       return { status: response.statusCode ?? 0, body: await text(response) };
     };

@@ -1,4 +1,5 @@
 import { execFileSync, spawn } from 'node:child_process';
+import { createPrivateKey } from 'node:crypto';
 import { once } from 'node:events';
 import {
   copyFileSync,
@@ -18,16 +19,22 @@ import { CassandraCluster } from '../cassandra/cluster.js';
 import { nodetoolCommand } from '../cassandra/jvm.js';
 import type { CassandraNode } from '../cassandra/node.js';
 import { SUPERUSER } from '../cassandra/node-client.js';
-import { CertificateAuthority } from '../http/certificates.js';
 import { REPOSITORY } from '../repository.js';
 import { freePorts } from '../system/free-ports.js';
 import { createFreshClone, runInClone } from './fresh-clone.js';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { blocksOf, listingOf, type ManualBlock, printed } from './manual-blocks.js';
+import { SiteIssuer } from './site-issuer.js';
 import { pythonProgram } from '../system/python-program.js';
 
 /** Stands for the user `kask`. */
 export const SERVICE_USER = 'nobody';
+
+/** The user of the web server, which runs the clients. */
+export const CLIENT_USER = 'www-data';
+
+/** The name in the client's certificate. cfssl cannot issue the URI that security.md has. */
+export const CLIENT_NAME = 'web.example';
 
 /** The password that the operator chooses for the role `admin`. */
 export const ADMIN_PASSWORD = 'a password of the administrator';
@@ -56,13 +63,14 @@ interface Server {
 /**
  * The environment for the commands of the manual. Each datacenter has `kask`, `nodetool`, `cqlsh`, a
  * replacement for `systemctl`, and a Cassandra node with passwords and the settings of install.md. The
- * operator is root, and the service is another user.
+ * operator is root, and the service and its client are two other users. One issuer signs all certificates.
  */
 export class GuideMachine {
   private readonly groups: number[] = [];
 
   private constructor(
     private readonly directory: string,
+    readonly issuer: SiteIssuer,
     readonly cluster: CassandraCluster,
     private readonly servers: ReadonlyMap<string, Server>,
     private readonly reaper: ProcessReaper,
@@ -75,12 +83,14 @@ export class GuideMachine {
     const reaper = new ProcessReaper(directory);
     buildKask(path.join(directory, 'clone'));
     copyRuntime(directory);
+    mkdirSync(path.join(directory, 'shop'));
     const servers = new Map<string, Server>();
     for (const name of datacenters) servers.set(name, await createServer(path.join(directory, name)));
     execFileSync('chmod', ['-R', 'a+rX', directory]);
     const home = path.join(directory, 'root');
     mkdirSync(home, { mode: 0o700 });
-    writeCertificates(home);
+    const issuer = new SiteIssuer();
+    issuer.issue(home, 'server', ['sessions.example']);
     const cluster = await CassandraCluster.start({
       datacenters: Object.fromEntries(datacenters.map((name) => [name, 1])),
       authentication: true,
@@ -96,8 +106,10 @@ export class GuideMachine {
         return [`-Dcassandra.jmx.local.port=${ports.jmx}`, `@${jvmOptions}`];
       },
     });
-    const machine = new GuideMachine(directory, cluster, servers, reaper);
+    const machine = new GuideMachine(directory, issuer, cluster, servers, reaper);
     writeFileSync(machine.here('/etc/kask/new.yaml'), configWithNewTable(machine.node('eqiad').address));
+    await machine.renewClient(issuer, issuer.root);
+    machine.prepareRenewal(issuer);
     // The harness has replicated the roles. The manual starts from Cassandra's default.
     await cluster.execute(
       "ALTER KEYSPACE system_auth WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
@@ -113,6 +125,26 @@ export class GuideMachine {
     return this.cluster.nodes.find((node) => node.datacenter === datacenter) as CassandraNode;
   }
 
+  /** Writes a new certificate for Kask and the client's `ca.crt` to `/root/new`, as security.md says. */
+  prepareRenewal(issuer: SiteIssuer): void {
+    issuer.issue(this.here('/root/new'), 'server', ['sessions.example']);
+    copyFileSync(this.here('/etc/shop/kask/ca.crt'), this.here('/root/new/trusted-by-clients.crt'));
+  }
+
+  /**
+   * Gives the client a new certificate in `/etc/shop/kask` with the command of security.md.
+   *
+   * @param trusted the files that make up its `ca.crt`
+   */
+  async renewClient(issuer: SiteIssuer, ...trusted: string[]): Promise<void> {
+    const files = mkdtempSync(this.here('/etc/shop/kask-'));
+    issuer.issue(files, 'client', [CLIENT_NAME]);
+    const link = listingOf('security.md', 'Client certificates', 'sh not-run-here');
+    await this.run(`cat ${trusted.join(' ')} > ${files}/ca.crt
+      chown -R ${CLIENT_USER} ${files}
+      ${link.replace(/\/etc\/shop\/kask-\S+/, files)}`);
+  }
+
   /** Replaces the paths, ports, host names and numbers of replicas of the manual. */
   here(text: string, datacenter: Datacenter = 'eqiad'): string {
     const { directory, ports } = this.server(datacenter);
@@ -126,6 +158,7 @@ export class GuideMachine {
       '/srv/kask-VERSION': path.join(this.directory, 'clone'),
       '/srv/kask': path.join(this.directory, 'clone'),
       '/etc/systemd/system': directory,
+      '/etc/shop': path.join(this.directory, 'shop'),
       '/etc/kask': path.join(directory, 'etc'),
       '/var/lib/kask': path.join(directory, 'lib'),
       '/var/lib/cassandra': path.join(this.cluster.directory, this.node(datacenter).name),
@@ -309,7 +342,10 @@ function configWithNewTable(host: string): string {
 /** Lets a node accept clients with and without TLS, because the manual shows both. */
 function optionalTls(certificates: string): object {
   const keystore = path.join(certificates, 'keystore.pem');
-  writeFileSync(keystore, execFileSync('cat', ['tls.key', 'tls.crt', 'ca.crt'], { cwd: certificates }));
+  const read = (name: string) => readFileSync(path.join(certificates, name), 'utf8');
+  // Cassandra reads only PKCS#8, which cfssl does not write.
+  const key = createPrivateKey(read('tls.key')).export({ type: 'pkcs8', format: 'pem' });
+  writeFileSync(keystore, String(key) + read('tls.crt') + read('ca.crt'));
   return {
     enabled: true,
     optional: true,
@@ -317,17 +353,4 @@ function optionalTls(certificates: string): object {
     keystore,
     truststore: path.join(certificates, 'ca.crt'),
   };
-}
-
-/** Writes the current certificates, and in `new` their replacements. */
-function writeCertificates(directory: string): void {
-  const authority = CertificateAuthority.create(path.join(directory, 'authority'), 'An authority');
-  const identity = { names: ['sessions.example'] };
-  copyFileSync(authority.certificate, path.join(directory, 'ca.crt'));
-  for (const folder of ['.', 'new']) {
-    const { certificate, key } = authority.issueServer(`server-${folder}`, identity);
-    mkdirSync(path.join(directory, folder), { recursive: true });
-    copyFileSync(certificate, path.join(directory, folder, 'tls.crt'));
-    copyFileSync(key, path.join(directory, folder, 'tls.key'));
-  }
 }

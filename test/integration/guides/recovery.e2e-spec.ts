@@ -19,8 +19,8 @@ const PATIENT_DOCTOR = 'KASK_REQUEST_TIMEOUT_MS=10000 kask doctor';
 const EXPECTED_WARNINGS = [
   // The configuration and the role of install.md.
   /authentication: none|cluster_name: not set|commitlog_sync cannot be read/,
-  // The test has one node in each datacenter, and a short-lived certificate.
-  /(1 replica|1 of 1 nodes): .* -> add nodes|tls.cert: .* -> renew it/,
+  // The test has one node in each datacenter.
+  /(1 replica|1 of 1 nodes): .* -> add nodes/,
   // Durations depend on the other suites.
   /_QUORUM: [\d.]+ ms|^warn +clock/,
 ];
