@@ -366,6 +366,61 @@ describe('KaskClient.setSecureContext', () => {
     expect(handshakes).toEqual(['first']);
   });
 
+  it('keeps its connection if lists and buffers are unchanged', async () => {
+    const read = () => ({ ca: [Buffer.from(ca)], key: [{ pem: Buffer.from(first.key) }] });
+    client.setSecureContext(read());
+    await write('keep-alive');
+    client.setSecureContext(read());
+    await write('keep-alive');
+    expect(handshakes).toEqual(['first']);
+  });
+
+  it.each([undefined, null as unknown as undefined])('keeps the parts that are %s', async (absent) => {
+    client.setSecureContext({ ...renewed, ca: absent });
+    await write('keep-alive');
+    client.setSecureContext({ ca, cert: absent, key: absent });
+    await write('keep-alive');
+    expect(handshakes).toEqual(['renewed']);
+  });
+
+  it('keeps a passphrase that is undefined', async () => {
+    const encryption = { type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'words' } as const;
+    const key = createPrivateKey(renewed.key).export(encryption);
+    client.setSecureContext({ passphrase: 'words' });
+    client.setSecureContext({ cert: renewed.cert, key, passphrase: undefined });
+    await write('close');
+    expect(handshakes).toEqual(['renewed']);
+  });
+
+  it('stops trusting an authority that was removed from the same list', async () => {
+    const list = [first.cert, ca];
+    client.setSecureContext({ ca: list });
+    await write('keep-alive');
+    list.pop();
+    client.setSecureContext({ ca: list });
+    await expect(write('close')).rejects.toThrow(/certificate/);
+  });
+
+  it('notices a renewal inside the same lists', async () => {
+    const key = { pem: first.key };
+    const tls = { cert: [first.cert], key: [key] };
+    client.setSecureContext(tls);
+    [tls.cert[0], key.pem] = [renewed.cert, renewed.key];
+    client.setSecureContext(tls);
+    await write('close');
+    expect(handshakes).toEqual(['renewed']);
+  });
+
+  it('notices a renewal inside the same buffers', async () => {
+    const padded = (pem: string) => pem.padEnd(2_000, '\n');
+    const tls = { cert: Buffer.from(padded(first.cert)), key: Buffer.from(padded(first.key)) };
+    client.setSecureContext(tls);
+    for (const part of ['cert', 'key'] as const) tls[part].write(padded(renewed[part]));
+    client.setSecureContext(tls);
+    await write('close');
+    expect(handshakes).toEqual(['renewed']);
+  });
+
   it.each([
     ['lists', { ca: [ca], cert: [renewed.cert], key: [{ pem: renewed.key }] }],
     ['a passphrase of null', { ...renewed, passphrase: null as unknown as string }],
@@ -381,7 +436,7 @@ describe('KaskClient.setSecureContext', () => {
     ['an empty certificate', { ...renewed, cert: '' }],
     ['an empty key', { ...renewed, key: '' }],
     ['an empty certificate and an empty key', { cert: '', key: '' }],
-    ['a certificate without a key', { ...renewed, key: undefined }],
+    ['a new certificate without its key', { ...renewed, key: undefined }],
     ['half a certificate', { ...renewed, cert: renewed.cert.slice(0, 200) }],
     ['half a chain', { ...renewed, cert: renewed.cert + ca.slice(0, 200) }],
     ['half a key', { ...renewed, key: renewed.key.slice(0, 100) }],

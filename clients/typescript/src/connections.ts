@@ -40,7 +40,9 @@ export class Connections {
   /** Throws a TypeError, and changes nothing, if the resulting options are invalid. */
   setSecureContext(changes: ClientTls): void {
     if (this.#protocol !== https) throw new TypeError('The option tls needs a URL with https:');
-    const tls = { ...this.#tls, ...changes };
+    // Without `ca`, the client would trust the default authorities.
+    const given = Object.entries(changes).filter(([, part]) => part !== undefined && part !== null);
+    const tls = { ...this.#tls, ...Object.fromEntries(given.map(([name, part]) => [name, copyOf(part)])) };
     if (isDeepStrictEqual(tls, this.#tls)) return;
     // The connections and the TLS sessions of the previous agent would keep the previous certificate. Its
     // requests in flight finish, and their connections end at the idle timeout.
@@ -92,6 +94,13 @@ export class Connections {
       ? `. The client certificate expired at ${expiry.toISOString()}`
       : '. Kask may have refused the client certificate';
   }
+}
+
+/** Copies a TLS option, so that a later comparison notices a list or buffer that was changed in place. */
+function copyOf(part: unknown): unknown {
+  if (Array.isArray(part)) return part.map(copyOf);
+  if (part instanceof Uint8Array) return Buffer.from(part);
+  return part && typeof part === 'object' && 'pem' in part ? { ...part, pem: copyOf(part.pem) } : part;
 }
 
 /**

@@ -8,7 +8,7 @@ export { KaskError, KaskProtocolError, KaskRefused, KaskUnavailable } from './er
 export type { ClientTls };
 
 export interface KaskClientOptions {
-  /** Origin and `base_uri` of the service, such as `https://sessionstore.example:8081/sessions/v1/`. */
+  /** Origin and `base_uri` of the service, such as `https://sessionstore.example:8080/sessions/v1/`. */
   url: string | URL;
   /** Timeout for a call including its retries. Default 3000. */
   timeoutMs?: number;
@@ -108,8 +108,9 @@ export class KaskClient {
   }
 
   /**
-   * Replaces the given parts of the option `tls`, such as `cert` and `key` after a renewal. Calls in progress
-   * finish, and later ones open new connections. Does nothing if the parts are unchanged.
+   * Replaces the given parts of the option `tls`, such as `cert` and `key` after a renewal. A part that is
+   * undefined keeps its value. Calls in progress finish, and later ones open new connections. Does nothing if
+   * the parts are unchanged.
    *
    * Throws a TypeError if the result is invalid, such as a new certificate with the old key. The previous
    * options then stay in use.
