@@ -29,6 +29,8 @@ class KaskHttpClient extends MultiHttpClient {
 	private const RESERVED_BYTES = 8 * 1024 * 1024;
 	/** The errors of curl if the server closes the connection during or after the TLS handshake. */
 	private const CLOSED = [ CURLE_SSL_CONNECT_ERROR, CURLE_SEND_ERROR, CURLE_RECV_ERROR, CURLE_GOT_NOTHING ];
+	/** The errors of curl if it cannot load a file. curl 8.18 reports a key as a bad argument. */
+	private const BAD_FILE = [ CURLE_SSL_CACERT_BADFILE, CURLE_SSL_CERTPROBLEM, CURLE_BAD_FUNCTION_ARGUMENT ];
 	private const ACTIONS = [ 'GET' => 'read', 'DELETE' => 'delete' ];
 
 	/** TTL of the next write, because RESTBagOStuff does not pass it on. 0 stands for the default of the service. */
@@ -236,6 +238,12 @@ class KaskHttpClient extends MultiHttpClient {
 		$this->curl ??= curl_init();
 		// Resets the options and keeps the connection.
 		curl_reset( $this->curl );
+		// PHP applies open_basedir to the certificate, but not to the other files.
+		$cert = $this->options[CURLOPT_SSLCERT] ?? null;
+		// phpcs:ignore Generic.PHP.NoSilencedErrors.Discouraged
+		if ( $cert !== null && !@curl_setopt( $this->curl, CURLOPT_SSLCERT, $cert ) ) {
+			return new KaskResponse( 0, [], '', "The client certificate $cert is outside open_basedir" );
+		}
 		curl_setopt_array( $this->curl, $options + $this->options + [
 			CURLOPT_URL => $request['url'],
 			CURLOPT_HTTPHEADER => $headers,
@@ -296,6 +304,10 @@ class KaskHttpClient extends MultiHttpClient {
 
 	/** Returns a sentence to append to the error of curl, or ''. Kask sends no reason when it refuses a certificate. */
 	private function certificateHint( string $url ): string {
+		// These messages of curl name the file, and contain no URL.
+		if ( in_array( curl_errno( $this->curl ), self::BAD_FILE, true ) ) {
+			return ': ' . curl_error( $this->curl );
+		}
 		$isNewTls = stripos( $url, 'https:' ) === 0 && curl_getinfo( $this->curl, CURLINFO_NUM_CONNECTS ) > 0;
 		if ( !$isNewTls || !in_array( curl_errno( $this->curl ), self::CLOSED, true ) ) {
 			return '';

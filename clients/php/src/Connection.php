@@ -24,6 +24,8 @@ final class Connection
     private const RESERVED_BYTES = 8 * 1024 * 1024;
     /** The errors of curl if the server closes the connection during or after the TLS handshake. */
     private const CLOSED = [CURLE_SSL_CONNECT_ERROR, CURLE_SEND_ERROR, CURLE_RECV_ERROR, CURLE_GOT_NOTHING];
+    /** The errors of curl if it cannot load a file. curl 8.18 reports a key as a bad argument. */
+    private const BAD_FILE = [CURLE_SSL_CACERT_BADFILE, CURLE_SSL_CERTPROBLEM, CURLE_BAD_FUNCTION_ARGUMENT];
 
     private readonly string $url;
     private array $options;
@@ -80,6 +82,11 @@ final class Connection
         $this->curl ??= curl_init();
         // Resets the options and keeps the connection.
         curl_reset($this->curl);
+        // PHP applies open_basedir to the certificate, but not to the other files.
+        $cert = $this->options[CURLOPT_SSLCERT] ?? null;
+        if ($cert !== null && !@curl_setopt($this->curl, CURLOPT_SSLCERT, $cert)) {
+            throw new KaskUnavailable("The client certificate $cert is outside open_basedir", false);
+        }
         curl_setopt_array($this->curl, $this->options + [
             CURLOPT_URL => $this->url . rawurlencode($key),
             CURLOPT_PATH_AS_IS => true,
@@ -224,6 +231,10 @@ final class Connection
     /** Returns a sentence to append to the error of curl, or ''. Kask sends no reason when it refuses a certificate. */
     private function certificateHint(): string
     {
+        // These messages of curl name the file, and contain no URL.
+        if (in_array(curl_errno($this->curl), self::BAD_FILE, true)) {
+            return ': ' . curl_error($this->curl);
+        }
         $isNewTls = stripos($this->url, 'https:') === 0 && curl_getinfo($this->curl, CURLINFO_NUM_CONNECTS) > 0;
         if (!$isNewTls || !in_array(curl_errno($this->curl), self::CLOSED, true)) {
             return '';

@@ -22,7 +22,7 @@ final class KaskClient
     /**
      * Resolves relative paths against the current working directory.
      *
-     * @param string $url origin and base_uri, such as `https://sessions.example:8081/sessions/v1/`
+     * @param string $url origin and base_uri, such as `https://sessions.example:8080/sessions/v1/`
      * @param int $timeoutMs for a call with its retry; Kask responds within 2,500 ms
      * @param ?string $ca path of a PEM file with trusted authorities; by default those of the system
      * @param ?string $cert path of the client certificate (PEM)

@@ -143,6 +143,14 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     expect(await page({ url: 'https://127.0.0.1:1/' })).toMatch(/connect to server$/);
   });
 
+  it.each(['ca', 'cert', 'key'])('names an absent file %s with each release of curl', async (part) => {
+    const absent = path.join(directory, 'absent.pem');
+    for (const program of [release.php, php85]) {
+      const page = await startWorker(program);
+      expect(await page({ [part]: absent })).toContain(absent);
+    }
+  });
+
   it('uses a replaced certificate for the next connection of a running script', async () => {
     const page = await startWorker(release.php);
     const { cert, key } = issue('renewed');
