@@ -9,6 +9,8 @@ interface PhpOptions {
   /** Variables in addition to those of this process. */
   env?: Record<string, string>;
   input?: string;
+  /** Defaults to the user of the tests. */
+  user?: { uid: number; gid: number };
 }
 
 /** Returns the path of PHP 8.5, which Debian does not have. The first call downloads it. */
@@ -26,9 +28,9 @@ export function phpSessionKey(prefix: string, id = ''): string {
 
 /** Runs a PHP script and returns its output. */
 export function runPhp(args: string[], options: PhpOptions = {}): Promise<string> {
-  const { program = 'php', input = '' } = options;
+  const { program = 'php', input = '', user } = options;
   return new Promise((resolve, reject) => {
-    const environment = { env: { ...process.env, ...options.env }, maxBuffer: 64 * 1024 * 1024 };
+    const environment = { ...user, env: { ...process.env, ...options.env }, maxBuffer: 64 * 1024 * 1024 };
     const php = execFile(program, args, environment, (error, stdout, stderr) => {
       if (error) reject(new Error(`php ${args[0]} failed: ${stdout}${stderr}`));
       else resolve(stdout);

@@ -6,11 +6,10 @@ import { promisify } from 'node:util';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { type MediaWikiRelease, mediaWikiRelease } from './release.js';
 import { runPhp } from '../clients/php.js';
+import type { WebHost } from '../clients/web-host.js';
 import { REPOSITORY } from '../repository.js';
 import { temporaryDirectory } from '../system/temporary-directory.js';
 
-const SETTINGS = path.join(import.meta.dirname, 'settings.php');
-const CLIENT_CALLS = path.join(import.meta.dirname, 'rest-bag-o-stuff.php');
 const LOGS = ['sessions.log', 'errors.log'];
 
 export interface CoreClient {
@@ -65,13 +64,17 @@ export class MediaWiki {
   private constructor(
     private readonly release: MediaWikiRelease,
     private readonly directory: string,
+    private readonly host?: WebHost,
   ) {
     this.reaper = new ProcessReaper(directory);
   }
 
-  static async install(): Promise<MediaWiki> {
+  /** With a host, the wiki runs as its user, from a copy of MediaWiki. The copy takes several seconds. */
+  static async install(host?: WebHost): Promise<MediaWiki> {
     const release = await mediaWikiRelease();
-    const wiki = new MediaWiki(release, temporaryDirectory());
+    const wiki = host
+      ? new MediaWiki(copyCode(release, host), host.newDirectory(), host)
+      : new MediaWiki(release, temporaryDirectory());
     await wiki.runInstaller().catch((error: unknown) => {
       void wiki.remove();
       throw error;
@@ -92,6 +95,7 @@ export class MediaWiki {
     // Worker processes would survive a killed server.
     const args = [...this.phpOptions(), '-S', '127.0.0.1:0', '-t', this.release.directory];
     const server = spawn(this.release.php, args, {
+      ...this.host?.user,
       env: { ...process.env, ...this.environment() },
       stdio: ['ignore', 'ignore', 'pipe'],
     });
@@ -127,12 +131,13 @@ export class MediaWiki {
   /** Calls methods of the session store that the settings name. Each call is `[method, ...arguments]`. */
   async callClient(settings: string, calls: unknown[][]): Promise<ClientResult[]> {
     this.configure(settings);
-    return JSON.parse(await this.php([CLIENT_CALLS], JSON.stringify(calls))) as ClientResult[];
+    const script = this.harnessFile('rest-bag-o-stuff.php');
+    return JSON.parse(await this.php([script], JSON.stringify(calls))) as ClientResult[];
   }
 
-  /** Runs shell commands in the directory of MediaWiki and returns their output. */
+  /** Runs shell commands in the directory of MediaWiki as the user of the tests, and returns their output. */
   async runCommands(script: string): Promise<string> {
-    const commands = `php() { command ${this.release.php} ${this.phpOptions().join(' ')} "$@"; }\n${script}`;
+    const commands = `PATH=${this.directory}/bin:$PATH:/usr/sbin\n${script}`;
     const options = { cwd: this.release.directory, env: { ...process.env, ...this.environment() } };
     return (await promisify(execFile)('bash', ['-euc', commands], options)).stdout;
   }
@@ -149,7 +154,9 @@ export class MediaWiki {
 
   private async runInstaller(): Promise<void> {
     const { directory, id, admin } = this;
-    mkdirSync(path.join(directory, 'cache'));
+    for (const name of ['bin', 'cache']) mkdirSync(path.join(directory, name));
+    const php = `#!/bin/sh\nexec ${this.release.php} ${this.phpOptions().join(' ')} "$@"\n`;
+    writeFileSync(path.join(directory, 'bin/php'), php, { mode: 0o755 });
     const place = ['--confpath', directory, '--dbtype', 'sqlite', '--dbpath', directory, '--dbname', id];
     const site = ['--server', 'http://127.0.0.1', '--scriptpath', '', '--skins', 'Vector'];
     const names = ['--pass', admin.password, 'Test wiki', admin.name];
@@ -157,12 +164,14 @@ export class MediaWiki {
     // Without this variable the installer would find a wiki that is already on the machine.
     const env = { MW_CONFIG_FILE: path.join(directory, 'LocalSettings.php') };
     await runPhp([installer, ...place, ...site, ...names], { program: this.release.php, env });
+    this.host?.handOver(directory);
   }
 
   private php(args: string[], input?: string): Promise<string> {
     return runPhp([...this.phpOptions(), ...args], {
       program: this.release.php,
       env: this.environment(),
+      user: this.host?.user,
       input,
     });
   }
@@ -179,20 +188,35 @@ export class MediaWiki {
   private environment(): Record<string, string> {
     return {
       MW_INSTALL_PATH: this.release.directory,
-      MW_CONFIG_FILE: SETTINGS,
+      MW_CONFIG_FILE: this.harnessFile('settings.php'),
       WIKI_DIRECTORY: this.directory,
+      ...(this.host && { TMPDIR: this.directory }),
     };
+  }
+
+  private harnessFile(name: string): string {
+    return path.join(this.host?.pathOfCopy(import.meta.dirname) ?? import.meta.dirname, name);
   }
 
   /** Writes the file that settings.php includes. */
   private configure(settings: string): void {
-    writeFileSync(path.join(this.directory, 'SessionSettings.php'), `<?php\n${settings}\n`);
+    const repository = this.host?.pathOfCopy(REPOSITORY) ?? REPOSITORY;
+    const placed = settings.replaceAll(`'${REPOSITORY}/`, `'${repository}/`);
+    writeFileSync(path.join(this.directory, 'SessionSettings.php'), `<?php\n${placed}\n`);
+    this.host?.handOver(path.join(this.directory, 'SessionSettings.php'));
   }
 
   private log(name: string): string[] {
     const file = path.join(this.directory, name);
     return existsSync(file) ? readFileSync(file, 'utf8').split('\n').filter(Boolean) : [];
   }
+}
+
+/** Copies a release, the extension and the PHP files of the harness to a host. Returns the copied release. */
+function copyCode({ php, directory }: MediaWikiRelease, host: WebHost): MediaWikiRelease {
+  for (const each of [path.dirname(php), path.join(REPOSITORY, 'clients/mediawiki'), import.meta.dirname])
+    host.copy(each);
+  return { php: host.pathOfCopy(php), directory: host.pathOfCopy(directory) };
 }
 
 /** PHP writes its port to standard error. */

@@ -65,7 +65,7 @@ describe.each([
   const serve = (expirySeconds: number): Promise<void> =>
     wiki.serve(`$wgObjectCacheSessionExpiry = ${expirySeconds};
       ${kaskExtension({ url: kask.url('') })}
-      ${recipe.replace('https://sessions.example:8081', proxy.origin)}
+      ${recipe.replace('https://sessions.example:8080', proxy.origin)}
       ${ONE_STORE}`);
 
   /** A session's age is the configured lifetime minus the time until the expiry in its value. */

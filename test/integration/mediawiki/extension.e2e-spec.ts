@@ -1,5 +1,6 @@
 import { KaskProcess } from '../../harness/service/kask.js';
 import { type ClientResult, kaskExtension, MediaWiki } from '../../harness/mediawiki/mediawiki.js';
+import { WikiUser } from '../../harness/mediawiki/wiki-user.js';
 
 jest.setTimeout(120_000);
 
@@ -100,5 +101,47 @@ describe('a wiki that cannot read sessions', () => {
       [expect.stringMatching(/^testwiki_session=(?!a{32})\w{32};/)],
     ]);
     await wiki.stop();
+  });
+});
+
+describe('the steps of "Upgrade MediaWiki" in the README', () => {
+  const DOCUMENTED = {
+    hasProblem: { remembered: [false, true], other: [true, true] },
+    namesAfterwards: ['Ada', 'Ada'],
+  };
+
+  /** Returns what the two browsers show for a page and for the edit form in the outage, and afterwards. */
+  async function tryRelease(changes = ''): Promise<typeof DOCUMENTED> {
+    const kask = await KaskProcess.start({ storage: 'embedded' });
+    const serve = (url: string) => wiki.serve(`${kaskExtension({ url })} ${changes}`);
+    const [remembered, other] = [new WikiUser(wiki), new WikiUser(wiki)];
+    const problemsOf = async (user: WikiUser): Promise<boolean[]> =>
+      [await user.read('Main Page'), await user.read('Main Page', { action: 'edit' })].map(({ text }) =>
+        text.includes('Temporary problem'),
+      );
+    const nameOf = async (user: WikiUser) => (await user.read('Main Page')).userName ?? 'anonymous';
+    try {
+      await serve(kask.url(''));
+      await remembered.logIn(wiki.admin.name, wiki.admin.password, { isRemembered: true });
+      await other.logIn(wiki.admin.name, wiki.admin.password);
+      await serve('http://127.0.0.1:1/');
+      const hasProblem = { remembered: await problemsOf(remembered), other: await problemsOf(other) };
+      await serve(kask.url(''));
+      return { hasProblem, namesAfterwards: [await nameOf(remembered), await nameOf(other)] };
+    } finally {
+      await kask.stop();
+    }
+  }
+
+  it('have the documented results with this release', async () => {
+    expect(await tryRelease()).toEqual(DOCUMENTED);
+  });
+
+  it('show a logout if a release runs the hook SessionCheckInfo before it reads the session', async () => {
+    const early = `$wgHooks['SetupAfterCache'][] = 'MediaWiki\\Extension\\Kask\\KaskBagOStuff::onSessionCheckInfo';`;
+    expect(await tryRelease(early)).toMatchObject({
+      hasProblem: { other: [false, false] },
+      namesAfterwards: ['Ada', 'anonymous'],
+    });
   });
 });

@@ -1,7 +1,8 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { type Certificates, createCertificates } from '../../harness/http/certificates.js';
+import { WebHost } from '../../harness/clients/web-host.js';
+import { SiteIssuer } from '../../harness/guides/site-issuer.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { MediaWiki } from '../../harness/mediawiki/mediawiki.js';
@@ -12,6 +13,7 @@ import { openBackend, type SessionBackend } from '../../harness/storage/session-
 import { WikiUser } from '../../harness/mediawiki/wiki-user.js';
 import { freePort } from '../../harness/system/free-ports.js';
 import { Application } from '../../harness/service/application.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(120_000);
 
@@ -20,14 +22,16 @@ const BLOCKS = fencesOf(PAGE);
 const HOUR = 3_600;
 const DAY = 86_400;
 
+const host = new WebHost();
 let wiki: MediaWiki;
-let certificates: Certificates;
 
 beforeAll(async () => {
-  wiki = await MediaWiki.install();
-  certificates = createCertificates({ addresses: ['127.0.0.1'] });
+  wiki = await MediaWiki.install(host);
 }, 300_000);
-afterAll(() => wiki?.remove());
+afterAll(async () => {
+  await wiki?.remove();
+  await host.remove();
+});
 
 /** Returns the block of code below a heading in docs/use/mediawiki.md. */
 function documented(heading: string, language = 'php'): string {
@@ -40,9 +44,6 @@ function documented(heading: string, language = 'php'): string {
 function placed(text: string, replacements: Record<string, string>): string {
   const all = {
     "wfLoadExtension( 'Kask' )": `wfLoadExtension( 'Kask', '${REPOSITORY}/clients/mediawiki/extension.json' )`,
-    '/etc/mediawiki/kask/ca.crt': certificates.ca,
-    '/etc/mediawiki/kask/tls.crt': certificates.clientCertificate,
-    '/etc/mediawiki/kask/tls.key': certificates.clientKey,
     ...replacements,
   };
   return Object.entries(all).reduce((made, [from, to]) => made.replaceAll(from, to), text);
@@ -85,7 +86,7 @@ describe.each(['redis', 'database'] as const)('moving from the %s', (from) => {
     }
     const expiry = `$wgObjectCacheSessionExpiry = ${expirySeconds};`;
     const places = {
-      'https://sessions.example:8081': kask.origin,
+      'https://sessions.example:8080': kask.origin,
       '127.0.0.1:6379': `127.0.0.1:${redis.port}`,
     };
     await wiki.serve(placed([expiry, ...blocks].join('\n'), places));
@@ -219,12 +220,18 @@ it.each([
   { settings: 'With the extension', tls: 'Mutual TLS', clientAuth: 'required' },
   { settings: 'Without the extension', tls: undefined, clientAuth: 'none' },
 ])('$settings the documented settings work', async ({ settings, tls, clientAuth }) => {
-  const { ca, serverCertificate: cert, serverKey: key } = certificates;
+  const issuer = new SiteIssuer();
+  const { ca, certificate: cert, key } = issuer.issue(temporaryDirectory(), 'server', ['127.0.0.1']);
+  const files = host.newDirectory();
+  issuer.issue(files, 'client', ['wiki']);
+  host.handOver(files);
   const server = { cert, key, client_ca: ca, client_auth: clientAuth };
   const kask = await Application.start({ storage: 'embedded', tls: server, authentication: 'none' });
-  const trust = `$wgObjectCaches['sessions']['caBundlePath'] = '${ca}';`;
+  const trust = `$wgObjectCaches['sessions']['caBundlePath'] = '${files}/ca.crt';`;
   const blocks = [documented(settings), tls ? documented(tls) : trust].join('\n');
-  await wiki.serve(placed(blocks, { 'https://sessions.example:8081': kask.origin }));
+  await wiki.serve(
+    placed(blocks, { 'https://sessions.example:8080': kask.origin, '/etc/mediawiki/kask': files }),
+  );
   await logIn();
   const printed = await wiki.runCommands(documented('Check the connection', 'sh'));
   expect(printed.match(/works|true|false/g)).toEqual(['true', 'works', 'true']);
@@ -236,7 +243,7 @@ it.each(['With the extension', 'Without the extension'])(
   async (heading) => {
     const kask = await Application.start({ storage: 'embedded' });
     const key = 'global:session:centralauth:1f';
-    const settings = placed(documented(heading), { 'https://sessions.example:8081': kask.origin });
+    const settings = placed(documented(heading), { 'https://sessions.example:8080': kask.origin });
     await wiki.callClient(settings, [['set', key, 1, DAY]]);
     const { headers } = await fetch(kask.url(key), { method: 'HEAD' });
     await kask.stop();
@@ -255,4 +262,17 @@ describe.each(['With the extension', 'Without the extension'])('%s the documente
     const choice = 'echo $wgMWOAuthSessionCacheType ?? $wgSessionCacheType;';
     expect((await wiki.runCommands(`php maintenance/run.php eval <<< '${choice}'`)).trim()).toBe(store);
   });
+});
+
+it('lists an extension only if it follows $wgSessionCacheType, also behind a symbolic link', async () => {
+  const search = /`(grep .*SessionCacheType.*?)`/.exec(PAGE)![1]!;
+  const extension = temporaryDirectory();
+  await wiki.runCommands(`ln -s '${extension}' extensions/Tokens`);
+  const listed = (setting: string): Promise<string> => {
+    writeFileSync(path.join(extension, 'Store.php'), `<?php $config->get( MainConfigNames::${setting} );`);
+    // grep exits with 1 if it finds nothing.
+    return wiki.runCommands(`${search} || test $? = 1`);
+  };
+  expect(await listed('MainCacheType')).toBe('');
+  expect(await listed('SessionCacheType')).toBe('extensions/Tokens/Store.php\n');
 });
