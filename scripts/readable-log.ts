@@ -13,6 +13,7 @@ export const readable = prettyFactory({
 
 /** Says where Kask listens. The address has no scheme, or a terminal would link to `/`, which answers 404. */
 function describeListening(origin: string, page: string): string {
-  const invitation = origin.startsWith('unix:') ? '' : ` Open ${origin}${page} to try it.`;
+  // With TLS, a browser may need a client certificate.
+  const invitation = origin.startsWith('http:') ? ` Open ${origin}${page} to try it.` : '';
   return `Kask listens on ${origin.replace(/^https?:\/\//, '')}.${invitation} Ctrl-C stops it.`;
 }

@@ -75,6 +75,8 @@ describe('README.md', () => {
       // The stranger's curl exits with an error.
       expect(run(`${script} || true`).trimEnd()).toBe(output);
       await kask.waitForLog(({ msg }) => msg === 'TLS handshake failed');
+      // A browser would be refused like the stranger.
+      expect(kask.stdout.split('\n').map(readable).join('')).not.toContain('to try it');
       expect(await kask.stop()).toBe(0);
     });
 
