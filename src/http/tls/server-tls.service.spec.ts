@@ -78,7 +78,7 @@ describe('ServerTlsService', () => {
 
   it('uses a certificate that becomes valid at any moment of its reload', async () => {
     const now = Date.now.bind(Date);
-    // The clock passes the start of the certificate before the first reading of the time, the second, and so on.
+    // The certificate becomes valid before the first reading of the clock, then before the second, and so on.
     for (let reading = 1, readings = 1; reading <= readings; reading++) {
       const stateAfter = renewWith({ beginsInDays: 1 / 24 });
       readings = 0;

@@ -23,9 +23,9 @@ interface Issued {
 }
 
 /**
- * Issues the certificates for the tests of the guides with cfssl, in the shape that Wikimedia's have: one root
- * and one intermediate, both with P-521 keys, sign servers and clients for four weeks. Use
- * `CertificateAuthority` for URI names, and for certificates that live for seconds: cfssl 1.2 cannot issue them.
+ * Issues the certificates for the tests of the guides with cfssl, in the shape that Wikimedia's have: one
+ * root and one intermediate, both with P-521 keys, sign servers and clients for four weeks. cfssl 1.2 cannot
+ * issue URI names, or certificates that live for seconds. Use `CertificateAuthority` for those.
  */
 export class SiteIssuer {
   private readonly directory = temporaryDirectory();
@@ -45,8 +45,8 @@ export class SiteIssuer {
   }
 
   /**
-   * Writes `tls.crt` with the certificate and the intermediate, `tls.key` with mode 600, and `ca.crt` with the
-   * root. Creates the directory if necessary.
+   * Writes `tls.crt` with the certificate and the intermediate, `tls.key` with mode 600, and `ca.crt` with
+   * the root. Creates the directory if necessary.
    *
    * @param hosts DNS names and IP addresses
    */

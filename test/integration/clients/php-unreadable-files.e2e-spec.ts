@@ -56,8 +56,8 @@ const namedIn = (message: string, files: Files) => PARTS.filter((part) => messag
 
 describe.each(['PHP client', 'MediaWiki extension'])(`the %s in a worker of ${WEB_USER}`, (client) => {
   /**
-   * Requests a page that reads and writes a session. Returns "ok" or the error, and fails for a warning of PHP
-   * or the URL of the session.
+   * Requests a page that reads and writes a session. Returns "ok" or the error, and fails for a warning of
+   * PHP or the URL of the session.
    *
    * @param allowed the files in `open_basedir`, which is otherwise not set
    */
@@ -67,7 +67,10 @@ describe.each(['PHP client', 'MediaWiki extension'])(`the %s in a worker of ${WE
     const input = JSON.stringify({ client, options, steps: ['read', 'write'] });
     writeFileSync(script, `<?php $argv = [1 => '${input}']; require '${code.page}';`);
     host.handOver(path.dirname(script));
-    const directories = [...code.directories, ...[script, ...(allowed ?? [])].map(path.dirname)];
+    const directories = [
+      ...code.directories,
+      ...[script, ...(allowed ?? [])].map((file) => path.dirname(file)),
+    ];
     fpm = await PhpFpm.start(
       `user = ${WEB_USER}`,
       `env[MW_INSTALL_PATH] = ${code.mediaWiki}`,

@@ -47,7 +47,7 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
   let backend: SessionBackend;
   let kask: KaskProcess;
 
-  /** Serves the wiki with the settings of the guide and a new certificate. Returns the directory of its files. */
+  /** Serves the wiki with the guide's settings and a new certificate. Returns the directory of its files. */
   async function serveAs(name: string, settings = ''): Promise<string> {
     const files = host.newDirectory();
     issuer.issue(files, 'client', [name]);
