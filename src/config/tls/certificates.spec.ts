@@ -14,13 +14,13 @@ const issuer = CertificateAuthority.create(directory, 'Issuer');
 const server = issuer.issueServer('server', { days: 100 });
 
 /** Returns the file of a root, with its lifetime and its remaining time in hours. */
-function root(lifetime: number, left: number): string {
+function root(lifetime: number, left: number, uri?: string): string {
   const authority = CertificateAuthority.create(temporaryDirectory(), `Root with ${left} hours left`);
-  return authority.certify(authority, left / DAY, (left - lifetime) / DAY);
+  return authority.certify(authority, { days: left / DAY, beginsInDays: (left - lifetime) / DAY, uri });
 }
 
 /** SPIRE adds an authority of 24 hours every 12 hours, and removes each a day after its expiry. */
-const spire = (left: number) => [36, 24, 12, 0].map((older) => root(DAY, left - older));
+const spire = (left: number) => [36, 24, 12, 0].map((older) => root(DAY, left - older, 'spiffe://a.example'));
 
 const pinned = (name: string, left: number) =>
   issuer.issueClient(name, name, { days: left / DAY, beginsInDays: left / DAY - 1 }).certificate;
@@ -56,10 +56,25 @@ describe.each([
     doctor: ['warn', 'ok'],
   },
   {
-    bundle: "an authority that ends in five days, beside SPIRE's",
+    bundle: 'an authority that ends in five days, beside a short-lived one that ends later',
     files: [root(10 * YEAR, 5 * DAY), root(7 * DAY, 6 * DAY)],
     left: 5 * DAY,
     doctor: ['warn', 'ok'],
+  },
+  {
+    bundle: "SPIRE's, expired, beside that of another trust domain",
+    files: [...spire(-1), root(DAY, 20, 'spiffe://b.example')],
+    left: -1,
+    doctor: ['fail', 'ok'],
+  },
+  {
+    bundle: 'an expired root of a week, with an intermediate that is still valid',
+    files: [
+      root(7 * DAY, -1),
+      issuer.certify(issuer.issueAuthority('Sub'), { days: 0.8, beginsInDays: -0.2 }),
+    ],
+    left: -1,
+    doctor: ['fail', 'ok'],
   },
   {
     bundle: 'an authority of a day within the life of one of a week',

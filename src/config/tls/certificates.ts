@@ -15,7 +15,7 @@ const USAGES = {
   clientAuth: ['1.3.6.1.5.5.7.3.2', '2.5.29.37.0'],
 };
 
-/** An authority that lives for less than nine days is short-lived: only a machine renews it that often. */
+/** A root that lives for less than nine days is short-lived: only a machine renews it that often. */
 const SHORT_LIFETIME_MS = 9 * 86_400_000;
 
 /** The side of a TLS connection that shows a certificate. */
@@ -40,17 +40,21 @@ export function certificateBlocks(pem: string): string[] {
 }
 
 /**
- * Returns the certificates of a PEM text whose dates matter, in their order. Omits a short-lived authority if
- * another short-lived one begins and ends later: an issuer such as SPIRE keeps the authorities that it has
- * replaced in its bundle, even after their expiry. Throws if the text has no certificate, or an invalid one.
+ * Returns the certificates of a PEM text whose dates matter, in their order. Throws if the text has no
+ * certificate, or an invalid one.
+ *
+ * Omits a short-lived root if another one begins and ends later, because an issuer such as SPIRE keeps
+ * replaced roots in its bundle, even after their expiry. The two need the same subject alternative name:
+ * SPIRE writes its trust domain there, and gives each root another subject.
  */
 export function relevantCertificates(pem: string): X509Certificate[] {
   const certificates = certificateBlocks(pem).map((block) => new X509Certificate(block));
   const shortLived = certificates
-    .map((certificate) => ({ certificate, ...parseValidity(certificate) }))
-    .filter(({ certificate, from, to }) => certificate.ca && to - from < SHORT_LIFETIME_MS);
+    .filter(({ ca, subject, issuer }) => ca && subject === issuer)
+    .map((certificate) => ({ certificate, name: certificate.subjectAltName, ...parseValidity(certificate) }))
+    .filter(({ from, to }) => to - from < SHORT_LIFETIME_MS);
   const replaced = shortLived.filter((old) =>
-    shortLived.some(({ from, to }) => from > old.from && to > old.to),
+    shortLived.some(({ name, from, to }) => name === old.name && from > old.from && to > old.to),
   );
   return certificates.filter((each) => !replaced.some(({ certificate }) => certificate === each));
 }

@@ -191,7 +191,7 @@ describe('the purpose and the dates of a certificate', () => {
 
   it('do not matter at a reload for the rest of the chain', () => {
     const [tls, report] = [issue('renewed'), new ValidationReport()];
-    appendFileSync(tls.cert, readFileSync(authority.certify(authority, -1)));
+    appendFileSync(tls.cert, readFileSync(authority.certify(authority, { days: -1 })));
     expect(readTlsFiles(tls, report, working)?.cert).toBe(readFileSync(tls.cert, 'utf8'));
   });
 

@@ -165,10 +165,16 @@ export class CertificateAuthority {
   }
 
   /** Issues another certificate for the name and key of an authority, as a renewal does. Returns the path. */
-  certify({ commonName, key }: CertificateAuthority, days: number, beginsInDays?: number): string {
+  certify(
+    { commonName, key }: CertificateAuthority,
+    { uri, ...period }: { days: number; beginsInDays?: number; uri?: string },
+  ): string {
     const file = path.join(mkdtempSync(path.join(this.directory, 'certified-')), 'ca.pem');
     const publicKey = createPublicKey(key);
-    this.write(file, { commonName, publicKey, extensions: [IS_AUTHORITY], days, beginsInDays });
+    const names = uri
+      ? [extension('subjectAltName', sequence(element(NAME_TAGS.uri, Buffer.from(uri))))]
+      : [];
+    this.write(file, { commonName, publicKey, extensions: [IS_AUTHORITY, ...names], ...period });
     return file;
   }
 

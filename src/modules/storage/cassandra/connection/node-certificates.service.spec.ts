@@ -101,12 +101,12 @@ it.each([
   {
     extra: 'an expired cross-signed root',
     trusted: root.certificate,
-    chain: [intermediate.certificate, stranger.certify(root, -1), stranger.certificate],
+    chain: [intermediate.certificate, stranger.certify(root, { days: -1 }), stranger.certificate],
   },
   {
     extra: 'an expired intermediate authority whose renewal is trusted',
     trusted: intermediate.certificate,
-    chain: [root.certify(intermediate, -1), root.certificate],
+    chain: [root.certify(intermediate, { days: -1 }), root.certificate],
   },
 ])('ignores $extra in the chain of a node', async ({ trusted, chain }) => {
   trust(trusted);
@@ -133,7 +133,7 @@ it.each([
   [
     'needs an expired intermediate authority',
     'CERT_HAS_EXPIRED',
-    validFor(50, { issuer: intermediate, chain: [root.certify(intermediate, -1)] }),
+    validFor(50, { issuer: intermediate, chain: [root.certify(intermediate, { days: -1 })] }),
   ],
 ])('counts a node whose certificate %s, and logs it once', async (_, reason, identity) => {
   await addNode(createTlsServer(validFor(90)));
