@@ -7,7 +7,7 @@ import { runPhp } from '../../harness/clients/php.js';
 import { WEB_USER, WebHost } from '../../harness/clients/web-host.js';
 import { fencesOf, listingOf } from '../../harness/guides/manual-blocks.js';
 import { SiteIssuer } from '../../harness/guides/site-issuer.js';
-import { postAs, readPems } from '../../harness/http/certificate-shapes.js';
+import { postAs } from '../../harness/http/certificate-shapes.js';
 import { CertificateAuthority, type KeyPair } from '../../harness/http/certificates.js';
 import { kaskExtension, MediaWiki } from '../../harness/mediawiki/mediawiki.js';
 import { eventually } from '../../harness/poll.js';
@@ -263,7 +263,7 @@ it('no client loses a call while the authority of both sides is replaced, and no
     });
   const statusWith = (issuer: SiteIssuer) => {
     const { certificate: cert, key } = issuer.issue(temporaryDirectory(), 'client', ['app']);
-    return postAs(kask.url('key'), readPems({ cert, key }));
+    return postAs(kask.url('key'), { cert, key });
   };
 
   issue('server', old, old);

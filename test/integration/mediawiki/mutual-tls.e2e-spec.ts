@@ -191,7 +191,7 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
     const user = await logIn();
     await serveAs('prometheus');
     expect((await user.read('Main Page')).userName).toBeUndefined();
-    const refusal = await kask.waitForLog(({ msg }) => msg === 'client refused');
-    expect(refusal).toMatchObject({ identity: 'prometheus', status: 403 });
+    const refusal = await kask.waitForLog(({ identity }) => identity === 'prometheus');
+    expect(refusal).toMatchObject({ msg: 'client refused', status: 403 });
   });
 });
