@@ -177,6 +177,11 @@ describe('security.md', () => {
       await expectFinding(verification, reason);
     });
 
+    it('and finds that the files have other names', async () => {
+      await machine.run('cd /root/new && mv tls.crt cert.pem && mv tls.key key.pem');
+      expect(await outputOf(verification.script)).not.toContain('the key matches');
+    });
+
     it('and finds the key of the previous certificate', async () => {
       await machine.run('cp /root/tls.key /root/new');
       await expectFinding(verification, /DNS:sessions.example$/);
@@ -189,6 +194,11 @@ describe('security.md', () => {
     it('a certificate that Kask has refused', async () => {
       await machine.run('cp /root/tls.key /root/new');
       await expectFinding(replacement, /"ok"} 0\n.*"failed"} 1/);
+    });
+
+    it('the certificate that Kask has already', async () => {
+      await machine.follow(replacement);
+      await expectFinding(replacement, /"ok"} 1\n.*\n.*"ok"} 1/);
     });
 
     it.each([
