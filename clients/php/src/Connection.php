@@ -24,7 +24,7 @@ final class Connection
     private const RESERVED_BYTES = 8 * 1024 * 1024;
     /** The errors of curl if the server closes the connection during or after the TLS handshake. */
     private const CLOSED = [CURLE_SSL_CONNECT_ERROR, CURLE_SEND_ERROR, CURLE_RECV_ERROR, CURLE_GOT_NOTHING];
-    /** The errors of curl if it cannot load a file. curl 8.18 reports a key as a bad argument. */
+    /** The errors of curl if it cannot load a TLS file. For an unreadable key, curl 8.18 reports a bad argument. */
     private const BAD_FILE = [CURLE_SSL_CACERT_BADFILE, CURLE_SSL_CERTPROBLEM, CURLE_BAD_FUNCTION_ARGUMENT];
 
     private readonly string $url;
@@ -82,7 +82,8 @@ final class Connection
         $this->curl ??= curl_init();
         // Resets the options and keeps the connection.
         curl_reset($this->curl);
-        // PHP applies open_basedir to the certificate, but not to the other files.
+        // PHP refuses a certificate outside open_basedir, but checks neither the key nor the CA file. Set it
+        // separately, because curl_setopt_array would only warn, and skip all later options, such as the URL.
         $cert = $this->options[CURLOPT_SSLCERT] ?? null;
         if ($cert !== null && !@curl_setopt($this->curl, CURLOPT_SSLCERT, $cert)) {
             throw new KaskUnavailable("The client certificate $cert is outside open_basedir", false);
@@ -231,7 +232,7 @@ final class Connection
     /** Returns a sentence to append to the error of curl, or ''. Kask sends no reason when it refuses a certificate. */
     private function certificateHint(): string
     {
-        // These messages of curl name the file, and contain no URL.
+        // These messages of curl name the file. They are safe to show, because they have no URL with a session key.
         if (in_array(curl_errno($this->curl), self::BAD_FILE, true)) {
             return ': ' . curl_error($this->curl);
         }

@@ -40,7 +40,7 @@ export class Connections {
   /** Throws a TypeError, and changes nothing, if the resulting options are invalid. */
   setSecureContext(changes: ClientTls): void {
     if (this.#protocol !== https) throw new TypeError('The option tls needs a URL with https:');
-    // Without `ca`, the client would trust the default authorities.
+    // An undefined part keeps its value. If it erased `ca`, the client would trust the default authorities.
     const given = Object.entries(changes).filter(([, part]) => part !== undefined && part !== null);
     const tls = { ...this.#tls, ...Object.fromEntries(given.map(([name, part]) => [name, copyOf(part)])) };
     if (isDeepStrictEqual(tls, this.#tls)) return;

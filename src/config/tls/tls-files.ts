@@ -154,7 +154,7 @@ function readClientCa(
   return { clientCa };
 }
 
-/** For each file, the validity of the relevant certificate that expires first. */
+/** For each file, the validity of the certificate that expires first among its `relevantCertificates`. */
 export type FileValidities = [file: string, validity: Validity][];
 
 /** Returns the validities of `cert`, and of `client_ca` if it is set. */

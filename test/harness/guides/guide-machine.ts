@@ -19,6 +19,7 @@ import { CassandraCluster } from '../cassandra/cluster.js';
 import { nodetoolCommand } from '../cassandra/jvm.js';
 import type { CassandraNode } from '../cassandra/node.js';
 import { SUPERUSER } from '../cassandra/node-client.js';
+import { WEB_USER } from '../clients/web-host.js';
 import { REPOSITORY } from '../repository.js';
 import { freePorts } from '../system/free-ports.js';
 import { createFreshClone, runInClone } from './fresh-clone.js';
@@ -29,9 +30,6 @@ import { pythonProgram } from '../system/python-program.js';
 
 /** Stands for the user `kask`. */
 export const SERVICE_USER = 'nobody';
-
-/** The user of the web server, which runs the clients. */
-export const CLIENT_USER = 'www-data';
 
 /** The name in the client's certificate. cfssl cannot issue the URI that security.md has. */
 export const CLIENT_NAME = 'web.example';
@@ -141,7 +139,7 @@ export class GuideMachine {
     issuer.issue(files, 'client', [CLIENT_NAME]);
     const link = listingOf('security.md', 'Client certificates', 'sh not-run-here');
     await this.run(`cat ${trusted.join(' ')} > ${files}/ca.crt
-      chown -R ${CLIENT_USER} ${files}
+      chown -R ${WEB_USER} ${files}
       ${link.replace(/\/etc\/shop\/kask-\S+/, files)}`);
   }
 

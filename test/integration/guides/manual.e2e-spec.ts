@@ -1,7 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { parse, stringify } from 'yaml';
+import { WEB_USER } from '../../harness/clients/web-host.js';
 import { CheckedUsers } from '../../harness/guides/checked-users.js';
-import { CLIENT_NAME, CLIENT_USER, GuideMachine, SERVICE_USER } from '../../harness/guides/guide-machine.js';
+import { CLIENT_NAME, GuideMachine, SERVICE_USER } from '../../harness/guides/guide-machine.js';
 import {
   blocksOf,
   installationBlocks,
@@ -131,7 +132,7 @@ describe('security.md', () => {
 
   /** Returns the status that the client gets for a write, or the error of curl. */
   const writeAsClient = (files = '/etc/shop/kask') =>
-    outputOf(`runuser -u ${CLIENT_USER} -- curl --silent --show-error --write-out '%{http_code}' --data value \
+    outputOf(`runuser -u ${WEB_USER} -- curl --silent --show-error --write-out '%{http_code}' --data value \
       --cacert ${files}/ca.crt --cert ${files}/tls.crt --key ${files}/tls.key \
       --noproxy '*' --connect-to ::127.0.0.1: https://sessions.example:8080/sessions/v1/test`);
 

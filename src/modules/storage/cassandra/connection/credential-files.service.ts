@@ -60,7 +60,8 @@ export class CredentialFilesService implements OnApplicationShutdown {
 
   private reportExpiries(): void {
     const { tls } = this.settings.cassandra;
-    // The file may have become the bundle of an operating system, which has no date to report.
+    // Kask reports no dates for the bundle of an operating system. If the file has become one, the dates of
+    // its previous content would otherwise stay.
     for (const gauge of [this.expiries, this.lifetimes]) gauge.remove({ file: 'cassandra_ca' });
     for (const [file, { from, to }] of tls ? cassandraValidities(tls) : []) {
       this.expiries.set({ file }, to / 1_000);
