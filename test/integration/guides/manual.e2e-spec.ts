@@ -142,6 +142,8 @@ describe('security.md', () => {
       .replace(/spiffe:\S+(?=:)/, CLIENT_NAME)
       .replaceAll('0.0.0.0', '127.0.0.1');
     const settings = [readFileSync(file, 'utf8'), machine.here(example)].map((yaml) => parse(yaml) as object);
+    // A reader may also copy the example alone, and then use the URL of the other guides.
+    expect(settings[1]).toMatchObject({ base_uri: '/sessions/v1/' });
     writeFileSync(file, stringify(Object.assign({}, ...settings)));
     await machine.run(`install -o kask ${machine.issuer.root} /etc/kask/client-ca.pem\n${RESTART}`);
     expect(await writeAsClient()).toBe('201');

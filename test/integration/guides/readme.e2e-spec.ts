@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
@@ -78,6 +79,16 @@ describe('README.md', () => {
       // A browser would be refused like the stranger.
       expect(kask.stdout.split('\n').map(readable).join('')).not.toContain('to try it');
       expect(await kask.stop()).toBe(0);
+    });
+
+    it('signs with an intermediate below the root, and for a few days only', () => {
+      const read = (name: string) => new X509Certificate(run(`cat certificates/${name}/tls.crt`));
+      const [root, intermediate] = [read('root'), read('intermediate')];
+      const leaves = ['server', 'writer', 'reader'].map(read);
+      expect(intermediate.verify(root.publicKey)).toBe(true);
+      for (const leaf of leaves) expect(leaf.verify(intermediate.publicKey)).toBe(true);
+      for (const { validFrom, validTo } of [root, intermediate, ...leaves])
+        expect(Math.round((Date.parse(validTo) - Date.parse(validFrom)) / 86_400_000)).toBe(7);
     });
 
     it('does not overwrite the certificates in a second run', () => {
