@@ -436,12 +436,11 @@ components:
       name: Kask-TTL
       in: header
       description: >-
-        TTL of the value in whole seconds, from 1 to `max_ttl` in the configuration (default 864000). 0 means no expiry, and is
+        TTL of the value in whole seconds. Kask shortens it to `max_ttl` in the configuration (default 864000). 0 means no expiry, and is
         allowed only if `default_ttl` is 0. Without this header, the TTL is `default_ttl`.
       schema:
         type: integer
         minimum: 1
-        maximum: 864000
     KaskFinal:
       name: Kask-Final
       in: header
@@ -455,7 +454,7 @@ components:
 
   headers:
     KaskTtl:
-      description: Seconds until the value expires, rounded up; 0 means no expiry
+      description: After a read, the seconds until the value expires, rounded up. After a write or renewal, the TTL that Kask has granted. 0 means no expiry.
       required: true
       schema:
         type: string
@@ -485,6 +484,9 @@ components:
             $ref: '#/components/schemas/Value'
     Stored:
       description: The value is stored durably, unless a DELETE with `Kask-Final` has closed the key
+      headers:
+        Kask-TTL:
+          $ref: '#/components/headers/KaskTtl'
     Renewed:
       description: The expiry of the value is renewed
       headers:
@@ -565,13 +567,6 @@ components:
       description: >-
         The request is invalid; `detail` contains the reason. Writes are not conditional, so `If-Match` and `If-None-Match`
         are refused.
-      headers:
-        Kask-Max-TTL:
-          description: The longest TTL that the service accepts, in seconds; only if `Kask-TTL` is invalid
-          required: false
-          schema:
-            type: string
-            pattern: ^\d+$
       content:
         application/problem+json:
           schema:

@@ -169,8 +169,8 @@ export class Settings {
   default_ttl = 86400;
 
   /**
-   * Longest TTL that a client may set. If this is not set and `default_ttl` is longer, `default_ttl` is the
-   * limit. Keep the limit within `gc_grace_seconds` of the table.
+   * Kask shortens a longer TTL to this limit. If this is not set and `default_ttl` is longer, `default_ttl`
+   * is the limit. Keep the limit within `gc_grace_seconds` of the table.
    */
   @IsWholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
   max_ttl = 864000;

@@ -39,7 +39,7 @@ const QUERY = 'A query string is not allowed here';
 const BAD_ESCAPE = 'The key has a percent sign without two hexadecimal digits';
 const BAD_UTF8 = 'The key is not valid UTF-8';
 const TOO_LONG = 'The key is longer than 1024 bytes';
-const BAD_TTL = 'Kask-TTL must be a whole number of seconds from 1 to 864000 (max_ttl)';
+const BAD_TTL = 'Kask-TTL must be a whole number of seconds, at least 1';
 const BAD_CODING = 'The only supported transfer coding is chunked';
 
 const COMMON_HEADERS = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' };
@@ -323,8 +323,22 @@ export function describeHttpContract(
 
     it.each(['POST', 'PUT'])('of a %s sets the expiry', async (method) => {
       for (const seconds of ['864000', '1000', undefined]) {
-        expect(await status(method, 'ttl', 'x', seconds ? { 'Kask-TTL': seconds } : {})).toBe(201);
+        const answer = await send(method, 'ttl', 'x', seconds ? { 'Kask-TTL': seconds } : {});
+        expect(answer).toMatchObject({ status: 201, headers: { 'kask-ttl': seconds ?? '86400' } });
         expect(await ttlOf('ttl')).toBe(seconds ?? '86400');
+      }
+    });
+
+    it.each([
+      ['POST', 'x', 201],
+      ['PUT', 'x', 201],
+      ['PATCH', undefined, 204],
+    ])('of a %s is shortened to max_ttl', async (method, body, status) => {
+      for (const seconds of ['864001', '9'.repeat(400)]) {
+        await send('PUT', 'long', 'x');
+        const answer = await send(method, 'long', body, { 'Kask-TTL': seconds });
+        expect(answer).toMatchObject({ status, headers: { 'kask-ttl': '864000' } });
+        expect(await ttlOf('long')).toBe('864000');
       }
     });
 
@@ -334,11 +348,10 @@ export function describeHttpContract(
       for (const method of ['GET', 'PATCH']) expect(await send(method, 'brief')).toEqual(missing('brief'));
     });
 
-    it.each(['0', '', '864001', '-1', '+1', '1.5', '1e2', '0x10', 'ever', '60, 60', '9999999999'])(
+    it.each(['0', '', '-1', '+1', '1.5', '1e2', '0x10', 'ever', '60, 60'])(
       'cannot be %j',
       async (seconds) => {
-        const { headers: common, ...answer } = problem(400, BAD_TTL, `${BASE}invalid-ttl`);
-        const refused = { ...answer, headers: { ...common, 'kask-max-ttl': '864000' } };
+        const refused = problem(400, BAD_TTL, `${BASE}invalid-ttl`);
         const headers = { 'Kask-TTL': seconds };
         expect(await send('PUT', 'invalid-ttl', 'x', headers)).toEqual(refused);
         expect(await send('PATCH', 'invalid-ttl', undefined, headers)).toEqual(refused);
@@ -811,7 +824,11 @@ export function value(bytes: string | Buffer): Answer {
   return { status: 200, headers, body: Buffer.from(bytes).toString('latin1') };
 }
 
-const STORED: Answer = { status: 201, headers: { ...COMMON_HEADERS, 'content-length': '0' }, body: '' };
+const STORED: Answer = {
+  status: 201,
+  headers: { ...COMMON_HEADERS, 'content-length': '0', 'kask-ttl': '86400' },
+  body: '',
+};
 
 export function problem(status: keyof typeof TITLES, detail: string, instance: string): Answer {
   const [name, title] = TITLES[status];

@@ -223,17 +223,11 @@ describe('KaskStore', () => {
     expect(warnings.mock.calls).toEqual([[expect.stringContaining('max_ttl'), { code: 'KASK_MAX_TTL' }]]);
   });
 
-  it('remembers max_ttl for a minute, and sends no additional request in that time', async () => {
-    captureWarnings();
-    const advance = stopClock();
-    await store.set(sid, sessionOf('ada', MONTH_MS));
-    const [set, touch] = [jest.spyOn(client, 'set'), jest.spyOn(client, 'touch')];
-    await store.touch(sid, (await store.get(sid)) as SessionData);
-    await store.set(sid, sessionOf('ada', MONTH_MS));
-    advance(60_000);
-    await store.set(sid, sessionOf('ada', MONTH_MS));
-    expect(touch.mock.calls).toEqual([[key, { ttl: MAX_TTL }]]);
-    expect(set.mock.calls.map(([, , options]) => options?.ttl)).toEqual([MAX_TTL, MONTH_MS / 1000, MAX_TTL]);
+  it('warns if only a renewal exceeds max_ttl', async () => {
+    const warnings = captureWarnings();
+    await store.set(sid, sessionOf('ada', HOUR_MS));
+    await store.touch(sid, sessionOf('ada', MONTH_MS));
+    expect(warnings).toHaveBeenCalledTimes(1);
   });
 
   it.each([0, -1, 1.5, NaN])('refuses the ttl %d', (invalid) => {

@@ -93,7 +93,7 @@ describe('KaskClient', () => {
     ['1,025 bytes', `${'ü'.repeat(512)}a`],
   ])('finds no session for a key with %s, and cannot store one', async (_, key) => {
     const results = [await client.get(key), await client.touch(key), await client.delete(key)];
-    expect(results).toEqual([undefined, false, { pending: false }]);
+    expect(results).toEqual([undefined, undefined, { pending: false }]);
     await expect(client.set(key, 'value')).rejects.toThrow();
   });
 
@@ -108,12 +108,12 @@ describe('KaskClient', () => {
     const ttl = async (): Promise<number> => (await client.get(KEY))?.ttl ?? -1;
     await client.set(KEY, 'value', { ttl: 100 });
     expect(await ttl()).toBeLessThanOrEqual(100);
-    expect(await client.touch(KEY, { ttl: 5_000 })).toBe(true);
+    expect(await client.touch(KEY, { ttl: 5_000 })).toEqual({ ttl: 5_000 });
     expect(await ttl()).toBeGreaterThan(3_600);
-    expect(await client.touch(KEY)).toBe(true);
+    expect(await client.touch(KEY)).toEqual({ ttl: 3_600 });
     expect(await ttl()).toBeLessThanOrEqual(3_600);
     await client.delete(KEY);
-    expect(await client.touch(KEY)).toBe(false);
+    expect(await client.touch(KEY)).toBeUndefined();
   });
 
   it.each([
@@ -128,14 +128,13 @@ describe('KaskClient', () => {
     expect((await client.get(key))?.value.toString()).toBe(expected);
   });
 
-  it('names max_ttl if a TTL exceeds it', async () => {
-    const refusal = { message: expect.stringContaining('max_ttl'), maxTtlSeconds: 7_200 };
-    expect(await errorOf(client.set(KEY, 'v', { ttl: 7_201 }))).toMatchObject(refusal);
-    expect(await errorOf(client.touch(KEY, { ttl: 7_201 }))).toMatchObject(refusal);
+  it('returns max_ttl if a TTL exceeds it', async () => {
+    expect(await client.set(KEY, 'v', { ttl: 7_201 })).toEqual({ ttl: 7_200 });
+    expect(await client.touch(KEY, { ttl: 7_201 })).toEqual({ ttl: 7_200 });
   });
 
   it.each<[string, number, () => Promise<unknown>]>([
-    ['bad_request', 400, () => client.set(KEY, 'v', { ttl: 7_201 })],
+    ['bad_request', 400, () => client.set(KEY, 'v', { ttl: 0 })],
     ['too_large', 413, () => client.set(KEY, Buffer.alloc(MAX_VALUE_BYTES + 1))],
   ])('throws KaskRefused for the problem %s', async (problem, status, call) => {
     const error = await errorOf(call());

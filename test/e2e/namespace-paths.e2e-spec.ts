@@ -74,10 +74,10 @@ describe.each([
     expect([defaultTtl, defaultTtl - 1]).toContain(ttl);
   });
 
-  it('a TTL above the maximum of the namespace is refused', async () => {
+  it('a TTL above the maximum of the namespace is shortened', async () => {
     const headers = { 'Kask-TTL': String(maxTtl + 1) };
     const answer = await send('PUT', `${path}bob`, { headers, body: 'x' });
-    expect([answer.status, answer.headers.get('kask-max-ttl')]).toEqual([400, String(maxTtl)]);
+    expect([answer.status, answer.headers.get('kask-ttl')]).toEqual([201, String(maxTtl)]);
   });
 
   it('a value larger than the maximum of the namespace is refused', async () => {

@@ -48,7 +48,7 @@ class KaskHttpClient extends MultiHttpClient {
 	private ?ForkDetector $forkDetector = null;
 	private array $options;
 	private ?TelemetryHeadersInterface $telemetry;
-	private int $maxTtlSeconds = PHP_INT_MAX;
+	private bool $hasWarned = false;
 
 	/**
 	 * @param array $params
@@ -173,24 +173,24 @@ class KaskHttpClient extends MultiHttpClient {
 		throw new KaskRequestFailed( $response->detail(), $response->status );
 	}
 
-	/** Sends the TTL with a write. The service refuses one that is too long, and says how long it may be. */
+	/** Sends the TTL with a write, and warns if Kask has shortened it. */
 	private function write( array $request ): KaskResponse {
-		$response = $this->send( $this->withTtl( $request ) );
-		$maxTtlSeconds = $response->seconds( 'kask-max-ttl' );
-		if ( $maxTtlSeconds === null ) {
-			return $response;
-		}
-		$this->maxTtlSeconds = $maxTtlSeconds;
-		return $this->send( $this->withTtl( $request ) );
-	}
-
-	private function withTtl( array $request ): array {
 		if ( $this->ttlSeconds !== 0 ) {
 			// A TTL in writeHeaders is a limit: locks must still expire when MediaWiki says so.
 			$limit = (int)( $request['headers']['kask-ttl'] ?? 0 ) ?: PHP_INT_MAX;
-			$request['headers']['kask-ttl'] = max( 1, min( $this->ttlSeconds, $limit, $this->maxTtlSeconds ) );
+			$request['headers']['kask-ttl'] = max( 1, min( $this->ttlSeconds, $limit ) );
 		}
-		return $request;
+		$response = $this->send( $request );
+		$wanted = (int)( $request['headers']['kask-ttl'] ?? 0 );
+		$granted = $response->seconds( 'kask-ttl' ) ?? $wanted;
+		if ( $granted < $wanted && !$this->hasWarned ) {
+			$this->hasWarned = true;
+			$this->logger->warning(
+				'Kask has shortened a lifetime of {wanted} s to {granted} s. Raise its max_ttl, or shorten the lifetime',
+				[ 'wanted' => $wanted, 'granted' => $granted ]
+			);
+		}
+		return $response;
 	}
 
 	private function send( array $request ): KaskResponse {

@@ -18,6 +18,7 @@ final class KaskClient
     private const JITTER_MS = 200;
 
     private readonly Connection $connection;
+    private bool $hasWarned = false;
 
     /**
      * Resolves relative paths against the current working directory.
@@ -47,21 +48,30 @@ final class KaskClient
             return null;
         }
         $response = $this->request('GET', $key);
-        return $response->status === 404
-            ? null
-            : new StoredSession($response->body, $response->ttlSeconds());
+        if ($response->status === 404) {
+            return null;
+        }
+        $ttlSeconds = $response->ttlSeconds()
+            ?? throw new KaskProtocolError('The response has no kask-ttl: Kask is too old, or a proxy removes headers', 200);
+        return new StoredSession($response->body, $ttlSeconds);
     }
 
-    /** Succeeds without effect if the key is closed. */
+    /** Succeeds without effect if the key is closed. Kask shortens the TTL to its `max_ttl`. */
     public function set(#[SensitiveParameter] string $key, #[SensitiveParameter] string $value, int $ttlSeconds): void
     {
-        $this->request('PUT', $key, ['Kask-TTL' => "$ttlSeconds", 'Content-Type' => 'application/octet-stream'], $value);
+        $headers = ['Kask-TTL' => "$ttlSeconds", 'Content-Type' => 'application/octet-stream'];
+        $this->warnIfShortened($ttlSeconds, $this->request('PUT', $key, $headers, $value)->ttlSeconds());
     }
 
     /** Renews the TTL. Returns false for an absent session. */
     public function touch(#[SensitiveParameter] string $key, int $ttlSeconds): bool
     {
-        return !self::isMalformed($key) && $this->request('PATCH', $key, ['Kask-TTL' => "$ttlSeconds"])->status !== 404;
+        if (self::isMalformed($key)) {
+            return false;
+        }
+        $response = $this->request('PATCH', $key, ['Kask-TTL' => "$ttlSeconds"]);
+        $this->warnIfShortened($ttlSeconds, $response->ttlSeconds());
+        return $response->status !== 404;
     }
 
     /**
@@ -80,6 +90,18 @@ final class KaskClient
     private static function isMalformed(#[SensitiveParameter] string $key): bool
     {
         return strlen($key) > self::MAX_KEY_BYTES || !preg_match('/^[^\0]*$/u', $key);
+    }
+
+    private function warnIfShortened(int $wantedSeconds, ?int $grantedSeconds): void
+    {
+        if ($grantedSeconds !== null && $grantedSeconds < $wantedSeconds && !$this->hasWarned) {
+            $this->hasWarned = true;
+            // Laravel would turn a warning from trigger_error() into an exception.
+            error_log(
+                "The session lifetime of $wantedSeconds s exceeds Kask's max_ttl. Sessions expire after $grantedSeconds s "
+                . 'without a request. Raise max_ttl, or shorten the lifetime.',
+            );
+        }
     }
 
     private function request(
@@ -122,14 +144,10 @@ final class KaskClient
             return $response;
         }
         $message = "$method failed with status $status" . ($problem === null ? '' : " ($problem)");
-        $maxTtlSeconds = $response->maxTtlSeconds();
-        if ($maxTtlSeconds !== null) {
-            $message .= ": the TTL must be from 1 to $maxTtlSeconds seconds (max_ttl)";
-        }
         $facts = [$status, $problem, $response->retryAfterMs()];
         throw match (true) {
             $status >= 500 || $status === 408 => new KaskUnavailable($message, $method !== 'GET', ...$facts),
-            $status >= 400 && $status !== 404 && $problem !== null => new KaskRefused($message, ...$facts, maxTtlSeconds: $maxTtlSeconds),
+            $status >= 400 && $status !== 404 && $problem !== null => new KaskRefused($message, ...$facts),
             default => new KaskProtocolError($message, ...$facts),
         };
     }

@@ -13,14 +13,12 @@ abstract class KaskException extends RuntimeException
      * @param ?int $status HTTP status, if there was a response
      * @param ?string $problem last part of the problem type (RFC 9457), such as `over_budget`
      * @param ?int $retryAfterMs time after which Kask asks for the next attempt
-     * @param ?int $maxTtlSeconds Kask's `max_ttl`, if it refused the TTL
      */
     public function __construct(
         string $message,
         public readonly ?int $status = null,
         public readonly ?string $problem = null,
         public readonly ?int $retryAfterMs = null,
-        public readonly ?int $maxTtlSeconds = null,
     ) {
         parent::__construct($message);
     }

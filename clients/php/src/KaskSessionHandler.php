@@ -4,7 +4,6 @@ declare(strict_types=1);
 
 namespace Kask;
 
-use Closure;
 use LogicException;
 use SensitiveParameter;
 use SessionHandlerInterface;
@@ -53,7 +52,6 @@ final class KaskSessionHandler implements
     private ?string $emptyId = null;
     /** @var ?array{id: string, ttlSeconds: int, isCurrent: bool} isCurrent: whether the first secret signed it */
     private ?array $lastRead = null;
-    private bool $hasWarned = false;
 
     /**
      * @param string $prefix prefix of the keys, different for each application
@@ -232,8 +230,7 @@ final class KaskSessionHandler implements
         // Even a failed write may take effect.
         $this->newId = $this->emptyId = null;
         $key = $this->keyOf($id);
-        $value = $this->signer->sign($key, $data);
-        $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->set($key, $value, $ttlSeconds));
+        $this->kask->set($key, $this->signer->sign($key, $data), $this->lifetimeSeconds());
     }
 
     /** Emptying a session may be a logout. Kask accepts a delete even while it refuses writes. */
@@ -270,7 +267,7 @@ final class KaskSessionHandler implements
     private function renew(#[SensitiveParameter] string $id): bool
     {
         if (($this->lastRead['id'] ?? null) !== $id || $this->lastRead['isCurrent']) {
-            return $this->sendWithTtl(fn (int $ttlSeconds) => $this->kask->touch($this->keyOf($id), $ttlSeconds));
+            return $this->kask->touch($this->keyOf($id), $this->lifetimeSeconds());
         }
         // A new signature needs a write, which can overwrite a concurrent change. A second read makes that unlikely.
         $value = $this->load($id);
@@ -279,35 +276,6 @@ final class KaskSessionHandler implements
             $this->store($id, $value);
         }
         return $value !== null;
-    }
-
-    /**
-     * Sends a request with the session lifetime, and repeats it with Kask's `max_ttl` if the lifetime is too long.
-     *
-     * @template T
-     * @param Closure(int): T $request gets the TTL in seconds
-     * @return T
-     */
-    private function sendWithTtl(#[SensitiveParameter] Closure $request): mixed
-    {
-        $ttlSeconds = $this->lifetimeSeconds();
-        try {
-            return $request($ttlSeconds);
-        } catch (KaskRefused $refused) {
-            $maxTtlSeconds = $refused->maxTtlSeconds;
-            if ($maxTtlSeconds === null || $ttlSeconds <= $maxTtlSeconds) {
-                throw $refused;
-            }
-            if (!$this->hasWarned) {
-                $this->hasWarned = true;
-                // Laravel would turn a warning from trigger_error() into an exception.
-                error_log(
-                    "The session lifetime of $ttlSeconds s exceeds Kask's max_ttl. Sessions expire after $maxTtlSeconds s "
-                    . 'without a request. Raise max_ttl, or shorten the lifetime.',
-                );
-            }
-            return $request($maxTtlSeconds);
-        }
     }
 
     private function lifetimeSeconds(): int

@@ -36,16 +36,10 @@ final readonly class Response
         return $this->status === 404 && $this->problem() === 'not_found' && $this->member('detail') === self::ABSENT;
     }
 
-    public function ttlSeconds(): int
+    /** The remaining TTL after a read, and the granted one after a write or renewal. */
+    public function ttlSeconds(): ?int
     {
-        return $this->seconds('kask-ttl')
-            ?? throw new KaskProtocolError('The response has no kask-ttl: Kask is too old, or a proxy removes headers', $this->status);
-    }
-
-    /** Returns null unless Kask refused the TTL of the request. */
-    public function maxTtlSeconds(): ?int
-    {
-        return $this->seconds('kask-max-ttl');
+        return $this->seconds('kask-ttl');
     }
 
     public function retryAfterMs(): ?int

@@ -6,8 +6,6 @@ export interface ErrorFacts {
   problem?: string;
   /** Time after which the service asks for the next attempt. */
   retryAfterMs?: number;
-  /** `max_ttl` of the service, if it refused the TTL. */
-  maxTtlSeconds?: number;
 }
 
 /** Base class of all errors. An absent session is not an error. */
@@ -17,7 +15,6 @@ export class KaskError extends Error {
   readonly status?: number;
   readonly problem?: string;
   readonly retryAfterMs?: number;
-  readonly maxTtlSeconds?: number;
 
   constructor(message: string, facts: ErrorFacts = {}) {
     super(message);

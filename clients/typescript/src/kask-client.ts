@@ -30,7 +30,12 @@ export interface CallOptions {
 }
 
 export interface WriteOptions extends CallOptions {
-  /** TTL in seconds. Defaults to `default_ttl` of the service. */
+  /** TTL in seconds. Defaults to `default_ttl` of the service, which shortens it to its `max_ttl`. */
+  ttl?: number;
+}
+
+export interface WriteResult {
+  /** The TTL that the service has granted, in seconds. Undefined if a proxy has removed its header. */
   ttl?: number;
 }
 
@@ -74,19 +79,23 @@ export class KaskClient {
     // A proxy may answer 200 with a login page.
     if (response.headers['content-type'] !== 'application/octet-stream')
       throw new KaskProtocolError('The response to GET is not a session', { status: 200 });
-    const ttl = response.headers['kask-ttl'];
+    const ttl = ttlOf(response);
     if (ttl === undefined)
       throw new KaskProtocolError(
         'The response has no kask-ttl: Kask is too old, or a proxy removes headers',
         { status: 200 },
       );
-    return { value: response.body, ttl: Number(ttl) };
+    return { value: response.body, ttl };
   }
 
   /** Stores bytes, or text in UTF-8. Succeeds without effect if the key is closed. */
-  async set(key: string, value: Uint8Array | string, options: WriteOptions = {}): Promise<void> {
+  async set(key: string, value: Uint8Array | string, options: WriteOptions = {}): Promise<WriteResult> {
     const headers = { ...ttlHeader(options), 'content-type': 'application/octet-stream' };
-    await this.#send({ method: 'PUT', path: this.#path(key), headers, body: value }, options);
+    const response = await this.#send(
+      { method: 'PUT', path: this.#path(key), headers, body: value },
+      options,
+    );
+    return { ttl: response && ttlOf(response) };
   }
 
   /**
@@ -100,11 +109,12 @@ export class KaskClient {
     return { pending: response?.status === 202 };
   }
 
-  /** Renews the TTL. Resolves with false for an absent session. */
-  async touch(key: string, options: WriteOptions = {}): Promise<boolean> {
-    if (isMalformed(key)) return false;
+  /** Renews the TTL. Resolves with undefined for an absent session. */
+  async touch(key: string, options: WriteOptions = {}): Promise<WriteResult | undefined> {
+    if (isMalformed(key)) return undefined;
     const headers = ttlHeader(options);
-    return (await this.#send({ method: 'PATCH', path: this.#path(key), headers }, options)) !== undefined;
+    const response = await this.#send({ method: 'PATCH', path: this.#path(key), headers }, options);
+    return response && { ttl: ttlOf(response) };
   }
 
   /**
@@ -169,4 +179,8 @@ function canRetry(error: unknown, { method }: KaskRequest): error is KaskUnavail
 
 function ttlHeader({ ttl }: WriteOptions): OutgoingHttpHeaders {
   return ttl === undefined ? {} : { 'kask-ttl': String(ttl) };
+}
+
+function ttlOf({ headers: { 'kask-ttl': seconds } }: KaskResponse): number | undefined {
+  return seconds === undefined ? undefined : Number(seconds);
 }

@@ -2,7 +2,6 @@ import { callbackify } from 'node:util';
 import { type SessionData, Store } from 'express-session';
 import { type KaskClient, KaskRefused, KaskUnavailable } from './kask-client.js';
 import { type Secrets, Signer } from './signer.js';
-import { TtlLimit } from './ttl-limit.js';
 
 export { UNSIGNED } from './signer.js';
 
@@ -60,7 +59,7 @@ export class KaskStore extends Store {
   readonly #final: boolean;
   /** The expiry of each result of `get`, unless its TTL ends earlier. */
   readonly #storedUntil = new WeakMap<SessionData, number>();
-  readonly #limit = new TtlLimit();
+  #hasWarned = false;
 
   constructor({ client, secret, prefix = 'sess:', ttl, serializer = JSON, final = true }: KaskStoreOptions) {
     super();
@@ -168,7 +167,8 @@ export class KaskStore extends Store {
     const wanted = this.#ttlOf(session);
     if (wanted === 0) return this.#delete(sid);
     const value = this.#signer.sign(key, this.#serializer.stringify(session));
-    await this.#limit.send(wanted, (ttl) => this.#client.set(key, value, { ttl }));
+    const granted = await this.#client.set(key, value, { ttl: wanted });
+    this.#warnIfShortened(wanted, granted.ttl);
   }
 
   async #delete(sid: string, final = false): Promise<void> {
@@ -183,10 +183,21 @@ export class KaskStore extends Store {
     if (expiry !== undefined && expiry === this.#storedUntil.get(session)) return;
     const margin = expiry === undefined ? 0 : RENEWAL_MARGIN_SECONDS;
     try {
-      await this.#limit.send(wanted, (ttl) => this.#client.touch(this.#prefix + sid, { ttl }), margin);
+      const granted = await this.#client.touch(this.#prefix + sid, { ttl: wanted && wanted + margin });
+      this.#warnIfShortened(wanted, granted?.ttl);
     } catch (error) {
       if (!(ignoresTemporaryErrors && isTemporary(error))) throw error;
     }
+  }
+
+  #warnIfShortened(wanted = 0, granted = Infinity): void {
+    if (granted >= wanted || this.#hasWarned) return;
+    this.#hasWarned = true;
+    process.emitWarning(
+      `The session lifetime of ${wanted} s exceeds Kask's max_ttl. Sessions expire after ${granted} s ` +
+        'without a request. Raise max_ttl, or shorten the lifetime.',
+      { code: 'KASK_MAX_TTL' },
+    );
   }
 
   /** Seconds until the cookie expires, rounded up. */

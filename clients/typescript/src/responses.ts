@@ -43,8 +43,7 @@ function errorOf(
   { name: problem, detail }: Problem,
 ): KaskError {
   const message = `${method} failed with status ${status}${problem ? ` (${problem}): ${detail}` : ''}`;
-  const maxTtlSeconds = Number(headers['kask-max-ttl']) || undefined;
-  const facts = { status, problem, retryAfterMs: retryAfterMs(headers), maxTtlSeconds };
+  const facts = { status, problem, retryAfterMs: retryAfterMs(headers) };
   if (status === 408) return new KaskUnavailable(message, false, facts);
   if (status >= 500) return new KaskUnavailable(message, method !== 'GET', facts);
   if (status >= 400 && status !== 404) return new KaskRefused(message, facts);

@@ -73,9 +73,7 @@ export class NamespaceSettings {
   @IsWholeNumber({ min: 0, max: 630720000, unit: 'seconds' })
   default_ttl?: number;
 
-  /**
-   * Longest TTL that a client may set. Default: `max_ttl` of the service, or `default_ttl` if that is longer.
-   */
+  /** Longest TTL of a session. Default: `max_ttl` of the service, or `default_ttl` if that is longer. */
   @IsWholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
   max_ttl?: number;
 

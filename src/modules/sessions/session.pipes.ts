@@ -9,8 +9,6 @@ import type { Deletion, Renewal, Write } from './sessions.service.js';
 
 /** The TTL of a session in seconds, in requests and responses; 0 means that it never expires. */
 export const TTL_HEADER = 'kask-ttl';
-/** The longest TTL that the service accepts, in the response to a write with an invalid one. */
-const MAX_TTL_HEADER = 'kask-max-ttl';
 const FINAL_HEADER = 'kask-final';
 
 const NOT_BOOLEAN = new ProblemException('bad_request', 'Kask-Final must be true or false');
@@ -102,15 +100,14 @@ function assertNoPreconditions(headers: IncomingHttpHeaders): void {
 }
 
 /**
- * Returns the seconds of `Kask-TTL`, or the default TTL without that header. Throws the 400 for an invalid
- * TTL. 0 (no expiry) is valid only if it is the default too.
+ * Returns the seconds of `Kask-TTL`, shortened to `max_ttl`, or the default TTL without that header. Throws
+ * the 400 for an invalid TTL. 0 (no expiry) is valid only if it is the default too.
  */
 function parseTtl(headers: IncomingHttpHeaders, { default_ttl, max_ttl }: NamespaceConfig): number {
   const text = headers[TTL_HEADER];
   if (text === undefined) return default_ttl;
   const min = default_ttl === 0 ? 0 : 1;
-  const seconds = /^\d{1,9}$/.test(String(text)) ? Number(text) : NaN;
-  if (seconds >= min && seconds <= max_ttl) return seconds;
-  const detail = `Kask-TTL must be a whole number of seconds from ${min} to ${max_ttl} (max_ttl)`;
-  throw new ProblemException('bad_request', detail, { [MAX_TTL_HEADER]: String(max_ttl) });
+  const seconds = /^\d+$/.test(String(text)) ? Number(text) : NaN;
+  if (seconds >= min) return Math.min(seconds, max_ttl);
+  throw new ProblemException('bad_request', `Kask-TTL must be a whole number of seconds, at least ${min}`);
 }

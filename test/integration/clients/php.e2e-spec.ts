@@ -395,14 +395,10 @@ describe('KaskSessionHandler', () => {
         expect(Math.round(Number(headers.get('kask-ttl')) / 86_400)).toBe(10);
       });
 
-      it.each([`set('k', 'v', 864001)`, `touch('k', 864001)`])(
-        'throws from KaskClient::%s',
-        async (method) => {
-          await expect(runPage(`(new Kask\\KaskClient($argv[1]))->${method};`)).rejects.toThrow(
-            /KaskRefused.*max_ttl/,
-          );
-        },
-      );
+      it('logs one warning for several writes of a page', async () => {
+        const log = await runPage(page(`$_SESSION['n'] = 1; session_write_close(); session_start();`));
+        expect(log.match(/exceeds Kask's max_ttl/g)).toHaveLength(1);
+      });
     });
 
     it('does not replace a lifetime of 0 with max_ttl', async () => {

@@ -57,9 +57,9 @@ async function writesOf(visitor: WikiUser, title: string): Promise<number[]> {
 }
 
 describe.each([
-  { limit: 'the documented settings', recipe: RECIPE, statuses: [201] },
-  { limit: 'max_ttl alone', recipe: RECIPE.replace(/.*kask-ttl.*/, ''), statuses: [400, 201] },
-])('an anonymous session with $limit', ({ recipe, statuses }) => {
+  { limit: 'the documented settings', recipe: RECIPE, warnings: 0 },
+  { limit: 'max_ttl alone', recipe: RECIPE.replace(/.*kask-ttl.*/, ''), warnings: 1 },
+])('an anonymous session with $limit', ({ recipe, warnings }) => {
   let visitor: WikiUser;
 
   const serve = (expirySeconds: number): Promise<void> =>
@@ -77,7 +77,7 @@ describe.each([
   it('expires after an hour, although other sessions last a day', async () => {
     await serve(DAY);
     visitor = new WikiUser(wiki);
-    expect(await writesOf(visitor, 'Special:UserLogin')).toEqual(statuses);
+    expect(await writesOf(visitor, 'Special:UserLogin')).toEqual([201]);
     await expectAnHourLeft(visitor);
   });
 
@@ -88,9 +88,10 @@ describe.each([
 
   it('is renewed once in its second half hour', async () => {
     await setAge((HOUR * 3) / 4);
-    expect(await writesOf(visitor, 'Special:BlankPage')).toEqual(statuses);
+    expect(await writesOf(visitor, 'Special:BlankPage')).toEqual([201]);
     await expectAnHourLeft(visitor);
     expect(await writesOf(visitor, 'Special:BlankPage')).toEqual([]);
-    expect([...wiki.sessionErrors(), ...wiki.errors()]).toEqual([]);
+    const warning: unknown = expect.stringContaining('Kask has shortened a lifetime');
+    expect([...wiki.sessionErrors(), ...wiki.errors()]).toEqual(Array(warnings).fill(warning));
   });
 });

@@ -228,7 +228,7 @@ const FAULTS: Record<string, [Site, Expected]> = {
     inEqiad({ [DELETE]: 0, [requests(403, 'DELETE')]: 0.02 }),
     { alerts: ['RequestsRefused eqiad 403'], says: 'get status 403, so sessions stay valid after a logout.' },
   ],
-  'renewals with a TTL above max_ttl': [
+  'renewals with a malformed TTL': [
     inEqiad({ [requests(400, 'PATCH')]: 0.1 }),
     { alerts: ['RequestsRefused eqiad 400'], says: 'get status 400, so sessions can expire' },
   ],

@@ -146,7 +146,7 @@ describe('the package kask-client, installed from a fresh clone as the README sa
          const read: Session | undefined = await client.get('key');
          const bytes: Uint8Array | undefined = read?.value;
          await client.set('key', bytes ?? 'text', { ttl: 60 });
-         const known: boolean = await client.touch('key');
+         const known: boolean = (await client.touch('key')) !== undefined;
          const { pending }: { pending: boolean } = await client.delete('key', { final: true });
          const error: KaskError = new KaskRefused('refused');
          if (error instanceof KaskUnavailable) console.log(error.outcomeUnknown satisfies boolean, known, pending);
