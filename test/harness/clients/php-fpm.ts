@@ -55,11 +55,24 @@ export class PhpFpm {
     return readFileSync(path.join(this.directory, 'php.log'), 'utf8');
   }
 
-  /** Runs the file `script`. Resolves after the end of the request, and rejects if the worker crashes. */
-  async request(script: string, { uri = '/', cookie = '' } = {}): Promise<FpmPage> {
-    const env = { REQUEST_METHOD: 'GET', SCRIPT_FILENAME: script, REQUEST_URI: uri, HTTP_COOKIE: cookie };
+  /**
+   * Runs the file `script`. Resolves after the end of the request, and rejects if the worker crashes.
+   * With `form`, which is URL-encoded, the request is a POST.
+   */
+  async request(script: string, { uri = '/', cookie = '', form = '' } = {}): Promise<FpmPage> {
+    const env = {
+      REQUEST_METHOD: form ? 'POST' : 'GET',
+      SCRIPT_FILENAME: script,
+      REQUEST_URI: uri,
+      QUERY_STRING: uri.split('?')[1],
+      HTTP_COOKIE: cookie,
+      ...(form && { CONTENT_TYPE: 'application/x-www-form-urlencoded', CONTENT_LENGTH: `${form.length}` }),
+    };
     const args = ['-bind', '-connect', path.join(this.directory, 'socket')];
-    const output = await text(spawn('cgi-fcgi', args, { env, stdio: ['ignore', 'pipe', 'ignore'] }).stdout);
+    const client = spawn('cgi-fcgi', args, { env, stdio: ['pipe', 'pipe', 'ignore'] });
+    // The client can exit before it reads its input (EPIPE).
+    client.stdin.on('error', () => {}).end(form);
+    const output = await text(client.stdout);
     const [headers = '', body] = output.split('\r\n\r\n');
     if (body === undefined) throw new Error('PHP-FPM sent no response');
     const status = Number(/^Status: (\d+)/m.exec(headers)?.[1] ?? 200);
