@@ -234,6 +234,11 @@ describe('KaskStore', () => {
     expect(() => new KaskStore({ client, secret: SECRET, ttl: invalid })).toThrow('The option ttl');
   });
 
+  it("refuses connect-redis's disableTouch, because sessions would live longer than intended", () => {
+    const disableTouch = true as unknown as false;
+    expect(() => new KaskStore({ client, secret: SECRET, disableTouch })).toThrow('disableTouch');
+  });
+
   it('uses the options ttl, prefix and serializer', async () => {
     const serializer = {
       stringify: ({ user }: SessionData) => `user=${user}`,

@@ -2,6 +2,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import http, { type ClientRequest, type IncomingMessage } from 'node:http';
 import https from 'node:https';
+import type { Socket } from 'node:net';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { urlToHttpOptions } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
@@ -13,6 +14,12 @@ export type ClientTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'pass
 
 /** For the TCP and TLS handshakes together. TCP repeats a lost packet after one second. */
 const CONNECT_TIMEOUT_MS = 1_200;
+/**
+ * The connections that are being opened at once. Further calls wait, and most get a connection that another
+ * call has freed. The open connections have no limit: while Kask pauses, reads would occupy all of them, and
+ * a logout would never leave the client (ADR 0033).
+ */
+const MAX_OPENING = 8;
 /**
  * A request fails if the server closes the idle connection just when the request is sent. HAProxy closes one
  * after 10 s with the common setting `timeout http-keep-alive 10s`, the chart's sidecar after 15 s at the
@@ -29,6 +36,10 @@ export class Connections {
   // session key.
   readonly #protocol: typeof http | typeof https;
   readonly #options: http.RequestOptions & { agent: http.Agent };
+  /** The requests whose connection is not established yet. The service cannot have received them. */
+  readonly #opening = new Set<ClientRequest>();
+  /** Resumes the calls that wait for a connection. The newest is last. */
+  readonly #waiting: (() => void)[] = [];
   #tls: ClientTls = {};
 
   constructor(url: URL) {
@@ -53,20 +64,29 @@ export class Connections {
   }
 
   async send({ method, path, headers, body }: KaskRequest, signal: AbortSignal): Promise<KaskResponse> {
+    while (this.#opening.size >= MAX_OPENING && this.#idle().length === 0) {
+      await this.#wait(signal);
+      if (signal.aborted) throw new KaskUnavailable(`${method} failed: timeout`, false);
+    }
     const request = this.#protocol.request({ ...this.#options, method, path, headers, signal });
     // An error after the start of the response also ends the response.
     request.on('error', () => undefined);
-    const isConnected = watchConnection(request);
+    this.#opening.add(request);
+    watchConnection(request, () => this.#release(request));
     request.end(body);
     try {
       const [response] = (await once(request, 'response')) as [IncomingMessage];
       const chunks = (await response.toArray()) as Buffer[];
       return { status: response.statusCode ?? 0, headers: response.headers, body: Buffer.concat(chunks) };
     } catch (error) {
-      this.#closeIdle();
-      const isOutcomeUnknown = method !== 'GET' && isConnected();
+      const wasConnected = !this.#opening.has(request);
+      // If no connection can be opened, for example because DNS fails, only the idle ones still work.
+      if (wasConnected) this.#closeIdle();
+      const isOutcomeUnknown = method !== 'GET' && wasConnected;
       const hint = request.reusedSocket || signal.aborted ? '' : this.#certificateHint(error);
       throw new KaskUnavailable(`${method} failed: ${reason(error, signal)}${hint}`, isOutcomeUnknown);
+    } finally {
+      this.#release(request);
     }
   }
 
@@ -74,12 +94,36 @@ export class Connections {
     this.#options.agent.destroy();
   }
 
+  /** Resolves when the call may get a connection, or at its timeout. */
+  #wait(signal: AbortSignal): Promise<void> {
+    return new Promise((resume) => {
+      this.#waiting.push(resume);
+      signal.onabort = () => {
+        if (this.#waiting.includes(resume)) this.#waiting.splice(this.#waiting.indexOf(resume), 1);
+        resume();
+      };
+    });
+  }
+
+  /**
+   * Resumes a call after a request has connected or ended. The newest call goes first: in a long queue, the
+   * oldest would time out in the middle of its request, which closes the connection.
+   */
+  #release(request: ClientRequest): void {
+    this.#opening.delete(request);
+    this.#waiting.pop()?.();
+  }
+
+  #idle(): Socket[] {
+    return Object.values(this.#options.agent.freeSockets).flatMap((sockets) => sockets ?? []);
+  }
+
   /**
    * A firewall that has forgotten one connection has usually forgotten the other idle ones, and each would
    * fail one more call.
    */
   #closeIdle(): void {
-    for (const socket of Object.values(this.#options.agent.freeSockets).flat()) socket?.destroy();
+    for (const socket of this.#idle()) socket.destroy();
   }
 
   /**
@@ -147,23 +191,18 @@ function assertComplete({ ca, cert, key, passphrase }: ClientTls): void {
     throw Object.assign(new Error(), { code: 'ERR_OSSL_X509_KEY_VALUES_MISMATCH' });
 }
 
-/**
- * Ends a request without a connection after the timeout. Returns whether the service may have received the
- * request.
- */
-function watchConnection(request: ClientRequest): () => boolean {
-  let isConnected = false;
+/** Calls `onConnected` when the request has an established connection, or ends it after the timeout. */
+function watchConnection(request: ClientRequest, onConnected: () => void): void {
   request.once('socket', (socket) => {
-    if (!socket.connecting) return void (isConnected = true);
+    if (!socket.connecting) return onConnected();
     const giveUp = (): unknown => request.destroy(new Error(`no connection within ${CONNECT_TIMEOUT_MS} ms`));
     const timer = setTimeout(giveUp, CONNECT_TIMEOUT_MS);
     request.once('close', () => clearTimeout(timer));
     socket.once('encrypted' in socket ? 'secureConnect' : 'connect', () => {
       clearTimeout(timer);
-      isConnected = true;
+      onConnected();
     });
   });
-  return () => isConnected;
 }
 
 /** Only the message: errors of the HTTP parser contain the bytes that it could not parse. */

@@ -23,6 +23,8 @@ export interface KaskStoreOptions {
    * return an id again, or if a library uses a destroyed key again, as express-openid-connect does.
    */
   final?: boolean;
+  /** An option of connect-redis. `true` throws, because this store always renews a session. */
+  disableTouch?: false;
 }
 
 export interface Serializer {
@@ -61,8 +63,11 @@ export class KaskStore extends Store {
   readonly #storedUntil = new WeakMap<SessionData, number>();
   #hasWarned = false;
 
-  constructor({ client, secret, prefix = 'sess:', ttl, serializer = JSON, final = true }: KaskStoreOptions) {
+  constructor(options: KaskStoreOptions) {
     super();
+    const { client, secret, prefix = 'sess:', ttl, serializer = JSON, final = true } = options;
+    if (options.disableTouch)
+      throw new TypeError('The option disableTouch is not supported: each request renews its session');
     if (ttl !== undefined && !(Number.isInteger(ttl) && ttl > 0))
       throw new TypeError(
         'The option ttl must be a whole number of seconds, at least 1. To use default_ttl, omit it',
