@@ -199,14 +199,7 @@ class KaskHttpClient extends MultiHttpClient {
 			return new KaskResponse( 0, [], '', 'Not sent, because this page has waited too long for failed requests' );
 		}
 		$response = $this->attempt( $request );
-		$isBroken = $response->status === 0 && curl_errno( $this->curl ) !== CURLE_OPERATION_TIMEDOUT;
-		$isRepeated = match ( $request['method'] ) {
-			'GET' => $isBroken,
-			// Any delete may revoke a session, for example the one that a change of the password replaces.
-			'DELETE' => $response->isUnavailable(),
-			default => false,
-		};
-		if ( !$isRepeated ) {
+		if ( !$this->mayRepeat( $request['method'], $response ) ) {
 			return $response;
 		}
 		// A new connection may reach another process of Kask.
@@ -218,6 +211,20 @@ class KaskHttpClient extends MultiHttpClient {
 				max( $this->options[CURLOPT_CONNECTTIMEOUT_MS], $this->options[CURLOPT_TIMEOUT_MS] );
 		}
 		return $this->attempt( $request, $options );
+	}
+
+	private function mayRepeat( string $method, KaskResponse $response ): bool {
+		// Any delete may revoke a session, for example the one that a change of the password replaces.
+		if ( $method === 'DELETE' ) {
+			return $response->isUnavailable();
+		}
+		if ( $response->status !== 0 || $this->failureBudget->isExceeded() ) {
+			return false;
+		}
+		// A write that may have arrived could undo a later one. curl itself still repeats it if a reused connection
+		// closes, as for core's class: unlike a PHP application, MediaWiki would go on without the session.
+		$wasSent = curl_getinfo( $this->curl, CURLINFO_REQUEST_SIZE ) > 0;
+		return !$wasSent || ( $method === 'GET' && curl_errno( $this->curl ) !== CURLE_OPERATION_TIMEDOUT );
 	}
 
 	private function attempt( array $request, array $options = [] ): KaskResponse {

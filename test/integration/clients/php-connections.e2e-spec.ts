@@ -86,6 +86,22 @@ async function connectionsOf(
   return names;
 }
 
+/** Returns the URL of a proxy that delays the handshake of each connection. They are numbered from 1. */
+async function delayed(url: string, delayMs: (connection: number) => number): Promise<string> {
+  const { port, pathname } = new URL(url);
+  let connections = 0;
+  const proxy = createTcpServer((socket) => {
+    socket.unref().on('error', () => undefined);
+    const passOn = () => {
+      const upstream = connect(Number(port), '127.0.0.1').on('error', () => undefined);
+      socket.pipe(upstream.unref()).pipe(socket);
+    };
+    setTimeout(passOn, delayMs(++connections)).unref();
+  });
+  await once(proxy.unref().listen(0, '127.0.0.1'), 'listening');
+  return `https://127.0.0.1:${(proxy.address() as AddressInfo).port}${pathname}`;
+}
+
 beforeAll(async () => {
   [release, php85, kask] = await Promise.all([mediaWikiRelease(), fetchPhp85(), freePort().then(startKask)]);
 }, 300_000);
@@ -168,17 +184,29 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
     ['write', /Timeout was reached/],
   ] as const)('ends a %s with %s if each handshake waits for 3 s', async (step, result) => {
     const page = await startWorker(release.php);
-    const queue = createTcpServer((socket) => {
-      socket.on('error', () => undefined);
-      setTimeout(() => {
-        const upstream = connect(Number(new URL(kask.origin).port), '127.0.0.1').on('error', () => undefined);
-        socket.pipe(upstream).pipe(socket);
-      }, 3_000).unref();
-    });
-    await once(queue.unref().listen(0, '127.0.0.1'), 'listening');
-    const url = `https://127.0.0.1:${(queue.address() as AddressInfo).port}${kask.path('')}`;
+    const url = await delayed(kask.url(''), () => 3_000);
     expect(await page({ url, timeoutMs: 30_000 }, [step])).toMatch(result);
-    queue.close();
+  });
+
+  it.each(['read', 'write'] as const)('repeats a %s whose first handshake hangs', async (step) => {
+    const page = await startWorker(release.php);
+    const url = await delayed(kask.url(''), (connection) => (connection === 1 ? 60_000 : 0));
+    expect(await page({ url, timeoutMs: 30_000 }, [step])).toBe('ok');
+  });
+
+  // In the extension, curl tries this write again. That try sends nothing, but the first may have applied.
+  it('does not repeat a write if its connection ends, and the next handshake hangs', async () => {
+    for (const program of ['php', release.php, php85]) {
+      const page = await startWorker(program);
+      const receive = jest.fn<unknown, [ServerResponse]>();
+      // The server answers the read.
+      receive.mockReturnValueOnce(undefined).mockImplementationOnce((response) => response.destroy());
+      await connectionsOf(async (direct) => {
+        const url = await delayed(direct, (connection) => (connection === 2 ? 60_000 : 0));
+        expect(await page({ url, timeoutMs: 30_000 }, ['read', 'write'])).not.toBe('ok');
+      }, receive);
+      expect(receive).toHaveBeenCalledTimes(2);
+    }
   });
 
   it('resolves relative paths when the client is created', async () => {

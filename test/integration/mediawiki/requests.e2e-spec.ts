@@ -92,6 +92,7 @@ describe('the MediaWiki extension with a failing service', () => {
       'GET',
       'read a session in Kask: (0)',
     ],
+    ['does not repeat a write after a lost connection', [set], ['reset'], failed(UNREACHABLE), 'POST', '(0)'],
     ['fails a read for 503', [get], [unavailable], failed(UNEXPECTED), 'GET', '(503) Too few replicas'],
     [
       'fails a read for 400 if its key is valid',
