@@ -1,7 +1,8 @@
 import { createPrivateKey } from 'node:crypto';
+import dns from 'node:dns';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
+import http, { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
 import https from 'node:https';
 import net, { type AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -19,6 +20,7 @@ import { ALL_BYTES } from '../contract/http-contract.js';
 import { Application } from '../harness/service/application.js';
 import { readPems } from '../harness/http/certificate-shapes.js';
 import { CertificateAuthority, createCertificates, type KeyPair } from '../harness/http/certificates.js';
+import { eventually } from '../harness/poll.js';
 import { freePort } from '../harness/system/free-ports.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
@@ -538,6 +540,69 @@ describe('KaskClient with a failing server', () => {
     used.clear();
     await client.get(KEY);
     expect([first.status, connections]).toEqual([outcome, 6]);
+  });
+
+  it('keeps its idle connection if DNS fails for another one', async () => {
+    const origin = (await serve([success])).replace('127.0.0.1', 'localhost');
+    const client = clientOf(origin, { retries: 0 });
+    await client.get(KEY);
+    let failLookup!: (error: Error) => void;
+    const lookup = (_name: string, _options: unknown, done: typeof failLookup) => (failLookup = done);
+    jest.spyOn(dns, 'lookup').mockImplementation(lookup as unknown as typeof dns.lookup);
+    const [first, second] = [client.get(KEY), errorOf(client.get(KEY))];
+    await first;
+    failLookup(new Error('getaddrinfo EAI_AGAIN'));
+    expect((await second).message).toContain('EAI_AGAIN');
+    expect(await client.get(KEY)).toBeDefined();
+  });
+
+  // Kask applies a delete that it reads after a pause, even if the client has given up by then.
+  it('sends a delete while any number of reads get no response', async () => {
+    const client = clientOf(await serve([silence]), { timeoutMs: 120_000, retries: 0 });
+    const reads = () => Array.from({ length: 100 }, () => client.get(KEY));
+    void Promise.allSettled([...reads(), client.delete(KEY), ...reads()]);
+    await eventually(() => expect(requests).toContainEqual(expect.stringMatching(/^DELETE/)), 30_000);
+  });
+
+  describe('while eight connections are being opened', () => {
+    let client: KaskClient;
+    let connect: () => void;
+
+    beforeEach(async () => {
+      client = clientOf((await serve([success])).replace('127.0.0.1', 'localhost'), { retries: 0 });
+      const lookup = jest.spyOn(dns, 'lookup').mockImplementation(() => {});
+      for (let call = 0; call < 8; call++) client.get('early').catch(() => {});
+      await eventually(() => expect(lookup).toHaveBeenCalledTimes(8));
+      connect = () => lookup.mockRestore();
+    });
+
+    it('opens no further one', async () => {
+      await errorOf(client.get(KEY, { timeoutMs: 1 }));
+      expect(dns.lookup).toHaveBeenCalledTimes(8);
+    });
+
+    it('does not take the wait of a call for a failure to connect', async () => {
+      const waiting = client.set(KEY, 'value');
+      connect();
+      await waiting;
+      expect(requests).toHaveLength(1);
+    });
+
+    it('ends a waiting call at its timeout, and never sends it', async () => {
+      const error = await errorOf(client.set(KEY, 'value', { timeoutMs: 1 }));
+      expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: false });
+      connect();
+      await client.get('late');
+      expect(requests).toEqual([`GET ${BASE}late`]);
+    });
+
+    it('starts the newest waiting call first', async () => {
+      const start = jest.spyOn(http, 'request');
+      const calls = [client.get('older'), client.get('newer')];
+      connect();
+      await Promise.all(calls);
+      expect(start.mock.calls).toMatchObject([[{ path: `${BASE}newer` }], [{ path: `${BASE}older` }]]);
+    });
   });
 
   it('ends every call after its timeout', async () => {

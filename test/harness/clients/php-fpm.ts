@@ -21,7 +21,12 @@ export class PhpFpm {
   ) {}
 
   /** @param poolSettings lines for the configuration of the pool */
-  static async start(...poolSettings: string[]): Promise<PhpFpm> {
+  static start(...poolSettings: string[]): Promise<PhpFpm> {
+    return PhpFpm.startUnder([], poolSettings);
+  }
+
+  /** @param under a command that PHP-FPM runs under, such as `unshare --mount` */
+  static async startUnder(under: string[], poolSettings: string[]): Promise<PhpFpm> {
     const directory = temporaryDirectory();
     const configuration = [
       '[global]',
@@ -39,7 +44,8 @@ export class PhpFpm {
     // Debian puts the release of PHP into the program's name.
     const program = readdirSync('/usr/sbin').find((name) => name.startsWith('php-fpm')) ?? 'php-fpm';
     const args = ['--nodaemonize', '--allow-to-run-as-root', '--fpm-config', `${directory}/fpm.conf`];
-    const master = spawn(path.join('/usr/sbin', program), args, {
+    const [command, ...rest] = [...under, path.join('/usr/sbin', program), ...args];
+    const master = spawn(command!, rest, {
       detached: true,
       stdio: ['ignore', 'ignore', 'inherit'],
     });

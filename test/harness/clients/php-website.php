@@ -9,6 +9,7 @@ use Illuminate\Session\NullSessionHandler;
 use Illuminate\Session\Store;
 use Kask\KaskClient;
 use Kask\KaskSessionHandler;
+use Kask\KaskUnavailable;
 use Kask\Signature;
 
 // Debian's Laravel can be older than this PHP.
@@ -69,11 +70,15 @@ function laravel(?KaskSessionHandler $handler, object $page): array
     ];
 }
 
+set_exception_handler(function (Throwable $error): void {
+    http_response_code($error instanceof KaskUnavailable ? 503 : 500);
+    echo $error;
+});
 $page = json_decode(file_get_contents('php://input'), flags: JSON_THROW_ON_ERROR);
 $ttlSeconds = isset($page->lifetimeMinutes) ? 60 * $page->lifetimeMinutes : null;
 $handler = null;
 if (isset($page->kaskUrl)) {
-    $kask = new KaskClient($page->kaskUrl, timeoutMs: 30_000);
+    $kask = new KaskClient($page->kaskUrl, ...(array) ($page->client ?? ['timeoutMs' => 30_000]));
     $secrets = array_map(fn (?string $secret) => $secret ?? Signature::None, $page->secrets ?? ['old']);
     $handler = new KaskSessionHandler($kask, 'shop:', $secrets, $ttlSeconds);
 } else {

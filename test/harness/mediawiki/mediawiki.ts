@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { type MediaWikiRelease, mediaWikiRelease } from './release.js';
 import { runPhp } from '../clients/php.js';
-import type { WebHost } from '../clients/web-host.js';
+import { WEB_USER, type WebHost } from '../clients/web-host.js';
 import { REPOSITORY } from '../repository.js';
 import { temporaryDirectory } from '../system/temporary-directory.js';
 
@@ -94,8 +94,11 @@ export class MediaWiki {
   async addServer(): Promise<string> {
     // Worker processes would survive a killed server.
     const args = [...this.phpOptions(), '-S', '127.0.0.1:0', '-t', this.release.directory];
-    const server = spawn(this.release.php, args, {
-      ...this.host?.user,
+    // Only root can run the resolver's command, so the user changes after it.
+    const asUser = ['setpriv', `--reuid=${WEB_USER}`, `--regid=${WEB_USER}`, '--clear-groups'];
+    const under = this.host ? [...this.host.resolver, ...asUser] : [];
+    const [program, ...rest] = [...under, this.release.php, ...args];
+    const server = spawn(program!, rest, {
       env: { ...process.env, ...this.environment() },
       stdio: ['ignore', 'ignore', 'pipe'],
     });

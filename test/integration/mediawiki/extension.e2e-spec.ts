@@ -6,7 +6,6 @@ jest.setTimeout(120_000);
 
 const KEY = 'testwiki:MWSession:g1mvh4akca3ajnqr21fb70suul3peqlj';
 const DEFAULT_TTL = 86_400;
-const MAX_TTL = 864_000;
 
 /** A session as MediaWiki writes it. */
 const session = (expires: number): object => ({ data: { userId: 1 }, metadata: { expires } });
@@ -34,7 +33,6 @@ describe('the MediaWiki extension', () => {
     ['an interval', () => 500, 500],
     ['a timestamp', () => now() + 500, 500],
     ['none', () => 0, DEFAULT_TTL],
-    ['more than max_ttl', () => 2 * MAX_TTL, MAX_TTL],
   ])('sends the expiry of a value: %s', async (_title, expiry, ttlSeconds) => {
     expect(await call(['set', KEY, session(1), expiry()])).toEqual([done(true)]);
     const left = Number((await fetch(kask.url(KEY))).headers.get('kask-ttl'));

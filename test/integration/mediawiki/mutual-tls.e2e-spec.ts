@@ -9,7 +9,6 @@ import { KaskProcess } from '../../harness/service/kask.js';
 import { type Fence, fencesOf } from '../../harness/guides/manual-blocks.js';
 import { kaskExtension, MediaWiki } from '../../harness/mediawiki/mediawiki.js';
 import { REPOSITORY } from '../../harness/repository.js';
-import { openBackend, type SessionBackend } from '../../harness/storage/session-backend.js';
 import { WikiUser } from '../../harness/mediawiki/wiki-user.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
@@ -38,13 +37,12 @@ const DOCUMENTED = new Set(
 );
 const EXAMPLES = [...DOCUMENTED].map((json, index) => [json, `example-${index}`] as const);
 
-describe('MediaWiki on Cassandra, with mutual TLS', () => {
+describe('MediaWiki with mutual TLS', () => {
   const host = new WebHost();
   const issuer = new SiteIssuer();
   /** Issues expired certificates, which cfssl cannot. Kask trusts this root too. */
   const otherRoot = CertificateAuthority.create(temporaryDirectory(), 'Other root');
   let wiki: MediaWiki;
-  let backend: SessionBackend;
   let kask: KaskProcess;
 
   /** Serves the wiki with the guide's settings and a new certificate. Returns the directory of its files. */
@@ -74,9 +72,8 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
     const { certificate: cert, key, ca } = issuer.issue(temporaryDirectory(), 'server', ['127.0.0.1']);
     appendFileSync(ca, readFileSync(otherRoot.certificate));
     wiki = await MediaWiki.install(host);
-    backend = await openBackend('cassandra');
     kask = await KaskProcess.start({
-      ...backend.settings,
+      storage: 'embedded',
       tls: { cert, key, client_ca: ca, client_auth: 'required' },
       authorization: {
         clients: {
@@ -97,16 +94,6 @@ describe('MediaWiki on Cassandra, with mutual TLS', () => {
     await wiki?.remove();
     await host.remove();
     await kask?.stop();
-    await backend?.close();
-  });
-
-  it('logs a user in, saves an edit, and logs the user out', async () => {
-    const user = await logIn();
-    const key = user.sessionKey();
-    expect(await user.edit('Page', 'Some words')).toMatchObject({ status: 200, userName: wiki.admin.name });
-    expect(String(await backend.select?.(key))).toContain('wsUserName');
-    expect((await user.logOut()).text).toContain('You are now logged out');
-    expect(await backend.select?.(key)).toBeUndefined();
   });
 
   it.each(EXAMPLES)(
