@@ -29,7 +29,7 @@ const save = (request: Request, data: object) => (
 );
 
 const ACTIONS: Partial<Record<Action, (request: Request) => Promise<unknown>>> = {
-  pause: async () => gatePort && (await fetch(`http://127.0.0.1:${gatePort}/`)).text(),
+  pause: async () => (await fetch(`http://127.0.0.1:${gatePort}/`)).text(),
   flash: (request) => save(request, { flash: 'Saved' }),
   'new-id': (request) => call(request, 'regenerate'),
   'log-in': (request) => save(request, { user: 'Ada' }),

@@ -20,7 +20,7 @@ export interface SiteSettings {
   client: { ca: string; cert: string; key: string; timeoutMs?: number };
   lifetimeMinutes: number;
   /** Each page waits for a response from this port, after it has read its session. */
-  gatePort?: number;
+  gatePort: number;
 }
 
 /** In the order of a user's visit. The first one begins with a write, and the others with a read. */

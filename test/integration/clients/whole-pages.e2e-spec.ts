@@ -139,22 +139,25 @@ async function stateOf(user: User, key?: string): Promise<(typeof STATES)[number
   return { stored: session ? stored : 'nothing', isLoggedIn: await user.isLoggedIn() };
 }
 
+/** Holds pages after their read until `count` have arrived and `meanwhile` has run. */
+async function holdPages(count: number, meanwhile?: () => unknown): Promise<void> {
+  const pages: ServerResponse[] = (held = []);
+  await eventually(() => expect(pages.length).toBe(count), 60_000);
+  await meanwhile?.();
+  held = undefined;
+  for (const page of pages) page.end();
+}
+
 /** Requests a page of each site during one trouble. Returns what each user was told, and the state. */
 async function outcomesOf(sites: Site[], page: Page, { begin, isInPage }: Trouble) {
   const visits = [];
   // In turn, so that Node.js, which is last, does not close its connection as idle.
   for (const site of sites) visits.push(await userBefore(site, page));
   const keys = visits.map(({ user }) => user.sessionKey());
-  held = isInPage ? [] : undefined;
   let end = isInPage ? undefined : await begin();
   const responses = Promise.all(visits.map(({ request }) => request()));
-  if (held) {
-    await eventually(() => expect(held).toHaveLength(sites.length), 60_000);
-    end = await begin();
-    for (const response of held) response.end();
-    held = undefined;
-  }
-  const told = await responses.finally(end);
+  if (isInPage) await holdPages(sites.length, async () => (end = await begin()));
+  const told = await responses.finally(() => end?.());
   return Promise.all(
     visits.map(async ({ user }, i) => ({
       told: told[i],
@@ -238,12 +241,14 @@ describe('with a lifetime of 30 days', () => {
 it('Express serves each page to 500 users at once', async () => {
   // With the long timeout, a busy machine fails no page. Too many connections still do.
   const client = { ...settings.client, timeoutMs: 60_000 };
-  const site = await startExpress(host, { ...settings, client, gatePort: undefined });
+  const site = await startExpress(host, { ...settings, client });
   const users = Array.from({ length: 500 }, () => site.newUser());
   try {
     for (const page of PAGES) {
       const keys = users.map((user) => user.sessionKey());
-      const told = await Promise.all(users.map(async (user) => (await user.prepare(page))()));
+      const responses = Promise.all(users.map(async (user) => (await user.prepare(page))()));
+      await holdPages(users.length);
+      const told = await responses;
       for (const [i, user] of users.entries()) {
         const state = await stateOf(user, page === 'logout' ? keys[i] : user.sessionKey());
         expect({ told: told[i], ...state }).toEqual(succeeded(page));
