@@ -223,7 +223,7 @@ class KaskHttpClient extends MultiHttpClient {
 		}
 		// A write that may have arrived could undo a later one. curl itself still repeats it if a reused connection
 		// closes, as for core's class: unlike a PHP application, MediaWiki would go on without the session.
-		$wasSent = curl_getinfo( $this->curl, CURLINFO_REQUEST_SIZE ) > 0;
+		$wasSent = curl_getinfo( $this->curl, CURLINFO_PRETRANSFER_TIME_T ) > 0;
 		return !$wasSent || ( $method === 'GET' && curl_errno( $this->curl ) !== CURLE_OPERATION_TIMEDOUT );
 	}
 
