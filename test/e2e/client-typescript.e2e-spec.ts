@@ -576,33 +576,29 @@ describe('KaskClient with a failing server', () => {
       connect = () => lookup.mockRestore();
     });
 
-    it('opens no further one', async () => {
-      await errorOf(client.get(KEY, { timeoutMs: 1 }));
-      expect(dns.lookup).toHaveBeenCalledTimes(8);
-    });
-
-    it('does not take the wait of a call for a failure to connect', async () => {
-      const waiting = client.set(KEY, 'value');
-      connect();
-      await waiting;
-      expect(requests).toHaveLength(1);
-    });
-
-    it('ends a waiting call at its timeout, and never sends it', async () => {
-      const error = await errorOf(client.set(KEY, 'value', { timeoutMs: 1 }));
-      expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: false });
-      connect();
-      await client.get('late');
-      expect(requests).toEqual([`GET ${BASE}late`]);
-    });
-
-    it('starts the newest waiting call first', async () => {
+    it('lets further calls wait, in their order, and without a failure to connect', async () => {
       const start = jest.spyOn(http, 'request');
-      const calls = [client.get('older'), client.get('newer')];
+      const calls = [client.set(KEY, 'value'), client.delete(KEY)];
+      await new Promise(setImmediate);
+      expect(start).not.toHaveBeenCalled();
       connect();
       await Promise.all(calls);
-      expect(start.mock.calls).toMatchObject([[{ path: `${BASE}newer` }], [{ path: `${BASE}older` }]]);
+      expect(start.mock.calls).toMatchObject([[{ method: 'PUT' }], [{ method: 'DELETE' }]]);
     });
+
+    it('opens one more for a call that has waited for half of its timeout', async () => {
+      await errorOf(client.delete(KEY, { timeoutMs: 200 }));
+      expect(dns.lookup).toHaveBeenCalledTimes(9);
+    });
+  });
+
+  it('opens a connection after many calls with an invalid value', async () => {
+    const port = await freePort();
+    const client = clientOf(`http://127.0.0.1:${port}`, { timeoutMs: 600_000 });
+    for (let call = 0; call < 10; call++)
+      await expect(client.set(KEY, {} as string)).rejects.toHaveProperty('code', 'ERR_INVALID_ARG_TYPE');
+    await serve([success], port);
+    await client.get(KEY);
   });
 
   it('ends every call after its timeout', async () => {

@@ -15,9 +15,8 @@ export type ClientTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'pass
 /** For the TCP and TLS handshakes together. TCP repeats a lost packet after one second. */
 const CONNECT_TIMEOUT_MS = 1_200;
 /**
- * The connections that are being opened at once. Further calls wait, and most get a connection that another
- * call has freed. The open connections have no limit: while Kask pauses, reads would occupy all of them, and
- * a logout would never leave the client (ADR 0033).
+ * While this many connections are being opened, further calls wait. Most then get a connection that another
+ * call has freed, so a burst of calls causes no burst of TLS handshakes (ADR 0033).
  */
 const MAX_OPENING = 8;
 /**
@@ -38,8 +37,8 @@ export class Connections {
   readonly #options: http.RequestOptions & { agent: http.Agent };
   /** The requests whose connection is not established yet. The service cannot have received them. */
   readonly #opening = new Set<ClientRequest>();
-  /** Resumes the calls that wait for a connection. The newest is last. */
-  readonly #waiting: (() => void)[] = [];
+  /** Each function resumes a call that waits for a connection. The oldest is first. */
+  readonly #waiting = new Set<() => void>();
   #tls: ClientTls = {};
 
   constructor(url: URL) {
@@ -63,17 +62,16 @@ export class Connections {
     this.#tls = tls;
   }
 
-  async send({ method, path, headers, body }: KaskRequest, signal: AbortSignal): Promise<KaskResponse> {
-    while (this.#opening.size >= MAX_OPENING && this.#idle().length === 0) {
-      await this.#wait(signal);
-      if (signal.aborted) throw new KaskUnavailable(`${method} failed: timeout`, false);
-    }
+  /** @param waitsUntil when the call stops waiting for a free connection, as from `performance.now()` */
+  async send(call: KaskRequest, signal: AbortSignal, waitsUntil: number): Promise<KaskResponse> {
+    if (this.#mustWait()) await this.#wait(waitsUntil);
+    const { method, path, headers, body } = call;
     const request = this.#protocol.request({ ...this.#options, method, path, headers, signal });
     // An error after the start of the response also ends the response.
     request.on('error', () => undefined);
+    request.end(body);
     this.#opening.add(request);
     watchConnection(request, () => this.#release(request));
-    request.end(body);
     try {
       const [response] = (await once(request, 'response')) as [IncomingMessage];
       const chunks = (await response.toArray()) as Buffer[];
@@ -94,24 +92,27 @@ export class Connections {
     this.#options.agent.destroy();
   }
 
-  /** Resolves when the call may get a connection, or at its timeout. */
-  #wait(signal: AbortSignal): Promise<void> {
-    return new Promise((resume) => {
-      this.#waiting.push(resume);
-      signal.onabort = () => {
-        if (this.#waiting.includes(resume)) this.#waiting.splice(this.#waiting.indexOf(resume), 1);
-        resume();
+  #mustWait(): boolean {
+    return this.#opening.size >= MAX_OPENING && this.#idle().length === 0;
+  }
+
+  #wait(until: number): Promise<void> {
+    return new Promise((resolve) => {
+      const resume = (): void => {
+        clearTimeout(timer);
+        this.#waiting.delete(resume);
+        resolve();
       };
+      const timer = setTimeout(resume, Math.max(0, until - performance.now()));
+      this.#waiting.add(resume);
     });
   }
 
-  /**
-   * Resumes a call after a request has connected or ended. The newest call goes first: in a long queue, the
-   * oldest would time out in the middle of its request, which closes the connection.
-   */
+  /** Resumes the oldest waiting call after a request has connected or ended. */
   #release(request: ClientRequest): void {
     this.#opening.delete(request);
-    this.#waiting.pop()?.();
+    const [resume] = this.#waiting;
+    if (!this.#mustWait()) resume?.();
   }
 
   #idle(): Socket[] {

@@ -131,7 +131,7 @@ export class KaskClient {
 
   /**
    * Closes all connections, except those that were busy at a `setSecureContext`: these end when they have
-   * been idle for 8 s. Idle connections do not keep a process alive.
+   * been idle for 8 s. Calls in progress can open new ones. Idle connections do not keep a process alive.
    */
   close(): void {
     this.#connections.close();
@@ -148,9 +148,11 @@ export class KaskClient {
   ): Promise<KaskResponse | undefined> {
     const endsAt = performance.now() + timeoutMs;
     const signal = AbortSignal.timeout(timeoutMs);
+    // Leaves time to open a connection: while Kask pauses, a logout has to reach its queue.
+    const waitsUntil = endsAt - timeoutMs / 2;
     for (let pauseMs = FIRST_PAUSE_MS, retriesLeft = this.#retries; ; pauseMs *= 2, retriesLeft--) {
       try {
-        return checkResponse(request, await this.#connections.send(request, signal));
+        return checkResponse(request, await this.#connections.send(request, signal, waitsUntil));
       } catch (error) {
         if (retriesLeft === 0 || !canRetry(error, request)) throw error;
         // Random, so that clients do not retry at the same time.
