@@ -98,3 +98,11 @@ it('runs a script once, in global scope and in its own directory', async () => {
   host.handOver(script);
   expect((await fpm.request(script)).body).toBe(path.dirname(script));
 });
+
+it('discards the buffered output of a page in an outage', async () => {
+  const script = path.join(host.newDirectory(), 'index.php');
+  writeFileSync(script, `<?php ob_start(); echo 'half a page'; session_start();`);
+  host.handOver(script);
+  const page = await inOutage(() => fpm.request(script, { cookie: `PHPSESSID=${'a'.repeat(32)}` }));
+  expect(page).toMatchObject({ status: 503, body: 'Please try again later.' });
+});

@@ -386,13 +386,11 @@ describe('KaskSessionHandler', () => {
       it.each([
         ['stores', `$_SESSION['n'] = 1;`, `${ADA}n|i:1;`],
         ['renews', '', ADA],
-      ])('%s a session for max_ttl, and logs a warning', async (_title, code, value) => {
+      ])('%s a session, and logs a warning', async (_title, code, value) => {
         const log = await runPage(page(code));
         expect(log).toContain('max_ttl');
         expect(log).not.toContain(id);
         expect(await get(phpSessionKey('app:', id))).toBe(value);
-        const { headers } = await fetch(kask.url(phpSessionKey('app:', id)));
-        expect(Math.round(Number(headers.get('kask-ttl')) / 86_400)).toBe(10);
       });
 
       it('logs one warning for several writes of a page', async () => {

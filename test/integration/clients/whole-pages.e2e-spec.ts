@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
+import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { KaskClient } from '../../../clients/typescript/src/kask-client.js';
 import {
@@ -25,8 +26,8 @@ import { freePorts } from '../../harness/system/free-ports.js';
 import { ProcessReaper } from '../../harness/system/process-reaper.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
-// Shows what guarantees.md says in "Our clients". They have their default timeouts, and reach Kask by a host
-// name, through HAProxy, with Kask's own mutual TLS.
+// Shows what guarantees.md says in "Our clients". They reach Kask by a host name, through HAProxy, with
+// Kask's own mutual TLS.
 
 jest.setTimeout(180_000);
 
@@ -82,6 +83,8 @@ let kask: KaskProcess;
 let wiki: MediaWiki;
 let settings: SiteSettings;
 let inspector: KaskClient;
+/** The connections that the balancer has accepted. */
+let connections = 0;
 
 async function startKask(): Promise<void> {
   kask = await KaskProcess.start({
@@ -101,8 +104,11 @@ function startBalancer(port: number): void {
   const servers = ports.map((each) => `server kask-${each} 127.0.0.1:${each}`);
   const timeouts = ['connect', 'client', 'server'].map((name) => `timeout ${name} 1m`);
   const lines = ['listen kask', `bind 127.0.0.1:${port}`, 'option redispatch 1', ...timeouts, ...servers];
-  writeFileSync(file, `global\nmaxconn 4000\n${lines.join('\n')}\n`);
-  reaper.watch([spawn('/usr/sbin/haproxy', ['-f', file], { stdio: 'inherit' }).pid as number]);
+  const log = ['log stdout format raw local0', 'option logasap'];
+  writeFileSync(file, `${['global', 'maxconn 4000', ...lines, ...log].join('\n')}\n`);
+  const balancer = spawn('/usr/sbin/haproxy', ['-f', file], { stdio: ['ignore', 'pipe', 'inherit'] });
+  createInterface(balancer.stdout).on('line', () => connections++);
+  reaper.watch([balancer.pid as number]);
 }
 
 function pause(): () => Promise<void> {
@@ -238,23 +244,40 @@ describe('with a lifetime of 30 days', () => {
   });
 });
 
-it('Express serves each page to 500 users at once', async () => {
-  // With the long timeout, a busy machine fails no page. Too many connections still do.
-  const client = { ...settings.client, timeoutMs: 60_000 };
-  const site = await startExpress(host, { ...settings, client });
-  const users = Array.from({ length: 500 }, () => site.newUser());
-  try {
+describe('with many pages at once, Express', () => {
+  let site: Site;
+
+  beforeEach(async () => {
+    // The default timeout would fail pages on a busy machine.
+    site = await startExpress(host, { ...settings, client: { ...settings.client, timeoutMs: 60_000 } });
+  });
+  afterEach(() => site.stop());
+
+  it('serves each page to 500 users with fewer connections, even if Kask pauses', async () => {
+    const users = Array.from({ length: 500 }, () => site.newUser());
+    const before = connections;
     for (const page of PAGES) {
       const keys = users.map((user) => user.sessionKey());
       const responses = Promise.all(users.map(async (user) => (await user.prepare(page))()));
-      await holdPages(users.length);
+      // Without the pause, Kask can answer the first calls before the last ones begin.
+      await holdPages(users.length, pause);
       const told = await responses;
       for (const [i, user] of users.entries()) {
         const state = await stateOf(user, page === 'logout' ? keys[i] : user.sessionKey());
         expect({ told: told[i], ...state }).toEqual(succeeded(page));
       }
     }
-  } finally {
-    await site.stop();
-  }
+    expect(connections - before).toBeLessThan(users.length);
+  });
+
+  it('keeps its connection while DNS fails', async () => {
+    const { user, request } = await userBefore(site, 'logout');
+    const key = user.sessionKey();
+    const end = failDns();
+    // Some of these pages find the connection busy, and get 503.
+    for (let round = 0; round < 5; round++)
+      await Promise.all(Array.from({ length: 50 }, () => user.isLoggedIn()));
+    const told = await request().finally(end);
+    expect({ told, ...(await stateOf(user, key)) }).toEqual(succeeded('logout'));
+  });
 });
