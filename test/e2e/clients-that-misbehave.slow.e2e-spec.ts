@@ -52,10 +52,10 @@ it('an invalid request is logged without its content', async () => {
   expect(kask.stdout).not.toContain('MARKED');
 });
 
-it('a large value with too long a TTL can be sent again on the same connection', async () => {
+it('a large value with an invalid TTL can be sent again on the same connection', async () => {
   const connection = await RawConnection.open(kask.origin);
   const request = { method: 'PUT', target: kask.path('long'), body: Buffer.alloc(7 * MEBIBYTE) };
-  await connection.deliver(requestBytes({ ...request, headers: { 'Kask-TTL': '2592000' } }));
+  await connection.deliver(requestBytes({ ...request, headers: { 'Kask-TTL': '0' } }));
   expect(await connection.answer()).toMatchObject({ status: 400, headers: { connection: 'keep-alive' } });
   await connection.deliver(requestBytes(request));
   expect(await connection.answer()).toMatchObject({ status: 201 });
