@@ -221,8 +221,9 @@ class KaskHttpClient extends MultiHttpClient {
 		if ( $response->status !== 0 || $this->failureBudget->isExceeded() ) {
 			return false;
 		}
-		// A write that may have arrived could undo a later one. curl itself still repeats it if a reused connection
-		// closes, as for core's class: unlike a PHP application, MediaWiki would go on without the session.
+		// A write that may have arrived is not repeated here, because the repeat could undo a later write.
+		// curl still sends it again if a reused connection closes, as it does for core's class. Our PHP client
+		// prevents that, but MediaWiki would go on after the failed write, without the session.
 		$wasSent = curl_getinfo( $this->curl, CURLINFO_PRETRANSFER_TIME_T ) > 0;
 		return !$wasSent || ( $method === 'GET' && curl_errno( $this->curl ) !== CURLE_OPERATION_TIMEDOUT );
 	}

@@ -148,7 +148,8 @@ export class KaskClient {
   ): Promise<KaskResponse | undefined> {
     const endsAt = performance.now() + timeoutMs;
     const signal = AbortSignal.timeout(timeoutMs);
-    // Leaves time to open a connection: while Kask pauses, a logout has to reach its queue.
+    // The call waits for a free connection until then, and has the other half to open its own. So even while
+    // Kask pauses, a logout leaves this process, and Kask can apply it after the pause.
     const waitsUntil = endsAt - timeoutMs / 2;
     for (let pauseMs = FIRST_PAUSE_MS, retriesLeft = this.#retries; ; pauseMs *= 2, retriesLeft--) {
       try {
