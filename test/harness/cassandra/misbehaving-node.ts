@@ -46,6 +46,9 @@ export interface Peer {
   cluster?: string;
 }
 
+export const NODE_CHANGES = ['UP', 'DOWN', 'NEW_NODE', 'REMOVED_NODE'] as const;
+type NodeChange = (typeof NODE_CHANGES)[number];
+
 export interface NodeOptions {
   address?: string;
   port?: number;
@@ -113,15 +116,10 @@ export class MisbehavingNode {
     this.behaviours.delete(opcode);
   }
 
-  /** Tells the clients that have registered for events that a node has joined. */
-  announce({ address }: Peer): void {
-    const event = [
-      string('TOPOLOGY_CHANGE'),
-      string('NEW_NODE'),
-      Buffer.of(4),
-      inet(address),
-      int(this.port),
-    ];
+  /** Sends an event about a node to all clients. */
+  announce({ address }: Peer, change: NodeChange = 'NEW_NODE'): void {
+    const type = change.endsWith('_NODE') ? 'TOPOLOGY_CHANGE' : 'STATUS_CHANGE';
+    const event = [string(type), string(change), Buffer.of(4), inet(address), int(this.port)];
     for (const each of this.connections) each.reply({ stream: -1 }, OPCODE.event, Buffer.concat(event));
   }
 

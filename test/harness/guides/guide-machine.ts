@@ -215,7 +215,8 @@ export class GuideMachine {
     const output = readFileSync(file, 'utf8');
     if (status === 0) return output;
     const log = path.join(directory, 'log');
-    const cause = existsSync(log) ? readFileSync(log, 'utf8') : undefined;
+    // Only the last lines of Kask's log, because reports cut a long message, and a crash is logged last.
+    const cause = existsSync(log) ? readFileSync(log, 'utf8').split('\n').slice(-8).join('\n') : undefined;
     throw new Error(`${script}\nended with ${status} in ${datacenter}:\n${output}`, { cause });
   }
 

@@ -1,7 +1,10 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { OPCODE } from '../../../../../test/harness/cassandra/frames.js';
-import type { MisbehavingNode } from '../../../../../test/harness/cassandra/misbehaving-node.js';
+import {
+  type MisbehavingNode,
+  NODE_CHANGES,
+} from '../../../../../test/harness/cassandra/misbehaving-node.js';
 import {
   addNode,
   addRemoteNode,
@@ -47,6 +50,21 @@ it('does not keep a load balancer as a node, also if logins are slow', async () 
   await start({ hosts: ['127.0.0.50'] });
   balancer.close();
   expect(cassandra.connectedHosts().map(({ address }) => address)).not.toContain(`127.0.0.50:${node.port}`);
+});
+
+describe.each([true, false])('with remote_fallback: %s', (hasFallback) => {
+  it.each(NODE_CHANGES)('uses the right nodes if the event %s arrives while it connects', async (change) => {
+    const [local, remote] = [await addNode(), await addNode({ datacenter: 'codfw' })];
+    join(node, local, remote);
+    node.on(OPCODE.register, () => {
+      for (const each of [local, remote]) node.announce(each, change);
+      return true;
+    });
+    await start({ local_dc: 'eqiad', remote_fallback: hasFallback });
+    const client = app.get(ClusterConnectionService).client!;
+    await eventually(() => expect(client.members()).toHaveLength(hasFallback ? 3 : 2));
+    expect(remote.connections).toHaveLength(hasFallback ? 1 : 0);
+  });
 });
 
 describe('the first client', () => {

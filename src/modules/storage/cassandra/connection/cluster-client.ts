@@ -66,7 +66,9 @@ export class ClusterClient extends Client {
     private readonly contactPoints: string[],
   ) {
     const { driver } = clusterOptions;
-    super({ ...driver, contactPoints, policies: { ...driver.policies, loadBalancing: new MembersPolicy() } });
+    const loadBalancing = new MembersPolicy();
+    super({ ...driver, contactPoints, policies: { ...driver.policies, loadBalancing } });
+    loadBalancing.owner = this;
     this.on('hostUp', () => this.checkNodes());
     for (const event of ['hostDown', 'hostRemove']) this.on(event, (host: Host) => this.forget(host));
   }
@@ -219,11 +221,14 @@ export class ClusterClient extends Client {
  * ones come first.
  */
 class MembersPolicy extends policies.loadBalancing.RoundRobinPolicy {
-  private owner!: ClusterClient;
+  /**
+   * Set by the client's constructor. `init` would be too late: if a node goes up or down while the client
+   * connects, the driver calls `getDistance` first.
+   */
+  owner!: ClusterClient;
   private turn = 0;
 
   override init(client: ClusterClient, hosts: HostMap, callback: EmptyCallback): void {
-    this.owner = client;
     client.chooseDatacenter();
     super.init(client, hosts, callback);
   }
