@@ -62,13 +62,19 @@ export class Connections {
     this.#tls = tls;
   }
 
-  /** @param waitsUntil when the call stops waiting for a free connection, as from `performance.now()` */
+  /**
+   * Sends one request, and reads its whole response. Rejects with KaskUnavailable if none arrives.
+   *
+   * @param waitsUntil the time of `performance.now()` at which the call stops waiting for a free connection,
+   *   and opens its own
+   */
   async send(call: KaskRequest, signal: AbortSignal, waitsUntil: number): Promise<KaskResponse> {
     if (this.#mustWait()) await this.#wait(waitsUntil);
     const { method, path, headers, body } = call;
     const request = this.#protocol.request({ ...this.#options, method, path, headers, signal });
     // An error after the start of the response also ends the response.
     request.on('error', () => undefined);
+    // `end` throws for an invalid body. It comes first, so that such a request does not stay in `#opening`.
     request.end(body);
     this.#opening.add(request);
     watchConnection(request, () => this.#release(request));

@@ -148,8 +148,8 @@ export class KaskClient {
   ): Promise<KaskResponse | undefined> {
     const endsAt = performance.now() + timeoutMs;
     const signal = AbortSignal.timeout(timeoutMs);
-    // The call waits for a free connection until then, and has the other half to open its own. So even while
-    // Kask pauses, a logout leaves this process, and Kask can apply it after the pause.
+    // A call waits for a free connection for half of its timeout, and then opens its own. Without this limit,
+    // a logout would time out inside this process while Kask pauses, and Kask could never apply it.
     const waitsUntil = endsAt - timeoutMs / 2;
     for (let pauseMs = FIRST_PAUSE_MS, retriesLeft = this.#retries; ; pauseMs *= 2, retriesLeft--) {
       try {

@@ -222,8 +222,8 @@ export class ClusterClient extends Client {
  */
 class MembersPolicy extends policies.loadBalancing.RoundRobinPolicy {
   /**
-   * Set by the client's constructor. `init` would be too late: if a node goes up or down while the client
-   * connects, the driver calls `getDistance` first.
+   * The client that uses this policy. Its constructor sets this field, because the driver calls `getDistance`
+   * before `init` if a node goes up or down while the client connects.
    */
   owner!: ClusterClient;
   private turn = 0;
