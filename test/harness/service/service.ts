@@ -47,7 +47,10 @@ export abstract class Service {
     return this.baseUri + encodeURIComponent(key);
   }
 
-  /** Returns all log lines. Throws for a line that is not JSON. */
+  /**
+   * Returns the log lines that have arrived. Throws for a line that is not JSON. The line of a process can
+   * arrive after the response to its request, so use `waitForLog` to expect a line.
+   */
   logs(): LogLine[] {
     const lines = this.stdout.split('\n').slice(0, -1);
     return lines.map((line) => JSON.parse(line) as LogLine);

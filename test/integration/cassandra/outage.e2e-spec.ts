@@ -77,6 +77,7 @@ describe('a service that starts before Cassandra', () => {
     await record.untilAnswered(404);
     await record.stop();
     expect(record.statuses()).toEqual([404, 503]);
+    await kask.waitForLog(({ msg }) => msg === 'storage serves again');
     expect(linesWith('connected to Cassandra')).toHaveLength(1);
     expect(linesWith('storage serves again')).toHaveLength(1);
     expect((await post('Ada')).status).toBe(201);

@@ -5,6 +5,7 @@ import {
   uniqueKeyspace,
 } from '../../harness/cassandra/shared-cluster.js';
 import { CqlProxy } from '../../harness/cassandra/cql-proxy.js';
+import { eventually } from '../../harness/poll.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { metric, requestCounts, untilInFlight } from '../../harness/monitoring/metrics.js';
 import { untilReady } from '../../harness/service/readiness.js';
@@ -54,6 +55,9 @@ describe('a Cassandra node that stops answering', () => {
     leaving.abort();
     expect(await Promise.all(asked)).toEqual(['gave up', 'gave up', 'gave up']);
     while ((await requestCounts(kask))['GET 499'] !== 3) await sleep(20);
-    expect(kask.logs().filter(({ status }) => status === 499)).toHaveLength(3);
+    await eventually(
+      () => expect(kask.logs().filter(({ status }) => status === 499)).toHaveLength(3),
+      10_000,
+    );
   });
 });

@@ -130,7 +130,7 @@ describe('the embedded store and its disk', () => {
       const { type, detail } = (await refusal.json()) as Record<string, string>;
       expect(type).toBe('https://www.mediawiki.org/wiki/Kask/errors/unavailable');
       expect(detail).toContain('the disk of the embedded store is full');
-      expect(kask.logs().find(({ level }) => level === 'ERROR')?.reason).toBe(detail);
+      expect((await kask.waitForLog(({ level }) => level === 'ERROR')).reason).toBe(detail);
       expect((await fetch(`${kask.origin}/healthz/ready`)).status).toBe(200);
 
       for (const key of keys) expect((await get(kask, key))?.equals(value)).toBe(true);
