@@ -102,11 +102,13 @@ describe('a user whose session has a missing encryption key', () => {
     const users = [await wikiUser(kaskExtension), await phpUser(), await expressUser()];
     const logIn = () => Promise.all(users.map((user) => user.logIn()));
     const visit = () => Promise.all(users.map((user) => user.visit()));
-    await useKeys('value first');
+    await useKeys('value first', 'value a');
     await logIn();
+    // A rotation whose last step comes too early.
+    await useKeys('value second', 'value first');
     await useKeys('value second');
     expect(await visit()).toEqual([503, 503, 503]);
-    await useKeys('value first');
+    await useKeys('value first', 'value second');
     expect(await visit()).toEqual([true, true, true]);
 
     await useKeys('value second', 'lost first');

@@ -100,11 +100,10 @@ export class EncryptionKeysService implements OnApplicationShutdown {
     for (const watch of this.watches) watch.close();
   }
 
-  /** An invalid file leaves the old keys in use. */
+  /** A file that is invalid, or would hide sessions, leaves the old keys in use. */
   private reload(path: string, file: EncryptionKeyFile): void {
     const { keys, faults } = readKeys(path);
-    // With another row secret, this process would find no session, and its deletes would miss them.
-    if (keys && !keys.row.secret.equals(file.keys.row.secret)) faults.push(ROW_SECRET_CHANGED);
+    if (keys) faults.push(...checkReplacement(file.keys, keys));
     if (!keys || faults.length > 0) return this.refuse(path, faults);
     this.refusedPaths.delete(path);
     this.isRefused.set({ file: 'encryption' }, Math.min(1, this.refusedPaths.size));
@@ -173,6 +172,18 @@ export function deriveValueKey({ name, secret }: NamedSecret): ValueKey {
   const pseudorandom = createSecretKey(extracted);
   const id = hkdfExpand(pseudorandom, 'id').subarray(0, ID_BYTES);
   return { name, header: Buffer.concat([MAGIC, id]), pseudorandom };
+}
+
+/** Returns a fault if new keys would hide the sessions that a process writes with its present keys. */
+function checkReplacement(present: EncryptionKeys, { row, values, lost }: EncryptionKeys): string[] {
+  // With another row secret, this process would find no session, and its deletes would miss them.
+  if (!row.secret.equals(present.row.secret)) return [ROW_SECRET_CHANGED];
+  const { name, header } = present.values[0]!;
+  const id = header.toString('hex', MAGIC.length);
+  if (values.some((key) => key.header.equals(header)) || lost.includes(id)) return [];
+  return [
+    `the file lacks the secret of \`value ${name}\`, with which this process encrypts: restore that line, or add \`lost: ${id}\` to end the sessions of that key`,
+  ];
 }
 
 function readKeys(file: string): { keys?: EncryptionKeys; faults: string[] } {
