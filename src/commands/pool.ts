@@ -6,7 +6,7 @@ import { ExitCode } from './terminal.js';
 export function run({ source }: CommandContext, action: 'pool' | 'depool'): number {
   // The other settings may be invalid, or name secrets that the operator cannot read.
   const file = source.loadPartly().depool_file;
-  if (!file) throw new UsageError(`'${action}' needs the setting depool_file`);
+  if (!file) throw new UsageError(`'${action}' needs the setting depool_file with an absolute path`);
   if (action === 'depool') {
     writeFileSync(file, '', { flag: 'a' });
     process.stdout.write(`created ${file}: within a second, the service reports that it is not ready\n`);

@@ -1,3 +1,4 @@
+import { isAbsolute } from 'node:path';
 import { isHost, isTracingEndpoint, listenAddress, parseSyslogAddress } from './addresses.js';
 import { AuthorizationSettings } from './sections/authorization-settings.js';
 import { CassandraSettings } from './sections/cassandra-settings.js';
@@ -269,7 +270,8 @@ export class Settings {
   /**
    * The process is not ready while this file exists. `kask depool` creates it, and `kask pool` removes it.
    */
-  @IsText({ expected: 'the path of a file that need not exist' })
+  // The commands may run in another directory than the service, so a relative path could name another file.
+  @IsText({ expected: 'the absolute path of a file that need not exist', accepts: isAbsolute })
   depool_file?: string;
 
   /**

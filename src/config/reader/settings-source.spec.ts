@@ -346,6 +346,7 @@ describe('related settings', () => {
       '{listen_socket: /run/kask.sock, tls: {cert: /no, key: /no}}',
       'listen_socket is set together with tls; expected only one of them',
     ],
+    ['depool_file: depooled', 'depool_file is "depooled"; expected the absolute path'],
   ])('are refused: %s', (yaml, fault) => {
     expect(faults(yaml).filter((each) => !each.includes('PEM'))).toEqual([expect.stringContaining(fault)]);
   });

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { appendFileSync, mkdirSync, renameSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Application } from '../../harness/service/application.js';
 import { metric, untilInFlight } from '../../harness/monitoring/metrics.js';
@@ -18,6 +18,7 @@ describe('pool and depool', () => {
   };
   const run = (command: string) =>
     spawnSync(path.join(REPOSITORY, 'dist/main.js'), [command, '--config', kask.configFile], {
+      cwd: directory,
       encoding: 'utf8',
     });
   const depool = async (): Promise<void> => {
@@ -75,8 +76,17 @@ describe('pool and depool', () => {
     await start(path.join(directory, 'nowhere', 'file'));
     expect(run('depool')).toMatchObject({ status: 70, stderr: expect.stringContaining('ENOENT') });
     writeFileSync(kask.configFile, 'storage: embedded\n');
-    const stderr = "kask: 'depool' needs the setting depool_file\n";
+    const stderr = "kask: 'depool' needs the setting depool_file with an absolute path\n";
     expect(run('depool')).toMatchObject({ status: 64, stdout: '', stderr });
+  });
+
+  it.each(['pool', 'depool'])('%s refuses a relative path, and changes no file', async (command) => {
+    await start();
+    writeFileSync(kask.configFile, 'depool_file: depooled\n');
+    if (command === 'pool') writeFileSync(path.join(directory, 'depooled'), '');
+    const before = readdirSync(directory);
+    expect(run(command)).toMatchObject({ status: 64, stderr: expect.stringContaining('absolute path') });
+    expect(readdirSync(directory)).toEqual(before);
   });
 
   it('work while the rest of the configuration is invalid', async () => {
