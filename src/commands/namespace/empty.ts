@@ -1,9 +1,11 @@
+import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { type CheckResult, ok } from '../../config/check-result.js';
 import { type NamespaceConfig, resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { EmbeddedTables } from '../../modules/storage/embedded/embedded-tables.js';
+import { dataFileBytes, FIND_STORE } from '../../modules/storage/embedded/file-check.js';
 import { unknownStore, UsageError } from '../command-line.js';
 import { ignoredAddressWarning } from '../cassandra-error.js';
 import { ExitCode, type Terminal } from '../terminal.js';
@@ -31,7 +33,8 @@ interface Tables {
  * Ends all sessions of the named namespaces, unless that would end sessions of other namespaces too. Resolves
  * with the exit code.
  *
- * @throws UsageError if a name is unknown, none is given, or a confirmation is needed without a terminal
+ * @throws UsageError if a name is unknown, none is given, a confirmation is needed without a terminal, or the
+ * embedded store does not exist
  */
 export async function emptyNamespaces(names: readonly string[], context: EmptyOptions): Promise<number> {
   const { settings, terminal, isConfirmed } = context;
@@ -79,7 +82,11 @@ async function withTables(
       return use(new CassandraTables(cluster));
     });
   if (storage !== 'embedded') throw unknownStore('namespace empty', storage);
-  const tables = new EmbeddedTables(settings);
+  const directory = path.resolve(settings.embedded.path);
+  // Opening would create an empty store, and the sessions in the service's store would stay valid.
+  if (dataFileBytes(directory) === 0)
+    throw new UsageError(`there is no embedded store in ${directory}: ${FIND_STORE}`);
+  const tables = new EmbeddedTables(directory);
   try {
     return await use(tables);
   } finally {

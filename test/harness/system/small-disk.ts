@@ -4,6 +4,12 @@ export function onSmallDisk(mountPoint: string, mebibytes: number): string[] {
   return [...privately('--mount'), 'sh', '-c', mount, mountPoint];
 }
 
+/** Returns a command that gives a process the file system of another one, which runs under `onSmallDisk`. */
+export function onDiskOf(pid: number): string[] {
+  const user = process.getuid?.() === 0 ? [] : ['--user', '--preserve-credentials'];
+  return ['nsenter', '--target', `${pid}`, ...user, '--mount'];
+}
+
 /** Returns a command that runs a process with process id 1, as in a container. */
 export function asProcessOne(): string[] {
   return [...privately('--pid'), '--fork', '--kill-child'];

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { chmodSync, copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../../harness/poll.js';
@@ -7,7 +7,7 @@ import { EmbeddedStore, get, outcome, put, remove } from '../../harness/storage/
 import type { KaskProcess } from '../../harness/service/kask.js';
 import { metric } from '../../harness/monitoring/metrics.js';
 import { RawConnection, requestBytes } from '../../harness/http/raw-http.js';
-import { asProcessOne, onSmallDisk } from '../../harness/system/small-disk.js';
+import { asProcessOne, onDiskOf, onSmallDisk } from '../../harness/system/small-disk.js';
 import { readSystemCalls, tracing } from '../../harness/system/system-calls.js';
 
 const CANNOT_START = 70;
@@ -225,6 +225,33 @@ describe('the embedded store and its disk', () => {
       expect(await kask.exited).toBe(exitCode);
       expect(kask.stdout + kask.stderr).toMatch(/data\.mdb.* the disk is full.* free some space/);
     });
+
+    it.each<[string, (kask: KaskProcess) => unknown]>([
+      ['sessions', () => undefined],
+      ['another program', fillWithAnotherFile],
+    ])(
+      'is reported by doctor for as long as it is filled by %s',
+      async (_cause, fillDisk) => {
+        const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
+        const doctor = async () => {
+          const command = store.spawn({}, { args: ['doctor'], under: onDiskOf(kask.pid) });
+          return [await command.exited, /^.*data\.mdb.*$/m.exec(command.stdout)?.[0]];
+        };
+        const healthy = [0, expect.stringMatching(/^ok /)];
+        expect(await doctor()).toEqual(healthy);
+        await fillDisk(kask);
+        const keys = await fill(kask);
+        expect(await doctor()).toEqual([
+          1,
+          expect.stringMatching(/^fail .* the disk is full -> free some space/),
+        ]);
+        for (const key of keys) expect(await remove(kask, key)).toBe(204);
+        rmSync(`/proc/${kask.pid}/root${store.directory}/other`, { force: true });
+        expect(await doctor()).toEqual(healthy);
+        expect(await put(kask, 'key', value)).toBe(201);
+      },
+      60_000,
+    );
 
     it('leaves files that work on a larger disk', async () => {
       const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });

@@ -60,7 +60,8 @@ describe('the embedded store', () => {
     }
 
     it('creates no store, and does not disturb a running service', async () => {
-      expect((await doctor()).status).toBe(0);
+      const stdout = expect.stringContaining(`warn  ${file()}: does not exist`) as string;
+      expect(await doctor()).toEqual({ status: 0, stdout });
       expect(readdirSync(store.directory)).toEqual([]);
       const kask = await Application.start(store.settings);
       expect(await put(kask, 'key', 'value')).toBe(201);

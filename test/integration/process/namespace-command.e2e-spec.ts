@@ -1,3 +1,5 @@
+import { readdirSync } from 'node:fs';
+import path from 'node:path';
 import { Application } from '../../harness/service/application.js';
 import { EmbeddedStore, get, put } from '../../harness/storage/embedded-store.js';
 
@@ -39,7 +41,7 @@ describe('kask namespace', () => {
       status: 0,
       output:
         'This ends all sessions of echo:\n' +
-        '  kask.echo: 300 sessions\n' +
+        `  kask.echo: 300 sessions in ${store.directory}\n` +
         'ok    kask.echo: has no sessions any more\n',
     });
     expect(await statuses()).toEqual([404, 200]);
@@ -63,6 +65,21 @@ describe('kask namespace', () => {
     expect(output).toMatch(/^fail {2}storage: .* is in use by process \d+.* while the service is stopped\n$/);
     expect(String(await get(kask, '1'))).toBe('a session');
   });
+
+  it.each(['.', 'data'])(
+    'refuses to empty a store that does not exist in %s, and creates none',
+    async (at) => {
+      const directory = path.join(store.directory, at);
+      const embedded = { path: at };
+      const command = store.spawn(
+        { embedded },
+        { args: ['namespace', 'empty', 'other', '--yes'], cwd: store.directory },
+      );
+      expect([await command.exited, command.stdout]).toEqual([64, '']);
+      expect(command.stderr).toContain(`there is no embedded store in ${directory}: `);
+      expect(readdirSync(store.directory)).toEqual([]);
+    },
+  );
 
   it.each([
     [['empty'], "'namespace empty' needs the name of a namespace: echo, locks, and other"],

@@ -1,7 +1,7 @@
 import { appendFileSync, statfsSync, statSync } from 'node:fs';
 import { StorageError } from '../storage-error.js';
 import type { Environment } from './environment.js';
-import { dataFile } from './file-check.js';
+import { dataFile, DISK_FULL } from './file-check.js';
 
 const MEBIBYTE = 1024 * 1024;
 /**
@@ -205,5 +205,5 @@ function countPages(tree: TreeStats): number {
 }
 
 function diskFull(): StorageError {
-  return new StorageError('unavailable', 'the disk of the embedded store is full');
+  return new StorageError('unavailable', DISK_FULL);
 }

@@ -1,5 +1,3 @@
-import path from 'node:path';
-import type { Settings } from '../../../config/settings.js';
 import { openEnvironment, rowRange } from './environment.js';
 import { WriteQueue } from './write-queue.js';
 
@@ -15,15 +13,15 @@ export class EmbeddedTables {
   private readonly writes;
 
   /** Throws a StorageError if a process uses the file. */
-  constructor(settings: Settings) {
-    this.environment = openEnvironment(path.resolve(settings.embedded.path));
+  constructor(directory: string) {
+    this.environment = openEnvironment(directory);
     this.writes = new WriteQueue(this.environment);
   }
 
-  /** Returns the size of a table, such as `1,200 sessions`. Expired sessions count until they are deleted. */
+  /** Returns a text such as `1,200 sessions in /srv/data`. Expired sessions count until they are deleted. */
   describe(table: string): string {
     const count = this.environment.sessions.getKeysCount(rowRange(table));
-    return `${count.toLocaleString('en')} sessions`;
+    return `${count.toLocaleString('en')} sessions in ${this.environment.directory}`;
   }
 
   /** Deletes all sessions of a table. */

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { closeSync, existsSync, openSync, readSync, statfsSync, statSync } from 'node:fs';
+import { closeSync, openSync, readSync, statfsSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { type CheckResult, fail, ok, warn } from '../../../config/check-result.js';
@@ -22,8 +22,19 @@ const CRASHES = ['SIGABRT', 'SIGBUS', 'SIGSEGV', 'SIGFPE'];
 const REPLACE_FILE =
   'stop Kask and move the file away, which ends all sessions; see docs/run/embedded-store.md#the-file-is-damaged';
 
+/** The reason with which the store refuses a write for lack of space. */
+export const DISK_FULL = 'the disk of the embedded store is full';
+/** The advice of a command that finds no store. The default of `embedded.path` is a relative path. */
+export const FIND_STORE = "check embedded.path, or run this command in the service's working directory";
+const FREE_SPACE = 'free some space on the disk';
+
 export function dataFile(directory: string): string {
   return path.join(directory, 'data.mdb');
+}
+
+/** Returns the size of the store's file, which is 0 if the store has not been created. */
+export function dataFileBytes(directory: string): number {
+  return statSync(dataFile(directory), { throwIfNoEntry: false })?.size ?? 0;
 }
 
 /** Returns the space on the directory's file system that a process without privileges can use. */
@@ -38,24 +49,26 @@ export function readFreeDiskBytes(directory: string): number {
  */
 export function findOpeningFault(directory: string): CheckResult | undefined {
   const file = dataFile(directory);
-  const bytes = existsSync(file) ? statSync(file).size : 0;
+  const bytes = dataFileBytes(directory);
   if (bytes > 0 && !hasMagic(file)) return fail(file, 'is not a file of this store', REPLACE_FILE);
   if (bytes > 0 && bytes < MIN_FILE_BYTES) return fail(file, 'is damaged (truncated)', REPLACE_FILE);
   // The lock file is sparse, so its size does not show whether it has its disk space.
   const hasLock = statSync(path.join(directory, 'lock.mdb'), { throwIfNoEntry: false })?.blocks;
   if ((bytes <= MIN_FILE_BYTES || !hasLock) && readFreeDiskBytes(directory) < CREATION_BYTES)
-    return fail(file, 'cannot be opened, because the disk is full', 'free some space on the disk');
+    return fail(file, 'cannot be opened, because the disk is full', FREE_SPACE);
   return undefined;
 }
 
 /**
  * Reads all rows of an existing store, and changes none. The service may be running. A child process does the
  * reading, because LMDB crashes the process on a damaged page. Blocks for at most READ_TIMEOUT_MS.
+ *
+ * @param roomBytes if above 0, the check also fails if the disk is too full for a value of this size
  */
-export function checkRows(directory: string): CheckResult {
+export function checkRows(directory: string, roomBytes = 0): CheckResult {
   const file = dataFile(directory);
   const script = fileURLToPath(new URL('read-all-rows.js', import.meta.url));
-  const { status, signal, stdout, error } = spawnSync(process.execPath, [script, directory], {
+  const { status, signal, stdout, error } = spawnSync(process.execPath, [script, directory, `${roomBytes}`], {
     encoding: 'utf8',
     timeout: READ_TIMEOUT_MS,
     stdio: ['ignore', 'pipe', 'ignore'],
@@ -63,6 +76,7 @@ export function checkRows(directory: string): CheckResult {
   if (status === 0) return ok(file, 'all rows can be read');
   if (signal && CRASHES.includes(signal)) return fail(file, `is damaged (${signal})`, REPLACE_FILE);
   if (status === null) return warn(file, `was not read to its end (${error?.message ?? signal})`);
+  if (stdout === DISK_FULL) return fail(file, 'cannot grow, because the disk is full', FREE_SPACE);
   const isDamaged = /^MDB_(CORRUPTED|PAGE_NOTFOUND|BAD_TXN|INVALID|CURSOR_FULL|PROBLEM)/.test(stdout);
   return isDamaged
     ? fail(file, `is damaged (${stdout})`, REPLACE_FILE)

@@ -1,11 +1,13 @@
-// The child process of `checkRows`. Its argument is the directory of the store. It exits with 0 if it finds
-// no fault. Otherwise it crashes, or prints the reason and exits with 1.
+// The child process of `checkRows`. It has the same two arguments, and exits with 0 if it finds no fault.
+// Otherwise it crashes, or prints the reason and exits with 1.
 import { statSync } from 'node:fs';
 import { ABORT } from 'lmdb';
+import { DiskSpace } from './disk-space.js';
 import { openRoot, openSessions } from './environment.js';
 import { dataFile } from './file-check.js';
 
 const directory = process.argv[2]!;
+const roomBytes = Number(process.argv[3]);
 try {
   // A lock file that root creates would lock the service out.
   if (process.getuid?.() === 0) {
@@ -27,6 +29,7 @@ try {
     root.doesExist(Buffer.from('check')); // Throws if the write has failed.
     return ABORT;
   });
+  if (roomBytes > 0) new DiskSpace({ directory, root, sessions }).reserveForGrowth(roomBytes);
   await root.close();
 } catch (error) {
   process.stdout.write((error as Error).message);
