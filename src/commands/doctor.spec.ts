@@ -41,6 +41,16 @@ it.each([
   },
 );
 
+it('names the setting of an expired certificate for Cassandra', () => {
+  const authority = CertificateAuthority.create(temporaryDirectory(), 'Issuer');
+  const { certificate: cert } = authority.issueClient('kask', 'kask.test', { days: -1 });
+  const settings = new Settings();
+  Object.assign(settings.cassandra, { tls: { cert } });
+  expect(checkCertificates(settings)).toMatchObject([
+    { verdict: 'fail', what: 'cassandra.tls.cert', found: expect.stringContaining('expired on') as string },
+  ]);
+});
+
 it('does not advise to verify nodes while the nodes of the cluster are unknown', async () => {
   const settings = new Settings();
   Object.assign(settings.cassandra, { hosts: [], tls: { enable_host_verification: false } });

@@ -1,5 +1,5 @@
 import { Settings } from '../../config/settings.js';
-import { checkCluster, checkCommitLog } from './cluster.js';
+import { checkClock, checkCluster, checkCommitLog } from './cluster.js';
 
 describe('checkCluster', () => {
   it.each<[Record<string, string>, string | undefined]>([
@@ -23,6 +23,18 @@ describe('checkCluster', () => {
     );
     expect(results.find(({ what }) => what === 'cassandra.hosts')?.fix).toBe(fix);
   });
+});
+
+describe('checkClock', () => {
+  it.each([61_000, -61_000])(
+    'fails for an offset of %d ms, with which Kask is not ready',
+    async (offsetMs) => {
+      const schema = { nodes: [], keyspaces: new Map(), tables: new Map(), hintWindowSeconds: 0 };
+      expect(await checkClock(new Settings(), Promise.resolve({ schema, offsetMs }))).toMatchObject([
+        { verdict: 'fail', what: 'clock', fix: expect.stringContaining('synchronize') as string },
+      ]);
+    },
+  );
 });
 
 describe('checkCommitLog', () => {

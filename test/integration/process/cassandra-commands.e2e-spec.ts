@@ -126,6 +126,17 @@ it.each([
   expect(stdout.includes('warn  cassandra.hosts: all are in eqiad')).toBe(warns);
 });
 
+it.each([
+  ['one of the local nodes', 'eqiad'],
+  ['the local nodes, during a fallback', 'codfw'],
+])('doctor gives the reason if it cannot reach %s', async (_, datacenter) => {
+  node.peers = [{ address: '127.0.0.4', datacenter }];
+  const { stdout } = await run('doctor', { hosts: ['127.0.0.4', node.address], local_dc: datacenter });
+  expect(stdout).toMatch(
+    RegExp(`^fail {2}node 127.0.0.4: ${datacenter}, .*ECONNREFUSED.* -> .*firewalls`, 'm'),
+  );
+});
+
 it('doctor does not advise to start a node that is down, or was removed', async () => {
   node.peers = [{ address: '127.0.0.4', datacenter: 'codfw' }];
   const { stdout } = await run('doctor', { hosts: [node.address, '127.0.0.5'] });
