@@ -5,6 +5,7 @@ import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../config/settings.js';
 import { stackWithoutMessage } from '../../../logging/error-stack.js';
+import { onceAMinute } from '../../../logging/once-a-minute.js';
 import { LoadSheddingService, type RepeatScope } from '../load-shedding/load-shedding.service.js';
 import { RequestContextService } from '../request-context.service.js';
 import { StorageError } from '../storage-error.js';
@@ -23,8 +24,6 @@ const FIRST_GROUP_SIZE = 8;
  * larger, to finish soon after an outage.
  */
 const GROUP_SIZE = 64;
-/** The minimum interval between repeated log lines about pending deletes, and about dropped ones. */
-const LOG_INTERVAL_MS = 60_000;
 /** The longest time for which the last round delays a shutdown. */
 const MAX_SHUTDOWN_MS = 5_000;
 /** The largest share of `shutdown_timeout_ms` for the last round. The shorter of the two limits applies. */
@@ -63,8 +62,6 @@ export class PendingDeletesService implements OnApplicationShutdown {
   /** The scopes whose round has not ended yet. */
   private readonly running = new Set<RepeatScope>();
   private isStopped = false;
-  private remindedAt = 0;
-  private droppedLoggedAt = -Infinity;
 
   constructor(
     private readonly pending: PendingDeleteList,
@@ -82,7 +79,9 @@ export class PendingDeletesService implements OnApplicationShutdown {
     }
     pending.on('added', () => pending.size === 1 && this.scheduleRounds());
     pending.on('done', () => pending.size === 0 && this.cancelRounds());
-    pending.on('dropped', () => this.logDropped());
+    const logDropped = () =>
+      logger.error({ msg: 'too many deletes are pending: the oldest are given up', most: pending.size });
+    pending.on('dropped', onceAMinute<void>(logDropped));
   }
 
   /**
@@ -109,15 +108,17 @@ export class PendingDeletesService implements OnApplicationShutdown {
   }
 
   private scheduleRounds(): void {
-    this.remindedAt = performance.now();
-    this.logger.warn({
-      msg: 'a delete is pending until every datacenter acknowledges it',
-      reason: this.pending.lastReason,
-    });
+    const log = onceAMinute<object>((line) => this.logger.warn({ ...line, reason: this.pending.lastReason }));
+    log({ msg: 'a delete is pending until every datacenter acknowledges it' });
+    const remindAndStartRound = () => {
+      const msg = 'deletes are pending until every datacenter acknowledges them';
+      log({ msg, pending: this.pending.size, oldest_seconds: Math.round(this.pending.oldestSeconds) });
+      this.startRound();
+    };
     // The timer gets a new log context, so that its lines do not have the `request_id` of this request.
     if (!this.isStopped)
       this.timer = this.logger.runInContext(() =>
-        setInterval(() => this.startRound(), ROUND_INTERVAL_MS).unref(),
+        setInterval(remindAndStartRound, ROUND_INTERVAL_MS).unref(),
       );
   }
 
@@ -126,22 +127,11 @@ export class PendingDeletesService implements OnApplicationShutdown {
     this.logger.info({ msg: 'no delete is pending any more' });
   }
 
-  private logDropped(): void {
-    const now = performance.now();
-    if (now - this.droppedLoggedAt < LOG_INTERVAL_MS) return;
-    this.droppedLoggedAt = now;
-    this.logger.error({
-      msg: 'too many deletes are pending: the oldest are given up',
-      most: this.pending.size,
-    });
-  }
-
   /**
    * Starts a round for each scope whose previous round has ended. The scopes do not wait for each other, so
    * that an unreachable datacenter does not delay a logout in the datacenter in use.
    */
   private startRound(): void {
-    this.logReminder();
     for (const scope of SCOPES) {
       if (this.running.has(scope)) continue;
       this.running.add(scope);
@@ -187,17 +177,5 @@ export class PendingDeletesService implements OnApplicationShutdown {
     if (scope === 'everywhere') return everywhere();
     const triesEverywhere = this.pending.isDeferred(entry) && !this.deletes.hasEachQuorumFailed;
     return triesEverywhere ? everywhere().catch(inUse) : inUse();
-  }
-
-  private logReminder(): void {
-    const now = performance.now();
-    if (now - this.remindedAt < LOG_INTERVAL_MS) return;
-    this.remindedAt = now;
-    this.logger.warn({
-      msg: 'deletes are pending until every datacenter acknowledges them',
-      pending: this.pending.size,
-      oldest_seconds: Math.round(this.pending.oldestSeconds),
-      reason: this.pending.lastReason,
-    });
   }
 }
