@@ -203,13 +203,13 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
     }),
     graph('TTL by namespace', {
       description:
-        'The lowest default_ttl of all processes. 0 means no expiry. A short TTL logs users out early.',
+        'The lowest default_ttl of all processes. 0 means no expiry. It applies only to clients that send no TTL of their own.',
       unit: 's',
       width: 6,
       series: { '{{namespace}}': 'min by (namespace) (kask_namespace_default_ttl_seconds)' },
       shadesOf: 'blue',
       legendValues: ['lastNotNull'],
-      runbook: 'sessions-expire-too-early',
+      runbook: 'users-have-to-log-in-again-and-again',
     }),
     graph('Pending logouts', {
       description:
