@@ -1,18 +1,47 @@
 import { Server } from 'node:http';
 import { trace } from '@opentelemetry/api';
 import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
+import { exchange } from '../harness/http/raw-http.js';
 import { Application } from '../harness/service/application.js';
 import { OtlpReceiver } from '../harness/monitoring/otlp-receiver.js';
 
 const MARK = 'MARKEDSESSIONKEY';
 
-afterEach(() => jest.restoreAllMocks());
+let receiver: OtlpReceiver;
+beforeEach(async () => (receiver = await OtlpReceiver.start()));
+afterEach(async () => {
+  jest.restoreAllMocks();
+  await receiver.stop();
+});
+
+it('no trace has the URL of a request that matches no route', async () => {
+  const kask = await Application.start({ tracing: { endpoint: receiver.endpoint, sample_ratio: 1 } });
+  const session = kask.path(MARK);
+  const outsideBaseUri = [
+    { target: `/wrong/${MARK}` },
+    { target: `/wrong/${MARK}%zz` },
+    { target: `/se%73sions/v1/${MARK}` },
+  ];
+  const belowBaseUri = [
+    { target: `${session}/more` },
+    { target: `${session}%zz` },
+    { target: `${kask.path('key')}/more?key=${MARK}` },
+    { target: `http://kask.test${session}/more` },
+    { target: session, method: 'OPTIONS' },
+    { target: session, method: 'PROPFIND' },
+  ];
+  const traceId = '1'.repeat(32);
+  const headers = { traceparent: `00-${traceId}-${'2'.repeat(16)}-01` };
+  for (const request of [...outsideBaseUri, ...belowBaseUri])
+    await exchange(kask.origin, { ...request, headers });
+  const spans = await receiver.trace(traceId, belowBaseUri.length);
+  expect(spans.map(({ attributes }) => attributes['http.route'])).toEqual(
+    belowBaseUri.map(() => '/sessions/v1/:key'),
+  );
+  expect(receiver.bodies.join('')).not.toContain(MARK);
+});
 
 describe('the variables of OpenTelemetry', () => {
-  let receiver: OtlpReceiver;
-  beforeEach(async () => (receiver = await OtlpReceiver.start()));
-  afterEach(() => receiver.stop());
-
   /** Reads a session three times. The shutdown exports the spans. */
   async function readWith(settings: Record<string, unknown>, env: Record<string, string>): Promise<void> {
     jest.replaceProperty(process, 'env', { ...process.env, ...env });
