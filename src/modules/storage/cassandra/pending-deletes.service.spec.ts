@@ -6,7 +6,7 @@ import {
   type LoggedLine,
   NO_LIMIT,
 } from '../../../../test/harness/cassandra/cassandra-module.js';
-import { rowOf } from '../../../../test/harness/storage/stored-sessions.js';
+import { rowOf, TABLES } from '../../../../test/harness/storage/stored-sessions.js';
 import { MAX_PENDING_DELETES } from '../../../config/capacity.js';
 import { Settings } from '../../../config/settings.js';
 import { NoSlotError } from '../load-shedding/load-shedding.service.js';
@@ -25,11 +25,12 @@ import type { StatementName, StatementRequest } from './statements.js';
 // delete is the subject of `cassandra-session.store.spec.ts`.
 
 const KEY = 'enwiki:MWSession:secret';
+/** A move changes the table of a session's row, or its key. */
+const MOVING_ROWS = [{ table: TABLES[1], key: KEY }, rowOf('previous'), rowOf(KEY)];
 const TIMEOUT_MS = 2_500;
 
-interface Attempt {
+interface Attempt extends Row {
   statement: StatementName;
-  key: string;
   timestamp: number | undefined;
   timeoutMs: number;
   atMs: number;
@@ -65,7 +66,7 @@ describe('DeletesService and PendingDeletesService', () => {
     const run = (request: StatementRequest, { deadline }: StatementContext) => {
       const { statement, row, timestamp } = request;
       const atMs = performance.now();
-      const attempt = { statement, key: row.key, timestamp, timeoutMs: deadline - atMs, atMs };
+      const attempt = { statement, ...row, timestamp, timeoutMs: deadline - atMs, atMs };
       attempts.push(attempt);
       return (answers[statement] ?? succeed)(attempt);
     };
@@ -223,6 +224,13 @@ describe('DeletesService and PendingDeletesService', () => {
       expect(attempts[0]?.timestamp).toBeGreaterThan((Date.now() + 3 * 3_600_000) * 1_000);
     });
 
+    it.each([false, true])('applies to every row of a session that moves (final: %s)', async (isFinal) => {
+      answers = {};
+      await expect(request({ rows: MOVING_ROWS, isFinal })).rejects.toBe(rejection);
+      await jest.advanceTimersByTimeAsync(1_000);
+      expect(attempts).toMatchObject(MOVING_ROWS.map((row) => ({ statement: 'delete', ...row })));
+    });
+
     it('applies in the datacenter in use while another one is down, and everywhere afterwards', async () => {
       await expect(request()).rejects.toBe(rejection);
       await jest.advanceTimersByTimeAsync(1_000);
@@ -261,13 +269,14 @@ describe('DeletesService and PendingDeletesService', () => {
       expect(await request().catch((error: unknown) => error)).toBe(each.result);
     });
 
-    it('is sent at shutdown if it still waits', async () => {
+    it('is sent for every row at shutdown if it still waits', async () => {
       for (const method of ['runDelete', 'runRepeat'] as const)
         jest.spyOn(NO_LIMIT, method).mockReturnValue(new Promise(() => undefined));
       answers = {};
-      void request();
+      void request({ rows: MOVING_ROWS });
       await rounds.onApplicationShutdown();
-      expect([statements(), pending.size]).toEqual([['delete'], 0]);
+      expect(attempts).toMatchObject(MOVING_ROWS.map((row) => ({ statement: 'delete', ...row })));
+      expect(pending.size).toBe(0);
     });
   });
 
