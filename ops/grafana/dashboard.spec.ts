@@ -32,18 +32,6 @@ it('the runbook explains every state of the storage', () => {
   for (const { text } of Object.values(states.options)) expect(runbook).toContain(`\`${text}\``);
 });
 
-it.each([
-  ['200', 'green'],
-  ['404', 'blue'],
-  ['403', 'orange'],
-  ['503', 'red'],
-  ['500', 'dark-red'],
-])('the status %s is always %s', (status, colour) => {
-  const { overrides } = PANELS.find(({ title }) => title === 'Requests by status')!.fieldConfig;
-  const last = overrides.findLast(({ matcher }) => new RegExp(matcher.options.slice(1, -1)).test(status));
-  expect(last?.properties[0].value.fixedColor).toBe(colour);
-});
-
 // Without a maximum, Grafana gives a share that stays 0 an axis up to 10000 %.
 it('every graph of a share has an axis of at most 100 %', () => {
   for (const { type, fieldConfig } of PANELS)

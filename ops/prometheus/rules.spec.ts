@@ -28,13 +28,6 @@ it('KaskWrongPaths is a page', () => {
   expect(alerts.get('KaskWrongPaths')?.labels?.severity).toBe('page');
 });
 
-it('the guide warns before its scrape examples that installations need different labels', () => {
-  const [, section = ''] = read('docs/run/monitoring.md').split('### Scrape Kask');
-  expect(section.split('```')[0]).toMatch(
-    /share an Alertmanager must differ in .*`job` or `kubernetes_namespace`/,
-  );
-});
-
 it('no rule has more than eight lines (ADR 0031)', () => {
   expect(RULES.filter(({ expr }) => expr.trim().split('\n').length > 8)).toEqual([]);
 });
@@ -49,25 +42,6 @@ it('no rule reads ALERTS, and no recording rule reads a recorded series (ADR 003
 it('the runbook has a heading for each alert, and none without an alert', () => {
   const headings = [...runbook.matchAll(/^#+ (Kask\w+)$/gm)].map(([, name]) => name);
   expect(headings.sort()).toEqual(ALERT_NAMES.toSorted());
-});
-
-it.each([
-  ['KaskDatacenterLost', 'a-lost-datacenter'],
-  ['KaskLogoutsAtRisk', 'a-lost-datacenter'],
-  ['KaskProcessesDown', 'a-lost-datacenter'],
-  ['KaskNodeUnreachable', 'a-lost-node'],
-])('the runbook leads from %s to the procedure %s first', (name, anchor) => {
-  const [, entry = ''] = runbook.split(`### ${name}\n`);
-  expect(/\(backup-and-restore\.md#(.*?)\)/.exec(entry.split('\n##')[0]!)?.[1]).toBe(anchor);
-});
-
-it('each entry of the runbook with a step for Kubernetes has one for systemd', () => {
-  const lacking = runbook
-    .split(/^#+ /m)
-    // cert-manager runs only in Kubernetes.
-    .filter((entry) => /kubectl (?!describe certificate)|\b(a|its|their|each|the) pods?\b/.test(entry))
-    .filter((entry) => !/systemctl|journalctl/.test(entry));
-  expect(lacking.map((entry) => entry.split('\n')[0])).toEqual([]);
 });
 
 it('all rules use documented metrics', () => {

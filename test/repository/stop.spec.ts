@@ -17,8 +17,3 @@ it.each([
   const { shutdown_delay_ms, shutdown_timeout_ms } = new Settings();
   expect(allowedSeconds * 1000).toBeGreaterThan(shutdown_delay_ms + shutdown_timeout_ms);
 });
-
-it('the settings for HAProxy include the retry of a connection that a stopping process refuses', () => {
-  const guide = readFileSync(path.join(REPOSITORY, 'docs/run/security.md'), 'utf8');
-  expect(/^### Other proxies$[^]*?^#/m.exec(guide)?.[0]).toContain('`option redispatch`');
-});

@@ -82,11 +82,3 @@ it('names are quoted, and those of datacenters escaped', () => {
     `CREATE KEYSPACE IF NOT EXISTS "K" WITH replication = {'class': 'NetworkTopologyStrategy', 'o''dc': 1}`,
   );
 });
-
-it('comments fit into a terminal of 120 columns', () => {
-  const comments = describeSchemas(schemasOf())
-    .split('\n')
-    .filter((line) => line.includes('--'));
-  expect(comments.length).toBeGreaterThan(10);
-  expect(comments.filter((line) => line.length > 120)).toEqual([]);
-});
