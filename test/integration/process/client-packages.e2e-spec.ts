@@ -86,7 +86,7 @@ describe('the package kask-client, installed from a fresh clone as the README sa
       const { KaskClient } = require('kask-client');
       const { KaskStore } = require('kask-client/express-session');
       const client = new KaskClient({ url: '${kask.origin}/sessions/v1/' });
-      new KaskStore({ client, secret: 'secret' }).get('absent', (error, session) => console.log(error, session));`;
+      new KaskStore({ client, secret: 'secret' }).get('absent', (error, session) => console.log(String(error), String(session)));`;
     expect(runModule('required.cjs', code)).toMatch(/^null null$/m);
   });
 
