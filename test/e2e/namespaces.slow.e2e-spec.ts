@@ -102,6 +102,7 @@ describe('a write budget', () => {
     budgeted = await Application.start({ namespaces: { locks, seen } });
     await send(budgeted, 'POST', `${ALICE}:lock`, BIG);
   });
+  afterEach(() => jest.restoreAllMocks());
 
   it('refuses writes with 429, the namespace and Retry-After', async () => {
     const answer = await fetch(budgeted.url('bob:lock'), { method: 'PUT', body: 'x' });
@@ -148,17 +149,19 @@ describe('a write budget', () => {
 
   it('allows a value larger than its burst, and further writes once the budget has recovered', async () => {
     const start = performance.now();
+    const clock = jest.spyOn(performance, 'now').mockReturnValue(start);
     expect(await send(budgeted, 'POST', 'wiki:seen:1', 'x'.repeat(300_000))).toBe(201);
     const request = { method: 'PUT', target: budgeted.path('wiki:seen:2') };
-    const statuses = new Set<number>();
-    for (let i = 0; !statuses.has(201); i++) {
-      const framed = i % 2 ? { headers: CHUNKED, body: '5\r\nhello\r\n0\r\n\r\n' } : { body: 'hello' };
-      statuses.add((await exchange(budgeted.origin, { ...request, ...framed })).status);
-      await new Promise((resolve) => setTimeout(resolve, 50));
-    }
+    const framings = [{ body: 'hello' }, { headers: CHUNKED, body: '5\r\nhello\r\n0\r\n\r\n' }];
     // The burst covers 250,000 of the 300,000 bytes. The rest takes two seconds.
-    expect(performance.now() - start).toBeGreaterThanOrEqual(1_990);
-    expect([...statuses]).toEqual([429, 201]);
+    for (const [elapsedMs, status] of [
+      [1_990, 429],
+      [2_100, 201],
+    ] as const) {
+      clock.mockReturnValue(start + elapsedMs);
+      for (const framing of framings)
+        expect((await exchange(budgeted.origin, { ...request, ...framing })).status).toBe(status);
+    }
   });
 
   it('counts a refused renewal, and logs no warning for it', async () => {
