@@ -68,7 +68,7 @@ export default {
       testMatch: ['<rootDir>/test/e2e/**/*.e2e-spec.ts'],
       testPathIgnorePatterns: [SLOW],
     },
-    // Tests of both kinds above that take long, such as most runs of the simulation.
+    // Tests of both kinds above that take long, such as the simulation of long overloads.
     {
       ...endToEnd,
       displayName: 'slow',

@@ -6,7 +6,7 @@ import { generateSchedule, type Schedule } from './schedule.js';
 import { simulate, type SimulationResult } from './simulation.js';
 import { expectOnlyLostRequests, light, run } from './spec-helpers.js';
 
-// The part of the simulation that `npm test` runs. Add further cases to the slow specs in this folder.
+// Includes a short case for the subject of each slow suite in this folder.
 
 const ONE = { nodes: [1] };
 const IDLE = { perSecond: [0, 0] };

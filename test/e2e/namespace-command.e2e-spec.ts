@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs';
 import path from 'node:path';
-import { Application } from '../../harness/service/application.js';
-import { EmbeddedStore, get, put } from '../../harness/storage/embedded-store.js';
+import { Application } from '../harness/service/application.js';
+import { EmbeddedStore, get, put } from '../harness/storage/embedded-store.js';
 
 const NAMESPACES = { echo: { base_uri: '/echoseen/v1/', table: 'echo' }, locks: { keys: ['*:lock'] } };
 
