@@ -121,7 +121,8 @@ jobs:
             "node:$(cat .nvmrc)-bookworm" sh -c "cp -r /checkout /build && cd /build && $TEST_COMMAND"
 
   # Runs for every pull request, because a change to a setting, a metric or a response can break these suites too.
-  chart-rules-clients:
+  # They need root or the programs of `scripts/install-test-tools`.
+  integration:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     env:
@@ -131,6 +132,8 @@ jobs:
         test/integration/monitoring/
         test/integration/clients/
         test/integration/mediawiki/
+        test/integration/commands/
+        test/integration/embedded/
         test/integration/guides/helm-settings
         test/integration/http/certificate-shapes
         test/integration/packaging/compose

@@ -51,11 +51,17 @@ it('every pull request runs the suites of the chart, the alert rules and the PHP
   expect(suites.filter((suite) => !selected.some((prefix) => suite.startsWith(prefix)))).toEqual([]);
 });
 
-it('every pull request runs the suites of TLS and of the limits for connections', () => {
-  const selected = unconditionalJestArguments(workflow);
-  const suites = ['tls', 'limits'].map((name) => `test/integration/http/${name}.e2e-spec.ts`);
-  expect(suites.filter((suite) => !existsSync(path.join(REPOSITORY, suite)))).toEqual([]);
-  expect(suites.filter((suite) => !selected.some((prefix) => suite.startsWith(prefix)))).toEqual([]);
+it.each([
+  'process/',
+  'cassandra/',
+  'commands/',
+  'embedded/',
+  'http/tls.e2e-spec.ts',
+  'http/limits.e2e-spec.ts',
+])('every pull request runs test/integration/%s', (name) => {
+  const suites = `test/integration/${name}`;
+  expect(existsSync(path.join(REPOSITORY, suites))).toBe(true);
+  expect(unconditionalJestArguments(workflow).filter((prefix) => suites.startsWith(prefix))).not.toEqual([]);
 });
 
 it('every pull request runs npm test on the Node.js release of the image, and on the oldest supported one', () => {
