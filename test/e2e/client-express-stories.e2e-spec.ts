@@ -68,6 +68,8 @@ beforeAll(async () => {
 async function run<Result>(backend: Backend, options: SiteOptions, play: Story<Result>) {
   // Long cookies cause the warning about max_ttl.
   jest.spyOn(process, 'emitWarning').mockImplementation(() => {});
+  // With NODE_ENV=production, express-session warns about its MemoryStore.
+  jest.spyOn(console, 'warn').mockImplementation(() => {});
   const site = await ExpressSite.start(backend, { cookie: { maxAge: HOUR }, ...options });
   try {
     const result = await play(site);
