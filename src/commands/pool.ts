@@ -1,4 +1,4 @@
-import { rmSync, writeFileSync } from 'node:fs';
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { type CommandContext, UsageError } from './command-line.js';
 import { ExitCode } from './terminal.js';
 
@@ -11,10 +11,11 @@ export function run({ source }: CommandContext, action: 'pool' | 'depool'): numb
     writeFileSync(file, '', { flag: 'a' });
     process.stdout.write(`created ${file}: within a second, the service reports that it is not ready\n`);
   } else {
+    const result = existsSync(file)
+      ? `removed ${file}: within a second, the service is ready, unless it has other faults`
+      : `nothing changed: ${file} does not exist`;
     rmSync(file, { force: true });
-    process.stdout.write(
-      `removed ${file}: within a second, the service is ready, unless it has other faults\n`,
-    );
+    process.stdout.write(`${result}\n`);
   }
   return ExitCode.ok;
 }

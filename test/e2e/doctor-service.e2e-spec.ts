@@ -68,6 +68,16 @@ describe('doctor asks the running process', () => {
     ]);
   });
 
+  it('and fails if doctor looks for its embedded store in another directory', async () => {
+    const own = { storage: 'embedded', embedded: { path: path.join(directory, 'data') } };
+    await start(own);
+    expect(await report()).toEqual([READY]);
+    expect(await report({ ...settings, embedded: { path: path.join(directory, 'elsewhere') } })).toEqual([
+      READY,
+      expect.stringMatching(/^fail service: uses another store.* -> check embedded\.path/),
+    ]);
+  });
+
   it('and fails if it hangs', async () => {
     const listen_port = await freePort();
     const server = createServer((socket) => socket.resume()).listen(listen_port, '127.0.0.1');

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
 import type { FailoverState } from '../../modules/storage/cassandra/failover.service.js';
+import { dataFileBytes, FIND_STORE } from '../../modules/storage/embedded/file-check.js';
 import { NoAnswerError, formatOrigin, requestPage } from '../service-request.js';
 
 const SEE_OUTAGE = 'after an outage, follow docs/run/backup-and-restore.md#a-lost-datacenter';
@@ -72,6 +73,7 @@ export async function checkService(settings: Settings): Promise<CheckResult[]> {
     ]);
     return [
       ...checkReadiness(JSON.parse(readiness) as Readiness),
+      ...checkEmbeddedPath(settings),
       ...checkReloads(metrics),
       ...checkMetrics(metrics),
       ...(await checkSecondReads(metrics, scrape)),
@@ -95,6 +97,12 @@ function checkReadiness({ error: { service, storage } }: Readiness): CheckResult
   if (service) results.push(warn('service', `not ready: ${service.reason}`, fix));
   if (storage) results.push(fail('service', `not ready: ${storage.reason}`));
   return results.length > 0 ? results : [ok('service', 'ready')];
+}
+
+/** Fails if the embedded store has no file. A running process has one, so doctor has checked another path. */
+function checkEmbeddedPath({ storage, embedded }: Settings): CheckResult[] {
+  if (storage !== 'embedded' || dataFileBytes(embedded.path) > 0) return [];
+  return [fail('service', 'uses another store, which was not checked', FIND_STORE)];
 }
 
 /** Fails for each kind of file whose present content the process has refused. */

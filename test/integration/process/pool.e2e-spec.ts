@@ -49,7 +49,7 @@ describe('pool and depool', () => {
     expect(run('pool')).toMatchObject({ status: 0, stdout: expect.stringContaining('removed '), stderr: '' });
     await kask.waitForLog(({ msg }) => msg === 'pooled again');
     await kask.http.get('/healthz/ready').expect(200);
-    expect(run('pool').status).toBe(0);
+    expect(run('pool')).toMatchObject({ status: 0, stdout: expect.stringContaining('nothing changed') });
     await kask.http.get(kask.path('key')).expect(200);
   });
 
