@@ -140,7 +140,9 @@ describe('a reload', () => {
     write('value a');
     await reloaded();
     const [[{ faults }]] = error.mock.calls as unknown as [[{ faults: string[] }]];
-    expect(faults).toEqual([expect.stringMatching(/`value b`.* restore that line, or add `lost: /)]);
+    expect(faults).toEqual([
+      expect.stringMatching(/`value b`.* restore that line at the top, or add `lost: /),
+    ]);
     correct(faults[0]!);
     expect(await reloaded()).toEqual([names, 0]);
   });

@@ -182,7 +182,7 @@ function checkReplacement(present: EncryptionKeys, { row, values, lost }: Encryp
   const id = header.toString('hex', MAGIC.length);
   if (values.some((key) => key.header.equals(header)) || lost.includes(id)) return [];
   return [
-    `the file lacks the secret of \`value ${name}\`, with which this process encrypts: restore that line, or add \`lost: ${id}\` to end the sessions of that key`,
+    `the file lacks the secret of \`value ${name}\`, with which this process encrypts: restore that line at the top, or add \`lost: ${id}\` to end the sessions of that key`,
   ];
 }
 
