@@ -99,7 +99,10 @@ function checkReadiness({ error: { service, storage } }: Readiness): CheckResult
   return results.length > 0 ? results : [ok('service', 'ready')];
 }
 
-/** Fails if the embedded store has no file. A running process has one, so doctor has checked another path. */
+/**
+ * Fails if `embedded.path` has no store although the service answers. A running service always has a store,
+ * so doctor has looked in the wrong place, as when it resolves a relative path in another directory.
+ */
 function checkEmbeddedPath({ storage, embedded }: Settings): CheckResult[] {
   if (storage !== 'embedded' || dataFileBytes(embedded.path) > 0) return [];
   return [fail('service', 'uses another store, which was not checked', FIND_STORE)];

@@ -62,9 +62,9 @@ interface DeletePlan extends Pick<RowDelete, 'timestamp'> {
  * 3. `deleteRow` deletes each row at EACH_QUORUM, a quorum of the replicas in each datacenter. If that fails,
  *    it deletes the row in the datacenter in use, so that the logout takes effect there.
  *
- * Our clients repeat a failed logout only while their page runs, and MediaWiki's own class never does. So a
- * delete that is rejected in step 1, or fails at EACH_QUORUM in step 3, is added to the PendingDeleteList.
- * PendingDeletesService repeats it after the request has ended.
+ * Our clients repeat a failed logout for only a few seconds, and MediaWiki's own class does not repeat it at
+ * all. So a delete that is rejected in step 1, or fails at EACH_QUORUM in step 3, is added to the
+ * PendingDeleteList. PendingDeletesService repeats it after the request has ended.
  *
  * Source: ADR 0006 and ADR 0023.
  */

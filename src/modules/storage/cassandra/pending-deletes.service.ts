@@ -108,6 +108,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
   }
 
   private scheduleRounds(): void {
+    // Both lines share one limit, so the first reminder comes a minute after the first pending delete.
     const log = onceAMinute<object>((line) => this.logger.warn({ ...line, reason: this.pending.lastReason }));
     log({ msg: 'a delete is pending until every datacenter acknowledges it' });
     const remindAndStartRound = () => {

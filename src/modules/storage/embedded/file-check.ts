@@ -63,7 +63,8 @@ export function findOpeningFault(directory: string): CheckResult | undefined {
  * Reads all rows of an existing store, and changes none. The service may be running. A child process does the
  * reading, because LMDB crashes the process on a damaged page. Blocks for at most READ_TIMEOUT_MS.
  *
- * @param roomBytes if above 0, the check also fails if the disk is too full for a value of this size
+ * @param roomBytes if above 0, the check also fails if the disk is too full for a value of this size. The
+ * service checks no room at its start, because it can serve reads and logouts on a full disk.
  */
 export function checkRows(directory: string, roomBytes = 0): CheckResult {
   const file = dataFile(directory);

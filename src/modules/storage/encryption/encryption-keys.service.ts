@@ -178,6 +178,7 @@ export function deriveValueKey({ name, secret }: NamedSecret): ValueKey {
 function checkReplacement(present: EncryptionKeys, { row, values, lost }: EncryptionKeys): string[] {
   // With another row secret, this process would find no session, and its deletes would miss them.
   if (!row.secret.equals(present.row.secret)) return [ROW_SECRET_CHANGED];
+  // A file from before a rotation lacks the key that encrypts. Ids are compared, because names may change.
   const { name, header } = present.values[0]!;
   const id = header.toString('hex', MAGIC.length);
   if (values.some((key) => key.header.equals(header)) || lost.includes(id)) return [];
