@@ -95,7 +95,9 @@ export async function checkCluster(
   const what = 'cassandra.cluster_name';
   const fix = `set cluster_name: ${JSON.stringify(name)}`;
   const isSet = cassandra.cluster_name !== undefined;
-  const result = isSet ? ok(what, name) : warn(what, 'not set: a node of another cluster would be used', fix);
+  const result = isSet
+    ? ok(what, name)
+    : warn(what, 'not set: a new process takes the cluster that answers first', fix);
   return [result, ...checkHosts(cassandra, await cluster), ...ignored.map(ignoredAddressWarning)];
 }
 

@@ -74,8 +74,8 @@ export class CassandraSettings {
   table = 'values';
 
   /**
-   * The `cluster_name` in `cassandra.yaml` of the nodes. Nodes with another name are refused. Default: any
-   * cluster is accepted.
+   * The `cluster_name` in `cassandra.yaml` of the nodes. Nodes with another name are refused. Default: the
+   * cluster to which the process connects first.
    */
   @IsText({ expected: 'the name of a cluster', refusesEmpty: true })
   cluster_name?: string;

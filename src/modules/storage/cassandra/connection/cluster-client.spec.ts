@@ -135,7 +135,7 @@ describe('a node of another cluster or datacenter', () => {
   ])('is refused while it has the address of a known node: %j', async (change, reason) => {
     const peer = await addNode();
     join(node, peer);
-    await start({ cluster_name });
+    await start();
     reset(Object.assign(peer, change));
     await expectRefusal(peer, reason);
     reset(Object.assign(peer, { cluster: 'sessions', datacenter: 'eqiad' }));
@@ -150,13 +150,16 @@ describe('a node of another cluster or datacenter', () => {
     expect([refusals(), foreign.executions()]).toMatchObject([refusalOf(foreign), []]);
   });
 
-  it('is refused, and logged once, if no other node is left', async () => {
-    await start({ cluster_name });
-    node.cluster = 'other';
-    reset(node);
-    await untilFailure(FOREIGN);
-    expect([refusals(), node.executions().length]).toMatchObject([refusalOf(node), 1]);
-  });
+  it.each([{ cluster_name }, {}])(
+    'is refused, and logged once, if no other node is left: %j',
+    async (settings) => {
+      await start(settings);
+      node.cluster = 'other';
+      reset(node);
+      await untilFailure(FOREIGN);
+      expect([refusals(), node.executions().length]).toMatchObject([refusalOf(node), 1]);
+    },
+  );
 
   it('is refused if it answers alone at the start, and the right cluster is used later', async () => {
     const foreign = await addNode({ cluster: 'other' });

@@ -93,6 +93,11 @@ export class ClusterClient extends Client {
     return new ClusterClient(settings, options, [other]).connectAndAwaitMembers();
   }
 
+  /** The cluster of the contact point, to which every member belongs. */
+  get clusterName(): string {
+    return this.clusterOptions.contact.cluster;
+  }
+
   /**
    * Returns the nodes of all datacenters. A left-over row of `system.peers` has no datacenter, and is not a
    * node.
@@ -129,10 +134,7 @@ export class ClusterClient extends Client {
 
   /** Whether a node of this cluster has an address that the client does not know. */
   isUndiscoveredNode({ cluster, announcedAddress }: ContactPoint): boolean {
-    return (
-      cluster === this.clusterOptions.contact.cluster &&
-      !this.nodes().map(parseIpAddress).includes(announcedAddress)
-    );
+    return cluster === this.clusterName && !this.nodes().map(parseIpAddress).includes(announcedAddress);
   }
 
   /**
@@ -212,7 +214,7 @@ export class ClusterClient extends Client {
 
   private findMismatch(host: Host): string | undefined {
     const node = this.identities.get(host);
-    return node && findMismatch(node, { cluster: this.settings.cluster_name, datacenter: host.datacenter });
+    return node && findMismatch(node, { cluster: this.clusterName, datacenter: host.datacenter });
   }
 }
 

@@ -144,15 +144,9 @@ it('closes a client that connects after the shutdown', async () => {
 });
 
 describe('without cluster_name', () => {
-  it('uses a cluster that has got another name', async () => {
-    await start();
-    node.cluster = 'renamed';
-    await reconnect();
-  });
-
   it('uses a cluster that has another datacenter than the previous one, unless local_dc is set', async () => {
     await start();
-    Object.assign(node, { cluster: 'rebuilt', datacenter: 'codfw' });
+    node.datacenter = 'codfw';
     await reconnect();
   });
 

@@ -214,8 +214,10 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     const connected = previous?.members().map(parseIpAddress) ?? [];
     const onMismatch = (node: string, reason: string) =>
       this.logOnce({ msg: 'Cassandra node refused', node, reason });
+    // An address may pass to a node of another cluster, which has none of the sessions.
+    const cluster_name = settings.cluster_name ?? previous?.clusterName;
     const found = await findContactPoints(
-      { ...settings, hosts },
+      { ...settings, hosts, cluster_name },
       { connection, signal, onMismatch, skipped: connected },
     );
     signal.throwIfAborted();

@@ -52,7 +52,7 @@ export async function withOperatorClient<T>(
   const contact = contacts[0]!;
   const driver = operatorOptions(connection);
   const client = await ClusterClient.open(
-    { ...settings, cluster_name: contact.cluster, remote_fallback: true },
+    { ...settings, remote_fallback: true },
     { contact, addresses: addresses.flat(), driver, onMismatch, waitsForAll: true },
   );
   for (const host of client.hosts.values()) if (!host.datacenter) onMismatch(parseIpAddress(host));
