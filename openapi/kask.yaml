@@ -436,7 +436,7 @@ components:
       name: Kask-TTL
       in: header
       description: >-
-        TTL of the value in whole seconds. Kask shortens it to `max_ttl` in the configuration (default 864000). 0 means no expiry, and is
+        TTL of the value in whole seconds. Kask shortens it to `max_ttl` in the configuration, or else to the limit of the table. 0 means no expiry, and is
         allowed only if `default_ttl` is 0. Without this header, the TTL is `default_ttl`.
       schema:
         type: integer

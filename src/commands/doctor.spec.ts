@@ -3,6 +3,9 @@ import { temporaryDirectory } from '../../test/harness/system/temporary-director
 import { Settings } from '../config/settings.js';
 import { connectionFix } from './connection-fix.js';
 import { checkCertificates, checkExpiry } from './doctor/certificates.js';
+import type { LiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
+import { stub } from '../../test/harness/stub.js';
+import type { ClusterState } from './doctor/cluster.js';
 import { checkPrevious } from './doctor/previous.js';
 import { checkVerification } from './doctor/verification.js';
 
@@ -61,27 +64,37 @@ it('does not advise to verify nodes while the nodes of the cluster are unknown',
 describe('says when sessions have moved', () => {
   const now = Date.now();
   const daysAgo = (days: number, plusMs = 0) => new Date(now - days * DAY_MS + plusMs).toISOString();
-  const resultsOf = (settings: object) => checkPrevious(Object.assign(new Settings(), settings));
+  const options = { gc_grace_seconds: 864_000 };
+  const schema = stub<LiveSchema>({ tables: new Map([['"kask"."values"', { columns: [], options }]]) });
+  const resultsOf = (settings: object, cluster: ClusterState = { schema }) =>
+    checkPrevious(Object.assign(new Settings(), settings), Promise.resolve(cluster));
 
-  it('for each previous, after the last renewal in its table and the longest TTL there', () => {
+  it('for each previous, after the last renewal in its table and the longest TTL there', async () => {
     const namespaces = {
       anonymous: { table: 'anonymous', previous: { table: 'values', until: daysAgo(11) }, max_ttl: 3600 },
       seen: { table: 'seen', key_file: 'none', default_ttl: 31_536_000 },
     };
     const previous = { key_file: 'none', until: daysAgo(9) };
-    expect(resultsOf({ previous, namespaces })).toEqual([
+    expect(await resultsOf({ previous, namespaces })).toEqual([
       {
         verdict: 'warn',
         what: 'namespaces.anonymous.previous',
-        found: `not needed since ${daysAgo(1, 60_000)}`,
+        found: `not needed since ${daysAgo(1, 120_000)}`,
         fix: 'remove namespaces.anonymous.previous',
       },
-      { verdict: 'ok', what: 'previous', found: `needed until ${daysAgo(-1, 60_000)}` },
+      { verdict: 'ok', what: 'previous', found: `needed until ${daysAgo(-1, 120_000)}` },
     ]);
   });
 
-  it('never while there are sessions without expiry', () => {
+  it('after 31 days in the embedded store', async () => {
+    const previous = { key_file: 'none', until: daysAgo(30) };
+    expect(await resultsOf({ previous }, {})).toMatchObject([
+      { found: `needed until ${daysAgo(-1, 120_000)}` },
+    ]);
+  });
+
+  it('never while there are sessions without expiry', async () => {
     const previous = { key_file: 'none', until: daysAgo(1000) };
-    expect(resultsOf({ previous, default_ttl: 0 })).toMatchObject([{ verdict: 'ok' }]);
+    expect(await resultsOf({ previous, default_ttl: 0 })).toMatchObject([{ verdict: 'ok' }]);
   });
 });

@@ -13,6 +13,7 @@ import {
   summarizeSchema,
 } from './doctor/cluster.js';
 import { checkEmbeddedFile } from './doctor/embedded.js';
+import { checkCassandraKeys, checkEmbeddedKeys } from './doctor/keys.js';
 import { checkNodes } from './doctor/nodes.js';
 import { checkPrevious } from './doctor/previous.js';
 import { checkRoles } from './doctor/roles.js';
@@ -37,7 +38,7 @@ interface Check {
 /** All checks, in the order in which their results are printed. */
 const CHECKS: readonly Check[] = [
   // This check blocks the event loop, so it runs before any other check starts a timer.
-  { name: 'file', storage: 'embedded', run: checkEmbeddedFile },
+  { name: 'file', storage: 'embedded', run: checkEmbeddedStore },
   { name: 'service', run: checkService },
   { name: 'certificates', run: checkCertificates },
   { name: 'previous', run: checkPrevious },
@@ -47,6 +48,7 @@ const CHECKS: readonly Check[] = [
   { name: 'schema', storage: 'cassandra', run: summarizeSchema },
   { name: 'roles', storage: 'cassandra', run: checkRoles },
   { name: 'sessions', storage: 'cassandra', run: checkSessions },
+  { name: 'keys', storage: 'cassandra', run: checkCassandraKeys },
   { name: 'clock', storage: 'cassandra', run: checkClock },
   { name: 'commit log', storage: 'cassandra', run: checkCommitLog },
 ];
@@ -69,6 +71,12 @@ export async function run({ source }: CommandContext): Promise<number> {
   const { counts } = terminal;
   terminal.print(`${counts.fail} failed, ${counts.warn} warnings, ${counts.ok} ok`);
   return counts.fail > 0 ? ExitCode.faults : ExitCode.ok;
+}
+
+async function checkEmbeddedStore(settings: Settings): Promise<CheckResult[]> {
+  const results = checkEmbeddedFile(settings);
+  const isIntact = results.every(({ verdict }) => verdict === 'ok');
+  return isIntact ? [...results, ...(await checkEmbeddedKeys(settings))] : results;
 }
 
 function start(settings: Settings): { name: string; results: Promise<CheckResult[]> }[] {

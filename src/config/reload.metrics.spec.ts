@@ -12,7 +12,9 @@ import { SessionHashService } from '../logging/session-hash.service.js';
 import { cassandraTlsOptions } from '../modules/storage/cassandra/connection/client-options.js';
 import { CredentialFilesService } from '../modules/storage/cassandra/connection/credential-files.service.js';
 import { EncryptionKeysService } from '../modules/storage/encryption/encryption-keys.service.js';
+import { KeyCheckService } from '../modules/storage/encryption/key-check.service.js';
 import { storageMetrics } from '../modules/storage/storage.metrics.js';
+import { TableStore } from '../modules/storage/table.store.js';
 import { tlsValidityMetrics } from './reload.metrics.js';
 import { CassandraSettings } from './sections/cassandra-settings.js';
 
@@ -30,12 +32,18 @@ afterEach(async () => {
 });
 
 async function start(provider: Provider, settings?: object): Promise<TestingModule> {
-  const providers = [provider, ...tlsValidityMetrics, ...storageMetrics];
+  const providers = [
+    provider,
+    KeyCheckService,
+    { provide: TableStore, useValue: {} },
+    ...tlsValidityMetrics,
+    ...storageMetrics,
+  ];
   return (started = await storageTestingModule({ providers }, settings).compile());
 }
 
 async function refused(): Promise<string[]> {
-  jest.advanceTimersByTime(2_000);
+  await jest.advanceTimersByTimeAsync(2_000);
   const text = await register.getSingleMetricAsString('kask_reload_refused');
   return text.match(/(?<=file=")\w+(?="} 1)/g) ?? [];
 }
@@ -77,7 +85,7 @@ describe('kask_reload_refused', () => {
       keyFiles.open(each);
     }
     await expectRefusals('encryption');
-    writer.write(file, ['value a', 'row another']);
+    writer.write(file, ['value a']);
     writer.write(other, ['value b', 'value a', 'row a']);
     expect(await refused()).toEqual(['encryption']);
   });

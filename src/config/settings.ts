@@ -170,11 +170,11 @@ export class Settings {
   default_ttl = 86400;
 
   /**
-   * Kask shortens a longer TTL to this limit. If this is not set and `default_ttl` is longer, `default_ttl`
-   * is the limit. Keep the limit within `gc_grace_seconds` of the table.
+   * Kask shortens a longer TTL to this limit. Default: `gc_grace_seconds` of the table, but at least
+   * `default_ttl`. That is 31 days for a table from `kask schema`, and for the embedded store.
    */
   @IsWholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
-  max_ttl = 864000;
+  max_ttl?: number;
 
   /** Least severe level to log. */
   @IsOneOf(['debug', 'info', 'warning', 'error', 'fatal'])

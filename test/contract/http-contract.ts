@@ -322,7 +322,7 @@ export function describeHttpContract(
     const ttlOf = async (key: string): Promise<string | undefined> => (await get(key)).headers['kask-ttl'];
 
     it.each(['POST', 'PUT'])('of a %s sets the expiry', async (method) => {
-      for (const seconds of ['864000', '1000', undefined]) {
+      for (const seconds of ['2592000', '1000', undefined]) {
         const answer = await send(method, 'ttl', 'x', seconds ? { 'Kask-TTL': seconds } : {});
         expect(answer).toMatchObject({ status: 201, headers: { 'kask-ttl': seconds ?? '86400' } });
         expect(await ttlOf('ttl')).toBe(seconds ?? '86400');
@@ -333,12 +333,12 @@ export function describeHttpContract(
       ['POST', 'x', 201],
       ['PUT', 'x', 201],
       ['PATCH', undefined, 204],
-    ])('of a %s is shortened to max_ttl', async (method, body, status) => {
-      for (const seconds of ['864001', '9'.repeat(400)]) {
+    ])('of a %s is shortened to 31 days', async (method, body, status) => {
+      for (const seconds of ['2678401', '9'.repeat(400)]) {
         await send('PUT', 'long', 'x');
         const answer = await send(method, 'long', body, { 'Kask-TTL': seconds });
-        expect(answer).toMatchObject({ status, headers: { 'kask-ttl': '864000' } });
-        expect(await ttlOf('long')).toBe('864000');
+        expect(answer).toMatchObject({ status, headers: { 'kask-ttl': '2678400' } });
+        expect(await ttlOf('long')).toBe('2678400');
       }
     });
 

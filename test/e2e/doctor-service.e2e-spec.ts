@@ -98,12 +98,13 @@ describe('doctor fails for a refused reload', () => {
     const key_file = path.join(directory, 'keys');
     new KeyFileWriter().write(key_file, ['value a', 'row a']);
     const kask = await start({ encryption: { key_file } });
+    await kask.http.put(kask.path('key')).send('value').expect(201);
     expect(await report()).toEqual([READY]);
     new KeyFileWriter().write(key_file, ['value a', 'row a']);
-    await untilReports(/^fail reload of a key_file: refused.* -> .*restart it.*#kaskreloadrefused$/);
+    await untilReports(/^fail reload of a key_file: refused.* -> .*correct the file.*#kaskreloadrefused$/);
     expect(await kask.waitForLog(({ faults }) => faults !== undefined)).toMatchObject({
       file: key_file,
-      faults: [expect.stringMatching(/if the file is wrong, restore it; if this process .* restart it/)],
+      faults: [expect.stringMatching(/`row a`.*restore that line/)],
     });
   });
 

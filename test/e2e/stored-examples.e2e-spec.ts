@@ -5,10 +5,12 @@ import type { SessionData } from 'express-session';
 import { KaskClient } from '../../clients/typescript/src/kask-client.js';
 import { KaskStore, UNSIGNED } from '../../clients/typescript/src/kask-store.js';
 import { SessionHashService } from '../../src/logging/session-hash.service.js';
+import { KEY_RECORD_KEY } from '../../src/modules/storage/cassandra/statements.js';
 import { openEnvironment } from '../../src/modules/storage/embedded/environment.js';
 import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { Application } from '../harness/service/application.js';
+import { readiness, WITH_REASONS } from '../harness/service/readiness.js';
 import { StoreClient } from '../harness/storage/store-client.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
@@ -31,6 +33,14 @@ interface ClientExample {
   session: SessionData;
   key: string;
   stored: string;
+}
+
+interface RecordExample {
+  cassandraKey: string;
+  embeddedRow: { table: string; key: string };
+  /** The record after one write with `encryption.keys`. */
+  written: string;
+  mixed: string;
 }
 
 /** When the examples were written. The tests stop the clock there, so that no example expires. */
@@ -77,7 +87,7 @@ describe('the file of the embedded store', () => {
     return directory;
   }
 
-  async function readEntries(directory: string): Promise<unknown[]> {
+  async function readEntries(directory: string): Promise<unknown[][]> {
     const { root, sessions } = openEnvironment(directory);
     const entries = [...sessions.getRange({ versions: true })];
     await root.close();
@@ -108,7 +118,9 @@ describe('the file of the embedded store', () => {
     await client.delete('deleted');
     await client.delete('closed', { final: true });
     await kask.stop();
-    expect(await readEntries(directory)).toEqual(await readEntries(unpack()));
+    // The example is older than the key records, which have one of their own.
+    const entries = (await readEntries(directory)).filter(([key]) => !String(key).startsWith('\0keys of '));
+    expect(entries).toEqual(await readEntries(unpack()));
   });
 });
 
@@ -139,6 +151,31 @@ describe('an encrypted row', () => {
   it('has keys with the same fingerprints', async () => {
     const { text } = await kask.http.get('/metrics');
     expect(text.match(/(?<=fingerprint=")\w+/g)).toEqual(['28272192', '5e1f8dc6', '5dda8410']);
+  });
+});
+
+describe('a key record', () => {
+  const { cassandraKey, embeddedRow, written, mixed } = readJson('key-record.json') as RecordExample;
+  const store = () => StoreClient.from(kask.app, SessionStore);
+  const encryption = { key_file: example('encryption.keys') };
+
+  it('is written to the same row, with the same bytes', async () => {
+    await start({ encryption });
+    await client.set('ada', 'value', { ttl: 3_600 });
+    expect(String((await store().get(embeddedRow))?.value)).toBe(written);
+    expect(KEY_RECORD_KEY).toBe(cassandraKey);
+  });
+
+  it('is read with each kind of line', async () => {
+    const embedded = { path: temporaryDirectory() };
+    await start({ embedded });
+    await store().set(embeddedRow, Buffer.from(mixed), { ttlSeconds: 0 });
+    await start({ embedded, encryption, ...WITH_REASONS });
+    expect((await readiness(kask)).reason?.match(/has sessions [^:]+(:\d[^:]+)*/g)).toEqual([
+      'has sessions until 2027-01-01T01:00:00.000Z that are not encrypted',
+      'has sessions until 2027-01-01T02:00:00.000Z that need the value key with the id 00000000000000aa, which the key file lacks',
+      'has sessions without expiry that need the secret of `row other` (id 00000000000000bb), which the key file lacks',
+    ]);
   });
 });
 

@@ -2,19 +2,28 @@ import { type CheckResult, ok, warn } from '../../config/check-result.js';
 import { RENEWALS_STAY_MS } from '../../config/sections/namespace-settings.js';
 import { longestTtl, resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
+import { parseTable, qualified } from '../../modules/storage/cassandra/statements.js';
+import { MAX_SLACK_MS } from '../../modules/storage/encryption/table-keys.js';
+import type { ClusterState } from './cluster.js';
 
 /**
  * Reports when each `previous` can be removed: when all sessions that were written or renewed there have
- * expired.
+ * expired, and the key record says so too.
  */
-export function checkPrevious(settings: Settings): CheckResult[] {
+export async function checkPrevious(
+  settings: Settings,
+  cluster: Promise<ClusterState>,
+): Promise<CheckResult[]> {
+  const { schema } = await cluster;
   const { namespaces = {} } = settings;
   const neededUntil = new Map<string, number>();
   for (const { name, previous } of resolveNamespaces(settings)) {
     if (!previous) continue;
     const path = namespaces[name]?.previous ? `namespaces.${name}.previous` : 'previous';
-    const ttlSeconds = longestTtl(settings, [previous.table]) || Infinity;
-    const lastExpiryMs = Date.parse(previous.until) + RENEWALS_STAY_MS + ttlSeconds * 1000;
+    const { options } = schema?.tables.get(qualified(parseTable(previous.table))) ?? {};
+    const ttlSeconds =
+      longestTtl(settings, previous.table, options?.gc_grace_seconds as number | undefined) || Infinity;
+    const lastExpiryMs = Date.parse(previous.until) + RENEWALS_STAY_MS + ttlSeconds * 1000 + MAX_SLACK_MS;
     neededUntil.set(path, Math.max(lastExpiryMs, neededUntil.get(path) ?? 0));
   }
   return [...neededUntil].map(([path, timeMs]) => result(path, timeMs));

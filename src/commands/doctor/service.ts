@@ -30,12 +30,6 @@ const RELOADED_FILES: Partial<Record<string, string>> = {
   cassandra: 'a file of cassandra.tls, or the password file',
 };
 
-/** The remedies for the files that can be right although the process has refused them. */
-const RELOAD_REMEDIES: Partial<Record<string, string>> = {
-  settings: 'correct the file, or restart the process if the log asks for that',
-  encryption: 'if the file is wrong, restore it; if the process has the wrong row secret, restart it',
-};
-
 /**
  * The number of failed second reads (docs/change/failover.md) up to which doctor does not warn. A few fail in
  * every outage.
@@ -111,7 +105,7 @@ function checkEmbeddedPath({ storage, embedded }: Settings): CheckResult[] {
 /** Fails for each kind of file whose present content the process has refused. */
 function checkReloads(metrics: string): CheckResult[] {
   return [...metrics.matchAll(/^kask_reload_refused{file="(\w+)"} 1$/gm)].map(([, file = '']) => {
-    const remedy = RELOAD_REMEDIES[file] ?? 'correct the file';
+    const remedy = `correct the file${file === 'settings' ? ', or restart the process if the log asks for that' : ''}`;
     return fail(
       `reload of ${RELOADED_FILES[file] ?? file}`,
       'refused, so the process still uses the previous content',

@@ -16,6 +16,7 @@ import {
   type TableName,
   type TableStatements,
 } from '../../modules/storage/cassandra/statements.js';
+import { UNUSED_KEY } from '../../modules/storage/session.store.js';
 import { describeCheckError, StorageError } from '../../modules/storage/storage-error.js';
 import { storageTimeoutMs } from '../../modules/storage/storage-timeout.js';
 import { connectionFix } from '../connection-fix.js';
@@ -106,7 +107,7 @@ function createTrial(
   client: ClusterClient,
   { datacenter, table, settings }: { datacenter: string; table: Table; settings: Settings },
 ): Trial {
-  const key = `kask:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.');
+  const key = `${UNUSED_KEY}:doctor:${randomUUID()}`.padEnd(KEY_BYTES, '.');
   const coordinators = new Coordinators(client, {
     isAtLimit: () => false,
     datacenter,

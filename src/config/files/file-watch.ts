@@ -24,23 +24,26 @@ export class FileWatch {
    * Starts polling, and calls `onChange` after each change. The call waits until the files have been stable
    * for a second, because related files, such as a certificate and its key, are replaced one after the other.
    *
-   * @param onFailure is called if `onChange` throws, which would otherwise end the process. The fault omits
+   * @param onFailure is called if `onChange` throws or rejects, which would otherwise end the process. The fault omits
    * the message of the exception, which may quote a secret from the file.
    */
-  follow(onChange: () => void, onFailure: (fault: string) => void): void {
+  follow(onChange: () => unknown, onFailure: (fault: string) => void): void {
     if (this.files.length === 0) return;
     let previous = this.reported;
+    const report = async (): Promise<void> => {
+      try {
+        await onChange();
+      } catch (error) {
+        onFailure(`the reload failed with ${(error as Error).name} (${errorCode(error)})`);
+      }
+    };
     this.timer = setInterval(() => {
       const current = this.files.map(readVersion).join();
       const isStable = current === previous;
       previous = current;
       if (!isStable || current === this.reported) return;
       this.reported = current;
-      try {
-        onChange();
-      } catch (error) {
-        onFailure(`the reload failed with ${(error as Error).name} (${errorCode(error)})`);
-      }
+      void report();
     }, INTERVAL_MS).unref();
   }
 

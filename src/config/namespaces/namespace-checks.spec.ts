@@ -199,7 +199,9 @@ namespaces: {a: {keys: [a]}}`);
   });
 
   it('has a maximum TTL of at least its default TTL', () =>
-    expect(namespaces('namespaces: {a: {keys: [a], default_ttl: 31536000}}')).toMatchObject({
+    expect(
+      namespaces('{max_ttl: 864000, namespaces: {a: {keys: [a], default_ttl: 31536000}}}'),
+    ).toMatchObject({
       a: { max_ttl: 31536000 },
       other: { max_ttl: 864000 },
     }));

@@ -49,7 +49,7 @@ export function checkNamespaces(
   checkKeyspaces(settings, report);
   for (const [i, namespace] of all.entries()) {
     const { name, default_ttl, max_ttl } = namespace;
-    if (max_ttl < default_ttl)
+    if (max_ttl !== undefined && max_ttl < default_ttl)
       report.fault(`namespaces.${name}.max_ttl`, `is ${max_ttl}`, `at least its default_ttl, ${default_ttl}`);
     checkTable(namespace, all.slice(i + 1), report);
     checkPatterns(namespace, all.slice(0, i), report);

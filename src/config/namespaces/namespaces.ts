@@ -5,6 +5,9 @@ import type { Settings } from '../settings.js';
 
 /** The namespace of all sessions that are in no other one. */
 export const OTHER_NAMESPACE = 'other';
+const DAY_SECONDS = 86_400;
+/** The limit of TTLs where nothing else sets one: 31 days, so that a login of a month holds. */
+const DEFAULT_MAX_TTL_SECONDS = 31 * DAY_SECONDS;
 
 /** A place: the table in which sessions are stored, and the key file that encrypts them. */
 export interface PlaceConfig {
@@ -39,7 +42,7 @@ export function resolveNamespaces(settings: Settings): NamespaceConfig[] {
   const { [OTHER_NAMESPACE]: other = new NamespaceSettings(), ...named } = namespaces;
   return Object.entries({ ...named, [OTHER_NAMESPACE]: other }).map(([name, own]) => ({
     ...pickInherited(settings),
-    max_ttl: Math.max(max_ttl, own.default_ttl ?? 0),
+    max_ttl: max_ttl && Math.max(max_ttl, own.default_ttl ?? 0),
     ...own,
     name,
     ...resolvePlaces(own, settings),
@@ -111,14 +114,28 @@ export function listTables(settings: Settings): string[] {
   return [...new Set([defaultTable(settings), ...tables])];
 }
 
-/** Returns the longest TTL that a session in these tables can have, in seconds; 0 means no expiry. */
-export function longestTtl(settings: Settings, tables: readonly string[]): number {
-  const users = resolveNamespaces(settings).filter(({ table, previous = { table } }) =>
-    [table, previous.table].some((each) => tables.includes(each)),
+/**
+ * Returns the limit for the TTLs that clients ask for, in seconds. Without `max_ttl`, it is the time for which
+ * the table remembers a delete, but at least `default_ttl`.
+ *
+ * @param graceSeconds `gc_grace_seconds` of the table; undefined for the embedded store or a recommended table
+ */
+export function maxTtl(
+  { max_ttl, default_ttl }: Pick<NamespaceConfig, 'max_ttl' | 'default_ttl'>,
+  graceSeconds = DEFAULT_MAX_TTL_SECONDS,
+): number {
+  // A table may have a grace period of 0, which is no TTL.
+  return max_ttl ?? Math.max(default_ttl || DAY_SECONDS, graceSeconds);
+}
+
+/** Returns the longest TTL that a session in a table can have, in seconds; 0 means no expiry. */
+export function longestTtl(settings: Settings, name: string, graceSeconds?: number): number {
+  const users = resolveNamespaces(settings).filter(({ table, previous }) =>
+    [table, previous?.table].includes(name),
   );
   return users.some(({ default_ttl }) => default_ttl === 0)
     ? 0
-    : Math.max(0, ...users.map(({ max_ttl }) => max_ttl));
+    : Math.max(0, ...users.map((namespace) => maxTtl(namespace, graceSeconds)));
 }
 
 /** Returns each base URI once, although several namespaces can share one. */

@@ -17,8 +17,7 @@ const OPEN_TO_ALL =
 
 /**
  * Checks the rules that involve several settings or files. A setting that is invalid on its own is undefined
- * here. Also changes `settings`: it normalizes `cassandra.hosts` and `cassandra.port`, and may raise
- * `max_ttl`.
+ * here. Also changes `settings`: it normalizes `cassandra.hosts` and `cassandra.port`.
  *
  * @param options.readsFiles whether to check the files and directories that the settings name
  */
@@ -50,14 +49,8 @@ function separatePorts({ cassandra }: Settings, report: ValidationReport): void 
   cassandra.port = ports[0] ?? cassandra.port;
 }
 
-/**
- * Checks that `max_ttl` is at least `default_ttl`. If `max_ttl` is not set, it is raised instead, because
- * configuration files of the Go service have only a `default_ttl`.
- */
-function checkTtls(settings: Settings, report: ValidationReport): void {
-  const { default_ttl, max_ttl } = settings;
-  if (!report.written.has('max_ttl')) settings.max_ttl = Math.max(default_ttl, max_ttl);
-  else if (max_ttl < default_ttl)
+function checkTtls({ default_ttl, max_ttl }: Settings, report: ValidationReport): void {
+  if (max_ttl !== undefined && max_ttl < default_ttl)
     report.fault('max_ttl', `is ${max_ttl}`, `at least default_ttl, ${default_ttl}`);
 }
 

@@ -2,6 +2,7 @@ import { HealthIndicatorService } from '@nestjs/terminus';
 import type { PinoLogger } from 'nestjs-pino';
 import { Gauge } from 'prom-client';
 import { stub } from '../../../test/harness/stub.js';
+import type { KeyCheckService } from '../storage/encryption/key-check.service.js';
 import { StorageError } from '../storage/storage-error.js';
 import type { SessionStore } from '../storage/session.store.js';
 import { StorageHealthIndicator } from './storage.health.js';
@@ -11,6 +12,7 @@ const failWith = (reason: string) => () => Promise.reject(new StorageError('unav
 
 describe('StorageHealthIndicator', () => {
   const store = { probe: jest.fn(succeed) };
+  const keyCheck = stub<KeyCheckService>({ probe: succeed });
   let lines: object[];
   let up: Gauge;
   let failure: Gauge<'reason'>;
@@ -28,7 +30,7 @@ describe('StorageHealthIndicator', () => {
       error: (line) => lines.push({ ...(line as object), isError: true }),
     });
     const indicators = new HealthIndicatorService();
-    probe = new StorageHealthIndicator(stub<SessionStore>(store), up, failure, logger, indicators);
+    probe = new StorageHealthIndicator(stub<SessionStore>(store), keyCheck, up, failure, logger, indicators);
   });
   afterEach(() => {
     probe.onApplicationShutdown();
@@ -47,6 +49,7 @@ describe('StorageHealthIndicator', () => {
     store.probe.mockRejectedValue(error);
     const other = new StorageHealthIndicator(
       stub<SessionStore>(store),
+      keyCheck,
       up,
       failure,
       stub<PinoLogger>({

@@ -4,6 +4,7 @@ import { type HealthIndicatorResult, HealthIndicatorService } from '@nestjs/term
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
+import { KeyCheckService } from '../storage/encryption/key-check.service.js';
 import { SessionStore } from '../storage/session.store.js';
 import { describeCheckError, StorageError } from '../storage/storage-error.js';
 
@@ -55,6 +56,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
 
   constructor(
     private readonly store: SessionStore,
+    private readonly keyCheck: KeyCheckService,
     @InjectMetric('kask_storage_up') private readonly up: Gauge,
     @InjectMetric('kask_storage_failure_info') private readonly failure: Gauge<'reason'>,
     private readonly logger: PinoLogger,
@@ -82,6 +84,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     this.isProbing = true;
     try {
       await this.store.probe();
+      await this.keyCheck.probe();
       this.reportFailure('');
       this.update({ up: true });
     } catch (error) {

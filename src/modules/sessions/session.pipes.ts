@@ -100,14 +100,14 @@ function assertNoPreconditions(headers: IncomingHttpHeaders): void {
 }
 
 /**
- * Returns the seconds of `Kask-TTL`, shortened to `max_ttl`, or the default TTL without that header. Throws
- * the 400 for an invalid TTL. 0 (no expiry) is valid only if it is the default too.
+ * Returns the seconds of `Kask-TTL`, or the default TTL without that header. Throws the 400 for an invalid
+ * TTL. 0 (no expiry) is valid only if it is the default too.
  */
-function parseTtl(headers: IncomingHttpHeaders, { default_ttl, max_ttl }: NamespaceConfig): number {
+function parseTtl(headers: IncomingHttpHeaders, { default_ttl }: NamespaceConfig): number {
   const text = headers[TTL_HEADER];
   if (text === undefined) return default_ttl;
   const min = default_ttl === 0 ? 0 : 1;
   const seconds = /^\d+$/.test(String(text)) ? Number(text) : NaN;
-  if (seconds >= min) return Math.min(seconds, max_ttl);
+  if (seconds >= min) return seconds;
   throw new ProblemException('bad_request', `Kask-TTL must be a whole number of seconds, at least ${min}`);
 }

@@ -1,5 +1,6 @@
 import { EncryptedRow, ROW_PREFIX } from './encryption/encrypted-row.js';
-import { type EncryptionKeyFile, UNENCRYPTED } from './encryption/encryption-keys.service.js';
+import type { EncryptionKeyFile, KeyName } from './encryption/encryption-keys.js';
+import type { SessionKeys } from './encryption/key-record.js';
 import type { Row } from './session.store.js';
 
 /**
@@ -16,11 +17,11 @@ export interface Place {
 
 /** A row that may contain a session. */
 export interface SessionRow extends Row, Pick<Place, 'writtenFrom'> {
-  /** The name of the row secret, for metrics. */
-  readonly name: string;
+  /** The keys with which `encrypt` stores the session. */
+  readonly keys: SessionKeys;
   encrypt(value: Buffer): Buffer;
-  /** Returns the value and the name of its encryption key. Throws a DecryptionError. */
-  decrypt(stored: Buffer): { value: Buffer; keyName: string };
+  /** Returns the value and its encryption key. Throws a DecryptionError. */
+  decrypt(stored: Buffer): { value: Buffer; key?: KeyName };
 }
 
 /** Returns the rows that may contain a session, in the order of the places. */
@@ -37,7 +38,7 @@ export function listRows(sessionKey: string, places: readonly Place[]): SessionR
 
 /** A row that is not encrypted. Its value is that of the client. */
 class PlainRow implements SessionRow {
-  readonly name = UNENCRYPTED.row;
+  readonly keys: SessionKeys = {};
 
   constructor(
     readonly key: string,
@@ -49,7 +50,7 @@ class PlainRow implements SessionRow {
     return value;
   }
 
-  decrypt(value: Buffer): { value: Buffer; keyName: string } {
-    return { value, keyName: UNENCRYPTED.key };
+  decrypt(value: Buffer): { value: Buffer } {
+    return { value };
   }
 }

@@ -8,10 +8,12 @@ import { LoggingModule } from '../../../src/logging/logging.module.js';
 import { EmbeddedSessionStore } from '../../../src/modules/storage/embedded/embedded-session.store.js';
 import { embeddedMetrics } from '../../../src/modules/storage/embedded/embedded.metrics.js';
 import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
+import { TableStore } from '../../../src/modules/storage/table.store.js';
 import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';
+import { MemoryTableStore } from './memory-table-store.js';
 import { StoreClient } from './store-client.js';
 
-/** Begins a testing module with settings, a silent logger and no metrics of earlier modules. */
+/** Begins a testing module with settings, key records in memory, a silent logger and no metrics of earlier modules. */
 export function storageTestingModule(
   { imports = [], providers }: ModuleMetadata,
   settings: object = {},
@@ -20,6 +22,8 @@ export function storageTestingModule(
   return Test.createTestingModule({ imports: [SettingsModule, LoggingModule, ...imports], providers })
     .overrideProvider(Settings)
     .useValue(Object.assign(new Settings(), settings))
+    .overrideProvider(TableStore)
+    .useClass(MemoryTableStore)
     .overrideProvider(PinoLogger)
     .useValue(new PinoLogger({ pinoHttp: { level: 'silent' } }));
 }

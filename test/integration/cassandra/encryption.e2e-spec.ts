@@ -3,6 +3,7 @@ import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Client } from 'cassandra-driver';
 import request from 'supertest';
+import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements.js';
 import { PROTOCOL } from '../../harness/cassandra/node-client.js';
 import {
   sharedCassandra,
@@ -10,6 +11,7 @@ import {
   uniqueKeyspace,
 } from '../../harness/cassandra/shared-cluster.js';
 import { KaskProcess } from '../../harness/service/kask.js';
+import { untilReady } from '../../harness/service/readiness.js';
 import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
@@ -75,9 +77,13 @@ interface Row {
   value: Buffer;
 }
 
+/** Returns the sessions, and checks that the only other row has nothing but the ids and names of keys. */
 async function dump(): Promise<Row[]> {
   const { rows } = await client.execute(`SELECT key, value FROM ${keyspace.name}."values"`);
-  return rows.map((row) => ({ key: row.key as string, value: row.value as Buffer }));
+  const all = rows.map((row) => ({ key: row.key as string, value: row.value as Buffer }));
+  const [record] = all.filter(({ key }) => key === KEY_RECORD_KEY);
+  expect(String(record?.value)).toMatch(/^(\d+ \w{16}:\w \w{16}:\w\n)+$/);
+  return all.filter((row) => row !== record);
 }
 
 describe('a dump', () => {
@@ -113,8 +119,9 @@ describe('a dump', () => {
 describe('a value that cannot be decrypted', () => {
   it('causes 500 until the key in the log is declared lost, and its session key is not logged', async () => {
     const service = await start(['value a', 'row a']);
-    await put(service, MARK, VALUE).expect(201);
     const other = await start(['value b', 'row a']);
+    await untilReady(other);
+    await put(service, MARK, VALUE).expect(201);
     const answer = await get(other, MARK).set('X-Request-ID', 'undecryptable').expect(500);
     expect(answer.body).toMatchObject({ title: 'Internal server error' });
     const line = await other.waitForLog(({ request_id }) => request_id === 'undecryptable');
@@ -143,7 +150,7 @@ it('a reload rotates the value key, and sessions stay readable', async () => {
   await change(service, ['value b', 'value a', 'row a']);
   await get(service, 'old').expect(200, Buffer.from(VALUE));
   await put(service, 'new', VALUE).expect(201);
-  await change(service, ['value b', 'row a']);
+  await change(service, ['value b', 'lost a', 'row a']);
   await get(service, 'new').expect(200, Buffer.from(VALUE));
 });
 
@@ -161,7 +168,7 @@ it('a key file that is invalid, or has another row secret, leaves the old keys i
   await get(service, MARK).expect(200);
 
   keyFiles.write(keyFile('keys-0'), ['value a', 'row b']);
-  await service.waitForLog(({ faults }) => String(faults).includes('the row secret has changed'));
+  await service.waitForLog(({ faults }) => String(faults).includes('the secret of `row a`'));
   await get(service, MARK).expect(200);
 });
 

@@ -1,10 +1,12 @@
 import type { Provider, Type } from '@nestjs/common';
 import { reloadRefusedMetric, tlsValidityMetrics } from '../../../config/reload.metrics.js';
 import type { SessionStore } from '../session.store.js';
+import { BACKING_TABLE_STORE } from '../table.store.js';
 import { cassandraMetrics } from './cassandra.metrics.js';
 import { CassandraService } from './cassandra.service.js';
 import { CassandraProbeService } from './cassandra-probe.service.js';
 import { CassandraSessionStore } from './cassandra-session.store.js';
+import { CassandraTableStore } from './cassandra-table.store.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
 import { CredentialFilesService } from './connection/credential-files.service.js';
@@ -19,6 +21,7 @@ import { ReadConfirmationService } from './read-confirmation.service.js';
 /** The store, followed by its dependencies and background tasks. */
 export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   CassandraSessionStore,
+  { provide: BACKING_TABLE_STORE, useClass: CassandraTableStore },
   ReadConfirmationService,
   DeletesService,
   PendingDeleteList,

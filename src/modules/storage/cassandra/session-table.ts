@@ -1,6 +1,8 @@
-import type { Client } from 'cassandra-driver';
+import { type Client, types } from 'cassandra-driver';
+import { UNUSED_KEY } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
-import { parseTable, qualified, type TableName } from './statements.js';
+import type { StoredRow } from '../table.store.js';
+import { KEY_RECORD_KEY, parseTable, qualified, type TableName } from './statements.js';
 
 /** The query for the columns of a table. It needs no permission, because every role may read the schema. */
 const SELECT_COLUMNS =
@@ -10,6 +12,11 @@ const SELECT_COLUMNS =
  * sessions.
  */
 const UNPREPARED = { prepare: false };
+/**
+ * How many rows a sample has, and how many of them a node sends at once. A scan also reads the tombstones between
+ * the rows, and each value may have megabytes.
+ */
+const SAMPLE = { rows: 100, pageRows: 10 };
 
 /** Throws a StorageError that names a table if it is missing or has other columns. */
 export async function assertSessionTables(client: Client, tables: Iterable<string>): Promise<void> {
@@ -20,6 +27,21 @@ export async function assertSessionTables(client: Client, tables: Iterable<strin
     throw new StorageError('unavailable', 'Cassandra has no usable session table', {
       cause: new Error(`table ${qualified(name)} ${fault}; run kask schema apply as a role with CREATE`),
     });
+  }
+}
+
+/** Passes the first sessions of a table to `visit`. Their order is that of a hash, so they are a random sample. */
+export async function sampleSessionTable(
+  client: Client,
+  table: string,
+  visit: (row: StoredRow) => void,
+): Promise<void> {
+  const cql = `SELECT key, value, TTL(value) AS ttl FROM ${qualified(parseTable(table))} LIMIT ${SAMPLE.rows}`;
+  const options = { ...UNPREPARED, consistency: types.consistencies.localOne, fetchSize: SAMPLE.pageRows };
+  for await (const row of await client.execute(cql, [], options)) {
+    const [key, value, ttl] = row.values() as [string, Buffer | null, number | null];
+    const isOwnRow = key === KEY_RECORD_KEY || key.startsWith(UNUSED_KEY);
+    if (value && !isOwnRow) visit({ key, value, ttlSeconds: ttl ?? 0 });
   }
 }
 

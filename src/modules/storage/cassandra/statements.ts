@@ -95,6 +95,9 @@ export function statementsFor(table: string): TableStatements {
  */
 export const HARMLESS_DELETE_KEY = `${UNUSED_KEY}\0`;
 
+/** The key of the row with a table's key record. No session has it, because it contains NUL. */
+export const KEY_RECORD_KEY = 'kask:keys\0';
+
 /**
  * Returns the key and timestamp of a delete that removes no session. The timestamp has to be the present
  * time: Cassandra does not drop an expired SSTable while an overlapping one contains an older timestamp.

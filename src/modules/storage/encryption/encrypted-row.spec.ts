@@ -1,11 +1,11 @@
 import { createSecretKey, hkdfSync, randomBytes } from 'node:crypto';
-import { deriveValueKey, hkdfExpand } from './encryption-keys.service.js';
+import { deriveValueKey, hkdfExpand } from './encryption-keys.js';
 import { EncryptedRow } from './encrypted-row.js';
 
 const VALUE = Buffer.from('JSON.5e1f.{"user":"Ada"}');
 const secret = (fill: number) => createSecretKey(Buffer.alloc(32, fill));
 const [current, old] = ['current', 'old'].map((name, i) => deriveValueKey({ name, secret: secret(i) }));
-const rowSecret = { name: 'a', secret: secret(9) };
+const rowSecret = { name: 'a', id: '9', secret: secret(9) };
 
 const rowOf = (session: string, keys = [current!, old!], table = 'kask.values'): EncryptedRow =>
   new EncryptedRow(session, { table, row: rowSecret, values: keys, lost: [], writtenFrom: 0 });
@@ -30,7 +30,7 @@ describe('EncryptedRow', () => {
 
   it('decrypts with the key that has encrypted the value', () => {
     const stored = rowOf('enwiki:MWSession:x', [old!]).encrypt(VALUE);
-    expect(row.decrypt(stored)).toEqual({ value: VALUE, keyName: 'old' });
+    expect(row.decrypt(stored)).toEqual({ value: VALUE, key: old });
     const withoutOld = rowOf('enwiki:MWSession:x', [current!]);
     expect(() => withoutOld.decrypt(stored)).toThrow(expect.objectContaining({ reason: 'unknown_key' }));
   });

@@ -4,9 +4,10 @@ import {
   type EncryptionKeys,
   HEADER_BYTES,
   hkdfExpand,
+  type KeyName,
   MAGIC,
   type ValueKey,
-} from './encryption-keys.service.js';
+} from './encryption-keys.js';
 
 /**
  * Begins the keys of encrypted rows. A session whose own key begins with it has no unencrypted row:
@@ -56,7 +57,8 @@ export class DecryptionError extends Error {
 export class EncryptedRow implements Row {
   readonly table: string;
   readonly key: string;
-  readonly name: string;
+  /** The keys with which `encrypt` stores the session. */
+  readonly keys: { readonly row: KeyName; readonly value: KeyName };
   readonly writtenFrom: number;
   private readonly valueKeys: readonly ValueKey[];
   private readonly lostKeyIds: readonly string[];
@@ -65,10 +67,9 @@ export class EncryptedRow implements Row {
     private readonly session: string,
     place: { table: string; writtenFrom: number } & EncryptionKeys,
   ) {
-    const { name, secret } = place.row;
     this.table = place.table;
-    this.key = ROW_PREFIX + createHmac('sha256', secret).update(session).digest('base64url');
-    this.name = name;
+    this.key = ROW_PREFIX + createHmac('sha256', place.row.secret).update(session).digest('base64url');
+    this.keys = { row: place.row, value: place.values[0]! };
     this.writtenFrom = place.writtenFrom;
     this.valueKeys = place.values;
     this.lostKeyIds = place.lost;
@@ -89,11 +90,11 @@ export class EncryptedRow implements Row {
   }
 
   /**
-   * Returns the value, and the name of the key that has encrypted it.
+   * Returns the value, and the key that has encrypted it.
    *
    * @throws DecryptionError if the value is damaged, or the key file does not have its key
    */
-  decrypt(stored: Buffer): { value: Buffer; keyName: string } {
+  decrypt(stored: Buffer): { value: Buffer; key: KeyName } {
     if (stored.length < OVERHEAD_BYTES) throw new DecryptionError('damaged');
     const key = this.valueKeys.find(({ header }) => header.compare(stored, 0, HEADER_BYTES) === 0);
     if (!key) throw this.createMissingKeyError(stored);
@@ -107,7 +108,7 @@ export class EncryptedRow implements Row {
     } catch {
       throw new DecryptionError('damaged');
     }
-    return { value, keyName: key.name };
+    return { value, key };
   }
 
   private createMissingKeyError(stored: Buffer): DecryptionError {

@@ -1,7 +1,8 @@
+import type { Host } from 'cassandra-driver';
 import type { ClusterClient } from '../connection/cluster-client.js';
 import { queryColumns } from '../session-table.js';
-import { qualified, type TableName } from '../statements.js';
-import type { ClusterFacts } from './session-schema.js';
+import { parseTable, qualified, type TableName } from '../statements.js';
+import { type ClusterFacts, DEFAULT_GC_GRACE_SECONDS } from './session-schema.js';
 
 const SELECT_KEYSPACE =
   'SELECT replication, durable_writes FROM system_schema.keyspaces WHERE keyspace_name = ?';
@@ -71,6 +72,16 @@ export async function readKeyspace(client: ClusterClient, name: string): Promise
     replication: row.replication as LiveKeyspace['replication'],
     durableWrites: row.durable_writes as boolean,
   };
+}
+
+/**
+ * Asks one node for `gc_grace_seconds` of a table, given as `keyspace.table`. Needs no permission on the table. For
+ * a missing table, returns Cassandra's default.
+ */
+export async function readGraceSeconds(client: ClusterClient, name: string, host: Host): Promise<number> {
+  const { keyspace, table } = parseTable(name);
+  const [options] = (await client.execute(SELECT_TABLE, [keyspace, table], { host })).rows;
+  return (options?.gc_grace_seconds as number | undefined) ?? DEFAULT_GC_GRACE_SECONDS;
 }
 
 /**

@@ -148,9 +148,14 @@ it.each<[string, ...Parameters<typeof faults>]>([
     { ...withTable({ gc_grace_seconds: 14_400 }), hintWindowSeconds: DAY },
     { max_ttl: 3600 },
   ],
+  [
+    'warn gc_grace_seconds: 864000, so Kask shortens longer TTLs .* gc_grace_seconds = 2678400;',
+    withTable({ gc_grace_seconds: 10 * DAY }),
+    { max_ttl: undefined },
+  ],
   ['warn default_ttl: 0: sessions never expire', live(), { default_ttl: 0 }],
   [
-    'warn max_ttl: 473040000: sessions can expire after 19 January 2038',
+    'warn max_ttl: 473040000: Kask shortens TTLs that end after January 2038',
     withTable({ gc_grace_seconds: 15 * 365 * DAY }),
     { max_ttl: 15 * 365 * DAY },
   ],

@@ -1,5 +1,6 @@
 import { type CheckResult, fail, ok, warn } from '../../../../config/check-result.js';
 import { listDatacenters } from '../connection/local-datacenter.js';
+import { secondsToLastExpiry } from './last-expiry.js';
 import type { LiveSchema } from './live-schema.js';
 import {
   alterTable,
@@ -15,11 +16,6 @@ import { MIN_CLOSED_SECONDS } from '../../session.store.js';
 const APPLY_ADVICE = 'run kask schema apply as a role with CREATE';
 /** The fewest replicas in a datacenter with which a quorum survives the loss of one node. */
 export const RECOMMENDED_REPLICAS = 3;
-/**
- * The latest expiry that Cassandra can store by default, 19 January 2038: it uses 31 bits of seconds since
- * the epoch.
- */
-const LAST_EXPIRY_MS = 2 ** 31 * 1000;
 
 /**
  * Compares the schema of a cluster with the recommended one. A result is a failure if sessions cannot be
@@ -131,7 +127,7 @@ function checkTable(live: LiveSchema, schema: SessionSchema): CheckResult[] {
 function optionFault(
   { name, value, reason }: TableOption,
   found: unknown,
-  { ttlSeconds, hintWindowSeconds }: Pick<SessionSchema & LiveSchema, 'ttlSeconds' | 'hintWindowSeconds'>,
+  { ttlSeconds, fixedTtlSeconds, isPrevious, hintWindowSeconds }: SessionSchema & LiveSchema,
 ): string | undefined {
   if (name === 'compaction' && matchesRecommendation(LEVELED.value, found)) return undefined;
   if (name !== 'gc_grace_seconds')
@@ -141,10 +137,12 @@ function optionFault(
   const grace = Number(found);
   if (grace < MIN_CLOSED_SECONDS)
     return `${grace}, less than three hours. A key that a logout has closed can be written again after this time`;
-  if (grace < ttlSeconds)
-    return `${grace}, less than max_ttl (${ttlSeconds}). If a replica misses a delete, the session can reappear, unless each node is repaired within this time`;
+  if (grace < fixedTtlSeconds)
+    return `${grace}, less than max_ttl or default_ttl (${fixedTtlSeconds}). If a replica misses a delete, the session can reappear, unless each node is repaired within this time`;
   if (grace < hintWindowSeconds)
     return `${grace}, less than max_hint_window (${hintWindowSeconds}). A node that was down does not get all writes that it missed`;
+  if (grace < ttlSeconds && !isPrevious)
+    return `${grace}, so Kask shortens longer TTLs to this time. If that is long enough, set max_ttl to it`;
   return undefined;
 }
 
@@ -155,13 +153,11 @@ function checkTtl(schemas: readonly SessionSchema[]): CheckResult[] {
     const found = `0${describeTables(unlimited, schemas)}: sessions never expire, so the table only grows, and a deleted session can reappear`;
     results.push(warn('default_ttl', found, 'set it, or repair each node within gc_grace_seconds'));
   }
-  const late = schemas.filter(({ ttlSeconds }) => Date.now() + ttlSeconds * 1000 >= LAST_EXPIRY_MS);
+  const late = schemas.filter(({ ttlSeconds }) => ttlSeconds > secondsToLastExpiry());
   if (late.length > 0) {
     const longest = Math.max(...late.map(({ ttlSeconds }) => ttlSeconds));
-    const found = `${longest}${describeTables(late, schemas)}: sessions can expire after 19 January 2038, which Cassandra may refuse`;
-    const fix =
-      'set a lower max_ttl, or storage_compatibility_mode: NONE on all nodes (Cassandra 5.0 or later)';
-    results.push(warn('max_ttl', found, fix));
+    const found = `${longest}${describeTables(late, schemas)}: Kask shortens TTLs that end after January 2038, which Cassandra may refuse`;
+    results.push(warn('max_ttl', found, 'set a lower max_ttl'));
   }
   return results;
 }

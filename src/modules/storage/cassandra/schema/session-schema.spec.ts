@@ -29,6 +29,10 @@ it('prints the reason above each option', () => {
   expect(above).toEqual(schemasOf()[0].options.map((): unknown => expect.stringMatching(/^ +-- /)));
 });
 
+it.each([{}, { default_ttl: 0 }])('deletes are kept for 31 days without max_ttl: %j', (settings) =>
+  expect(optionOf(schemasOf(settings)[0], 'gc_grace_seconds')).toBe(2_678_400),
+);
+
 it('deletes are kept at least as long as the sessions of each table', () => {
   const YEAR = 31_536_000;
   const schemas = schemasOf({

@@ -1,4 +1,9 @@
-import { longestTtl, resolveNamespaces, listTables } from '../../../../config/namespaces/namespaces.js';
+import {
+  longestTtl,
+  maxTtl,
+  resolveNamespaces,
+  listTables,
+} from '../../../../config/namespaces/namespaces.js';
 import type { Settings } from '../../../../config/settings.js';
 import { literal, parseTable, qualified, quoted, replication, type TableName } from '../statements.js';
 
@@ -22,8 +27,10 @@ export interface ClusterFacts {
 export interface SessionSchema extends TableName {
   replicas: ClusterFacts['replicas'];
   options: readonly TableOption[];
-  /** The longest TTL of its sessions; 0 means no expiry. */
+  /** The longest TTL of its sessions if the table has the recommended options; 0 means no expiry. */
   ttlSeconds: number;
+  /** The longest TTL that the settings allow whatever the table's `gc_grace_seconds` is; 0 means no expiry. */
+  fixedTtlSeconds: number;
   /**
    * Whether the table appears only in a `previous` setting, as the source of a move. Kask does not create it.
    */
@@ -32,8 +39,8 @@ export interface SessionSchema extends TableName {
 
 /** The oldest release of Cassandra that has all recommended options. Later ones accept its CQL. */
 export const OLDEST_RELEASE = '4.0';
-/** The lowest `gc_grace_seconds` to recommend: ten days, which is Cassandra's default. */
-const MIN_GC_GRACE_SECONDS = 864_000;
+/** Cassandra's default for `gc_grace_seconds`, ten days. It is also the lowest value to recommend. */
+export const DEFAULT_GC_GRACE_SECONDS = 864_000;
 /** The width of the text in a CQL comment: 100 columns with the leading `-- `. */
 const MAX_COMMENT_COLUMNS = 97;
 const REPLICATION_REASON =
@@ -44,9 +51,9 @@ export function sessionSchemas(settings: Settings, { replicas, release }: Cluste
   const namespaces = resolveNamespaces(settings);
   const compaction = Number.parseInt(release) < 5 ? LEVELED : UNIFIED;
   return listTables(settings).map((name) => {
-    const ttlSeconds = longestTtl(settings, [name]);
+    const ttlSeconds = longestTtl(settings, name);
     const isPrevious = namespaces.every(({ table }) => table !== name);
-    const grace = gcGrace(ttlSeconds);
+    const grace = gcGrace(ttlSeconds || maxTtl({ default_ttl: 0, max_ttl: settings.max_ttl }));
     return {
       ...parseTable(name),
       replicas,
@@ -54,6 +61,7 @@ export function sessionSchemas(settings: Settings, { replicas, release }: Cluste
       // of them.
       options: isPrevious || !isSupported(release) ? [grace] : [grace, compaction, ...OPTIONS],
       ttlSeconds,
+      fixedTtlSeconds: longestTtl(settings, name, 0),
       isPrevious,
     };
   });
@@ -69,10 +77,10 @@ export function isSupported(release: string): boolean {
 function gcGrace(ttlSeconds: number): TableOption {
   return {
     name: 'gc_grace_seconds',
-    value: Math.max(MIN_GC_GRACE_SECONDS, ttlSeconds),
+    value: Math.max(DEFAULT_GC_GRACE_SECONDS, ttlSeconds),
     reason:
-      'At least max_ttl, and at least ten days in case max_ttl was longer before. With less, a replica that missed a delete ' +
-      'can bring the session back.',
+      'At least the longest TTL, or a replica that missed a delete can bring the session back. So without max_ttl, ' +
+      'Kask shortens every TTL to this time. At least ten days, in case TTLs were longer before.',
   };
 }
 

@@ -1,0 +1,81 @@
+import { Injectable } from '@nestjs/common';
+import { Settings } from '../../../config/settings.js';
+import { RequestContextService } from '../request-context.service.js';
+import type { Session } from '../session.store.js';
+import { StorageError } from '../storage-error.js';
+import { storageTimeoutMs, withTimeout } from '../storage-timeout.js';
+import { type StoredRecord, type StoredRow, TableStore } from '../table.store.js';
+import { CassandraService } from './cassandra.service.js';
+import type { ClusterClient } from './connection/cluster-client.js';
+import { ClusterConnectionService } from './connection/cluster-connection.service.js';
+import { FailoverService } from './failover.service.js';
+import { secondsToLastExpiry } from './schema/last-expiry.js';
+import { readGraceSeconds } from './schema/live-schema.js';
+import { sampleSessionTable } from './session-table.js';
+import { KEY_RECORD_KEY } from './statements.js';
+
+/** How many nodes get a query for the schema at once, so that one node that hangs does not delay it. */
+const SCHEMA_READERS = 2;
+
+/**
+ * Keeps the key record in a row of its own table, because Kask's role may use no other one, and because
+ * TRUNCATE then removes the record with the sessions.
+ *
+ * The record is read without a second read. Repeated reads of one row would count as confirmed reads, and end
+ * the state `catching_up` early.
+ */
+@Injectable()
+export class CassandraTableStore extends TableStore {
+  constructor(
+    private readonly cassandra: CassandraService,
+    private readonly connection: ClusterConnectionService,
+    private readonly failover: FailoverService,
+    private readonly contexts: RequestContextService,
+    private readonly settings: Settings,
+  ) {
+    super();
+  }
+
+  readKeyRecord(table: string): Promise<StoredRecord | undefined> {
+    const request = { statement: 'getWritten', row: { table, key: KEY_RECORD_KEY } } as const;
+    return this.cassandra.run(request, this.contexts.create()) as Promise<StoredRecord | undefined>;
+  }
+
+  async writeKeyRecord(
+    table: string,
+    { value, ttlSeconds }: Session,
+    replaced?: StoredRecord,
+  ): Promise<void> {
+    const context = this.contexts.create();
+    const timestamp = Math.max(context.timestamp, (replaced?.writtenAt ?? 0) + 1);
+    const values = [value, Math.min(ttlSeconds, this.longestTtlSeconds())] as const;
+    const row = { table, key: KEY_RECORD_KEY };
+    await this.cassandra.run({ statement: 'set', row, values, timestamp }, context);
+  }
+
+  sampleRows(table: string, visit: (row: StoredRow) => void): Promise<void> {
+    return this.query('Cassandra does not list the sessions of a table', (client) =>
+      sampleSessionTable(client, table, visit),
+    );
+  }
+
+  readGraceSeconds(table: string): Promise<number> {
+    return this.query('Cassandra does not return the schema of a table', (client) => {
+      const hosts = this.cassandra.connectedHosts().slice(0, SCHEMA_READERS);
+      return Promise.any(hosts.map((host) => readGraceSeconds(client, table, host)));
+    });
+  }
+
+  longestTtlSeconds(): number {
+    return secondsToLastExpiry();
+  }
+
+  /** Runs queries that are no statements of sessions. Their errors may quote a session key, and are left out. */
+  private async query<T>(failure: string, run: (client: ClusterClient) => Promise<T>): Promise<T> {
+    const timeoutMs = storageTimeoutMs(this.settings);
+    const deadline = performance.now() + timeoutMs;
+    const client = await this.connection.clientFor(this.failover.datacenterInUse(), deadline);
+    const result = run(client).catch(() => Promise.reject(new StorageError('unavailable', failure)));
+    return withTimeout(result, deadline - performance.now(), 'Cassandra did not answer in time');
+  }
+}

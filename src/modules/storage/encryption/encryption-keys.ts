@@ -1,0 +1,69 @@
+import { createHmac, createSecretKey, type KeyObject } from 'node:crypto';
+import { type KeyFile, type NamedSecret, readEncryptionKeys } from '../../../config/files/key-files.js';
+
+/**
+ * The start of every encrypted value. The first byte occurs in no UTF-8 text, and the second is the number of
+ * the format.
+ */
+export const MAGIC = Buffer.from([0xff, 0x01]);
+/** Size of the id by which a stored value names its encryption key. */
+const ID_BYTES = 8;
+export const HEADER_BYTES = MAGIC.length + ID_BYTES;
+/**
+ * The salt of HKDF-Extract. It is part of the stored format: after a change, no existing value could be
+ * decrypted.
+ */
+const HKDF_SALT = 'kask sealed value 1';
+
+/** Names a line of the key file without revealing its secret. */
+export interface KeyName {
+  readonly name: string;
+  /** In hexadecimal. The id is derived from the secret, so two secrets with the same name are not confused. */
+  readonly id: string;
+}
+
+/** An encryption key for values, derived from a `value` line of the key file. */
+export interface ValueKey extends KeyName {
+  /** MAGIC and the id of this key, which begin each value that the key encrypts. */
+  readonly header: Buffer;
+  /** The pseudorandom key of HKDF (RFC 5869, section 2.2). */
+  readonly pseudorandom: KeyObject;
+}
+
+export interface EncryptionKeys {
+  /** The first key encrypts; the others decrypt older values. */
+  readonly values: readonly ValueKey[];
+  /** Hashes session keys into the keys of rows. */
+  readonly row: NamedSecret & KeyName;
+  /** Ids of lost keys. An id has no effect while the file has its key. */
+  readonly lost: readonly string[];
+}
+
+/** The current keys of a file. A reload replaces `keys`, so read the property anew for each request. */
+export interface EncryptionKeyFile {
+  keys: EncryptionKeys;
+}
+
+/** Reads a key file, and derives its keys. An unreadable file is returned as a fault, not thrown. */
+export function readKeys(file: string): KeyFile<EncryptionKeys> {
+  const { keys, faults } = readEncryptionKeys(file);
+  if (!keys) return { faults };
+  const row = { ...keys.row, id: deriveValueKey(keys.row).id };
+  return { keys: { ...keys, row, values: keys.values.map(deriveValueKey) }, faults };
+}
+
+/**
+ * Derives 32 bytes with HKDF-Expand and SHA-256, which takes a single block (RFC 5869 section 2.3). The
+ * `info` of HKDF is `purpose`, a NUL and the session key.
+ */
+export function hkdfExpand(pseudorandom: KeyObject, purpose: string, session = ''): Buffer {
+  return createHmac('sha256', pseudorandom).update(`${purpose}\0${session}\x01`).digest();
+}
+
+/** Derives a key and its id from a secret with HKDF (RFC 5869). Every process gets the same result. */
+export function deriveValueKey({ name, secret }: NamedSecret): ValueKey {
+  const extracted = createHmac('sha256', HKDF_SALT).update(secret.export()).digest();
+  const pseudorandom = createSecretKey(extracted);
+  const id = hkdfExpand(pseudorandom, 'id').subarray(0, ID_BYTES);
+  return { name, id: id.toString('hex'), header: Buffer.concat([MAGIC, id]), pseudorandom };
+}

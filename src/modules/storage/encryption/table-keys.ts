@@ -1,0 +1,196 @@
+import type { RequestContext } from '../request-context.service.js';
+import { describeCheckError, StorageError } from '../storage-error.js';
+import { withTimeout } from '../storage-timeout.js';
+import type { StoredRecord, TableStore } from '../table.store.js';
+import type { EncryptionKeyFile, EncryptionKeys } from './encryption-keys.js';
+import { describeKeyFault, findKeyFaults, type KeysOfPlaces } from './key-faults.js';
+import { expiryOf, KeyRecord, type KeyUse, type SessionKeys } from './key-record.js';
+
+/**
+ * How old the copy of the record may get before it is read again. A table in use is read more often, because
+ * its new sessions need a new record after it has been emptied.
+ */
+const MAX_AGE_MS = { idle: 5_000, inUse: 1_000 };
+/** How much longer than its session an entry lasts, so that only few requests change the record. */
+const SLACK = { shareOfTtl: 0.1, minMs: 2_000 };
+export const MAX_SLACK_MS = 60_000;
+const WRONG_KEYS = 'the encryption keys cannot read the stored sessions';
+
+/**
+ * Compares the keys of this process with the key record of one table, and adds the keys in use to that record
+ * (ADR 0035). The record is one row, so concurrent changes can overwrite each other. Every read and write of a
+ * session therefore adds its entry again if that is missing.
+ */
+export class TableKeys {
+  /** The key file of each place in this table. Undefined stands for a place without encryption. */
+  readonly files = new Set<EncryptionKeyFile | undefined>();
+  /** Whether requests may use the table, or else why not. */
+  private verdict: 'unchecked' | 'accepted' | StorageError = 'unchecked';
+  /** The copy of the stored record. */
+  private record = new KeyRecord();
+  /** The entries that the stored record may still lack. */
+  private additions = new KeyRecord();
+  /** When the last read of the record began, by `performance.now()`. */
+  private readAt = -Infinity;
+  private hasFailed = false;
+  private synchronizing: Promise<void> | undefined;
+
+  constructor(
+    private readonly table: string,
+    private readonly store: TableStore,
+    private readonly onSampleFailed: (error: StorageError) => void,
+  ) {}
+
+  get isAccepted(): boolean {
+    return this.verdict === 'accepted';
+  }
+
+  /**
+   * Resolves if requests may use the table, and otherwise rejects with a StorageError. Waits for the storage
+   * only until the record has been read once.
+   */
+  async assertAccepted(context?: RequestContext): Promise<void> {
+    if (this.verdict === 'unchecked')
+      await this.synchronize(context).catch((error: unknown) => {
+        // A record that cannot be written, as on a full disk, must not fail reads and logouts.
+        if (this.verdict === 'unchecked') throw error;
+      });
+    if (this.verdict instanceof StorageError) throw this.verdict;
+  }
+
+  /** Reads the record again in the background, if that is due. */
+  poll(): void {
+    if (performance.now() - this.readAt >= MAX_AGE_MS.idle) this.synchronize().catch(ignore);
+  }
+
+  /** Records the keys of a stored session in the background. */
+  recordSession(keys: SessionKeys, ttlSeconds: number): void {
+    const until = expiryOf(ttlSeconds);
+    const isFresh = performance.now() - this.readAt < MAX_AGE_MS.inUse;
+    if (isFresh && this.record.until(keys) >= until) return;
+    this.additions.add({ ...keys, until });
+    if (!isFresh || !this.hasFailed) this.synchronize().catch(ignore);
+  }
+
+  /**
+   * Records the keys of a session that is about to be written. Waits only for keys that the record does not
+   * have at all, and rejects with a StorageError if they cannot be added.
+   */
+  async recordWrite(keys: SessionKeys, ttlSeconds: number, context: RequestContext): Promise<void> {
+    this.recordSession(keys, ttlSeconds);
+    while (this.record.until(keys) <= Date.now()) {
+      this.additions.add({ ...keys, until: expiryOf(ttlSeconds) });
+      await this.synchronize(context);
+      await this.assertAccepted(context);
+    }
+  }
+
+  /** Reads the record before a reload. Resolves with a fault if it cannot be read. */
+  async refresh(): Promise<string | undefined> {
+    // A run in progress may have read the record before the file changed.
+    await this.synchronizing?.catch(ignore);
+    const { record } = this;
+    const error = await this.synchronize().catch((error: unknown) => error);
+    if (this.record !== record) return undefined;
+    return `cannot find out yet which keys ${this.table} needs: ${describeCheckError(error)}`;
+  }
+
+  /**
+   * Returns a fault for each key that sessions need, and that the process would lose with a file's new keys.
+   * Keys that it lacks already do not count, so that two wrong files can be corrected one after the other.
+   */
+  checkReload(file: EncryptionKeyFile, keys: EncryptionKeys): string[] {
+    const { uses } = this;
+    const lacking = findKeyFaults(uses, this.listKeys()).map(({ id }) => id);
+    const others = [...this.files].filter((each) => each !== file).map((each) => each?.keys);
+    // A write would delete its own row, which it takes for that of the other place.
+    if (keys.row.id !== file.keys.row.id && others.some((each) => each?.row.id === keys.row.id))
+      return [`another key file of ${this.table} has the same row secret: restore the \`row\` line`];
+    return findKeyFaults(uses, [keys, ...others])
+      .filter(({ id }) => !lacking.includes(id))
+      .map((fault) => describeKeyFault(this.table, fault));
+  }
+
+  /** Lets the next request check a refused table again, because the keys have changed. */
+  forgetRefusal(): void {
+    if (!this.isAccepted) this.verdict = 'unchecked';
+  }
+
+  /**
+   * Reads the record, judges the keys, and stores the additions. Concurrent calls share one run, for which a
+   * request waits at most until its deadline.
+   */
+  private synchronize(context?: RequestContext): Promise<void> {
+    this.synchronizing ??= this.run().finally(() => (this.synchronizing = undefined));
+    if (!context) return this.synchronizing;
+    const timeoutMs = Math.max(context.deadline - performance.now(), 0);
+    return withTimeout(this.synchronizing, timeoutMs, 'the storage did not answer in time');
+  }
+
+  private async run(): Promise<void> {
+    this.readAt = performance.now();
+    try {
+      const stored = await this.store.readKeyRecord(this.table);
+      this.record = KeyRecord.parse(stored);
+      if (!this.isAccepted) this.additions = await this.sampleIfUnknown();
+      this.judge();
+      // A refused process adds nothing. Its entries would make the processes with the right keys refuse too.
+      if (this.isAccepted) await this.storeAdditions(stored);
+      this.hasFailed = false;
+    } catch (error) {
+      this.hasFailed = true;
+      throw error;
+    }
+  }
+
+  /** A table whose rows cannot be listed, as with millions of tombstones, must still be served. */
+  private async sampleIfUnknown(): Promise<KeyRecord> {
+    if (this.record.uses.length > 0) return new KeyRecord();
+    try {
+      return await KeyRecord.sample(this.store, this.table);
+    } catch (error) {
+      if (!(error instanceof StorageError)) throw error;
+      this.onSampleFailed(error);
+      return new KeyRecord();
+    }
+  }
+
+  /**
+   * A process that serves already goes on without a value key that another one has begun to use. Otherwise, one
+   * process that rotates too early would stop all others. The reads of those few sessions fail.
+   */
+  private judge(): void {
+    const faults = findKeyFaults(this.uses, this.listKeys()).filter(
+      (each) => each.hidesSessions || !this.isAccepted,
+    );
+    const detail = faults.map((fault) => describeKeyFault(this.table, fault)).join('; ');
+    this.verdict = faults.length === 0 ? 'accepted' : new StorageError('unavailable', WRONG_KEYS, { detail });
+  }
+
+  private async storeAdditions(replaced: StoredRecord | undefined): Promise<void> {
+    for (;;) {
+      const missing = this.additions.uses.filter((use) => use.until > this.record.until(use));
+      if (missing.length === 0) break;
+      const record = new KeyRecord(...this.record.uses, ...missing.map(withSlack));
+      await this.store.writeKeyRecord(this.table, record.serialize(), replaced);
+      this.record = record;
+    }
+    this.additions = new KeyRecord();
+  }
+
+  private get uses(): KeyUse[] {
+    return [...this.record.uses, ...this.additions.uses];
+  }
+
+  private listKeys(): KeysOfPlaces {
+    return [...this.files].map((file) => file?.keys);
+  }
+}
+
+function withSlack(use: KeyUse): KeyUse {
+  const slackMs = Math.min(Math.max((use.until - Date.now()) * SLACK.shareOfTtl, SLACK.minMs), MAX_SLACK_MS);
+  return { ...use, until: use.until + Math.round(slackMs) };
+}
+
+/** For a run in the background. Requests and the storage probe report a storage that fails. */
+function ignore(): void {}

@@ -1,0 +1,46 @@
+import type { Session } from './session.store.js';
+
+/** Injection token of the TableStore that the setting `storage` selects. */
+export const BACKING_TABLE_STORE = Symbol('BACKING_TABLE_STORE');
+
+/** A row as it is stored: its key and value may be encrypted. */
+export interface StoredRow extends Session {
+  readonly key: string;
+}
+
+/** The stored bytes of a table's key record. */
+export interface StoredRecord {
+  readonly value: Buffer;
+  /** The write time, in microseconds since the epoch, if the store orders writes by time. */
+  readonly writtenAt?: number;
+}
+
+/** Everything that is needed to find out which keys the sessions of a table have. */
+export type TableReader = Pick<TableStore, 'readKeyRecord' | 'sampleRows'>;
+
+/**
+ * Reads and writes what concerns a whole table instead of one session. A table is named as `keyspace.table`.
+ * Every method rejects with a StorageError if the store fails, and settles within the time limit of a request.
+ */
+export abstract class TableStore {
+  /**
+   * Returns the record of the keys that the sessions of a table need, or undefined if there is none. No client
+   * can access the record, and it ends when its table is emptied.
+   */
+  abstract readKeyRecord(table: string): Promise<StoredRecord | undefined>;
+
+  /** Stores the record. It wins over the one that `replaced` names, even if that came from a wrong clock. */
+  abstract writeKeyRecord(table: string, record: Session, replaced?: StoredRecord): Promise<void>;
+
+  /** Passes a limited number of the table's sessions to `visit`, which must not keep their values. */
+  abstract sampleRows(table: string, visit: (row: StoredRow) => void): Promise<void>;
+
+  /**
+   * Returns for how many seconds the table remembers a delete. A session with a longer TTL could come back
+   * after its logout. Undefined means that a deleted session never comes back.
+   */
+  abstract readGraceSeconds(table: string): Promise<number | undefined>;
+
+  /** Returns the longest TTL that the store accepts now, in seconds. */
+  abstract longestTtlSeconds(): number;
+}

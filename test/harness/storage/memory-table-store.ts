@@ -1,0 +1,30 @@
+import type { Session } from '../../../src/modules/storage/session.store.js';
+import { type StoredRecord, type StoredRow, TableStore } from '../../../src/modules/storage/table.store.js';
+
+/** Keeps key records in a map, for tests that replace the SessionStore. */
+export class MemoryTableStore extends TableStore {
+  readonly records = new Map<string, Session>();
+  /** The sample of every table. */
+  rows: StoredRow[] = [];
+
+  readKeyRecord(table: string): Promise<StoredRecord | undefined> {
+    return Promise.resolve(this.records.get(table));
+  }
+
+  writeKeyRecord(table: string, record: Session): Promise<void> {
+    this.records.set(table, record);
+    return Promise.resolve();
+  }
+
+  sampleRows(_table: string, visit: (row: StoredRow) => void): Promise<void> {
+    return Promise.resolve(this.rows.forEach(visit));
+  }
+
+  readGraceSeconds(): Promise<number | undefined> {
+    return Promise.resolve(undefined);
+  }
+
+  longestTtlSeconds(): number {
+    return Infinity;
+  }
+}
