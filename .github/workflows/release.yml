@@ -46,7 +46,7 @@ jobs:
         run: |
           sed --in-place "s|^  image: kask$|  image: $IMAGE|" charts/kask/{values.yaml,templates/_defaults.tpl}
           helm package charts/kask
-          helm template "kask-$VERSION.tgz" | grep --fixed-strings "$IMAGE:$VERSION"
+          helm template "kask-$VERSION.tgz" --set allowEveryClient=true | grep --fixed-strings "$IMAGE:$VERSION"
       # Helm uses the login of Docker.
       - name: Push the image and the chart
         id: push

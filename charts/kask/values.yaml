@@ -1,5 +1,9 @@
 # Values of the Go service's chart that are missing here have no effect; the notes after an installation list them.
 
+# Lets every pod that can connect read, replace and delete every session. Otherwise, the chart needs client certificates or
+# networkpolicy.ingress.clients: see "Who may connect" in README.md.
+allowEveryClient: false
+
 docker:
   # Registry of the image; empty for none.
   registry: ''
@@ -111,7 +115,7 @@ secrets:
     key: secret
 
 service:
-  # `production` and `minikube` create a NodePort, as in the Go service's chart. Empty: `type` is used.
+  # `production` and `minikube` create a NodePort and imply allowEveryClient, as in the Go service's chart. Empty: `type` is used.
   deployment: ''
   type: ClusterIP
   # PreferDualStack gives the Service an IPv4 and an IPv6 address. Empty: one address, of the cluster's first family.
@@ -172,7 +176,8 @@ networkpolicy:
   ingress:
     # NetworkPolicy peers that can connect to the port for clients: the sidecar's, or else the session port. Empty: all.
     clients: []
-    # NetworkPolicy peers that can connect to the ports with metrics. Empty: those in `clients`. The kubelet always can.
+    # NetworkPolicy peers that can connect to the ports with metrics. Needs management.enabled. Empty: those in `clients`.
+    # The kubelet always can.
     scrapers: []
   egress:
     enabled: true
@@ -246,9 +251,11 @@ test:
   podAnnotations: {}
   podLabels: {}
 
-# Volume for `storage: embedded`. Empty: the sessions are lost with the pod.
+# Volume for `storage: embedded`, which needs one of these values.
 persistence:
   existingClaim: ''
+  # Without a claim, uses an emptyDir: every new pod starts without sessions.
+  ephemeral: false
 
 # Envoy sidecar that terminates TLS.
 mesh:
@@ -264,7 +271,7 @@ mesh:
   upstream_timeout: 60s
   # Maximum time without data in a request; empty for the default of Envoy.
   idle_upstream_timeout: ''
-  # Envoy's retry_policy, for example `num_retries: 1` and `retry_on: 5xx`.
+  # Envoy's retry_policy, for example `num_retries: 1` and `retry_on: 5xx`. A write or delete is retried only if Envoy could not connect.
   upstream_retry_policy: {}
   idle_timeout: 4.5s
   # Port of the service; null for app.port.

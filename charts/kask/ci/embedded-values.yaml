@@ -9,3 +9,7 @@ config:
     path: /srv/kask/data
 persistence:
   existingClaim: kask-data
+networkpolicy:
+  ingress:
+    clients:
+      - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: mediawiki } }

@@ -3,3 +3,7 @@ main_app:
   base_uri: sessions/v1
   cassandra:
     hosts: [cassandra.example.org]
+networkpolicy:
+  ingress:
+    clients:
+      - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: mediawiki } }

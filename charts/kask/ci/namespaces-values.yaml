@@ -18,3 +18,7 @@ secrets:
       echostore: |
         value 2027-01: OnlyForTestsValue00000000000000000000000000=
         row first: OnlyForTestsRow0000000000000000000000000000=
+networkpolicy:
+  ingress:
+    clients:
+      - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: mediawiki } }

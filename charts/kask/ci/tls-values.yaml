@@ -13,3 +13,7 @@ secrets:
     existingSecret: kask-cassandra-tls
     certKey: tls.crt
     keyKey: tls.key
+networkpolicy:
+  ingress:
+    clients:
+      - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: mediawiki } }

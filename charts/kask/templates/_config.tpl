@@ -61,11 +61,24 @@
   {{- $isWanted := and (kindIs "map" $tls) (or (not $tls) (eq (toString $tls.enable_host_verification) "true")) }}
   {{- if and $isWanted (not (contains "KASK_CASSANDRA_TLS_CA" (toJson $app.env))) }}{{ fail "cassandra.tls.ca is missing: set it, or remove cassandra.tls" }}{{ end }}
 {{- end }}
-{{- $isOpen := ne (toString $config.authentication | lower) "required" }}
-{{- if and $isOpen (include "kask.sidecarPort" .) (eq .Values.mesh.client_auth "required") (ne $config.listen_address "127.0.0.1") }}
-  {{- fail "clients could bypass the sidecar: mesh.client_auth: required with config.authentication: none needs management.enabled, and no listen_address" }}
-{{- end }}
+{{- /* The service accepts any case, and the templates compare with lower case. */}}
+{{- with $config.storage }}{{ $_ := set $config "storage" (toString . | lower) }}{{ end }}
 {{- toYaml $config }}
+{{- end }}
+
+{{/*
+The value that the service uses for a setting, from (root, config, path): a variable in `main_app.env` overrides the file. Empty if
+neither has the setting, and `unknown` for a variable that Kubernetes reads from elsewhere.
+*/}}
+{{- define "kask.setting" -}}
+{{- $value := index . 1 }}
+{{- range splitList "." (last .) }}{{ $value = get ($value | default dict) . }}{{ end }}
+{{- range (first .).Values.main_app.env }}
+  {{- if eq .name (print "KASK_" (last $ | replace "." "_" | upper)) }}
+    {{- $value = .value | default (ternary "unknown" $value (hasKey . "valueFrom")) }}
+  {{- end }}
+{{- end }}
+{{- $value }}
 {{- end }}
 
 {{- define "kask.config.cassandra" -}}

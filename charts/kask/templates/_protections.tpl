@@ -122,6 +122,51 @@ its key, so the pods would otherwise start without that protection. A setting or
 {{- end }}
 {{- end }}
 
+{{/* Fails if the embedded store would lose sessions without `persistence.ephemeral`, or split them between pods. */}}
+{{- define "kask.refuseLosingSessions" -}}
+{{- $config := include "kask.config" . | fromYaml }}
+{{- $storage := $config.storage | default "cassandra" }}
+{{- if ne (include "kask.setting" (list . $config "storage") | default "cassandra" | lower) $storage }}
+  {{- fail "KASK_STORAGE in main_app.env hides the store from the chart, which provides its volume: set config.storage instead" }}
+{{- end }}
+{{- if eq $storage "embedded" }}
+  {{- if ne (include "kask.setting" (list . $config "embedded.path")) $config.embedded.path }}
+    {{- fail "KASK_EMBEDDED_PATH in main_app.env could move the sessions out of their volume: set config.embedded.path instead" }}
+  {{- end }}
+  {{- if or .Values.autoscaling.enabled (gt (int .Values.resources.replicas) 1) }}
+    {{- fail "storage: embedded needs resources.replicas: 1 and no autoscaling, because each pod would store its own sessions" }}
+  {{- end }}
+  {{- if not (or .Values.persistence.existingClaim .Values.persistence.ephemeral) }}
+    {{- fail "storage: embedded needs a volume: set persistence.existingClaim to the name of a PersistentVolumeClaim, or persistence.ephemeral to true if every new pod may start without sessions" }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+Fails if a name is a near miss of one whose absence turns off a protection without an error. The schema has to allow unknown names
+at the top level and in `mesh`, because the values of the Go service's chart have many.
+*/}}
+{{- define "kask.refuseMisspelledProtections" -}}
+{{- range list (list "" . "secrets") (list "" . "config") (list "" . "networkpolicy") (list "mesh." .mesh "client_auth") }}
+  {{- $prefix := first . }}
+  {{- $wanted := last . }}
+  {{- $spellings := include "kask.spellings" $wanted | splitList " " }}
+  {{- range $name, $value := omit (index . 1) $wanted }}
+    {{- range include "kask.spellings" $name | splitList " " }}
+      {{- if and $value (has . $spellings) }}
+        {{- fail (printf "%s%s has no effect, so a protection could be off: did you mean %s%s?" $prefix $name $prefix $wanted) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The letters of a name, whole and without each one in turn. Two names that differ by one typing error share a spelling. */}}
+{{- define "kask.spellings" -}}
+{{- $letters := regexReplaceAll "[^a-z]" (lower .) "" }}
+{{- $letters }}{{ range until (len $letters) }} {{ substr 0 . $letters }}{{ substr (add1 . | int) -1 $letters }}{{ end }}
+{{- end }}
+
 {{/* Names the empty credentials and certificates, for the notes. The chart accepts them, because the Go service does. */}}
 {{- define "kask.emptyCredentials" -}}
 {{- $app := .Values.main_app }}

@@ -1,11 +1,11 @@
 {{- include "kask.defaults" . }}
 {{- include "kask.refuseDuplicates" . }}
+{{- include "kask.refuseMisspelledProtections" .Values }}
+{{- include "kask.refuseLosingSessions" . }}
+{{- include "kask.refuseUnstatedAccess" . }}
 {{- $config := include "kask.config" . | fromYaml }}
 {{- $management := include "kask.managementPort" . }}
 {{- $isEmbedded := eq ($config.storage | default "cassandra") "embedded" }}
-{{- if and $isEmbedded (or .Values.autoscaling.enabled (gt (int .Values.resources.replicas) 1)) }}
-  {{- fail "storage: embedded needs resources.replicas: 1 and no autoscaling, because each pod would store its own sessions" }}
-{{- end }}
 {{- /*
 With autoscaling, `replicas` is best left out. But removing it from a Deployment scales down to one pod, and a rollback restores
 the number in the revision. So a Deployment that has the field keeps it, with the only number that never removes pods.

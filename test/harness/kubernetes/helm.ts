@@ -37,7 +37,10 @@ export interface Manifest {
 }
 
 export interface RenderOptions {
-  /** Files of values. The values of the call override them. */
+  /**
+   * Files of values. The values of the call override them. Without files, `allowEveryClient` is true unless
+   * the call has that name. Undefined gives it the chart's default.
+   */
   files?: string[];
   release?: string;
   namespace?: string;
@@ -93,7 +96,8 @@ export function notes(values: object, files: string[] = []): string {
 function helm(args: string[], values: object, files: string[]): string {
   const directory = temporaryDirectory();
   const own = path.join(directory, 'values.yaml');
-  writeFileSync(own, stringify(values, { version: '1.1' }));
+  const access = files.length === 0 ? { allowEveryClient: true } : {};
+  writeFileSync(own, stringify({ ...access, ...values }, { version: '1.1' }));
   const given = [...files, own].flatMap((file) => ['--values', file]);
   const { status, stdout, stderr } = spawnSync(HELM, [...args, ...given], {
     encoding: 'utf8',

@@ -238,6 +238,12 @@ describe('without the defaults in values.yaml, as after `helm upgrade --reuse-va
   ])('the chart renders the same manifests from %s', (_given, values, files) => {
     expect(render(values, { files, chart: copy })).toEqual(render(values, { files }));
   });
+
+  it('the chart refuses a release that is open to every pod, or that loses its sessions with the pod', () => {
+    const config = { storage: 'embedded', embedded: { path: '/data' } };
+    expect(() => render({ allowEveryClient: undefined }, { chart: copy })).toThrow('allowEveryClient');
+    expect(() => render({ config, resources: { replicas: 1 } }, { chart: copy })).toThrow('ephemeral');
+  });
 });
 
 describe('null', () => {

@@ -12,7 +12,8 @@ import { REPOSITORY } from '../../harness/repository.js';
 jest.setTimeout(600_000);
 
 const README = 'charts/kask/README.md';
-const UPGRADE = 'helm upgrade --install production charts/kask --namespace sessions';
+const UPGRADE =
+  'helm upgrade --install production charts/kask --namespace sessions --set allowEveryClient=true';
 
 /** Returns the code blocks of a page in a language, or only those below a heading. */
 function blocks(page: string, language: string, heading?: string): string[] {

@@ -1146,7 +1146,7 @@ describe('a number', () => {
   it.each(['1.10', '2.0', '0123', '1234e56'])('is refused as the unquoted tag %s', (tag) => {
     const render = (yaml: string) => {
       writeFileSync(path.join(directory, 'tag.yaml'), yaml);
-      return new ChartRelease({}, { files: [path.join(directory, 'tag.yaml')] });
+      return new ChartRelease({ allowEveryClient: true }, { files: [path.join(directory, 'tag.yaml')] });
     };
     expect(() => render(`main_app: {version: ${tag}}`)).toThrow(
       /main_app.version is the number .* in quotes/,
