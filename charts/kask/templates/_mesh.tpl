@@ -151,6 +151,52 @@ drain_timeout: 3600s
 {{- end }}
 
 {{/*
+The routes to the service, from (mesh, cluster): one for reads, and one for all other requests.
+
+A write or delete that has reached the service can take effect whatever the response is, so sending it again could undo a later
+write. Therefore only reads get the site's retry policy, and the added headers with which Envoy retries or hedges. Other requests
+are retried only if the site wants retries and Envoy could not connect.
+*/}}
+{{- define "kask.mesh.routes" -}}
+{{- $mesh := first . }}
+{{- $policy := $mesh.upstream_retry_policy | default dict }}
+{{- $writePolicy := dict }}
+{{- if regexMatch `5xx|gateway-error|reset|connect-failure` (toString $policy.retry_on) }}
+  {{- $writePolicy = set (pick $policy "num_retries" "retry_back_off") "retry_on" "connect-failure" }}
+{{- end }}
+{{- $writeHeaders := list }}
+{{- range $mesh.request_headers_to_add }}
+  {{- if not (regexMatch `(?i)^x-envoy-.*(retr|hedge|per-try)` .header) }}{{ $writeHeaders = append $writeHeaders . }}{{ end }}
+{{- end -}}
+- match: {prefix: /, headers: [{name: ':method', string_match: {exact: GET}}]}
+  {{- include "kask.mesh.route" (dict "mesh" $mesh "cluster" (last .) "policy" $policy "headers" $mesh.request_headers_to_add) | nindent 2 }}
+- match: {prefix: /}
+  {{- include "kask.mesh.route" (dict "mesh" $mesh "cluster" (last .) "policy" $writePolicy "headers" $writeHeaders) | nindent 2 }}
+{{- end }}
+
+{{/* The fields of a route without its `match`, from (mesh, cluster, policy, headers). */}}
+{{- define "kask.mesh.route" -}}
+route:
+  cluster: {{ .cluster }}
+  timeout: {{ .mesh.upstream_timeout }}
+  {{- with .mesh.idle_upstream_timeout }}
+  idle_timeout: {{ . }}
+  {{- end }}
+  {{- with .policy }}
+  retry_policy: {{ toJson . }}
+  {{- end }}
+{{- with .headers }}
+request_headers_to_add:
+  {{- range . }}
+  - header: {key: {{ .header }}, value: {{ include "kask.text" .value | quote }}}
+    {{- if hasKey . "append" }}
+    append_action: {{ ternary "APPEND_IF_EXISTS_OR_ADD" "OVERWRITE_IF_EXISTS_OR_ADD" .append }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
 The Envoy configuration. Envoy terminates TLS and forwards requests over HTTP/1.1 without TLS. Paths contain session keys:
 Envoy forwards them unchanged, and the log format omits them, unlike the default format.
 */}}
@@ -222,6 +268,15 @@ static_resources:
               "@type": type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext
               {{- if eq $mesh.client_auth "required" }}
               require_client_certificate: true
+              {{- $authentication := include "kask.setting" (list . (include "kask.config" . | fromYaml) "authentication") }}
+              {{- if ne (lower $authentication) "required" }}
+              {{- /*
+              Envoy does not verify the certificate of a resumed session, and this service does not check its expiry either.
+              TLS 1.2 also resumes without a ticket, which older versions of Envoy can only limit.
+              */}}
+              disable_stateless_session_resumption: true
+              session_timeout: 1s
+              {{- end }}
               {{- end }}
               common_tls_context:
                 {{- if eq $mesh.client_auth "required" }}
@@ -256,6 +311,11 @@ static_resources:
                 forward_client_cert_details: SANITIZE_SET
                 set_current_client_cert_details: {cert: true}
                 {{- end }}
+                {{- /*
+                Envoy obeys headers such as x-envoy-retry-on in a request that it takes for internal. Older versions decide that by
+                a private address in x-forwarded-for. With a trusted hop, no request is internal.
+                */}}
+                xff_num_trusted_hops: 1
                 http_protocol_options: {accept_http_10: true}
                 {{- include "kask.mesh.connectionLifetime" $mesh | nindent 16 }}
                 access_log:
@@ -274,28 +334,10 @@ static_resources:
                   - name: envoy.filters.http.router
                     typed_config: {"@type": {{ $router }}}
                 route_config:
-                  {{- with $mesh.request_headers_to_add }}
-                  request_headers_to_add:
-                    {{- range . }}
-                    - header: {key: {{ .header }}, value: {{ include "kask.text" .value | quote }}}
-                      {{- if hasKey . "append" }}
-                      append_action: {{ ternary "APPEND_IF_EXISTS_OR_ADD" "OVERWRITE_IF_EXISTS_OR_ADD" .append }}
-                      {{- end }}
-                    {{- end }}
-                  {{- end }}
                   virtual_hosts:
                     - name: sessions
                       domains: ['*']
                       routes:
-                        - match: {prefix: /}
-                          route:
-                            cluster: {{ $cluster }}
-                            timeout: {{ $mesh.upstream_timeout }}
-                            {{- with $mesh.idle_upstream_timeout }}
-                            idle_timeout: {{ . }}
-                            {{- end }}
-                            {{- with $mesh.upstream_retry_policy }}
-                            retry_policy: {{ toJson . }}
-                            {{- end }}
+                        {{- include "kask.mesh.routes" (list $mesh $cluster) | nindent 24 }}
     {{- end }}
 {{- end }}

@@ -13,6 +13,10 @@ interface SidecarOptions {
   certificates: Certificates;
   /** The folder of another chart than this repository's. */
   chart?: string;
+  /** Further values in `mesh`. */
+  mesh?: object;
+  /** The chart's `config`. */
+  config?: object;
 }
 
 interface Sidecar {
@@ -22,14 +26,16 @@ interface Sidecar {
   ca: string;
   /** The port for clients. */
   port: number;
+  /** The port of the sidecar's metrics. */
+  telemetryPort: number;
   /** The command that Kubernetes runs when the pod begins to stop. */
   preStop: string[];
 }
 
 /** Writes the files of the chart's sidecar, with free ports. Call `fetchHelm` first. */
 export async function writeSidecar(options: SidecarOptions): Promise<Sidecar> {
-  const { client_auth, upstreamPort, certificates, chart } = options;
-  const [port = 0, telemetryPort, adminPort = 0] = await freePorts(3);
+  const { client_auth, upstreamPort, certificates, chart, mesh, config } = options;
+  const [port = 0, telemetryPort = 0, adminPort = 0] = await freePorts(3);
   const release = new ChartRelease(
     {
       mesh: {
@@ -40,7 +46,10 @@ export async function writeSidecar(options: SidecarOptions): Promise<Sidecar> {
         upstream_local_port: upstreamPort,
         telemetry: { port: telemetryPort },
         admin: { port: adminPort },
+        ...mesh,
       },
+      management: { enabled: true },
+      config,
     },
     { chart },
   );
@@ -50,5 +59,11 @@ export async function writeSidecar(options: SidecarOptions): Promise<Sidecar> {
   release.mount(directory, { tls }, release.sidecar);
   const envoy = path.join(directory, 'etc/envoy');
   const preStop = release.sidecar.lifecycle?.preStop.exec.command ?? [];
-  return { file: path.join(envoy, 'envoy.yaml'), ca: path.join(envoy, 'ssl/ca.crt'), port, preStop };
+  return {
+    file: path.join(envoy, 'envoy.yaml'),
+    ca: path.join(envoy, 'ssl/ca.crt'),
+    port,
+    telemetryPort,
+    preStop,
+  };
 }

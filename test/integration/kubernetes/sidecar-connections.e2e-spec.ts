@@ -1,12 +1,19 @@
 import { once } from 'node:events';
 import { copyFileSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls';
-import { type Certificates, createCertificates } from '../../harness/http/certificates.js';
+import {
+  CertificateAuthority,
+  type Certificates,
+  createCertificates,
+} from '../../harness/http/certificates.js';
 import { EnvoyProcess } from '../../harness/kubernetes/envoy.js';
 import { fetchHelm } from '../../harness/kubernetes/helm.js';
 import { writeSidecar } from '../../harness/kubernetes/sidecar.js';
 import { eventually } from '../../harness/poll.js';
 import { Application } from '../../harness/service/application.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(60_000);
 const WAIT_MS = 15_000;
@@ -121,3 +128,40 @@ describe('the sidecar with client certificates', () => {
     },
   );
 });
+
+describe.each(['TLSv1.2', 'TLSv1.3'] as const)(
+  'a client that tries to resume its %s session',
+  (maxVersion) => {
+    it('has its certificate forwarded, so that the service can check the expiry', async () => {
+      const echo = createServer(({ headers }, response) => response.end(JSON.stringify(headers)));
+      await once(echo.listen(0, '127.0.0.1').unref(), 'listening');
+      const upstreamPort = (echo.address() as AddressInfo).port;
+      const { file, port } = await writeSidecar({ client_auth: 'required', upstreamPort, certificates });
+      envoy = await EnvoyProcess.start(file);
+      const first = new Client({ port, maxVersion });
+      await first.request();
+      const client = new Client({ port, maxVersion, session: first.session });
+      expect(await client.request()).toContain(';Cert=');
+      expect(client.socket.isSessionReused()).toBe(true);
+      echo.close();
+    });
+
+    it('is locked out after its certificate has expired, if only the sidecar checks clients', async () => {
+      const authority = CertificateAuthority.create(temporaryDirectory(), 'Clients');
+      const { file, port } = await writeSidecar({
+        client_auth: 'required',
+        config: { authentication: 'none' },
+        upstreamPort: Number(new URL(kask.origin).port),
+        certificates: { ...certificates, ca: authority.certificate },
+      });
+      envoy = await EnvoyProcess.start(file);
+      const { certificate, key } = authority.issueClient('client', 'client', { days: 4 / 86_400 });
+      const options = { port, maxVersion, cert: readFileSync(certificate), key: readFileSync(key) };
+      const first = new Client(options);
+      expect(await first.request()).toContain('200 OK');
+      await eventually(async () => {
+        expect(await new Client({ ...options, session: first.session }).request()).toBe('');
+      }, WAIT_MS);
+    });
+  },
+);
