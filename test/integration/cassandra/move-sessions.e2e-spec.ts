@@ -8,6 +8,7 @@ import { bootstrap } from '../../../src/application.js';
 import { SettingsSource } from '../../../src/config/reader/settings-source.js';
 import { ServersService } from '../../../src/http/servers.service.js';
 import { createLogger } from '../../../src/logging/logger.js';
+import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements.js';
 import { PROTOCOL } from '../../harness/cassandra/node-client.js';
 import { eventually } from '../../harness/poll.js';
 import {
@@ -18,7 +19,7 @@ import {
 import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
 import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { REPOSITORY } from '../../harness/repository.js';
-import { type Pair, type Service, Users } from '../../harness/storage/users-of-two-services.js';
+import { type Service, Users } from '../../harness/storage/users-of-two-services.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(300_000);
@@ -112,7 +113,10 @@ beforeAll(async () => {
   second = await uniqueKeyspace();
   await client.connect();
 });
-afterEach(() => Promise.all(stops.splice(0).map((stop) => stop())));
+afterEach(async () => {
+  await Promise.all(stops.splice(0).map((stop) => stop()));
+  for (const table of tables()) await client.execute(`TRUNCATE ${table}`);
+});
 afterAll(async () => {
   await client.shutdown();
   await first.drop();
@@ -145,14 +149,25 @@ async function startService(yaml: string, until = SOON): Promise<Service> {
   return service;
 }
 
-/** Expires every row with a shorter TTL than this. An expired value is a tombstone with its timestamp. */
+const tables = () => [`${first.name}."values"`, `${first.name}.anonymous`, `${second.name}."values"`];
+
+/**
+ * Expires every row, and every line of a key record, with a shorter TTL than this. An expired value is a
+ * tombstone with its timestamp.
+ */
 async function expireRows(ttlSeconds: number): Promise<void> {
-  for (const table of [`${first.name}."values"`, `${first.name}.anonymous`, `${second.name}."values"`]) {
-    const select = `SELECT key, TTL(value) AS ttl, WRITETIME(value) AS time FROM ${table}`;
+  for (const table of tables()) {
+    const select = `SELECT key, value, TTL(value) AS ttl, WRITETIME(value) AS time FROM ${table}`;
     const expire = `DELETE FROM ${table} USING TIMESTAMP ? WHERE key = ?`;
     const { rows } = await client.execute(select);
     for (const { key, time } of rows.filter(({ ttl }) => ttl < ttlSeconds))
       await client.execute(expire, [time, key], { prepare: true });
+    const record = rows.find(({ key, ttl }) => key === KEY_RECORD_KEY && ttl >= ttlSeconds);
+    if (!record) continue;
+    const lines = String(record.value).split(/(?<=\n)/);
+    const left = lines.filter((line) => Number.parseInt(line) >= Date.now() + ttlSeconds * 1000).join('');
+    const update = `UPDATE ${table} USING TTL ? SET value = ? WHERE key = ?`;
+    await client.execute(update, [record.ttl, Buffer.from(left), KEY_RECORD_KEY], { prepare: true });
   }
 }
 
@@ -163,12 +178,18 @@ it.each(FENCES)('keeps logins and logouts at each step of "$heading"', async ({ 
   const announced = await startService(settingsOf(heading));
   const postponed = await startService(settingsOf(heading), YEARS_AHEAD);
   const switched = await startService(settingsOf(heading), PAST);
-  const finished = await startService(after);
   // Step 6: the users get a longer TTL than ever before, and all other rows expire.
-  const finish = async (pair: Pair, days: number): Promise<void> => {
-    await users.stayLoggedIn(pair[0], days * DAY_SECONDS);
+  const finish = async (moving: Service, yaml: string, days: number): Promise<Service> => {
+    await users.stayLoggedIn(moving, days * DAY_SECONDS);
     await expireRows((days - 1) * DAY_SECONDS);
-    await users.use('step 7', pair);
+    const service = await startService(yaml);
+    await users.use('step 7', [moving, service]);
+    return service;
+  };
+  // Within one table, the key record stops a process with the settings from before the move.
+  const expectLeftBehind = async (service: Service): Promise<void> => {
+    if (stays.length > 0) expect(await users.kindsFoundBy(service)).toEqual(stays);
+    else await eventually(() => service.get(`${LOCAL}any`).expect(503), 30_000);
   };
 
   await users.use('before the move', [old, old]);
@@ -179,12 +200,12 @@ it.each(FENCES)('keeps logins and logouts at each step of "$heading"', async ({ 
   await users.use('going back after until', [switched, postponed]);
   await users.use('continuing with a new until', [postponed, announced]);
   await users.use('step 5 again', [announced, switched]);
-  await finish([switched, finished], 5);
-  expect(await users.kindsFoundBy(old)).toEqual(stays);
+  const finished = await finish(switched, after, 5);
+  await expectLeftBehind(old);
 
   const [announcedBack, switchedBack] = [await startService(back), await startService(back, PAST)];
   await users.use('going back for good, step 4', [finished, announcedBack]);
   await users.use('going back for good, step 5', [announcedBack, switchedBack]);
-  await finish([switchedBack, old], 10);
-  expect(await users.kindsFoundBy(finished)).toEqual(stays);
+  await finish(switchedBack, before, 10);
+  await expectLeftBehind(finished);
 });
