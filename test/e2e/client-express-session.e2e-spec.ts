@@ -11,6 +11,7 @@ import { Application } from '../harness/service/application.js';
 import { stopClock } from '../harness/clients/clock.js';
 import { CookieJar } from '../harness/http/cookie-jar.js';
 import { SessionProxy } from '../harness/http/session-proxy.js';
+import { eventually } from '../harness/poll.js';
 
 declare module 'express-session' {
   interface SessionData {
@@ -107,6 +108,22 @@ describe('KaskStore', () => {
       expect(inspect(warnings.mock.calls)).not.toMatch(/a-secret/);
     });
 
+    it('warns of a failed session.save(), which passes an empty callback', async () => {
+      const warnings = captureWarnings();
+      const request = { sessionID: sid, sessionStore: down } as unknown as Request;
+      down.createSession(request, sessionOf('ada')).save();
+      await eventually(() => expect(warnings).toHaveBeenCalled(), 10_000);
+      expect(warnings.mock.calls).toEqual([
+        [expect.stringContaining('PUT failed'), { code: 'KASK_CALL_FAILED' }],
+      ]);
+    });
+
+    it('does not warn if a callback takes the error', async () => {
+      const warnings = captureWarnings();
+      expect(await new Promise((done) => down.destroy(sid, done))).toBeInstanceOf(KaskUnavailable);
+      expect(warnings).not.toHaveBeenCalled();
+    });
+
     it('refuses to regenerate a session', () => {
       const request = { sessionID: sid } as Express.Request;
       // @ts-expect-error -- JavaScript can omit the callback
@@ -143,17 +160,38 @@ describe('KaskStore', () => {
     },
   );
 
-  // express-openid-connect destroys this key at a login, and stores the provider's logout under it.
-  it.each([
-    ['ignores a write to a destroyed key by default', {}, false],
-    ['stores a write to a destroyed key with final: false', { final: false }, true],
-  ])('%s', async (_title, options, isStored) => {
-    const logouts = promised(new KaskStore({ client, secret: SECRET, ...options }));
-    const id = `https://provider.example/|${sid}`;
-    const logout = JSON.parse(`{"cookie":{"expires":${Date.now() + HOUR_MS}}}`) as SessionData;
-    await logouts.destroy(id);
-    await logouts.set(id, logout);
-    expect((await logouts.get(id)) !== null).toBe(isStored);
+  describe('after a logout in another process', () => {
+    const logOut = () => client.delete(key, { final: true });
+
+    it.each([true, false])('fails the save of a new session under that id, final: %s', async (final) => {
+      const own = promised(new KaskStore({ client, secret: SECRET, final }));
+      await own.set(sid, sessionOf('ada'));
+      await own.get(sid);
+      await logOut();
+      await expect(own.set(sid, sessionOf('grace'))).rejects.toMatchObject({ problem: 'key_closed' });
+    });
+
+    it('fails the save of a session that was read under another id', async () => {
+      await store.set(`${sid}:old`, sessionOf('ada'));
+      const data = (await store.get(`${sid}:old`)) as SessionData;
+      await logOut();
+      await expect(store.set(sid, data)).rejects.toMatchObject({ problem: 'key_closed' });
+    });
+
+    it('ignores the save of a session that it has read or written before', async () => {
+      const written = sessionOf('ada');
+      await store.set(sid, written);
+      const read = (await store.get(sid)) as SessionData;
+      await logOut();
+      for (const data of [written, read]) await store.set(sid, data);
+      expect(await store.get(sid)).toBeNull();
+    });
+  });
+
+  it.each([true, false])('lets a logout follow the first save at once, final: %s', async (final) => {
+    const own = promised(new KaskStore({ client, secret: SECRET, final }));
+    await Promise.all([own.set(sid, sessionOf('ada')), own.destroy(sid)]);
+    expect(await own.get(sid)).toBeNull();
   });
 
   it('renews a session that the application keeps for long, such as one of a WebSocket', async () => {
@@ -322,8 +360,8 @@ describe('KaskStore', () => {
     const offline = new KaskClient({ url: 'http://127.0.0.1:1/', retries: 0 });
     const down = promised(new KaskStore({ client: offline, secret: SECRET }));
     await down.touch(sid, sessionOf('ada'));
-    for (const call of [down.get(sid), down.set(sid, sessionOf('ada')), down.destroy(sid)]) {
-      const error: unknown = await call.catch((reason: unknown) => reason);
+    const calls = [down.get(sid), down.set(sid, sessionOf('ada')), down.destroy(sid)];
+    for (const error of await Promise.all(calls.map((call) => call.catch((reason: unknown) => reason)))) {
       expect(error).toBeInstanceOf(KaskUnavailable);
       // express-session takes the code ENOENT for an absent session.
       expect(error).not.toHaveProperty('code');
@@ -430,6 +468,26 @@ describe('express-session with KaskStore', () => {
     const id = randomUUID();
     await listen({ genid: () => id });
     expect(await visit(new CookieJar(), '/login/ada', 'POST')).toEqual([503, { error: 'Error' }]);
+  });
+
+  it('fails a login after a logout if genid returns that id again', async () => {
+    const id = randomUUID();
+    await listen({ genid: () => id });
+    const jar = new CookieJar();
+    expect(await visit(jar, '/name/ada', 'POST')).toEqual([204, '']);
+    await visit(jar, '/logout', 'POST');
+    for (const browser of [jar, new CookieJar()])
+      expect(await visit(browser, '/name/ada', 'POST')).toEqual([503, { error: 'KaskRefused' }]);
+  });
+
+  it('reads after the first save of a session, and after no later one', async () => {
+    const jar = new CookieJar();
+    proxy.requests.length = 0;
+    await visit(jar, '/name/ada', 'POST');
+    expect(proxy.requests.splice(0).map(({ method }) => method)).toEqual(['PUT', 'GET']);
+    await visit(jar, '/name/grace', 'POST');
+    expect(proxy.requests.map(({ method }) => method).slice(0, 2)).toEqual(['GET', 'PUT']);
+    expect(proxy.requests.filter(({ method }) => method === 'GET')).toHaveLength(1);
   });
 
   it.each([503, 504])('does not report a logout if a proxy answers %i', async (status) => {

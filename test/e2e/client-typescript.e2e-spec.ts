@@ -130,6 +130,14 @@ describe('KaskClient', () => {
     expect((await client.get(key))?.value.toString()).toBe(expected);
   });
 
+  it('rejects a write to a closed key with verify', async () => {
+    const key = `${KEY}:closed`;
+    expect(await client.set(key, 'first', { verify: true })).toEqual({ ttl: 3_600 });
+    await client.delete(key, { final: true });
+    const error = await errorOf(client.set(key, 'late', { verify: true }));
+    expect(error).toMatchObject({ name: 'KaskRefused', problem: 'key_closed' });
+  });
+
   it('returns max_ttl if a TTL exceeds it', async () => {
     expect(await client.set(KEY, 'v', { ttl: 7_201 })).toEqual({ ttl: 7_200 });
     expect(await client.touch(KEY, { ttl: 7_201 })).toEqual({ ttl: 7_200 });
@@ -497,10 +505,10 @@ describe('KaskClient with a failing server', () => {
       response.writeHead(status, { 'content-type': 'text/html', ...headers }).end(`<html>${url}</html>`);
 
   const CALLS = {
-    get: (client: KaskClient) => client.get(KEY),
-    delete: (client: KaskClient) => client.delete(KEY),
-    touch: (client: KaskClient) => client.touch(KEY),
-    set: (client: KaskClient) => client.set(KEY, 'value'),
+    get: (client: KaskClient, key = KEY) => client.get(key),
+    delete: (client: KaskClient, key = KEY) => client.delete(key),
+    touch: (client: KaskClient, key = KEY) => client.touch(key),
+    set: (client: KaskClient, key = KEY) => client.set(key, 'value'),
   };
   type Call = keyof typeof CALLS;
   const ALL = Object.keys(CALLS) as Call[];
@@ -577,13 +585,18 @@ describe('KaskClient with a failing server', () => {
     });
 
     it('lets further calls wait, in their order, and without a failure to connect', async () => {
-      const start = jest.spyOn(http, 'request');
-      const calls = [client.set(KEY, 'value'), client.delete(KEY)];
+      const start = jest.spyOn(http.ClientRequest.prototype, 'end');
+      // The calls of earlier tests can still be running, with another host.
+      const started = () =>
+        (start.mock.contexts as http.ClientRequest[])
+          .filter(({ host }) => host === 'localhost')
+          .map(({ method }) => method);
+      const calls = [client.set(KEY, 'value'), client.delete('other')];
       await new Promise(setImmediate);
-      expect(start).not.toHaveBeenCalled();
+      expect(started()).toEqual([]);
       connect();
       await Promise.all(calls);
-      expect(start.mock.calls).toMatchObject([[{ method: 'PUT' }], [{ method: 'DELETE' }]]);
+      expect(started()).toEqual(['PUT', 'DELETE']);
     });
 
     it('opens one more for a call that has waited for half of its timeout', async () => {
@@ -603,7 +616,7 @@ describe('KaskClient with a failing server', () => {
 
   it('ends every call after its timeout', async () => {
     const client = clientOf(await serve([silence]), { timeoutMs: 1_000 });
-    const errors = await Promise.all(ALL.map((call) => errorOf(CALLS[call](client))));
+    const errors = await Promise.all(ALL.map((call) => errorOf(CALLS[call](client, KEY + call))));
     for (const [i, error] of errors.entries())
       expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: ALL[i] !== 'get' });
     expect(requests).toHaveLength(ALL.length);
@@ -634,6 +647,12 @@ describe('KaskClient with a failing server', () => {
       expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: true });
       expect(requests).toHaveLength(1);
     }
+  });
+
+  it('reports an unknown outcome if it cannot verify a write', async () => {
+    const client = clientOf(await serve([success, problem(503, 'unavailable')]), { retries: 0 });
+    const error = await errorOf(client.set(KEY, 'value', { verify: true }));
+    expect(error).toMatchObject({ name: 'KaskUnavailable', status: 503, outcomeUnknown: true });
   });
 
   it.each(ALL)('retries %s after a refused connection', async (call) => {

@@ -1,6 +1,6 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import http, { type ClientRequest, type IncomingMessage } from 'node:http';
+import http, { ClientRequest, type IncomingMessage } from 'node:http';
 import https from 'node:https';
 import type { Socket } from 'node:net';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
@@ -33,7 +33,6 @@ const CLOSED = /^(ECONNRESET|EPIPE|ERR_SSL_.*_ALERT_.*)$/;
 export class Connections {
   // Private fields: inspect() does not show them. A socket contains the path of its request, and with it the
   // session key.
-  readonly #protocol: typeof http | typeof https;
   readonly #options: http.RequestOptions & { agent: http.Agent };
   /** The requests whose connection is not established yet. The service cannot have received them. */
   readonly #opening = new Set<ClientRequest>();
@@ -43,13 +42,13 @@ export class Connections {
 
   constructor(url: URL) {
     const { hostname, port, protocol } = urlToHttpOptions(url);
-    this.#protocol = protocol === 'https:' ? https : http;
-    this.#options = { hostname, port, agent: new this.#protocol.Agent(AGENT_OPTIONS) };
+    const agent = new (protocol === 'https:' ? https : http).Agent(AGENT_OPTIONS);
+    this.#options = { protocol, hostname, port, path: url.pathname, agent };
   }
 
   /** Throws a TypeError, and changes nothing, if the resulting options are invalid. */
   setSecureContext(changes: ClientTls): void {
-    if (this.#protocol !== https) throw new TypeError('The option tls needs a URL with https:');
+    if (this.#options.protocol !== 'https:') throw new TypeError('The option tls needs a URL with https:');
     // An undefined part keeps its value. If it erased `ca`, the client would trust the default authorities.
     const given = Object.entries(changes).filter(([, part]) => part !== undefined && part !== null);
     const tls = { ...this.#tls, ...Object.fromEntries(given.map(([name, part]) => [name, copyOf(part)])) };
@@ -70,12 +69,9 @@ export class Connections {
    */
   async send(call: KaskRequest, signal: AbortSignal, waitsUntil: number): Promise<KaskResponse> {
     if (this.#mustWait()) await this.#wait(waitsUntil);
-    const { method, path, headers, body } = call;
-    const request = this.#protocol.request({ ...this.#options, method, path, headers, signal });
-    // An error after the start of the response also ends the response.
-    request.on('error', () => undefined);
-    // `end` throws for an invalid body. It comes first, so that such a request does not stay in `#opening`.
-    request.end(body);
+    const { method } = call;
+    // An invalid body throws. This comes first, so that such a request does not stay in `#opening`.
+    const request = this.#start(call, signal);
     this.#opening.add(request);
     watchConnection(request, () => this.#release(request));
     try {
@@ -96,6 +92,22 @@ export class Connections {
 
   close(): void {
     this.#options.agent.destroy();
+  }
+
+  #start({ method, path, headers, body }: KaskRequest, signal: AbortSignal): ClientRequest {
+    // Not `http.request`: packages such as global-agent replace that function, and send through a proxy.
+    const request = new ClientRequest({ ...this.#options, method, headers, signal });
+    // An error after the start of the response also ends the response.
+    request.on('error', () => undefined);
+    // Error trackers such as Sentry get each request from node:diagnostics_channel, and record its path. So
+    // the path has the session key only while `end` writes the request line.
+    const pathWithoutKey = request.path;
+    request.path = path;
+    try {
+      return request.end(body);
+    } finally {
+      request.path = pathWithoutKey;
+    }
   }
 
   #mustWait(): boolean {

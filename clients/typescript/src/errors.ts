@@ -36,7 +36,7 @@ export class KaskUnavailable extends KaskError {
 
 /**
  * The service rejected the request: forbidden, too large or invalid. Only `over_budget` (429) may succeed
- * after `retryAfterMs`.
+ * after `retryAfterMs`. The problem `key_closed` has no status: the client finds it with the option `verify`.
  */
 export class KaskRefused extends KaskError {
   override name = 'KaskRefused';

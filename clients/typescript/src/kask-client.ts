@@ -1,7 +1,8 @@
 import type { OutgoingHttpHeaders } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { CallOrder } from './call-order.js';
 import { type ClientTls, Connections } from './connections.js';
-import { KaskProtocolError, KaskUnavailable } from './errors.js';
+import { KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
 import { checkResponse, type KaskRequest, type KaskResponse } from './responses.js';
 
 export { KaskError, KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
@@ -10,7 +11,7 @@ export type { ClientTls };
 export interface KaskClientOptions {
   /** Origin and `base_uri` of the service, such as `https://sessionstore.example:8080/sessions/v1/`. */
   url: string | URL;
-  /** Timeout for a call including its retries. Default 3000. */
+  /** Timeout for a call, including its retries and its wait for earlier calls. Default 3000. */
   timeoutMs?: number;
   /** Maximum number of retries, if a retry is safe. Default 2. */
   retries?: number;
@@ -34,6 +35,14 @@ export interface WriteOptions extends CallOptions {
   ttl?: number;
 }
 
+export interface SetOptions extends WriteOptions {
+  /**
+   * Reads the key after the write, and rejects with the problem `key_closed` if a final delete has closed the
+   * key. Kask itself confirms such a write, and ignores it.
+   */
+  verify?: boolean;
+}
+
 export interface WriteResult {
   /** The TTL that the service has granted, in seconds. Undefined if a proxy has removed its header. */
   ttl?: number;
@@ -47,15 +56,30 @@ export interface DeleteOptions extends CallOptions {
   final?: boolean;
 }
 
+/** When a call ends. The times are those of `performance.now()`. */
+interface Deadline {
+  signal: AbortSignal;
+  endsAt: number;
+  /** When the call stops waiting for a free connection. */
+  waitsUntil: number;
+}
+
 /** Statuses after which a retry may succeed. */
 const TEMPORARY = [408, 502, 503, 504];
 const FIRST_PAUSE_MS = 100;
 const MAX_KEY_BYTES = 1024;
+const KEY_CLOSED =
+  'The session is not stored, because a final logout has closed its key for hours. Use a new id for each ' +
+  'session, or log out with final: false';
 
-/** Reads and writes sessions. Use one client for the whole process: it reuses its connections. */
+/**
+ * Reads and writes sessions. Use one client for the whole process: it reuses its connections, and its calls
+ * for one key take effect in their order.
+ */
 export class KaskClient {
   readonly #basePath: string;
   readonly #connections: Connections;
+  readonly #order = new CallOrder();
   readonly #timeoutMs: number;
   readonly #retries: number;
 
@@ -88,8 +112,8 @@ export class KaskClient {
     return { value: response.body, ttl };
   }
 
-  /** Stores bytes, or text in UTF-8. Succeeds without effect if the key is closed. */
-  async set(key: string, value: Uint8Array | string, options: WriteOptions = {}): Promise<WriteResult> {
+  /** Stores bytes, or text in UTF-8. Without `verify`, succeeds without effect if the key is closed. */
+  async set(key: string, value: Uint8Array | string, options: SetOptions = {}): Promise<WriteResult> {
     const headers = { ...ttlHeader(options), 'content-type': 'application/octet-stream' };
     const response = await this.#send(
       { method: 'PUT', path: this.#path(key), headers, body: value },
@@ -142,15 +166,45 @@ export class KaskClient {
     return this.#basePath + encodeURIComponent(key);
   }
 
-  async #send(
-    request: KaskRequest,
-    { timeoutMs = this.#timeoutMs }: CallOptions,
-  ): Promise<KaskResponse | undefined> {
+  #send(request: KaskRequest, options: SetOptions & DeleteOptions): Promise<KaskResponse | undefined> {
+    const { timeoutMs = this.#timeoutMs, ttl, final, verify } = options;
+    const { method, path } = request;
     const endsAt = performance.now() + timeoutMs;
     const signal = AbortSignal.timeout(timeoutMs);
     // A call waits for a free connection for half of its timeout, and then opens its own. Without this limit,
     // a logout would time out inside this process while Kask pauses, and Kask could never apply it.
-    const waitsUntil = endsAt - timeoutMs / 2;
+    const deadline = { signal, endsAt, waitsUntil: endsAt - timeoutMs / 2 };
+    return this.#order.run(path, {
+      method,
+      closesKey: method === 'DELETE' && Boolean(final),
+      form: `${method} ${ttl} ${Boolean(verify)}`,
+      timeoutMs,
+      signal,
+      send: async (isOvertaken) => {
+        const response = await this.#sendWithRetries(request, deadline);
+        // A later logout of this client removes the value in any case.
+        if (method === 'PUT' && verify && !(await this.#exists(path, deadline)) && !isOvertaken())
+          throw new KaskRefused(KEY_CLOSED, { problem: 'key_closed' });
+        return response;
+      },
+    });
+  }
+
+  /** Reads a key after a write. If the read fails, the outcome of the write is unknown. */
+  async #exists(path: string, deadline: Deadline): Promise<boolean> {
+    try {
+      return (await this.#sendWithRetries({ method: 'GET', path }, deadline)) !== undefined;
+    } catch (error) {
+      if (!(error instanceof KaskUnavailable)) throw error;
+      const { message, status, problem, retryAfterMs } = error;
+      throw new KaskUnavailable(`PUT is not verified: ${message}`, true, { status, problem, retryAfterMs });
+    }
+  }
+
+  async #sendWithRetries(
+    request: KaskRequest,
+    { signal, endsAt, waitsUntil }: Deadline,
+  ): Promise<KaskResponse | undefined> {
     for (let pauseMs = FIRST_PAUSE_MS, retriesLeft = this.#retries; ; pauseMs *= 2, retriesLeft--) {
       try {
         return checkResponse(request, await this.#connections.send(request, signal, waitsUntil));

@@ -1,7 +1,9 @@
 import { callbackify } from 'node:util';
-import { type SessionData, Store } from 'express-session';
+import { type Session, type SessionData, Store } from 'express-session';
 import { type KaskClient, KaskRefused, KaskUnavailable } from './kask-client.js';
+import { discardAppSession, isLogoutRecord } from './openid-connect.js';
 import { type Secrets, Signer } from './signer.js';
+import { StoredSessions } from './stored-sessions.js';
 
 export { UNSIGNED } from './signer.js';
 
@@ -19,8 +21,8 @@ export interface KaskStoreOptions {
   /** Default JSON. */
   serializer?: Serializer;
   /**
-   * Whether `destroy` closes the key, which makes a logout final. Default true. Must be false if `genid` can
-   * return an id again, or if a library uses a destroyed key again, as express-openid-connect does.
+   * Whether `destroy` closes the key, which makes a logout final. Default true. With false, `genid` may
+   * return an id again, but a slow request can undo a logout.
    */
   final?: boolean;
   /** An option of connect-redis. `true` throws, because this store always renews a session. */
@@ -41,6 +43,8 @@ type Found = (error: unknown, session?: SessionData | null) => void;
  * therefore adds this margin to the TTL, and a read subtracts it.
  */
 const RENEWAL_MARGIN_SECONDS = 3;
+/** Kask shortens this TTL to its `max_ttl`. */
+const LONGEST_TTL_SECONDS = 20 * 365 * 86_400;
 
 /**
  * Stores sessions of express-session in Kask. Errors are passed to the callback, and express-session then
@@ -48,8 +52,8 @@ const RENEWAL_MARGIN_SECONDS = 3;
  * logged out.
  *
  * Without a callback, `get`, `set`, `touch` and `destroy` return a promise. It rejects with the error of the
- * call, usually a `KaskError`. The error is also emitted as the process warning `KASK_CALL_FAILED`, and is
- * never an unhandled rejection.
+ * call, usually a `KaskError`, and is never an unhandled rejection. Unless a callback has a parameter for the
+ * error, the error is also emitted as the process warning `KASK_CALL_FAILED`.
  */
 export class KaskStore extends Store {
   // Private fields: applications may log a request together with its store.
@@ -61,6 +65,7 @@ export class KaskStore extends Store {
   readonly #final: boolean;
   /** The expiry of each result of `get`, unless its TTL ends earlier. */
   readonly #storedUntil = new WeakMap<SessionData, number>();
+  readonly #stored = new StoredSessions();
   #hasWarned = false;
 
   constructor(options: KaskStoreOptions) {
@@ -89,7 +94,10 @@ export class KaskStore extends Store {
     return deliver(this.#read(sid), done);
   }
 
-  /** Stores a session until its cookie expires. Succeeds without effect if the key is closed. */
+  /**
+   * Stores a session until its cookie expires. If a logout has closed the key, a session that this store has
+   * read or written stays logged out without an error, and a new one fails with the problem `key_closed`.
+   */
   override set(sid: string, session: SessionData): Promise<void>;
   override set(sid: string, session: SessionData, done?: Done): void;
   override set(sid: string, session: SessionData, done?: Done): Promise<void> | void {
@@ -114,10 +122,17 @@ export class KaskStore extends Store {
   override destroy(sid: string): Promise<void>;
   override destroy(sid: string, done?: Done): void;
   override destroy(sid: string, done?: Done): Promise<void> | void {
-    return deliver(this.#delete(sid, this.#final), done);
+    return deliver(this.#delete(sid, this.#final && !isLogoutRecord(sid)), done);
   }
 
   /* eslint-enable @typescript-eslint/no-misused-promises */
+
+  /** express-session copies each result of `get` into the object that it later passes to `set`. */
+  override createSession(...[request, data]: Parameters<Store['createSession']>): Session & SessionData {
+    const session = super.createSession(request, data);
+    this.#stored.add(session.id, session);
+    return session;
+  }
 
   /**
    * Creates a new session for the request. If the old one could not be deleted, express-session must neither
@@ -131,7 +146,7 @@ export class KaskStore extends Store {
     const oldId = request.sessionID;
     this.destroy(oldId, (error) => {
       request.sessionStore.generate(request);
-      // Kask would accept the writes of the new session, and store none.
+      // The save of the new session would fail too, but possibly after the response.
       if (this.#final && request.sessionID === oldId)
         error ??= new Error('genid returned the id of a destroyed session; set final: false in KaskStore');
       if (error) Object.assign(request, { sessionID: undefined });
@@ -146,6 +161,7 @@ export class KaskStore extends Store {
     const value = stored && this.#signer.verify(key, stored.value);
     if (!value) return null;
     const session = this.#parse(new TextDecoder().decode(value));
+    this.#stored.add(sid, session);
     const writtenExpiry = expiryOf(session);
     if (writtenExpiry === undefined) return session;
     const ttlEnd = askedAt + stored.ttl * 1000;
@@ -170,10 +186,18 @@ export class KaskStore extends Store {
   async #write(sid: string, session: SessionData): Promise<void> {
     const key = this.#prefix + sid;
     const wanted = this.#ttlOf(session);
-    if (wanted === 0) return this.#delete(sid);
+    if (wanted === 0 && !isLogoutRecord(sid)) return this.#delete(sid);
+    // With `absoluteDuration: false`, express-openid-connect gives the record of a logout no lifetime.
+    const ttl = wanted === 0 ? LONGEST_TTL_SECONDS : wanted;
     const value = this.#signer.sign(key, this.#serializer.stringify(session));
-    const granted = await this.#client.set(key, value, { ttl: wanted });
-    this.#warnIfShortened(wanted, granted.ttl);
+    try {
+      const granted = await this.#client.set(key, value, { ttl, verify: !this.#stored.has(sid, session) });
+      this.#stored.add(sid, session);
+      this.#warnIfShortened(wanted, granted.ttl);
+    } catch (error) {
+      if (error instanceof KaskRefused && error.problem === 'key_closed') discardAppSession(session);
+      throw error;
+    }
   }
 
   async #delete(sid: string, final = false): Promise<void> {
@@ -220,15 +244,15 @@ function deliver<Result>(
   call: Promise<Result>,
   done?: (error: unknown, result: Result) => void,
 ): Promise<Result> | void {
-  if (done) return callbackify(() => call)(done);
-  // `request.session.destroy()` discards the promise. An unhandled rejection would end the process, and an
-  // ignored one would hide a lost logout.
-  call.catch((error: unknown) =>
-    process.emitWarning(`A call of KaskStore without a callback failed: ${String(error)}`, {
-      code: 'KASK_CALL_FAILED',
-    }),
-  );
-  return call;
+  // `request.session.destroy()` discards the promise, and `save()` passes an empty function. An unhandled
+  // rejection would end the process, and an ignored error would hide a lost logout or change.
+  if (!done?.length)
+    call.catch((error: unknown) =>
+      process.emitWarning(`A call of KaskStore failed, and no callback takes the error: ${String(error)}`, {
+        code: 'KASK_CALL_FAILED',
+      }),
+    );
+  return done ? callbackify(() => call)(done) : call;
 }
 
 /** Returns the expiry of the cookie in milliseconds since 1970, if it has one. */

@@ -1,0 +1,157 @@
+import { KaskUnavailable } from './errors.js';
+import type { KaskRequest } from './responses.js';
+
+/** A call of the client, with all its retries. */
+export interface Call<Result> {
+  method: KaskRequest['method'];
+  /** Whether the call is a final delete. */
+  closesKey: boolean;
+  /** Equal for two writes if the later one leaves no trace of the earlier one, and has the same result. */
+  form: string;
+  timeoutMs: number;
+  /** Aborts after `timeoutMs`. */
+  signal: AbortSignal;
+  /** @param isOvertaken returns whether a later final delete has been sent without waiting for this call */
+  send(isOvertaken: () => boolean): Promise<Result>;
+}
+
+interface Entry extends Call<unknown> {
+  /** The time of `performance.now()` at which a write stops waiting for earlier reads. */
+  ignoresReadsAt: number;
+  /** The number of final deletes before this call. */
+  closesBefore: number;
+  resolve(result: unknown): void;
+  reject(error: unknown): void;
+}
+
+/** A read that hangs must not fail a write. Such a read can then return the result of the later write. */
+const MAX_WAIT_FOR_READS_MS = 1_000;
+
+/**
+ * Applies the calls for each key in their order (ADR 0033). Requests on different connections can overtake
+ * each other, and Kask keeps the write that it reads last.
+ */
+export class CallOrder {
+  /** Only the keys that have unfinished calls. A private field, so that inspect() shows no key. */
+  readonly #queues = new Map<string, KeyQueue>();
+
+  /** Sends a call in its turn. Rejects with KaskUnavailable if the timeout of the call comes first. */
+  run<Result>(key: string, call: Call<Result>): Promise<Result> {
+    const queue: KeyQueue =
+      this.#queues.get(key) ??
+      new KeyQueue(() => this.#queues.get(key) === queue && this.#queues.delete(key));
+    this.#queues.set(key, queue);
+    return queue.add(call) as Promise<Result>;
+  }
+}
+
+/** The unfinished calls for one key. Reads run together, and writes one at a time. */
+class KeyQueue {
+  /** The oldest is first. */
+  readonly #waiting = new Set<Entry>();
+  readonly #running = new Set<Entry>();
+  /** The running calls that are not reads. */
+  readonly #writing = new Set<Entry>();
+  readonly #onUnneeded: () => void;
+  #closes = 0;
+  #timer?: NodeJS.Timeout;
+
+  /** @param onUnneeded is called when later calls have nothing to wait for */
+  constructor(onUnneeded: () => void) {
+    this.#onUnneeded = onUnneeded;
+  }
+
+  add(call: Call<unknown>): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const ignoresReadsAt = performance.now() + Math.min(MAX_WAIT_FOR_READS_MS, call.timeoutMs / 2);
+      if (call.closesKey) this.#closes++;
+      const entry = { ...call, ignoresReadsAt, closesBefore: this.#closes, resolve, reject };
+      // A closed key ignores the earlier writes whenever they arrive.
+      if (call.closesKey || (call.method === 'GET' && !this.#hasChanges())) return void this.#send(entry);
+      this.#waiting.add(entry);
+      this.#advance();
+      if (this.#waiting.has(entry)) call.signal.addEventListener('abort', () => this.#giveUp(entry));
+    });
+  }
+
+  #hasChanges(): boolean {
+    for (const calls of [this.#writing, this.#waiting])
+      for (const call of calls) if (changesValue(call)) return true;
+    return false;
+  }
+
+  /** Sends the waiting calls whose turn has come. */
+  #advance(): void {
+    clearTimeout(this.#timer);
+    for (const next of this.#waiting) {
+      if (next.method === 'GET') {
+        if ([...this.#writing].some(changesValue)) return;
+        void this.#send(next);
+        continue;
+      }
+      if (this.#writing.size > 0) return;
+      const waitMs = next.ignoresReadsAt - performance.now();
+      if (changesValue(next) && this.#running.size > 0 && waitMs > 0) {
+        this.#timer = setTimeout(() => this.#advance(), waitMs);
+        return;
+      }
+      const replaced = this.#seriesFrom(next);
+      void this.#send(replaced.pop() ?? next, replaced);
+      // The replaced writes wait for the outcome, and later calls wait behind them.
+      if (replaced.length > 0) return;
+    }
+    if (this.#running.size === 0) this.#onUnneeded();
+  }
+
+  /**
+   * Returns the oldest waiting call, which is a write, and the writes of the same form that follow it. Only
+   * the last one has to be sent, so a burst of writes takes two round trips.
+   */
+  #seriesFrom(first: Entry): Entry[] {
+    const series: Entry[] = [];
+    const now = performance.now();
+    let isBehindRead = false;
+    for (const call of this.#waiting) {
+      if (call.method === 'GET') isBehindRead = true;
+      else if (call.form !== first.form || (isBehindRead && now < call.ignoresReadsAt)) break;
+      else series.push(call);
+    }
+    return series;
+  }
+
+  async #send(call: Entry, replaced: Entry[] = []): Promise<void> {
+    this.#waiting.delete(call);
+    this.#running.add(call);
+    if (call.method !== 'GET') this.#writing.add(call);
+    const takeAll = (): Entry[] => [...replaced.filter((each) => this.#waiting.delete(each)), call];
+    try {
+      const result = await call.send(() => this.#closes > call.closesBefore);
+      for (const each of takeAll()) each.resolve(result);
+      if (call.closesKey) this.#sendAll();
+    } catch (error) {
+      // If this write was certainly not applied, the replaced ones get their own turn.
+      const mayBeApplied = error instanceof KaskUnavailable && error.outcomeUnknown;
+      for (const each of mayBeApplied ? takeAll() : [call]) each.reject(error);
+    }
+    this.#running.delete(call);
+    this.#writing.delete(call);
+    this.#advance();
+  }
+
+  /** The calls for a closed key have the same effect in any order, so none waits for a write that hangs. */
+  #sendAll(): void {
+    for (const call of this.#waiting) void this.#send(call);
+    this.#onUnneeded();
+  }
+
+  #giveUp(call: Entry): void {
+    if (!this.#waiting.delete(call)) return;
+    call.reject(new KaskUnavailable(`${call.method} failed: timeout behind another call for its key`, false));
+    this.#advance();
+  }
+}
+
+/** A renewal keeps the value, so reads and renewals do not wait for each other. */
+function changesValue({ method }: Entry): boolean {
+  return method === 'PUT' || method === 'DELETE';
+}
