@@ -204,6 +204,31 @@ describe('a burst of writes to one key', () => {
     await Promise.all(calls);
     expect(arrivals.map(({ call }) => call).filter((call) => call !== 'GET')).toEqual(['PUT 1', 'PUT 4']);
   });
+
+  it('replaces writes of any form after it has waited for a second', async () => {
+    const calls = [CALLS['PUT 1'](), CALLS.PATCH(), CALLS.DELETE(), client.set(key, '2', { ttl: 10 })];
+    calls.push(client.set(key, '3', { ttl: 20 }), client.touch(key, { ttl: 30 }));
+    await expectArrivals('PUT 1');
+    jest.spyOn(performance, 'now').mockReturnValue(performance.now() + 1_000);
+    resume();
+    expect((await Promise.all(calls)).slice(1)).toEqual([
+      {},
+      { pending: false },
+      {},
+      { ttl: 20 },
+      { ttl: 30 },
+    ]);
+    await expectArrivals('PUT 1', 'PUT 3', 'PATCH');
+  });
+
+  it('does not lose the verification of a write that has waited for a second', async () => {
+    await new KaskClient({ url: kask.url('') }).delete(key, { final: true });
+    const calls = [false, true, false].map((verify) => errorOf(client.set(key, '1', { verify })));
+    await expectArrivals('PUT 1');
+    jest.spyOn(performance, 'now').mockReturnValue(performance.now() + 1_000);
+    resume();
+    expect(await Promise.all(calls)).toMatchObject([{}, { problem: 'key_closed' }, {}]);
+  });
 });
 
 describe('behind a call that hangs', () => {
@@ -238,6 +263,20 @@ describe('behind a call that hangs', () => {
     resume();
     await hanging;
     expect(await stored()).toBe('1');
+  });
+
+  it('a call is not sent if its time has run out, although its timer has not fired yet', async () => {
+    const timeout = new AbortController();
+    const hanging = client.set(key, '1');
+    jest.spyOn(AbortSignal, 'timeout').mockReturnValueOnce(timeout.signal);
+    const late = errorOf(client.set(key, '2', { timeoutMs: 1_000 }));
+    await expectArrivals('PUT 1');
+    jest.spyOn(performance, 'now').mockReturnValue(performance.now() + 1_000);
+    resume();
+    await hanging;
+    await expectArrivals('PUT 1');
+    timeout.abort();
+    expect(await late).toMatchObject({ outcomeUnknown: false });
   });
 
   // Kask drops a write whose connection is closed.

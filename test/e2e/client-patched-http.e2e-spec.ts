@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import diagnostics from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { type ClientRequest, createServer, type IncomingMessage } from 'node:http';
+import { ClientRequest, createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { promisify } from 'node:util';
 import { KaskClient } from '../../clients/typescript/src/kask-client.js';
@@ -37,12 +37,22 @@ describe('KaskClient', () => {
     expect([stdout, seen]).toEqual(['value\n', [`http://${new URL(kask.origin).host}/control`]]);
   });
 
-  it('shows no key in the diagnostics channels, which error trackers read', async () => {
+  it('shows no key in the places where error trackers observe requests', async () => {
     const kask = await Application.start();
     const channels = ['request.created', 'request.start', 'request.error', 'response.finish'];
     const paths = new Set<string>();
     const record = (message: unknown) => paths.add((message as { request: ClientRequest }).request.path);
     for (const name of channels) diagnostics.subscribe(`http.client.${name}`, record);
+    // Sentry wraps this method on Node.js 20.
+    const prototype = ClientRequest.prototype as unknown as { _storeHeader: (...parts: unknown[]) => void };
+    const storeHeader = prototype._storeHeader;
+    const wrapper = jest.spyOn(prototype, '_storeHeader').mockImplementation(function (
+      this: unknown,
+      ...parts
+    ) {
+      record({ request: this });
+      storeHeader.apply(this, parts);
+    });
     const client = new KaskClient({ url: kask.url(''), timeoutMs: 30_000 });
     try {
       await client.set('a-secret', 'value');
@@ -51,6 +61,7 @@ describe('KaskClient', () => {
       await expect(offline.get('a-secret')).rejects.toThrow('ECONNREFUSED');
     } finally {
       for (const name of channels) diagnostics.unsubscribe(`http.client.${name}`, record);
+      wrapper.mockRestore();
       client.close();
     }
     expect([...paths]).toEqual([kask.path('')]);

@@ -6,26 +6,33 @@ export interface Call<Result> {
   method: KaskRequest['method'];
   /** Whether the call is a final delete. */
   closesKey: boolean;
+  /** Whether the call checks that its key is open, which a write in its place has to do too. */
+  verifies: boolean;
   /** Equal for two writes if the later one leaves no trace of the earlier one, and has the same result. */
   form: string;
-  timeoutMs: number;
-  /** Aborts after `timeoutMs`. */
+  /** The result of a write that is not sent, because a PUT of another form has replaced it. */
+  resultIfReplaced: Result;
+  /** The time of `performance.now()` at which `signal` aborts. */
+  endsAt: number;
   signal: AbortSignal;
   /** @param isOvertaken returns whether a later final delete has been sent without waiting for this call */
   send(isOvertaken: () => boolean): Promise<Result>;
 }
 
 interface Entry extends Call<unknown> {
-  /** The time of `performance.now()` at which a write stops waiting for earlier reads. */
-  ignoresReadsAt: number;
+  /** The time of `performance.now()` at which the call has waited for too long. */
+  overdueAt: number;
   /** The number of final deletes before this call. */
   closesBefore: number;
   resolve(result: unknown): void;
   reject(error: unknown): void;
 }
 
-/** A read that hangs must not fail a write. Such a read can then return the result of the later write. */
-const MAX_WAIT_FOR_READS_MS = 1_000;
+/**
+ * A write is overdue after this wait, or after half of its timeout. It then passes earlier reads, and a PUT
+ * also replaces the earlier writes that still wait. So neither a read that hangs nor a backlog fails it.
+ */
+const OVERDUE_MS = 1_000;
 
 /**
  * Applies the calls for each key in their order (ADR 0033). Requests on different connections can overtake
@@ -63,9 +70,10 @@ class KeyQueue {
 
   add(call: Call<unknown>): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const ignoresReadsAt = performance.now() + Math.min(MAX_WAIT_FOR_READS_MS, call.timeoutMs / 2);
+      const now = performance.now();
+      const overdueAt = Math.min(now + OVERDUE_MS, (now + call.endsAt) / 2);
       if (call.closesKey) this.#closes++;
-      const entry = { ...call, ignoresReadsAt, closesBefore: this.#closes, resolve, reject };
+      const entry = { ...call, overdueAt, closesBefore: this.#closes, resolve, reject };
       // A closed key ignores the earlier writes whenever they arrive.
       if (call.closesKey || (call.method === 'GET' && !this.#hasChanges())) return void this.#send(entry);
       this.#waiting.add(entry);
@@ -84,18 +92,21 @@ class KeyQueue {
   #advance(): void {
     clearTimeout(this.#timer);
     for (const next of this.#waiting) {
+      const now = performance.now();
+      // The timer of this call is due. If it were sent, it would only leave its outcome unknown.
+      if (now >= next.endsAt) return;
       if (next.method === 'GET') {
         if ([...this.#writing].some(changesValue)) return;
         void this.#send(next);
         continue;
       }
       if (this.#writing.size > 0) return;
-      const waitMs = next.ignoresReadsAt - performance.now();
+      const waitMs = next.overdueAt - now;
       if (changesValue(next) && this.#running.size > 0 && waitMs > 0) {
         this.#timer = setTimeout(() => this.#advance(), waitMs);
         return;
       }
-      const replaced = this.#seriesFrom(next);
+      const replaced = this.#seriesFrom(next, now);
       void this.#send(replaced.pop() ?? next, replaced);
       // The replaced writes wait for the outcome, and later calls wait behind them.
       if (replaced.length > 0) return;
@@ -104,19 +115,24 @@ class KeyQueue {
   }
 
   /**
-   * Returns the oldest waiting call, which is a write, and the writes of the same form that follow it. Only
-   * the last one has to be sent, so a burst of writes takes two round trips.
+   * Returns the oldest waiting call, which is a write, and the following writes up to the last one that can
+   * replace all of them. Only that one has to be sent, so a burst of equal writes takes two round trips.
    */
-  #seriesFrom(first: Entry): Entry[] {
-    const series: Entry[] = [];
-    const now = performance.now();
-    let isBehindRead = false;
+  #seriesFrom(first: Entry, now: number): Entry[] {
+    const writes: Entry[] = [];
+    let [length, isUniform, mustVerify] = [0, true, false];
     for (const call of this.#waiting) {
-      if (call.method === 'GET') isBehindRead = true;
-      else if (call.form !== first.form || (isBehindRead && now < call.ignoresReadsAt)) break;
-      else series.push(call);
+      if (call.method === 'GET') {
+        isUniform &&= !changesValue(first);
+        continue;
+      }
+      isUniform &&= call.form === first.form;
+      if (!isUniform && now < call.overdueAt) break;
+      writes.push(call);
+      mustVerify ||= call.verifies;
+      if (isUniform || (call.method === 'PUT' && call.verifies === mustVerify)) length = writes.length;
     }
-    return series;
+    return writes.slice(0, length);
   }
 
   async #send(call: Entry, replaced: Entry[] = []): Promise<void> {
@@ -126,7 +142,7 @@ class KeyQueue {
     const takeAll = (): Entry[] => [...replaced.filter((each) => this.#waiting.delete(each)), call];
     try {
       const result = await call.send(() => this.#closes > call.closesBefore);
-      for (const each of takeAll()) each.resolve(result);
+      for (const each of takeAll()) each.resolve(each.form === call.form ? result : each.resultIfReplaced);
       if (call.closesKey) this.#sendAll();
     } catch (error) {
       // If this write was certainly not applied, the replaced ones get their own turn.

@@ -1,6 +1,6 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import http, { ClientRequest, type IncomingMessage } from 'node:http';
+import http, { type ClientRequest, type IncomingMessage } from 'node:http';
 import https from 'node:https';
 import type { Socket } from 'node:net';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
@@ -8,6 +8,7 @@ import { urlToHttpOptions } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import { KaskUnavailable } from './errors.js';
 import type { KaskRequest, KaskResponse } from './responses.js';
+import { startRequest } from './start-request.js';
 
 /** Trusted authorities and the client certificate, in PEM, as for node:tls. */
 export type ClientTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'passphrase'>;
@@ -71,7 +72,7 @@ export class Connections {
     if (this.#mustWait()) await this.#wait(waitsUntil);
     const { method } = call;
     // An invalid body throws. This comes first, so that such a request does not stay in `#opening`.
-    const request = this.#start(call, signal);
+    const request = startRequest({ ...this.#options, signal }, call);
     this.#opening.add(request);
     watchConnection(request, () => this.#release(request));
     try {
@@ -92,22 +93,6 @@ export class Connections {
 
   close(): void {
     this.#options.agent.destroy();
-  }
-
-  #start({ method, path, headers, body }: KaskRequest, signal: AbortSignal): ClientRequest {
-    // Not `http.request`: packages such as global-agent replace that function, and send through a proxy.
-    const request = new ClientRequest({ ...this.#options, method, headers, signal });
-    // An error after the start of the response also ends the response.
-    request.on('error', () => undefined);
-    // Error trackers such as Sentry get each request from node:diagnostics_channel, and record its path. So
-    // the path has the session key only while `end` writes the request line.
-    const pathWithoutKey = request.path;
-    request.path = path;
-    try {
-      return request.end(body);
-    } finally {
-      request.path = pathWithoutKey;
-    }
   }
 
   #mustWait(): boolean {

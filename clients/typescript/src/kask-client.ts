@@ -44,7 +44,10 @@ export interface SetOptions extends WriteOptions {
 }
 
 export interface WriteResult {
-  /** The TTL that the service has granted, in seconds. Undefined if a proxy has removed its header. */
+  /**
+   * The TTL that the service has granted, in seconds. Undefined if a proxy has removed its header, or if a
+   * later `set` has replaced this call in a backlog.
+   */
   ttl?: number;
 }
 
@@ -68,6 +71,8 @@ interface Deadline {
 const TEMPORARY = [408, 502, 503, 504];
 const FIRST_PAUSE_MS = 100;
 const MAX_KEY_BYTES = 1024;
+/** Stands for the response to a write that a later `set` has made unnecessary. */
+const REPLACED: KaskResponse = { status: 204, headers: {}, body: Buffer.alloc(0) };
 const KEY_CLOSED =
   'The session is not stored, because a final logout has closed its key for hours. Use a new id for each ' +
   'session, or log out with final: false';
@@ -169,21 +174,24 @@ export class KaskClient {
   #send(request: KaskRequest, options: SetOptions & DeleteOptions): Promise<KaskResponse | undefined> {
     const { timeoutMs = this.#timeoutMs, ttl, final, verify } = options;
     const { method, path } = request;
+    const verifies = method === 'PUT' && Boolean(verify);
     const endsAt = performance.now() + timeoutMs;
     const signal = AbortSignal.timeout(timeoutMs);
-    // A call waits for a free connection for half of its timeout, and then opens its own. Without this limit,
-    // a logout would time out inside this process while Kask pauses, and Kask could never apply it.
-    const deadline = { signal, endsAt, waitsUntil: endsAt - timeoutMs / 2 };
     return this.#order.run(path, {
       method,
       closesKey: method === 'DELETE' && Boolean(final),
-      form: `${method} ${ttl} ${Boolean(verify)}`,
-      timeoutMs,
+      verifies,
+      form: `${method} ${ttl} ${verifies}`,
+      resultIfReplaced: REPLACED,
+      endsAt,
       signal,
       send: async (isOvertaken) => {
+        // A call waits for a free connection for half of its time, and then opens its own. Without this
+        // limit, a logout would time out inside this process while Kask pauses, and could never apply.
+        const deadline = { signal, endsAt, waitsUntil: (performance.now() + endsAt) / 2 };
         const response = await this.#sendWithRetries(request, deadline);
         // A later logout of this client removes the value in any case.
-        if (method === 'PUT' && verify && !(await this.#exists(path, deadline)) && !isOvertaken())
+        if (verifies && !(await this.#exists(path, deadline)) && !isOvertaken())
           throw new KaskRefused(KEY_CLOSED, { problem: 'key_closed' });
         return response;
       },

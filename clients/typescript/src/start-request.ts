@@ -1,0 +1,36 @@
+import { ClientRequest, type RequestOptions } from 'node:http';
+import type { KaskRequest } from './responses.js';
+
+/** A method of Node.js that gets the finished request line. Nothing fails if a release lacks it. */
+interface HeaderHook {
+  _storeHeader(...parts: unknown[]): unknown;
+}
+
+/**
+ * Sends a request on the agent in `options`, and hides its session key from the rest of the process. Throws
+ * for an invalid body.
+ *
+ * @param options their `path` is the base path, which error trackers and tracing see instead of the real one
+ */
+export function startRequest(options: RequestOptions, call: KaskRequest): ClientRequest {
+  const { method, path, headers, body } = call;
+  // Not `http.request`: packages such as global-agent replace that function, and send through a proxy.
+  const request = new ClientRequest({ ...options, method, headers });
+  // An error after the start of the response also ends the response.
+  request.on('error', () => undefined);
+
+  // Error trackers record the `path` of each request, so it has the key only until `end` has read it. Sentry
+  // gets the request from node:diagnostics_channel, or on Node.js 20 by wrapping `_storeHeader`.
+  const basePath = request.path;
+  const hook: HeaderHook = {
+    _storeHeader(...parts) {
+      request.path = basePath;
+      return (ClientRequest.prototype as unknown as HeaderHook)._storeHeader.apply(request, parts);
+    },
+  };
+  try {
+    return Object.assign(request, { path }, hook).end(body);
+  } finally {
+    request.path = basePath;
+  }
+}
