@@ -8,6 +8,7 @@ import { urlToHttpOptions } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import { KaskUnavailable } from './errors.js';
 import type { KaskRequest, KaskResponse } from './responses.js';
+import { startRequest } from './start-request.js';
 
 /** Trusted authorities and the client certificate, in PEM, as for node:tls. */
 export type ClientTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'passphrase'>;
@@ -33,7 +34,6 @@ const CLOSED = /^(ECONNRESET|EPIPE|ERR_SSL_.*_ALERT_.*)$/;
 export class Connections {
   // Private fields: inspect() does not show them. A socket contains the path of its request, and with it the
   // session key.
-  readonly #protocol: typeof http | typeof https;
   readonly #options: http.RequestOptions & { agent: http.Agent };
   /** The requests whose connection is not established yet. The service cannot have received them. */
   readonly #opening = new Set<ClientRequest>();
@@ -43,13 +43,13 @@ export class Connections {
 
   constructor(url: URL) {
     const { hostname, port, protocol } = urlToHttpOptions(url);
-    this.#protocol = protocol === 'https:' ? https : http;
-    this.#options = { hostname, port, agent: new this.#protocol.Agent(AGENT_OPTIONS) };
+    const agent = new (protocol === 'https:' ? https : http).Agent(AGENT_OPTIONS);
+    this.#options = { protocol, hostname, port, path: url.pathname, agent };
   }
 
   /** Throws a TypeError, and changes nothing, if the resulting options are invalid. */
   setSecureContext(changes: ClientTls): void {
-    if (this.#protocol !== https) throw new TypeError('The option tls needs a URL with https:');
+    if (this.#options.protocol !== 'https:') throw new TypeError('The option tls needs a URL with https:');
     // An undefined part keeps its value. If it erased `ca`, the client would trust the default authorities.
     const given = Object.entries(changes).filter(([, part]) => part !== undefined && part !== null);
     const tls = { ...this.#tls, ...Object.fromEntries(given.map(([name, part]) => [name, copyOf(part)])) };
@@ -70,12 +70,9 @@ export class Connections {
    */
   async send(call: KaskRequest, signal: AbortSignal, waitsUntil: number): Promise<KaskResponse> {
     if (this.#mustWait()) await this.#wait(waitsUntil);
-    const { method, path, headers, body } = call;
-    const request = this.#protocol.request({ ...this.#options, method, path, headers, signal });
-    // An error after the start of the response also ends the response.
-    request.on('error', () => undefined);
-    // `end` throws for an invalid body. It comes first, so that such a request does not stay in `#opening`.
-    request.end(body);
+    const { method } = call;
+    // An invalid body throws. This comes first, so that such a request does not stay in `#opening`.
+    const request = startRequest({ ...this.#options, signal }, call);
     this.#opening.add(request);
     watchConnection(request, () => this.#release(request));
     try {
