@@ -2,49 +2,32 @@ import { readText, FileReadFailure } from '../files/files.js';
 import { type ValidationReport, UnusableValue, type RawSetting } from './validation-report.js';
 import { allSettings, type Setting } from './schema.js';
 import { Settings } from '../settings.js';
-import { findLikelySetting, isRevocationList, refuseRevocationList } from './unknown-names.js';
-
-/**
- * Matches the value that Kubernetes gives to `KASK_CASSANDRA_PORT` if there is a Service named
- * `kask-cassandra`.
- */
-const SERVICE_LINK = /^(tcp|udp|sctp):\/\//;
-/**
- * Matches `KASK_*` variables that are not settings, but need no warning: Kubernetes sets them for Services,
- * or the tests or the command line use them.
- */
-const OTHER_VARIABLES = /^KASK_(CONFIG|PORT(_.*)?|(.+_)?SERVICE_(HOST|PORT(_.*)?)|.+_PORT_\d+_.*|TEST_.*)$/;
-
-/** Returns the environment variable of a setting, such as `KASK_TLS_CERT` for `tls.cert`. */
-export function toVariableName(path: string): string {
-  return `KASK_${path.replaceAll('.', '_').toUpperCase()}`;
-}
+import { isServiceLink, reportUnknownVariable, toVariableName } from './unknown-variables.js';
 
 /**
  * Returns the settings in the environment, by path. An empty variable counts as not set, unless its setting
  * has `refusesEmpty`.
  */
 export function readEnvironment(env: NodeJS.ProcessEnv, report: ValidationReport): Map<string, RawSetting> {
-  const variables = new Map(Object.entries(env).filter(([name, value]) => value && name.startsWith('KASK_')));
+  const variables = new Map(Object.entries(env));
   const settings = allSettings(Settings).filter(([path, { section }]) => !section && !path.includes('*'));
   const written = new Map<string, RawSetting>();
   for (const [path, setting] of settings) {
     const variable = toVariableName(path);
     const value = variables.get(variable);
     const file = setting.secret ? variables.get(`${variable}_FILE`) : undefined;
-    if (value && SERVICE_LINK.test(value)) {
+    if (value && isServiceLink(variable, value)) {
       const reason = 'Kubernetes set it for a Service; enableServiceLinks: false prevents that';
       report.warn(variable, `is ignored, because ${reason}`);
     } else if (value) written.set(path, { variable, value: parseVariable(setting, value, file) });
     else if (file) written.set(path, { variable: `${variable}_FILE`, value: readSecret(file) });
-    else if (setting.refusesEmpty && env[variable] === '')
+    else if (setting.refusesEmpty && value === '')
       written.set(path, { variable, value: new UnusableValue('is empty') });
     variables.delete(variable);
-    if (file) variables.delete(`${variable}_FILE`);
+    if (setting.secret) variables.delete(`${variable}_FILE`);
   }
-  const paths = settings.map(([path]) => path);
-  for (const [variable, value = ''] of variables)
-    if (!OTHER_VARIABLES.test(variable) && !SERVICE_LINK.test(value)) reportUnknown(variable, paths, report);
+  for (const [variable, value] of variables)
+    if (value !== undefined) reportUnknownVariable(variable, value, report);
   return written;
 }
 
@@ -76,15 +59,4 @@ function readSecret(file: string): RawSetting['value'] {
   const text = readText(file);
   if (text instanceof FileReadFailure) return new UnusableValue(`names a file that ${text.reason}`);
   return text.replace(/\r?\n$/, '');
-}
-
-/**
- * Warns of a variable that is not a setting. This is no fault, because Kubernetes adds variables of its own.
- * Only the variable of a revocation list is a fault.
- */
-function reportUnknown(variable: string, paths: readonly string[], report: ValidationReport): void {
-  if (isRevocationList(variable)) return refuseRevocationList(variable, report);
-  const likely = findLikelySetting(variable.replace('KASK_', ''), paths);
-  const suggestion = likely ? `; did you mean ${toVariableName(likely)}?` : '';
-  report.warn(variable, `is not a setting and is ignored${suggestion}`);
 }

@@ -1,9 +1,9 @@
 import { validateSync } from 'class-validator';
-import { toVariableName } from './environment.js';
 import { type ValidationReport, quote, UnusableValue, type RawSetting } from './validation-report.js';
 import { formatSettingNames, NUMBER, type SectionClass, type Setting, collectSettings } from './schema.js';
 import { Settings } from '../settings.js';
 import { reportUnknownName } from './unknown-names.js';
+import { toVariableName } from './unknown-variables.js';
 
 /**
  * A part of the file: a string, null, an array, a Map of parts, or undefined if the file does not have it.

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import { allSettings } from './schema.js';
 import { describeSettings, InvalidSettings, SettingsSource } from './settings-source.js';
+import { toVariableName } from './unknown-variables.js';
 import { CassandraSettings } from '../sections/cassandra-settings.js';
 import { NamespaceSettings } from '../sections/namespace-settings.js';
 import { EmbeddedSettings, isAuthenticationRequired, Settings } from '../settings.js';
@@ -671,27 +672,116 @@ describe('the environment', () => {
     ]);
   });
 
-  it('has warnings about variables that are not settings', () => {
-    const ignored = 'is not a setting and is ignored';
-    expect(
-      warnings('', {
-        KASK_LISTENPORT: '1',
-        KASK_CASSANDRA_PASSWORD: 'x',
-        KASK_CASSANDRA_CERT: '/x',
-        KASK_CASANDRA_PORT: '1',
-        KASK_TTL: '1',
-        KASK_X: '1',
-        KASK_LISTEN_PORT_FILE: '/x',
-      }),
-    ).toEqual([
-      `KASK_LISTENPORT ${ignored}; did you mean KASK_LISTEN_PORT?`,
-      `KASK_CASSANDRA_PASSWORD ${ignored}; did you mean ${PASSWORD}?`,
-      `KASK_CASSANDRA_CERT ${ignored}; did you mean KASK_CASSANDRA_TLS_CERT?`,
-      `KASK_CASANDRA_PORT ${ignored}; did you mean KASK_CASSANDRA_PORT?`,
-      `KASK_TTL ${ignored}; did you mean KASK_DEFAULT_TTL?`,
-      `KASK_X ${ignored}`,
-      expect.stringContaining(`KASK_LISTEN_PORT_FILE ${ignored}`),
-    ]);
+  it.each([
+    ['KASK_ENCRYPTION_KEYFILE', 'KASK_ENCRYPTION_KEY_FILE in its place'],
+    ['KASK_AUTHENTICATON', 'KASK_AUTHENTICATION in its place'],
+    ['KASK_LISTENPORT', 'KASK_LISTEN_PORT in its place'],
+    ['KASK_CASSANDRA_PASSWORD', `${PASSWORD} in its place`],
+    ['KASK_CASSANDRA_CERT', 'KASK_CASSANDRA_TLS_CERT in its place'],
+    ['KASK_CASANDRA_PORT', 'KASK_CASSANDRA_PORT in its place'],
+    ['KASK_TTL', 'KASK_DEFAULT_TTL in its place'],
+    ['KASK_LISTEN_PORT_FILE', 'KASK_LISTEN_PORT in its place'],
+    ['KASK_BASE_URL', 'KASK_BASE_URI in its place'],
+    ['KASK_TLS_VERSION', 'KASK_TLS_MIN_VERSION in its place'],
+    ...['KASK_CONFG', 'KASK_CONFIG_FILE', 'kask_config'].map((name) => [name, 'KASK_CONFIG in its place']),
+    ...[
+      ...['kask_authentication', 'Kask_Authentication', 'KASK-AUTHENTICATION', 'KASK__AUTHENTICATION'],
+      ...['KASKAUTHENTICATION', 'KAKS_AUTHENTICATION', 'CASK_AUTHENTICATION', 'KAS_AUTHENTICATION'],
+      ...['KASK_AUTHENTICATION ', 'KASK_AUTH', 'KASK_AUTH_MODE', 'KASK_AUTHENTICATION_REQUIRED'],
+    ].map((name) => [name, 'KASK_AUTHENTICATION in its place']),
+    ...['KASK_ENCRYPTION', 'KASK_ENCRYPT', 'KASK_ENCRYPTION_SECRET', 'KASK_KEY_FILE'].map((name) => [
+      name,
+      'KASK_ENCRYPTION_KEY_FILE in its place',
+    ]),
+    ...['KASK_TLS', 'KASK_TLS_ENABLED', 'KASK_USE_SSL'].map((name) => [name, 'one of KASK_TLS_CERT, ']),
+    ['KASK_CASSANDRA_TLS', 'one of KASK_CASSANDRA_TLS_CA, '],
+    ['KASK_NAMESPACES_A_KEY_FILE', 'the section namespaces in the configuration file'],
+    ['KASK_NAMESPACE_A_TABLE', 'the section namespaces in the configuration file'],
+    ['KASK_AUTHORIZATION', 'the section authorization in the configuration file'],
+    ['KASK_AUTHORIZATION_CLIENTS_A_MAY', 'the section authorization'],
+  ])('is refused with %j, even if that is empty', (name, expected) => {
+    for (const text of ['x', ''])
+      expect(faults('', { [name]: text })).toEqual([
+        expect.stringContaining(`${name} is not a setting; expected ${expected}`),
+      ]);
+  });
+
+  it('is refused with one missing, doubled or swapped character in the variable of any setting', () => {
+    const variables = allSettings(Settings).flatMap(([path, { section }]) =>
+      section || path.includes('*') ? [] : toVariableName(path),
+    );
+    const misspelt = variables.flatMap((name) =>
+      [...name].flatMap((character, i) => [
+        name.slice(0, i) + name.slice(i + 1),
+        name.slice(0, i) + character + name.slice(i),
+        name.slice(0, i) + name.charAt(i + 1) + character + name.slice(i + 2),
+      ]),
+    );
+    const names = [...new Set(misspelt)].filter((name) => !variables.includes(name));
+    const refused = faults('', Object.fromEntries(names.map((name) => [name, 'x'])));
+    expect(refused.map((fault) => fault.split(' ', 1)[0])).toEqual(names);
+  });
+
+  it.each(['AUTHENTICATION', 'ENCRYPTION_KEY_FILE', 'TLS_CLIENT_AUTH', 'TLS_CLIENT_CA', 'CASSANDRA_TLS_CA'])(
+    'is refused with %s, which lacks the prefix of a protection',
+    (name) =>
+      expect(faults('', { [name]: 'x' })).toEqual([
+        expect.stringMatching(`^${name} is not a setting, .* expected KASK_${name} in its place`),
+      ]),
+  );
+
+  it('may contain the name of a protection without the prefix if that protection is set', () => {
+    expect(value('authentication', 'authentication: required', { AUTHENTICATION: 'x' })).toBe('required');
+  });
+
+  it("may contain a site's own variables, with a warning if they have the prefix", () => {
+    const own = {
+      KASK_URL: 'https://sessions.example/v1/',
+      KASK_BASE_URL: 'https://sessions.example/v1/',
+      KASK_MANAGEMENT_URL: 'http://sessions.example:9090',
+      ...Object.fromEntries(
+        'X ORIGIN VERSION IMAGE TAG HOME HOST USER NAME NAMESPACE ENDPOINT REPLICAS LOG_DIR CASSANDRA_VERSION'
+          .split(' ')
+          .map((name) => [`KASK_${name}`, 'x']),
+      ),
+    };
+    const others =
+      'KASK LOG_LEVEL CASSANDRA_CLUSTER_NAME TASK_STORAGE DASK_CONFIG FLASK_LOG_LEVEL KASKADE_TLS';
+    const env = { ...own, ...Object.fromEntries(others.split(' ').map((name) => [name, 'x'])) };
+    expect(warnings('', env)).toEqual(
+      Object.keys(own).map((name) => `${name} is not a setting and is ignored`),
+    );
+  });
+
+  it('may contain the variables of a Kubernetes Service that is named like any setting', () => {
+    const names = allSettings(Settings).map(([path]) => toVariableName(path.replace('*', 'a')));
+    const link = 'tcp://10.0.0.7:8080';
+    const suffixes = {
+      SERVICE_HOST: '10.0.0.7',
+      SERVICE_PORT: '8080',
+      SERVICE_PORT_HTTP_TLS: '8080',
+      PORT: link,
+      PORT_8080_TCP: link,
+      PORT_8080_TCP_PROTO: 'tcp',
+      PORT_8080_TCP_PORT: '8080',
+      PORT_53_UDP_ADDR: '10.0.0.7',
+    };
+    const env = [...names, 'KASK', 'CASK', 'KASK_LISTEN'].flatMap((name) =>
+      Object.entries(suffixes).map(([suffix, text]) => [`${name}_${suffix}`, text] as const),
+    );
+    expect(load('', Object.fromEntries(env)).settings).toEqual(new Settings());
+  });
+
+  it('can set the address of syslog, which looks like that of a Kubernetes Service', () => {
+    const address = 'udp://localhost:514';
+    expect(value('log.syslog.address', '', { KASK_LOG_SYSLOG_ADDRESS: address })).toBe(address);
+  });
+
+  it.each([
+    ...['KASK_AUTHENTICATION', 'KASK_ENCRYPTION_KEY_FILE', 'KASK_CASSANDRA_TLS_CA', 'KASK_LISTEN_SOCKET'],
+    ...['KASK_TLS_CERT', 'KASK_TLS_KEY', 'KASK_TLS_CLIENT_CA', 'KASK_TLS_CLIENT_AUTH'],
+  ])('is refused with an empty %s, which would turn a protection off', (name) => {
+    expect(faults('', { [name]: '' })).toContainEqual(expect.stringContaining(`${name} is empty; `));
   });
 
   it('may contain variables that Kubernetes sets for Services, and those of tests', () => {

@@ -7,6 +7,7 @@ import { type RawSetting, ValidationReport } from './validation-report.js';
 import { type SectionClass, collectSettings } from './schema.js';
 import type { Settings } from '../settings.js';
 import { SettingsReader } from './settings-reader.js';
+import { refuseUnprefixedProtections } from './unknown-variables.js';
 
 /** The settings cannot be used. The message lists every fault and warning, each on a line. */
 export class InvalidSettings extends Error {
@@ -51,7 +52,9 @@ export class SettingsSource {
   load(): LoadedSettings {
     const report = new ValidationReport();
     this.variables = readEnvironment(this.env, report);
-    return this.readAndCheck(report, { readsFiles: true });
+    const settings = this.read(report);
+    refuseUnprefixedProtections(this.env, report);
+    return this.check(settings, report, { readsFiles: true });
   }
 
   /**
@@ -61,7 +64,8 @@ export class SettingsSource {
    * @throws InvalidSettings with every fault in the configuration file
    */
   reload(): LoadedSettings {
-    return this.readAndCheck(new ValidationReport(), { readsFiles: false });
+    const report = new ValidationReport();
+    return this.check(this.read(report), report, { readsFiles: false });
   }
 
   /**
@@ -75,8 +79,15 @@ export class SettingsSource {
     return new SettingsReader(readEnvironment(this.env, report), report).read(parse(this.file));
   }
 
-  private readAndCheck(report: ValidationReport, options: { readsFiles: boolean }): LoadedSettings {
-    const settings = new SettingsReader(this.variables, report).read(parse(this.file));
+  private read(report: ValidationReport): Settings {
+    return new SettingsReader(this.variables, report).read(parse(this.file));
+  }
+
+  private check(
+    settings: Settings,
+    report: ValidationReport,
+    options: { readsFiles: boolean },
+  ): LoadedSettings {
     checkSettings(settings, report, options);
     const { faults, warnings } = report;
     if (faults.length > 0) throw new InvalidSettings(this.file, faults, warnings);

@@ -77,6 +77,16 @@ describe('the command line', () => {
     expect(stdout + stderr).not.toContain('MARKED');
   });
 
+  it.each(['', '--check-config', 'doctor', 'schema print', 'namespace list'])(
+    'exits with 78 for misspelt variables at "kask %s"',
+    async (words) => {
+      const env = { KASK_ENCRYPTION_KEYFILE: '/keys', KASK_AUTHENTICATON: 'required' };
+      const command = KaskProcess.spawn(embedded, { args: words.split(' ').filter(Boolean), env });
+      expect(await command.exited).toBe(78);
+      for (const name of Object.keys(env)) expect(command.stderr).toContain(`${name} is not a setting`);
+    },
+  );
+
   it('prints all settings with --check-config, without secrets', () => {
     const hosts = Array.from({ length: 20_000 }, (_, i) => `node-${i}.example.org`);
     const cassandra = { ...OLD_FILE.cassandra, hosts };
