@@ -9,6 +9,7 @@ import type { TLSSocket } from 'node:tls';
 import { parse, stringify } from 'yaml';
 import { Application } from '../harness/service/application.js';
 import { CertificateAuthority, createCertificates, type KeyPair } from '../harness/http/certificates.js';
+import { forwardedAs } from '../harness/http/forwarded-certificate.js';
 import { KaskProcess } from '../harness/service/kask.js';
 import { MissingPrerequisite } from '../harness/system/prerequisites.js';
 import { RawConnection, requestBytes } from '../harness/http/raw-http.js';
@@ -22,6 +23,7 @@ const ELSEWHERE = Object.values(networkInterfaces())
 const WEB = 'spiffe://prod/ns/mediawiki/sa/web';
 const JOB = 'spiffe://prod/ns/mediawiki/sa/job-7';
 const PROXY = 'spiffe://prod/ns/mesh/sa/gateway';
+const AS_WEB = forwardedAs(WEB);
 const authorization = {
   proxies: [PROXY],
   clients: {
@@ -142,13 +144,36 @@ const MATRIX: [deployment: keyof typeof DEPLOYMENTS, client: string, caller: Cal
     UNKNOWN,
   ],
   ['mTLS', 'that is a proxy', { certificate: proxy }, FORBIDDEN],
-  ['mTLS', 'behind a proxy', { certificate: proxy, forwarded: `By=${PROXY};Hash=0a;URI=${WEB}` }, OF_WEB],
+  ['mTLS', 'behind a proxy', { certificate: proxy, forwarded: `By=${PROXY};${AS_WEB}` }, OF_WEB],
+  [
+    'mTLS',
+    'that has expired behind a proxy',
+    { certificate: proxy, forwarded: forwardedAs(WEB, { days: -1 }) },
+    UNKNOWN,
+  ],
   ['sidecar', 'without a header', {}, UNKNOWN],
-  ['sidecar', 'with a listed URI', { forwarded: `By=x;Hash=0a;Subject="CN=a,O=b";URI=${WEB};DNS=a` }, OF_WEB],
-  ['sidecar', 'with two headers', { forwarded: [`URI=${WEB}`, 'URI=spiffe://prod/other'] }, UNKNOWN],
-  ['remote', 'with a forged header', { forwarded: `By=x;Hash=0a;URI=${WEB}` }, UNKNOWN],
-  ['socket', 'with a listed URI', { forwarded: `By=x;Hash=0a;URI=${WEB}` }, OF_WEB],
+  [
+    'sidecar',
+    'with a listed URI',
+    { forwarded: `By=x;${AS_WEB};Subject="CN=a,O=b";URI=${JOB};DNS=a` },
+    OF_WEB,
+  ],
+  ['sidecar', 'with names, but no certificate', { forwarded: `By=x;Hash=0a;URI=${WEB}` }, UNKNOWN],
+  ['sidecar', 'that has expired', { forwarded: forwardedAs(WEB, { days: -1 }) }, UNKNOWN],
+  ['sidecar', 'that is not valid yet', { forwarded: forwardedAs(WEB, { beginsInDays: 1 / 720 }) }, UNKNOWN],
+  [
+    'sidecar',
+    'whose clock is 30 s ahead',
+    { forwarded: forwardedAs(WEB, { beginsInDays: 1 / 2_880 }) },
+    OF_WEB,
+  ],
+  ['sidecar', 'with two headers', { forwarded: [AS_WEB, forwardedAs('spiffe://prod/other')] }, UNKNOWN],
+  ['remote', 'with a forged header', { forwarded: AS_WEB }, UNKNOWN],
+  ['socket', 'with a listed URI', { forwarded: AS_WEB }, OF_WEB],
   ['open', 'without a header', {}, EVERYTHING],
+  ['open', 'with names, but no certificate', { forwarded: `By=x;Hash=0a;URI=${WEB}` }, EVERYTHING],
+  ['open', 'with a valid certificate', { forwarded: AS_WEB }, EVERYTHING],
+  ['open', 'that has expired', { forwarded: forwardedAs(WEB, { days: -1 }) }, UNKNOWN],
 ];
 
 describe.each(Object.entries(DEPLOYMENTS))('permissions with %s', (deployment, settings) => {
@@ -157,7 +182,7 @@ describe.each(Object.entries(DEPLOYMENTS))('permissions with %s', (deployment, s
   beforeAll(async () => {
     if (!ELSEWHERE) throw new MissingPrerequisite('a network interface with an IPv4 address beside loopback');
     kask = await Application.start(settings);
-    const writer = deployment === 'mTLS' ? { certificate: web } : { forwarded: `URI=${WEB}` };
+    const writer = deployment === 'mTLS' ? { certificate: web } : { forwarded: AS_WEB };
     for (const [, key] of [OPERATIONS.read, OPERATIONS['read another']])
       await ask(kask.origin, 'PUT', kask.path(key), writer);
   });
@@ -212,9 +237,7 @@ describe('a forwarded identity', () => {
       );
     const found: string[] = [];
     for (const certificate of 'tls' in settings ? CERTIFICATES : [undefined])
-      found.push(
-        `${await statusOf({ certificate })}/${await statusOf({ certificate, forwarded: `URI=${WEB}` })}`,
-      );
+      found.push(`${await statusOf({ certificate })}/${await statusOf({ certificate, forwarded: AS_WEB })}`);
     expect(found.join(' ')).toBe(expected);
   });
 });
@@ -252,8 +275,8 @@ describe('a refused request', () => {
 
   it('gets the same response whether the key exists or not', async () => {
     const key = 'enwiki:MWSession:there';
-    expect((await ask(kask.origin, 'PUT', kask.path(key), { forwarded: `URI=${WEB}` })).status).toBe(201);
-    for (const caller of [{}, { forwarded: `URI=${OTHER}` }]) {
+    expect((await ask(kask.origin, 'PUT', kask.path(key), { forwarded: AS_WEB })).status).toBe(201);
+    for (const caller of [{}, { forwarded: forwardedAs(OTHER) }]) {
       const [there, absent] = [
         await ask(kask.origin, 'GET', kask.path(key), caller),
         await ask(kask.origin, 'GET', kask.path('enwiki:MWSession:absent'), caller),
@@ -268,7 +291,7 @@ describe('a refused request', () => {
   it.each<[string, Record<string, string>, number]>([
     ['401', { 'Content-Length': '5000000', Expect: '100-continue' }, 401],
     ['401', { 'Transfer-Encoding': 'chunked' }, 401],
-    ['403', { 'Content-Length': '5000000', 'X-Forwarded-Client-Cert': `URI=${OTHER}` }, 403],
+    ['403', { 'Content-Length': '5000000', 'X-Forwarded-Client-Cert': forwardedAs(OTHER) }, 403],
   ])('gets a %s before it sends its body: %j', async (_, headers, status) => {
     const connection = await RawConnection.open(kask.origin);
     connection.send(requestBytes({ method: 'PUT', target: kask.path('enwiki:x'), headers }));
@@ -278,24 +301,27 @@ describe('a refused request', () => {
   });
 
   it('is logged with the first 512 characters of the identity', async () => {
-    const identity = `spiffe://prod/${'x'.repeat(10_000)}`;
-    await ask(kask.origin, 'GET', kask.path('long'), { forwarded: `URI=${identity}` });
+    const identity = `spiffe://prod/${'x'.repeat(5_000)}`;
+    await ask(kask.origin, 'GET', kask.path('long'), { forwarded: forwardedAs(identity) });
     await kask.waitForLog((line) => line.identity === identity.slice(0, 512));
   });
 
   it('is counted, and logged once for each client on a connection, without the key', async () => {
     const counts = async (): Promise<number[]> => {
-      const { body } = await ask(kask.origin, 'GET', '/metrics', { forwarded: 'DNS=prometheus.example' });
+      const { body } = await ask(kask.origin, 'GET', '/metrics', {
+        forwarded: forwardedAs('prometheus.example'),
+      });
       const count = (problem: string): RegExp =>
         new RegExp(`access_refused_total{problem="${problem}"} (.*)`);
       return ['forbidden', 'not_authorized'].map((problem) => Number(count(problem).exec(body)?.[1]));
     };
     const before = await counts();
     const [connection, lines] = [await RawConnection.open(kask.origin), kask.logs().length];
-    for (const identity of [OTHER, 'spiffe://prod/third', OTHER, undefined, undefined]) {
-      const headers = identity ? { 'X-Forwarded-Client-Cert': `URI=${identity}` } : undefined;
+    const other = forwardedAs(OTHER);
+    for (const header of [other, forwardedAs('spiffe://prod/third'), other, undefined, undefined]) {
+      const headers = header ? { 'X-Forwarded-Client-Cert': header } : undefined;
       connection.send(requestBytes({ target: kask.path('MARKED'), headers }));
-      expect((await connection.answer()).status).toBe(identity ? 403 : 401);
+      expect((await connection.answer()).status).toBe(header ? 403 : 401);
     }
     connection.destroy();
     expect(await counts()).toEqual([before[0]! + 3, before[1]! + 2]);
@@ -306,6 +332,27 @@ describe('a refused request', () => {
       { msg: 'client refused', identity: 'none', peer: '127.0.0.1', status: 401 },
     ]);
     expect(kask.stdout).not.toContain('MARKED');
+  });
+
+  it('follows the expiry of a forwarded certificate on an open connection, until its renewal', async () => {
+    const [connection, lines] = [await RawConnection.open(kask.origin), kask.logs().length];
+    const statusOf = async (header: string): Promise<number> => {
+      const headers = { 'X-Forwarded-Client-Cert': header };
+      connection.send(requestBytes({ target: kask.path('dewiki:x'), headers }));
+      return (await connection.answer()).status;
+    };
+    const [old, renewed] = [forwardedAs(WEB, { days: 1 }), forwardedAs(WEB, { days: 2 })];
+    const statuses = [await statusOf(old)];
+    const clock = jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 86_400_000);
+    for (const header of [old, old, renewed, `URI=${WEB}`]) statuses.push(await statusOf(header));
+    clock.mockRestore();
+    connection.destroy();
+    expect(statuses).toEqual([404, 401, 401, 404, 401]);
+    const refusals = kask.logs().slice(lines);
+    expect(refusals.filter(({ msg }) => msg === 'client refused')).toMatchObject([
+      { identity: WEB, status: 401, reason: 'the certificate or its issuer has expired' },
+      { identity: 'none', status: 401, reason: expect.stringContaining('no readable certificate in Cert') },
+    ]);
   });
 });
 
@@ -323,7 +370,7 @@ describe('a reload of authorization', () => {
     const kask = await Application.start({ authorization });
     const connection = await RawConnection.open(kask.origin);
     const status = async (): Promise<number> => {
-      const headers = { 'X-Forwarded-Client-Cert': `URI=${WEB}` };
+      const headers = { 'X-Forwarded-Client-Cert': AS_WEB };
       connection.send(requestBytes({ target: kask.path('dewiki:x'), headers }));
       return (await connection.answer()).status;
     };
@@ -360,7 +407,7 @@ describe('a reload of authorization', () => {
     const only = (client: object) => ({ clients: { [WEB]: client } });
     const kask = await Application.start({ authorization: only({ may: ['read'] }) });
     const status = async (key: string): Promise<number> =>
-      (await ask(kask.origin, 'GET', kask.path(key), { forwarded: `URI=${WEB}` })).status;
+      (await ask(kask.origin, 'GET', kask.path(key), { forwarded: AS_WEB })).status;
     const reload = async (changed: object, more?: object): Promise<number[]> => {
       change(kask, changed, more);
       return [await status('central:a'), await status('enwiki:a')];
@@ -382,7 +429,7 @@ it('a TLS session that began without a certificate stays anonymous when it is re
   const agent = new Agent({ ca: readFileSync(certificates.ca) });
   const read = () =>
     new Promise((resolve, reject) => {
-      const headers = { 'x-forwarded-client-cert': `URI=${WEB}` };
+      const headers = { 'x-forwarded-client-cert': AS_WEB };
       requestByTls(kask.url('dewiki:x'), { agent, headers }, (response) => {
         const isResumed = (response.socket as TLSSocket).isSessionReused();
         response.resume().on('end', () => resolve({ status: response.statusCode, isResumed }));
@@ -405,14 +452,14 @@ describe('the management port', () => {
     'serves %s without authentication, like the session port unless it is /metrics',
     async (target) => {
       expect((await ask(kask.management, 'GET', target)).status).toBe(200);
-      const forwarded = 'DNS=prometheus.example';
+      const forwarded = forwardedAs('prometheus.example');
       const status = target === '/metrics' ? 404 : 200;
       expect((await ask(kask.origin, 'GET', target, { certificate: proxy, forwarded })).status).toBe(status);
     },
   );
 
   it('serves no sessions', async () => {
-    const forwarded = `URI=${WEB}`;
+    const forwarded = AS_WEB;
     const target = kask.path('enwiki:MWSession:a');
     expect((await ask(kask.origin, 'PUT', target, { certificate: proxy, forwarded })).status).toBe(201);
     for (const method of ['GET', 'PUT', 'DELETE'])

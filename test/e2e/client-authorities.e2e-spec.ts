@@ -1,12 +1,14 @@
 import { randomUUID } from 'node:crypto';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { Agent, get } from 'node:https';
 import path from 'node:path';
-import { Server } from 'node:tls';
+import { Server, type TLSSocket } from 'node:tls';
 import { register } from 'prom-client';
 import { SettingsSource } from '../../src/config/reader/settings-source.js';
 import { ConnectionsService } from '../../src/http/connections/connections.service.js';
-import { APP_PERMISSIONS, type Identity, postAs } from '../harness/http/certificate-shapes.js';
+import { APP_PERMISSIONS, type Identity, postAs, readPems } from '../harness/http/certificate-shapes.js';
 import { CertificateAuthority } from '../harness/http/certificates.js';
+import { controlTimers } from '../harness/jest/timers.js';
 import { Application } from '../harness/service/application.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
@@ -158,4 +160,38 @@ it('keeps the previous files after an exception in a reload, and reloads the nex
   copyFileSync(trusted(sibling), client_ca);
   await kask.waitForLog(({ msg }) => msg === 'TLS files reloaded', 30_000);
   expect(await accepted(kask)).toEqual(['sibling']);
+});
+
+describe.each(['TLSv1.2', 'TLSv1.3'] as const)('a session of %s', (maxVersion) => {
+  controlTimers();
+
+  /** `visit` reads a session on a new connection, and resolves with the result of the handshake. */
+  async function connect(): Promise<{ kask: Application; visit: () => Promise<string> }> {
+    const kask = await start([root.certificate], { client_auth: 'required' });
+    const agent = new Agent({ ...readPems({ ca: root.certificate, ...CLIENTS.ours }), maxVersion });
+    const visit = () =>
+      new Promise<string>((resolve) => {
+        get(kask.url('key'), { agent }, (response) => {
+          const isResumed = (response.socket as TLSSocket).isSessionReused();
+          response.resume().on('end', () => resolve(isResumed ? 'resumed' : 'verified'));
+        }).on('error', () => resolve('refused'));
+      });
+    expect([await visit(), await visit()]).toEqual(['verified', 'resumed']);
+    return { kask, visit };
+  }
+
+  it('is not resumed after four minutes, so that the issuers of the client are verified again', async () => {
+    const { visit } = await connect();
+    jest.advanceTimersByTime(240_000);
+    expect([await visit(), await visit()]).toEqual(['verified', 'resumed']);
+  });
+
+  it('is refused and logged after the expiry of its certificate', async () => {
+    const { kask, visit } = await connect();
+    jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 3 * DAY_MS);
+    expect(await visit()).toBe('refused');
+    expect(kask.logs()).toContainEqual(
+      expect.objectContaining({ msg: 'TLS handshake failed', reason: 'CERT_HAS_EXPIRED', peer: '127.0.0.1' }),
+    );
+  });
 });

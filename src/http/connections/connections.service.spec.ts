@@ -282,7 +282,22 @@ describe('a TLS handshake', () => {
     const { client, connection } = await openTcp();
     startTls(client);
     await once(server, 'secureConnection');
-    expect(connection.isClosed).toBe(true);
+    expect([connection.isClosed, await closedFor(connections, 'client_certificate')]).toEqual([true, 1]);
+  });
+
+  it.each([
+    [119_000, undefined],
+    [240_000, 'close'],
+  ])('begins a connection whose response after %d ms has the header Connection %s', async (ms, header) => {
+    server.on('request', (request, response) => connections.of(request).begin(response));
+    const clock = jest.spyOn(performance, 'now').mockReturnValue(0);
+    const secure = startTls((await openTcp()).client);
+    await once(server, 'secureConnection');
+    secure.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
+    const [, response] = (await once(server, 'request')) as [unknown, ServerResponse];
+    clock.mockReturnValue(ms);
+    connections.closeOverdue();
+    expect(response.getHeader('connection')).toBe(header);
   });
 
   it('does not protect its connection from a reload that happens meanwhile', async () => {

@@ -6,6 +6,7 @@ import type { CloseReason } from './close-reasons.js';
 import type { ConnectionsService } from './connections.service.js';
 import { COMMON_HEADERS } from '../headers.js';
 import { ProblemException, PROBLEM_CONTENT_TYPE } from '../problems/problem.exception.js';
+import { CERTIFICATE_EXPIRED } from '../tls/peer-certificate.js';
 
 const TIMEOUT = 'ERR_HTTP_REQUEST_TIMEOUT';
 /** OpenSSL ends the handshake with this error if the client sends no certificate, but has to. */
@@ -38,7 +39,8 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
 
   return (error: Error & { code?: string }, socket: Socket): void => {
     const { code = '' } = error;
-    const tlsFault = isTlsError(code) ? code : connections.has(socket) ? undefined : certificateFault(socket);
+    const isNamed = isTlsError(code) || code === CERTIFICATE_EXPIRED;
+    const tlsFault = isNamed ? code : connections.has(socket) ? undefined : certificateFault(socket);
     if (tlsFault !== undefined) {
       const isCertificateFault = code === NO_CERTIFICATE || !isTlsError(code);
       connections.closed.inc({ reason: isCertificateFault ? 'client_certificate' : 'tls' });

@@ -15,3 +15,13 @@ export function verifiedCertificate(socket: Socket): PeerCertificate | undefined
   const certificate = (socket as TLSSocket).getPeerCertificate() as PeerCertificate | null;
   return certificate?.valid_to ? certificate : undefined;
 }
+
+/**
+ * How long a TLS session can be resumed, and how long a connection is kept, before OpenSSL verifies the
+ * client's whole chain again. Kask cannot read the dates of its issuers: a resumed session lacks them, and
+ * the rest of a chain is not verified (ADR 0008).
+ */
+export const REVERIFY_AFTER_MS = 240_000;
+
+/** OpenSSL's code for an expired certificate. */
+export const CERTIFICATE_EXPIRED = 'CERT_HAS_EXPIRED';

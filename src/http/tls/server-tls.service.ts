@@ -12,6 +12,7 @@ import { serverContextOptions, type TlsFiles } from '../../config/tls/tls-contex
 import { nextStart, readTlsFiles, serverValidities } from '../../config/tls/tls-files.js';
 import { StartError } from '../../config/start-error.js';
 import { ConnectionsService } from '../connections/connections.service.js';
+import { REVERIFY_AFTER_MS } from './peer-certificate.js';
 
 /**
  * How often the clock is compared with the dates of certificates. A single timeout would miss a
@@ -40,6 +41,7 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   /** When a refused certificate becomes valid, as Unix time in milliseconds. */
   private reloadAt = Infinity;
   private dateCheck: NodeJS.Timeout | undefined;
+  private contextRenewal: NodeJS.Timeout | undefined;
 
   constructor(
     { tls }: Settings,
@@ -72,11 +74,15 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
       this.checkAuthorities();
       this.checkRefusedCertificate();
     }, DATE_CHECK_MS).unref();
+    // Each resumption gives the client a new ticket, so a TLS session would outlast the client's issuers.
+    if (serverTlsOptions(this.settings).requestCert)
+      this.contextRenewal = setInterval(() => this.setContext(this.files), REVERIFY_AFTER_MS).unref();
   }
 
   onApplicationShutdown(): void {
     this.watch.close();
     clearInterval(this.dateCheck);
+    clearInterval(this.contextRenewal);
   }
 
   /** Applies the valid files, even if another one is refused. */
@@ -124,22 +130,27 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     this.watch.markChanged();
   }
 
-  /**
-   * Gives the server a new secure context, and updates the expiry metrics. Each context has its own keys for
-   * session tickets, so no client can resume a TLS session that was verified with the previous files.
-   */
+  /** Gives the server these files, and updates the expiry metrics. */
   private apply(files: TlsFiles): void {
     // All parsing comes first, so that an exception leaves the previous files in use.
     const validities = serverValidities(files);
     const trustChangesAt = files.clientCa ? nextTrustChange(files.clientCa) : Infinity;
-    const server = this.adapterHost.httpAdapter.getHttpServer() as TlsServer;
-    server.setSecureContext(serverContextOptions(files, this.settings));
+    this.setContext(files);
     this.files = files;
     this.trustChangesAt = trustChangesAt;
     for (const [file, { from, to }] of validities) {
       this.expiries.set({ file }, to / 1_000);
       this.lifetimes.set({ file }, (to - from) / 1_000);
     }
+  }
+
+  /**
+   * Gives the server a new secure context. Each context has its own keys for session tickets, so no client
+   * can resume an earlier TLS session.
+   */
+  private setContext(files: TlsFiles): void {
+    const server = this.adapterHost.httpAdapter.getHttpServer() as TlsServer;
+    server.setSecureContext(serverContextOptions(files, this.settings));
   }
 
   private read(previous?: TlsFiles) {

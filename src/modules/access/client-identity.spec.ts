@@ -1,10 +1,12 @@
 import type { IncomingMessage } from 'node:http';
+import { forwardedAs } from '../../../test/harness/http/forwarded-certificate.js';
 import { stub } from '../../../test/harness/stub.js';
 import { Settings } from '../../config/settings.js';
 import { ClientIdentification } from './client-identity.js';
 
 const WEB = 'spiffe://prod/web';
 const PROXY = 'spiffe://prod/proxy';
+const AS_WEB = forwardedAs(WEB);
 const AUTHORIZATION = { clients: { [WEB]: { may: ['read' as const] } }, proxies: [PROXY] };
 
 interface Connection {
@@ -52,7 +54,7 @@ describe('ClientIdentification', () => {
     [{ ...local, authorized: true, subjectAltName: 'IP Address:10.0.0.1' }, ''],
     [{ ...remote, authorized: true, subjectAltName: `URI:${PROXY}` }, WEB],
   ])('takes the identity that a proxy forwards, on %j: %j', (connection, identity) =>
-    expect(connect(connection).identifyClient(`URI=${WEB}`).identity).toBe(identity),
+    expect(connect(connection).identifyClient(AS_WEB).identity).toBe(identity),
   );
 
   it.each<[Connection, string]>([
@@ -67,9 +69,9 @@ describe('ClientIdentification', () => {
   it('reads a certificate once, and each header of a proxy once', () => {
     const peer = { ...remote, authorized: true, subjectAltName: `URI:${PROXY}` };
     const { identifyClient, getPeerCertificate } = connect(peer);
-    const first = identifyClient(`URI=${WEB}`);
-    expect(identifyClient(`URI=${WEB}`)).toBe(first);
-    expect(identifyClient('URI=spiffe://prod/other')).not.toBe(first);
+    const first = identifyClient(AS_WEB);
+    expect(identifyClient(AS_WEB)).toBe(first);
+    expect(identifyClient(forwardedAs('spiffe://prod/other'))).not.toBe(first);
     expect(identifyClient()).toMatchObject({ identity: PROXY, permissions: undefined });
     expect(getPeerCertificate).toHaveBeenCalledTimes(1);
   });
@@ -128,14 +130,14 @@ describe('ClientIdentification', () => {
       [['DNS:gone'], false],
     ])('%j is trusted as a proxy, in any order: %j', (names, isTrusted) => {
       for (const { identifyClient } of inBothOrders(names))
-        expect(identifyClient(`URI=${WEB}`).identity === WEB).toBe(isTrusted);
+        expect(identifyClient(AS_WEB).identity === WEB).toBe(isTrusted);
     });
   });
 
   it('applies reloaded settings to open connections', () => {
     const { identifyClient, clients } = connect(local);
-    expect(identifyClient(`URI=${WEB}`).permissions?.allows('read')).toBe(true);
+    expect(identifyClient(AS_WEB).permissions?.allows('read')).toBe(true);
     clients.reload(new Settings());
-    expect(identifyClient(`URI=${WEB}`).permissions).toBeUndefined();
+    expect(identifyClient(AS_WEB).permissions).toBeUndefined();
   });
 });

@@ -1,20 +1,22 @@
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { isLoopback } from '../../config/addresses.js';
-import type { Settings } from '../../config/settings.js';
+import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
+import type { Validity } from '../../config/tls/certificates.js';
 import { verifiedCertificate } from '../../http/tls/peer-certificate.js';
-import {
-  type ClientNames,
-  selectIdentities,
-  parseCertificateNames,
-  parseForwardedHeader,
-} from './client-names.js';
+import { type ClientNames, selectIdentities, parseCertificateNames } from './client-names.js';
+import { parseForwardedHeader } from './forwarded-certificate.js';
 import { type ClientPermissions, Permissions } from './permissions.js';
 
 /** Maximum size of the cache of clients for one connection of a proxy. A full cache is emptied. */
 const MAX_CACHED_BYTES = 64 * 1024;
 /** Estimated memory of a cached client, without its header. */
 const BYTES_PER_CLIENT = 256;
+/**
+ * How far the clock of a proxy may be ahead. A client uses a renewed certificate at once, and the proxy has
+ * verified its start.
+ */
+const CLOCK_SKEW_MS = 60_000;
 
 export interface Client {
   /** The URI or DNS name of the client; empty without a valid certificate that names the client. */
@@ -23,8 +25,23 @@ export interface Client {
   readonly permissions: Pick<ClientPermissions, 'allows'> | undefined;
   /** Whether `authorization.proxies` lists it. */
   readonly isProxy: boolean;
+  /** The dates of a forwarded certificate. ConnectionsService enforces those of a peer's own certificate. */
+  readonly validity?: Validity;
+  /** Whether a proxy has sent a header without a readable certificate. */
+  readonly isUnreadable?: boolean;
   /** Whether the guard has already logged a refusal of this client on this connection. */
   isRefusalLogged: boolean;
+}
+
+/**
+ * Returns why the forwarded certificate of a client is not valid at present, or undefined. A proxy checks the
+ * dates neither on an open connection, nor when a client resumes a TLS session.
+ */
+export function findDateFault({ validity }: Client): string | undefined {
+  if (!validity) return undefined;
+  const now = Date.now();
+  if (now < validity.from - CLOCK_SKEW_MS) return 'the certificate or its issuer is not valid yet';
+  return now < validity.to ? undefined : 'the certificate or its issuer has expired';
 }
 
 /** The other end of a connection: a client, or a proxy that forwards the certificates of its clients. */
@@ -42,9 +59,9 @@ interface Peer {
  * Identifies the clients of requests.
  *
  * A client is identified by the names in its verified TLS certificate. If the peer is a trusted proxy, the
- * names in its header `x-forwarded-client-cert` count instead. That header is ignored from any other peer,
- * which could forge it. Parsing is slow, so the result is cached for each connection, and for a proxy for
- * each header. A reload invalidates these results.
+ * certificate in its header `x-forwarded-client-cert` counts instead. That header is ignored from any other
+ * peer, which could forge it. Parsing is slow, so the result is cached for each connection, and for a proxy
+ * for each header. A reload invalidates these results.
  */
 export class ClientIdentification {
   private readonly peers = new WeakMap<Socket, Peer>();
@@ -76,12 +93,19 @@ export class ClientIdentification {
   private identifyPeer(request: IncomingMessage): Peer {
     const names = verifiedNames(request.socket);
     const client = this.createClient(names);
-    const isProxy = names ? client.isProxy : this.isLocalProxy(request);
+    // Without authentication, a header grants nothing, so a forged one harms only its sender.
+    const isProxy =
+      !isAuthenticationRequired(this.settings) || (names ? client.isProxy : this.isLocalProxy(request));
     return { permissions: this.permissions, client, isProxy, forwarded: new Map(), cachedBytes: 0 };
   }
 
   private addForwarded(peer: Peer, header: string): Client {
-    const client = this.createClient(parseForwardedHeader(header));
+    const certificate = parseForwardedHeader(header);
+    const client = {
+      ...this.createClient(certificate?.names),
+      validity: certificate?.validity,
+      isUnreadable: !certificate,
+    };
     const bytes = header.length + BYTES_PER_CLIENT;
     if (peer.cachedBytes + bytes > MAX_CACHED_BYTES) {
       peer.forwarded.clear();
