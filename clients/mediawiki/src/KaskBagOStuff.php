@@ -3,6 +3,7 @@
 namespace MediaWiki\Extension\Kask;
 
 use InvalidArgumentException;
+use MediaWiki\Context\RequestContext;
 use MediaWiki\MainConfigNames;
 use MediaWiki\MediaWikiServices;
 use Wikimedia\ObjectCache\RESTBagOStuff;
@@ -14,12 +15,14 @@ use Wikimedia\ObjectCache\RESTBagOStuff;
 class KaskBagOStuff extends RESTBagOStuff {
 	/** The field of a local session that names its session of CentralAuth */
 	public const CENTRAL_ID = 'CentralAuth::centralSessionId';
+	/** The field of a local session with the keys of the sessions that it has replaced, if their deletes have failed */
+	private const UNDELETED_KEYS = 'Kask::undeletedKeys';
 	/** The keys of core's sessions and of CentralAuth's. The lock of a session does not match. */
 	private const SESSION_KEY = '/:MWSession:[^:]+$|^global:session:[^:]+:[^:]+$/';
 	private const MAX_KEY_BYTES = 1024;
 
 	// Static, because the hooks cannot reach a store that is inside another one, such as MultiWriteBagOStuff.
-	/** The session whose delete closes its key. Core uses the keys of other deletes again, such as those of OAuth. */
+	/** The session that a logout ends. Its delete closes the key. Core uses other keys again, such as those of OAuth. */
 	public static ?string $idToClose = null;
 	/** @var array<string,bool> By session ID */
 	private static array $isDeleteConfirmed = [];
@@ -44,6 +47,10 @@ class KaskBagOStuff extends RESTBagOStuff {
 	private array $mayBeNew = [];
 	/** @var array<string,?array> User and token of the sessions that were read */
 	private array $storedLogins = [];
+	/** @var array<string,string[]> The field UNDELETED_KEYS of the sessions that were read */
+	private array $storedUndeletedKeys = [];
+	/** @var string[] The sessions that this request has replaced, but could not delete */
+	private array $undeletedKeys = [];
 
 	/**
 	 * @param array $params Those of RESTBagOStuff and KaskHttpClient, and
@@ -134,6 +141,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 			if ( is_array( $value ) && isset( $value['data'][self::CENTRAL_ID] ) ) {
 				self::$earlierCentralIds[$value['data'][self::CENTRAL_ID]] = true;
 			}
+			$this->storedUndeletedKeys[$key] = self::undeletedKeysOf( $value );
 			$value = $this->withStoredExpiry( $value );
 		} elseif ( $this->kask->hasReceivedValue && self::isSession( $key ) ) {
 			// A web request must be able to replace the session: with OAuth, for example, its ID never changes.
@@ -158,6 +166,10 @@ class KaskBagOStuff extends RESTBagOStuff {
 			self::$isOutdated[self::idOf( $key )] = true;
 			return true;
 		}
+		if ( $this->undeletedKeys && str_contains( $key, ':MWSession:' ) && self::loginOf( $value ) ) {
+			$keys = array_unique( [ ...self::undeletedKeysOf( $value ), ...$this->undeletedKeys ] );
+			$value['data'][self::UNDELETED_KEYS] = array_values( $keys );
+		}
 		$this->kask->ttlSeconds = $this->getExpirationAsTTL( $exptime );
 		try {
 			return parent::doSet( $key, $value, $exptime, $flags );
@@ -171,10 +183,39 @@ class KaskBagOStuff extends RESTBagOStuff {
 		if ( self::isMalformedSession( $key ) ) {
 			return true;
 		}
+		$isLogout = self::$idToClose !== null && str_ends_with( $key, ':MWSession:' . self::$idToClose );
+		$earlierKeys = $isLogout ? $this->storedUndeletedKeys[$key] ?? [] : [];
+		foreach ( $earlierKeys as $earlierKey ) {
+			if ( !$this->sendDelete( $earlierKey, isFinal: true ) ) {
+				self::$isDeleteConfirmed[self::$idToClose] = false;
+			}
+		}
+		$isReplaced = $this->isReplacedLogin( $key );
+		$isDeleted = $this->sendDelete( $key, isFinal: $isLogout || $isReplaced );
+		// The replaced session is still valid, so the logout of the new one has to end it.
+		if ( $isReplaced && !$isDeleted ) {
+			$this->undeletedKeys[] = $key;
+		}
+		return $isDeleted;
+	}
+
+	/**
+	 * Whether a key had the session of a logged-in user, which has got a new ID in this request, as at a second login.
+	 * A slow page must not store that session again, because no logout would end it.
+	 */
+	private function isReplacedLogin( string $key ): bool {
+		if ( !isset( $this->storedLogins[$key]['userId'] ) || !in_array( self::idOf( $key ), $_COOKIE, true ) ) {
+			return false;
+		}
+		$currentId = RequestContext::getMain()->getRequest()->getSessionId()?->getId();
+		return $currentId !== null && $currentId !== self::idOf( $key );
+	}
+
+	private function sendDelete( string $key, bool $isFinal ): bool {
 		unset( $this->unwritable[$key], $this->mayBeNew[$key], $this->storedLogins[$key] );
-		$this->kask->isFinal = self::$idToClose !== null && str_ends_with( $key, ':MWSession:' . self::$idToClose );
+		$this->kask->isFinal = $isFinal;
 		try {
-			parent::doDelete( $key, $flags );
+			parent::doDelete( $key );
 			if ( self::isSession( $key ) ) {
 				self::$isDeleteConfirmed[self::idOf( $key )] ??= true;
 			}
@@ -228,6 +269,11 @@ class KaskBagOStuff extends RESTBagOStuff {
 		}
 		$token = $session['metadata']['userToken'] ?? $session['token'] ?? null;
 		return $token === null ? null : [ 'userId' => $session['metadata']['userId'] ?? null, 'token' => $token ];
+	}
+
+	/** @return string[] */
+	private static function undeletedKeysOf( mixed $session ): array {
+		return is_array( $session ) ? $session['data'][self::UNDELETED_KEYS] ?? [] : [];
 	}
 
 	private function fail( KaskRequestFailed $failure ): bool {

@@ -114,6 +114,12 @@ describe('MediaWiki', () => {
     return user;
   }
 
+  /** Authenticates again, as MediaWiki demands before a change of the password. */
+  async function logInAgain(user: WikiUser): Promise<unknown> {
+    const form = await user.read('Special:UserLogin', { force: 'ChangeCredentials' });
+    return user.submit(form, 'wpLoginToken', { wpName: 'Ada', wpPassword: wiki.admin.password });
+  }
+
   async function logInBot(bot = new WikiUser(wiki)): Promise<WikiUser> {
     const lgtoken = await bot.apiToken('login');
     await bot.callApi({ action: 'login', lgname: 'Ada@bot', lgpassword: BOT_PASSWORD, lgtoken });
@@ -239,6 +245,49 @@ describe('MediaWiki', () => {
       proxy.failingDeletes = 2;
       expect(await logOutByApi(user, { sso: '1' })).toHaveProperty('error.code', 'kask-logout-unconfirmed');
       expect([user.cookie('UserLogout'), user.cookie('UserLogoutComplete')]).toEqual(['done', 'done']);
+    });
+
+    it('a slow page does not restore the session that a second login has replaced', async () => {
+      const user = await logIn();
+      const copy = user.twin();
+      const changes = await changesOf(() => logOutDuringSlowPage(user, logInAgain));
+      expect(changes.slice(changes.indexOf('DELETE 204'))).toContain('POST 201');
+      expect([await nameOf(user), await nameOf(copy)]).toEqual(['Ada', undefined]);
+    });
+
+    it.each([
+      [0, {}],
+      [2, { error: { code: 'kask-logout-unconfirmed' } }],
+    ])(
+      'a logout with %d failing deletes ends the sessions that later logins could not delete, or reports it',
+      async (failingDeletes, answer) => {
+        const user = await logIn();
+        const copies: WikiUser[] = [];
+        for (let i = 0; i < 2; i++) {
+          copies.push(user.twin());
+          proxy.failingDeletes = 2;
+          await logInAgain(user);
+        }
+        copies.push(user.twin());
+        const names = async () => [
+          await nameOf(copies[0]!),
+          await nameOf(copies[1]!),
+          await nameOf(copies[2]!),
+        ];
+        expect(await names()).toEqual(['Ada', 'Ada', 'Ada']);
+        proxy.failingDeletes = failingDeletes;
+        const result = await logOutByApi(user);
+        expect([Object.keys(result as object), result]).toMatchObject([Object.keys(answer), answer]);
+        expect(await names()).toEqual([failingDeletes ? 'Ada' : undefined, undefined, undefined]);
+      },
+    );
+
+    it('a login leaves the key of its anonymous session open', async () => {
+      const visitor = new WikiUser(wiki);
+      await visitor.apiToken('login');
+      const key = visitor.sessionKey();
+      await logIn(visitor);
+      expect(await isClosed(key)).toBe(false);
     });
 
     it('a login succeeds although the delete of its anonymous session fails', async () => {
