@@ -33,7 +33,7 @@ async function startProxy(kask: Application, details: string): Promise<string> {
     certificates: { ...server, ca: root.certificate },
   });
   const config = readFileSync(file, 'utf8')
-    .replaceAll(/^ *disable_state\w+_session_resumption: true\n/gm, '')
+    .replaceAll(/^ *(disable_\w+_session_resumption|session_timeout): .*\n/gm, '')
     .replace(/(?<=set_current_client_cert_details: ).*/, details);
   writeFileSync(file, config);
   envoy = await EnvoyProcess.start(file);
