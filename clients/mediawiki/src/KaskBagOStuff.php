@@ -22,7 +22,7 @@ class KaskBagOStuff extends RESTBagOStuff {
 	private const MAX_KEY_BYTES = 1024;
 
 	// Static, because the hooks cannot reach a store that is inside another one, such as MultiWriteBagOStuff.
-	/** The session that a logout ends. Its delete closes the key. Core uses other keys again, such as those of OAuth. */
+	/** The session of a logout, whose delete closes its key. Core uses other keys again, such as those of OAuth. */
 	public static ?string $idToClose = null;
 	/** @var array<string,bool> By session ID */
 	private static array $isDeleteConfirmed = [];
