@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConnectionsService } from '../../src/http/connections/connections.service.js';
+import { forwardedAs } from '../harness/http/forwarded-certificate.js';
 import { Application } from '../harness/service/application.js';
 import { eventually } from '../harness/poll.js';
 import { metric, requestCounts, untilInFlight } from '../harness/monitoring/metrics.js';
@@ -115,7 +116,7 @@ describe('a request that is answered before its body has ended', () => {
   it.each([
     ['of a stranger', 'key', {}, 401],
     ['with an invalid key', '%zz', {}, 400],
-    ['with too large a value', 'key', { 'X-Forwarded-Client-Cert': 'DNS=wiki.example' }, 413],
+    ['with too large a value', 'key', { 'X-Forwarded-Client-Cert': forwardedAs('wiki.example') }, 413],
   ])('%s cannot go on sending', async (_, key, headers, status) => {
     const connection = await open(key, headers);
     expect((await connection.answer('PUT')).status).toBe(status);
@@ -167,7 +168,11 @@ describe('a request that is answered before its body has ended', () => {
   });
 
   it('leaves the management port its memory', async () => {
-    const headers = { ...LARGE_HEAD, 'Content-Length': '100', 'X-Forwarded-Client-Cert': 'DNS=wiki.example' };
+    const headers = {
+      ...LARGE_HEAD,
+      'Content-Length': '100',
+      'X-Forwarded-Client-Cert': forwardedAs('wiki.example'),
+    };
     // Within their second of grace, these requests cannot be closed to make room.
     const clock = jest.spyOn(performance, 'now').mockReturnValue(performance.now());
     const connections = await Promise.all(Array.from({ length: 200 }, () => open('key', headers)));

@@ -5,6 +5,7 @@ import { connect } from 'node:net';
 import path from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import { SessionStore } from '../../src/modules/storage/session.store.js';
+import { forwardedAs } from '../harness/http/forwarded-certificate.js';
 import { CertificateAuthority, createCertificates } from '../harness/http/certificates.js';
 import { RawConnection, requestBytes } from '../harness/http/raw-http.js';
 import { eventually } from '../harness/poll.js';
@@ -50,7 +51,7 @@ describe.each([
       await Promise.all([once(server, 'connection'), once(client, client === tcp ? 'connect' : 'session')]);
       await new Promise(setImmediate); // TLS delays a write that is made during one of its events.
 
-      const headers = { 'Content-Length': String(length), 'x-forwarded-client-cert': `URI=${WEB}` };
+      const headers = { 'Content-Length': String(length), 'x-forwarded-client-cert': forwardedAs(WEB) };
       client.write(requestBytes({ method: 'DELETE', target: kask.path('key'), headers, body }));
       tcp[leave]();
       const [, response] = (await once(server, 'request')) as [IncomingMessage, ServerResponse];

@@ -1,3 +1,4 @@
+import { forwardedAs } from '../harness/http/forwarded-certificate.js';
 import { Application } from '../harness/service/application.js';
 import { OtlpReceiver } from '../harness/monitoring/otlp-receiver.js';
 
@@ -46,7 +47,7 @@ interface Sent {
 }
 
 function send(method: string, target: string, { client = 'all.example', headers, body }: Sent = {}) {
-  const identity = { 'X-Forwarded-Client-Cert': `DNS=${client}` };
+  const identity = { 'X-Forwarded-Client-Cert': forwardedAs(client) };
   return fetch(kask.origin + target, { method, headers: { ...identity, ...headers }, body });
 }
 

@@ -3,6 +3,7 @@ import path from 'node:path';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
 import { PROBLEM_CONTENT_TYPE, PROBLEMS } from '../../src/http/problems/problem.exception.js';
+import { forwardedAs } from '../harness/http/forwarded-certificate.js';
 import { Application } from '../harness/service/application.js';
 import { exchange, type RawAnswer, type RawRequest } from '../harness/http/raw-http.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
@@ -68,7 +69,7 @@ interface Case extends RawRequest {
 }
 
 const LARGE = 10_000;
-const NEIGHBOUR = { 'X-Forwarded-Client-Cert': 'URI=spiffe://prod/neighbour' };
+const NEIGHBOUR = { 'X-Forwarded-Client-Cert': forwardedAs('spiffe://prod/neighbour') };
 const OTHER_VALUE = { 'If-Match': '"another"' };
 const OVERFLOW = { 'X-Overflow': 'x'.repeat(17_000) };
 const NOT_HTTP = { 'Content-Length': 'none' };

@@ -1,6 +1,7 @@
 import { Controller, Delete, Get, Post } from '@nestjs/common';
 import { ServedOn } from '../../src/http/served-on.decorator.js';
 import { Requires } from '../../src/modules/access/access.decorators.js';
+import { forwardedAs } from '../harness/http/forwarded-certificate.js';
 import { exchange, type RawRequest } from '../harness/http/raw-http.js';
 import { Application } from '../harness/service/application.js';
 
@@ -105,7 +106,7 @@ describe('with authentication, the management port', () => {
   });
 
   it('grants no other permission, whichever identity a client claims', async () => {
-    const headers = { 'x-forwarded-client-cert': 'URI=spiffe://a/b' };
+    const headers = { 'x-forwarded-client-cert': forwardedAs('spiffe://a/b') };
     expect(await statuses({ method: 'POST', target: '/parsing', headers })).toEqual([201, 403]);
   });
 });

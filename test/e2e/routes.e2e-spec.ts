@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import type { FastifyInstance, RouteOptions } from 'fastify';
 import { isBasePath } from '../../src/config/addresses.js';
 import { RoutePortsService } from '../../src/http/route-ports.service.js';
+import { forwardedAs } from '../harness/http/forwarded-certificate.js';
 import { Application } from '../harness/service/application.js';
 import { scrape } from '../harness/monitoring/metrics.js';
 import { exchange } from '../harness/http/raw-http.js';
@@ -167,7 +168,11 @@ describe('every route of the application', () => {
 
   it.each([
     ['a stranger', {}, 401],
-    ['a client that may use only other keys', { 'x-forwarded-client-cert': 'URI=spiffe://a/b' }, 403],
+    [
+      'a client that may use only other keys',
+      { 'x-forwarded-client-cert': forwardedAs('spiffe://a/b') },
+      403,
+    ],
   ])('refuses %s, unless it is public', async (_, headers, status) => {
     const open = new Set<string>();
     for (const { method: methods, url: target } of routes)

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import fc from 'fast-check';
+import { forwardedAs } from '../../harness/http/forwarded-certificate.js';
 import { eventually } from '../../harness/poll.js';
 import { createCertificates } from '../../harness/http/certificates.js';
 import { KaskProcess } from '../../harness/service/kask.js';
@@ -12,7 +13,7 @@ jest.setTimeout(120_000);
 const IDENTITY = 'spiffe://test/mediawiki';
 /** Part of every session key. No log line or metric may contain it. */
 const KEY = 'SECRETSESSION';
-const FORWARDED = { 'X-Forwarded-Client-Cert': `URI=${IDENTITY}` };
+const FORWARDED = { 'X-Forwarded-Client-Cert': forwardedAs(IDENTITY) };
 
 const bytes = fc.uint8Array({ maxLength: 40 }).map((array) => Buffer.from(array).toString('latin1'));
 const special = fc.constantFrom('%00', '%zz', '%c3%28', '../../', '//', '?', '"', ',;=', '__proto__', '-1');
