@@ -268,15 +268,12 @@ static_resources:
               "@type": type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext
               {{- if eq $mesh.client_auth "required" }}
               require_client_certificate: true
-              {{- $authentication := include "kask.setting" (list . (include "kask.config" . | fromYaml) "authentication") }}
-              {{- if ne (lower $authentication) "required" }}
               {{- /*
-              Envoy does not verify the certificate of a resumed session, and this service does not check its expiry either.
+              Envoy does not verify a resumed session, and the service sees only the dates of the client's own certificate.
               TLS 1.2 also resumes without a ticket, which older versions of Envoy can only limit.
               */}}
               disable_stateless_session_resumption: true
               session_timeout: 1s
-              {{- end }}
               {{- end }}
               common_tls_context:
                 {{- if eq $mesh.client_auth "required" }}

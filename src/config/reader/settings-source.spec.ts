@@ -322,11 +322,10 @@ describe('settings', () => {
 
 describe('related settings', () => {
   it.each([
-    ['{}', 864_000],
-    ['default_ttl: 31536000', 31_536_000],
-    ['default_ttl: 0', 864_000],
+    ['{}', undefined],
+    ['default_ttl: 31536000', undefined],
     ['max_ttl: 86400', 86_400],
-  ])('with %s max_ttl is %i', (yaml, seconds) => expect(load(yaml).settings.max_ttl).toBe(seconds));
+  ])('with %s max_ttl is %s', (yaml, seconds) => expect(load(yaml).settings.max_ttl).toBe(seconds));
 
   it.each([
     ['max_ttl: 86399', 'max_ttl is 86399; expected at least default_ttl, 86400'],

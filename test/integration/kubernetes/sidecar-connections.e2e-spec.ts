@@ -110,7 +110,7 @@ describe('the sidecar with client certificates', () => {
   });
 
   it.each(['TLSv1.2', 'TLSv1.3'] as const)(
-    'locks out a client of a removed authority, also if it resumes its %s session',
+    'locks out a client of a removed authority, also if it tries to resume its %s session',
     async (maxVersion) => {
       const { port, ca } = await startSidecar('required');
       const first = new Client({ port, maxVersion });
@@ -118,7 +118,7 @@ describe('the sidecar with client certificates', () => {
       const resume = () => new Client({ port, maxVersion, session: first.session });
       const client = resume();
       expect(await client.request()).toContain('200 OK');
-      expect(client.socket.isSessionReused()).toBe(true);
+      expect(client.socket.isSessionReused()).toBe(false);
 
       // Envoy reloads after a rename, which is how Kubernetes updates a Secret.
       copyFileSync(certificates.strangerCa, `${ca}.new`);
@@ -132,7 +132,7 @@ describe('the sidecar with client certificates', () => {
 describe.each(['TLSv1.2', 'TLSv1.3'] as const)(
   'a client that tries to resume its %s session',
   (maxVersion) => {
-    it('has its certificate forwarded, so that the service can check the expiry', async () => {
+    it('makes a full handshake, and has its certificate forwarded', async () => {
       const echo = createServer(({ headers }, response) => response.end(JSON.stringify(headers)));
       await once(echo.listen(0, '127.0.0.1').unref(), 'listening');
       const upstreamPort = (echo.address() as AddressInfo).port;
@@ -142,7 +142,7 @@ describe.each(['TLSv1.2', 'TLSv1.3'] as const)(
       await first.request();
       const client = new Client({ port, maxVersion, session: first.session });
       expect(await client.request()).toContain(';Cert=');
-      expect(client.socket.isSessionReused()).toBe(true);
+      expect(client.socket.isSessionReused()).toBe(false);
       echo.close();
     });
 
