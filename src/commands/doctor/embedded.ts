@@ -4,11 +4,11 @@ import { type CheckResult, warn } from '../../config/check-result.js';
 import type { Settings } from '../../config/settings.js';
 import {
   checkRows,
-  dataFile,
   dataFileBytes,
   FIND_STORE,
   findOpeningFault,
 } from '../../modules/storage/embedded/file-check.js';
+import { dataFile } from '../../modules/storage/embedded/paths.js';
 
 /** The size of a large session. A disk without room for it counts as full, although smaller ones may fit. */
 const ROOM_BYTES = 1024 * 1024;

@@ -27,9 +27,9 @@ describe('the embedded store', () => {
     ['while a commit begins', 'write(() => undefined); setImmediate(() => setImmediate(exit))'],
     ['before a commit', 'write(() => undefined); setImmediate(exit)'],
   ])('lets the process exit %s', async (_, statements) => {
-    const script = `import { openEnvironment } from './dist/modules/storage/embedded/environment.js';
+    const script = `import { StoreFile } from './dist/modules/storage/embedded/store-file.js';
       import { WriteQueue } from './dist/modules/storage/embedded/write-queue.js';
-      const queue = new WriteQueue(openEnvironment(process.argv[1]));
+      const queue = new WriteQueue(new StoreFile(process.argv[1]));
       const write = (change) => queue.write(change);
       const exit = () => process.exit(42);
       ${statements}`;

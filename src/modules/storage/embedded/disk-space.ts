@@ -1,7 +1,7 @@
-import { appendFileSync, statfsSync, statSync } from 'node:fs';
+import { appendFileSync, fstatSync, statfsSync } from 'node:fs';
 import { StorageError } from '../storage-error.js';
 import type { Environment } from './environment.js';
-import { dataFile, DISK_FULL } from './file-check.js';
+import { DISK_FULL } from './file-check.js';
 
 const MEBIBYTE = 1024 * 1024;
 /**
@@ -84,13 +84,19 @@ interface Usage {
  * The file never shrinks, but LMDB usually reuses its free pages. So values are accepted again on a full disk
  * once deletes and expiry have freed enough pages.
  *
- * An instance measures the disk only once, so each transaction needs its own.
+ * An instance measures the disk when it is created, so each transaction needs its own.
  */
 export class DiskSpace {
   private reservedBytes = 0;
-  private measured: Usage | undefined;
+  private readonly usage: Usage;
 
-  constructor(private readonly environment: Environment) {}
+  /** @param descriptor appends to the open data.mdb, whose path may lead to another file by now */
+  constructor(
+    private readonly environment: Environment,
+    private readonly descriptor: number,
+  ) {
+    this.usage = this.measure();
+  }
 
   /**
    * Whether further writes have to wait for the next transaction. A delete must not fail because of other
@@ -128,7 +134,7 @@ export class DiskSpace {
   restoreTail(): void {
     try {
       const missing = TAIL_BYTES - this.tailBytes(this.environment.sessions.getStats() as FileStats);
-      if (missing > 0) appendFileSync(this.file, Buffer.alloc(missing));
+      if (missing > 0) appendFileSync(this.descriptor, Buffer.alloc(missing));
     } catch {
       // The commit has succeeded, and the next transaction measures the tail that is there.
     }
@@ -169,10 +175,6 @@ export class DiskSpace {
     return usedPageBytes * adjacentPages;
   }
 
-  private get usage(): Usage {
-    return (this.measured ??= this.measure());
-  }
-
   private measure(): Usage {
     const { directory, sessions } = this.environment;
     const { bavail: freeBlocks, blocks, bsize: blockBytes } = statfsSync(directory);
@@ -192,11 +194,7 @@ export class DiskSpace {
   }
 
   private tailBytes({ lastPageNumber, pageSize }: FileStats): number {
-    return statSync(this.file).size - (lastPageNumber + 1) * pageSize;
-  }
-
-  private get file(): string {
-    return dataFile(this.environment.directory);
+    return fstatSync(this.descriptor).size - (lastPageNumber + 1) * pageSize;
   }
 }
 

@@ -1,4 +1,4 @@
-import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import fs, { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { open } from 'lmdb';
 import { temporaryDirectory } from '../../../../test/harness/system/temporary-directory.js';
@@ -33,6 +33,13 @@ describe('openEnvironment', () => {
       `${file} is not a file of this store: stop Kask and move`,
     );
     expect(readFileSync(file).equals(content)).toBe(true);
+  });
+
+  it('refuses a directory on a network file system', () => {
+    const NFS = 0x6969;
+    const statfs = jest.spyOn(fs, 'statfsSync').mockReturnValue({ type: NFS } as fs.StatsFs);
+    expect(() => openEnvironment(directory)).toThrow('data.mdb is on a network file system');
+    statfs.mockRestore();
   });
 
   it('refuses a lock.mdb that cannot be opened', () => {

@@ -1,10 +1,10 @@
 import { closeSync, mkdirSync, openSync, statSync } from 'node:fs';
-import path from 'node:path';
 import { type Database, open, type RootDatabase, type RootDatabaseOptions } from 'lmdb';
 import type { CheckResult } from '../../../config/check-result.js';
 import type { Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
-import { checkRows, dataFile, findOpeningFault } from './file-check.js';
+import { checkRows, findOpeningFault } from './file-check.js';
+import { dataFile, lockFile } from './paths.js';
 
 /**
  * The version of the format of rows and their keys, which the file stores under FORMAT_KEY. Increase it when
@@ -45,17 +45,18 @@ export interface Environment {
 /**
  * Opens the LMDB file in a directory for this process only, and creates both if they are missing.
  *
- * @throws StorageError with a one-line reason if the file is inaccessible, in use, truncated or of another
- * format, or if the disk is too full to create it
+ * @param options.wasLocked this process had the store until a moment ago, so any reader is `kask doctor`
+ * @throws StorageError with a one-line reason if the file is inaccessible, in use, truncated, outdated or of
+ * another format, or if the disk is too full to create it
  */
-export function openEnvironment(directory: string): Environment {
+export function openEnvironment(directory: string, { wasLocked = false } = {}): Environment {
   let root: RootDatabase<Buffer, Buffer> | undefined;
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     assertNoFault(findOpeningFault(directory));
     root = openRoot(directory);
     if (isShort(root, directory)) assertNoFault(checkRows(directory));
-    return lock(root, directory);
+    return lock(root, directory, wasLocked);
   } catch (error) {
     void root?.close();
     if (error instanceof StorageError) throw error;
@@ -64,6 +65,7 @@ export function openEnvironment(directory: string): Environment {
     throw new StorageError(
       'unavailable',
       `the embedded store in ${directory} ${reason} (embedded.path has to name a directory on a local disk that this service may write to and no other uses)`,
+      error instanceof InUseError ? { cause: error } : {},
     );
   }
 }
@@ -71,7 +73,7 @@ export function openEnvironment(directory: string): Environment {
 /** Opens the LMDB file without any check, even if another process uses it. */
 export function openRoot(directory: string, options: Partial<typeof OPTIONS> = {}): Environment['root'] {
   // LMDB crashes the process if it cannot open its lock file.
-  closeSync(openSync(path.join(directory, 'lock.mdb'), 'a+', OPTIONS.permissionsMode));
+  closeSync(openSync(lockFile(directory), 'a+', OPTIONS.permissionsMode));
   return open<Buffer, Buffer>(directory, { ...OPTIONS, ...options });
 }
 
@@ -93,6 +95,9 @@ export function rowRange(table: string): { start: Buffer; end: Buffer } {
 
 /** Kask refuses to use the file. The message continues the sentence "the embedded store in <directory> …". */
 class FileRefusedError extends Error {}
+
+/** Another process uses the store. */
+export class InUseError extends FileRefusedError {}
 
 function assertNoFault(result: CheckResult | undefined): void {
   if (result?.verdict !== 'fail') return;
@@ -120,13 +125,9 @@ function isShort(root: Environment['root'], directory: string): boolean {
  * and registering happen in one write transaction, so of two services that start together, one sees the
  * other. Process ids are not compared, because in two containers both may be 1.
  */
-function lock(root: RootDatabase<Buffer, Buffer>, directory: string): Environment {
+function lock(root: RootDatabase<Buffer, Buffer>, directory: string, wasLocked: boolean): Environment {
   return root.transactionSync(() => {
-    const pids = new Set([...root.readerList().matchAll(/^\s*(\d+)\s/gm)].map(([, pid]) => pid));
-    if (pids.size > 0)
-      throw new FileRefusedError(
-        `is in use by process ${[...pids].join(', ')}: one service at a time may use it`,
-      );
+    if (!wasLocked) assertNoReaders(root);
     checkFormat(root);
     const sessions = openSessions(root);
     // Registers this process as a reader. This comes last, because opening a database would undo the
@@ -134,6 +135,13 @@ function lock(root: RootDatabase<Buffer, Buffer>, directory: string): Environmen
     root.useReadTransaction().done();
     return { directory, root, sessions };
   });
+}
+
+/** Throws an InUseError if LMDB's list of readers names a process. */
+export function assertNoReaders(root: Environment['root']): void {
+  const pids = new Set([...root.readerList().matchAll(/^\s*(\d+)\s/gm)].map(([, pid]) => pid));
+  if (pids.size > 0)
+    throw new InUseError(`is in use by process ${[...pids].join(', ')}: one service at a time may use it`);
 }
 
 function checkFormat(root: RootDatabase<Buffer, Buffer>): void {

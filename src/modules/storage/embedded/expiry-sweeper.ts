@@ -1,5 +1,5 @@
 import { getLastVersion } from 'lmdb';
-import type { Environment } from './environment.js';
+import type { StoreFile } from './store-file.js';
 import type { Change } from './transaction.js';
 
 /** How long a step may read. The limit is a time, because rows that are not in memory are slow to read. */
@@ -44,7 +44,7 @@ export class ExpirySweeper {
   private isStopped = false;
 
   constructor(
-    private readonly sessions: Environment['sessions'],
+    private readonly file: StoreFile,
     private readonly write: (change: Change<boolean>) => Promise<boolean>,
     private readonly events: { onDeleted: (rows: number) => void; onError: (error: unknown) => void },
   ) {}
@@ -77,9 +77,10 @@ export class ExpirySweeper {
   }
 
   private scan(): { expired: Buffer[]; rows: number } {
+    this.file.assertUnchanged();
     const end = performance.now() + STEP_MS;
     const found = { expired: [] as Buffer[], rows: 0 };
-    for (const key of this.sessions.getKeys({ start: this.nextKey })) {
+    for (const key of this.file.environment.sessions.getKeys({ start: this.nextKey })) {
       this.nextKey = key;
       const isOver = this.budgetRows === 0 || performance.now() > end || found.expired.length === MAX_DELETES;
       if (found.rows > 0 && isOver) return found;
@@ -106,6 +107,6 @@ export class ExpirySweeper {
    * `getLastVersion`. `getEntry` would also copy the value.
    */
   private hasExpired(key: Buffer): boolean {
-    return this.sessions.doesExist(key) && getLastVersion() <= Date.now();
+    return this.file.environment.sessions.doesExist(key) && getLastVersion() <= Date.now();
   }
 }

@@ -1,36 +1,40 @@
 import { spawnSync } from 'node:child_process';
 import { closeSync, openSync, readSync, statfsSync, statSync } from 'node:fs';
-import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { type CheckResult, fail, ok, warn } from '../../../config/check-result.js';
+import { isOutdated, LMDB_MAGIC } from './commit-numbers.js';
+import { dataFile, lockFile } from './paths.js';
 
 /** The position of MAGIC in the file, in bytes. */
 const MAGIC_OFFSET = 24;
 /** The magic number of LMDB and the version of its file layout, in the byte order of this machine. */
-const MAGIC = Buffer.from(new Uint32Array([0xbeefc0de, 2]).buffer);
+const MAGIC = Buffer.from(new Uint32Array([LMDB_MAGIC, 2]).buffer);
 /** The size of an LMDB file before its first commit: two pages of at least 4 KiB. */
 const MIN_FILE_BYTES = 8_192;
 /**
  * The free space that the creation of the files requires. They take only a few pages; the rest is a margin.
  */
-const CREATION_BYTES = 512 * 1024;
+export const CREATION_BYTES = 512 * 1024;
 /** The time limit for reading all rows. It leaves time for the other checks of `kask doctor`. */
-const READ_TIMEOUT_MS = 20_000;
+export const READ_TIMEOUT_MS = 20_000;
 /** The signals with which a process ends when LMDB meets a damaged or missing page. */
 const CRASHES = ['SIGABRT', 'SIGBUS', 'SIGSEGV', 'SIGFPE'];
+/**
+ * The types of `statfs` for NFS, SMB (three), Ceph and AFS (two). Their hosts share no memory, which LMDB
+ * needs for its locks.
+ */
+const NETWORK_FILE_SYSTEMS = [0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400, 0x5346414f, 0x6b414653];
 
 const REPLACE_FILE =
   'stop Kask and move the file away, which ends all sessions; see docs/run/embedded-store.md#the-file-is-damaged';
+const RETURN_FILE =
+  'put the latest file back, or move this one away, which ends all sessions; see docs/run/embedded-store.md#the-file-is-outdated';
 
 /** The reason with which the store refuses a write for lack of space. */
 export const DISK_FULL = 'the disk of the embedded store is full';
 /** The advice of a command that finds no store. The default of `embedded.path` is a relative path. */
 export const FIND_STORE = "check embedded.path, or run this command in the service's working directory";
 const FREE_SPACE = 'free some space on the disk';
-
-export function dataFile(directory: string): string {
-  return path.join(directory, 'data.mdb');
-}
 
 /** Returns the size of the store's file, which is 0 if the store has not been created. */
 export function dataFileBytes(directory: string): number {
@@ -44,18 +48,30 @@ export function readFreeDiskBytes(directory: string): number {
 }
 
 /**
- * Returns a fault on which LMDB would crash the process while it opens the store. Throws if the directory is
- * missing or the file is inaccessible.
+ * Returns a fault on which LMDB would crash the process while it opens the store, or with which confirmed
+ * writes would be lost. Throws if the directory is missing or the file is inaccessible.
  */
 export function findOpeningFault(directory: string): CheckResult | undefined {
   const file = dataFile(directory);
   const bytes = dataFileBytes(directory);
-  if (bytes > 0 && !hasMagic(file)) return fail(file, 'is not a file of this store', REPLACE_FILE);
-  if (bytes > 0 && bytes < MIN_FILE_BYTES) return fail(file, 'is damaged (truncated)', REPLACE_FILE);
+  if (NETWORK_FILE_SYSTEMS.includes(statfsSync(directory).type))
+    return fail(file, 'is on a network file system', 'move it to a local disk, and set embedded.path');
+  const formFault = findFormFault(directory);
+  if (formFault) return formFault;
+  if (isOutdated(directory)) return fail(file, 'is outdated, and would undo logouts', RETURN_FILE);
   // The lock file is sparse, so its size does not show whether it has its disk space.
-  const hasLock = statSync(path.join(directory, 'lock.mdb'), { throwIfNoEntry: false })?.blocks;
+  const hasLock = statSync(lockFile(directory), { throwIfNoEntry: false })?.blocks;
   if ((bytes <= MIN_FILE_BYTES || !hasLock) && readFreeDiskBytes(directory) < CREATION_BYTES)
     return fail(file, 'cannot be opened, because the disk is full', FREE_SPACE);
+  return undefined;
+}
+
+/** Returns a fault if data.mdb has content, but does not begin like a store. Throws if it is inaccessible. */
+export function findFormFault(directory: string): CheckResult | undefined {
+  const file = dataFile(directory);
+  const bytes = dataFileBytes(directory);
+  if (bytes > 0 && !hasMagic(file)) return fail(file, 'is not a file of this store', REPLACE_FILE);
+  if (bytes > 0 && bytes < MIN_FILE_BYTES) return fail(file, 'is damaged (truncated)', REPLACE_FILE);
   return undefined;
 }
 

@@ -1,10 +1,10 @@
 // The child process of `checkRows`. It has the same two arguments, and exits with 0 if it finds no fault.
 // Otherwise it crashes, or prints the reason and exits with 1.
-import { statSync } from 'node:fs';
+import { openSync, statSync } from 'node:fs';
 import { ABORT } from 'lmdb';
 import { DiskSpace } from './disk-space.js';
 import { openRoot, openSessions } from './environment.js';
-import { dataFile } from './file-check.js';
+import { dataFile } from './paths.js';
 
 const directory = process.argv[2]!;
 const roomBytes = Number(process.argv[3]);
@@ -29,7 +29,10 @@ try {
     root.doesExist(Buffer.from('check')); // Throws if the write has failed.
     return ABORT;
   });
-  if (roomBytes > 0) new DiskSpace({ directory, root, sessions }).reserveForGrowth(roomBytes);
+  if (roomBytes > 0)
+    new DiskSpace({ directory, root, sessions }, openSync(dataFile(directory), 'r')).reserveForGrowth(
+      roomBytes,
+    );
   await root.close();
 } catch (error) {
   process.stdout.write((error as Error).message);

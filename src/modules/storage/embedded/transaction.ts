@@ -1,5 +1,6 @@
 import { DiskSpace } from './disk-space.js';
 import type { Environment } from './environment.js';
+import type { StoreFile } from './store-file.js';
 
 /** Reads and writes inside a transaction, which other changes share. */
 export type Change<T> = (transaction: Transaction) => T;
@@ -14,6 +15,8 @@ interface Write {
   key: Buffer;
   /** Undefined for a delete. */
   entry?: Entry;
+  /** Whether the file had the row before this transaction. */
+  existed: boolean;
 }
 
 /**
@@ -30,9 +33,11 @@ export class Transaction {
   private readonly writes = new Map<string, Write>();
   /** The writes of the change that is running. */
   private staged: Write[] = [];
+  private readonly environment: Environment;
 
-  constructor(private readonly environment: Environment) {
-    this.space = new DiskSpace(environment);
+  constructor(private readonly file: StoreFile) {
+    this.environment = file.environment;
+    this.space = new DiskSpace(file.environment, file.descriptor);
   }
 
   /** Runs a change. If the change throws, none of its writes applies. */
@@ -70,7 +75,7 @@ export class Transaction {
     this.stage({ key });
   }
 
-  /** Resolves when all writes are on disk. */
+  /** Resolves when all writes are on disk, in the file that a restart would open. */
   async commit(): Promise<void> {
     const { root, sessions } = this.environment;
     const writeAll = () => {
@@ -80,14 +85,15 @@ export class Transaction {
     // A reader that was killed, as in an interrupted `kask doctor`, keeps LMDB from reusing pages. lmdb
     // removes such readers only every ten minutes, and each commit would enlarge the file until then.
     root.readerCheck();
-    await root.batch(writeAll).catch(rethrowCause);
-    this.space.restoreTail();
+    const changesRows = [...this.writes.values()].some(({ entry, existed }) => entry ?? existed);
+    await this.file.commit(async () => void (await root.batch(writeAll).catch(rethrowCause)), changesRows);
+    // A recovery after the commit has closed the descriptor.
+    if (this.file.environment === this.environment) this.space.restoreTail();
   }
 
-  private stage(write: Write): void {
+  private stage(write: Omit<Write, 'existed'>): void {
     // Throws if the row is on a damaged page. Only this change then fails, instead of the whole commit.
-    this.environment.sessions.doesExist(write.key);
-    this.staged.push(write);
+    this.staged.push({ ...write, existed: this.environment.sessions.doesExist(write.key) });
   }
 }
 

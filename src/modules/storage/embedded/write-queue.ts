@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { MAX_PENDING_DELETES } from '../../../config/capacity.js';
-import type { Environment } from './environment.js';
+import type { StoreFile } from './store-file.js';
 import { type Change, Transaction } from './transaction.js';
 
 interface Resolvers {
@@ -43,14 +43,25 @@ export class WriteQueue {
   /** The deletes that are not on disk yet, the oldest first, each with the length of its keys. */
   private readonly deletes = new Map<Change<unknown>, number>();
   private keyCharacters = 0;
-  private isCommitting = false;
+  /** When the running transaction began, by `performance.now()`. Undefined while the queue is idle. */
+  private busySince: number | undefined;
   private isClosed = false;
 
   /** @param onDeleteLost is called when the queue gives up a delete that it has kept */
   constructor(
-    private readonly environment: Environment,
+    private readonly file: StoreFile,
     private readonly onDeleteLost: (reason: string) => void = () => undefined,
   ) {}
+
+  /** The number of deletes that are not on disk yet. */
+  get pendingDeletes(): number {
+    return this.deletes.size;
+  }
+
+  /** How long the running transaction has taken so far, in milliseconds. */
+  get busyMs(): number {
+    return this.busySince === undefined ? 0 : performance.now() - this.busySince;
+  }
 
   /**
    * Resolves with the result of the change when it is on disk. The function identifies the change in the
@@ -59,13 +70,13 @@ export class WriteQueue {
   write<T>(change: Change<T>): Promise<T> {
     return new Promise<unknown>((resolve, reject) => {
       this.waiting.set(change, { resolve, reject });
-      if (!this.isCommitting) void this.commitWaiting();
+      if (this.busySince === undefined) void this.commitWaiting();
     }) as Promise<T>;
   }
 
   /** Marks a change as a delete, which is kept until it is on disk or throws. Call this before `write`. */
   keepDelete(change: Change<unknown>, keyCharacters: number): void {
-    if (this.isClosed) return;
+    if (this.isClosed) return this.onDeleteLost('the service stops');
     this.deletes.set(change, keyCharacters);
     this.keyCharacters += keyCharacters;
     const max = MAX_PENDING_DELETES;
@@ -102,12 +113,13 @@ export class WriteQueue {
   }
 
   private async commitWaiting(): Promise<void> {
-    this.isCommitting = true;
     while (this.waiting.size > 0) {
+      this.busySince = performance.now();
       await nextTurn(); // The requests of this turn of the event loop share the commit.
-      const transaction = new Transaction(this.environment);
       const applied: AppliedChange[] = [];
       try {
+        await this.file.recover();
+        const transaction = new Transaction(this.file);
         this.applyWaiting(transaction, applied);
         await transaction.commit();
         for (const { change, resolve, result } of applied) {
@@ -122,7 +134,7 @@ export class WriteQueue {
         if (this.waiting.size > 0) await sleep(REPEAT_PAUSE_MS);
       }
     }
-    this.isCommitting = false;
+    this.busySince = undefined;
   }
 
   private applyWaiting(transaction: Transaction, applied: AppliedChange[]): void {
@@ -132,8 +144,7 @@ export class WriteQueue {
       try {
         applied.push({ ...resolvers, change, result: transaction.apply(change) });
       } catch (error) {
-        this.forgetDelete(change);
-        if (resolvers === NO_CALLER) this.onDeleteLost('the disk is full or cannot be read');
+        if (this.deletes.has(change)) this.giveUpDelete(change, 'the disk is full or cannot be read');
         resolvers.reject(error);
       }
     }
