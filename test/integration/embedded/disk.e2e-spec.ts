@@ -54,20 +54,27 @@ describe('the embedded store and its disk', () => {
       expect(kask.stdout).toContain('the embedded store cannot write: Input/output error');
     }, 60_000);
 
-    it('is not ready while commits fail, and applies a logout afterwards', async () => {
-      const strace = tracing(['fdatasync'], path.join(store.directory, 'system-calls'));
-      // The logout is repeated four times a second, so the disk fails for about six seconds.
-      const under = [...strace, '-e', 'inject=fdatasync:error=EIO:when=2..25'];
-      const kask = await store.start({}, { env: { UV_THREADPOOL_SIZE: '1' }, under });
-      const answers = [await put(kask, 'key', 'value'), await remove(kask, 'key')];
-      const failure = await kask.waitForLog(({ msg }) => msg === 'storage does not serve', 30_000);
-      await kask.waitForLog(({ msg }) => msg === 'storage serves again', 30_000);
-      const stored = await get(kask, 'key');
-      process.kill(childOf(kask), 'SIGTERM');
-      await kask.exited;
-      expect([...answers, stored]).toEqual([201, 503, undefined]);
-      expect(failure.reason).toContain('the embedded store cannot write: Input/output error');
-    }, 90_000);
+    it.each([
+      ['EIO', 'Input/output error'],
+      ['EPERM', 'the commit has failed'],
+    ])(
+      'is not ready while commits fail with %s, and applies a logout afterwards',
+      async (code, reason) => {
+        const strace = tracing(['fdatasync'], path.join(store.directory, 'system-calls'));
+        // The logout is repeated up to four times a second, so the disk fails for at least six seconds.
+        const under = [...strace, '-e', `inject=fdatasync:error=${code}:when=2..25`];
+        const kask = await store.start({}, { env: { UV_THREADPOOL_SIZE: '1' }, under });
+        const answers = [await put(kask, 'key', 'value'), await remove(kask, 'key')];
+        const failure = await kask.waitForLog(({ msg }) => msg === 'storage does not serve', 30_000);
+        await kask.waitForLog(({ msg }) => msg === 'storage serves again', 30_000);
+        const stored = await get(kask, 'key');
+        process.kill(childOf(kask), 'SIGTERM');
+        await kask.exited;
+        expect([...answers, stored]).toEqual([201, 503, undefined]);
+        expect(failure.reason).toContain(`the embedded store cannot write: ${reason}`);
+      },
+      90_000,
+    );
 
     it('exits with 74 if the root of a commit cannot be written', async () => {
       await (await store.start()).stop();

@@ -1,5 +1,6 @@
 import { chmodSync, chownSync, copyFileSync, renameSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
+import { metric } from '../../harness/monitoring/metrics.js';
 import { eventually } from '../../harness/poll.js';
 import type { KaskProcess } from '../../harness/service/kask.js';
 import { EmbeddedStore, get, outcome, put, remove } from '../../harness/storage/embedded-store.js';
@@ -86,6 +87,7 @@ describe('the embedded store, when other programs change its files', () => {
       first.signal('SIGCONT');
       expect([503, 504]).toContain(await remove(first, 'user'));
       await eventually(async () => expect(await readiness(first)).toBe(503), 10_000);
+      expect(await metric(first, 'kask_storage_up')).toBe(0);
       await reader.kill();
       await eventually(async () => expect(await get(first, 'user')).toBeUndefined(), 10_000);
     });

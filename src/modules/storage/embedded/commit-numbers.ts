@@ -34,7 +34,7 @@ export function readMetaCommit(data: number, pageBytes: number, commit: number):
   return readNumber(data, (commit % 2) * pageBytes + META_PAGE.commit, uint64);
 }
 
-/** Returns the number of the last commit that lock.mdb knows, or undefined if LMDB has not written the file. */
+/** Returns the number of the last commit in lock.mdb, or undefined if the file is no lock of LMDB. */
 export function readLockCommit(lock: number): number | undefined {
   const isLock = readNumber(lock, LOCK.magic, uint32) === LMDB_MAGIC;
   return isLock ? readNumber(lock, LOCK.commit, uint64) : undefined;

@@ -7,7 +7,11 @@ export const embeddedMetrics = [
     help: 'Sessions in the file, including expired ones that are not deleted yet',
     inject: [EmbeddedSessionStore],
     collect(store: EmbeddedSessionStore) {
-      this.set(store.countSessions());
+      try {
+        this.set(store.countSessions());
+      } catch {
+        // The gauge keeps its value. The other metrics have to show that the store fails.
+      }
     },
   }),
   makeCounterProvider({

@@ -48,13 +48,13 @@ describe('the embedded store and its files', () => {
     jest.spyOn(root(), 'batch').mockImplementationOnce((action) => batch(action).finally(change));
   }
 
-  // The store is in `data`, through the symbolic link `link`. `old` is a copy from before the logout of `gone`.
+  // `link` leads to the store in `data`. `old` is a copy from before the logout of `gone`.
   beforeEach(async () => {
     base = temporaryDirectory();
     logs = [];
     exit = jest.spyOn(process, 'exit').mockReturnValue(undefined as never);
     for (const level of ['warn', 'error', 'fatal'] as const)
-      jest.spyOn(PinoLogger.prototype, level).mockImplementation((line: unknown) => {
+      jest.spyOn(PinoLogger.prototype, level).mockImplementation((...[line]: unknown[]) => {
         const { msg, reason } = line as Record<string, string>;
         logs.push(`${msg}: ${reason}`);
       });

@@ -7,7 +7,7 @@ import { makePrivate, OpenFiles } from './open-files.js';
 import { dataFile } from './paths.js';
 import { openWhenFree, readOtherCommit, removeScratch, replaceWithOwnCopy, SET_ASIDE } from './recovery.js';
 
-/** How long data.mdb may be missing. A program that replaces the file or its directory may remove it first. */
+/** How long data.mdb may be missing. A program that replaces the file may remove it first. */
 const MAX_MISSING_MS = 10_000;
 
 export interface StoreFileEvents {

@@ -1,6 +1,10 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { DiskSpace } from './disk-space.js';
 import type { Environment } from './environment.js';
 import type { StoreFile } from './store-file.js';
+
+/** How long a failed commit waits for its cause, which usually comes in the same turn of the event loop. */
+const CAUSE_WAIT_MS = 100;
 
 /** Reads and writes inside a transaction, which other changes share. */
 export type Change<T> = (transaction: Transaction) => T;
@@ -99,9 +103,11 @@ export class Transaction {
 
 /**
  * Throws the cause of a failed commit. The error of lmdb says only that the commit failed, and has the cause
- * in a promise that rejects.
+ * in a promise that rejects. That promise never settles after EPERM or ENOENT, because lmdb takes their
+ * numbers for its own status codes.
  */
 async function rethrowCause(error: Error & { commitError?: Promise<never> }): Promise<never> {
-  await error.commitError;
-  throw error;
+  if (!error.commitError) throw error;
+  await Promise.race([error.commitError, sleep(CAUSE_WAIT_MS)]);
+  throw new Error('the commit has failed, probably because it is not permitted');
 }
