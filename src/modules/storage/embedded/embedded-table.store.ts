@@ -3,7 +3,7 @@ import { RequestContextService } from '../request-context.service.js';
 import type { Session } from '../session.store.js';
 import { type StoredRecord, type StoredRow, TableStore } from '../table.store.js';
 import { EmbeddedSessionStore } from './embedded-session.store.js';
-import { keyRecordRow, sampleTable } from './table-rows.js';
+import { keyRecordRow } from './table-rows.js';
 
 /** Keeps the key record of each table in the file of the embedded store. */
 @Injectable()
@@ -25,7 +25,7 @@ export class EmbeddedTableStore extends TableStore {
 
   // eslint-disable-next-line @typescript-eslint/require-await -- an exception has to become a rejection
   async sampleRows(table: string, visit: (row: StoredRow) => void): Promise<void> {
-    sampleTable(this.store['environment'].sessions, table, visit);
+    this.store.sampleRows(table, visit);
   }
 
   /** There are no replicas that could miss a delete. */

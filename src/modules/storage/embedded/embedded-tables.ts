@@ -1,5 +1,6 @@
-import { rowRange } from './environment.js';
+import { rowKey, rowRange } from './environment.js';
 import { StoreFile } from './store-file.js';
+import { keyRecordRow } from './table-rows.js';
 import { WriteQueue } from './write-queue.js';
 
 /**
@@ -25,7 +26,7 @@ export class EmbeddedTables {
     return `${count.toLocaleString('en')} sessions in ${this.file.directory}`;
   }
 
-  /** Deletes all sessions of a table. */
+  /** Deletes all sessions of a table, and then its key record. */
   async empty(table: string): Promise<void> {
     const remove = (key: Buffer) =>
       this.writes.write((transaction) => {
@@ -37,9 +38,10 @@ export class EmbeddedTables {
       await this.file.recover();
       const { sessions } = this.file.environment;
       const keys = [...sessions.getKeys({ ...rowRange(table), limit: DELETE_BATCH_SIZE })];
-      if (keys.length === 0) return;
+      if (keys.length === 0) break;
       await Promise.all(keys.map(remove));
     }
+    await remove(rowKey(keyRecordRow(table)));
   }
 
   async close(): Promise<void> {

@@ -13,6 +13,12 @@ import { dataFile, lockFile } from './paths.js';
 const FORMAT = '5';
 const FORMAT_KEY = Buffer.from('format');
 
+/**
+ * The table of the store's own rows: the key records, and an empty row with a TTL for each key that a final
+ * delete has closed. Its name is empty, so that no configured table can have the same one.
+ */
+export const OWN_TABLE = '';
+
 const BINARY = { keyEncoding: 'binary', encoding: 'binary' } as const;
 const OPTIONS: RootDatabaseOptions & { permissionsMode: number; noReadAhead: boolean } = {
   ...BINARY,

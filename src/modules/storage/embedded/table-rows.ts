@@ -1,13 +1,13 @@
 import type { Row } from '../session.store.js';
 import type { StoredRow, TableReader } from '../table.store.js';
-import { type Environment, openRoot, openSessions, rowKey, rowRange } from './environment.js';
+import { type Environment, openRoot, openSessions, OWN_TABLE, rowKey, rowRange } from './environment.js';
 
 /** How many rows a sample examines, expired ones included. It blocks the process meanwhile. */
 const SAMPLED_ROWS = 10_000;
 
-/** Returns the row with the key record of a table. It lies among the closed keys, and counts as no session. */
+/** Returns the row with the key record of a table. No closed key has a space. */
 export function keyRecordRow(table: string): Row {
-  return { table: '', key: `keys of ${table}` };
+  return { table: OWN_TABLE, key: `keys of ${table}` };
 }
 
 /** Lets a command read the key records of a store that a service may be using. A damaged file crashes it. */
