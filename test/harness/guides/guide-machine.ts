@@ -105,7 +105,10 @@ export class GuideMachine {
       },
     });
     const machine = new GuideMachine(directory, issuer, cluster, servers, reaper);
-    writeFileSync(machine.here('/etc/kask/new.yaml'), configWithNewTable(machine.node('eqiad').address));
+    writeFileSync(
+      machine.here('/etc/kask/new.yaml'),
+      configWithNewTable(machine.node('eqiad').address, machine.here('/etc/kask/keys')),
+    );
     await machine.renewClient(issuer, issuer.root);
     machine.prepareRenewal(issuer);
     // The harness has replicated the roles. The manual starts from Cassandra's default.
@@ -326,7 +329,7 @@ start() {
 case $1 in restart) stop && start;; enable) test -f kask.service && start;; daemon-reload) ;; *) exit 64;; esac`;
 }
 
-function configWithNewTable(host: string): string {
+function configWithNewTable(host: string, key_file: string): string {
   return JSON.stringify({
     cassandra: {
       hosts: [host],
@@ -334,6 +337,7 @@ function configWithNewTable(host: string): string {
       local_dc: 'eqiad',
       authentication: { username: 'kask' },
     },
+    encryption: { key_file },
     namespaces: { centralauth: { keys: ['global:*'], table: 'centralauth.values' } },
   });
 }
