@@ -120,6 +120,13 @@ jobs:
             --volume "$PWD:/checkout:ro" \
             "node:$(cat .nvmrc)-bookworm" sh -c "cp -r /checkout /build && cd /build && $TEST_COMMAND"
 
+  php:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    env:
+      TEST_COMMAND: scripts/install-test-tools && scripts/check-php
+    steps: *run-on-debian
+
   # Runs for every pull request, because a change to a setting, a metric or a response can break these suites too.
   # They need root or the programs of `scripts/install-test-tools`.
   integration:

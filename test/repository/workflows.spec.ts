@@ -29,16 +29,20 @@ function suitesOfChartRulesAndClients(): string[] {
     .filter((suite) => subjectFolder.test(suite) || subjectOrHarness.test(read(suite)));
 }
 
-/** Returns the arguments of Jest in the steps that run without a condition. */
-function unconditionalJestArguments({ jobs }: Workflow): string[] {
-  const commands = Object.values(jobs)
+/** Returns the commands of the steps that run without a condition. */
+function unconditionalCommands({ jobs }: Workflow): string[] {
+  return Object.values(jobs)
     .filter((job) => job.if === undefined)
     .flatMap(({ steps, env = {} }) =>
       steps
         .filter((step) => step.if === undefined)
         .map(({ run = '' }) => run.replace(/\$(\w+)/g, (variable, name: string) => env[name] ?? variable)),
     );
-  return commands.flatMap((command) => /npx jest ([\w/ -]+)/.exec(command)?.[1]?.trim().split(' ') ?? []);
+}
+
+/** Returns the arguments of Jest in these commands. */
+function unconditionalJestArguments(of: Workflow): string[] {
+  return unconditionalCommands(of).flatMap((command) => /npx jest ([\w/ -]+)/.exec(command)?.[1]?.trim().split(' ') ?? []);
 }
 
 it('every pull request runs the suites of the chart, the alert rules and the PHP clients', () => {
@@ -80,6 +84,11 @@ it('every pull request runs npm test on the Node.js release of the image, and on
       'node-version': '${{ matrix.node-version }}',
     }),
   );
+});
+
+it('every pull request and the full run check the PHP files', () => {
+  expect(unconditionalCommands(workflow)).toContainEqual(expect.stringContaining('scripts/check-php'));
+  expect(read('.ci/run')).toContain('\nscripts/check-php || exit 1\n');
 });
 
 it('a release is published only after the tests of a pull request', () => {

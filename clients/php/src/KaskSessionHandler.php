@@ -12,33 +12,46 @@ use SessionUpdateTimestampHandlerInterface;
 
 /**
  * Stores PHP sessions in Kask. In an outage it throws: otherwise PHP would start an empty session and overwrite the
- * stored one.
+ * stored one. It has no locks: a page stores only its own changes, so that overlapping pages keep each other's.
  */
 final class KaskSessionHandler implements
     SessionHandlerInterface,
     SessionIdInterface,
     SessionUpdateTimestampHandlerInterface
 {
-    /** An unchanged session gets the signature of a new secret when less than this share of its TTL is left. */
-    private const SIGN_AGAIN_BELOW = 0.9;
-    /** An empty session, as written by `php` and `php_binary`, and by `php_serialize`. */
-    private const EMPTY = ['', 'a:0:{}'];
-    /** Kask's metrics count these refusals. If no data is lost, the handler does not log them: there could be one for each page. */
-    private const OVER_BUDGET = 'over_budget';
+    /** A session that Laravel reads is renewed at once if less than this, and less than half its lifetime, is left. */
+    private const RENEW_AT_READ_SECONDS = 300;
+    /** The functions of PHP and of Laravel's session store whose calls of the handler need special care. */
+    private const REGENERATE = 'session_regenerate_id';
+    private const LARAVEL_READ = 'readFromHandler';
+    private const LARAVEL_MIGRATE = 'migrate';
+    private const LARAVEL_SAVE = 'save';
     /**
-     * The classes that a request to Kask can need. The constructor loads them, because PHP writes the session when autoloading may
+     * The classes that saving a session can need. The constructor loads them, because PHP writes the session when autoloading may
      * no longer work. Loading a class from a phar at that time crashes the worker's next page.
      */
     private const CLASSES = [
         ForkDetector::class,
+        HandlerWatch::class,
+        KaskNotStored::class,
         KaskProtocolError::class,
         KaskRefused::class,
         KaskUnavailable::class,
+        ListChange::class,
+        ListMerge::class,
         Response::class,
+        SessionCopy::class,
+        SessionFormat::class,
+        SessionMerge::class,
+        SessionNode::class,
+        SessionReader::class,
+        SessionWriter::class,
         StoredSession::class,
+        TreeMerge::class,
     ];
 
-    private readonly Signer $signer;
+    private readonly SignedStore $store;
+    private readonly SessionSaver $saver;
 
     /** Between open() and read(). */
     private bool $isStarting = false;
@@ -50,8 +63,8 @@ final class KaskSessionHandler implements
     private ?string $newId = null;
     /** The id for which read() has returned an empty session, until a session is stored. */
     private ?string $emptyId = null;
-    /** @var ?array{id: string, ttlSeconds: int, isCurrent: bool} isCurrent: whether the first secret signed it */
-    private ?array $lastRead = null;
+    /** The id that session_regenerate_id() has last chosen. */
+    private ?string $regeneratedId = null;
 
     /**
      * @param string $prefix prefix of the keys, different for each application
@@ -60,18 +73,20 @@ final class KaskSessionHandler implements
      * @param ?int $ttlSeconds defaults to `session.gc_maxlifetime`; shortened to Kask's `max_ttl` with a warning
      */
     public function __construct(
-        private readonly KaskClient $kask,
+        KaskClient $kask,
         private readonly string $prefix,
         // The type bool is declared only to reject it: without it PHP would convert `true` to '1'.
         #[SensitiveParameter] string|array|bool $secret,
         private readonly ?int $ttlSeconds = null,
     ) {
-        $this->signer = new Signer($secret);
+        $this->store = new SignedStore($kask, $prefix, new Signer($secret), $ttlSeconds);
+        $this->saver = new SessionSaver($this->store);
         array_map(class_exists(...), self::CLASSES);
     }
 
     /**
      * Makes PHP use this handler. Strict mode rejects unknown session ids, which an attacker may have chosen.
+     * If the page's session goes to another handler nevertheless, an error is logged at the end of the page.
      *
      * @throws LogicException if PHP would use another handler, or no strict mode
      */
@@ -96,6 +111,7 @@ final class KaskSessionHandler implements
         if (ini_get('session.save_handler') !== 'user') {
             throw new LogicException('session.save_handler is locked to another store than Kask. Remove its php_admin_value');
         }
+        HandlerWatch::start();
     }
 
     public function open(string $path, string $name): bool
@@ -103,6 +119,7 @@ final class KaskSessionHandler implements
         $this->validatedId = null;
         $this->newId = null;
         $this->isStarting = true;
+        HandlerWatch::recordOpen();
         return true;
     }
 
@@ -133,15 +150,40 @@ final class KaskSessionHandler implements
     public function read(#[SensitiveParameter] string $id): string
     {
         $value = $this->isStarting && $this->validatedId === $id ? $this->prefetched : $this->load($id);
+        $isPhpSession = $this->isStarting;
         $this->isStarting = false;
-        $this->emptyId = in_array($value ?? '', self::EMPTY, true) ? $id : null;
-        return $value instanceof KaskException ? throw $value : $value ?? '';
+        $this->emptyId = !$value instanceof KaskException && SessionCopy::isEmpty($value) ? $id : null;
+        if ($value instanceof KaskException) {
+            throw $value;
+        }
+        if ($value === null && self::isCalledBy(self::REGENERATE)) {
+            // The page keeps its copy of the old session.
+            $this->regeneratedId = $id;
+            return '';
+        }
+        $isLaravelSession = !$isPhpSession && self::isCalledBy(self::LARAVEL_READ);
+        $this->saver->begin(
+            $id,
+            $value,
+            isUnused: $isPhpSession && $value === null && $this->isUnused($id),
+            isMovable: $isPhpSession || $isLaravelSession,
+        );
+        if ($isLaravelSession && $value !== null && $this->expiresSoon()) {
+            // Laravel's logout leaves the key open, so write() has to take a session that has expired for a deleted one.
+            $this->updateTimestamp($id, $value);
+        }
+        return $value ?? '';
     }
 
+    /**
+     * Stores what the page has changed since read(). Does not restore a session that was deleted or emptied meanwhile.
+     *
+     * @throws KaskException if the changes are not stored, or Kask does not confirm the write
+     */
     public function write(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
-        if (!in_array($data, self::EMPTY, true)) {
-            $this->store($id, $data);
+        if (!SessionCopy::isEmpty($data)) {
+            $this->save($id, $data);
         } elseif ($this->emptyId === $id) {
             // PHP calls write() for an empty session even if the page has not changed it.
             $this->keepEmpty($id, $data);
@@ -154,16 +196,16 @@ final class KaskSessionHandler implements
     /** Renews an unchanged session. Does not restore the data of a deleted one. */
     public function updateTimestamp(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
-        if (in_array($data, self::EMPTY, true)) {
+        if (SessionCopy::isEmpty($data)) {
             $this->keepEmpty($id, $data);
             return true;
         }
         try {
-            $this->renew($id);
+            $this->store->renew($id);
             return true;
         } catch (KaskException $failure) {
             // The session has not expired yet. After `false`, PHP logs a warning.
-            return $failure->problem === self::OVER_BUDGET;
+            return $failure->problem === SignedStore::OVER_BUDGET;
         }
     }
 
@@ -176,13 +218,15 @@ final class KaskSessionHandler implements
      */
     public function destroy(#[SensitiveParameter] string $id): bool
     {
-        $this->kask->delete($this->keyOf($id), final: $this->validatedId === $id);
+        $this->saver->beforeDelete($id, isMoving: self::isCalledBy(self::REGENERATE, self::LARAVEL_MIGRATE));
+        $this->store->delete($id, final: $this->validatedId === $id);
         return true;
     }
 
     public function close(): bool
     {
         $this->validatedId = $this->prefetched = null;
+        HandlerWatch::recordClose();
         return true;
     }
 
@@ -198,48 +242,31 @@ final class KaskSessionHandler implements
         return ['prefix' => $this->prefix, 'ttlSeconds' => $this->ttlSeconds];
     }
 
-    /**
-     * Returns the key of a session in Kask. The id is the user's cookie, and must not be in the URL, which proxies and error trackers
-     * log. The hash has no secret, so that a change of the secret moves no session.
-     */
-    private function keyOf(#[SensitiveParameter] string $id): string
-    {
-        return $this->prefix . hash('sha256', $id);
-    }
-
     /** Returns null if the session is absent or has no valid signature. */
     private function load(#[SensitiveParameter] string $id): ?string
     {
         // An id that create_sid() has just returned needs no request.
-        if ($this->isStarting && $this->newId === $id) {
-            return null;
-        }
-        $key = $this->keyOf($id);
-        $stored = $this->kask->get($key);
-        $verified = $stored === null ? null : $this->signer->verify($key, $stored->value);
-        if ($verified === null) {
-            return null;
-        }
-        [$value, $isCurrent] = $verified;
-        $this->lastRead = ['id' => $id, 'ttlSeconds' => $stored->ttlSeconds, 'isCurrent' => $isCurrent];
-        return $value;
+        return $this->isStarting && $this->newId === $id ? null : $this->store->load($id);
     }
 
-    private function store(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): void
+    private function save(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): void
     {
         // Even a failed write may take effect.
         $this->newId = $this->emptyId = null;
-        $key = $this->keyOf($id);
-        $this->kask->set($key, $this->signer->sign($key, $data), $this->lifetimeSeconds());
+        if ($this->saver->hasCopy($id)) {
+            $this->saver->save($id, $data, isClosedAtLogout: $this->validatedId === $id);
+        } else {
+            $this->saver->saveUnread($id, $data, isMoved: $this->regeneratedId === $id || self::isCalledBy(self::LARAVEL_SAVE));
+        }
     }
 
     /** Emptying a session may be a logout. Kask accepts a delete even while it refuses writes. */
     private function clear(#[SensitiveParameter] string $id, string $data): void
     {
         try {
-            $this->store($id, $data);
+            $this->save($id, $data);
         } catch (KaskException) {
-            $this->kask->delete($this->keyOf($id));
+            $this->store->delete($id);
         }
     }
 
@@ -252,35 +279,37 @@ final class KaskSessionHandler implements
         // In strict mode, no other request can use a new id before its session is stored.
         $isUnused = $this->newId === $id && self::isOn('session.use_strict_mode');
         try {
-            if ($isUnused || !$this->renew($id)) {
-                $this->store($id, $data);
+            if ($isUnused || !$this->store->renew($id)) {
+                $this->newId = $this->emptyId = null;
+                $this->store->store($id, $data);
             }
         } catch (KaskException $failure) {
             // No data is lost, so the page goes on. After `false`, session_regenerate_id() would drop a login.
-            if ($failure->problem !== self::OVER_BUDGET) {
+            if ($failure->problem !== SignedStore::OVER_BUDGET) {
                 error_log("Failed to store or renew an empty session: {$failure->getMessage()}");
             }
         }
     }
 
-    /** Returns false if the session is absent. */
-    private function renew(#[SensitiveParameter] string $id): bool
+    /**
+     * Whether PHP has just created the id of an absent session. A wrapper, such as Symfony's, may not call create_sid(). In strict
+     * mode, PHP reads an absent session under the id of a cookie only if the wrapper lacks validateId() too.
+     */
+    private function isUnused(#[SensitiveParameter] string $id): bool
     {
-        if (($this->lastRead['id'] ?? null) !== $id || $this->lastRead['isCurrent']) {
-            return $this->kask->touch($this->keyOf($id), $this->lifetimeSeconds());
-        }
-        // A new signature needs a write, which can overwrite a concurrent change. A second read makes that unlikely.
-        $value = $this->load($id);
-        // Without this limit, servers that differ in their first secret would write the session on every page.
-        if ($value !== null && $this->lastRead['ttlSeconds'] <= self::SIGN_AGAIN_BELOW * $this->lifetimeSeconds()) {
-            $this->store($id, $value);
-        }
-        return $value !== null;
+        return self::isOn('session.use_strict_mode') && ($_COOKIE[session_name()] ?? null) !== $id;
     }
 
-    private function lifetimeSeconds(): int
+    private function expiresSoon(): bool
     {
-        return $this->ttlSeconds ?? (int) ini_get('session.gc_maxlifetime');
+        $ttlSeconds = $this->store->lastTtlSeconds;
+        return $ttlSeconds > 0 && $ttlSeconds < min(self::RENEW_AT_READ_SECONDS, $this->store->lifetimeSeconds() / 2);
+    }
+
+    /** A change of the id makes the same calls as a logout that starts a new session. Only the caller tells them apart. */
+    private static function isCalledBy(string ...$functions): bool
+    {
+        return array_intersect($functions, array_column(debug_backtrace(DEBUG_BACKTRACE_IGNORE_ARGS), 'function')) !== [];
     }
 
     private static function isOn(string $setting): bool

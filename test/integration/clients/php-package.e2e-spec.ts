@@ -71,7 +71,7 @@ describe('the PHP client, installed as the README says, after the clone is delet
   let kask: KaskProcess;
 
   beforeAll(async () => {
-    kask = await KaskProcess.start({ storage: 'embedded', default_ttl: 86_400 });
+    kask = await KaskProcess.start({ storage: 'embedded', default_ttl: 86_400, max_ttl: 864_000 });
     const clone = path.join(directory, 'kask');
     createFreshClone(clone);
     mkdirSync(shop);
@@ -163,6 +163,13 @@ describe('the PHP client, installed as the README says, after the clone is delet
         expect(fpm.log).toMatch(/Kask does not respond|The template failed/);
       },
     );
+
+    it('logs no error while the sessions are in Kask', async () => {
+      fpm = await startPool(kask.origin);
+      const { cookie } = await fpm.request(site, { uri: '/log-in' });
+      await fpm.request(site, { uri: '/log-out', cookie });
+      expect(fpm.log).not.toContain('not in Kask');
+    });
 
     it('fails the page if the pool has locked another handler', async () => {
       fpm = await startPool(kask.origin, 'php_admin_value[session.save_handler] = files');

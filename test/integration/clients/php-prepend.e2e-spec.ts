@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import path from 'node:path';
@@ -89,6 +89,72 @@ describe("Debian's Adminer with the prepended file of the README", () => {
 
   it('gives a new visitor no cookie in an outage', async () => {
     expect(await inOutage(open)).toEqual(UNAVAILABLE);
+  });
+});
+
+describe('a page that chooses a handler after the prepended file', () => {
+  const REPLACED = 'session_set_save_handler() has installed another handler';
+  const CHANGED = 'session.save_handler has been changed to files';
+  const START = `session_start(); $_SESSION['user'] = 'Ada';`;
+  const OWN_HANDLER = `new Kask\\KaskSessionHandler($kask, 'own:', 'a secret')`;
+  const SYMFONY = 'Symfony\\Component\\HttpFoundation\\Session';
+  const symfony = (handler: string) => `require 'Symfony/Component/HttpFoundation/autoload.php';
+    $session = new ${SYMFONY}\\Session(new ${SYMFONY}\\Storage\\NativeSessionStorage([], ${handler}));
+    $session->set('user', 'Ada');
+    $session->save();`;
+  const FILES = `new ${SYMFONY}\\Storage\\Handler\\NativeFileSessionHandler()`;
+
+  /** Returns what the page has logged, and the number of session files that it has created. */
+  async function run(code: string) {
+    const script = path.join(host.newDirectory(), 'index.php');
+    writeFileSync(script, `<?php ${code} echo 'done';`);
+    host.handOver(script);
+    rmSync(log, { force: true });
+    const before = readdirSync(sessionFiles).length;
+    expect((await fpm.request(script)).body).toBe('done');
+    const logged = existsSync(log) ? readFileSync(log, 'utf8') : '';
+    return { logged, files: readdirSync(sessionFiles).length - before };
+  }
+
+  it.each([
+    ['SessionHandler', `session_set_save_handler(new SessionHandler()); ${START}`, REPLACED],
+    [
+      'SessionHandler, and closes its session',
+      `session_set_save_handler(new SessionHandler()); ${START} session_write_close();`,
+      REPLACED,
+    ],
+    [
+      'SessionHandler for its second session',
+      `${START} session_write_close(); session_set_save_handler(new SessionHandler()); ${START}`,
+      REPLACED,
+    ],
+    ['ini_set()', `ini_set('session.save_handler', 'files'); ${START}`, CHANGED],
+    ['session_module_name()', `session_module_name('files'); ${START} session_write_close();`, CHANGED],
+    ['an option of session_start()', `session_start(['save_handler' => 'files']);`, CHANGED],
+    ["Symfony's default", symfony('null'), REPLACED],
+    ["Symfony's NativeFileSessionHandler", symfony(FILES), REPLACED],
+    [
+      "Symfony's StrictSessionHandler",
+      symfony(`new ${SYMFONY}\\Storage\\Handler\\StrictSessionHandler(${FILES})`),
+      REPLACED,
+    ],
+  ])('logs the cause if it uses %s', async (_title, code, cause) => {
+    const { logged, files } = await run(code);
+    expect(files).toBe(1);
+    expect(logged).toContain(`not in Kask: after KaskSessionHandler::register(), ${cause}`);
+  });
+
+  it.each([
+    ['keeps the handler', START],
+    ['has no session', ''],
+    ['starts no session with another handler', 'session_set_save_handler(new SessionHandler());'],
+    ['fills $_SESSION without a session', `$_SESSION = ['user' => 'Ada'];`],
+    ['changes the id', `${START} session_regenerate_id(true);`],
+    ['logs out', `${START} session_destroy();`],
+    ['registers its own KaskSessionHandler', `(${OWN_HANDLER})->register(); ${START}`],
+    ["wraps a KaskSessionHandler in Symfony's proxy", symfony(OWN_HANDLER)],
+  ])('logs nothing if it %s', async (_title, code) => {
+    expect(await run(code)).toEqual({ logged: '', files: 0 });
   });
 });
 

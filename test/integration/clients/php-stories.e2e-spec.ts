@@ -121,6 +121,37 @@ const OPTIONS: Record<string, Story> = {
   },
 };
 
+/** The texts of the pages that follow a slow page. */
+type Endings = Record<'reads' | 'writes', string[]>;
+
+const always = (text: string): Endings => ({ reads: [text], writes: [text] });
+/** Laravel sends its cookie with every page, so the slow page gives the browser its old, deleted id. */
+const OLD_COOKIE = always('');
+
+/** Stories in which a slow page stores its whole old copy with phpredis, and only its changes with Kask. */
+const MERGED: Record<string, Endings & { inLaravel?: Partial<Endings> }> = {
+  'a visitor with an empty session logs in': { ...always(ADA), inLaravel: OLD_COOKIE },
+  'a login keeps the id': { reads: [`cart=1&${ADA}`], writes: [`cart=2&${ADA}`] },
+  'a user logs out': always(''),
+  'a logout starts a new session': { ...always('flash=Saved'), inLaravel: OLD_COOKIE },
+  'a user logs in again': { ...always(ADA), inLaravel: OLD_COOKIE },
+  // The website empties only its own entry of Laravel's session.
+  'an emptied session is filled again': {
+    reads: ['cart=1', 'cart=1'],
+    writes: ['cart=1', 'cart=1'],
+    inLaravel: { writes: ['cart=2', 'cart=2'] },
+  },
+  'a user sees a flash message once': {
+    reads: [`${ADA}&flash=Saved`, ADA],
+    writes: [`cart=1&${ADA}&flash=Saved`, `cart=1&${ADA}`],
+  },
+  'a flash message is the only data': { ...always(''), inLaravel: { writes: ['cart=1'] } },
+  // The session ends long before its time, which is a delete for the handler.
+  'an unused session expires': always(''),
+  'an empty session expires': always(''),
+  'a short session keeps a change': always(`cart=1&${ADA}`),
+};
+
 /** Stories that end differently with phpredis, on purpose. */
 const DIFFERENCES: Record<string, Story & { slowPage?: Action[]; phpredisEnds: string }> = {
   'A logout is final': {
@@ -154,7 +185,7 @@ let redis: RedisServer;
 let website: Website;
 
 beforeAll(async () => {
-  kask = await KaskProcess.start({ storage: 'embedded' });
+  kask = await KaskProcess.start({ storage: 'embedded', max_ttl: 864_000 });
   redis = await RedisServer.start();
   website = await Website.start();
 }, 300_000);
@@ -179,26 +210,23 @@ describe.each<[string, Settings, Record<string, Story>]>([
   ['without strict mode', { isStrict: false }, VISITS],
   ['in Laravel', { isLaravel: true }, { ...VISITS, ...LIFETIMES }],
 ])('a website shows the same pages with Kask and phpredis %s', (_, settings, stories) => {
-  describe.each(Object.entries(stories))('when %s', (_title, story) => {
+  describe.each(Object.entries(stories))('when %s', (title, story) => {
     it('without a slow page', async () => {
       const { ours, phpredis } = await run(story, settings);
       expect(ours).toEqual(phpredis);
       expect(ours.at(-1)?.text).toBe(story.ends);
     });
 
-    it.each([
+    it.each<[keyof Endings, Action[]]>([
       ['reads', VIEW],
       ['writes', BUY],
-    ])('beside a slow page that %s', async (_verb, slowPage) => {
+    ])('beside a slow page that %s', async (verb, slowPage) => {
       const { ours, phpredis } = await run(story, settings, slowPage);
-      expect(ours).toEqual(phpredis);
+      const merged = (settings.isLaravel && MERGED[title]?.inLaravel?.[verb]) || MERGED[title]?.[verb];
+      if (merged) expect(ours.slice(-merged.length).map(({ text }) => text)).toEqual(merged);
+      else expect(ours).toEqual(phpredis);
     });
   });
-});
-
-it('keeps a login beside a slow page with an empty session', async () => {
-  const { ours } = await run(VISITS['a visitor with an empty session logs in']!, {}, VIEW);
-  expect(ours.at(-1)?.text).toBe(ADA);
 });
 
 describe('the differences from phpredis', () => {

@@ -171,7 +171,7 @@ describe('KaskSessionHandler', () => {
   };
 
   beforeAll(async () => {
-    kask = await KaskProcess.start({ storage: 'embedded' });
+    kask = await KaskProcess.start({ storage: 'embedded', max_ttl: 864_000 });
     plain = { url: kask.url('') };
     other = { ...plain };
   });
@@ -510,6 +510,7 @@ describe('KaskSessionHandler with a failing server', () => {
 
   const read: Call = ['read', ID];
   const write: Call = ['write', ID, 'a|i:1;'];
+  const change: Call = ['write', ID, 'a|i:2;'];
   const renew: Call = ['updateTimestamp', ID, 'a|i:1;'];
   const destroy: Call = ['destroy', ID];
   const thrown = (name: string, more: object = {}): unknown =>
@@ -574,9 +575,10 @@ describe('KaskSessionHandler with a failing server', () => {
 
   it.each([
     ['session_destroy()', 'GET DELETE DELETE'],
-    ['session_regenerate_id(true)', 'GET DELETE DELETE'],
-    ['$_SESSION = []; session_write_close()', 'GET PUT DELETE DELETE'],
-  ])('throws from %s if Kask does not confirm it', async (logout, expected) => {
+    ['session_regenerate_id(true)', 'GET GET GET'],
+    ['session_regenerate_id(true)', 'GET GET DELETE DELETE'],
+    ['$_SESSION = []; session_write_close()', 'GET GET PUT DELETE DELETE'],
+  ])('throws from %s if Kask does not confirm it, after %s', async (logout, expected) => {
     const script = `require '${CLIENT}/autoload.php';
         (new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', [Kask\\Signature::None, 's']))->register();
         session_id('${ID}');
@@ -587,7 +589,8 @@ describe('KaskSessionHandler with a failing server', () => {
           echo $failure->status;
         }`;
     for (const failure of [unavailable, timeout]) {
-      [replies, requests] = [[found, failure, failure, failure], []];
+      const reads = expected.match(/^GET GET (?!GET)/) ? [found, found] : [found];
+      [replies, requests] = [[...reads, failure, failure, failure], []];
       expect(await runPhp(['-r', script, handler.url])).toBe(String(failure.status));
       expect(requests.join(' ')).toBe(expected);
     }
@@ -597,12 +600,34 @@ describe('KaskSessionHandler with a failing server', () => {
     const heads: unknown[] = [];
     const record = ({ url, rawHeaders }: IncomingMessage) => heads.push([url, rawHeaders]);
     server.on('request', record);
-    replies = [found, done, { status: 201 }, overBudget, done, done];
-    await call(handler, read, renew, write, ['write', ID, ''], destroy);
+    replies = [found, done, found, { status: 201 }, found, overBudget, done, done];
+    await call(handler, read, renew, change, ['write', ID, ''], destroy);
     server.off('request', record);
-    expect(requests.join(' ')).toBe('GET PATCH PUT PUT DELETE DELETE');
+    expect(requests.join(' ')).toBe('GET PATCH GET PUT GET PUT DELETE DELETE');
     expect(JSON.stringify(heads)).not.toContain(ID);
   });
+
+  it('writes nothing if the read before a write fails', async () => {
+    replies = [found, timeout, timeout];
+    const notApplied = thrown('KaskUnavailable', { outcomeUnknown: false });
+    expect(await call(handler, read, change)).toEqual(['a|i:1;', notApplied]);
+    expect(requests.join(' ')).toBe('GET GET GET');
+  });
+
+  it('deletes an emptied session if the read before its write fails', async () => {
+    replies = [found, timeout, timeout, done];
+    expect(await call(handler, read, ['write', ID, ''])).toEqual(['a|i:1;', true]);
+    expect(requests.join(' ')).toBe('GET GET GET DELETE');
+  });
+
+  it.each([done, overBudget])(
+    'only renews an unchanged session in write(), with the reply %j',
+    async (reply) => {
+      replies = [found, reply];
+      expect(await call(handler, read, write)).toEqual(['a|i:1;', true]);
+      expect(requests.join(' ')).toBe('GET PATCH');
+    },
+  );
 
   it('waits for Retry-After', async () => {
     replies = [retryAfter(1, unavailable), found];
@@ -612,8 +637,8 @@ describe('KaskSessionHandler with a failing server', () => {
   });
 
   it('ends a call after its timeout', async () => {
-    replies = [found, 'silence'];
-    expect(await call({ ...handler, timeoutMs: 500 }, read, write)).toEqual(['a|i:1;', unknownOutcome]);
+    replies = [found, found, 'silence'];
+    expect(await call({ ...handler, timeoutMs: 500 }, read, change)).toEqual(['a|i:1;', unknownOutcome]);
   });
 
   it('reads a session again after a failed delete, which may have been applied', async () => {

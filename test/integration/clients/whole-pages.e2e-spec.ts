@@ -91,6 +91,7 @@ async function startKask(): Promise<void> {
     storage: 'embedded',
     embedded: { path: path.join(directory, 'data') },
     listen_port: ports[0],
+    max_ttl: 864_000,
     // The chart's limit with TLS.
     limits: { connections: 500 },
     tls: { cert: server.certificate, key: server.key, client_ca: server.ca, client_auth: 'required' },
@@ -227,7 +228,7 @@ describe('in a trouble', () => {
   });
 });
 
-describe('with a lifetime of 30 days', () => {
+describe('with a lifetime of 30 days and a max_ttl of ten', () => {
   const sites = useSites({ lifetimeMinutes: 30 * DAY_MINUTES });
 
   it.each(SITES)('each page in %s succeeds without a refused request', async (site) => {
