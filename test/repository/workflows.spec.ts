@@ -42,7 +42,9 @@ function unconditionalCommands({ jobs }: Workflow): string[] {
 
 /** Returns the arguments of Jest in these commands. */
 function unconditionalJestArguments(of: Workflow): string[] {
-  return unconditionalCommands(of).flatMap((command) => /npx jest ([\w/ -]+)/.exec(command)?.[1]?.trim().split(' ') ?? []);
+  return unconditionalCommands(of).flatMap(
+    (command) => /npx jest ([\w/ -]+)/.exec(command)?.[1]?.trim().split(' ') ?? [],
+  );
 }
 
 it('every pull request runs the suites of the chart, the alert rules and the PHP clients', () => {

@@ -141,7 +141,7 @@ final readonly class ListMerge
                 array_push($runs, isset($kept[$origin]) ? [$kept[$origin]] : [], ...$behind[$origin] ?? []);
             }
         }
-        array_push($runs, array_diff_key($kept, $leading->targets), $waiting);
+        array_push($runs, array_values(array_diff_key($kept, $leading->targets)), $waiting);
         return array_values(array_merge(...$runs));
     }
 

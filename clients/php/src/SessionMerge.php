@@ -35,15 +35,9 @@ final readonly class SessionMerge
         $this->encrypter = SessionFormat::encrypterOf($mine);
         $texts = array_map($this->decrypt(...), [$base, $mine, $theirs]);
         $this->format = SessionFormat::of($texts[1] === '' ? $texts[2] : $texts[1]);
-        $sessions = [];
-        $hasReferences = false;
-        foreach ($texts as $text) {
-            $reader = new SessionReader($this->format->toSerialized($text));
-            $sessions[] = $reader->read($this->format);
-            $hasReferences = $hasReferences || $reader->hasReferences();
-        }
-        [$this->base, $this->mine, $this->theirs] = $sessions;
-        $this->hasReferences = $hasReferences;
+        $reader = new SessionReader(array_map($this->format->toSerialized(...), $texts));
+        [$this->base, $this->mine, $this->theirs] = $reader->read($this->format);
+        $this->hasReferences = $reader->hasReferences();
     }
 
     /** Whether another page has called Laravel's flush(), which alone removes the CSRF token. */

@@ -13,18 +13,45 @@ use UnexpectedValueException;
  */
 final class SessionReader
 {
+    /** The text of a reference. It can also occur inside a string. */
+    private const REFERENCE = '/[rR]:\d+;/';
+
+    private string $text = '';
     private int $offset = 0;
     /** @var list<SessionNode> the values in the order in which PHP numbers them for references, from 1 */
     private array $numbered = [];
+    /** @var ?array<string, SessionNode> by fingerprint; null if references make the identity of a value matter */
+    private ?array $known;
     private bool $hasOwnFormats = false;
     private bool $hasReferences = false;
 
-    public function __construct(#[SensitiveParameter] private readonly string $text)
+    /** @param list<string> $texts versions of one session. Their equal values share a node, which saves memory */
+    public function __construct(#[SensitiveParameter] private readonly array $texts)
     {
+        $this->known = preg_grep(self::REFERENCE, $texts) === [] ? [] : null;
     }
 
-    /** @throws UnexpectedValueException if the text is malformed, or its references cannot be followed */
-    public function read(SessionFormat $format): SessionNode
+    /**
+     * @return list<SessionNode>
+     * @throws UnexpectedValueException if a text is malformed, or its references cannot be followed
+     */
+    public function read(SessionFormat $format): array
+    {
+        $sessions = [];
+        foreach ($this->texts as $text) {
+            [$this->text, $this->offset, $this->numbered] = [$text, 0, []];
+            $sessions[] = $this->session($format);
+        }
+        return $sessions;
+    }
+
+    /** Whether a value occurs in several places of a session. */
+    public function hasReferences(): bool
+    {
+        return $this->hasReferences;
+    }
+
+    private function session(SessionFormat $format): SessionNode
     {
         $session = match ($format) {
             SessionFormat::Php => $this->variables(fn (): string => $this->until('|')),
@@ -37,12 +64,6 @@ final class SessionReader
             throw new UnexpectedValueException();
         }
         return $session;
-    }
-
-    /** Whether a value occurs in several places of the session. */
-    public function hasReferences(): bool
-    {
-        return $this->hasReferences;
     }
 
     /** @param callable(): string $readName */
@@ -71,11 +92,14 @@ final class SessionReader
             'C:' => $this->skipOwnFormat(),
             default => throw new UnexpectedValueException(),
         };
-        $node = $this->numbered[] = new SessionNode(substr($this->text, $start, $this->offset - $start));
+        $node = new SessionNode(substr($this->text, $start, $this->offset - $start));
+        if ($this->known === null) {
+            $this->numbered[] = $node;
+        }
         if ($node->hasEntries()) {
             $this->readEntries($node);
         }
-        return $node;
+        return $this->known === null ? $node : $this->known[$node->fingerprint] ??= $node;
     }
 
     private function readEntries(SessionNode $node): void
@@ -115,7 +139,7 @@ final class SessionReader
     {
         $this->counted('"', '":');
         $this->hasOwnFormats = true;
-        if (preg_match('/(^|;)[rR]:\d+;/', $this->counted('{', '}')) === 1) {
+        if (preg_match(self::REFERENCE, $this->counted('{', '}')) === 1) {
             $this->hasReferences = true;
         }
     }

@@ -97,8 +97,10 @@ final class TreeMerge
         }
         $merged = $this->results[$id] = new SessionNode($mine->head);
         $merged->referenceType = $mine->referenceType ?? $theirs->referenceType;
-        $this->replacements[spl_object_id($mine)] ??= $merged;
-        $this->replacements[spl_object_id($theirs)] ??= $merged;
+        if ($this->hasReferences) {
+            $this->replacements[spl_object_id($mine)] ??= $merged;
+            $this->replacements[spl_object_id($theirs)] ??= $merged;
+        }
         $merged->entries = !$mine->isArray() && isset($base->entries[0])
             ? $this->fields($base, $mine, $theirs)
             : $this->entries($base, $mine, $theirs, false);

@@ -121,6 +121,10 @@ describe('in arrays, the merge', () => {
     onArray('multiplies no list that both create', 'null', '$a = [1, 2]', '$a = [1, 2, 3]', [1, 2, 3]),
     onArray('multiplies no list that both fill', '[]', '$a = [1, 2]', '$a = [1, 2]', [1, 2]),
     onArray('mixes no lists that both replace', '[1, 2]', '$a = [3, 4, 5]', '$a = [6, 7, 8]', [3, 4, 5]),
+    onArray('changes one of two equal rows', '[[1, 1], [1, 1]]', '$a[0][0] = 2', '$a[0][1] = 3', [
+      [2, 3],
+      [1, 1],
+    ]),
     onArray('removes one of two equal items', '[1, 1]', 'array_pop($a)', '$a[] = 2', [1, 2]),
     onArray('keeps the successor of an item that both remove', '[1]', '$a = [2]', '$a = []', [2]),
   ]);

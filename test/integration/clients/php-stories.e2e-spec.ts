@@ -129,11 +129,16 @@ const always = (text: string): Endings => ({ reads: [text], writes: [text] });
 const OLD_COOKIE = always('');
 
 /** Stories in which a slow page stores its whole old copy with phpredis, and only its changes with Kask. */
-const MERGED: Record<string, Endings & { inLaravel?: Partial<Endings> }> = {
+const MERGED: Record<string, Endings & { inLaravel?: Partial<Endings>; notStrict?: Partial<Endings> }> = {
   'a visitor with an empty session logs in': { ...always(ADA), inLaravel: OLD_COOKIE },
   'a login keeps the id': { reads: [`cart=1&${ADA}`], writes: [`cart=2&${ADA}`] },
   'a user logs out': always(''),
-  'a logout starts a new session': { ...always('flash=Saved'), inLaravel: OLD_COOKIE },
+  'a logout starts a new session': {
+    ...always('flash=Saved'),
+    inLaravel: OLD_COOKIE,
+    // The new session has the old id.
+    notStrict: { writes: ['cart=1&flash=Saved'] },
+  },
   'a user logs in again': { ...always(ADA), inLaravel: OLD_COOKIE },
   // The website empties only its own entry of Laravel's session.
   'an emptied session is filled again': {
@@ -222,7 +227,13 @@ describe.each<[string, Settings, Record<string, Story>]>([
       ['writes', BUY],
     ])('beside a slow page that %s', async (verb, slowPage) => {
       const { ours, phpredis } = await run(story, settings, slowPage);
-      const merged = (settings.isLaravel && MERGED[title]?.inLaravel?.[verb]) || MERGED[title]?.[verb];
+      const { inLaravel, notStrict, ...usual } = MERGED[title] ?? {};
+      const endings: Partial<Endings> = {
+        ...usual,
+        ...(settings.isLaravel && inLaravel),
+        ...(settings.isStrict === false && notStrict),
+      };
+      const merged = endings[verb];
       if (merged) expect(ours.slice(-merged.length).map(({ text }) => text)).toEqual(merged);
       else expect(ours).toEqual(phpredis);
     });
