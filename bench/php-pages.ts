@@ -23,7 +23,7 @@ const rounded = (value: number): number => Number(value.toFixed(2));
 /** Returns the median milliseconds of a page with each client. */
 async function measure(origin: string, query: Record<string, string>): Promise<number[]> {
   async function page(more: Record<string, string>) {
-    const response = await fetch(`${origin}/?${new URLSearchParams({ ...query, ...more })}`);
+    const response = await fetch(`${origin}/?${new URLSearchParams({ ...query, ...more }).toString()}`);
     return (await response.json()) as { nanoseconds: number; id: string };
   }
   const runs = [];

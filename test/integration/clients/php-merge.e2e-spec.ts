@@ -7,7 +7,7 @@ import { REPOSITORY } from '../../harness/repository.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
-// A plan describes a session, and what a fast and a slow page do to each part of it. No value is changed by both.
+// A plan describes a session, and what a fast and a slow page do to its parts. No value is changed by both.
 
 jest.setTimeout(120_000);
 
