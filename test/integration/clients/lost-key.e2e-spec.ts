@@ -4,6 +4,7 @@ import path from 'node:path';
 import type { Readable } from 'node:stream';
 import { buildLoginExample } from '../../harness/clients/client-package.js';
 import { CookieJar } from '../../harness/http/cookie-jar.js';
+import { freePort } from '../../harness/system/free-ports.js';
 import { ProcessReaper } from '../../harness/system/process-reaper.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
@@ -26,12 +27,20 @@ describe('a user whose session has a missing encryption key', () => {
   const reaper = new ProcessReaper(directory);
   const writer = new KeyFileWriter();
   const applications: ChildProcess[] = [];
+  let settings: Record<string, unknown>;
   let kask: KaskProcess;
   let wiki: MediaWiki;
 
   beforeAll(async () => {
     writer.write(keyFile, ['value a', 'row a']);
-    kask = await KaskProcess.start({ storage: 'embedded', encryption: { key_file: keyFile } });
+    const embedded = { path: path.join(directory, 'data') };
+    settings = {
+      storage: 'embedded',
+      embedded,
+      listen_port: await freePort(),
+      encryption: { key_file: keyFile },
+    };
+    kask = await KaskProcess.start(settings);
     wiki = await MediaWiki.install();
   });
   afterAll(async () => {
@@ -48,8 +57,8 @@ describe('a user whose session has a missing encryption key', () => {
     await kask.waitForLog(() => reloads() > before);
   }
 
-  async function wikiUser(settings: typeof kaskExtension): Promise<User> {
-    await wiki.serve(settings({ url: kask.url('') }));
+  async function wikiUser(client: typeof kaskExtension): Promise<User> {
+    await wiki.serve(client({ url: kask.url('') }));
     const user = new WikiUser(wiki);
     return {
       logIn: () => user.logIn(wiki.admin.name, wiki.admin.password),
@@ -104,9 +113,11 @@ describe('a user whose session has a missing encryption key', () => {
     const visit = () => Promise.all(users.map((user) => user.visit()));
     await useKeys('value first', 'value a');
     await logIn();
-    // A rotation whose last step comes too early.
+    // A rotation whose last step comes too early. Only a restart loads that file.
     await useKeys('value second', 'value first');
-    await useKeys('value second');
+    await kask.stop();
+    writer.write(keyFile, ['value second', 'row a']);
+    kask = await KaskProcess.start(settings);
     expect(await visit()).toEqual([503, 503, 503]);
     await useKeys('value first', 'value second');
     expect(await visit()).toEqual([true, true, true]);
