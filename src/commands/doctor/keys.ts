@@ -19,7 +19,9 @@ import type { ClusterState } from './cluster.js';
 
 const WHAT = 'encryption keys';
 
-/** Checks that the key files can read the sessions in Cassandra. Other checks report a table that is unusable. */
+/**
+ * Checks that the key files can read the sessions in Cassandra. Other checks report a table that is unusable.
+ */
 export async function checkCassandraKeys(
   settings: Settings,
   cluster: Promise<ClusterState>,

@@ -24,8 +24,8 @@ export class FileWatch {
    * Starts polling, and calls `onChange` after each change. The call waits until the files have been stable
    * for a second, because related files, such as a certificate and its key, are replaced one after the other.
    *
-   * @param onFailure is called if `onChange` throws or rejects, which would otherwise end the process. The fault omits
-   * the message of the exception, which may quote a secret from the file.
+   * @param onFailure is called if `onChange` throws or rejects, which would otherwise end the process. The
+   * fault omits the message of the exception, which may quote a secret from the file.
    */
   follow(onChange: () => unknown, onFailure: (fault: string) => void): void {
     if (this.files.length === 0) return;

@@ -20,12 +20,13 @@ export type TableReader = Pick<TableStore, 'readKeyRecord' | 'sampleRows'>;
 
 /**
  * Reads and writes what concerns a whole table instead of one session. A table is named as `keyspace.table`.
- * Every method rejects with a StorageError if the store fails, and settles within the time limit of a request.
+ * Every method rejects with a StorageError if the store fails, and settles within the time limit of a
+ * request.
  */
 export abstract class TableStore {
   /**
-   * Returns the record of the keys that the sessions of a table need, or undefined if there is none. No client
-   * can access the record, and it ends when its table is emptied.
+   * Returns the record of the keys that the sessions of a table need, or undefined if there is none. No
+   * client can access the record, and it ends when its table is emptied.
    */
   abstract readKeyRecord(table: string): Promise<StoredRecord | undefined>;
 

@@ -13,7 +13,10 @@ import { TimestampsService } from '../../../src/modules/storage/timestamps.servi
 import { MemoryTableStore } from './memory-table-store.js';
 import { StoreClient } from './store-client.js';
 
-/** Begins a testing module with settings, key records in memory, a silent logger and no metrics of earlier modules. */
+/**
+ * Begins a testing module with settings, key records in memory, a silent logger and no metrics of earlier
+ * modules.
+ */
 export function storageTestingModule(
   { imports = [], providers }: ModuleMetadata,
   settings: object = {},

@@ -70,7 +70,9 @@ export class CassandraTableStore extends TableStore {
     return secondsToLastExpiry();
   }
 
-  /** Runs queries that are no statements of sessions. Their errors may quote a session key, and are left out. */
+  /**
+   * Runs queries that are no statements of sessions. Their errors may quote a session key, and are left out.
+   */
   private async query<T>(failure: string, run: (client: ClusterClient) => Promise<T>): Promise<T> {
     const timeoutMs = storageTimeoutMs(this.settings);
     const deadline = performance.now() + timeoutMs;

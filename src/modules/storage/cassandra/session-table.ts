@@ -13,8 +13,8 @@ const SELECT_COLUMNS =
  */
 const UNPREPARED = { prepare: false };
 /**
- * How many rows a sample has, and how many of them a node sends at once. A scan also reads the tombstones between
- * the rows, and each value may have megabytes.
+ * How many rows a sample has, and how many of them a node sends at once. A scan also reads the tombstones
+ * between the rows, and each value may have megabytes.
  */
 const SAMPLE = { rows: 100, pageRows: 10 };
 
@@ -30,7 +30,10 @@ export async function assertSessionTables(client: Client, tables: Iterable<strin
   }
 }
 
-/** Passes the first sessions of a table to `visit`. Their order is that of a hash, so they are a random sample. */
+/**
+ * Passes the first sessions of a table to `visit`. Their order is that of a hash, so they are a random
+ * sample.
+ */
 export async function sampleSessionTable(
   client: Client,
   table: string,

@@ -18,7 +18,9 @@ const HKDF_SALT = 'kask sealed value 1';
 /** Names a line of the key file without revealing its secret. */
 export interface KeyName {
   readonly name: string;
-  /** In hexadecimal. The id is derived from the secret, so two secrets with the same name are not confused. */
+  /**
+   * In hexadecimal. The id is derived from the secret, so two secrets with the same name are not confused.
+   */
   readonly id: string;
 }
 

@@ -85,7 +85,7 @@ async function start(lines: string, more: object = {}) {
     set: (key: string, ttlSeconds = HOUR) => repository.set(at(key), VALUE, ttlSeconds),
     renew: (key: string, ttlSeconds = HOUR) => repository.renew(at(key), ttlSeconds),
     logOut: (key: string) => repository.delete(at(key), { isFinal: true }),
-    faults: () => errors.mock.calls.flatMap(([line]) => (line as unknown as { faults: string[] }).faults),
+    faults: () => errors.mock.calls.flatMap(([line]) => (line as { faults: string[] }).faults),
     /** Returns the names of the value keys after the next reload, and whether that was refused. */
     async reload(next?: string) {
       if (next) writer.write(file, next.split(', '));

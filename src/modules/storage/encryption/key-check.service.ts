@@ -20,8 +20,8 @@ export class KeyCheckService {
   ) {}
 
   /**
-   * Notes that the process keeps sessions in a table with a key file, or without encryption. Calls with the same
-   * table return the same object.
+   * Notes that the process keeps sessions in a table with a key file, or without encryption. Calls with the
+   * same table return the same object.
    */
   addPlace(table: string, file: EncryptionKeyFile | undefined): TableKeys {
     const warn = ({ reason }: StorageError): void =>
@@ -38,9 +38,9 @@ export class KeyCheckService {
   }
 
   /**
-   * The part of the storage probe that rejects with a StorageError for wrong keys. It also keeps the records up
-   * to date. After its first success, only the default table counts: a fault of one namespace must not make all
-   * running processes unready.
+   * The part of the storage probe that rejects with a StorageError for wrong keys. It also keeps the records
+   * up to date. After its first success, only the default table counts: a fault of one namespace must not
+   * make all running processes unready.
    */
   async probe(): Promise<void> {
     for (const keys of this.tables.values()) keys.poll();

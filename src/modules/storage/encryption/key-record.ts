@@ -16,7 +16,10 @@ export interface KeyUse extends SessionKeys {
   readonly until: number;
 }
 
-/** A line of the stored record: `until` or `never`, the row secret and the value key, each as `ID:NAME` or `-`. */
+/**
+ * A line of the stored record: `until` or `never`, the row secret and the value key, each as `ID:NAME` or
+ * `-`.
+ */
 const LINE = /^(\d{1,15}|never) (?:-|([0-9a-f]{16}):([\w.-]{0,32})) (?:-|([0-9a-f]{16}):([\w.-]{0,32}))$/gm;
 
 /** Says which keys the sessions of a table need, and for how long. It contains no secret (ADR 0035). */
@@ -38,7 +41,10 @@ export class KeyRecord {
     return record;
   }
 
-  /** Derives a record from some rows, for a table that only the Go service or a Kask without records has written to. */
+  /**
+   * Derives a record from some rows, for a table that only the Go service or a Kask without records has
+   * written to.
+   */
   static async sample(reader: TableReader, table: string): Promise<KeyRecord> {
     const record = new KeyRecord();
     await reader.sampleRows(table, ({ key, value, ttlSeconds }) => {

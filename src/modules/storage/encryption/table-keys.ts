@@ -18,8 +18,8 @@ const WRONG_KEYS = 'the encryption keys cannot read the stored sessions';
 
 /**
  * Compares the keys of this process with the key record of one table, and adds the keys in use to that record
- * (ADR 0035). The record is one row, so concurrent changes can overwrite each other. Every read and write of a
- * session therefore adds its entry again if that is missing.
+ * (ADR 0035). The record is one row, so concurrent changes can overwrite each other. Every read and write of
+ * a session therefore adds its entry again if that is missing.
  */
 export class TableKeys {
   /** The key file of each place in this table. Undefined stands for a place without encryption. */
@@ -156,8 +156,8 @@ export class TableKeys {
   }
 
   /**
-   * A process that serves already goes on without a value key that another one has begun to use. Otherwise, one
-   * process that rotates too early would stop all others. The reads of those few sessions fail.
+   * A process that serves already goes on without a value key that another one has begun to use. Otherwise,
+   * one process that rotates too early would stop all others. The reads of those few sessions fail.
    */
   private judge(): void {
     const faults = findKeyFaults(this.uses, this.listKeys()).filter(

@@ -75,8 +75,8 @@ export async function readKeyspace(client: ClusterClient, name: string): Promise
 }
 
 /**
- * Asks one node for `gc_grace_seconds` of a table, given as `keyspace.table`. Needs no permission on the table. For
- * a missing table, returns Cassandra's default.
+ * Asks one node for `gc_grace_seconds` of a table, given as `keyspace.table`. Needs no permission on the
+ * table. For a missing table, returns Cassandra's default.
  */
 export async function readGraceSeconds(client: ClusterClient, name: string, host: Host): Promise<number> {
   const { keyspace, table } = parseTable(name);

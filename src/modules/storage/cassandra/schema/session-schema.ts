@@ -29,7 +29,9 @@ export interface SessionSchema extends TableName {
   options: readonly TableOption[];
   /** The longest TTL of its sessions if the table has the recommended options; 0 means no expiry. */
   ttlSeconds: number;
-  /** The longest TTL that the settings allow whatever the table's `gc_grace_seconds` is; 0 means no expiry. */
+  /**
+   * The longest TTL that the settings allow whatever the table's `gc_grace_seconds` is; 0 means no expiry.
+   */
   fixedTtlSeconds: number;
   /**
    * Whether the table appears only in a `previous` setting, as the source of a move. Kask does not create it.
