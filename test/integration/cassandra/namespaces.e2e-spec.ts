@@ -1,3 +1,4 @@
+import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements.js';
 import {
   sharedCassandra,
   type TestKeyspace,
@@ -40,8 +41,8 @@ it('one process serves two keyspaces, each with its sessions and expiry', async 
       hosts[0]!,
       { authentication: false },
       async (client) => {
-        const { rows } = await client.execute(`SELECT TTL(value) AS ttl FROM ${name}."values"`);
-        return rows.map(({ ttl }) => ttl as number);
+        const { rows } = await client.execute(`SELECT key, TTL(value) AS ttl FROM ${name}."values"`);
+        return rows.filter(({ key }) => key !== KEY_RECORD_KEY).map(({ ttl }) => ttl as number);
       },
       port,
     );

@@ -7,6 +7,9 @@ import {
   uniqueKeyspace,
 } from '../../harness/cassandra/shared-cluster.js';
 import { eventually } from '../../harness/poll.js';
+import { MisbehavingNode } from '../../harness/cassandra/misbehaving-node.js';
+import { untilNotReady, untilReady } from '../../harness/service/readiness.js';
+import { freePort } from '../../harness/system/free-ports.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { OtlpReceiver } from '../../harness/monitoring/otlp-receiver.js';
 import { EmbeddedStore } from '../../harness/storage/embedded-store.js';
@@ -138,10 +141,14 @@ describe('a traced request', () => {
 });
 
 it('a failed request has the error in both spans', async () => {
+  const node = await MisbehavingNode.start({ port: await freePort() });
   const kask = await KaskProcess.start({
-    cassandra: { hosts: ['127.0.0.1'], port: 1, local_dc: 'dc1', connect_timeout_ms: 500 },
+    cassandra: { hosts: [node.address], port: node.port, local_dc: node.datacenter },
     tracing: { endpoint: receiver.endpoint, sample_ratio: 0 },
   });
+  await untilReady(kask);
+  await node.stop();
+  await untilNotReady(kask, /./);
   await request(kask.origin).get(kask.path(MARK)).set(calledBy('c0')).expect(503);
   const [server, client] = await receiver.trace(`${TRACE}c0`, 2);
   for (const span of [server, client]) {
