@@ -56,7 +56,10 @@ async function checkKeys(settings: Settings, tables: string[], reader: TableRead
     const uses = await readUses(reader, table).catch(() => undefined);
     if (!uses) return [warn(WHAT, `not checked: ${table} cannot be read`)];
     const faults = findKeyFaults(uses, keysOfPlaces(settings, table));
-    return faults.map(({ found, fix }) => fail(WHAT, `${table} ${found}`, fix));
+    if (faults.length > 0) return faults.map(({ found, fix }) => fail(WHAT, `${table} ${found}`, fix));
+    const isRowUnknown = uses.some(({ value }) => value) && uses.every(({ row }) => !row);
+    const found = `the row secret is not checked, because ${table} has not recorded it yet`;
+    return isRowUnknown ? [warn(WHAT, found, 'keep the `row` line that the sessions were stored with')] : [];
   };
   const results = (await Promise.all(tables.map(check))).flat();
   return results.length > 0 ? results : [ok(WHAT, 'no stored session needs a key that is missing')];

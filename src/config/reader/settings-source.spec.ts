@@ -688,11 +688,19 @@ describe('the environment', () => {
       ...['KASKAUTHENTICATION', 'KAKS_AUTHENTICATION', 'CASK_AUTHENTICATION', 'KAS_AUTHENTICATION'],
       ...['KASK_AUTHENTICATION ', 'KASK_AUTH', 'KASK_AUTH_MODE', 'KASK_AUTHENTICATION_REQUIRED'],
     ].map((name) => [name, 'KASK_AUTHENTICATION in its place']),
-    ...['KASK_ENCRYPTION', 'KASK_ENCRYPT', 'KASK_ENCRYPTION_SECRET', 'KASK_KEY_FILE'].map((name) => [
+    ...[
+      'KASK_ENCRYPTION',
+      'KASK_ENCRYPT',
+      'KASK_ENCRYPTION_SECRET',
+      'KASK_KEY_FILE',
+      'KASK_KEYFILE',
+      'KASK_ENC_KEYFILE',
+      'KASK_ENC_KEY_FILE',
+    ].map((name) => [name, 'KASK_ENCRYPTION_KEY_FILE in its place']),
+    ...['KASK_TLS', 'KASK_TLS_ENABLED', 'KASK_USE_SSL', 'KASK_CLIENTCA', 'KASK_CLIENTAUTH'].map((name) => [
       name,
-      'KASK_ENCRYPTION_KEY_FILE in its place',
+      'one of KASK_TLS_CERT, ',
     ]),
-    ...['KASK_TLS', 'KASK_TLS_ENABLED', 'KASK_USE_SSL'].map((name) => [name, 'one of KASK_TLS_CERT, ']),
     ['KASK_CASSANDRA_TLS', 'one of KASK_CASSANDRA_TLS_CA, '],
     ['KASK_NAMESPACES_A_KEY_FILE', 'the section namespaces in the configuration file'],
     ['KASK_NAMESPACE_A_TABLE', 'the section namespaces in the configuration file'],

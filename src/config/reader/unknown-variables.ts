@@ -20,10 +20,10 @@ const SERVICE_VARIABLES = /_(SERVICE_(HOST|PORT(_.+)?)|PORT_\d+_(TCP|UDP|SCTP)(_
 const SITE_NAMES = /^(address|endpoint|name|namespace|path|uri|log_dir|(cassandra_)?(image|version))$/;
 /** Matches the words by which a name refers to a protection. */
 const PROTECTION_WORDS = {
-  tls: /(^|_)(m?tls|ssl)(_|$)/,
+  tls: /(^|_)(m?tls|ssl|client_?(ca|auth))(_|$)/,
   authentication: /(^|_)auth(n|ent[a-z]*)?(_|$)/,
   authorization: /(^|_)auth(z|ori[a-z]+)(_|$)/,
-  encryption: /(^|_)encrypt/,
+  encryption: /(^|_)(encrypt|enc(_|$))|^keys?_?file$/,
 };
 /** The settings without which Kask starts, and leaves sessions unprotected. */
 const PROTECTIONS = [
@@ -98,7 +98,9 @@ function findMeantPath(variable: string, value: string): string | undefined {
   if (section === 'namespaces') return section;
   const protection = Object.entries(PROTECTION_WORDS).find(([, words]) => words.test(name))?.[0];
   const likely = name === 'auth' ? protection : findLikelySetting(name, paths);
-  return findExact(rest.join('')) ?? likely ?? protection ?? section;
+  // The log's key is no advice for a name that speaks of encryption.
+  const isMisleading = protection === 'encryption' && likely === 'log_key_file';
+  return findExact(rest.join('')) ?? (isMisleading ? undefined : likely) ?? protection ?? section;
 }
 
 /** Whether a word is `kask` with one typing error. Words such as `task` and `dask` are other prefixes. */

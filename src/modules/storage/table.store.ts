@@ -9,14 +9,15 @@ export interface StoredRow extends Session {
 }
 
 /** The stored bytes of a table's key record. */
-export interface StoredRecord {
-  readonly value: Buffer;
+export interface StoredRecord extends Session {
   /** The write time, in microseconds since the epoch, if the store orders writes by time. */
   readonly writtenAt?: number;
 }
 
 /** Everything that is needed to find out which keys the sessions of a table have. */
-export type TableReader = Pick<TableStore, 'readKeyRecord' | 'sampleRows'>;
+export interface TableReader extends Pick<TableStore, 'sampleRows'> {
+  readKeyRecord(table: string): Promise<Pick<StoredRecord, 'value'> | undefined>;
+}
 
 /**
  * Reads and writes what concerns a whole table instead of one session. A table is named as `keyspace.table`.

@@ -19,7 +19,7 @@ import {
 import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
 import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { REPOSITORY } from '../../harness/repository.js';
-import { type Service, Users } from '../../harness/storage/users-of-two-services.js';
+import { type Pair, type Service, Users } from '../../harness/storage/users-of-two-services.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(300_000);
@@ -100,7 +100,8 @@ const client = new Client({
   localDataCenter: datacenter,
 });
 const directory = temporaryDirectory();
-const stops: (() => Promise<void>)[] = [];
+const stops = new Map<Service, () => Promise<void>>();
+let started = 0;
 /** The keyspace `sessions` of the page. */
 let first: TestKeyspace;
 /** Stands for both `sessions2` and `centralauth`, which no recipe uses together. */
@@ -114,7 +115,7 @@ beforeAll(async () => {
   await client.connect();
 });
 afterEach(async () => {
-  await Promise.all(stops.splice(0).map((stop) => stop()));
+  await stopServices();
   for (const table of tables()) await client.execute(`TRUNCATE ${table}`);
 });
 afterAll(async () => {
@@ -133,20 +134,24 @@ async function startService(yaml: string, until = SOON): Promise<Service> {
       .replaceAll('/etc/kask', directory),
   ) as { cassandra?: object };
   const cassandra = { hosts, port, local_dc: datacenter, keyspace: first.name, ...own.cassandra };
-  const file = path.join(directory, `config-${stops.length}.yaml`);
+  const file = path.join(directory, `config-${started++}.yaml`);
   writeFileSync(file, stringify({ ...own, cassandra, listen_address: '127.0.0.1', listen_port: 0 }));
   const source = new SettingsSource(file, {});
   const { settings } = source.load();
   register.clear();
   const logger = createLogger(settings, { write: () => undefined });
   const app = await bootstrap({ settings, source, log: { logger } });
-  stops.push(async () => {
+  const service = request(app.getHttpServer());
+  stops.set(service, async () => {
     await app.get(ServersService).drain(0);
     await app.close();
   });
-  const service = request(app.getHttpServer());
   await eventually(() => service.get('/healthz/ready').expect(200), 60_000);
   return service;
+}
+
+async function stopServices(except?: Service): Promise<void> {
+  for (const [service, stop] of stops) if (service !== except && stops.delete(service)) await stop();
 }
 
 const tables = () => [`${first.name}."values"`, `${first.name}.anonymous`, `${second.name}."values"`];
@@ -178,18 +183,18 @@ it.each(FENCES)('keeps logins and logouts at each step of "$heading"', async ({ 
   const announced = await startService(settingsOf(heading));
   const postponed = await startService(settingsOf(heading), YEARS_AHEAD);
   const switched = await startService(settingsOf(heading), PAST);
-  // Step 6: the users get a longer TTL than ever before, and all other rows expire.
-  const finish = async (moving: Service, yaml: string, days: number): Promise<Service> => {
+  // Step 6: the users get a longer TTL than ever before, and all other rows expire. The processes of the
+  // move start again, because they would restore the lines of the key record.
+  const finish = async ([moving, outdated]: Pair, yaml: [string, string], days: number): Promise<Service> => {
     await users.stayLoggedIn(moving, days * DAY_SECONDS);
+    await stopServices(outdated);
     await expireRows((days - 1) * DAY_SECONDS);
-    const service = await startService(yaml);
-    await users.use('step 7', [moving, service]);
-    return service;
-  };
-  // Within one table, the key record stops a process with the settings from before the move.
-  const expectLeftBehind = async (service: Service): Promise<void> => {
-    if (stays.length > 0) expect(await users.kindsFoundBy(service)).toEqual(stays);
-    else await eventually(() => service.get(`${LOCAL}any`).expect(503), 30_000);
+    const pair = [await startService(yaml[0], PAST), await startService(yaml[1])] as const;
+    await users.use('step 7', pair);
+    // Within one table, the key record stops a process with the settings from before the move.
+    if (stays.length > 0) expect(await users.kindsFoundBy(outdated)).toEqual(stays);
+    else await eventually(() => outdated.get(`${LOCAL}any`).expect(503), 30_000);
+    return pair[1];
   };
 
   await users.use('before the move', [old, old]);
@@ -200,12 +205,10 @@ it.each(FENCES)('keeps logins and logouts at each step of "$heading"', async ({ 
   await users.use('going back after until', [switched, postponed]);
   await users.use('continuing with a new until', [postponed, announced]);
   await users.use('step 5 again', [announced, switched]);
-  const finished = await finish(switched, after, 5);
-  await expectLeftBehind(old);
+  const finished = await finish([switched, old], [settingsOf(heading), after], 5);
 
   const [announcedBack, switchedBack] = [await startService(back), await startService(back, PAST)];
   await users.use('going back for good, step 4', [finished, announcedBack]);
   await users.use('going back for good, step 5', [announcedBack, switchedBack]);
-  await finish(switchedBack, before, 10);
-  await expectLeftBehind(finished);
+  await finish([switchedBack, finished], [back, before], 10);
 });

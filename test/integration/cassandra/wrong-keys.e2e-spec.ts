@@ -135,6 +135,9 @@ it('encrypted sessions without a record are found on any page of the sample', as
   await cluster.execute(`DELETE FROM ${TABLE} WHERE key = ?`, ['kask:keys\0']);
   for (const lines of ['value a, row a', 'value b, row a'])
     await untilNotReady(await start('eqiad', lines), /need the value key with the id/);
+  expect((await run('value b, value a, row a', 'doctor')).stdout).toMatch(
+    /^warn .*row secret is not checked/m,
+  );
   await expectStored(await start('codfw', 'value b, value a, row a'), 'ada');
 });
 

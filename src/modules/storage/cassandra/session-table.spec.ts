@@ -1,6 +1,6 @@
 import type { Client } from 'cassandra-driver';
 import { stub } from '../../../../test/harness/stub.js';
-import { assertSessionTables } from './session-table.js';
+import { assertSessionTables, sampleSessionTable } from './session-table.js';
 
 const NAMES = ['kask.values'];
 
@@ -48,4 +48,27 @@ describe('the session table', () => {
       'table "kask"."values" is missing; run kask schema apply as a role with CREATE',
     );
   });
+});
+
+describe('a sample', () => {
+  async function sample(...pages: string[][]): Promise<string[]> {
+    const execute = (_cql: string, _values: unknown, { pageState = '0' }: { pageState?: string }) => {
+      const rows = pages[Number(pageState)]!.map((key) => ({ key, value: Buffer.of(1), ttl: 60 }));
+      const next = Number(pageState) + 1;
+      return Promise.resolve({ rows, pageState: next < pages.length ? String(next) : null });
+    };
+    const keys: string[] = [];
+    await sampleSessionTable({ execute } as unknown as Client, 'kask.values', ({ key }) => keys.push(key));
+    return keys;
+  }
+
+  it("leaves out Kask's own rows", async () =>
+    expect(await sample(['kask:probe:doctor:1', 'kask:keys\0'], ['ada'])).toEqual(['ada']));
+
+  it('asks for no page whose query would contain a session key', async () =>
+    expect(await sample(['kask:row:1'], ['kask:row:2', 'ada'], ['kask:row:3'])).toEqual([
+      'kask:row:1',
+      'kask:row:2',
+      'ada',
+    ]));
 });

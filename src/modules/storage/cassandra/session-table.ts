@@ -1,4 +1,5 @@
 import { type Client, types } from 'cassandra-driver';
+import { ROW_PREFIX } from '../encryption/encrypted-row.js';
 import { UNUSED_KEY } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 import type { StoredRow } from '../table.store.js';
@@ -13,10 +14,16 @@ const SELECT_COLUMNS =
  */
 const UNPREPARED = { prepare: false };
 /**
- * How many rows a sample has, and how many of them a node sends at once. A scan also reads the tombstones
- * between the rows, and each value may have megabytes.
+ * How many rows a sample has at most, and how many of them a node sends at once. A scan also reads the
+ * tombstones between the rows, and each value may have megabytes.
  */
 const SAMPLE = { rows: 100, pageRows: 10 };
+
+interface SampledColumns {
+  key: string;
+  value: Buffer | null;
+  ttl: number | null;
+}
 
 /** Throws a StorageError that names a table if it is missing or has other columns. */
 export async function assertSessionTables(client: Client, tables: Iterable<string>): Promise<void> {
@@ -41,11 +48,20 @@ export async function sampleSessionTable(
 ): Promise<void> {
   const cql = `SELECT key, value, TTL(value) AS ttl FROM ${qualified(parseTable(table))} LIMIT ${SAMPLE.rows}`;
   const options = { ...UNPREPARED, consistency: types.consistencies.localOne, fetchSize: SAMPLE.pageRows };
-  for await (const row of await client.execute(cql, [], options)) {
-    const [key, value, ttl] = row.values() as [string, Buffer | null, number | null];
-    const isOwnRow = key === KEY_RECORD_KEY || key.startsWith(UNUSED_KEY);
-    if (value && !isOwnRow) visit({ key, value, ttlSeconds: ttl ?? 0 });
-  }
+  let pageState: string | undefined;
+  do {
+    const page = await client.execute(cql, [], { ...options, pageState });
+    for (const { key, value, ttl } of page.rows as unknown as SampledColumns[])
+      if (value && !isOwnRow(key)) visit({ key, value, ttlSeconds: ttl ?? 0 });
+    // The query for the next page contains the last key, and Cassandra logs a query that reads many
+    // tombstones.
+    const lastKey = page.rows.at(-1)?.key as string | undefined;
+    pageState = lastKey?.startsWith(ROW_PREFIX) || isOwnRow(lastKey ?? '') ? page.pageState : undefined;
+  } while (pageState);
+}
+
+function isOwnRow(key: string): boolean {
+  return key === KEY_RECORD_KEY || key.startsWith(UNUSED_KEY);
 }
 
 /** Returns each column as `name type kind`. The list is empty if the table does not exist. */

@@ -264,9 +264,39 @@ describe('a table without a record', () => {
     await expect((await start('value a, row b')).probe()).rejects.toThrow('`row a`');
   });
 
-  it('is served if its rows cannot be listed', async () => {
+  it('is served only after three failures to list its rows, and then keeps its row secret', async () => {
     jest.spyOn(tables, 'sampleRows').mockRejectedValue(OUTAGE);
-    await expect((await start('none')).set('ada')).resolves.toBeUndefined();
+    const kask = await start('value a, row a');
+    for (let i = 0; i < 2; i++) await expect(kask.get('ada')).rejects.toBe(OUTAGE);
+    expect(await kask.get('ada')).toBeUndefined();
+    expect(await kask.reload('value b, row b')).toEqual({ keys: 'a', isRefused: true });
+  });
+
+  it('stays refused while further samples fail', async () => {
+    await storeWith('none');
+    forgetRecord();
+    const kask = await start('value a, row a');
+    await poll(kask);
+    jest.spyOn(tables, 'sampleRows').mockRejectedValue(OUTAGE);
+    for (let i = 0; i < 5; i++) await poll(kask);
+    await expect(kask.get('ada')).rejects.toThrow('not encrypted');
+  });
+
+  it('is refused for the rows that a sample has found before it failed', async () => {
+    jest.spyOn(tables, 'sampleRows').mockImplementation((_, visit) => {
+      visit({ key: 'ada', value: VALUE, ttlSeconds: HOUR });
+      return Promise.reject(OUTAGE);
+    });
+    await expect((await start('value a, row a')).probe()).rejects.toThrow('not encrypted');
+  });
+
+  it('refuses a reload with another row secret before any session was read', async () => {
+    await storeWith('value a, row a');
+    forgetRecord();
+    const kask = await start('value a, row a');
+    await kask.probe();
+    expect(await kask.reload('value a, row b')).toMatchObject({ isRefused: true });
+    expect(await kask.get('ada')).toEqual(VALUE);
   });
 
   it('serves reads and logouts, but no write, while the record cannot be written', async () => {
@@ -336,6 +366,31 @@ describe('a running process', () => {
     read.mockRestore();
     await poll(kask);
     expect(tables.records.get('kask.values')?.ttlSeconds).toBeGreaterThan(2 * HOUR);
+  });
+
+  it('adds its key again after a concurrent change has overwritten the record', async () => {
+    const [first, second] = [await start('value a, value b, row a'), await start('value b, value a, row a')];
+    await first.set('ada');
+    const withoutB = tables.records.get('kask.values')!;
+    await second.set('bob');
+    tables.records.set('kask.values', withoutB);
+    await poll(second);
+    await expect((await start('value a, row a')).probe()).rejects.toThrow('`value b`');
+  });
+
+  it('keeps the record alive if its clock is ahead', async () => {
+    await storeWith('value a, row a');
+    passQuickly(2 * HOUR);
+    await storeWith('value a, row a', 3);
+    expect(tables.records.get('kask.values')?.ttlSeconds).toBeGreaterThan(HOUR);
+  });
+
+  it('sends no delete to a table that it has refused', async () => {
+    await storeWith('value a, row a');
+    const kask = await start('none');
+    await poll(kask);
+    await expect(kask.logOut('ada')).rejects.toThrow('no key file');
+    expect([...cassandra.rows.keys()]).toEqual([expect.stringContaining('/kask:row:')]);
   });
 
   it('changes the record once a minute under load', async () => {

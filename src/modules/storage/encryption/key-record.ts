@@ -1,5 +1,5 @@
 import type { Session } from '../session.store.js';
-import type { StoredRecord, TableReader } from '../table.store.js';
+import type { StoredRecord, StoredRow, TableReader } from '../table.store.js';
 import { ROW_PREFIX } from './encrypted-row.js';
 import { HEADER_BYTES, type KeyName, MAGIC } from './encryption-keys.js';
 
@@ -31,7 +31,7 @@ export class KeyRecord {
   }
 
   /** Reads the stored bytes. Leaves out lines of an unknown form. */
-  static parse(stored: StoredRecord | undefined): KeyRecord {
+  static parse(stored: Pick<StoredRecord, 'value'> | undefined): KeyRecord {
     const record = new KeyRecord();
     for (const [, until, rowId, rowName, id, name] of stored?.value.toString().matchAll(LINE) ?? []) {
       const row = rowId ? { id: rowId, name: rowName! } : undefined;
@@ -47,11 +47,15 @@ export class KeyRecord {
    */
   static async sample(reader: TableReader, table: string): Promise<KeyRecord> {
     const record = new KeyRecord();
-    await reader.sampleRows(table, ({ key, value, ttlSeconds }) => {
+    const visit = ({ key, value, ttlSeconds }: StoredRow): void => {
       const until = expiryOf(ttlSeconds);
       if (!key.startsWith(ROW_PREFIX)) record.add({ until });
       else if (value.length > HEADER_BYTES && MAGIC.compare(value, 0, MAGIC.length) === 0)
         record.add({ value: { id: value.toString('hex', MAGIC.length, HEADER_BYTES), name: '' }, until });
+    };
+    await reader.sampleRows(table, visit).catch((error: unknown) => {
+      // A scan that fails after some rows is a smaller sample.
+      if (record.uses.length === 0) throw error;
     });
     return record;
   }
@@ -74,19 +78,18 @@ export class KeyRecord {
 
   /**
    * Returns the bytes to store. They expire with the last entry, because a row without expiry would keep
-   * Cassandra from dropping a file of expired sessions.
+   * Cassandra from dropping a file of expired sessions. They do not expire before the replaced bytes: after a
+   * write from a clock that is ahead, an expired row would hide all writes until that time.
    */
-  serialize(): Session {
+  serialize(replaced: StoredRecord | undefined): Session {
     const { uses } = this;
     const format = (key?: KeyName): string => (key ? `${key.id}:${key.name}` : '-');
     const lines = uses.map(
       ({ until, row, value }) => `${until === Infinity ? 'never' : until} ${format(row)} ${format(value)}\n`,
     );
-    const ttlSeconds = Math.ceil((Math.max(...uses.map(({ until }) => until)) - Date.now()) / 1000);
-    return {
-      value: Buffer.from(lines.join('')),
-      ttlSeconds: ttlSeconds === Infinity ? 0 : Math.max(ttlSeconds, 1),
-    };
+    const seconds = uses.map(({ until }) => Math.ceil((until - Date.now()) / 1000));
+    const ttlSeconds = Math.max(1, replaced?.ttlSeconds ?? 1, ...seconds);
+    return { value: Buffer.from(lines.join('')), ttlSeconds: ttlSeconds === Infinity ? 0 : ttlSeconds };
   }
 }
 

@@ -14,12 +14,14 @@ const MAX_AGE_MS = { idle: 5_000, inUse: 1_000 };
 /** How much longer than its session an entry lasts, so that only few requests change the record. */
 const SLACK = { shareOfTtl: 0.1, minMs: 2_000 };
 export const MAX_SLACK_MS = 60_000;
+/** How many samples have to fail before a table is served unchecked, as one with millions of tombstones. */
+const SAMPLE_ATTEMPTS = 3;
 const WRONG_KEYS = 'the encryption keys cannot read the stored sessions';
 
 /**
  * Compares the keys of this process with the key record of one table, and adds the keys in use to that record
- * (ADR 0035). The record is one row, so concurrent changes can overwrite each other. Every read and write of
- * a session therefore adds its entry again if that is missing.
+ * (ADR 0035). The record is one row, so concurrent changes can overwrite each other. A process therefore adds
+ * its entries again if it finds them missing.
  */
 export class TableKeys {
   /** The key file of each place in this table. Undefined stands for a place without encryption. */
@@ -30,6 +32,9 @@ export class TableKeys {
   private record = new KeyRecord();
   /** The entries that the stored record may still lack. */
   private additions = new KeyRecord();
+  /** The entries that this process has stored, until it finds that the table has been emptied. */
+  private added = new KeyRecord();
+  private failedSamples = 0;
   /** When the last read of the record began, by `performance.now()`. */
   private readAt = -Infinity;
   private hasFailed = false;
@@ -43,6 +48,10 @@ export class TableKeys {
 
   get isAccepted(): boolean {
     return this.verdict === 'accepted';
+  }
+
+  get isRefused(): boolean {
+    return this.verdict instanceof StorageError;
   }
 
   /**
@@ -100,12 +109,18 @@ export class TableKeys {
    * Keys that it lacks already do not count, so that two wrong files can be corrected one after the other.
    */
   checkReload(file: EncryptionKeyFile, keys: EncryptionKeys): string[] {
-    const { uses } = this;
+    // A sampled row does not name its row secret. A process that serves takes its own for the right one.
+    const { row, values } = file.keys;
+    const isOwn = ({ value }: KeyUse): boolean =>
+      this.isAccepted && values.some(({ id }) => id === value?.id);
+    const uses = this.uses.map((use) => (!use.row && isOwn(use) ? { ...use, row } : use));
     const lacking = findKeyFaults(uses, this.listKeys()).map(({ id }) => id);
     const others = [...this.files].filter((each) => each !== file).map((each) => each?.keys);
     // A write would delete its own row, which it takes for that of the other place.
-    if (keys.row.id !== file.keys.row.id && others.some((each) => each?.row.id === keys.row.id))
+    if (keys.row.id !== row.id && others.some((each) => each?.row.id === keys.row.id))
       return [`another key file of ${this.table} has the same row secret: restore the \`row\` line`];
+    if (keys.row.id !== row.id && this.failedSamples >= SAMPLE_ATTEMPTS && !keys.lost.includes(row.id))
+      return [`${this.table} may need \`row ${row.name}\`: restore that line, or add \`lost: ${row.id}\``];
     return findKeyFaults(uses, [keys, ...others])
       .filter(({ id }) => !lacking.includes(id))
       .map((fault) => describeKeyFault(this.table, fault));
@@ -132,6 +147,7 @@ export class TableKeys {
     try {
       const stored = await this.store.readKeyRecord(this.table);
       this.record = KeyRecord.parse(stored);
+      if (!stored || !this.isAccepted) this.added = new KeyRecord();
       if (!this.isAccepted) this.additions = await this.sampleIfUnknown();
       this.judge();
       // A refused process adds nothing. Its entries would make the processes with the right keys refuse too.
@@ -143,13 +159,16 @@ export class TableKeys {
     }
   }
 
-  /** A table whose rows cannot be listed, as with millions of tombstones, must still be served. */
   private async sampleIfUnknown(): Promise<KeyRecord> {
     if (this.record.uses.length > 0) return new KeyRecord();
     try {
-      return await KeyRecord.sample(this.store, this.table);
+      const sampled = await KeyRecord.sample(this.store, this.table);
+      this.failedSamples = 0;
+      return sampled;
     } catch (error) {
-      if (!(error instanceof StorageError)) throw error;
+      // What an earlier sample has found still counts.
+      if (this.additions.uses.length > 0) return this.additions;
+      if (!(error instanceof StorageError) || ++this.failedSamples < SAMPLE_ATTEMPTS) throw error;
       this.onSampleFailed(error);
       return new KeyRecord();
     }
@@ -169,17 +188,20 @@ export class TableKeys {
 
   private async storeAdditions(replaced: StoredRecord | undefined): Promise<void> {
     for (;;) {
-      const missing = this.additions.uses.filter((use) => use.until > this.record.until(use));
+      const missing = [...this.added.uses, ...this.additions.uses].filter(
+        (use) => use.until > this.record.until(use),
+      );
       if (missing.length === 0) break;
       const record = new KeyRecord(...this.record.uses, ...missing.map(withSlack));
-      await this.store.writeKeyRecord(this.table, record.serialize(), replaced);
+      await this.store.writeKeyRecord(this.table, record.serialize(replaced), replaced);
       this.record = record;
     }
+    this.added = new KeyRecord(...this.added.uses, ...this.additions.uses);
     this.additions = new KeyRecord();
   }
 
   private get uses(): KeyUse[] {
-    return [...this.record.uses, ...this.additions.uses];
+    return [...this.record.uses, ...this.added.uses, ...this.additions.uses];
   }
 
   private listKeys(): KeysOfPlaces {
