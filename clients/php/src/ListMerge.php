@@ -56,8 +56,12 @@ final readonly class ListMerge
             [$myItem, $theirItem] = [$mine->itemFrom($position), $theirs->itemFrom($position)];
             $remaining = $myItem ?? $theirItem;
             if ($myItem !== null && $theirItem !== null) {
-                $kept[$position] = $mergeItem($item, $myItem, $theirItem);
-            } elseif ($remaining !== null && !$remaining->hasEntries() && !$remaining->equals($item)) {
+                $kept[$position] = match (true) {
+                    $myItem->hasOtherIdThan($item) => $myItem,
+                    $theirItem->hasOtherIdThan($item) => $theirItem,
+                    default => $mergeItem($item, $myItem, $theirItem),
+                };
+            } elseif ($remaining !== null && $remaining->isUnrelatedTo($item)) {
                 // Both pages have removed the item, and one has put another in its place.
                 $kept[$position] = $remaining;
             }

@@ -37,7 +37,7 @@ final class SessionCopy
 
     public function isUnchangedIn(#[SensitiveParameter] string $mine): bool
     {
-        return $mine === $this->base && $this->unconfirmed === null;
+        return $this->base !== null && SessionFormat::areEqual($mine, $this->base) && $this->unconfirmed === null;
     }
 
     public function mayHaveExpired(): bool
@@ -56,7 +56,7 @@ final class SessionCopy
         if ($theirs === $this->base || ($this->unconfirmed !== null && $theirs === $this->unconfirmed)) {
             return $mine;
         }
-        if ($theirs === null || (self::isEmpty($theirs) && !self::isEmpty($this->base))) {
+        if ($theirs === null || (self::isEmpty($theirs) && $this->hadData())) {
             return null;
         }
         return self::orRefuse(function () use ($theirs, $mine): ?string {
@@ -97,6 +97,17 @@ final class SessionCopy
     public function beginWrite(#[SensitiveParameter] string $mine): void
     {
         $this->unconfirmed = $mine;
+    }
+
+    /** Symfony also empties a session by showing its last flash message, which is no logout. */
+    private function hadData(): bool
+    {
+        $base = $this->base ?? '';
+        try {
+            return !self::isEmpty($base) && (new SessionMerge($base, $base, ''))->hadData();
+        } catch (RuntimeException) {
+            return true;
+        }
     }
 
     /** After a fork, each process stores the changes from before the fork. */

@@ -6,6 +6,7 @@ namespace Kask;
 
 use Illuminate\Container\Container;
 use Illuminate\Contracts\Encryption\Encrypter;
+use RuntimeException;
 use SensitiveParameter;
 use UnexpectedValueException;
 
@@ -52,6 +53,18 @@ enum SessionFormat
         $application = Container::getInstance();
         /** @var ?Encrypter */
         return $application->bound('encrypter') ? $application->make('encrypter') : null;
+    }
+
+    /** Laravel's encrypter gives equal sessions different bytes. */
+    public static function areEqual(#[SensitiveParameter] string $one, #[SensitiveParameter] string $other): bool
+    {
+        $encrypter = self::encrypterOf($one);
+        try {
+            return $one === $other
+                || ($encrypter !== null && $encrypter->decrypt($one) === $encrypter->decrypt($other));
+        } catch (RuntimeException) {
+            return false;
+        }
     }
 
     /** Converts a session to the syntax that SessionReader parses. */

@@ -47,11 +47,16 @@ final readonly class SessionMerge
             && !isset($this->theirs->entries['_token']);
     }
 
+    /** Whether this page has read more than the entries of a framework, such as flash messages. */
+    public function hadData(): bool
+    {
+        return self::dataOf($this->base) !== [];
+    }
+
     /** Whether this page has removed all the data that it has read. */
     public function isEmptiedByThisPage(): bool
     {
-        $data = self::dataOf($this->base);
-        return $data !== [] && array_intersect_key($data, self::dataOf($this->mine)) === [];
+        return $this->hadData() && array_intersect_key(self::dataOf($this->base), self::dataOf($this->mine)) === [];
     }
 
     /**

@@ -44,6 +44,24 @@ final class SessionNode
         return $this->head[0] === 'C';
     }
 
+    /** Whether two rows have different values for `id`. A row whose id is null can still get one. */
+    public function hasOtherIdThan(self $before): bool
+    {
+        [$id, $earlierId] = [$this->entries['id'] ?? null, $before->entries['id'] ?? null];
+        return $id !== null && $earlierId !== null && $earlierId->head !== 'N;' && !$id->equals($earlierId);
+    }
+
+    /** Whether an item that has taken the place of another is a new item, and not an edited one. */
+    public function isUnrelatedTo(self $before): bool
+    {
+        if (!$this->hasEntries()) {
+            return !$this->equals($before);
+        }
+        $isKept = static fn (self $entry, int|string $key): bool => $entry->equals($before->entries[$key] ?? null);
+        return $this->hasOtherIdThan($before)
+            || (count($this->entries) > 1 && array_filter($this->entries, $isKept, ARRAY_FILTER_USE_BOTH) === []);
+    }
+
     public function equals(?self $other): bool
     {
         return $this->fingerprint === $other?->fingerprint;

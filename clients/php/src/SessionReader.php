@@ -127,10 +127,8 @@ final class SessionReader
         if ($type === 'r') {
             $this->numbered[] = $target;
         }
-        // A node has one type for all its occurrences.
-        if (($target->referenceType ??= $type) !== $type) {
-            throw new UnexpectedValueException();
-        }
+        // A node has one type for all its occurrences. Only an object can have both, and `r` keeps its identity.
+        $target->referenceType = $target->referenceType === 'r' ? 'r' : $type;
         $this->hasReferences = true;
         return $target;
     }

@@ -14,6 +14,7 @@ final class TreeMerge
     public const ATTRIBUTES = '_sf2_attributes';
     /** Symfony's flash messages and Laravel's names of flashed entries: queues, which are left out while empty. */
     private const FLASHES = ['_symfony_flashes', '_flash'];
+    private const ARRAY_OBJECT = 'O:11:"ArrayObject":';
 
     /** @var array<int, SessionNode> the merged value for each original, by spl_object_id() */
     public array $replacements = [];
@@ -38,6 +39,8 @@ final class TreeMerge
             $entry = match (true) {
                 $key === self::ATTRIBUTES => $this->bag(...$versions, isFlashes: false),
                 in_array($key, self::FLASHES, true) => $this->bag(...$versions, isFlashes: true),
+                // The response of a Laravel page has its CSRF token, even if the old session is gone.
+                $key === '_token' && isset($mine->entries['_flash']) => $this->entry(...$versions) ?? $versions[1],
                 default => $this->entry(...$versions),
             };
             if ($entry !== null) {
@@ -130,8 +133,8 @@ final class TreeMerge
     }
 
     /**
-     * Merges an object whose __serialize() returns a list, such as ArrayObject. Only its class knows what the
-     * positions mean, so neither that list nor a list directly in it gets items of both pages.
+     * Merges an object whose __serialize() returns a list. Only its class knows what the positions mean, so neither
+     * that list nor a list directly in it gets items of both pages. The array in an ArrayObject is an ordinary one.
      *
      * @return array<array-key, SessionNode>
      */
@@ -144,7 +147,8 @@ final class TreeMerge
         $merged = [];
         foreach ($base->entries as $key => $field) {
             [$my, $their] = [$mine->entries[$key], $theirs->entries[$key]];
-            $isWhole = isset($my->entries[0]) && !$my->equals($field) && !$their->equals($field);
+            $isWhole = $mine->head !== self::ARRAY_OBJECT
+                && isset($my->entries[0]) && !$my->equals($field) && !$their->equals($field);
             $merged[$key] = $isWhole ? $my : $this->value($field, $my, $their);
         }
         return $merged;

@@ -127,7 +127,29 @@ describe('in arrays, the merge', () => {
     ]),
     onArray('removes one of two equal items', '[1, 1]', 'array_pop($a)', '$a[] = 2', [1, 2]),
     onArray('keeps the successor of an item that both remove', '[1]', '$a = [2]', '$a = []', [2]),
+    onArray(
+      'keeps the successor of a row that both remove',
+      `[['type' => 'ok', 'text' => 'a']]`,
+      `$a = [['type' => 'error', 'text' => 'b']]`,
+      '$a = []',
+      [{ type: 'error', text: 'b' }],
+    ),
+    onArray('restores no removed row for an edit', `[['n' => 1, 'id' => 7]]`, `$a[0]['n']++`, '$a = []', []),
   ]);
+
+  describe('tells rows apart by their id, and', () => {
+    const ROWS = `[['n' => 1, 'id' => 7]]`;
+    const SWAP = `array_pop($a); $a[] = ['n' => 1, 'id' => 8]`;
+    const EDIT = `$a[0]['n'] = 5`;
+    itEnds(plainPhp(), [
+      onArray("gives a new row no edit of the other page's", ROWS, SWAP, EDIT, [{ n: 1, id: 8 }]),
+      onArray("gives the other page's new row no edit", ROWS, EDIT, SWAP, [{ n: 1, id: 8 }]),
+      onArray('keeps a new row if both remove the old one', ROWS, SWAP, '$a = []', [{ n: 1, id: 8 }]),
+      onArray('lets a row get its first id', `[['n' => 1, 'id' => null]]`, `$a[0]['id'] = 8`, EDIT, [
+        { n: 5, id: 8 },
+      ]),
+    ]);
+  });
 });
 
 describe('the merge keeps', () => {
@@ -155,6 +177,22 @@ describe('the merge keeps', () => {
       `unset($s['first']); $s['b'][] = 3`,
       [[1, 3, 2, 4], 'Hearts'],
       `$s['a'][] = 4; $s = [$s['b'], $s['d']->name]`,
+    ],
+    [
+      'an object in several places, one of which the page holds by reference',
+      `$s['a'] = $s['b'] = $s['c'] = new stdClass(); $s['z'] = $s['y'] = new stdClass()`,
+      `$held = &$s['b']; $held->n = 1`,
+      `$s['a']->m = 2`,
+      [true, true, true, { m: 2, n: 1 }],
+      `$s = [$s['a'] === $s['b'], $s['a'] === $s['c'], $s['y'] === $s['z'], $s['a']]`,
+    ],
+    [
+      'both additions to an ArrayObject',
+      `$s['a'] = new ArrayObject(['map'])`,
+      `$s['a'][] = 'book'`,
+      `$s['a'][] = 'pen'`,
+      ['map', 'pen', 'book'],
+      `$s = $s['a']->getArrayCopy()`,
     ],
     [
       'a Serializable object',
@@ -280,6 +318,7 @@ describe('in Symfony, the merge', () => {
       flash('b'),
       { user: 'Ada', notice: ['b'] },
     ],
+    ['keeps a new attribute when a flash message was the only data', flash('a'), SET, SHOW, { n: 1 }],
     ['keeps a new attribute when the last one is removed', ADA, `$session->remove('user')`, SET, { n: 1 }],
     ['does not undo clear()', ADA, SET, '$session->clear()', []],
     ['does not undo invalidate()', ADA, SET, '$session->invalidate()', []],
@@ -339,6 +378,20 @@ describe('in Laravel', () => {
       { cart: ['book'] },
     ],
   ]);
+
+  it('keeps the CSRF token of a login that is sent twice', async () => {
+    const pages = inKask({ ...laravel(), data: '$session->token()' });
+    const login = `${ADA}; $session->regenerate(true)`;
+    const { slow } = await pages.overlap((await pages.run('')).id, login, login);
+    expect((await pages.run('', slow.id)).data).toBe(slow.data);
+  });
+
+  it('replaces a session that its encrypter cannot open', async () => {
+    const { id } = await inKask(laravel()).run(ADA);
+    const pages = inKask(laravel('encrypted'));
+    await pages.run(push('pen'), id);
+    expect((await pages.run('', id)).data).toEqual({ cart: ['pen'] });
+  });
 
   it('shows the flashed entries of two pages once', async () => {
     const pages = inKask(laravel());
@@ -454,6 +507,8 @@ describe('a new session under an id whose key is closed', () => {
 });
 
 describe('without an overlap', () => {
+  const NEW_IN_LARAVEL = { 'GET 404': 2, 'PUT 201': 1, 'GET 200': 1 };
+
   async function requestsOf(page: () => Promise<unknown>): Promise<Record<string, number>> {
     const before = await requestCounts(kask);
     await page();
@@ -472,7 +527,8 @@ describe('without an overlap', () => {
       `$s['n'] = 2`,
       { 'PUT 201': 1 },
     ],
-    ['Laravel', laravel(), '', `$session->put('n', 2)`, { 'GET 404': 2, 'PUT 201': 1, 'GET 200': 1 }],
+    ['Laravel', laravel(), '', `$session->put('n', 2)`, NEW_IN_LARAVEL],
+    ['Laravel with encryption', laravel('encrypted'), '', `$session->put('n', 2)`, NEW_IN_LARAVEL],
   ])(
     'an unchanged page in %s has no second read, and a changed page has one',
     async (_, framework, first, change, forNew) => {
