@@ -4,6 +4,8 @@ declare(strict_types=1);
 
 namespace Kask;
 
+use WeakReference;
+
 /**
  * @internal Logs an error if a page has called register(), but its session went to another handler. PHP neither
  * reports that a handler is replaced nor tells which one it uses. So this class watches whether any
@@ -11,34 +13,45 @@ namespace Kask;
  */
 final class HandlerWatch
 {
-    private static bool $isWatching = false;
+    /** @var ?WeakReference<KaskSessionHandler> PHP keeps this handler alive until another one replaces it */
+    private static ?WeakReference $registered = null;
     private static bool $wasOpened = false;
-    private static bool $isOpen = false;
+    private static bool $wasOpenedAfterReplacement = false;
+    /** @var array<int, true> the open handlers, by spl_object_id() */
+    private static array $open = [];
 
-    public static function start(): void
+    public static function start(KaskSessionHandler $handler): void
     {
-        if (!self::$isWatching) {
-            self::$isWatching = true;
+        if (self::$registered === null) {
             register_shutdown_function(self::check(...));
         }
+        self::$registered = WeakReference::create($handler);
     }
 
-    public static function recordOpen(): void
+    public static function recordOpen(KaskSessionHandler $handler): void
     {
-        self::$wasOpened = self::$isOpen = true;
+        self::$wasOpened = self::$open[spl_object_id($handler)] = true;
+        self::$wasOpenedAfterReplacement = self::isReplaced();
     }
 
-    public static function recordClose(): void
+    public static function recordClose(KaskSessionHandler $handler): void
     {
-        self::$isOpen = false;
+        unset(self::$open[spl_object_id($handler)]);
+    }
+
+    /** A replacement shows only if the page has no reference to the handler, as after the prepended file. */
+    private static function isReplaced(): bool
+    {
+        return self::$registered?->get() === null;
     }
 
     private static function check(): void
     {
         $module = (string) ini_get('session.save_handler');
+        $wasUsed = self::isReplaced() ? self::$wasOpenedAfterReplacement : self::$wasOpened;
         $isElsewhere = session_status() === PHP_SESSION_ACTIVE
-            ? !self::$isOpen
-            : isset($_SESSION) && session_id() !== '' && (!self::$wasOpened || $module !== 'user');
+            ? self::$open === []
+            : isset($_SESSION) && session_id() !== '' && (!$wasUsed || $module !== 'user');
         if (!$isElsewhere) {
             return;
         }

@@ -111,7 +111,7 @@ final class KaskSessionHandler implements
         if (ini_get('session.save_handler') !== 'user') {
             throw new LogicException('session.save_handler is locked to another store than Kask. Remove its php_admin_value');
         }
-        HandlerWatch::start();
+        HandlerWatch::start($this);
     }
 
     public function open(string $path, string $name): bool
@@ -119,7 +119,7 @@ final class KaskSessionHandler implements
         $this->validatedId = null;
         $this->newId = null;
         $this->isStarting = true;
-        HandlerWatch::recordOpen();
+        HandlerWatch::recordOpen($this);
         return true;
     }
 
@@ -226,7 +226,7 @@ final class KaskSessionHandler implements
     public function close(): bool
     {
         $this->validatedId = $this->prefetched = null;
-        HandlerWatch::recordClose();
+        HandlerWatch::recordClose($this);
         return true;
     }
 

@@ -96,6 +96,7 @@ describe('a page that chooses a handler after the prepended file', () => {
   const REPLACED = 'session_set_save_handler() has installed another handler';
   const CHANGED = 'session.save_handler has been changed to files';
   const START = `session_start(); $_SESSION['user'] = 'Ada';`;
+  const CLOSED = `${START} session_write_close();`;
   const OWN_HANDLER = `new Kask\\KaskSessionHandler($kask, 'own:', 'a secret')`;
   const SYMFONY = 'Symfony\\Component\\HttpFoundation\\Session';
   const symfony = (handler: string) => `require 'Symfony/Component/HttpFoundation/autoload.php';
@@ -132,6 +133,11 @@ describe('a page that chooses a handler after the prepended file', () => {
     ['session_module_name()', `session_module_name('files'); ${START} session_write_close();`, CHANGED],
     ['an option of session_start()', `session_start(['save_handler' => 'files']);`, CHANGED],
     ["Symfony's default", symfony('null'), REPLACED],
+    [
+      'SessionHandler for its second session, and closes it',
+      `${CLOSED} session_set_save_handler(new SessionHandler()); ${CLOSED}`,
+      REPLACED,
+    ],
     ["Symfony's NativeFileSessionHandler", symfony(FILES), REPLACED],
     [
       "Symfony's StrictSessionHandler",
@@ -153,6 +159,12 @@ describe('a page that chooses a handler after the prepended file', () => {
     ['logs out', `${START} session_destroy();`],
     ['registers its own KaskSessionHandler', `(${OWN_HANDLER})->register(); ${START}`],
     ["wraps a KaskSessionHandler in Symfony's proxy", symfony(OWN_HANDLER)],
+    ['wraps a KaskSessionHandler for its second session', `${CLOSED} ${symfony(OWN_HANDLER)}`],
+    ['registers its own KaskSessionHandler after its session', `${CLOSED} (${OWN_HANDLER})->register();`],
+    [
+      'opens and closes another KaskSessionHandler',
+      `${START} $h = ${OWN_HANDLER}; $h->open('', ''); $h->close();`,
+    ],
   ])('logs nothing if it %s', async (_title, code) => {
     expect(await run(code)).toEqual({ logged: '', files: 0 });
   });
