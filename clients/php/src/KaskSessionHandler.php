@@ -47,6 +47,7 @@ final class KaskSessionHandler implements
         SessionReader::class,
         SessionWriter::class,
         StoredSession::class,
+        Survivors::class,
         TreeMerge::class,
     ];
 

@@ -93,6 +93,16 @@ final class SessionCopy
         });
     }
 
+    /**
+     * Returns the last state of the old session for moveFrom(), if another page has moved that session to a new id.
+     *
+     * @throws KaskNotStored if the changes cannot be merged
+     */
+    public function survivorsIn(#[SensitiveParameter] string $moved, #[SensitiveParameter] string $mine): string
+    {
+        return self::orRefuse(fn (): string => (new SessionMerge($this->base ?? '', $mine, $moved))->survivors());
+    }
+
     /** Records a write before it is sent. After a success, a new copy replaces this one. */
     public function beginWrite(#[SensitiveParameter] string $mine): void
     {

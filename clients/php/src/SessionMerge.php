@@ -67,7 +67,26 @@ final readonly class SessionMerge
     {
         $merge = new TreeMerge($this->hasReferences, $mayOverlap);
         $session = $merge->session($this->base, $this->mine, $this->theirs);
-        $writer = new SessionWriter($merge->replacements);
+        return $this->write($session, $merge->replacements);
+    }
+
+    /**
+     * Returns what is left of this page's copy, if `theirs` is the session under the id that another page has given it.
+     *
+     * @throws UnexpectedValueException if the result cannot be serialized
+     */
+    public function survivors(): string
+    {
+        $left = new SessionNode();
+        $left->entries = array_intersect_key($this->base->entries, array_flip(self::BOOKKEEPING));
+        $left->entries += (new Survivors())->ofEntries($this->base, $this->mine, $this->theirs)->entries ?? [];
+        return $this->write($left, []);
+    }
+
+    /** @param array<int, SessionNode> $replacements */
+    private function write(SessionNode $session, array $replacements): string
+    {
+        $writer = new SessionWriter($replacements);
         $text = $this->format->fromSerialized($writer->write($session, $this->format));
         return $this->encrypter?->encrypt($text) ?? $text;
     }

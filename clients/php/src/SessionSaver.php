@@ -117,13 +117,28 @@ final class SessionSaver
         $merged = $mine;
         if ($old !== null && $old->id !== $this->unusedId) {
             [$theirs] = $this->beforeDelete ?? [$this->store->load($old->id)];
-            $merged = $old->moveFrom($theirs, $mine);
+            $moved = $theirs === null && !SessionCopy::isEmpty($old->base) ? $this->store->loadMoved($old->id) : null;
+            $merged = $old->moveFrom($moved === null ? $theirs : $old->survivorsIn($moved, $mine), $mine);
         }
         $this->store->store($id, $merged);
+        if ($old !== null && !SessionCopy::isEmpty($this->beforeDelete[0] ?? null) && !SessionCopy::isEmpty($merged)) {
+            $this->recordMove($old->id, $id);
+        }
         $saved = $this->remember(new SessionCopy($id, $mine));
         if ($isMoved) {
             $this->movable = $saved;
             $this->beforeDelete = null;
+        }
+    }
+
+    /** Without the record, an overlapping page that changes the id too would take this page's delete for a logout. */
+    private function recordMove(#[SensitiveParameter] string $oldId, #[SensitiveParameter] string $id): void
+    {
+        try {
+            $this->store->recordMove($oldId, $id);
+        } catch (KaskException $failure) {
+            // The page's own session is stored, so its login must not fail.
+            error_log("Failed to record the new id of a session: {$failure->getMessage()}");
         }
     }
 

@@ -273,7 +273,49 @@ describe.each(['true', 'false'])('session_regenerate_id(%s) in the slow page', (
       `$s['n'] = 1`,
       `$s['user'] = 'Ada'; ${NEW_ID}`,
       `$s['user'] = 'Ada'; session_regenerate_id(true)`,
-      { user: 'Ada' },
+      { n: 1, user: 'Ada' },
+    ],
+    [
+      'stays logged in beside another periodic change of the id',
+      `${SHOP}; $s['since'] = 1`,
+      `${NEW_ID}; $s['since'] = 3`,
+      `session_regenerate_id(true); $s['since'] = 2; ${PEN}`,
+      { user: 'Ada', cart: ['map'], since: 3 },
+    ],
+    ...[`unset($s['user'])`, `$s['user'] = null`, `$s['user'] = 'guest'`].map((logout): Case => [
+      `does not undo ${logout} under another new id`,
+      SHOP,
+      NEW_ID,
+      `session_regenerate_id(true); ${logout}`,
+      { cart: ['map'] },
+    ]),
+    [
+      'does not undo a logout inside an array or an object under another new id',
+      `$s['auth'] = ['user' => 'Ada', 'seen' => 1]; $s['token'] = (object) ['user' => 'Ada', 'n' => 1]`,
+      `${NEW_ID}; $s['auth']['seen'] = 2`,
+      `session_regenerate_id(true); $s['auth']['user'] = $s['token']->user = null`,
+      { auth: { seen: 2 } },
+    ],
+    [
+      'does not undo a logout in the second of two equal arrays',
+      `$s['a'] = $s['b'] = ['user' => 'Ada']`,
+      NEW_ID,
+      `session_regenerate_id(true); $s['a']['n'] = 1; $s['b']['user'] = null`,
+      { a: { user: 'Ada' }, b: [] },
+    ],
+    [
+      'does not copy a session that was moved and then deleted',
+      SHOP,
+      NEW_ID,
+      'session_regenerate_id(true); session_write_close(); session_start(); session_destroy()',
+      [],
+    ],
+    [
+      'inherits no login from the new id of a planted session',
+      `$s['user'] = null; $s['n'] = 1`,
+      NEW_ID,
+      `session_regenerate_id(true); $s['user'] = 'Ada'; $s['secret'] = 1`,
+      { n: 1 },
     ],
     [
       'passes nothing on after its own logout',
@@ -323,6 +365,13 @@ describe('in Symfony, the merge', () => {
     ['does not undo clear()', ADA, SET, '$session->clear()', []],
     ['does not undo invalidate()', ADA, SET, '$session->invalidate()', []],
     ['does not undo invalidate() by migrate()', ADA, '$session->migrate(true)', '$session->invalidate()', []],
+    [
+      'stays logged in beside another migrate()',
+      ADA,
+      '$session->migrate(true)',
+      '$session->migrate(true)',
+      { user: 'Ada' },
+    ],
     ['passes nothing on after invalidate()', ADA, '$session->invalidate()', SET, []],
     [
       'does not undo a logout for a new timestamp',
@@ -355,6 +404,13 @@ describe('in Laravel', () => {
   itEnds(laravel(), [
     ['invalidate() holds', ADA, push('book'), '$session->invalidate()', []],
     ['migrate(true) does not undo a logout', ADA, '$session->migrate(true)', '$session->invalidate()', []],
+    [
+      'a login that is sent twice keeps the cart',
+      push('map'),
+      `${ADA}; $session->migrate(true)`,
+      `${ADA}; $session->migrate(true)`,
+      { user: 'Ada', cart: ['map'] },
+    ],
     ['regenerate() does not undo a logout', ADA, '$session->regenerate()', LOGOUT, []],
     [
       'a login keeps an item',

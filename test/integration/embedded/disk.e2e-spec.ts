@@ -38,12 +38,12 @@ describe('the embedded store and its disk', () => {
     }, 60_000);
 
     it('answers 503 for a commit that fails, keeps the earlier value, and continues', async () => {
-      // strace counts the calls of each thread.
+      // strace counts the calls of each thread. The first commit stores the key record.
       const env = { UV_THREADPOOL_SIZE: '1' };
       const strace = tracing(['fdatasync'], path.join(store.directory, 'system-calls'));
       const kask = await store.start(
         {},
-        { env, under: [...strace, '-e', 'inject=fdatasync:error=EIO:when=3'] },
+        { env, under: [...strace, '-e', 'inject=fdatasync:error=EIO:when=4'] },
       );
       const answers = [];
       for (const value of ['a', 'b', 'c', 'd'])
@@ -62,7 +62,7 @@ describe('the embedded store and its disk', () => {
       async (code, reason) => {
         const strace = tracing(['fdatasync'], path.join(store.directory, 'system-calls'));
         // The logout is repeated up to four times a second, so the disk fails for at least six seconds.
-        const under = [...strace, '-e', `inject=fdatasync:error=${code}:when=2..25`];
+        const under = [...strace, '-e', `inject=fdatasync:error=${code}:when=3..26`];
         const kask = await store.start({}, { env: { UV_THREADPOOL_SIZE: '1' }, under });
         const answers = [await put(kask, 'key', 'value'), await remove(kask, 'key')];
         const failure = await kask.waitForLog(({ msg }) => msg === 'storage does not serve', 30_000);
