@@ -14,7 +14,6 @@ import { CredentialFilesService } from '../modules/storage/cassandra/connection/
 import { EncryptionKeysService } from '../modules/storage/encryption/encryption-keys.service.js';
 import { KeyCheckService } from '../modules/storage/encryption/key-check.service.js';
 import { storageMetrics } from '../modules/storage/storage.metrics.js';
-import { TableStore } from '../modules/storage/table.store.js';
 import { tlsValidityMetrics } from './reload.metrics.js';
 import { CassandraSettings } from './sections/cassandra-settings.js';
 
@@ -34,8 +33,7 @@ afterEach(async () => {
 async function start(provider: Provider, settings?: object): Promise<TestingModule> {
   const providers = [
     provider,
-    KeyCheckService,
-    { provide: TableStore, useValue: {} },
+    { provide: KeyCheckService, useValue: { tablesOf: () => [] } },
     ...tlsValidityMetrics,
     ...storageMetrics,
   ];

@@ -6,7 +6,6 @@ import { KeyFileWriter } from '../../../../test/harness/storage/key-file-writer.
 import { storageTestingModule } from '../../../../test/harness/storage/storage-module.js';
 import { temporaryDirectory } from '../../../../test/harness/system/temporary-directory.js';
 import { storageMetrics } from '../storage.metrics.js';
-import { TableStore } from '../table.store.js';
 import { EncryptionKeysService } from './encryption-keys.service.js';
 import { KeyCheckService } from './key-check.service.js';
 
@@ -26,8 +25,7 @@ async function start(...files: string[]): Promise<void> {
   started = await storageTestingModule({
     providers: [
       EncryptionKeysService,
-      KeyCheckService,
-      { provide: TableStore, useValue: {} },
+      { provide: KeyCheckService, useValue: { tablesOf: () => [] } },
       ...storageMetrics,
     ],
   }).compile();

@@ -11,6 +11,7 @@ import { storageTestingModule } from '../../../../test/harness/storage/storage-m
 import { temporaryDirectory } from '../../../../test/harness/system/temporary-directory.js';
 import { resolveNamespaces } from '../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../config/settings.js';
+import { LoadSheddingService } from '../load-shedding/load-shedding.service.js';
 import { RequestContextService } from '../request-context.service.js';
 import { SessionRepository } from '../session.repository.js';
 import { SessionStore } from '../session.store.js';
@@ -391,6 +392,19 @@ describe('a running process', () => {
     await poll(kask);
     await expect(kask.logOut('ada')).rejects.toThrow('no key file');
     expect([...cassandra.rows.keys()]).toEqual([expect.stringContaining('/kask:row:')]);
+  });
+
+  it('leaves the record alone in an overload, and extends it afterwards', async () => {
+    const kask = await start('none');
+    await kask.set('ada');
+    const read = jest.spyOn(tables, 'readKeyRecord');
+    const room = jest.spyOn(LoadSheddingService.prototype, 'hasFreeSlot', 'get').mockReturnValue(false);
+    await poll(kask);
+    await kask.set('bob', 2 * HOUR);
+    room.mockRestore();
+    expect(read).not.toHaveBeenCalled();
+    await poll(kask);
+    expect(tables.records.get('kask.values')?.ttlSeconds).toBeGreaterThan(2 * HOUR);
   });
 
   it('changes the record once a minute under load', async () => {

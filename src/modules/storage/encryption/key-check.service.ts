@@ -2,7 +2,7 @@ import { Injectable } from '@nestjs/common';
 import { PinoLogger } from 'nestjs-pino';
 import { defaultTable } from '../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../config/settings.js';
-import type { StorageError } from '../storage-error.js';
+import { LoadSheddingService } from '../load-shedding/load-shedding.service.js';
 import { TableStore } from '../table.store.js';
 import type { EncryptionKeyFile } from './encryption-keys.js';
 import { TableKeys } from './table-keys.js';
@@ -15,6 +15,7 @@ export class KeyCheckService {
 
   constructor(
     private readonly store: TableStore,
+    private readonly shedding: LoadSheddingService,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
   ) {}
@@ -24,9 +25,13 @@ export class KeyCheckService {
    * same table return the same object.
    */
   addPlace(table: string, file: EncryptionKeyFile | undefined): TableKeys {
-    const warn = ({ reason }: StorageError): void =>
-      this.logger.warn({ msg: 'cannot check the keys of older sessions', table, reason });
-    const keys = this.tables.get(table) ?? new TableKeys(table, this.store, warn);
+    const keys =
+      this.tables.get(table) ??
+      new TableKeys(table, this.store, {
+        hasRoom: () => this.shedding.hasFreeSlot,
+        onSampleFailed: ({ reason }) =>
+          this.logger.warn({ msg: 'cannot check the keys of older sessions', table, reason }),
+      });
     keys.files.add(file);
     this.tables.set(table, keys);
     return keys;

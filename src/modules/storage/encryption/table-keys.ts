@@ -18,6 +18,12 @@ export const MAX_SLACK_MS = 60_000;
 const SAMPLE_ATTEMPTS = 3;
 const WRONG_KEYS = 'the encryption keys cannot read the stored sessions';
 
+interface TableKeysHooks {
+  /** Whether the storage has room for work that no client waits for. */
+  hasRoom(): boolean;
+  onSampleFailed(error: StorageError): void;
+}
+
 /**
  * Compares the keys of this process with the key record of one table, and adds the keys in use to that record
  * (ADR 0035). The record is one row, so concurrent changes can overwrite each other. A process therefore adds
@@ -43,7 +49,7 @@ export class TableKeys {
   constructor(
     private readonly table: string,
     private readonly store: TableStore,
-    private readonly onSampleFailed: (error: StorageError) => void,
+    private readonly hooks: TableKeysHooks,
   ) {}
 
   get isAccepted(): boolean {
@@ -69,7 +75,7 @@ export class TableKeys {
 
   /** Reads the record again in the background, if that is due. */
   poll(): void {
-    if (performance.now() - this.readAt >= MAX_AGE_MS.idle) this.synchronize().catch(ignore);
+    if (performance.now() - this.readAt >= MAX_AGE_MS.idle) this.synchronizeInBackground();
   }
 
   /** Records the keys of a stored session in the background. */
@@ -78,7 +84,7 @@ export class TableKeys {
     const isFresh = performance.now() - this.readAt < MAX_AGE_MS.inUse;
     if (isFresh && this.record.until(keys) >= until) return;
     this.additions.add({ ...keys, until });
-    if (!isFresh || !this.hasFailed) this.synchronize().catch(ignore);
+    if (!isFresh || !this.hasFailed) this.synchronizeInBackground();
   }
 
   /**
@@ -131,6 +137,11 @@ export class TableKeys {
     if (!this.isAccepted) this.verdict = 'unchecked';
   }
 
+  /** In an overload, the run is left to a later call, because it would take the place of a request. */
+  private synchronizeInBackground(): void {
+    if (this.hooks.hasRoom()) this.synchronize().catch(ignore);
+  }
+
   /**
    * Reads the record, judges the keys, and stores the additions. Concurrent calls share one run, for which a
    * request waits at most until its deadline.
@@ -169,7 +180,7 @@ export class TableKeys {
       // What an earlier sample has found still counts.
       if (this.additions.uses.length > 0) return this.additions;
       if (!(error instanceof StorageError) || ++this.failedSamples < SAMPLE_ATTEMPTS) throw error;
-      this.onSampleFailed(error);
+      this.hooks.onSampleFailed(error);
       return new KeyRecord();
     }
   }
