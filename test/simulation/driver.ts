@@ -76,10 +76,11 @@ export class Driver extends EventEmitter {
 
   /**
    * Runs a statement on the node in `options.host`. Without a host, only the query for the table's columns
-   * succeeds.
+   * succeeds, and the sample of its rows, which finds none.
    */
   execute(cql: string, [key, value]: [string, Buffer?], options: QueryOptions): Promise<object> {
     const { host, consistency, timestamp, readTimeout } = options;
+    if (cql.includes(' LIMIT ')) return Promise.resolve({ rows: [] });
     if (!host)
       return cql.includes('.columns')
         ? Promise.resolve({ rows: SCHEMA })

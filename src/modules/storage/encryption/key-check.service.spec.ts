@@ -407,15 +407,17 @@ describe('a running process', () => {
     expect(tables.records.get('kask.values')?.ttlSeconds).toBeGreaterThan(2 * HOUR);
   });
 
-  it('changes the record once a minute under load', async () => {
+  it('reads and changes the record once a minute for a steady load', async () => {
     const kask = await start('value a, row a');
+    await kask.probe();
+    const read = jest.spyOn(tables, 'readKeyRecord');
     const write = jest.spyOn(tables, 'writeKeyRecord');
     for (let i = 0; i < 340; i++)
       await kask
         .set('ada')
         .then(() => kask.get('ada'))
         .then(() => pass(0.5));
-    expect(write).toHaveBeenCalledTimes(3);
+    expect([read.mock.calls.length, write.mock.calls.length]).toEqual([3, 3]);
   });
 
   it('records its keys again after the table was emptied, but only for a new session', async () => {

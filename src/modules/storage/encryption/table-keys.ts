@@ -6,11 +6,13 @@ import type { EncryptionKeyFile, EncryptionKeys } from './encryption-keys.js';
 import { describeKeyFault, findKeyFaults, type KeysOfPlaces } from './key-faults.js';
 import { expiryOf, KeyRecord, type KeyUse, type SessionKeys } from './key-record.js';
 
+/** How often the record is read. */
+const POLL_MS = 5_000;
 /**
- * How old the copy of the record may get before it is read again. A table in use is read more often, because
- * its new sessions need a new record after it has been emptied.
+ * The pause after which the next session makes the process read the record at once. The table may have been
+ * emptied meanwhile, and no further request may come to record that session. Also the pause after a failure.
  */
-const MAX_AGE_MS = { idle: 5_000, inUse: 1_000 };
+const PAUSE_MS = 1_000;
 /** How much longer than its session an entry lasts, so that only few requests change the record. */
 const SLACK = { shareOfTtl: 0.1, minMs: 2_000 };
 export const MAX_SLACK_MS = 60_000;
@@ -43,6 +45,8 @@ export class TableKeys {
   private failedSamples = 0;
   /** When the last read of the record began, by `performance.now()`. */
   private readAt = -Infinity;
+  /** When a session was last read or written, by the same clock. */
+  private usedAt = -Infinity;
   private hasFailed = false;
   private synchronizing: Promise<void> | undefined;
 
@@ -75,16 +79,18 @@ export class TableKeys {
 
   /** Reads the record again in the background, if that is due. */
   poll(): void {
-    if (performance.now() - this.readAt >= MAX_AGE_MS.idle) this.synchronizeInBackground();
+    if (performance.now() - this.readAt >= POLL_MS) this.synchronizeInBackground();
   }
 
   /** Records the keys of a stored session in the background. */
   recordSession(keys: SessionKeys, ttlSeconds: number): void {
     const until = expiryOf(ttlSeconds);
-    const isFresh = performance.now() - this.readAt < MAX_AGE_MS.inUse;
-    if (isFresh && this.record.until(keys) >= until) return;
+    const now = performance.now();
+    const isAfterPause = now - this.usedAt >= PAUSE_MS;
+    this.usedAt = now;
+    if (!isAfterPause && this.record.until(keys) >= until) return;
     this.additions.add({ ...keys, until });
-    if (!isFresh || !this.hasFailed) this.synchronizeInBackground();
+    if (!this.hasFailed || now - this.readAt >= PAUSE_MS) this.synchronizeInBackground();
   }
 
   /**
