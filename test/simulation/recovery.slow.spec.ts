@@ -44,7 +44,7 @@ describe.each(['final-deletes', 'expired-cookies', 'wiki-users', 'datacenter-ret
   },
 );
 
-it.each(['final-deletes', 'expired-cookies', 'wiki-users'] as const)(
+it.each(['expired-cookies', 'wiki-users'] as const)(
   'applies deletes locally within twice the time of the plain client: %s',
   (name) => {
     for (const percentile of ['p50', 'p99'] as const)
@@ -52,6 +52,25 @@ it.each(['final-deletes', 'expired-cookies', 'wiki-users'] as const)(
         LOGOUT_FACTOR * plain[name].deletes.localMs[percentile],
       );
   },
+);
+
+// This p99 varies by a tenth between seeds, which is more than its distance from the limit.
+it(
+  'applies final deletes locally within twice the time of the plain client, over five seeds',
+  async () => {
+    const runs = { kask: [kask['final-deletes']], plain: [plain['final-deletes']] };
+    for (const seed of [2, 3, 4, 5]) {
+      const schedule = { ...RECOVERY_CASES['final-deletes'], seed };
+      runs.kask.push(await simulate(schedule, Kask));
+      runs.plain.push(await simulate(schedule, PlainClient));
+    }
+    for (const percentile of ['p50', 'p99'] as const) {
+      const sum = (results: SimulationResult[]) =>
+        results.reduce((total, { deletes }) => total + deletes.localMs[percentile], 0);
+      expect(sum(runs.kask)).toBeLessThan(LOGOUT_FACTOR * sum(runs.plain));
+    }
+  },
+  TIMEOUT_MS,
 );
 
 it('sends at most 1.5 statements for each final delete in an overload', () => {
