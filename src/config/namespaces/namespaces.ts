@@ -125,7 +125,7 @@ export function maxTtl(
   { max_ttl, default_ttl }: Pick<NamespaceConfig, 'max_ttl' | 'default_ttl'>,
   graceSeconds = DEFAULT_MAX_TTL_SECONDS,
 ): number {
-  // A table may have a grace period of 0, which is no TTL.
+  // If `default_ttl` is 0, the limit is at least a day, because the grace period may be 0 too.
   return max_ttl ?? Math.max(default_ttl || DAY_SECONDS, graceSeconds);
 }
 

@@ -71,7 +71,8 @@ export class CassandraTableStore extends TableStore {
   }
 
   /**
-   * Runs queries that are no statements of sessions. Their errors may quote a session key, and are left out.
+   * Runs a query for a whole table, within the time limit of a request. `failure` replaces the driver's
+   * error, which may quote a session key.
    */
   private async query<T>(failure: string, run: (client: ClusterClient) => Promise<T>): Promise<T> {
     const timeoutMs = storageTimeoutMs(this.settings);

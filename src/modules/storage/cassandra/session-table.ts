@@ -19,12 +19,6 @@ const UNPREPARED = { prepare: false };
  */
 const SAMPLE = { rows: 100, pageRows: 10 };
 
-interface SampledColumns {
-  key: string;
-  value: Buffer | null;
-  ttl: number | null;
-}
-
 /** Throws a StorageError that names a table if it is missing or has other columns. */
 export async function assertSessionTables(client: Client, tables: Iterable<string>): Promise<void> {
   for (const name of [...tables].map(parseTable)) {
@@ -51,8 +45,10 @@ export async function sampleSessionTable(
   let pageState: string | undefined;
   do {
     const page = await client.execute(cql, [], { ...options, pageState });
-    for (const { key, value, ttl } of page.rows as unknown as SampledColumns[])
-      if (value && !isOwnRow(key)) visit({ key, value, ttlSeconds: ttl ?? 0 });
+    for (const row of page.rows) {
+      const [key, value] = [row.key as string, row.value as Buffer | null];
+      if (value && !isOwnRow(key)) visit({ key, value, ttlSeconds: (row.ttl as number | null) ?? 0 });
+    }
     // The query for the next page contains the last key, and Cassandra logs a query that reads many
     // tombstones.
     const lastKey = page.rows.at(-1)?.key as string | undefined;

@@ -69,7 +69,7 @@ export class EncryptionKeysService implements OnApplicationShutdown {
 
   /**
    * A file that is invalid, or lacks keys that stored sessions need, leaves the old keys in use. Sessions
-   * expire and outages end, so a valid file is tried again until it is accepted.
+   * expire and outages end, so a valid file is tried again once a second, until it is accepted or replaced.
    */
   private async reload(path: string, file: EncryptionKeyFile, watch: FileWatch): Promise<void> {
     const tables = this.keyCheck.tablesOf(file);

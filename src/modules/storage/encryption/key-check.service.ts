@@ -20,11 +20,8 @@ export class KeyCheckService {
     private readonly logger: PinoLogger,
   ) {}
 
-  /**
-   * Notes that the process keeps sessions in a table with a key file, or without encryption. Calls with the
-   * same table return the same object.
-   */
-  addPlace(table: string, file: EncryptionKeyFile | undefined): TableKeys {
+  /** Notes that the process keeps sessions in a table with a key file, or without encryption. */
+  addPlace(table: string, file: EncryptionKeyFile | undefined): void {
     const keys =
       this.tables.get(table) ??
       new TableKeys(table, this.store, {
@@ -34,7 +31,11 @@ export class KeyCheckService {
       });
     keys.files.add(file);
     this.tables.set(table, keys);
-    return keys;
+  }
+
+  /** Returns the keys of a table that has been passed to `addPlace`. */
+  keysOf(table: string): TableKeys {
+    return this.tables.get(table)!;
   }
 
   /** Returns the tables that have a place with this key file. */
@@ -50,7 +51,7 @@ export class KeyCheckService {
   async probe(): Promise<void> {
     for (const keys of this.tables.values()) keys.poll();
     const tables = this.hasSucceeded ? [defaultTable(this.settings)] : [...this.tables.keys()];
-    await Promise.all(tables.map((table) => this.tables.get(table)!.assertAccepted()));
+    await Promise.all(tables.map((table) => this.keysOf(table).assertAccepted()));
     this.hasSucceeded = true;
   }
 }

@@ -9,14 +9,18 @@ import { expiryOf, KeyRecord, type KeyUse, type SessionKeys } from './key-record
 /** How often the record is read. */
 const POLL_MS = 5_000;
 /**
- * The pause after which the next session makes the process read the record at once. The table may have been
- * emptied meanwhile, and no further request may come to record that session. Also the pause after a failure.
+ * If no session was used for this long, the next request makes the process read the record at once. The table
+ * may have been emptied meanwhile, and that request may be the only chance to record its keys. After a failed
+ * run, requests also start no background run for this long.
  */
 const PAUSE_MS = 1_000;
 /** How much longer than its session an entry lasts, so that only few requests change the record. */
 const SLACK = { shareOfTtl: 0.1, minMs: 2_000 };
 export const MAX_SLACK_MS = 60_000;
-/** How many samples have to fail before a table is served unchecked, as one with millions of tombstones. */
+/**
+ * How many samples in a row have to fail before a table without a record is served unchecked. The scan of a
+ * table with millions of tombstones fails every time.
+ */
 const SAMPLE_ATTEMPTS = 3;
 const WRONG_KEYS = 'the encryption keys cannot read the stored sessions';
 
@@ -30,6 +34,9 @@ interface TableKeysHooks {
  * Compares the keys of this process with the key record of one table, and adds the keys in use to that record
  * (ADR 0035). The record is one row, so concurrent changes can overwrite each other. A process therefore adds
  * its entries again if it finds them missing.
+ *
+ * At most one run reads or writes the record at a time. The class has no timer: the storage probe, requests
+ * and reloads start the runs, so the first of them after a fault catches up.
  */
 export class TableKeys {
   /** The key file of each place in this table. Undefined stands for a place without encryption. */
@@ -42,12 +49,15 @@ export class TableKeys {
   private additions = new KeyRecord();
   /** The entries that this process has stored, until it finds that the table has been emptied. */
   private added = new KeyRecord();
+  /** The number of samples in a row that have failed. */
   private failedSamples = 0;
   /** When the last read of the record began, by `performance.now()`. */
   private readAt = -Infinity;
   /** When a session was last read or written, by the same clock. */
   private usedAt = -Infinity;
+  /** Whether the last run has failed. */
   private hasFailed = false;
+  /** The run in progress. */
   private synchronizing: Promise<void> | undefined;
 
   constructor(
@@ -99,6 +109,7 @@ export class TableKeys {
    */
   async recordWrite(keys: SessionKeys, ttlSeconds: number, context: RequestContext): Promise<void> {
     this.recordSession(keys, ttlSeconds);
+    // A second round follows only if the entry missed a run in progress. The deadline ends the loop.
     while (this.record.until(keys) <= Date.now()) {
       this.additions.add({ ...keys, until: expiryOf(ttlSeconds) });
       await this.synchronize(context);
@@ -112,6 +123,7 @@ export class TableKeys {
     await this.synchronizing?.catch(ignore);
     const { record } = this;
     const error = await this.synchronize().catch((error: unknown) => error);
+    // A new copy shows that the read has succeeded, even if a write has failed afterwards.
     if (this.record !== record) return undefined;
     return `cannot find out yet which keys ${this.table} needs: ${describeCheckError(error)}`;
   }
@@ -121,16 +133,18 @@ export class TableKeys {
    * Keys that it lacks already do not count, so that two wrong files can be corrected one after the other.
    */
   checkReload(file: EncryptionKeyFile, keys: EncryptionKeys): string[] {
-    // A sampled row does not name its row secret. A process that serves takes its own for the right one.
+    // A sampled session does not name its row secret. If this process serves the table, its present secret
+    // counts as the one that such a session needs.
     const { row, values } = file.keys;
     const isOwn = ({ value }: KeyUse): boolean =>
       this.isAccepted && values.some(({ id }) => id === value?.id);
     const uses = this.uses.map((use) => (!use.row && isOwn(use) ? { ...use, row } : use));
     const lacking = findKeyFaults(uses, this.listKeys()).map(({ id }) => id);
     const others = [...this.files].filter((each) => each !== file).map((each) => each?.keys);
-    // A write would delete its own row, which it takes for that of the other place.
+    // With one row secret, both places of a move are the same row, and a write would delete its own value.
     if (keys.row.id !== row.id && others.some((each) => each?.row.id === keys.row.id))
       return [`another key file of ${this.table} has the same row secret: restore the \`row\` line`];
+    // Without a sample, the table may have sessions of which the record says nothing.
     if (keys.row.id !== row.id && this.failedSamples >= SAMPLE_ATTEMPTS && !keys.lost.includes(row.id))
       return [`${this.table} may need \`row ${row.name}\`: restore that line, or add \`lost: ${row.id}\``];
     return findKeyFaults(uses, [keys, ...others])
@@ -164,6 +178,7 @@ export class TableKeys {
     try {
       const stored = await this.store.readKeyRecord(this.table);
       this.record = KeyRecord.parse(stored);
+      // A missing record means that the table was emptied, so the earlier entries must not return.
       if (!stored || !this.isAccepted) this.added = new KeyRecord();
       if (!this.isAccepted) this.additions = await this.sampleIfUnknown();
       this.judge();
@@ -176,6 +191,7 @@ export class TableKeys {
     }
   }
 
+  /** Returns the keys that some rows of the table need, or no entries if the table has a record. */
   private async sampleIfUnknown(): Promise<KeyRecord> {
     if (this.record.uses.length > 0) return new KeyRecord();
     try {
@@ -192,8 +208,8 @@ export class TableKeys {
   }
 
   /**
-   * A process that serves already goes on without a value key that another one has begun to use. Otherwise,
-   * one process that rotates too early would stop all others. The reads of those few sessions fail.
+   * Accepts or refuses the table. Once it is accepted, a missing value key fails only the reads of that key's
+   * sessions. Otherwise, one process that rotates too early would stop all others.
    */
   private judge(): void {
     const faults = findKeyFaults(this.uses, this.listKeys()).filter(
@@ -203,6 +219,10 @@ export class TableKeys {
     this.verdict = faults.length === 0 ? 'accepted' : new StorageError('unavailable', WRONG_KEYS, { detail });
   }
 
+  /**
+   * Writes the record until it has all entries of this process. The loop repeats only if a request has added
+   * a new key or a longer TTL during the write, and it ends at the first failure.
+   */
   private async storeAdditions(replaced: StoredRecord | undefined): Promise<void> {
     for (;;) {
       const missing = [...this.added.uses, ...this.additions.uses].filter(
