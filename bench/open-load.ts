@@ -6,7 +6,7 @@ import { SESSIONS, VALUE_BYTES, WRITE_SHARE } from './failures.js';
 import { OPEN_LOAD } from './load.js';
 
 /** The limit of our client libraries for the TCP and TLS handshakes together. */
-const CONNECT_TIMEOUT_MS = 1_200;
+export const CONNECT_TIMEOUT_MS = 1_200;
 /** How long workers take to connect before the first request, as in `open-load.go`. */
 export const WORKERS_OPENING_MS = 15_000;
 
@@ -19,6 +19,8 @@ export interface OpenLoad {
   seconds: number;
   /** The time of the first request, as Unix time in milliseconds. By default, as soon as possible. */
   startsAt?: number;
+  /** The size of written values, if not the usual one. */
+  valueBytes?: number;
   closesConnections?: boolean;
   /** Gives each request to one of so many workers, chosen at random. Each keeps its own connection. */
   workers?: number;
@@ -47,7 +49,7 @@ export async function offer(load: OpenLoad): Promise<OpenOutcome[]> {
   const flags = {
     prefix: baseUrl + encodeURIComponent(`wiki:MWSession:${VALUE_BYTES}:`),
     sessions: SESSIONS,
-    bytes: VALUE_BYTES,
+    bytes: load.valueBytes ?? VALUE_BYTES,
     'write-share': WRITE_SHARE,
     rate,
     seconds,

@@ -13,11 +13,11 @@ it.each([
   expect(createServer(tls)).toMatchObject({ headersTimeout: 10_000, requestTimeout: 30_000 });
 });
 
-it('the HTTPS server gets every option of the HTTP server, and a time limit for handshakes', () => {
+it('the HTTPS server gets every option of the HTTP server', () => {
   const [plain, secure] = [jest.spyOn(http, 'createServer'), jest.spyOn(https, 'createServer')];
   createServer();
   createServer({});
-  expect(secure).toHaveBeenCalledWith({ ...plain.mock.lastCall?.[0], handshakeTimeout: 10_000 });
+  expect(secure).toHaveBeenCalledWith({ ...plain.mock.lastCall?.[0], highWaterMark: 0 });
 });
 
 // With the default of Node.js, 511, a short pause would lose logouts (ADR 0029). The test does not fill the

@@ -11,9 +11,6 @@ import type { Settings } from '../config/settings.js';
 import { StartError } from '../config/start-error.js';
 import { MAX_HEADER_FIELDS } from './request-rules.js';
 
-/** How long a client may take for its TLS handshake, in milliseconds. */
-const HANDSHAKE_TIMEOUT_MS = 10_000;
-
 /**
  * Maximum number of connections that wait to be accepted. It equals the usual limit of the kernel: a logout
  * in this queue applies after a pause or a shortage of CPU time, but one that finds it full is lost
@@ -50,10 +47,16 @@ const OPTIONS: ServerOptions & { optimizeEmptyRequests: boolean } = {
   keepAliveTimeout: 0,
 };
 
+/**
+ * Options of the TCP sockets that TlsTransport reads. A paused one stops after one read, so it keeps at most
+ * 64 KiB, and does not drop a logout because it has read the reset behind it.
+ */
+const TCP_BELOW_TLS = { highWaterMark: 0 };
+
 /** Creates an HTTP server, or with `tls` an HTTPS server. ServersService adds the handler of requests. */
 export function createServer(tls?: TlsOptions): Server {
   const server = tls
-    ? createHttpsServer({ ...OPTIONS, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, ...tls })
+    ? createHttpsServer({ ...OPTIONS, ...TCP_BELOW_TLS, ...tls })
     : createHttpServer(OPTIONS);
   // Node 24 and 26 answer 431 if a request has more fields than this, but Node 20 silently drops them.
   // Keeping one field more than the limit lets validateRequest see that there were too many.

@@ -1,8 +1,9 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { connect } from 'node:net';
+import { connect, type Socket } from 'node:net';
 import path from 'node:path';
+import { Duplex } from 'node:stream';
 import { connect as connectTls } from 'node:tls';
 import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { forwardedAs } from '../harness/http/forwarded-certificate.js';
@@ -59,6 +60,47 @@ describe.each([
       expect(remove).toHaveBeenCalledTimes(deletes);
       client.destroy();
     });
+  });
+});
+
+describe('a logout with mTLS applies, although a reset follows it,', () => {
+  let remove: jest.SpyInstance;
+  beforeEach(async () => {
+    const mutual = { ...tls, client_ca: authority.certificate, client_auth: 'required' };
+    kask = await Application.start({ tls: mutual, authorization });
+    remove = jest.spyOn(kask.app.get(SessionStore), 'delete');
+  });
+  const openTcp = () => connect(Number(new URL(kask.origin).port), '127.0.0.1').setNoDelay();
+  const logout = () => requestBytes({ method: 'DELETE', target: kask.path('key') });
+
+  it('if it arrives with the end of the handshake', async () => {
+    const tcp = openTcp();
+    const writes: Buffer[] = [];
+    const socket = new Duplex({
+      read: () => undefined,
+      write: (bytes: Buffer, _, done) => (writes.push(bytes) === 1 ? tcp.write(bytes, done) : done()),
+    });
+    tcp.on('data', (bytes) => socket.push(bytes));
+    const client = connectTls({ ...clientTls, socket });
+    await new Promise((resolve) => client.write(logout(), resolve));
+    tcp.write(Buffer.concat(writes.slice(1)));
+    tcp.resetAndDestroy();
+    await eventually(() => expect(remove).toHaveBeenCalledTimes(1), 5_000);
+  });
+
+  it('if its connection is paused, as while the process lacks CPU time', async () => {
+    const tcp = openTcp();
+    const client = connectTls({ ...clientTls, socket: tcp }).on('error', () => undefined);
+    const secured = once(kask.app.getHttpServer(), 'secureConnection') as Promise<[Socket]>;
+    const [[accepted]] = await Promise.all([secured, once(client.resume(), 'session')]);
+    accepted.pause();
+    await new Promise(setImmediate);
+    client.write(logout());
+    tcp.resetAndDestroy();
+    for (let turn = 0; turn < 10; turn++) await new Promise(setImmediate);
+    expect(remove).not.toHaveBeenCalled();
+    accepted.resume();
+    await eventually(() => expect(remove).toHaveBeenCalledTimes(1), 5_000);
   });
 });
 

@@ -12,6 +12,7 @@ export const CLOSE_REASONS = [
   'not_http',
   'tls',
   'client_certificate',
+  'handshake_memory',
   'memory',
   'pipelined',
   'unread_body',

@@ -221,7 +221,7 @@ describe('a TLS handshake', () => {
     const [cert, key] = [readFileSync(files.serverCertificate), readFileSync(files.serverKey)];
     server = createServer({ cert, key, ca, requestCert: true });
     connections = createConnections();
-    connections.track(server, { isManagement: false });
+    connections.track(server, { limits: new ConnectionLimits(500), isManagement: false });
     server.on('clientError', clientErrorHandler(connections, pino({ enabled: false })));
     await once(server.listen(0, host), 'listening');
   });
@@ -334,7 +334,7 @@ describe('a TLS handshake', () => {
   it('does not wait for those that stall, and ends none of them', async () => {
     for (let i = 0; i < 100; i++) {
       const { client } = await openTcp();
-      client.write(clientHello(1_000));
+      client.write(clientHello());
       await once(client, 'data');
     }
     startTls((await openTcp()).client);

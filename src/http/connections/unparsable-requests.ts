@@ -4,13 +4,12 @@ import type { Logger } from 'pino';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import type { CloseReason } from './close-reasons.js';
 import type { ConnectionsService } from './connections.service.js';
+import { findHandshakeFault } from '../handshakes/handshake-faults.js';
 import { COMMON_HEADERS } from '../headers.js';
 import { ProblemException, PROBLEM_CONTENT_TYPE } from '../problems/problem.exception.js';
-import { CERTIFICATE_EXPIRED } from '../tls/peer-certificate.js';
+import { describeCertificate } from '../tls/refused-certificate.js';
 
 const TIMEOUT = 'ERR_HTTP_REQUEST_TIMEOUT';
-/** OpenSSL ends the handshake with this error if the client sends no certificate, but has to. */
-const NO_CERTIFICATE = 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE';
 
 interface Fault {
   problem: ProblemException;
@@ -39,12 +38,18 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
 
   return (error: Error & { code?: string }, socket: Socket): void => {
     const { code = '' } = error;
-    const isNamed = isTlsError(code) || code === CERTIFICATE_EXPIRED;
-    const tlsFault = isNamed ? code : connections.has(socket) ? undefined : certificateFault(socket);
-    if (tlsFault !== undefined) {
-      const isCertificateFault = code === NO_CERTIFICATE || !isTlsError(code);
-      connections.closed.inc({ reason: isCertificateFault ? 'client_certificate' : 'tls' });
-      handshakeLines.warn({ msg: 'TLS handshake failed', peer: findPeerAddress(socket), reason: tlsFault });
+    const fault = findHandshakeFault(code, socket, connections.has(socket));
+    if (fault) {
+      connections.closed.inc({ reason: fault.closeReason });
+      if (handshakeLines.mayLog()) {
+        const claims = fault.closeReason === 'client_certificate' ? describeCertificate(socket) : {};
+        logger.warn({
+          msg: 'TLS handshake failed',
+          peer: socket.remoteAddress,
+          reason: fault.code,
+          ...claims,
+        });
+      }
       return void socket.destroy();
     }
     // On a broken connection the response would never be written.
@@ -61,35 +66,11 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
     connections.closed.inc({ reason });
     requestLines.warn({
       msg: 'invalid HTTP request',
-      peer: findPeerAddress(socket),
+      peer: socket.remoteAddress,
       status: problem.getStatus(),
       reason: problem.detail,
     });
   };
-}
-
-/**
- * Returns the IP address of the client. Node.js reports a rejected certificate only after it has closed the
- * TLS socket, which then has no address. The TCP socket, its undocumented `_parent`, keeps the address that
- * ConnectionsService has read from it.
- */
-function findPeerAddress(socket: Socket & { _parent?: Socket | null }): string | undefined {
-  return socket.remoteAddress ?? socket._parent?.remoteAddress;
-}
-
-/** Whether an error code means that TLS has failed, or that the handshake has timed out. */
-function isTlsError(code: string): boolean {
-  return code === 'ERR_TLS_HANDSHAKE_TIMEOUT' || code === 'EPROTO' || code.startsWith('ERR_SSL_');
-}
-
-/**
- * Returns why the client certificate was rejected, if it was. Only the socket has the reason: the error of
- * the event just says that the connection is closed.
- */
-function certificateFault(socket: Socket): string | undefined {
-  return 'authorizationError' in socket && typeof socket.authorizationError === 'string'
-    ? socket.authorizationError
-    : undefined;
 }
 
 function responseText(problem: ProblemException): string {

@@ -20,13 +20,13 @@ afterEach(() => KaskProcess.killAll());
 /** The supported releases whose `getPeerX509Certificate` leaks. */
 const OLD_RELEASES = ['20.20.2', '22.24.0'];
 const IMAGE_RELEASE = readFileSync(path.join(REPOSITORY, '.nvmrc'), 'utf8').trim();
-const HANDSHAKES = 500;
+const HANDSHAKES = 1_000;
 
 const authority = CertificateAuthority.create(temporaryDirectory(), 'Root');
 const server = authority.issueServer('server', { addresses: ['127.0.0.1'] });
 const client = authority.issueClient('app');
 // With this certificate in the chain, a leak of the chain costs about 60 MiB in HANDSHAKES.
-const padding = authority.issueClient('padding', 'padding', { names: ['a'.repeat(60_000)] });
+const padding = authority.issueClient('padding', 'padding', { names: ['a'.repeat(30_000)] });
 const secureContext = createSecureContext({
   ca: readFileSync(authority.certificate),
   cert: Buffer.concat([client, padding].map(({ certificate }) => readFileSync(certificate))),
@@ -97,6 +97,17 @@ describe.each([...OLD_RELEASES, IMAGE_RELEASE])('a certificate that Node.js %s c
     await kask.waitForLog(({ msg }) => msg === 'authorization reloaded');
     await Promise.all(closes);
     expect(await postAs(kask.url('key'), identityOf(client))).toBe(403);
+  });
+
+  it('is logged with its name and issuer if it is refused', async () => {
+    const kask = await start(release, 'required');
+    for (const unprintable of ['subject', 'usage'] as const) {
+      const stranger = CertificateAuthority.create(temporaryDirectory(), unprintable);
+      await postAs(kask.url('key'), identityOf(stranger.issueClient('odd', 'odd', { unprintable })));
+      const line = await kask.waitForLog(({ issuer }) => issuer === `CN=${unprintable}`);
+      expect(line).toMatchObject({ msg: 'TLS handshake failed', certificate: 'DNS:odd', peer: '127.0.0.1' });
+    }
+    expect(await postAs(kask.url('key'), identityOf(client))).toBe(201);
   });
 
   it('does not end the process if it is trusted', async () => {

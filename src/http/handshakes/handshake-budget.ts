@@ -1,0 +1,87 @@
+/**
+ * A reservation needs this many times its growth in free memory. After many evictions, whose memory is not
+ * free yet, a large handshake is thus refused sooner than a usual one.
+ */
+const MARGIN = 8;
+
+export interface HandshakeBudgetOptions {
+  /** Maximum sum of the reservations of open connections. */
+  maxBytes: number;
+  /** How much more may be reserved by connections that are closed, but whose memory is not free yet. */
+  closingBytes: number;
+}
+
+export interface BudgetedConnection {
+  /** Whether the service works on a request. Other connections may be evicted. */
+  readonly isBusy: boolean;
+  /** When a request began or ended last, or the connection was opened: a time of `performance.now()`. */
+  readonly idleSince: number;
+}
+
+/**
+ * Limits the memory that OpenSSL keeps for the handshakes of all connections together.
+ *
+ * If handshakes were refused at the limit, an attacker could lock out all clients by leaving its own
+ * unfinished. So the budget evicts the connection with the greatest product of memory and idle time. The time
+ * that remains for a usual handshake then depends only on the rate of hostile ones, and not on their size.
+ */
+export class HandshakeBudget<Connection extends BudgetedConnection> {
+  private readonly open = new Map<Connection, number>();
+  private readonly evicted = new Map<Connection, number>();
+  private openBytes = 0;
+  private evictedBytes = 0;
+
+  /** @param evict closes a connection */
+  constructor(
+    private readonly options: HandshakeBudgetOptions,
+    private readonly evict: (connection: Connection) => void,
+  ) {}
+
+  /**
+   * Sets the reservation of a connection, and evicts others to make room. Returns false if there is no room:
+   * the caller then has to close the connection. A reservation that does not grow is always granted.
+   */
+  reserve(connection: Connection, bytes: number): boolean {
+    const { maxBytes, closingBytes } = this.options;
+    const more = bytes - (this.open.get(connection) ?? 0);
+    if (more > 0 && this.openBytes + this.evictedBytes + MARGIN * more > maxBytes + closingBytes)
+      return false;
+    while (this.openBytes + more > maxBytes) {
+      const costliest = this.findCostliest();
+      if (!costliest || costliest === connection) return false;
+      const evictedBytes = this.remove(costliest);
+      this.evicted.set(costliest, evictedBytes);
+      this.evictedBytes += evictedBytes;
+      this.evict(costliest);
+    }
+    if (bytes > 0) this.open.set(connection, bytes);
+    else this.open.delete(connection);
+    this.openBytes += more;
+    return true;
+  }
+
+  /** Ends the reservation of a closed connection. Call this when its memory is free. */
+  release(connection: Connection): void {
+    this.remove(connection);
+    this.evictedBytes -= this.evicted.get(connection) ?? 0;
+    this.evicted.delete(connection);
+  }
+
+  private remove(connection: Connection): number {
+    const bytes = this.open.get(connection) ?? 0;
+    this.open.delete(connection);
+    this.openBytes -= bytes;
+    return bytes;
+  }
+
+  private findCostliest(): Connection | undefined {
+    const now = performance.now();
+    let costliest: Connection | undefined;
+    let highest = -1;
+    for (const [connection, bytes] of this.open) {
+      const cost = bytes * (now - connection.idleSince);
+      if (cost > highest && !connection.isBusy) [costliest, highest] = [connection, cost];
+    }
+    return costliest;
+  }
+}

@@ -1,0 +1,44 @@
+import type { Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
+import type { CloseReason } from '../connections/close-reasons.js';
+import { CERTIFICATE_EXPIRED } from '../tls/peer-certificate.js';
+
+/** The codes of the errors for the limits of Handshakes. */
+export const HANDSHAKE_TIMEOUT = 'ERR_TLS_HANDSHAKE_TIMEOUT';
+export const HANDSHAKE_TOO_LARGE = 'HANDSHAKE_TOO_LARGE';
+export const NO_MEMORY_FOR_HANDSHAKE = 'NO_MEMORY_FOR_HANDSHAKE';
+
+/** The close reasons by error code. OpenSSL's other codes count as `tls`. */
+const CLOSE_REASONS: Record<string, CloseReason> = {
+  EPROTO: 'tls',
+  [HANDSHAKE_TIMEOUT]: 'tls',
+  [HANDSHAKE_TOO_LARGE]: 'handshake_memory',
+  [NO_MEMORY_FOR_HANDSHAKE]: 'handshake_memory',
+  [CERTIFICATE_EXPIRED]: 'client_certificate',
+  ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE: 'client_certificate',
+};
+
+export interface HandshakeFault {
+  /** The cause, as a code of Node.js, OpenSSL or Kask. */
+  code: string;
+  closeReason: CloseReason;
+}
+
+/**
+ * Returns why TLS has failed, or undefined if the error of a socket has another cause.
+ *
+ * @param isAccepted whether the handshake has succeeded, perhaps in spite of a refused certificate
+ */
+export function findHandshakeFault(
+  code: string,
+  socket: Socket,
+  isAccepted: boolean,
+): HandshakeFault | undefined {
+  const closeReason = CLOSE_REASONS[code] ?? (code.startsWith('ERR_SSL_') ? 'tls' : undefined);
+  if (closeReason) return { code, closeReason };
+  // For a refused certificate, the error just says that the connection is closed.
+  const refusal: unknown = (socket as Partial<TLSSocket>).authorizationError;
+  return !isAccepted && typeof refusal === 'string'
+    ? { code: refusal, closeReason: 'client_certificate' }
+    : undefined;
+}

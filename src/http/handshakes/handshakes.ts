@@ -1,0 +1,126 @@
+import type { Server } from 'node:http';
+import type { Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
+import { handshakeMemory } from '../../config/capacity.js';
+import type { HttpConnection } from '../connections/connection.js';
+import { keepRefusedCertificate } from '../tls/refused-certificate.js';
+import { HandshakeBudget } from './handshake-budget.js';
+import { HANDSHAKE_TIMEOUT, HANDSHAKE_TOO_LARGE, NO_MEMORY_FOR_HANDSHAKE } from './handshake-faults.js';
+import { TlsTransport } from './tls-transport.js';
+
+const KIB = 1024;
+
+/** How long a client may take for its handshake, in milliseconds. */
+const TIMEOUT_MS = 10_000;
+/** Maximum size of a client's messages in a handshake. Three RSA-4096 certificates need a fifth of it. */
+export const MAX_HANDSHAKE_BYTES = 32 * KIB;
+
+/**
+ * Estimates of OpenSSL's memory. A crafted list of names, in a hello or a certificate, takes 50 times its
+ * size until the connection is closed. An unfinished handshake also has a buffer for its next message, whose
+ * size the client announces in four bytes.
+ */
+const MEMORY_PER_BYTE = 50;
+const MEMORY_WHILE_UNFINISHED = 128 * KIB;
+/** So much of the handshake of a verified client is assumed to be harmless, and reserves no memory. */
+const TRUSTED_BYTES = 8 * KIB;
+
+interface Handshake {
+  readonly connection: HttpConnection;
+  readonly transport: TlsTransport;
+  readonly timeout: NodeJS.Timeout;
+  /** The size of the client's messages so far. */
+  bytes: number;
+  /** Undefined until Node.js has emitted an event with the socket. */
+  socket?: TLSSocket;
+}
+
+export interface HandshakesOptions {
+  /** The limit of open connections, by which the memory for handshakes grows. */
+  maxConnections: number;
+  /** Called before the HTTP server gets the socket. Returns whether the client has a verified certificate. */
+  onFinished: (connection: HttpConnection, socket: TLSSocket) => boolean;
+}
+
+/**
+ * Starts the TLS handshakes of a server, and limits their time, size and memory (ADR 0037). A handshake that
+ * exceeds a limit fails like any other, with the event `clientError`.
+ */
+export class Handshakes {
+  private readonly budget: HandshakeBudget<HttpConnection>;
+  /** The server's own listener for `connection`, which accepts any Duplex. */
+  private readonly startTls: (transport: TlsTransport) => void;
+  /**
+   * The handshake whose bytes OpenSSL has got last. Node.js does not say which stream a TLS socket uses, but
+   * it emits the events of a handshake before it reads the next connection.
+   */
+  private current: Handshake | undefined;
+
+  constructor(
+    private readonly server: Server,
+    private readonly options: HandshakesOptions,
+  ) {
+    this.budget = new HandshakeBudget(handshakeMemory(options.maxConnections), (connection) =>
+      this.fail(connection, NO_MEMORY_FOR_HANDSHAKE),
+    );
+    this.startTls = server.listeners('connection')[0] as typeof this.startTls;
+    server.off('connection', this.startTls);
+    // Only this event has the socket before Node.js refuses its certificate. The key is not used.
+    server.on('keylog', (_key: Buffer, socket: TLSSocket) => this.current && (this.current.socket = socket));
+    server.prependListener('tlsClientError', (_error: Error, socket: TLSSocket) => this.copyAddress(socket));
+    server.prependListener('secureConnection', (socket: TLSSocket) => this.finish(socket));
+  }
+
+  /** Starts the handshake of a connection that has just been accepted. */
+  start(connection: HttpConnection): void {
+    const transport = new TlsTransport(connection.socket, {
+      beforeRead: (bytes) => this.admit(handshake, bytes),
+      beforeClose: () => this.keepCause(handshake),
+    });
+    const timeout = setTimeout(() => this.fail(connection, HANDSHAKE_TIMEOUT), TIMEOUT_MS);
+    const handshake: Handshake = { connection, transport, timeout, bytes: 0 };
+    transport.once('close', () => {
+      clearTimeout(timeout);
+      // Node.js frees the memory in a `setImmediate` of its own.
+      setImmediate(() => setImmediate(() => this.budget.release(connection)));
+    });
+    this.startTls.call(this.server, transport);
+  }
+
+  /** Returns whether OpenSSL may read further bytes. Closes the connection if not. */
+  private admit(handshake: Handshake, moreBytes: number): boolean {
+    const { connection } = handshake;
+    const bytes = (handshake.bytes += moreBytes);
+    this.current = handshake;
+    if (bytes > MAX_HANDSHAKE_BYTES) this.fail(connection, HANDSHAKE_TOO_LARGE);
+    else if (!this.budget.reserve(connection, MEMORY_WHILE_UNFINISHED + MEMORY_PER_BYTE * bytes))
+      this.fail(connection, NO_MEMORY_FOR_HANDSHAKE);
+    return !connection.socket.destroyed;
+  }
+
+  private finish(socket: TLSSocket): void {
+    const { connection, transport, timeout, bytes } = this.current as Handshake;
+    this.copyAddress(socket);
+    clearTimeout(timeout);
+    transport.endHandshake();
+    const isVerified = this.options.onFinished(connection, socket);
+    this.budget.reserve(connection, MEMORY_PER_BYTE * Math.max(0, bytes - (isVerified ? TRUSTED_BYTES : 0)));
+  }
+
+  /** Node.js reports a refused certificate only after it has closed the socket, and read other connections. */
+  private keepCause({ connection, socket }: Handshake): void {
+    if (!socket?.authorizationError) return;
+    this.copyAddress(socket, connection);
+    keepRefusedCertificate(socket);
+  }
+
+  /** Gives a TLS socket the address of its client. On a Duplex, it has none. */
+  private copyAddress(socket: Socket, connection = this.current?.connection): void {
+    if (!Object.hasOwn(socket, 'remoteAddress'))
+      Object.defineProperty(socket, 'remoteAddress', { value: connection?.socket.remoteAddress });
+  }
+
+  private fail({ socket }: HttpConnection, code: string): void {
+    if (!socket.destroyed) this.server.emit('clientError', Object.assign(new Error(code), { code }), socket);
+  }
+}

@@ -1,0 +1,71 @@
+import type { Socket } from 'node:net';
+import { Duplex } from 'node:stream';
+import { RecordSplitter } from './record-splitter.js';
+
+type Callback = (error?: Error | null) => void;
+
+export interface HandshakeObserver {
+  /** Called before OpenSSL gets further bytes of the handshake. Returns false to withhold them. */
+  beforeRead(contentBytes: number): boolean;
+  /** Called if the transport is destroyed during the handshake, while the TLS socket is still open. */
+  beforeClose(): void;
+}
+
+/**
+ * The stream between a TCP socket and its TLS socket. Without it, Node.js would give OpenSSL the bytes of a
+ * handshake before Kask can count them (ADR 0037).
+ */
+export class TlsTransport extends Duplex {
+  private readonly records = new RecordSplitter();
+
+  constructor(
+    private readonly tcp: Socket,
+    private observer: HandshakeObserver | undefined,
+  ) {
+    super();
+    this.on('pause', () => tcp.pause()).on('resume', () => tcp.resume());
+    // The HTTP server ends its side, after the rest of its response.
+    tcp.allowHalfOpen = true;
+    tcp.on('data', (bytes: Buffer) => this.receive(bytes));
+    tcp.on('end', () => (this.observer ? this.destroy() : this.push(null)));
+    // Errors of reads and writes count only through `close`, which comes later. Until then, the TLS socket
+    // keeps its certificate for a logout that has arrived before a reset.
+    tcp.on('error', () => undefined).on('close', () => this.destroy());
+  }
+
+  /** From now on, passes on all bytes without a call of the observer. */
+  endHandshake(): void {
+    this.observer = undefined;
+  }
+
+  override _read(): void {}
+
+  override _write(bytes: Buffer, _encoding: BufferEncoding, callback: Callback): void {
+    this.tcp.write(bytes, () => callback());
+  }
+
+  override _writev(chunks: { chunk: Buffer }[], callback: Callback): void {
+    this.tcp.write(Buffer.concat(chunks.map(({ chunk }) => chunk)), () => callback());
+  }
+
+  override _final(callback: Callback): void {
+    this.tcp.end(() => callback());
+  }
+
+  override _destroy(error: Error | null, callback: Callback): void {
+    this.observer?.beforeClose();
+    this.tcp.destroy();
+    callback(error);
+  }
+
+  /** Passes on a handshake record by record, so that a request behind its last record is not counted. */
+  private receive(bytes: Buffer): void {
+    while (this.observer && bytes.length > 0) {
+      const { length, contentBytes } = this.records.next(bytes);
+      if (!this.observer.beforeRead(contentBytes)) return;
+      this.push(bytes.subarray(0, length));
+      bytes = bytes.subarray(length);
+    }
+    if (bytes.length > 0 && !this.observer) this.push(bytes);
+  }
+}

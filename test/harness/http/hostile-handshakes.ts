@@ -1,0 +1,84 @@
+import { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { connect, type Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { temporaryDirectory } from '../system/temporary-directory.js';
+import { CertificateAuthority } from './certificates.js';
+import { certificateMessage, RawTlsClient } from './raw-tls.js';
+import { clientHello, hex } from './tls-records.js';
+
+/** What a stranger sends on one connection. It may reject if the server closes the connection. */
+export type HostileHandshake = (socket: Socket) => unknown;
+
+/** A hello with a list of authorities of this size, and nothing after it. */
+export const longHello =
+  (authoritiesBytes: number): HostileHandshake =>
+  (socket) =>
+    socket.write(clientHello({ authoritiesBytes }));
+
+/** A short hello that makes the server ask for another, and then a long one. */
+export const longSecondHello =
+  (authoritiesBytes: number): HostileHandshake =>
+  (socket) =>
+    socket.once('data', () => longHello(authoritiesBytes)(socket)).write(clientHello({ keyShare: null }));
+
+/** A whole handshake without a certificate. */
+export const finishedHandshake =
+  (authoritiesBytes: number): HostileHandshake =>
+  async (socket) =>
+    (await RawTlsClient.greet(socket, authoritiesBytes)).finish();
+
+/** Only the start of a hello of 128 kB, for which OpenSSL prepares a buffer. */
+export const announcedHello: HostileHandshake = (socket) => socket.write(hex('1603010004' + '0101f400'));
+
+/** Only the start of a certificate of 100 kB. */
+export const announcedCertificate: HostileHandshake = async (socket) =>
+  (await RawTlsClient.greet(socket)).send(hex('0b0186a0'));
+
+/** A certificate with empty names of this size in all, without the proof of its key. */
+export function longCertificate(bytes: number): HostileHandshake {
+  const authority = CertificateAuthority.create(temporaryDirectory(), 'Stranger');
+  const { certificate } = authority.issueClient('long', 'long', { names: Array<string>(bytes / 2).fill('') });
+  const message = certificateMessage(new X509Certificate(readFileSync(certificate)).raw);
+  return async (socket) => (await RawTlsClient.greet(socket)).send(message);
+}
+
+/** The loads that cost the most memory, for a server with `client_auth: optional`. */
+export function hostileHandshakes(): Record<string, HostileHandshake> {
+  return {
+    'a hello of 60 kB': longHello(60_000),
+    'a hello of 30 kB': longHello(30_000),
+    'a hello of 15 kB': longHello(15_000),
+    'a hello of 4 kB': longHello(4_200),
+    'a hello of 1.5 kB': longHello(1_500),
+    'a second hello of 15 kB': longSecondHello(15_000),
+    'an announced hello': announcedHello,
+    'an announced certificate': announcedCertificate,
+    'a certificate of 30 kB': longCertificate(30_000),
+    'a certificate of 2 kB': longCertificate(2_000),
+    'a finished handshake of 15 kB': finishedHandshake(15_000),
+    'a finished handshake of 1.5 kB': finishedHandshake(1_500),
+  };
+}
+
+/**
+ * Opens connections to a port of this machine, and then starts the handshake on all of them at once. Resolves
+ * with the sockets, which stay open, when each has got an answer or been closed, or after `waitMs`.
+ */
+export async function sendAtOnce(
+  handshake: HostileHandshake,
+  { port, count, waitMs = 1_000 }: { port: number; count: number; waitMs?: number },
+): Promise<Socket[]> {
+  const sockets = Array.from({ length: count }, () =>
+    connect(port, '127.0.0.1').on('error', () => undefined),
+  );
+  await Promise.allSettled(sockets.map((socket) => once(socket, 'connect')));
+  const timeout = sleep(waitMs, undefined, { ref: false });
+  const sent = sockets.map(async (socket) => {
+    await handshake(socket);
+    if (!socket.closed) await Promise.race([once(socket.resume(), 'close'), timeout]);
+  });
+  await Promise.allSettled(sent);
+  return sockets;
+}

@@ -1,0 +1,103 @@
+import { execFile } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { promisify } from 'node:util';
+import { imageRuntime } from '../../../bench/peers.js';
+import { APP_PERMISSIONS, postAs } from '../../harness/http/certificate-shapes.js';
+import { CertificateAuthority } from '../../harness/http/certificates.js';
+import { hostileHandshakes, sendAtOnce } from '../../harness/http/hostile-handshakes.js';
+import { REPOSITORY } from '../../harness/repository.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { nodeRelease } from '../../harness/system/node-release.js';
+import { peakMib } from '../../harness/system/process-memory.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
+
+// The limits of TLS handshakes in a real process, on the oldest and the newest release of Node.js.
+
+jest.setTimeout(300_000);
+afterEach(() => KaskProcess.killAll());
+
+const run = promisify(execFile);
+const IMAGE_RELEASE = readFileSync(path.join(REPOSITORY, '.nvmrc'), 'utf8').trim();
+/** The chart's limits for a pod with TLS. */
+const CHART = { connections: 500, mib: 256 };
+
+const authority = CertificateAuthority.create(temporaryDirectory(), 'Root');
+const { certificate: cert, key } = authority.issueServer('server', { addresses: ['127.0.0.1'] });
+const client = authority.issueClient('app');
+
+async function start(release: string, client_ca = authority.certificate): Promise<KaskProcess> {
+  const [node, { options, flags }] = await Promise.all([nodeRelease(release), imageRuntime()]);
+  return KaskProcess.start(
+    {
+      storage: 'embedded',
+      tls: { cert, key, client_ca, client_auth: 'optional' },
+      authorization: APP_PERMISSIONS,
+      limits: { connections: CHART.connections },
+    },
+    { under: [node, ...flags], env: { NODE_OPTIONS: options } },
+  );
+}
+
+/** Issues a root, an intermediate and a client, all with RSA-4096. Returns the paths of their files. */
+async function issueRsaChain() {
+  const cwd = temporaryDirectory();
+  const issue = (name: string, extension: string, issuer?: string) =>
+    run(
+      'openssl',
+      ['req', '-x509', '-newkey', 'rsa:4096', '-nodes', '-keyout', `${name}.key`, '-out', `${name}.pem`]
+        .concat('-subj', `/O=Site/OU=Operations/CN=${name}`, '-addext', extension)
+        .concat(issuer ? ['-CA', `${issuer}.pem`, '-CAkey', `${issuer}.key`] : []),
+      { cwd },
+    );
+  await issue('root', 'keyUsage=keyCertSign');
+  await issue('issuer', 'keyUsage=keyCertSign', 'root');
+  await issue('app', 'subjectAltName=DNS:app', 'issuer');
+  const at = (file: string) => path.join(cwd, file);
+  const chain = ['app', 'issuer', 'root'].map((name) => readFileSync(at(`${name}.pem`)));
+  writeFileSync(at('chain.pem'), Buffer.concat(chain));
+  return { root: at('root.pem'), chain: at('chain.pem'), key: at('app.key') };
+}
+const rsa = issueRsaChain();
+
+/** Sends two requests, each on a new connection, and prints their statuses and whether they have resumed. */
+const VISIT_TWICE = `
+  const { readFileSync } = require('node:fs');
+  const [url, ca, cert, key, options] = process.argv.slice(1);
+  const files = { ca: readFileSync(ca), cert: readFileSync(cert), key: readFileSync(key) };
+  const agent = new https.Agent({ ...files, ...JSON.parse(options) });
+  const visit = (next) => https.get(url, { agent }, (response) => {
+    console.log(response.statusCode, response.socket.isSessionReused());
+    response.resume().on('end', next);
+  });
+  visit(() => visit(() => {}));`;
+
+describe.each(['20.20.2', IMAGE_RELEASE])('on Node.js %s', (release) => {
+  it('no kind of hostile handshake takes a process above the memory limit of the chart', async () => {
+    const kask = await start(release);
+    const target = { port: Number(new URL(kask.origin).port), count: CHART.connections - 10 };
+    for (const [title, handshake] of Object.entries(hostileHandshakes())) {
+      const sockets = await sendAtOnce(handshake, target);
+      const status = await postAs(kask.url('key'), { cert: client.certificate, key: client.key });
+      expect([title, status]).toEqual([title, 201]);
+      for (const socket of sockets) socket.destroy();
+    }
+    process.stdout.write(`At most ${Math.round(peakMib([kask.pid]))} MiB on Node.js ${release}\n`);
+    expect(peakMib([kask.pid])).toBeLessThan(CHART.mib);
+  });
+
+  it('serves and resumes clients with three RSA-4096 certificates and post-quantum key shares', async () => {
+    const { root, chain, key } = await rsa;
+    const [kask, node] = await Promise.all([start(release, root), nodeRelease(IMAGE_RELEASE)]);
+    for (const options of [
+      { ecdhCurve: '*X25519MLKEM768:*X25519' },
+      // Without a key share that Kask accepts, the client has to send a second hello.
+      { ecdhCurve: '*SecP384r1MLKEM1024:*X25519MLKEM768:X25519' },
+      { maxVersion: 'TLSv1.2' },
+    ]) {
+      const args = [kask.url('key'), authority.certificate, chain, key, JSON.stringify(options)];
+      const { stdout } = await run(node, ['-e', VISIT_TWICE, ...args]);
+      expect([options, stdout]).toEqual([options, '404 false\n404 true\n']);
+    }
+  });
+});
