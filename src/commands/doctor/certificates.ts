@@ -1,7 +1,7 @@
 import type { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
-import type { Settings } from '../../config/settings.js';
+import type { Settings, TlsSettings } from '../../config/settings.js';
 import {
   certificateName,
   hasPurpose,
@@ -11,6 +11,7 @@ import {
   type Validity,
   parseValidity,
 } from '../../config/tls/certificates.js';
+import { ServerChain } from '../../config/tls/server-chain.js';
 import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
 
 const DAY_MS = 86_400_000;
@@ -20,14 +21,15 @@ const DAY_MS = 86_400_000;
 const WARNING_MS = 9 * DAY_MS;
 
 /**
- * Checks the dates and purposes of the configured certificates. Loading the settings has already refused
- * unreadable files, and keys that do not match.
+ * Checks the dates and purposes of the configured certificates, and the chain of the server. Loading the
+ * settings has already refused unreadable files, and keys that do not match.
  */
 export function checkCertificates({ tls, cassandra, storage }: Settings): CheckResult[] {
   const toNodes = storage === 'cassandra' ? cassandra.tls : undefined;
   const nodeAuthorities = verifiesNodes(cassandra) ? toNodes?.ca : undefined;
   return [
     ...checkFile('tls.cert', tls?.cert, 'serverAuth'),
+    ...(tls ? checkChain(tls) : []),
     ...checkFile('tls.client_ca', tls?.client_ca),
     ...checkFile('cassandra.tls.ca', nodeAuthorities),
     ...checkFile('cassandra.tls.cert', toNodes?.cert, 'clientAuth'),
@@ -63,6 +65,14 @@ function checkFile(setting: string, file: string | undefined, purpose?: Purpose)
   }
   if (isBundle(certificates)) return [ok(setting, `${certificates.length} authorities`)];
   return certificates.map((each) => checkExpiry(setting, namesOf(each), parseValidity(each)));
+}
+
+/** Only warns of a file without any chain, because its issuer may be a root, or trusted by the clients. */
+function checkChain({ cert, client_ca }: TlsSettings): CheckResult[] {
+  const chain = new ServerChain(readFileSync(cert, 'utf8'), client_ca && readFileSync(client_ca, 'utf8'));
+  const fault = chain.findMissingIssuer();
+  if (!fault) return [];
+  return [(chain.hasAppended ? fail : warn)('tls.cert', fault.found, `use ${fault.expected}`)];
 }
 
 function namesOf(certificate: X509Certificate): string {

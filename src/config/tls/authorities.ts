@@ -1,6 +1,12 @@
 import { X509Certificate } from 'node:crypto';
 import type { ValidationReport } from '../reader/validation-report.js';
-import { certificateBlocks, certificateName, parseValidity, type Purpose } from './certificates.js';
+import {
+  certificateBlocks,
+  certificateName,
+  isSelfSigned,
+  parseValidity,
+  type Purpose,
+} from './certificates.js';
 import { parseTrustSettings } from './trust-settings.js';
 
 /** The object identifiers of the purposes of a certificate (RFC 5280 section 4.2.1.12), as DER in hex. */
@@ -104,5 +110,5 @@ export function checkClientAuthorities(authorities: Authority[], report: Validat
 }
 
 function isRoot({ certificate }: Authority): boolean {
-  return certificate.subject === certificate.issuer && certificate.verify(certificate.publicKey);
+  return isSelfSigned(certificate);
 }

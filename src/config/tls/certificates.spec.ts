@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { CertificateAuthority } from '../../../test/harness/http/certificates.js';
 import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
@@ -12,6 +12,7 @@ const YEAR = 365 * DAY;
 const directory = temporaryDirectory();
 const issuer = CertificateAuthority.create(directory, 'Issuer');
 const server = issuer.issueServer('server', { days: 100 });
+appendFileSync(server.certificate, readFileSync(issuer.certify(issuer, { days: 100 })));
 
 /** Returns the file of a root, with its lifetime and its remaining time in hours. */
 function root(lifetime: number, left: number, uri?: string): string {
@@ -105,7 +106,12 @@ describe.each([
   });
 
   it(`doctor says ${doctor.join(', ')}`, () =>
-    expect(checkCertificates(settings).map(({ verdict }) => verdict)).toEqual(['ok', ...doctor, ...doctor]));
+    expect(checkCertificates(settings).map(({ verdict }) => verdict)).toEqual([
+      'ok',
+      'ok',
+      ...doctor,
+      ...doctor,
+    ]));
 
   it(`a start ${left < 0 ? 'warns' : 'does not warn'} of an expired certificate`, () => {
     const report = new ValidationReport();

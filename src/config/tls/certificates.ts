@@ -81,6 +81,15 @@ export function certificateName({ subject, subjectAltName, serialNumber }: X509C
   return subject ? subject.replaceAll('\n', ', ') : (subjectAltName ?? `serial number ${serialNumber}`);
 }
 
+/** Names the issuer of a certificate. Node.js gives undefined for an empty name. */
+export function issuerName({ issuer }: X509Certificate): string {
+  return issuer ? issuer.replaceAll('\n', ', ') : 'an authority without a name';
+}
+
+export function isSelfSigned(certificate: X509Certificate): boolean {
+  return certificate.subject === certificate.issuer && certificate.verify(certificate.publicKey);
+}
+
 /**
  * Whether a file seems to be the bundle of authorities of an operating system, judged by the number of
  * certificates. Such a bundle always contains some expired certificates, which do no harm.

@@ -189,7 +189,7 @@ describe('the purpose and the dates of a certificate', () => {
     expect(report.faults).toEqual([]);
   });
 
-  it('do not matter at a reload for the rest of the chain', () => {
+  it('do not matter at a reload for an appended root', () => {
     const [tls, report] = [issue('renewed'), new ValidationReport()];
     appendFileSync(tls.cert, readFileSync(authority.certify(authority, { days: -1 })));
     expect(readTlsFiles(tls, report, working)?.cert).toBe(readFileSync(tls.cert, 'utf8'));

@@ -15,6 +15,7 @@ import {
   type Validity,
 } from './certificates.js';
 import type { Settings, TlsSettings } from '../settings.js';
+import { ServerChain } from './server-chain.js';
 import { secureContextError, serverContextOptions, type TlsFiles } from './tls-context.js';
 
 const UNVERIFIED_NODES =
@@ -25,6 +26,12 @@ const NODE_AUTHORITIES =
 
 /** The purpose that the certificate of each section needs. */
 const PURPOSE_OF_SECTION = { tls: 'serverAuth', 'cassandra.tls': 'clientAuth' } as const;
+
+/**
+ * How long before its expiry a certificate gives way to one with a doubtful chain. The time covers the delay
+ * of a reload, and clients whose clock is a little ahead.
+ */
+const LAST_RESORT_MS = 10_000;
 
 /** A parser for each kind of PEM file, which throws for any other content. The keys appear in messages. */
 const PARSERS = {
@@ -89,7 +96,9 @@ export function readTlsFiles(
   const identity = unlessFaulty(report, () => readServerIdentity(tls, report, previous)) ?? previous;
   const trust = unlessFaulty(report, () => readClientCa(tls, report)) ?? previous;
   if (!identity || !trust) return undefined;
-  const files = { cert: identity.cert, key: identity.key, clientCa: trust.clientCa };
+  const read = { cert: identity.cert, key: identity.key, clientCa: trust.clientCa };
+  const { cert, key } = checkChain(read, report, previous) ? read : (previous ?? read);
+  const files = { ...read, cert, key };
   const refusal = secureContextError(serverContextOptions(files, tls));
   if (!refusal) return files;
   report.fault('tls', `is refused by OpenSSL (${refusal})`, 'an OpenSSL that allows ECDHE and AES-GCM');
@@ -116,9 +125,27 @@ function readServerIdentity(
 }
 
 /**
- * Judges only the server's own certificate. A client may have another path to its authority than the chain in
- * the file.
+ * Reports a chain that clients may refuse. Returns false if the certificate of `previous` has to stay in use.
+ * That certificate stays only while it works, because the doubt about the new chain may be unfounded.
  */
+function checkChain({ cert, clientCa }: TlsFiles, report: ValidationReport, previous?: TlsFiles): boolean {
+  const chain = new ServerChain(cert, clientCa);
+  // Both chains get the new `client_ca`, which applies whichever certificate is used.
+  const inUse = previous && new ServerChain(previous.cert, clientCa);
+  const regression = inUse && chain.findRegression(inUse);
+  if (regression && !whyClientsRefuse(inUse.own) && Date.now() < inUse.expiresAt - LAST_RESORT_MS) {
+    report.fault('tls.cert', regression.found, regression.expected);
+    return false;
+  }
+  // A certificate without any chain is usual below a root, so only a change to such a chain gets a warning.
+  const before = previous && new ServerChain(previous.cert, previous.clientCa);
+  const isChanged = before && (!before.findMissingIssuer() || before.own.issuer !== chain.own.issuer);
+  const doubt = regression ?? (chain.hasAppended || isChanged ? chain.findMissingIssuer() : undefined);
+  if (doubt) report.warn('tls.cert', `${doubt.found}, so clients may refuse it; expected ${doubt.expected}`);
+  return true;
+}
+
+/** Judges only the server's own certificate. */
 function whyClientsRefuse(certificate: X509Certificate): string | undefined {
   const { from, to } = parseValidity(certificate);
   if (!hasPurpose(certificate, 'serverAuth')) return wrongPurpose('serverAuth');
@@ -132,13 +159,16 @@ function wrongPurpose(purpose: Purpose): string {
 }
 
 /**
- * Returns when the first certificate in a file becomes valid. Returns Infinity if that time is not later than
- * `after`, or if the file is invalid. Both times are Unix times in milliseconds.
+ * Returns when a refused `tls.cert` may become acceptable without a change: when one of its certificates
+ * becomes valid, or when the certificate in use is about to expire. Returns Infinity if no such time is later
+ * than `after`. All times are Unix times in milliseconds.
  */
-export function nextStart(file: string, after: number): number {
+export function nextRetry(file: string, inUse: TlsFiles, after: number): number {
   const pem = parsePem(file, 'certificates');
-  const from = typeof pem === 'string' ? parseValidity(new X509Certificate(pem)).from : 0;
-  return from > after ? from : Infinity;
+  if (typeof pem !== 'string' || pem === inUse.cert) return Infinity;
+  const starts = relevantCertificates(pem).map((each) => parseValidity(each).from);
+  const lastResort = new ServerChain(inUse.cert, inUse.clientCa).expiresAt - LAST_RESORT_MS;
+  return Math.min(...[...starts, lastResort].filter((time) => time > after));
 }
 
 function readClientCa(

@@ -5,6 +5,7 @@ import type { HttpAdapterHost } from '@nestjs/core';
 import type { PinoLogger } from 'nestjs-pino';
 import { Counter, Gauge } from 'prom-client';
 import { CertificateAuthority, type Terms } from '../../../test/harness/http/certificates.js';
+import { joinCertificates } from '../../../test/harness/http/chain-renewals.js';
 import { stub } from '../../../test/harness/stub.js';
 import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import type { Settings, TlsSettings } from '../../config/settings.js';
@@ -13,6 +14,7 @@ import { ServerTlsService } from './server-tls.service.js';
 
 const MINUTE_MS = 60_000;
 const authority = CertificateAuthority.create(temporaryDirectory(), 'Issuer');
+const intermediate = authority.issueAuthority('Intermediate');
 
 beforeEach(() => jest.useFakeTimers());
 afterEach(() => jest.useRealTimers());
@@ -35,19 +37,24 @@ function start(tls: TlsSettings, setSecureContext: (options: SecureContextOption
   return { isRefused, error, closeTlsConnections };
 }
 
-/** Starts the service with a valid certificate, and replaces that by one with these terms. */
-function renewWith(terms: Terms) {
+/** A server certificate, and the certificates that follow it in its file. */
+interface Issued extends Terms {
+  chain?: string[];
+}
+
+/** Starts the service with a valid certificate from an intermediate authority, and replaces it. */
+function renewWith(terms: Issued, first: Issued = {}) {
   const directory = temporaryDirectory();
   const tls = { cert: path.join(directory, 'cert.pem'), key: path.join(directory, 'key.pem') };
   const names = new Map<unknown, string>();
-  function install(name: string, given: Terms): void {
-    const { certificate, key } = authority.issueServer(name, given);
-    copyFileSync(certificate, tls.cert);
+  function install(name: string, { chain = [intermediate.certificate], ...given }: Issued): void {
+    const { certificate, key } = intermediate.issueServer(name, given);
+    copyFileSync(joinCertificates([certificate, ...chain]), tls.cert);
     copyFileSync(key, tls.key);
-    names.set(readFileSync(certificate, 'utf8'), name);
+    names.set(readFileSync(tls.cert, 'utf8'), name);
   }
   let inUse: string | undefined;
-  install('first', {});
+  install('first', first);
   const { isRefused, error } = start(tls, ({ cert }) => (inUse = names.get(cert)));
   install('renewed', terms);
 
@@ -96,6 +103,25 @@ describe('ServerTlsService', () => {
   it('reads a certificate that is early and only for clients only once more', async () => {
     const stateAfter = renewWith({ usage: 'clientAuth', beginsInDays: 1 / 24 });
     expect(await stateAfter(70 * MINUTE_MS)).toEqual({ inUse: 'first', refused: 1, errors: 2 });
+  });
+
+  it.each<[string, () => Issued]>([
+    ['it', () => ({ days: 1 / 24 })],
+    ['its intermediate', () => ({ chain: [authority.certify(intermediate, { days: 1 / 24 })] })],
+  ])(
+    'keeps its certificate if the new one has no chain, but only until %s is about to expire',
+    async (_, first) => {
+      const stateAfter = renewWith({ chain: [] }, first());
+      expect(await stateAfter(60 * MINUTE_MS - 12_000)).toEqual({ inUse: 'first', refused: 1, errors: 1 });
+      expect(await stateAfter(5_000)).toEqual({ inUse: 'renewed', refused: 0, errors: 1 });
+    },
+  );
+
+  it('uses a certificate whose intermediate has come early as soon as that is valid', async () => {
+    const chain = [authority.certify(intermediate, { days: 2, beginsInDays: 1 / 24 })];
+    const stateAfter = renewWith({ chain });
+    expect(await stateAfter(60 * MINUTE_MS - 2_000)).toEqual({ inUse: 'first', refused: 1, errors: 1 });
+    expect(await stateAfter(4_000)).toEqual({ inUse: 'renewed', refused: 0, errors: 1 });
   });
 
   it('stops trusting an authority when the previous tls.client_ca is restored', () => {

@@ -9,7 +9,7 @@ import { Settings, type TlsSettings } from '../../config/settings.js';
 import { ValidationReport } from '../../config/reader/validation-report.js';
 import { nextTrustChange } from '../../config/tls/authorities.js';
 import { serverContextOptions, type TlsFiles } from '../../config/tls/tls-context.js';
-import { nextStart, readTlsFiles, serverValidities } from '../../config/tls/tls-files.js';
+import { nextRetry, readTlsFiles, serverValidities } from '../../config/tls/tls-files.js';
 import { StartError } from '../../config/start-error.js';
 import { ConnectionsService } from '../connections/connections.service.js';
 import { REVERIFY_AFTER_MS } from './peer-certificate.js';
@@ -38,7 +38,7 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   private files: TlsFiles;
   /** When a trusted authority expires or becomes valid next, as Unix time in milliseconds. */
   private trustChangesAt = Infinity;
-  /** When a refused certificate becomes valid, as Unix time in milliseconds. */
+  /** When a refused certificate is read again, as Unix time in milliseconds. */
   private reloadAt = Infinity;
   private dateCheck: NodeJS.Timeout | undefined;
   private contextRenewal: NodeJS.Timeout | undefined;
@@ -101,7 +101,7 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
       this.logger.info({ changed }, 'TLS files reloaded');
     }
     if (files.clientCa !== previous.clientCa) this.connections.closeTlsConnections();
-    this.reloadAt = faults.length > 0 ? nextStart(this.settings.cert, startedAt) : Infinity;
+    this.reloadAt = faults.length > 0 ? nextRetry(this.settings.cert, files, startedAt) : Infinity;
     if (faults.length > 0) this.refuse(faults);
     else this.isRefused.set({ file: 'tls' }, 0);
   }
@@ -121,8 +121,8 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /**
-   * Reloads a certificate that has come too early, once it is valid. Otherwise, the previous one would expire
-   * while in use.
+   * Reads a refused certificate again once it is valid, or the previous one is about to expire. Otherwise,
+   * the previous one would expire while in use.
    */
   private checkRefusedCertificate(): void {
     if (Date.now() < this.reloadAt) return;

@@ -1,4 +1,5 @@
 import {
+  createHash,
   createPublicKey,
   generateKeyPairSync,
   type KeyObject,
@@ -7,7 +8,7 @@ import {
   sign,
   X509Certificate,
 } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { temporaryDirectory } from '../system/temporary-directory.js';
 import { element, objectIdentifier, sequence, TAGS, TRUE, utcTime } from './der.js';
@@ -98,7 +99,13 @@ const PURPOSES = {
   serverAuth: objectIdentifier('1.3.6.1.5.5.7.3.1'),
   anyExtendedKeyUsage: objectIdentifier('2.5.29.37.0'),
 };
-const EXTENSIONS = { subjectAltName: '2.5.29.17', basicConstraints: '2.5.29.19', extKeyUsage: '2.5.29.37' };
+const EXTENSIONS = {
+  subjectKeyIdentifier: '2.5.29.14',
+  authorityKeyIdentifier: '2.5.29.35',
+  subjectAltName: '2.5.29.17',
+  basicConstraints: '2.5.29.19',
+  extKeyUsage: '2.5.29.37',
+};
 /** The tags of the subject alternative names (RFC 5280 section 4.2.1.6). */
 const NAME_TAGS = { dns: 0x82, uri: 0x86, address: 0x87 };
 /** The fields `[0]` and `[3]` of a certificate (RFC 5280 section 4.1). */
@@ -136,7 +143,7 @@ export class CertificateAuthority {
     private readonly directory: string,
     private readonly commonName: string,
     private readonly key: KeyObject,
-    private readonly issuedKeyType: KeyType = 'ec',
+    private readonly issues: { keyType?: KeyType; hasKeyIds?: boolean } = {},
   ) {
     this.certificate = path.join(directory, 'ca.pem');
   }
@@ -152,6 +159,20 @@ export class CertificateAuthority {
     return authority;
   }
 
+  /** Like `create`, but all certificates below this root name their own key and that of their issuer. */
+  static createWithKeyIds(directory: string, commonName: string): CertificateAuthority {
+    const { key } = CertificateAuthority.create(directory, commonName);
+    const authority = new CertificateAuthority(directory, commonName, key, { hasKeyIds: true });
+    copyFileSync(authority.certify(authority, { days: DAYS }), authority.certificate);
+    return authority;
+  }
+
+  /** The identifier of its key, as OpenSSL prints it. */
+  get keyId(): string {
+    const bytes = [...keyIdOf(createPublicKey(this.key))];
+    return bytes.map((byte) => byte.toString(16).padStart(2, '0').toUpperCase()).join(':');
+  }
+
   /** Creates an intermediate authority. `keyType` applies to its own key and to the keys that it issues. */
   issueAuthority(
     commonName: string,
@@ -159,7 +180,10 @@ export class CertificateAuthority {
   ): CertificateAuthority {
     const { publicKey, privateKey } = generateKeys(keyType);
     const directory = mkdtempSync(path.join(this.directory, 'intermediate-'));
-    const authority = new CertificateAuthority(directory, commonName, privateKey, keyType);
+    const authority = new CertificateAuthority(directory, commonName, privateKey, {
+      ...this.issues,
+      keyType,
+    });
     this.write(authority.certificate, { commonName, publicKey, extensions: [IS_AUTHORITY], days });
     return authority;
   }
@@ -214,7 +238,7 @@ export class CertificateAuthority {
   private issue(file: string, request: Request): KeyPair {
     const { commonName, subjects, usage, days = DAYS, beginsInDays, unprintable } = request;
     const at = (extension: string) => path.join(this.directory, `${file}.${extension}`);
-    const { publicKey, privateKey } = generateKeys(this.issuedKeyType);
+    const { publicKey, privateKey } = generateKeys(this.issues.keyType ?? 'ec');
     const others = unprintable === 'usage' ? [objectIdentifier(UNPRINTABLE)] : [];
     const extensions =
       usage === 'none' ? [] : [extension('extKeyUsage', sequence(PURPOSES[usage], ...others))];
@@ -231,6 +255,7 @@ export class CertificateAuthority {
     const keyType = this.key.asymmetricKeyType as KeyType;
     // The first byte keeps the ASN.1 integer positive.
     const serialNumber = element(TAGS.integer, Buffer.of(1), randomBytes(15));
+    const keyIds = this.issues.hasKeyIds ? keyIdExtensions(publicKey, createPublicKey(this.key)) : [];
     const content = sequence(
       VERSION_3,
       serialNumber,
@@ -239,7 +264,7 @@ export class CertificateAuthority {
       validity(period),
       nameOf(commonName, nameType),
       publicKey.export({ type: 'spki', format: 'der' }),
-      element(EXTENSIONS_TAG, sequence(...extensions)),
+      element(EXTENSIONS_TAG, sequence(...extensions, ...keyIds)),
     );
     const signature = sign(keyType === 'ed25519' ? null : 'sha256', content, this.key);
     // A bit string begins with the number of its unused bits.
@@ -252,6 +277,19 @@ function generateKeys(type: KeyType): KeyPairKeyObjectResult {
   if (type === 'rsa') return generateKeyPairSync('rsa', { modulusLength: 2048 });
   if (type === 'ed25519') return generateKeyPairSync('ed25519');
   return generateKeyPairSync('ec', { namedCurve: 'prime256v1' });
+}
+
+function keyIdOf(publicKey: KeyObject): Buffer {
+  return createHash('sha1')
+    .update(publicKey.export({ type: 'spki', format: 'der' }))
+    .digest();
+}
+
+function keyIdExtensions(subject: KeyObject, issuer: KeyObject): Buffer[] {
+  return [
+    extension('subjectKeyIdentifier', element(TAGS.octetString, keyIdOf(subject))),
+    extension('authorityKeyIdentifier', sequence(element(0x80, keyIdOf(issuer)))),
+  ];
 }
 
 function nameOf(commonName: string, type = COMMON_NAME): Buffer {
