@@ -266,7 +266,14 @@ describe('docs/run/metrics.md', () => {
       COMPLETE,
     ],
   ])('lists exactly the metrics of a service with %s', async (sections, settings) => {
-    const documented = [...ALWAYS, ...sections.flatMap((setting) => section(`With ${setting}`))];
+    // These have no series without a client certificate. client-certificate-metrics.e2e-spec.ts checks their
+    // labels.
+    const ofClients = section('Client certificates').map((metric) => ({ ...metric, labels: [] }));
+    const documented = [
+      ...ALWAYS,
+      ...ofClients,
+      ...sections.flatMap((setting) => section(`With ${setting}`)),
+    ];
     const text = await scrapeAfterRequests(settings);
     const exposed = [...text.matchAll(/^# TYPE ((?:http|kask)_\S+) (\S+)$/gm)].map(
       ([, name = '', type = '']) => {

@@ -1,6 +1,9 @@
 import type { Socket } from 'node:net';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
 
+/** Converting a certificate is slow, so each connection does it once. */
+const CERTIFICATES = new WeakMap<Socket, PeerCertificate>();
+
 /**
  * Returns the certificate of the peer if it is verified against `tls.client_ca`. Throws if Node.js cannot
  * convert one of its fields.
@@ -10,10 +13,14 @@ import type { PeerCertificate, TLSSocket } from 'node:tls';
  */
 export function verifiedCertificate(socket: Socket): PeerCertificate | undefined {
   if (!('authorized' in socket) || socket.authorized !== true) return undefined;
+  const known = CERTIFICATES.get(socket);
+  if (known) return known;
   // Node.js also sets `authorized` if a client resumes a session of TLS 1.3 in which it had shown no
   // certificate. The result is then `{}`. For a destroyed socket, it is null.
   const certificate = (socket as TLSSocket).getPeerCertificate() as PeerCertificate | null;
-  return certificate?.valid_to ? certificate : undefined;
+  if (!certificate?.valid_to) return undefined;
+  CERTIFICATES.set(socket, certificate);
+  return certificate;
 }
 
 /**

@@ -1,3 +1,4 @@
+import type { IncomingMessage } from 'node:http';
 import { type CanActivate, type ExecutionContext, Injectable } from '@nestjs/common';
 import { Reflector } from '@nestjs/core';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
@@ -10,13 +11,13 @@ import { isOnManagementPort } from '../../http/connections/connections.service.j
 import { ProblemException } from '../../http/problems/problem.exception.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { Public, Requires } from './access.decorators.js';
+import { CertificateUsage } from './certificate-usage.js';
 import { type Client, ClientIdentification, findDateFault } from './client-identity.js';
 import type { RequestedSession } from './permissions.js';
+import { explainRefusal } from './refusal-reason.js';
 
 /** Maximum characters of a refused identity in the log: a forwarded header may contain thousands. */
 const MAX_LOGGED_IDENTITY = 512;
-
-const UNREADABLE = 'x-forwarded-client-cert has no readable certificate in Cert or Chain';
 
 /**
  * The challenge that RFC 9110 section 15.5.2 requires in each 401. The scheme is Kask's own, because no
@@ -41,6 +42,7 @@ export class AccessGuard implements CanActivate {
   constructor(
     settings: Settings,
     private readonly reflector: Reflector,
+    private readonly usage: CertificateUsage,
     private readonly logger: PinoLogger,
     @InjectMetric('kask_access_refused_total') private readonly refused: Counter<'problem'>,
   ) {
@@ -58,22 +60,25 @@ export class AccessGuard implements CanActivate {
     const { raw, session } = context
       .switchToHttp()
       .getRequest<FastifyRequest & { session?: RequestedSession }>();
-    if (this.isOpen && raw.headers['x-forwarded-client-cert'] === undefined) return true;
+    const isAnonymous = !('encrypted' in raw.socket) && raw.headers['x-forwarded-client-cert'] === undefined;
+    if (this.isOpen && isAnonymous) return true;
     const route = [context.getHandler(), context.getClass()];
     const permission = this.reflector.getAllAndOverride<Permission | undefined>(Requires, route);
-    if (!permission && this.reflector.getAllAndOverride(Public, route)) return true;
+    const isPublic = !permission && this.reflector.getAllAndOverride(Public, route);
     // On the management port, the network decides which clients have access.
-    if (permission === 'metrics' && isOnManagementPort(raw)) return true;
+    const isManagement = isOnManagementPort(raw);
+    if (isManagement && (isPublic || permission === 'metrics')) return true;
 
     const client = this.clients.identifyClient(raw);
-    const peer = raw.socket.remoteAddress;
     // Also with `authentication: none`, because the proxy may be all that protects the sessions.
-    if (findDateFault(client)) throw this.recordRefusal(client, 'not_authorized', peer);
-    if (this.isOpen) return true;
-    if (client.identity === '') throw this.recordRefusal(client, 'not_authorized', peer);
-    // An identity grants nothing on the management port, where a client could forge the header of a proxy.
-    if (!permission || isOnManagementPort(raw) || !client.permissions?.allows(permission, session))
-      throw this.recordRefusal(client, 'forbidden', peer);
+    if (!isPublic && findDateFault(client)) throw this.recordRefusal(client, 'not_authorized', raw);
+    if (!isPublic && !this.isOpen) {
+      if (client.identity === '') throw this.recordRefusal(client, 'not_authorized', raw);
+      // An identity grants nothing on the management port, where a client could forge the header of a proxy.
+      if (!permission || isManagement || !client.permissions?.allows(permission, session))
+        throw this.recordRefusal(client, 'forbidden', raw);
+    }
+    if (!isManagement) this.recordUse(client);
     return true;
   }
 
@@ -82,22 +87,35 @@ export class AccessGuard implements CanActivate {
     this.clients.reload(settings);
   }
 
+  /** Records the certificates of an accepted request: that of the client, and that of its proxy. */
+  private recordUse({ entries, certificate, forwardedBy }: Client): void {
+    if (forwardedBy) this.recordUse(forwardedBy.client);
+    // With `authentication: none`, every peer can forward a certificate that it has made itself.
+    if (!certificate || forwardedBy?.isTrustedProxy === false) return;
+    for (const entry of entries) this.usage.record(entry, certificate);
+  }
+
   /**
    * Counts a refusal, and returns the exception to throw. Logs only a client's first refusal on a connection.
    */
   private recordRefusal(
     client: Client,
     problem: 'not_authorized' | 'forbidden',
-    peer: string | undefined,
+    request: IncomingMessage,
   ): AccessDeniedException {
     const refusal = new AccessDeniedException(problem, undefined, problem === 'forbidden' ? {} : CHALLENGE);
     this.refused.inc({ problem });
     if (!client.isRefusalLogged) {
       client.isRefusalLogged = true;
-      const identity = client.identity.slice(0, MAX_LOGGED_IDENTITY) || 'none';
-      const reason = client.isUnreadable ? UNREADABLE : findDateFault(client);
       if (this.lines.mayLog())
-        this.logger.warn({ msg: 'client refused', identity, peer, status: refusal.getStatus(), reason });
+        this.logger.warn({
+          msg: 'client refused',
+          identity: client.identity.slice(0, MAX_LOGGED_IDENTITY) || 'none',
+          issuer: client.certificate?.issuer.name,
+          peer: request.socket.remoteAddress,
+          status: refusal.getStatus(),
+          reason: explainRefusal(client, request, this.clients.isFromProxy(request)),
+        });
     }
     return refusal;
   }

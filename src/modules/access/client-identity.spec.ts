@@ -20,7 +20,7 @@ interface Connection {
 /** Identifies the clients of requests on one connection. */
 function connect({ subjectAltName, listen_socket, authorization = AUTHORIZATION, ...socket }: Connection) {
   const certificate = subjectAltName
-    ? { valid_to: 'Jan  1 00:00:00 2100 GMT', subjectaltname: subjectAltName }
+    ? { valid_to: 'Jan  1 00:00:00 2100 GMT', subjectaltname: subjectAltName, raw: Buffer.alloc(0) }
     : {};
   const getPeerCertificate = jest.fn(() => certificate);
   const clients = new ClientIdentification(Object.assign(new Settings(), { authorization, listen_socket }));

@@ -2,8 +2,8 @@ import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { isLoopback } from '../../config/addresses.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
-import type { Validity } from '../../config/tls/certificates.js';
 import { verifiedCertificate } from '../../http/tls/peer-certificate.js';
+import { type ClientCertificate, summarizePeerCertificate } from './client-certificate.js';
 import { type ClientNames, selectIdentities, parseCertificateNames } from './client-names.js';
 import { parseForwardedHeader } from './forwarded-certificate.js';
 import { type ClientPermissions, Permissions } from './permissions.js';
@@ -18,6 +18,9 @@ const BYTES_PER_CLIENT = 256;
  */
 const CLOCK_SKEW_MS = 60_000;
 
+/** Stands for all clients that `authorization` does not list. No identity has this form. */
+const UNLISTED = ['(unlisted)'];
+
 export interface Client {
   /** The URI or DNS name of the client; empty without a valid certificate that names the client. */
   readonly identity: string;
@@ -25,10 +28,12 @@ export interface Client {
   readonly permissions: Pick<ClientPermissions, 'allows'> | undefined;
   /** Whether `authorization.proxies` lists it. */
   readonly isProxy: boolean;
-  /** The dates of a forwarded certificate. ConnectionsService enforces those of a peer's own certificate. */
-  readonly validity?: Validity;
-  /** Whether a proxy has sent a header without a readable certificate. */
-  readonly isUnreadable?: boolean;
+  /** The entries of `authorization.clients` and `authorization.proxies` that match it, or UNLISTED. */
+  readonly entries: readonly string[];
+  /** Undefined without a verified certificate, or if a forwarded one cannot be read. */
+  readonly certificate?: ClientCertificate;
+  /** The peer that has forwarded the certificate. Undefined if the client is the peer. */
+  readonly forwardedBy?: Peer;
   /** Whether the guard has already logged a refusal of this client on this connection. */
   isRefusalLogged: boolean;
 }
@@ -37,8 +42,10 @@ export interface Client {
  * Returns why the forwarded certificate of a client is not valid at present, or undefined. A proxy checks the
  * dates neither on an open connection, nor when a client resumes a TLS session.
  */
-export function findDateFault({ validity }: Client): string | undefined {
-  if (!validity) return undefined;
+export function findDateFault({ certificate, forwardedBy }: Client): string | undefined {
+  // ConnectionsService enforces the dates of a peer's own certificate.
+  if (!certificate || !forwardedBy) return undefined;
+  const { validity } = certificate;
   const now = Date.now();
   if (now < validity.from - CLOCK_SKEW_MS) return 'the certificate or its issuer is not valid yet';
   return now < validity.to ? undefined : 'the certificate or its issuer has expired';
@@ -49,7 +56,8 @@ interface Peer {
   /** The permissions that were in force when the peer was identified. */
   readonly permissions: Permissions;
   readonly client: Client;
-  readonly isProxy: boolean;
+  /** Whether it is a listed proxy, or a sidecar. */
+  readonly isTrustedProxy: boolean;
   /** The clients of a proxy, by header. */
   readonly forwarded: Map<string, Client>;
   cachedBytes: number;
@@ -65,9 +73,11 @@ interface Peer {
  */
 export class ClientIdentification {
   private readonly peers = new WeakMap<Socket, Peer>();
+  private readonly isRequired: boolean;
   private permissions: Permissions;
 
   constructor(private readonly settings: Settings) {
+    this.isRequired = isAuthenticationRequired(settings);
     this.permissions = new Permissions(settings);
   }
 
@@ -76,13 +86,17 @@ export class ClientIdentification {
    * permissions.
    */
   identifyClient(request: IncomingMessage): Client {
-    let peer = this.peers.get(request.socket);
-    if (peer?.permissions !== this.permissions)
-      this.peers.set(request.socket, (peer = this.identifyPeer(request)));
+    const peer = this.peerOf(request);
     // Node.js joins repeated header fields into one string.
     const header = request.headers['x-forwarded-client-cert'] as string | undefined;
-    if (!peer.isProxy || header === undefined) return peer.client;
+    // Without authentication, a header grants nothing, so a forged one harms only its sender.
+    if (header === undefined || (!peer.isTrustedProxy && this.isRequired)) return peer.client;
     return peer.forwarded.get(header) ?? this.addForwarded(peer, header);
+  }
+
+  /** Whether the other end of a request's connection may forward the certificates of its clients. */
+  isFromProxy(request: IncomingMessage): boolean {
+    return this.peerOf(request).isTrustedProxy;
   }
 
   /** Replaces the permissions. They apply from the next request on, also on open connections. */
@@ -90,22 +104,27 @@ export class ClientIdentification {
     this.permissions = new Permissions(settings);
   }
 
+  private peerOf(request: IncomingMessage): Peer {
+    let peer = this.peers.get(request.socket);
+    if (peer?.permissions !== this.permissions)
+      this.peers.set(request.socket, (peer = this.identifyPeer(request)));
+    return peer;
+  }
+
   private identifyPeer(request: IncomingMessage): Peer {
-    const names = verifiedNames(request.socket);
-    const client = this.createClient(names);
-    // Without authentication, a header grants nothing, so a forged one harms only its sender.
-    const isProxy =
-      !isAuthenticationRequired(this.settings) || (names ? client.isProxy : this.isLocalProxy(request));
-    return { permissions: this.permissions, client, isProxy, forwarded: new Map(), cachedBytes: 0 };
+    const verified = verifiedCertificate(request.socket);
+    const names = verified && parseCertificateNames({ subjectAltName: verified.subjectaltname });
+    const client = {
+      ...this.createClient(names),
+      certificate: verified && summarizePeerCertificate(verified),
+    };
+    const isTrustedProxy = names ? client.isProxy : this.isLocalProxy(request);
+    return { permissions: this.permissions, client, isTrustedProxy, forwarded: new Map(), cachedBytes: 0 };
   }
 
   private addForwarded(peer: Peer, header: string): Client {
     const certificate = parseForwardedHeader(header);
-    const client = {
-      ...this.createClient(certificate?.names),
-      validity: certificate?.validity,
-      isUnreadable: !certificate,
-    };
+    const client = { ...this.createClient(certificate?.names), certificate, forwardedBy: peer };
     const bytes = header.length + BYTES_PER_CLIENT;
     if (peer.cachedBytes + bytes > MAX_CACHED_BYTES) {
       peer.forwarded.clear();
@@ -134,20 +153,25 @@ export class ClientIdentification {
     const identities = selectIdentities(names).sort();
     const others = identities.length > 0 ? names.dns.map((name) => name.toLowerCase()) : [];
     const revoked = [...identities, ...others].find((name) => this.permissions.isRevoked(name));
-    if (revoked) return { identity: revoked, permissions: undefined, isProxy: false, isRefusalLogged: false };
+    if (revoked)
+      return {
+        identity: revoked,
+        permissions: undefined,
+        isProxy: false,
+        entries: UNLISTED,
+        isRefusalLogged: false,
+      };
     const listed = identities.flatMap((identity) => this.permissions.find(identity) ?? []);
     const allows: ClientPermissions['allows'] = (...request) =>
       listed.every((each) => each.allows(...request));
+    const proxies = identities.filter((identity) => this.permissions.isProxy(identity));
+    const entries = [...new Set([...listed.map(({ entry }) => entry), ...proxies])];
     return {
       identity: identities.find((identity) => this.permissions.find(identity)) ?? identities[0] ?? '',
       permissions: listed.length > 0 ? { allows } : undefined,
-      isProxy: identities.some((identity) => this.permissions.isProxy(identity)),
+      isProxy: proxies.length > 0,
+      entries: entries.length > 0 ? entries : UNLISTED,
       isRefusalLogged: false,
     };
   }
-}
-
-function verifiedNames(socket: Socket): ClientNames | undefined {
-  const certificate = verifiedCertificate(socket);
-  return certificate && parseCertificateNames({ subjectAltName: certificate.subjectaltname });
 }

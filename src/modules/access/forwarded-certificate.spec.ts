@@ -1,4 +1,5 @@
 import { X509Certificate } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import { CertificateAuthority } from '../../../test/harness/http/certificates.js';
 import { forwardedAs, pemPair } from '../../../test/harness/http/forwarded-certificate.js';
 import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
@@ -85,6 +86,18 @@ describe('parseForwardedHeader', () => {
     const headers = names.map((name) => pemPair('Cert', authority.issueClient(name).certificate));
     const found = [...headers, ...headers].flatMap((header) => parseForwardedHeader(header)?.names.dns);
     expect(found).toEqual([...names, ...names]);
+  });
+
+  // OpenSSL reads PEM in pieces of 254 characters.
+  it('reads a certificate in a single line of any length, as HAProxy writes it', () => {
+    for (let length = 1; length <= 390; length += 2) {
+      const name = 'a'.repeat(length);
+      const base64 = new X509Certificate(
+        readFileSync(issuer.issueClient('long', 'long', { names: [name] }).certificate),
+      ).raw.toString('base64');
+      const header = `Cert=-----BEGIN%20CERTIFICATE-----%0A${base64}%0A-----END%20CERTIFICATE-----`;
+      expect(parseForwardedHeader(header)?.names.dns).toEqual([name]);
+    }
   });
 
   it('parses a certificate again only after 1,024 others', () => {

@@ -1,9 +1,10 @@
 import { hash, X509Certificate } from 'node:crypto';
 import { certificateBlocks, parseValidity, type Validity } from '../../config/tls/certificates.js';
+import { type ClientCertificate, issuerOf } from './client-certificate.js';
 import { type ClientNames, parseCertificateNames } from './client-names.js';
 
 /** The certificate of a client, as a proxy forwards it. */
-export interface ForwardedCertificate {
+export interface ForwardedCertificate extends ClientCertificate {
   names: ClientNames;
   /** The period in which the certificate and its forwarded issuers are all valid. */
   validity: Validity;
@@ -58,7 +59,7 @@ function parseCertificates(encoded: string): ForwardedCertificate | undefined {
       (pem) => new X509Certificate(pem),
     );
     const names = parseCertificateNames(own!);
-    return names && { names, validity: validityOfPath(own!, others) };
+    return names && { names, issuer: issuerOf(own!), validity: validityOfPath(own!, others) };
   } catch {
     return undefined;
   }

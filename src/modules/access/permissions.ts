@@ -23,7 +23,7 @@ export class Permissions {
     const { clients = {}, proxies = [] } = settings.authorization ?? {};
     const findNamespace = createNamespaceFinder(resolveNamespaces(settings));
     for (const [identity, own] of Object.entries(clients)) {
-      const client = new ClientPermissions(own, findNamespace);
+      const client = new ClientPermissions(identity, own, findNamespace);
       if (identity.endsWith('*')) this.byPrefix.push([identity.slice(0, -1), client]);
       else this.byIdentity.set(normalizeIdentity(identity), client);
     }
@@ -61,8 +61,12 @@ export interface RequestedSession {
 export class ClientPermissions {
   private readonly patterns: readonly KeyPattern[] | undefined;
 
-  /** @param findNamespace for the namespaces in the same file as these settings */
+  /**
+   * @param entry the key in `authorization.clients`: an identity or a pattern
+   * @param findNamespace for the namespaces in the same file as these settings
+   */
   constructor(
+    readonly entry: string,
     private readonly settings: ClientSettings,
     private readonly findNamespace: NamespaceFinder,
   ) {
