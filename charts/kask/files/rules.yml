@@ -469,6 +469,21 @@ groups:
           description: *expiry
           runbook_url: docs/run/runbook.md#kaskcertificateexpiressoon
           dashboard: *dashboard
+      # A replaced certificate can stay in the metric for 15 minutes, hence the 900.
+      - alert: KaskClientCertificateExpires
+        expr: |
+          min by (job, kubernetes_namespace, client) (
+            kask_client_certificate_expiry_timestamp_seconds{job="kask"} - time() < 9 * 86400
+            and kask_client_certificate_expiry_timestamp_seconds{job="kask"} - time() < kask_client_certificate_lifetime_seconds{job="kask"} / 4 - 900
+            and time() - kask_client_certificate_last_used_timestamp_seconds{job="kask"} < 600
+          )
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: A client's certificate has less than nine days and less than a quarter of its lifetime left
+          description: 'A certificate of {{ $labels.client }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.'
+          runbook_url: docs/run/runbook.md#kaskclientcertificateexpires
+          dashboard: *dashboard
       # The alerts for the sidecar have only fixed times, because Envoy does not export the lifetime of a certificate.
       - alert: KaskSidecarCertificateExpires
         expr: |

@@ -45,6 +45,18 @@ const certificate = (file: string, left: number, lifetime: number): Metrics => (
   [`kask_tls_expiry_timestamp_seconds{file="${file}"}`]: left * 86_400,
   [`kask_tls_lifetime_seconds{file="${file}"}`]: lifetime * 86_400,
 });
+/** The same for a client, whose last request was `usedAt` minutes after START. */
+function clientCertificate(
+  client: string,
+  { left, lifetime, usedAt }: Record<'left' | 'lifetime' | 'usedAt', number>,
+): Metrics {
+  const labels = `{client="${client}",issuer="CN=Clients"}`;
+  return {
+    [`kask_client_certificate_expiry_timestamp_seconds${labels}`]: left * 86_400,
+    [`kask_client_certificate_lifetime_seconds${labels}`]: lifetime * 86_400,
+    [`kask_client_certificate_last_used_timestamp_seconds${labels}`]: (START + usedAt) * 60,
+  };
+}
 const sidecar = (days: number): Metrics => ({
   'envoy_listener_ssl_certificate_expiration_unix_time_seconds{envoy_tls_certificate="certificate"}':
     days * 86_400,
@@ -377,6 +389,17 @@ const FAULTS: Record<string, [Site, Expected]> = {
     everywhere(certificate('cert', 5 / 24, 1)),
     { alerts: ['CertificateExpires'], within: 6 },
   ],
+  "a client's certificate of four weeks with six days left": [
+    ({ minute }) => ({
+      ...HEALTHY,
+      ...clientCertificate('wiki.example', { left: 6, lifetime: 28, usedAt: minute }),
+    }),
+    {
+      alerts: ['ClientCertificateExpires'],
+      within: 6,
+      says: 'A certificate of wiki.example expires in 5d 23h',
+    },
+  ],
   'a certificate of the sidecar with eight days left': [
     everywhere(sidecar(8)),
     {
@@ -497,6 +520,15 @@ const HARMLESS: Record<string, [Site, tiles?: object]> = {
     }),
   ],
   'drifting clocks': [everywhere({ kask_clock_offset_seconds: 0.3 })],
+  'certificates of clients that are renewed in time, or not in use': [
+    ({ minute }) => ({
+      ...HEALTHY,
+      ...clientCertificate('monthly', { left: 9, lifetime: 28, usedAt: minute }),
+      // Pods renew with 20 minutes left, and a replaced certificate stays in the metric for 14 minutes.
+      ...clientCertificate('hourly', { left: (START + minute + 6) / DAY, lifetime: 1 / 24, usedAt: minute }),
+      ...clientCertificate('retired', { left: 1, lifetime: 28, usedAt: -10 }),
+    }),
+  ],
   'certificates that are renewed in time': [
     everywhere({
       ...certificate('cert', 1 / 3, 1),

@@ -7,6 +7,7 @@ import { parse, stringify } from 'yaml';
 import { eventually } from '../../harness/poll.js';
 import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { createCertificates } from '../../harness/http/certificates.js';
+import { forwardedAs } from '../../harness/http/forwarded-certificate.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { RULE_GROUPS, RULES, RULES_FILE } from '../../harness/monitoring/alerts.js';
 import { Prometheus, type Sample } from '../../harness/monitoring/prometheus.js';
@@ -110,6 +111,9 @@ describe('a Prometheus that scrapes the service', () => {
     await eventually(async () => {
       if ((await prometheus.query('up == 1')).length < 2) throw new Error('not scraped');
     }, PATIENCE_MS);
+    await embedded.http
+      .get(embedded.path('key'))
+      .set('x-forwarded-client-cert', forwardedAs('wiki.example', { days: 90 }));
     await ask(kask, TRAFFIC_MS, ca);
     await eventually(async () => {
       const late = (await prometheus.rules()).filter(({ health }) => health === 'unknown');
