@@ -3,7 +3,8 @@ import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } f
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
-import { isAuthenticationRequired, Settings, type TlsSettings } from '../../config/settings.js';
+import { findChangesForRestart } from '../../config/settings-changes.js';
+import { isAuthenticationRequired, Settings } from '../../config/settings.js';
 import { type LoadedSettings, SettingsSource } from '../../config/reader/settings-source.js';
 import { ConnectionsService } from '../../http/connections/connections.service.js';
 import { AccessGuard } from './access.guard.js';
@@ -26,8 +27,8 @@ const TLS_NEEDS_RESTART =
  */
 @Injectable()
 export class AuthorizationReloadService implements OnApplicationBootstrap, OnApplicationShutdown {
-  /** The section `tls` with which the server has started. */
-  private readonly tls: TlsSettings | undefined;
+  /** The settings with which the process has started. */
+  private readonly initial: Settings;
   private retry: NodeJS.Timeout | undefined;
   private loggedReason: string | undefined;
 
@@ -39,7 +40,7 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
     private readonly logger: PinoLogger,
     @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
   ) {
-    this.tls = settings.tls;
+    this.initial = settings;
     isRefused.set({ file: 'settings' }, 0);
   }
 
@@ -64,8 +65,12 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
   private reload(): void {
     clearTimeout(this.retry);
     try {
+      const previous = this.settings;
       this.apply(this.source.reload());
-      const isTlsChanged = !isDeepStrictEqual(this.settings.tls, this.tls);
+      const changed = findChangesForRestart(this.initial, this.settings);
+      if (changed.length > 0 && findChangesForRestart(previous, this.settings).length > 0)
+        this.logger.warn({ changed }, 'changed settings need a restart');
+      const isTlsChanged = !isDeepStrictEqual(this.settings.tls, this.initial.tls);
       if (isTlsChanged) this.logger.error(TLS_NEEDS_RESTART);
       this.isRefused.set({ file: 'settings' }, isTlsChanged ? 1 : 0);
     } catch (error) {
