@@ -376,6 +376,28 @@ paths:
         '500':
           $ref: '#/components/responses/ServerError'
 
+  /metrics/diagnosis:
+    get:
+      operationId: readDiagnosis
+      summary: Returns recent failures and changed settings for `kask doctor`; on the same port as `/metrics`
+      tags: [operation]
+      x-monitor: false
+      responses:
+        '200':
+          $ref: '#/components/responses/Diagnosis'
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/NotAuthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+        '408':
+          $ref: '#/components/responses/RequestTimeout'
+        '431':
+          $ref: '#/components/responses/HeadersTooLarge'
+        '500':
+          $ref: '#/components/responses/ServerError'
+
   /top:
     get:
       operationId: readTop
@@ -538,6 +560,23 @@ components:
         text/plain:
           schema:
             type: string
+    Diagnosis:
+      description: The state of this process. Only `kask doctor` should read it, because its details can change in any version.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [failures]
+            additionalProperties: false
+            properties:
+              failures:
+                description: Refused clients and failed decryptions of the last five minutes, by kind
+                type: object
+              configuration:
+                description: >-
+                  The names of changed settings that need a restart, and hashes of the settings that are not secret. Missing if
+                  the configuration file is unreadable or invalid.
+                type: object
     Top:
       description: Writes of the last 10 to 20 minutes in this process
       content:

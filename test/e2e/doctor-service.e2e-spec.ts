@@ -1,9 +1,11 @@
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
+import { createServer as createHttpServer } from 'node:http';
 import { createServer } from 'node:net';
 import path from 'node:path';
 import { types } from 'cassandra-driver';
 import { checkService } from '../../src/commands/doctor/service.js';
+import { SettingsSource } from '../../src/config/reader/settings-source.js';
 import { Settings } from '../../src/config/settings.js';
 import { OPCODE } from '../harness/cassandra/frames.js';
 import { MisbehavingNode } from '../harness/cassandra/misbehaving-node.js';
@@ -26,8 +28,9 @@ const tls = { cert: certificates.serverCertificate, key: certificates.serverKey 
 let settings: object;
 
 async function start(given: object): Promise<Application> {
-  settings = { listen_port: await freePort(), ...given };
-  return Application.start(settings);
+  const kask = await Application.start({ listen_port: await freePort(), ...given });
+  ({ settings } = new SettingsSource(kask.configFile, {}).load());
+  return kask;
 }
 
 async function report(given = settings): Promise<string[]> {
@@ -75,6 +78,7 @@ describe('doctor asks the running process', () => {
     expect(await report({ ...settings, embedded: { path: path.join(directory, 'elsewhere') } })).toEqual([
       READY,
       expect.stringMatching(/^fail service: uses another store.* -> check embedded\.path/),
+      expect.stringMatching(/^warn configuration: .* differs in embedded\.path -> /),
     ]);
   });
 
@@ -130,10 +134,27 @@ describe('doctor warns that it has not asked', () => {
     ]);
   });
 
-  it('a process that would count it as a refused client', async () => {
-    const kask = await start({ authorization: {} });
+  it.each([
+    { authorization: {} },
+    { authentication: 'none', tls: { ...tls, client_ca: certificates.ca, client_auth: 'required' } },
+  ])('a process that would count it as a refused client (%#)', async (given) => {
+    const kask = await start(given);
     expect(await report()).toEqual([expect.stringMatching(/^warn service: not asked: .* -> set management/)]);
-    expect(kask.stdout).not.toContain('client refused');
+    expect(kask.stdout).not.toMatch(/client refused|handshake failed/);
+  });
+
+  it('an older version for its failures and settings', async () => {
+    const listen_port = await freePort();
+    const server = createHttpServer(({ url }, response) => {
+      if (url === '/metrics/diagnosis') response.writeHead(404).end('{"status":404}');
+      else response.end('{"error":{}}');
+    }).listen(listen_port, '127.0.0.1');
+    await once(server, 'listening');
+    const lines = await report({ listen_port }).finally(() => server.close());
+    expect(lines).toEqual([
+      READY,
+      expect.stringMatching(/^warn service: has an older version, .* not checked/),
+    ]);
   });
 });
 

@@ -134,8 +134,13 @@ const CASES: Case[] = [
   endpoint('/top', 400, { service: 'managed', headers: NOT_HTTP }),
   endpoint('/top', 431, { service: 'managed', headers: OVERFLOW }),
   endpoint('/top', 405, { service: 'managed', method: 'POST', body: 'x' }),
-  endpoint('/metrics', 401, { service: 'guarded' }),
-  endpoint('/metrics', 403, { service: 'guarded', headers: NEIGHBOUR }),
+  ...['/metrics', '/metrics/diagnosis'].flatMap((target) => [
+    endpoint(target, 401, { service: 'guarded' }),
+    endpoint(target, 403, { service: 'guarded', headers: NEIGHBOUR }),
+  ]),
+  endpoint('/metrics/diagnosis', 200),
+  endpoint('/metrics/diagnosis', 400, { headers: NOT_HTTP }),
+  endpoint('/metrics/diagnosis', 431, { headers: OVERFLOW }),
 ];
 
 const plain = {

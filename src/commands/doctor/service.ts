@@ -1,10 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
+import type { Diagnosis } from '../../modules/health/diagnosis/diagnosis.controller.js';
 import type { FailoverState } from '../../modules/storage/cassandra/failover.service.js';
 import { dataFileBytes, FIND_STORE } from '../../modules/storage/embedded/file-check.js';
 import { NoAnswerError, formatOrigin, requestPage } from '../service-request.js';
+import { checkDiagnosis } from './diagnosis.js';
 
+const UNCHECKED = 'refused clients, failed decryptions and the settings in use are not checked';
 const SEE_OUTAGE = 'after an outage, follow docs/run/backup-and-restore.md#a-lost-datacenter';
 
 const FAILOVER: Record<FailoverState, CheckResult> = {
@@ -44,31 +47,31 @@ interface Readiness {
 }
 
 /**
- * Reports the readiness, the refused reloads, the failover state and the pending deletes of the process that
- * runs on this machine. A process that does not listen is only a warning, because doctor also runs before the
- * first start.
+ * Reports the state of the process that runs on this machine: its readiness, refused reloads, recent
+ * failures, settings, failover state and pending deletes. A process that does not listen is only a
+ * warning, because doctor also runs before the first start.
  */
 export async function checkService(settings: Settings): Promise<CheckResult[]> {
   const { management, tls } = settings;
   // The process would count and log the request as that of a refused client.
-  if (!management && isAuthenticationRequired(settings))
-    return [
-      warn('service', 'not asked: its only port needs a client identity', 'set management to add a port'),
-    ];
+  if (!management && (isAuthenticationRequired(settings) || tls?.client_auth === 'required'))
+    return [notAsked('its only port needs a client identity', 'set management to add a port')];
   const socketPath = management ? undefined : settings.listen_socket;
   if (!socketPath && (management ?? settings).listen_port === 0)
-    return [warn('service', 'not asked: listen_port is 0, so its port is unknown')];
+    return [notAsked('its port is unknown, because listen_port is 0')];
   const origin = formatOrigin(tls && !management ? 'https' : 'http', management ?? settings);
   const scrape = () => requestPage(`${origin}/metrics`, { socketPath });
   try {
-    const [readiness, metrics] = await Promise.all([
+    const [readiness, metrics, diagnosis] = await Promise.all([
       requestPage(`${origin}/healthz/ready`, { socketPath, statuses: [200, 503] }),
       scrape(),
+      requestPage(`${origin}/metrics/diagnosis`, { socketPath, statuses: [200, 404] }),
     ]);
     return [
       ...checkReadiness(JSON.parse(readiness) as Readiness),
       ...checkEmbeddedPath(settings),
       ...checkReloads(metrics),
+      ...checkDiagnosisPage(diagnosis, settings),
       ...checkMetrics(metrics),
       ...(await checkSecondReads(metrics, scrape)),
     ];
@@ -76,9 +79,22 @@ export async function checkService(settings: Settings): Promise<CheckResult[]> {
     const { code, message } = error as NodeJS.ErrnoException;
     if (error instanceof NoAnswerError)
       return [fail('service', `no answer at ${socketPath ?? origin}: ${message}`)];
-    const found = `not asked: no answer of Kask at ${socketPath ?? origin} (${code ?? message})`;
-    return [warn('service', found, 'if Kask runs, run this on its machine, with its configuration')];
+    const reason = `no answer of Kask at ${socketPath ?? origin} (${code ?? message})`;
+    const fix =
+      'if Kask runs, run this on its machine, with its configuration; after a change of its address or tls, restart it';
+    return [notAsked(reason, fix)];
   }
+}
+
+function notAsked(reason: string, fix?: string): CheckResult {
+  return warn('service', `not asked: ${reason}, so ${UNCHECKED}`, fix);
+}
+
+/** Before an upgrade, doctor meets a process of an older version, which answers with the problem of a 404. */
+function checkDiagnosisPage(page: string, settings: Settings): CheckResult[] {
+  const diagnosis = JSON.parse(page) as Diagnosis | { status: 404 };
+  if ('failures' in diagnosis) return checkDiagnosis(diagnosis, settings);
+  return [warn('service', `has an older version, so ${UNCHECKED}`, 'run this again after the upgrade')];
 }
 
 /**

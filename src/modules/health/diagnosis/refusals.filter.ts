@@ -1,0 +1,37 @@
+import type { IncomingMessage } from 'node:http';
+import type { TLSSocket } from 'node:tls';
+import { type ArgumentsHost, Catch, type ExceptionFilter } from '@nestjs/common';
+import type { FastifyRequest } from 'fastify';
+import { ProblemFilter } from '../../../http/problems/problem.filter.js';
+import { verifiedCertificate } from '../../../http/tls/peer-certificate.js';
+import { AccessDeniedException } from '../../access/access.guard.js';
+
+/** The `authorizationError` that Node.js gives to a socket whose peer has sent no certificate. */
+const NO_PEER_CERTIFICATE = 'UNABLE_TO_GET_ISSUER_CERT';
+
+/**
+ * Counts the refused requests for sessions, and leaves the response to ProblemFilter. The metrics do not show
+ * whether a refused client had a certificate, which distinguishes it from a scanner.
+ */
+@Catch(AccessDeniedException)
+export class RefusalsFilter implements ExceptionFilter<AccessDeniedException> {
+  readonly counts = { forbidden: 0, unidentified: 0, anonymous: 0 };
+
+  constructor(private readonly problems: ProblemFilter) {}
+
+  catch(refusal: AccessDeniedException, host: ArgumentsHost): void {
+    const { raw, sessionBaseUri } = host.switchToHttp().getRequest<FastifyRequest>();
+    if (sessionBaseUri) {
+      if (refusal.getStatus() === 403) this.counts.forbidden++;
+      else this.counts[hasCertificate(raw) ? 'unidentified' : 'anonymous']++;
+    }
+    this.problems.catch(refusal, host);
+  }
+}
+
+/** Whether a request has come with a certificate, valid or not, of its peer or from a proxy. */
+function hasCertificate({ headers, socket }: IncomingMessage): boolean {
+  if (headers['x-forwarded-client-cert'] !== undefined) return true;
+  const fault: unknown = (socket as TLSSocket).authorizationError;
+  return fault ? fault !== NO_PEER_CERTIFICATE : verifiedCertificate(socket) !== undefined;
+}
