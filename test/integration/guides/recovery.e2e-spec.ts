@@ -14,8 +14,10 @@ const EMPTY = 'The datacenter comes back empty';
 const GONE = 'The datacenter does not come back';
 const RETURN = 'Let the clients return';
 const WAIT_MS = 120_000;
+/** Checks the fallback too, even if the process runs without it. */
+const DOCTOR = 'KASK_CASSANDRA_REMOTE_FALLBACK=true kask doctor';
 /** Beside other suites, a node can pause for longer than the default time limit of a statement. */
-const PATIENT_DOCTOR = 'KASK_REQUEST_TIMEOUT_MS=10000 kask doctor';
+const PATIENT_DOCTOR = `KASK_REQUEST_TIMEOUT_MS=10000 ${DOCTOR}`;
 const EXPECTED_WARNINGS = [
   // The configuration and the role of install.md.
   /authentication: none|cluster_name: not set|commitlog_sync cannot be read/,
@@ -23,6 +25,8 @@ const EXPECTED_WARNINGS = [
   /(1 replica|1 of 1 nodes): .* -> add nodes/,
   // Durations depend on the other suites.
   /_QUORUM: [\d.]+ ms|^warn +clock/,
+  // The variables of PATIENT_DOCTOR.
+  /differs in (cassandra\.remote_fallback, )?request_timeout_ms ->/,
 ];
 
 jest.setTimeout(600_000);
@@ -132,7 +136,6 @@ async function returnToCodfw(): Promise<void> {
   await untilNoDeleteIsPending();
   await follow(RETURN, 'codfw', 'kask pool');
   await restartKask('codfw', { remote_fallback: false });
-  configure('codfw', { remote_fallback: true });
   await users.checkAll('codfw');
   await users.visit('codfw', 20);
   await follow(RETURN, 'eqiad', 'nodetool');
@@ -263,7 +266,7 @@ describe('an operator of two datacenters with passwords', () => {
     writeFileSync(jvmOptions, `${documented}\n-Dcassandra.initial_token=42\n`);
     await users.during('eqiad', async () => {
       await startCodfw();
-      await expect(machine.run('kask doctor', 'codfw')).rejects.toThrow(
+      await expect(machine.run(DOCTOR, 'codfw')).rejects.toThrow(
         /^fail +node .*password are incorrect -> .*#repairs/m,
       );
       await follow(EMPTY, 'codfw');
@@ -290,6 +293,7 @@ describe('an operator of two datacenters with passwords', () => {
     await users.during('eqiad', () => follow(GONE, 'eqiad'));
     await untilNoDeleteIsPending();
     configure('eqiad', { hosts: [machine.node('eqiad').address] });
+    await restartKask('eqiad');
     const keyspaces = 'cqlsh -u admin cassandra1.example.org -e "SELECT * FROM system_schema.keyspaces"';
     expect(await machine.run(keyspaces)).not.toContain('codfw');
     await expectRecovered(['eqiad']);
@@ -302,7 +306,7 @@ describe('an operator of two datacenters with passwords', () => {
       // Gossip ignores the address of a removed node for minutes.
       await machine.cluster.restartElsewhere(machine.node('codfw'));
       await untilCodfwIs('UN');
-      const report = await machine.run('KASK_CASSANDRA_REMOTE_FALLBACK=true kask doctor', 'eqiad');
+      const report = await machine.run(DOCTOR, 'eqiad');
       expect(report).toContain('replication in codfw: no replicas');
       expect(report).not.toMatch(/append a node|fallback to codfw/);
       await follow('Add a datacenter', 'eqiad', 'ALTER');
