@@ -38,9 +38,10 @@ it.each([
   (usage, ...verdicts) => {
     const authority = CertificateAuthority.create(temporaryDirectory(), 'Issuer');
     const { certificate: cert } = authority.issueServer('kask', { usage, days: 100 });
-    const settings = Object.assign(new Settings(), { storage: 'cassandra', tls: { cert } });
+    const tls = { cert, client_ca: authority.certify(authority, { days: 100 }) };
+    const settings = Object.assign(new Settings(), { storage: 'cassandra', tls });
     Object.assign(settings.cassandra, { tls: { cert } });
-    expect(checkCertificates(settings).map(({ verdict }) => verdict)).toEqual(verdicts);
+    expect(checkCertificates(settings).map(({ verdict }) => verdict)).toEqual(verdicts.toSpliced(1, 0, 'ok'));
   },
 );
 
