@@ -69,7 +69,10 @@ async function compareCpu(services: KaskProcess[], load: Load): Promise<number[]
   return runs.map(({ micros }) => median(micros));
 }
 
-/** Sends waves of hostile handshakes beside honest clients. Returns the peak memory, and how many honest requests were refused, and how many timed out. */
+/**
+ * Sends waves of hostile handshakes beside honest clients. Returns the peak memory, and how many honest
+ * requests were refused, and how many timed out.
+ */
 async function attack(checkout: string, handshake: HostileHandshake): Promise<string[]> {
   const kask = await start(checkout);
   await send(kask, { rate: 1_000 }, 3);

@@ -216,6 +216,17 @@ describe('the log line of a refused certificate', () => {
     },
   );
 
+  it('has its name and issuer with client_auth: optional too', async () => {
+    await start('optional');
+    const unknown = stranger.issueClient('app', 'app', { names: [], uris: ['spiffe://site/app'] });
+    expect(await ask(openTls(pems(unknown)))).toBe('401');
+    expect(await kask.waitForLog(({ msg }) => msg === 'client refused')).toMatchObject({
+      identity: 'none',
+      certificate: 'URI:spiffe://site/app',
+      issuer: 'CN=Stranger',
+    });
+  });
+
   it('has the subject of a certificate without other names, and shortens long names', async () => {
     await start('required');
     openTls(pems(stranger.issueClient('long', 'x'.repeat(2_000), { names: [] }))).on('error', () => 0);

@@ -22,3 +22,8 @@ export function splitElements(der: Buffer): DerElement[] {
   }
   return elements;
 }
+
+/** Returns the elements inside a SEQUENCE or a similar element, and none for undefined. */
+export function childrenOf(element: DerElement | undefined): DerElement[] {
+  return element ? splitElements(element.content) : [];
+}

@@ -8,6 +8,9 @@ export const HANDSHAKE_TIMEOUT = 'ERR_TLS_HANDSHAKE_TIMEOUT';
 export const HANDSHAKE_TOO_LARGE = 'HANDSHAKE_TOO_LARGE';
 export const NO_MEMORY_FOR_HANDSHAKE = 'NO_MEMORY_FOR_HANDSHAKE';
 
+/** OpenSSL ends the handshake with this error if the client sends no certificate, but has to. */
+export const NO_CERTIFICATE = 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE';
+
 /** The close reasons by error code. OpenSSL's other codes count as `tls`. */
 const CLOSE_REASONS: Record<string, CloseReason> = {
   EPROTO: 'tls',
@@ -15,7 +18,7 @@ const CLOSE_REASONS: Record<string, CloseReason> = {
   [HANDSHAKE_TOO_LARGE]: 'handshake_memory',
   [NO_MEMORY_FOR_HANDSHAKE]: 'handshake_memory',
   [CERTIFICATE_EXPIRED]: 'client_certificate',
-  ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE: 'client_certificate',
+  [NO_CERTIFICATE]: 'client_certificate',
 };
 
 export interface HandshakeFault {

@@ -13,7 +13,7 @@ const KIB = 1024;
 /** How long a client may take for its handshake, in milliseconds. */
 const TIMEOUT_MS = 10_000;
 /** Maximum size of a client's messages in a handshake. Three RSA-4096 certificates need a fifth of it. */
-export const MAX_HANDSHAKE_BYTES = 32 * KIB;
+const MAX_HANDSHAKE_BYTES = 32 * KIB;
 
 /**
  * Estimates of OpenSSL's memory. A crafted list of names, in a hello or a certificate, takes 50 times its
@@ -107,7 +107,7 @@ export class Handshakes {
     this.budget.reserve(connection, MEMORY_PER_BYTE * Math.max(0, bytes - (isVerified ? TRUSTED_BYTES : 0)));
   }
 
-  /** Node.js reports a refused certificate only after it has closed the socket, and read other connections. */
+  /** Node.js reports a refused certificate only after it has closed the socket, and read other sockets. */
   private keepCause({ connection, socket }: Handshake): void {
     if (!socket?.authorizationError) return;
     this.copyAddress(socket, connection);

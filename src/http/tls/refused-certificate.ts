@@ -1,50 +1,65 @@
-import { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
+import { parseFields } from '../../config/tls/certificate-fields.js';
+import { childrenOf, type DerElement, splitElements } from '../../config/tls/der.js';
 
 /** Maximum characters of each field in the log: a certificate may contain thousands. */
 const MAX_CHARACTERS = 512;
 
-/**
- * The start of the peer's certificate in a TLS session, as OpenSSL encodes it: the field `[3]`, which
- * contains a SEQUENCE. The length of the field has two bytes for any certificate of 256 bytes or more.
- */
-const PEER_FIELD = /(?<=\xa3\x82..)\x30\x82/s;
+/** The field `[3]` of a TLS session, in which OpenSSL keeps the peer's certificate. */
+const PEER_TAG = 0xa3;
+/** The alternative names that identify clients, by their tag (RFC 5280 section 4.2.1.6). */
+const NAME_TYPES: Record<number, string> = { 0x82: 'DNS', 0x86: 'URI' };
+/** The attributes that the log shows of a distinguished name, by their object identifier as DER in hex. */
+const ATTRIBUTES: Record<string, string> = { '55040a': 'O', '55040b': 'OU', '550403': 'CN' };
 
 const KEPT_SESSIONS = new WeakMap<Socket, Buffer | undefined>();
 
 /** What a certificate says about itself. Without a verification, that proves nothing. */
 export interface CertificateClaims {
-  /** The subject alternative names, or else the subject. */
+  /** The alternative names, or else the subject. */
   certificate?: string;
   issuer?: string;
 }
 
-/** Lets `describeCertificate` find the certificate of a socket that is about to be closed. */
+/** Lets `describeCertificate` find the certificate of a socket that is being closed, until its `close`. */
 export function keepRefusedCertificate(socket: TLSSocket): void {
   KEPT_SESSIONS.set(socket, socket.getSession());
+  socket.once('close', () => KEPT_SESSIONS.delete(socket));
 }
 
 /**
  * Returns the name and issuer of the peer's certificate for the log, even if it is not verified. Returns `{}`
- * without a readable certificate. It parses the certificate, so call it only for a line that is logged.
+ * without a readable certificate.
  *
- * The certificate is taken from the TLS session, because the direct ways are unsafe for a stranger's
- * certificate (see `verifiedCertificate`).
+ * The certificate is read from the TLS session, because the direct ways are unsafe for a stranger's
+ * certificate (see `verifiedCertificate`). X509Certificate would keep its memory until a full collection.
  */
 export function describeCertificate(socket: Socket): CertificateClaims {
   const session = KEPT_SESSIONS.get(socket) ?? (socket as Partial<TLSSocket>).getSession?.();
-  const start = session?.toString('latin1').search(PEER_FIELD) ?? -1;
-  if (!session || start < 0) return {};
   try {
-    const { subjectAltName, subject, issuer } = new X509Certificate(session.subarray(start));
-    return { certificate: shorten(subjectAltName ?? subject), issuer: shorten(issuer) };
+    const peer = childrenOf(session && splitElements(session)[0]).find(({ tag }) => tag === PEER_TAG);
+    if (!peer) return {};
+    const { subject, issuer, extension } = parseFields(peer.content);
+    const names = extension('subjectAltName').flatMap(({ tag, content }) =>
+      tag in NAME_TYPES ? [`${NAME_TYPES[tag]}:${content.toString()}`] : [],
+    );
+    return { certificate: join(names) || formatName(subject), issuer: formatName(issuer) };
   } catch {
     return {};
   }
 }
 
-/** Node.js puts each attribute of a name on its own line, and gives undefined for an empty name. */
-function shorten(name: string | undefined): string | undefined {
-  return name?.slice(0, MAX_CHARACTERS).replaceAll('\n', ', ');
+function formatName(name: DerElement | undefined): string {
+  const attributes = childrenOf(name).flatMap(childrenOf).map(childrenOf);
+  return join(
+    attributes.flatMap(([id, value]) => {
+      const type = ATTRIBUTES[id?.content.toString('hex') ?? ''];
+      return type ? [`${type}=${value?.content.toString()}`] : [];
+    }),
+  );
+}
+
+function join(parts: string[]): string {
+  return parts.join(', ').slice(0, MAX_CHARACTERS);
 }

@@ -9,6 +9,7 @@ import type { Permission } from '../../config/sections/authorization-settings.js
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
 import { isOnManagementPort } from '../../http/connections/connections.service.js';
 import { ProblemException } from '../../http/problems/problem.exception.js';
+import { describeCertificate } from '../../http/tls/refused-certificate.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { Public, Requires } from './access.decorators.js';
 import { CertificateUsage } from './certificate-usage.js';
@@ -112,6 +113,7 @@ export class AccessGuard implements CanActivate {
           msg: 'client refused',
           identity: client.identity.slice(0, MAX_LOGGED_IDENTITY) || 'none',
           issuer: client.certificate?.issuer.name,
+          ...(!client.certificate && !client.forwardedBy && describeCertificate(request.socket)),
           peer: request.socket.remoteAddress,
           status: refusal.getStatus(),
           reason: explainRefusal(client, request, this.clients.isFromProxy(request)),

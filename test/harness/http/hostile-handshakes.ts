@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { connect as connectTls, createSecureContext } from 'node:tls';
 import { temporaryDirectory } from '../system/temporary-directory.js';
 import { CertificateAuthority } from './certificates.js';
 import { certificateMessage, RawTlsClient } from './raw-tls.js';
@@ -36,12 +37,26 @@ export const announcedHello: HostileHandshake = (socket) => socket.write(hex('16
 export const announcedCertificate: HostileHandshake = async (socket) =>
   (await RawTlsClient.greet(socket)).send(hex('0b0186a0'));
 
-/** A certificate with empty names of this size in all, without the proof of its key. */
-export function longCertificate(bytes: number): HostileHandshake {
+/** Issues a certificate with empty names of this size in all. */
+function issueLong(bytes: number): { cert: Buffer; key: Buffer } {
   const authority = CertificateAuthority.create(temporaryDirectory(), 'Stranger');
-  const { certificate } = authority.issueClient('long', 'long', { names: Array<string>(bytes / 2).fill('') });
-  const message = certificateMessage(new X509Certificate(readFileSync(certificate)).raw);
+  const files = authority.issueClient('long', 'long', { names: Array<string>(bytes / 2).fill('') });
+  return { cert: readFileSync(files.certificate), key: readFileSync(files.key) };
+}
+
+/** A long certificate, without the proof of its key. */
+export function longCertificate(bytes: number): HostileHandshake {
+  const message = certificateMessage(new X509Certificate(issueLong(bytes).cert).raw);
   return async (socket) => (await RawTlsClient.greet(socket)).send(message);
+}
+
+/** A whole handshake with a long certificate, and a request, whose refusal is logged. */
+function refusedCertificate(bytes: number): HostileHandshake {
+  const secureContext = createSecureContext(issueLong(bytes));
+  return (socket) =>
+    connectTls({ socket, secureContext, rejectUnauthorized: false })
+      .on('error', () => undefined)
+      .write('GET /metrics HTTP/1.1\r\nHost: kask\r\n\r\n');
 }
 
 /** The loads that cost the most memory, for a server with `client_auth: optional`. */
@@ -57,6 +72,7 @@ export function hostileHandshakes(): Record<string, HostileHandshake> {
     'an announced certificate': announcedCertificate,
     'a certificate of 30 kB': longCertificate(30_000),
     'a certificate of 2 kB': longCertificate(2_000),
+    'a refused certificate of 30 kB': refusedCertificate(30_000),
     'a finished handshake of 15 kB': finishedHandshake(15_000),
     'a finished handshake of 1.5 kB': finishedHandshake(1_500),
   };

@@ -2,6 +2,7 @@ import type { Server } from 'node:http';
 import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import { register } from 'prom-client';
+import { NO_CERTIFICATE } from '../../../http/handshakes/handshake-faults.js';
 import { type Failures, type Reading, summarizeFailures } from './failures.js';
 import { RefusalsFilter } from './refusals.filter.js';
 
@@ -45,7 +46,7 @@ export class RecentFailuresService implements OnApplicationBootstrap, OnApplicat
     // A testing module has no adapter.
     const server = this.adapterHost.httpAdapter?.getHttpServer() as Server | undefined;
     server?.on('tlsClientError', ({ code }: NodeJS.ErrnoException) => {
-      if (code === 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE') this.anonymousHandshakes++;
+      if (code === NO_CERTIFICATE) this.anonymousHandshakes++;
     });
     await this.record();
     this.timer = setInterval(() => void this.record(), READ_EVERY_MS).unref();
@@ -81,7 +82,7 @@ export class RecentFailuresService implements OnApplicationBootstrap, OnApplicat
       admitted: requests(/^(2..|404|5..)$/),
       handshake_certificate: closed(/^client_certificate$/) - this.anonymousHandshakes,
       handshake_anonymous: this.anonymousHandshakes,
-      handshake_other: closed(/^tls$/),
+      handshake_other: closed(/^(tls|handshake_memory)$/),
       ...this.refusals.counts,
       decrypted: reads(/./),
       unknown_key: failures(/^unknown_key$/),
