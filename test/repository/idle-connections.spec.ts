@@ -18,8 +18,7 @@ const curlSeconds = (file: string) => numberAfter('MAX_IDLE_SECONDS = ', file) +
 
 describe.each([
   ['Node.js client', () => numberAfter('IDLE_TIMEOUT_MS = ', 'clients/typescript/src/connections.ts') / 1000],
-  ['PHP client', () => curlSeconds('clients/php/src/Connection.php')],
-  ['MediaWiki extension', () => curlSeconds('clients/mediawiki/src/KaskHttpClient.php')],
+  ['transport of both PHP clients', () => curlSeconds('clients/php/src/Transport.php')],
 ])('the %s stops using an idle connection', (_, clientSeconds) => {
   it('before Kask or the sidecar closes it', () => {
     const kaskSeconds = numberAfter('MAX_IDLE_MS = ', 'src/http/connections/connections.service.ts') / 1000;

@@ -31,6 +31,7 @@ final class KaskSessionHandler implements
      * no longer work. Loading a class from a phar at that time crashes the worker's next page.
      */
     private const CLASSES = [
+        Exchange::class,
         ForkDetector::class,
         HandlerWatch::class,
         KaskNotStored::class,

@@ -42,8 +42,10 @@ function extensionClient(array $options): array
 {
     require getenv('MW_INSTALL_PATH') . '/vendor/autoload.php';
     require getenv('MW_INSTALL_PATH') . '/includes/libs/http/MultiHttpClient.php';
-    foreach (['FailureBudget', 'ForkDetector', 'KaskHttpClient', 'KaskRequestFailed', 'KaskResponse'] as $class) {
-        require __DIR__ . "/../../../clients/mediawiki/src/$class.php";
+    foreach (['FailureBudget', 'Generated/*', 'KaskHttpClient', 'KaskRequestFailed', 'KaskResponse'] as $classes) {
+        foreach (glob(__DIR__ . "/../../../clients/mediawiki/src/$classes.php") as $file) {
+            require $file;
+        }
     }
     $client = new KaskHttpClient($options + [
         'caBundlePath' => $options['ca'] ?? null,

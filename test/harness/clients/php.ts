@@ -21,6 +21,14 @@ export async function fetchPhp85(): Promise<string> {
   return path.join(directory, 'env/bin/php');
 }
 
+/** Returns the variables with which PHP 8.5 uses this release of libcurl. The first call downloads it. */
+export async function fetchLibcurl(version: string): Promise<Record<string, string>> {
+  const directory = path.join(REPOSITORY, `.cache/libcurl-${version}`);
+  // conda-forge's PHP and its latest libcurl need different releases of krb5, so they cannot share a folder.
+  await installFromCondaForge(directory, [`libcurl==${version}`]);
+  return { LD_PRELOAD: path.join(directory, 'env/lib/libcurl.so.4') };
+}
+
 /** Returns the key under which KaskSessionHandler stores a session. */
 export function phpSessionKey(prefix: string, id = ''): string {
   return prefix + createHash('sha256').update(id).digest('hex');

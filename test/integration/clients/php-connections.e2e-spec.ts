@@ -231,7 +231,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
   });
 
   it('does not let curl reuse a connection that has been idle for 8 s', async () => {
-    const script = `namespace ${client === 'PHP client' ? 'Kask' : 'MediaWiki\\Extension\\Kask'};
+    const script = `namespace ${client === 'PHP client' ? 'Kask' : 'MediaWiki\\Extension\\Kask\\Generated'};
       function curl_setopt_array(\\CurlHandle $curl, array $options): bool {
         echo $options[CURLOPT_MAXAGE_CONN] ?? 'the default', ' ';
         return \\curl_setopt_array($curl, $options);
@@ -244,7 +244,7 @@ describe.each(['PHP client', 'MediaWiki extension'])('the %s over mutual TLS', (
 
   if (client === 'MediaWiki extension')
     it('omits the idle limit if PHP lacks that option of curl, as release 8.1 does', async () => {
-      const script = `namespace MediaWiki\\Extension\\Kask;
+      const script = `namespace MediaWiki\\Extension\\Kask\\Generated;
         function defined(): bool {
           return false;
         }
