@@ -94,13 +94,14 @@ func main() {
 		running.Add(1)
 		go func() {
 			defer running.Done()
+			late := time.Since(sentAt)
 			request := newRequest(i)
 			status := pools[rand.Intn(len(pools))].send(request, sentAt.Add(*timeout))
 			if *repeatDeletes && request.Method == "DELETE" && (status == 0 || status >= 500) {
 				status = repeat(newRequest(i))
 			}
-			lines[i] = fmt.Sprintf(`{"sentAt":%d,"latencyMs":%d,"status":%d}`,
-				sentAt.Sub(start).Milliseconds(), time.Since(sentAt).Milliseconds(), status)
+			lines[i] = fmt.Sprintf(`{"sentAt":%d,"lateMs":%d,"latencyMs":%d,"status":%d}`,
+				sentAt.Sub(start).Milliseconds(), late.Milliseconds(), time.Since(sentAt).Milliseconds(), status)
 		}()
 	}
 	running.Wait()

@@ -37,6 +37,8 @@ export interface OpenLoad {
 export interface OpenOutcome {
   /** Milliseconds after the start of the load. */
   sentAt: number;
+  /** How long after `sentAt` the generator began the request. A high value means that it lacks CPU time. */
+  lateMs: number;
   latencyMs: number;
   /** 0 if there was no complete response. */
   status: number;

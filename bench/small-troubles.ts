@@ -154,7 +154,9 @@ async function runTroubles(
       for (const [column, pod] of shuffled([...pods.entries()])) row[column] = await pod.run(trouble);
       const title = `${route.title}, ${trouble.title}${route.repeatsDeletes ? ', with a repeat' : ''}`;
       const failed = row.map(({ outcomes }) => outcomes.filter(({ isServed }) => !isServed).length);
-      console.error(`${title}: ${row.map(formatCell).join(' | ')}; failed: ${failed.join(' | ')}`);
+      const lateMs = Math.max(...row.flatMap(({ outcomes }) => outcomes.map((each) => each.lateMs)));
+      const notes = `failed: ${failed.join(' | ')}; the generator was at most ${lateMs} ms late`;
+      console.error(`${title}: ${row.map(formatCell).join(' | ')}; ${notes}`);
       rows.set(trouble, row);
     }
     return rows;

@@ -143,5 +143,7 @@ jobs:
         test/integration/embedded/
         test/integration/guides/helm-settings
         test/integration/http/certificate-shapes
+        test/integration/http/haproxy
+        test/integration/http/server-chain
         test/integration/packaging/compose
     steps: *run-on-debian

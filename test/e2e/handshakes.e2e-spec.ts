@@ -113,6 +113,33 @@ it.each([
   },
 );
 
+it('closes a connection that begins a second handshake', async () => {
+  await start('none');
+  const client = openTls({ maxVersion: 'TLSv1.2' }).on('error', () => undefined);
+  expect(await ask(client)).toBe('201');
+  client.renegotiate({}, () => undefined);
+  expect(await kask.waitForLog(({ msg }) => msg === 'TLS handshake failed')).toMatchObject({
+    reason: 'ERR_TLS_RENEGOTIATION_DISABLED',
+  });
+});
+
+it('closes a connection whose handshake takes ten seconds, and no other', async () => {
+  await start('required');
+  const timers = jest.spyOn(global, 'setTimeout');
+  const cleared = jest.spyOn(global, 'clearTimeout');
+  await attack(announcedHello);
+  expect(await ask(openTls())).toBe('201');
+  for (const [i, [callback, ms]] of timers.mock.calls.entries())
+    if (ms === 10_000 && !cleared.mock.calls.flat().includes(timers.mock.results[i]!.value as NodeJS.Timeout))
+      callback();
+  jest.restoreAllMocks();
+  expect(await kask.waitForLog(({ msg }) => msg === 'TLS handshake failed')).toMatchObject({
+    reason: 'ERR_TLS_HANDSHAKE_TIMEOUT',
+    peer: '127.0.0.1',
+  });
+  expect([await closedFor('tls'), sockets[1]!.closed]).toEqual([1, false]);
+});
+
 describe('closes no connection for memory', () => {
   afterEach(async () => expect(await closedFor('handshake_memory')).toBe(0));
 
@@ -123,6 +150,11 @@ describe('closes no connection for memory', () => {
       (await RawTlsClient.greet(socket, 1_600)).finish();
       await once(socket, 'data');
     }
+  });
+
+  it('of a burst of slow clients with such hellos, up to nine tenths of its limit', async () => {
+    await start('required');
+    for (let i = 0; i < 0.9 * CONNECTIONS; i++) await RawTlsClient.greet(openTcp(), 1_400);
   });
 
   it('of as many verified clients as it allows, with chains of 6 kB', async () => {

@@ -94,7 +94,7 @@ groups:
           dashboard: *dashboard
       - alert: KaskHandshakesFail
         expr: |
-          sum by (job, kubernetes_namespace) (rate(kask_http_connections_closed_total{job="kask", reason=~"tls|client_certificate"}[2m])) > 1
+          sum by (job, kubernetes_namespace) (rate(kask_http_connections_closed_total{job="kask", reason=~"tls|client_certificate|handshake_memory"}[2m])) > 1
         for: 10m
         labels: { severity: ticket }
         annotations:

@@ -221,7 +221,7 @@ describe('a TLS handshake', () => {
     const [cert, key] = [readFileSync(files.serverCertificate), readFileSync(files.serverKey)];
     server = createServer({ cert, key, ca, requestCert: true });
     connections = createConnections();
-    connections.track(server, { limits: new ConnectionLimits(500), isManagement: false });
+    connections.track(server, { isManagement: false });
     server.on('clientError', clientErrorHandler(connections, pino({ enabled: false })));
     await once(server.listen(0, host), 'listening');
   });

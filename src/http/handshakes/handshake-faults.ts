@@ -14,6 +14,7 @@ export const NO_CERTIFICATE = 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE';
 /** The close reasons by error code. OpenSSL's other codes count as `tls`. */
 const CLOSE_REASONS: Record<string, CloseReason> = {
   EPROTO: 'tls',
+  ERR_TLS_RENEGOTIATION_DISABLED: 'tls',
   [HANDSHAKE_TIMEOUT]: 'tls',
   [HANDSHAKE_TOO_LARGE]: 'handshake_memory',
   [NO_MEMORY_FOR_HANDSHAKE]: 'handshake_memory',

@@ -1,7 +1,6 @@
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import { handshakeMemory } from '../../config/capacity.js';
 import type { HttpConnection } from '../connections/connection.js';
 import { keepRefusedCertificate } from '../tls/refused-certificate.js';
 import { HandshakeBudget } from './handshake-budget.js';
@@ -17,13 +16,15 @@ const MAX_HANDSHAKE_BYTES = 32 * KIB;
 
 /**
  * Estimates of OpenSSL's memory. A crafted list of names, in a hello or a certificate, takes 50 times its
- * size until the connection is closed. An unfinished handshake also has a buffer for its next message, whose
- * size the client announces in four bytes.
+ * size until the connection is closed. An unfinished handshake also has a buffer for a message. That buffer
+ * grows as soon as the client announces the size of its next message.
  */
 const MEMORY_PER_BYTE = 50;
-const MEMORY_WHILE_UNFINISHED = 128 * KIB;
+const BUFFER = { inMessage: 128 * KIB, betweenMessages: 24 * KIB };
 /** So much of the handshake of a verified client is assumed to be harmless, and reserves no memory. */
 const TRUSTED_BYTES = 8 * KIB;
+/** The memory beyond the budget for connections that are closed, but not yet freed. */
+const CLOSING_BYTES = 12 * KIB * KIB;
 
 interface Handshake {
   readonly connection: HttpConnection;
@@ -31,13 +32,13 @@ interface Handshake {
   readonly timeout: NodeJS.Timeout;
   /** The size of the client's messages so far. */
   bytes: number;
-  /** Undefined until Node.js has emitted an event with the socket. */
+  /** Undefined before the key exchange. */
   socket?: TLSSocket;
 }
 
 export interface HandshakesOptions {
-  /** The limit of open connections, by which the memory for handshakes grows. */
-  maxConnections: number;
+  /** The memory budget of all handshakes together. */
+  maxBytes: number;
   /** Called before the HTTP server gets the socket. Returns whether the client has a verified certificate. */
   onFinished: (connection: HttpConnection, socket: TLSSocket) => boolean;
 }
@@ -60,13 +61,13 @@ export class Handshakes {
     private readonly server: Server,
     private readonly options: HandshakesOptions,
   ) {
-    this.budget = new HandshakeBudget(handshakeMemory(options.maxConnections), (connection) =>
-      this.fail(connection, NO_MEMORY_FOR_HANDSHAKE),
+    this.budget = new HandshakeBudget(
+      { maxBytes: options.maxBytes, closingBytes: CLOSING_BYTES },
+      (connection) => this.fail(connection, NO_MEMORY_FOR_HANDSHAKE),
     );
     this.startTls = server.listeners('connection')[0] as typeof this.startTls;
     server.off('connection', this.startTls);
-    // Only this event has the socket before Node.js refuses its certificate. The key is not used.
-    server.on('keylog', (_key: Buffer, socket: TLSSocket) => this.current && (this.current.socket = socket));
+    server.on('keylog', (_key: Buffer, socket: TLSSocket) => this.noteKeyExchange(socket));
     server.prependListener('tlsClientError', (_error: Error, socket: TLSSocket) => this.copyAddress(socket));
     server.prependListener('secureConnection', (socket: TLSSocket) => this.finish(socket));
   }
@@ -75,7 +76,7 @@ export class Handshakes {
   start(connection: HttpConnection): void {
     const transport = new TlsTransport(connection.socket, {
       beforeRead: (bytes) => this.admit(handshake, bytes),
-      beforeClose: () => this.keepCause(handshake),
+      beforeClose: () => handshake.socket?.authorizationError && keepRefusedCertificate(handshake.socket),
     });
     const timeout = setTimeout(() => this.fail(connection, HANDSHAKE_TIMEOUT), TIMEOUT_MS);
     const handshake: Handshake = { connection, transport, timeout, bytes: 0 };
@@ -93,31 +94,40 @@ export class Handshakes {
     const bytes = (handshake.bytes += moreBytes);
     this.current = handshake;
     if (bytes > MAX_HANDSHAKE_BYTES) this.fail(connection, HANDSHAKE_TOO_LARGE);
-    else if (!this.budget.reserve(connection, MEMORY_WHILE_UNFINISHED + MEMORY_PER_BYTE * bytes))
+    else if (!this.budget.reserve(connection, BUFFER.inMessage + MEMORY_PER_BYTE * bytes))
       this.fail(connection, NO_MEMORY_FOR_HANDSHAKE);
     return !connection.socket.destroyed;
   }
 
+  /** Node.js has no other event with the socket of a handshake whose certificate it will refuse. */
+  private noteKeyExchange(socket: TLSSocket): void {
+    // Further keys follow, even long after the handshake.
+    if (!this.copyAddress(socket)) return;
+    const handshake = this.current as Handshake;
+    handshake.socket = socket;
+    // In TLS 1.3, the keys follow from the hello, and no other message may begin in its record.
+    if (socket.getProtocol() === 'TLSv1.3')
+      this.budget.reserve(handshake.connection, BUFFER.betweenMessages + MEMORY_PER_BYTE * handshake.bytes);
+  }
+
   private finish(socket: TLSSocket): void {
     const { connection, transport, timeout, bytes } = this.current as Handshake;
-    this.copyAddress(socket);
     clearTimeout(timeout);
     transport.endHandshake();
+    // OpenSSL refuses a second handshake of TLS 1.2, but only after it has buffered the whole hello.
+    socket.disableRenegotiation();
     const isVerified = this.options.onFinished(connection, socket);
     this.budget.reserve(connection, MEMORY_PER_BYTE * Math.max(0, bytes - (isVerified ? TRUSTED_BYTES : 0)));
   }
 
-  /** Node.js reports a refused certificate only after it has closed the socket, and read other sockets. */
-  private keepCause({ connection, socket }: Handshake): void {
-    if (!socket?.authorizationError) return;
-    this.copyAddress(socket, connection);
-    keepRefusedCertificate(socket);
-  }
-
-  /** Gives a TLS socket the address of its client. On a Duplex, it has none. */
-  private copyAddress(socket: Socket, connection = this.current?.connection): void {
-    if (!Object.hasOwn(socket, 'remoteAddress'))
-      Object.defineProperty(socket, 'remoteAddress', { value: connection?.socket.remoteAddress });
+  /**
+   * Gives a TLS socket the address of its client, because on a Duplex it has none. Returns false if an
+   * earlier event has done that.
+   */
+  private copyAddress(socket: Socket): boolean {
+    if (Object.hasOwn(socket, 'remoteAddress')) return false;
+    Object.defineProperty(socket, 'remoteAddress', { value: this.current?.connection.socket.remoteAddress });
+    return true;
   }
 
   private fail({ socket }: HttpConnection, code: string): void {

@@ -22,7 +22,10 @@ export interface CertificateClaims {
   issuer?: string;
 }
 
-/** Lets `describeCertificate` find the certificate of a socket that is being closed, until its `close`. */
+/**
+ * Lets `describeCertificate` find the certificate of a socket that is being closed. Node.js reports a refused
+ * certificate only with the event `close`, when the socket has none.
+ */
 export function keepRefusedCertificate(socket: TLSSocket): void {
   KEPT_SESSIONS.set(socket, socket.getSession());
   socket.once('close', () => KEPT_SESSIONS.delete(socket));

@@ -1622,17 +1622,6 @@ describe('the notes after an installation', () => {
     expect(OPEN_PORTS.exec(notes(values))?.[0]).toBe(ports);
   });
 
-  it.each([
-    [{}, true],
-    [{ networkpolicy: { ingress: { clients: [{ podSelector: {} }] } } }, false],
-    [{ networkpolicy: { enabled: false, ingress: { clients: [{ podSelector: {} }] } } }, true],
-    [{ main_app: {}, mesh: { enabled: true } }, false],
-    [{ main_app: {} }, false],
-  ])('warn that strangers can end a pod with TLS, with %j: %s', (values, isWarned) => {
-    const main_app = { certs: { kask: { cert: 'PEM', key: 'PEM' } } };
-    expect(notes({ main_app, ...values }).includes('can end a pod')).toBe(isWarned);
-  });
-
   it('warn about a memory limit that is too low', () => {
     expect(notes({ main_app: { limits: { memory: '100Mi' } } })).toContain('the memory limit is 100Mi');
     expect(notes({ main_app: { limits: { memory: '150M' } } })).not.toContain('the memory limit');

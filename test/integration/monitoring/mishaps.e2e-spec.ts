@@ -253,6 +253,10 @@ const FAULTS: Record<string, [Site, Expected]> = {
     { alerts: ['ClientCertificatesRefused'], tiles: failed('red') },
   ],
   'failing handshakes': [inEqiad({ [closed('tls')]: 1 }), { alerts: ['HandshakesFail'], within: 12 }],
+  'hostile handshakes': [
+    inEqiad({ [closed('handshake_memory')]: 1 }),
+    { alerts: ['HandshakesFail'], within: 12 },
+  ],
   'a wrong base URI in one process': [
     inOneProcess({ ...IDLE, [WRONG_PATH]: 1.25 }),
     { alerts: ['WrongPaths'], tiles: failed('red') },
