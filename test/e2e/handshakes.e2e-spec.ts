@@ -190,7 +190,7 @@ describe.each(['TLSv1.2', 'TLSv1.3'] as const)('serves a client of %s', (maxVers
 
   it('whose hello arrives in single bytes, with each in its own record', async () => {
     const client = openThrough(async (bytes, tcp, index) => {
-      if (index > 0) return tcp.write(bytes);
+      if (index > 0) return void tcp.write(bytes);
       for (const byte of handshakeRecords(bytes.subarray(5), 1)) {
         tcp.write(Buffer.of(byte));
         await new Promise(setImmediate);
