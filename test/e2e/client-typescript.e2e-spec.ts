@@ -2,7 +2,7 @@ import { createPrivateKey } from 'node:crypto';
 import dns from 'node:dns';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import http, { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
+import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
 import https from 'node:https';
 import net, { type AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -458,6 +458,54 @@ describe('KaskClient.setSecureContext', () => {
     expect(handshakes).toEqual(['first']);
   });
 
+  const damaged = first.cert.replace(/\n.{8}/, '\n');
+  const marked = (pem: string) => pem.replaceAll(' CERTIFICATE', ' TRUSTED CERTIFICATE');
+
+  describe.each(['ca', 'cert'] as const)('with several blocks in %s', (part) => {
+    it.each([
+      ['no line break between them', first.cert.trim() + ca, 'lacks a line break'],
+      ['a damaged one', first.cert + damaged + ca, 'unreadable certificate 2'],
+      ['an indented one', first.cert + ca.replace(/^/gm, '  '), 'unreadable certificate 2'],
+      ['one on a single line', first.cert + ca.replaceAll('\n', ' '), 'unreadable certificate 2'],
+      ['one without its BEGIN line', first.cert + ca.replace(/.*\n/, ''), 'unreadable certificate 2'],
+      ['a cut-off one', `${first.cert + ca.slice(0, 200)}\n${ca}`, 'lacks the END line of certificate 2'],
+      ['a damaged key', first.cert + first.key.replace(/\n./, '\n') + ca, 'unreadable certificate 2'],
+      ['one with CR as its line break', first.cert + ca.replaceAll('\n', '\r'), 'CR alone'],
+      ['one in UTF-16', Buffer.concat([Buffer.from(first.cert), Buffer.from(ca, 'utf16le')]), 'UTF-16'],
+      ['no certificate', first.key + renewed.key, 'has no certificate'],
+    ])('names the cause for %s, and keeps the previous files', async (_title, pem, cause) => {
+      expect(() => client.setSecureContext({ [part]: pem })).toThrow(new RegExp(`: ${part} .*${cause}`));
+      expect(() => client.setSecureContext({ [part]: [first.cert, pem] })).toThrow(`: ${part}[1] `);
+      await write('close');
+      expect(handshakes).toEqual(['first']);
+    });
+  });
+
+  it('throws for an empty list of authorities', () => {
+    expect(() => client.setSecureContext({ ca: [] })).toThrow('tls.ca is empty');
+  });
+
+  it.each([
+    ['comments', `# Zürich\n${first.cert}\nsubject=CN = Root\n-----\n${ca}# end`],
+    ['CRLF', (first.cert + ca).replaceAll('\n', '\r\n')],
+    ['no final line break', first.cert + ca.trim()],
+    ['byte order marks', Buffer.from(`\ufeff${first.cert}\ufeff${ca}`)],
+    ['TRUSTED CERTIFICATE blocks', marked(first.cert + ca)],
+    ['keys', first.key + ca + renewed.key],
+    ['the authorities of Node.js', [...nodeTls.rootCertificates, ca].join('\n')],
+  ])('trusts the last authority in a ca with %s', async (_title, pem) => {
+    client.setSecureContext({ ca: pem });
+    await write('close');
+  });
+
+  it('sends an intermediate that is marked as TRUSTED CERTIFICATE', async () => {
+    const intermediate = authority.issueAuthority('Intermediate');
+    const { cert, key } = pemsOf(intermediate.issueClient('below'));
+    client.setSecureContext({ cert: cert + marked(readFileSync(intermediate.certificate, 'utf8')), key });
+    await write('close');
+    expect(handshakes).toEqual(['below']);
+  });
+
   it('throws for an http: URL', () => {
     expect(() => clientOf('http://127.0.0.1:1').setSecureContext(renewed)).toThrow(/https:/);
   });
@@ -584,25 +632,66 @@ describe('KaskClient with a failing server', () => {
       connect = () => lookup.mockRestore();
     });
 
-    it('lets further calls wait, in their order, and without a failure to connect', async () => {
-      const start = jest.spyOn(http.ClientRequest.prototype, 'end');
-      // The calls of earlier tests can still be running, with another host.
-      const started = () =>
-        (start.mock.contexts as http.ClientRequest[])
-          .filter(({ host }) => host === 'localhost')
-          .map(({ method }) => method);
-      const calls = [client.set(KEY, 'value'), client.delete('other')];
+    it('lets further calls wait, without a failure to connect', async () => {
+      const call = client.set(KEY, 'value');
       await new Promise(setImmediate);
-      expect(started()).toEqual([]);
+      expect(dns.lookup).toHaveBeenCalledTimes(8);
       connect();
-      await Promise.all(calls);
-      expect(started()).toEqual(['PUT', 'DELETE']);
+      await call;
     });
 
-    it('opens one more for a call that has waited for half of its timeout', async () => {
-      await errorOf(client.delete(KEY, { timeoutMs: 200 }));
-      expect(dns.lookup).toHaveBeenCalledTimes(9);
+    it('reports that a write which has timed out was not sent', async () => {
+      const error = await errorOf(client.set(KEY, 'value', { timeoutMs: 20 }));
+      expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: false });
+      expect(inspect(client, { depth: Infinity, showHidden: true })).not.toMatch(SECRET);
+      expect(dns.lookup).toHaveBeenCalledTimes(8);
     });
+
+    it('sends the calls behind many calls with an invalid value', async () => {
+      const patient = { timeoutMs: 600_000 };
+      connect();
+      const invalid = Array.from({ length: 20 }, (_, i) =>
+        errorOf(client.set(`${i}`, {} as string, patient)),
+      );
+      const calls = [client.delete(KEY, patient), client.get('other', patient)];
+      await Promise.all([...invalid, ...calls]);
+    });
+  });
+
+  it('spends no connection on a call with an invalid value', async () => {
+    const client = clientOf(await serve([success]));
+    await client.get(KEY);
+    await errorOf(client.set(KEY, {} as string));
+    await client.get(KEY);
+    expect(connections).toBe(1);
+  });
+
+  it('does not send a write whose timer has fired', async () => {
+    const client = clientOf(await serve([success]));
+    await client.get(KEY);
+    jest.spyOn(AbortSignal, 'timeout').mockReturnValueOnce(AbortSignal.abort());
+    expect(await errorOf(client.set(KEY, 'value'))).toMatchObject({ outcomeUnknown: false });
+    await client.get(KEY);
+    expect([requests.length, connections]).toEqual([2, 1]);
+  });
+
+  it('keeps the connections that have answered while another request hung', async () => {
+    const client = clientOf(await serve([silence, success]));
+    const timeout = new AbortController();
+    jest.spyOn(AbortSignal, 'timeout').mockReturnValueOnce(timeout.signal);
+    const hanging = errorOf(client.set(KEY, 'value'));
+    await eventually(() => expect(requests).toHaveLength(1));
+    await client.get('other');
+    timeout.abort();
+    await hanging;
+    await client.get('other');
+    expect(connections).toBe(2);
+  });
+
+  it('reports an unknown outcome if a delete was sent, and its retry was not', async () => {
+    const crash: RequestListener = () => server?.close().closeAllConnections();
+    const error = await errorOf(clientOf(await serve([crash])).delete(KEY));
+    expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: true });
   });
 
   it('opens a connection after many calls with an invalid value', async () => {

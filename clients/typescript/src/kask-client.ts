@@ -1,9 +1,10 @@
 import type { OutgoingHttpHeaders } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CallOrder } from './call-order.js';
-import { type ClientTls, Connections } from './connections.js';
+import { Connections, type Deadline } from './connections.js';
 import { KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
 import { checkResponse, type KaskRequest, type KaskResponse } from './responses.js';
+import type { ClientTls } from './tls-options.js';
 
 export { KaskError, KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
 export type { ClientTls };
@@ -57,14 +58,6 @@ export interface DeleteOptions extends CallOptions {
    * used again.
    */
   final?: boolean;
-}
-
-/** When a call ends. The times are those of `performance.now()`. */
-interface Deadline {
-  signal: AbortSignal;
-  endsAt: number;
-  /** When the call stops waiting for a free connection. */
-  waitsUntil: number;
 }
 
 /** Statuses after which a retry may succeed. */
@@ -186,9 +179,7 @@ export class KaskClient {
       endsAt,
       signal,
       send: async (isOvertaken) => {
-        // A call waits for a free connection for half of its time, and then opens its own. Without this
-        // limit, a logout would time out inside this process while Kask pauses, and could never apply.
-        const deadline = { signal, endsAt, waitsUntil: (performance.now() + endsAt) / 2 };
+        const deadline = { signal, endsAt };
         const response = await this.#sendWithRetries(request, deadline);
         // A later logout of this client removes the value in any case.
         if (verifies && !(await this.#exists(path, deadline)) && !isOvertaken())
@@ -209,18 +200,19 @@ export class KaskClient {
     }
   }
 
-  async #sendWithRetries(
-    request: KaskRequest,
-    { signal, endsAt, waitsUntil }: Deadline,
-  ): Promise<KaskResponse | undefined> {
+  async #sendWithRetries(request: KaskRequest, deadline: Deadline): Promise<KaskResponse | undefined> {
+    /** The latest failure after which the request may have been applied. */
+    let uncertain: KaskUnavailable | undefined;
     for (let pauseMs = FIRST_PAUSE_MS, retriesLeft = this.#retries; ; pauseMs *= 2, retriesLeft--) {
       try {
-        return checkResponse(request, await this.#connections.send(request, signal, waitsUntil));
+        return checkResponse(request, await this.#connections.send(request, deadline));
       } catch (error) {
-        if (retriesLeft === 0 || !canRetry(error, request)) throw error;
+        if (!(error instanceof KaskUnavailable)) throw error;
+        if (error.outcomeUnknown) uncertain = error;
+        if (retriesLeft === 0 || !canRetry(error, request)) throw uncertain ?? error;
         // Random, so that clients do not retry at the same time.
         const waitMs = (error.retryAfterMs ?? 0) + Math.random() * pauseMs;
-        if (performance.now() + waitMs >= endsAt) throw error;
+        if (performance.now() + waitMs >= deadline.endsAt) throw uncertain ?? error;
         await sleep(waitMs);
       }
     }
@@ -235,8 +227,7 @@ function isMalformed(key: string): boolean {
   return Buffer.byteLength(key) > MAX_KEY_BYTES || key.includes('\0') || /\p{Surrogate}/u.test(key);
 }
 
-function canRetry(error: unknown, { method }: KaskRequest): error is KaskUnavailable {
-  if (!(error instanceof KaskUnavailable)) return false;
+function canRetry(error: KaskUnavailable, { method }: KaskRequest): boolean {
   if (error.status !== undefined && !TEMPORARY.includes(error.status)) return false;
   // A repeated write could undo a later write or delete.
   return method !== 'PUT' || !error.outcomeUnknown;

@@ -1,4 +1,5 @@
 import { ClientRequest, type RequestOptions } from 'node:http';
+import { isUint8Array } from 'node:util/types';
 import type { KaskRequest } from './responses.js';
 
 /** A method of Node.js that gets the finished request line. Nothing fails if a release lacks it. */
@@ -14,6 +15,11 @@ interface HeaderHook {
  */
 export function startRequest(options: RequestOptions, call: KaskRequest): ClientRequest {
   const { method, path, headers, body } = call;
+  // `end` would throw too, but only after the request has taken a connection.
+  if (body && typeof body !== 'string' && !isUint8Array(body))
+    throw Object.assign(new TypeError('The value must be a string or a Uint8Array'), {
+      code: 'ERR_INVALID_ARG_TYPE',
+    });
   // Not `http.request`: packages such as global-agent replace that function, and send through a proxy.
   const request = new ClientRequest({ ...options, method, headers });
   // An error after the start of the response also ends the response.

@@ -1,0 +1,176 @@
+import { AsyncResource } from 'node:async_hooks';
+import { DeadlineQueue } from './deadline-queue.js';
+import { notSent } from './errors.js';
+import type { KaskRequest } from './responses.js';
+
+/** One request of a call. */
+export interface Attempt<Response> {
+  method: KaskRequest['method'];
+  /** The time of `performance.now()` at which the call times out. */
+  endsAt: number;
+  /**
+   * Takes an idle connection or begins to open one, before it returns. Settles by `endsAt`, and never throws
+   * synchronously.
+   */
+  send(onConnected: () => void): Promise<Response>;
+}
+
+interface Waiting {
+  method: KaskRequest['method'];
+  endsAt: number;
+  start(): void;
+  reject(error: Error): void;
+}
+
+/** Maximum number of handshakes in progress. Deletes may start as many again. */
+const HANDSHAKES = 8;
+/** The same during a silence. A paused process has to work off each abandoned handshake when it resumes. */
+const HANDSHAKES_IN_SILENCE = 2;
+/** Maximum number of handshakes in progress, including the ones that later handshakes have overtaken. */
+const ALL_HANDSHAKES = 64;
+/** The service is silent if it has answered none of the running requests for this long. */
+const SILENCE_MS = 300;
+/** A backlog gets this many connections at once. More would make a busy process no faster. */
+const BACKLOG_CONNECTIONS = 32;
+/** This many requests are a backlog, if they wait or if no response has followed them. */
+const BACKLOG_REQUESTS = 32;
+/** The interval at which waiting calls expire, and at which a backlog with new calls gets a connection. */
+const TICK_MS = 50;
+/** With fewer responses in an interval, a backlog waits for the storage, and gets several connections. */
+const SLOW_RESPONSES = 16;
+/** The same holds for a growing backlog whose responses take this long. */
+const SLOW_RESPONSE_MS = 100;
+/** A call is likely to succeed if it has this much time left, plus twice the latest response time. */
+const MARGIN_MS = 100;
+
+/**
+ * Decides when a request is sent, and whether it may open a connection (ADR 0033). A request waits at most
+ * until the timeout of its call, which bounds the queues.
+ */
+export class Scheduler {
+  readonly #hasIdleConnection: () => boolean;
+  readonly #deletes = new DeadlineQueue<Waiting>();
+  readonly #others = new DeadlineQueue<Waiting>();
+  /** The serial numbers of the requests whose handshake is in progress. */
+  readonly #handshakes = new Set<number>();
+  #lastStarted = 0;
+  /** The highest serial number of a request that has completed a handshake. */
+  #lastConnected = 0;
+  /** The value of `#lastStarted` at the latest response. */
+  #startedAtResponse = 0;
+  #running = 0;
+  /** The requests that have begun to wait in this interval, and the responses in it. */
+  #tick = { arrivals: 0, responses: 0 };
+  #responseTimeMs = 0;
+  /** The time of the latest response, or of the first request after a time without any. */
+  #unansweredSince = 0;
+  /** Runs while requests wait, so that no request depends on another one to wake it. */
+  #ticker?: NodeJS.Timeout;
+
+  constructor(hasIdleConnection: () => boolean) {
+    this.#hasIdleConnection = hasIdleConnection;
+  }
+
+  /** Sends a request in its turn. Rejects with KaskUnavailable if the timeout of its call comes first. */
+  run<Response>(attempt: Attempt<Response>): Promise<Response> {
+    const { method, endsAt } = attempt;
+    if (this.#waiting === 0) {
+      const now = performance.now();
+      if (this.#running === 0) this.#unansweredSince = now;
+      if (now < endsAt && this.#hasIdleConnection()) return this.#send(attempt);
+    }
+    return new Promise((resolve, reject) => {
+      // Another call starts this request. Error trackers must not attribute it to the page of that call.
+      const caller = new AsyncResource('KaskCall');
+      const start = (): void => resolve(caller.runInAsyncScope(() => this.#send(attempt)));
+      (method === 'DELETE' ? this.#deletes : this.#others).add({ method, endsAt, start, reject });
+      this.#tick.arrivals++;
+      this.#advance(this.#mayAddConnection(method) ? 1 : 0);
+    });
+  }
+
+  get #waiting(): number {
+    return this.#deletes.size + this.#others.size;
+  }
+
+  /** Returns whether a new request may enlarge the pool, which then follows the rate of calls. */
+  #mayAddConnection(method: KaskRequest['method']): boolean {
+    // Only a delete gains from being sent to a paused process, which applies it even after its timeout. Other
+    // requests would wait longer in the kernel than here, because a busy process accepts connections slowly.
+    const isUnanswered = this.#isSilent() || this.#lastStarted - this.#startedAtResponse >= BACKLOG_REQUESTS;
+    return isUnanswered ? method === 'DELETE' : this.#waiting < BACKLOG_REQUESTS;
+  }
+
+  async #send<Response>(attempt: Attempt<Response>): Promise<Response> {
+    const serial = ++this.#lastStarted;
+    if (!this.#hasIdleConnection()) this.#handshakes.add(serial);
+    this.#running++;
+    let sentAt = performance.now();
+    try {
+      const response = await attempt.send(() => {
+        if (!this.#handshakes.delete(serial)) return;
+        sentAt = performance.now();
+        this.#lastConnected = Math.max(this.#lastConnected, serial);
+        this.#advance();
+      });
+      this.#unansweredSince = performance.now();
+      this.#responseTimeMs = this.#unansweredSince - sentAt;
+      this.#startedAtResponse = this.#lastStarted;
+      this.#tick.responses++;
+      return response;
+    } finally {
+      this.#handshakes.delete(serial);
+      this.#running--;
+      this.#advance();
+    }
+  }
+
+  /** @param extraConnections how many connections may be opened beyond `BACKLOG_CONNECTIONS` */
+  #advance(extraConnections = 0): void {
+    if (this.#waiting === 0) return;
+    const now = performance.now();
+    for (const queue of [this.#deletes, this.#others])
+      for (const expired of queue.takeUntil(now)) expired.reject(notSent(expired.method));
+
+    // A request that times out costs its connection. Only a delete is worth that, because it still applies.
+    const likelyAfter = now + MARGIN_MS + 2 * this.#responseTimeMs;
+    while (this.#waiting > 0 && this.#hasIdleConnection())
+      (this.#deletes.takeAfter(now) ?? this.#others.takeAfter(likelyAfter))?.start();
+
+    while (this.#running < BACKLOG_CONNECTIONS || extraConnections-- > 0) {
+      const next = this.#takeForHandshake();
+      if (!next) break;
+      next.start();
+    }
+    this.#updateTicker();
+  }
+
+  /** Returns the request with the most time left, because a timeout would end the handshake too. */
+  #takeForHandshake(): Waiting | undefined {
+    if (this.#handshakes.size >= ALL_HANDSHAKES) return undefined;
+    // An overtaken handshake has probably reached a silent process behind a load balancer, and costs nothing.
+    const inProgress = [...this.#handshakes].filter((serial) => serial > this.#lastConnected).length;
+    const limit = this.#isSilent() ? HANDSHAKES_IN_SILENCE : HANDSHAKES;
+    if (inProgress >= 2 * limit) return undefined;
+    return this.#deletes.takeLast() ?? (inProgress < limit ? this.#others.takeLast() : undefined);
+  }
+
+  #isSilent(): boolean {
+    return performance.now() - this.#unansweredSince >= SILENCE_MS;
+  }
+
+  #updateTicker(): void {
+    if (this.#waiting === 0) {
+      clearInterval(this.#ticker);
+      this.#ticker = undefined;
+    } else if (!this.#ticker) {
+      this.#tick = { arrivals: 0, responses: 0 };
+      this.#ticker = setInterval(() => {
+        const { arrivals, responses } = this.#tick;
+        this.#tick = { arrivals: 0, responses: 0 };
+        const fallsBehind = arrivals > responses && this.#responseTimeMs >= SLOW_RESPONSE_MS;
+        this.#advance(responses < SLOW_RESPONSES || fallsBehind ? HANDSHAKES : Math.min(arrivals, 1));
+      }, TICK_MS);
+    }
+  }
+}
