@@ -141,22 +141,50 @@ describe('the pool of a KaskClient', () => {
     expect(opened).toBe(32);
   });
 
-  it.each([
-    ['a steady load', 0, 10],
-    ['a burst', 400, 0],
-  ])('grows for %s if each response takes 250 ms', async (_title, burst, perStep) => {
-    const sentAt = new Map<Request, number>();
-    const serveSlowly = (): void => {
-      connectAll();
+  /** Completes each handshake and each response after a time. With `closes`, no connection is kept. */
+  function serveAfter({ connectMs = 0, responseMs = 0, closes = false }): () => void {
+    const since = new Map<Request, number>();
+    const isDue = (request: Request, ms: number): boolean => {
+      if (!since.has(request)) since.set(request, performance.now());
+      return performance.now() - since.get(request)! >= ms && since.delete(request);
+    };
+    return () => {
+      for (const request of inState('connecting')) if (isDue(request, connectMs)) request.connect();
       for (const request of inState('sent')) {
-        if (!sentAt.has(request)) sentAt.set(request, performance.now());
-        if (performance.now() - sentAt.get(request)! >= 250) request.answer();
+        if (!isDue(request, responseMs)) continue;
+        request.answer();
+        if (closes) idle--;
       }
     };
-    calls(burst);
-    await pass(2_000, () => (serveSlowly(), calls(perStep)));
-    // At most the calls of the last 700 ms still wait.
-    expect(inState('waiting').length).toBeLessThanOrEqual(perStep * 70);
+  }
+  const failed = () => requests.filter(({ outcome }) => outcome instanceof Error).length;
+
+  it.each([
+    [250, 10, 0],
+    [250, 0, 400],
+    [1_000, 3, 0],
+    [1_000, 0, 300],
+  ])(
+    'fails no call if responses take %d ms, with %d calls a step and a burst of %d',
+    async (responseMs, perStep, burst) => {
+      const serve = serveAfter({ responseMs });
+      calls(burst);
+      await pass(2_000, () => (serve(), calls(perStep)));
+      await pass(TIMEOUT_MS, serve);
+      expect(failed()).toBe(0);
+    },
+  );
+
+  it('keeps up with a distant service that closes each connection', async () => {
+    const serve = serveAfter({ connectMs: 100, responseMs: 50, closes: true });
+    await pass(4_000, () => (serve(), calls(2)));
+    expect([failed(), inState('waiting').length]).toEqual([0, 0]);
+  });
+
+  it('sends a burst of deletes to a paused process whose kernel accepts connections', async () => {
+    calls(500, 'DELETE');
+    await pass(1_000, connectAll);
+    expect(inState('sent')).toHaveLength(500);
   });
 
   it('grows with each new call while it keeps up', async () => {

@@ -472,6 +472,9 @@ describe('KaskClient.setSecureContext', () => {
       ['a damaged key', first.cert + first.key.replace(/\n./, '\n') + ca, 'unreadable certificate 2'],
       ['one with CR as its line break', first.cert + ca.replaceAll('\n', '\r'), 'CR alone'],
       ['one in UTF-16', Buffer.concat([Buffer.from(first.cert), Buffer.from(ca, 'utf16le')]), 'UTF-16'],
+      ['one with four dashes', first.cert + ca.replaceAll('-----', '----'), 'does not begin with'],
+      ['one in PKCS#7', first.cert + ca.replaceAll('CERTIFICATE', 'PKCS7'), 'PKCS#7'],
+      ['one that ends in its BEGIN line', first.cert + ca.slice(0, 8), 'does not begin with'],
       ['no certificate', first.key + renewed.key, 'has no certificate'],
     ])('names the cause for %s, and keeps the previous files', async (_title, pem, cause) => {
       expect(() => client.setSecureContext({ [part]: pem })).toThrow(new RegExp(`: ${part} .*${cause}`));
@@ -487,6 +490,9 @@ describe('KaskClient.setSecureContext', () => {
 
   it.each([
     ['comments', `# Zürich\n${first.cert}\nsubject=CN = Root\n-----\n${ca}# end`],
+    ['a certificate that is commented out', first.cert.replace(/^(?=.)/gm, '# ') + ca],
+    ['a comment that quotes a BEGIN line', `# -----BEGIN CERTIFICATE-----\n${ca}`],
+    ['a comment inside a block', first.cert.replace('\n', '\n# 2027\n') + ca],
     ['CRLF', (first.cert + ca).replaceAll('\n', '\r\n')],
     ['no final line break', first.cert + ca.trim()],
     ['byte order marks', Buffer.from(`\ufeff${first.cert}\ufeff${ca}`)],

@@ -30,7 +30,10 @@ const CONNECTIONS = 170;
 
 let kask: Application;
 let sockets: Socket[] = [];
+// A small process would have twice the budget.
+beforeEach(() => jest.spyOn(process.memoryUsage, 'rss').mockReturnValue(2 ** 30));
 afterEach(() => {
+  jest.restoreAllMocks();
   for (const socket of sockets) socket.destroy();
   sockets = [];
   return kask.stop();
@@ -112,6 +115,14 @@ it.each([
     expect([await closedFor('full'), await closedFor('tls')]).toEqual([0, 0]);
   },
 );
+
+it('refuses a flood of long hellos without an answer, once they fill the budget', async () => {
+  await start('required');
+  jest.spyOn(performance, 'now').mockReturnValue(performance.now());
+  for (let i = 0; i < 30; i++) await attack(longHello(15_000));
+  await eventually(() => expect(sockets.at(-1)!.closed).toBe(true));
+  expect([sockets[0]!.closed, sockets.at(-1)!.bytesRead]).toEqual([false, 0]);
+});
 
 it('closes a connection that begins a second handshake', async () => {
   await start('none');

@@ -4,11 +4,20 @@ const CERTIFICATE_BEGIN = /-----BEGIN (?:X509 |TRUSTED )?CERTIFICATE-----/g;
 /** Matches the text through the next END line of a certificate. OpenSSL reads this much at a time. */
 const THROUGH_CERTIFICATE = /[^]*?-----END (?:X509 |TRUSTED )?CERTIFICATE-----[^\n]*\n?/gy;
 
+/** The start of anything that is meant to have certificates, even if OpenSSL would skip it. */
+const ANY_BEGIN = /BEGIN (?:(?:X509 |TRUSTED )?CERTIFICATE(?! REQUEST)|PKCS7)|^-----B?E?G?I?(?![^])/gim;
+
+/** Removes the lines that begin with `#`, such as those of a retired certificate. */
+export function withoutComments(pem: string): string {
+  return pem.replace(/^\uFEFF?[ \t]*#.*\r?\n?/gm, '');
+}
+
 /**
  * Returns all certificates of a PEM text, and skips comments and other blocks. Throws an Error with the cause
  * if there is none, or if one is unreadable. node:tls would silently use only the certificates before it.
  */
-export function parseCertificates(pem: string): X509Certificate[] {
+export function parseCertificates(text: string): X509Certificate[] {
+  const pem = withoutComments(text);
   const blocks = pem.match(THROUGH_CERTIFICATE) ?? [];
   const certificates = blocks.map((block, index) => parseBlock(block, `certificate ${index + 1}`));
   const rest = pem.slice(blocks.join('').length);
@@ -16,6 +25,8 @@ export function parseCertificates(pem: string): X509Certificate[] {
   if (rest.split('-----BEGIN').length > rest.split(/-----END [\w ]+-----/).length)
     throw new Error('has a last block without an END line');
   if (certificates.length === 0) throw new Error('has no certificate in PEM format');
+  if ((pem.match(ANY_BEGIN) ?? []).length > certificates.length)
+    throw new Error('has a block in PKCS#7, or one that does not begin with -----BEGIN CERTIFICATE-----');
   return certificates;
 }
 

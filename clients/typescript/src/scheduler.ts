@@ -24,11 +24,13 @@ interface Waiting {
 
 /** Maximum number of handshakes in progress. Deletes may start as many again. */
 const HANDSHAKES = 8;
-/** The same during a silence. A paused process has to work off each abandoned handshake when it resumes. */
+/** The same while none completes in a silence. A paused process has to work off each abandoned one later. */
 const HANDSHAKES_IN_SILENCE = 2;
+/** To a distant service, more handshakes run at once: one for each 2 ms that the quickest one has taken. */
+const MS_PER_HANDSHAKE = 2;
 /** Maximum number of handshakes in progress, including the ones that later handshakes have overtaken. */
 const ALL_HANDSHAKES = 64;
-/** The service is silent if it has answered none of the running requests for this long. */
+/** The service is silent if it has answered no running request for this long, plus its response time. */
 const SILENCE_MS = 300;
 /** A backlog gets this many connections at once. More would make a busy process no faster. */
 const BACKLOG_CONNECTIONS = 32;
@@ -36,7 +38,7 @@ const BACKLOG_CONNECTIONS = 32;
 const BACKLOG_REQUESTS = 32;
 /** The interval at which waiting calls expire, and at which a backlog with new calls gets a connection. */
 const TICK_MS = 50;
-/** With fewer responses in an interval, a backlog waits for the storage, and gets several connections. */
+/** With fewer responses in an interval, a backlog waits for the storage, and gains from connections. */
 const SLOW_RESPONSES = 16;
 /** The same holds for a growing backlog whose responses take this long. */
 const SLOW_RESPONSE_MS = 100;
@@ -56,11 +58,16 @@ export class Scheduler {
   #lastStarted = 0;
   /** The highest serial number of a request that has completed a handshake. */
   #lastConnected = 0;
+  /** When a handshake has completed last, and how long the quickest one has taken. */
+  #connectedAt = -Infinity;
+  #quickestHandshakeMs: number | undefined;
   /** The value of `#lastStarted` at the latest response. */
   #startedAtResponse = 0;
   #running = 0;
   /** The requests that have begun to wait in this interval, and the responses in it. */
   #tick = { arrivals: 0, responses: 0 };
+  /** Whether the backlog has waited for the storage in the previous interval. */
+  #isStorageSlow = false;
   #responseTimeMs = 0;
   /** The time of the latest response, or of the first request after a time without any. */
   #unansweredSince = 0;
@@ -95,10 +102,16 @@ export class Scheduler {
 
   /** Returns whether a new request may enlarge the pool, which then follows the rate of calls. */
   #mayAddConnection(method: KaskRequest['method']): boolean {
-    // Only a delete gains from being sent to a paused process, which applies it even after its timeout. Other
-    // requests would wait longer in the kernel than here, because a busy process accepts connections slowly.
-    const isUnanswered = this.#isSilent() || this.#lastStarted - this.#startedAtResponse >= BACKLOG_REQUESTS;
-    return isUnanswered ? method === 'DELETE' : this.#waiting < BACKLOG_REQUESTS;
+    return this.#mayBePaused() ? method === 'DELETE' : this.#waiting < BACKLOG_REQUESTS;
+  }
+
+  /**
+   * Returns whether the waiting requests may open any number of connections. Only a delete gains from being
+   * sent to a paused process, which applies it even after its timeout. Other requests would wait longer in
+   * the kernel than here, because a busy process accepts connections slowly.
+   */
+  #gainsFromConnections(): boolean {
+    return this.#mayBePaused() ? this.#isSilent() && this.#deletes.size > 0 : this.#isStorageSlow;
   }
 
   async #send<Response>(attempt: Attempt<Response>): Promise<Response> {
@@ -109,7 +122,12 @@ export class Scheduler {
     try {
       const response = await attempt.send(() => {
         if (!this.#handshakes.delete(serial)) return;
-        sentAt = performance.now();
+        this.#connectedAt = performance.now();
+        this.#quickestHandshakeMs = Math.min(
+          this.#quickestHandshakeMs ?? Infinity,
+          this.#connectedAt - sentAt,
+        );
+        sentAt = this.#connectedAt;
         this.#lastConnected = Math.max(this.#lastConnected, serial);
         this.#advance();
       });
@@ -137,7 +155,7 @@ export class Scheduler {
     while (this.#waiting > 0 && this.#hasIdleConnection())
       (this.#deletes.takeAfter(now) ?? this.#others.takeAfter(likelyAfter))?.start();
 
-    while (this.#running < BACKLOG_CONNECTIONS || extraConnections-- > 0) {
+    while (this.#running < BACKLOG_CONNECTIONS || extraConnections-- > 0 || this.#gainsFromConnections()) {
       const next = this.#takeForHandshake();
       if (!next) break;
       next.start();
@@ -150,26 +168,38 @@ export class Scheduler {
     if (this.#handshakes.size >= ALL_HANDSHAKES) return undefined;
     // An overtaken handshake has probably reached a silent process behind a load balancer, and costs nothing.
     const inProgress = [...this.#handshakes].filter((serial) => serial > this.#lastConnected).length;
-    const limit = this.#isSilent() ? HANDSHAKES_IN_SILENCE : HANDSHAKES;
+    const limit = this.#handshakeLimit();
     if (inProgress >= 2 * limit) return undefined;
     return this.#deletes.takeLast() ?? (inProgress < limit ? this.#others.takeLast() : undefined);
   }
 
+  #handshakeLimit(): number {
+    if (this.#isSilent() && performance.now() - this.#connectedAt >= SILENCE_MS) return HANDSHAKES_IN_SILENCE;
+    return Math.max(HANDSHAKES, (this.#quickestHandshakeMs ?? 0) / MS_PER_HANDSHAKE);
+  }
+
+  #mayBePaused(): boolean {
+    return this.#isSilent() || this.#lastStarted - this.#startedAtResponse >= BACKLOG_REQUESTS;
+  }
+
   #isSilent(): boolean {
-    return performance.now() - this.#unansweredSince >= SILENCE_MS;
+    return performance.now() - this.#unansweredSince >= SILENCE_MS + this.#responseTimeMs;
   }
 
   #updateTicker(): void {
     if (this.#waiting === 0) {
       clearInterval(this.#ticker);
       this.#ticker = undefined;
+      this.#isStorageSlow = false;
     } else if (!this.#ticker) {
       this.#tick = { arrivals: 0, responses: 0 };
       this.#ticker = setInterval(() => {
         const { arrivals, responses } = this.#tick;
         this.#tick = { arrivals: 0, responses: 0 };
         const fallsBehind = arrivals > responses && this.#responseTimeMs >= SLOW_RESPONSE_MS;
-        this.#advance(responses < SLOW_RESPONSES || fallsBehind ? HANDSHAKES : Math.min(arrivals, 1));
+        this.#isStorageSlow = responses < SLOW_RESPONSES || fallsBehind;
+        if (this.#isSilent()) this.#advance(HANDSHAKES_IN_SILENCE);
+        else this.#advance(this.#isStorageSlow ? HANDSHAKES : Math.min(arrivals, 1));
       }, TICK_MS);
     }
   }

@@ -1,7 +1,7 @@
 import { createPrivateKey, type X509Certificate } from 'node:crypto';
 import type { AgentOptions } from 'node:https';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
-import { parseCertificates } from './pem.js';
+import { parseCertificates, withoutComments } from './pem.js';
 
 /** Trusted authorities and the client certificate, in PEM, as for node:tls. */
 export type ClientTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'passphrase'>;
@@ -38,6 +38,7 @@ export function parseTls(tls: ClientTls): AgentOptions {
       // Trusts an intermediate authority in `ca` without its root, as curl does.
       allowPartialTrustChain: tls.ca !== undefined,
       ...tls,
+      ca: tls.ca && [tls.ca].flat().map((pem) => withoutComments(String(pem))),
       // In the original text, OpenSSL would skip an intermediate that is marked as TRUSTED CERTIFICATE.
       cert: chains.map((chain) => chain.join('')),
     });

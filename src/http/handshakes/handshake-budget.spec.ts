@@ -3,7 +3,7 @@ import { HandshakeBudget } from './handshake-budget.js';
 function createBudget(closingBytes = 10_000) {
   const evicted: string[] = [];
   const budget = new HandshakeBudget<ReturnType<typeof idleFor>>(
-    { maxBytes: 100, closingBytes },
+    { maxBytes: 100, closingBytes, doubleBelowResidentBytes: 1_000 },
     ({ name }) => evicted.push(name),
   );
   return { budget, evicted };
@@ -30,6 +30,24 @@ describe('HandshakeBudget', () => {
     budget.reserve(slow, 50);
     budget.reserve(idleFor('quick', 1), 50);
     expect([budget.reserve(slow, 51), evicted]).toEqual([false, []]);
+  });
+
+  it('grants twice as much while the process is small, and evicts the excess when it has grown', () => {
+    const { budget, evicted } = createBudget(500);
+    const rss = jest.spyOn(process.memoryUsage, 'rss').mockReturnValue(999);
+    for (const ms of [5, 4, 3, 2, 1]) budget.reserve(idleFor(String(ms), ms), 50);
+    expect([budget.reserve(idleFor('large', 0), 1, 1_000), ...evicted]).toEqual([false, '5']);
+    rss.mockReturnValue(1_000);
+    expect([budget.reserve(idleFor('new', 0), 40), ...evicted]).toEqual([true, '5', '4', '3', '2']);
+    expect(budget.reserve(idleFor('next', 0), 40)).toBe(true);
+  });
+
+  it('spares connections within the grace period of a reservation', () => {
+    const { budget, evicted } = createBudget();
+    budget.reserve(idleFor('young', 999), 90);
+    budget.reserve(idleFor('old', 1_000), 10);
+    expect([budget.reserve(idleFor('large', 0), 10, 1_000), ...evicted]).toEqual([true, 'old']);
+    expect([budget.reserve(idleFor('large', 0), 10, 1_000), ...evicted]).toEqual([false, 'old']);
   });
 
   it('never evicts a connection whose request is being served', () => {

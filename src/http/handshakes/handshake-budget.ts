@@ -9,6 +9,11 @@ export interface HandshakeBudgetOptions {
   maxBytes: number;
   /** How much more may be reserved by connections that are closed, but whose memory is not free yet. */
   closingBytes: number;
+  /**
+   * While the resident memory of the process is below this, `maxBytes` counts twice for reservations without
+   * a grace period. They are for the worst case, and a burst of honest clients needs much less.
+   */
+  doubleBelowResidentBytes: number;
 }
 
 export interface BudgetedConnection {
@@ -40,20 +45,12 @@ export class HandshakeBudget<Connection extends BudgetedConnection> {
   /**
    * Sets the reservation of a connection, and evicts others to make room. Returns false if there is no room:
    * the caller then has to close the connection. A reservation that does not grow is always granted.
+   *
+   * @param graceMs spares the connections that have been idle for less than this time
    */
-  reserve(connection: Connection, bytes: number): boolean {
-    const { maxBytes, closingBytes } = this.options;
+  reserve(connection: Connection, bytes: number, graceMs = 0): boolean {
     const more = bytes - (this.open.get(connection) ?? 0);
-    if (more > 0 && this.openBytes + this.evictedBytes + MARGIN * more > maxBytes + closingBytes)
-      return false;
-    while (this.openBytes + more > maxBytes) {
-      const costliest = this.findCostliest();
-      if (!costliest || costliest === connection) return false;
-      const evictedBytes = this.remove(costliest);
-      this.evicted.set(costliest, evictedBytes);
-      this.evictedBytes += evictedBytes;
-      this.evict(costliest);
-    }
+    if (more > 0 && !this.makeRoom(connection, more, graceMs)) return false;
     if (bytes > 0) this.open.set(connection, bytes);
     else this.open.delete(connection);
     this.openBytes += more;
@@ -67,6 +64,25 @@ export class HandshakeBudget<Connection extends BudgetedConnection> {
     this.evicted.delete(connection);
   }
 
+  private makeRoom(connection: Connection, more: number, graceMs: number): boolean {
+    const { maxBytes, closingBytes, doubleBelowResidentBytes } = this.options;
+    const usedBytes = Math.min(this.openBytes, maxBytes) + this.evictedBytes;
+    if (usedBytes + MARGIN * more > maxBytes + closingBytes) return false;
+    if (this.openBytes + more <= maxBytes) return true;
+    const mayDouble = graceMs === 0 && process.memoryUsage.rss() < doubleBelowResidentBytes;
+    const limit = mayDouble ? 2 * maxBytes : maxBytes;
+    while (this.openBytes + more > limit) {
+      const costliest = this.findCostliest(graceMs);
+      if (!costliest || costliest === connection) return false;
+      // Only the part that becomes free below the limit can be reserved again.
+      const bytes = Math.min(this.remove(costliest), Math.max(0, limit - this.openBytes));
+      this.evicted.set(costliest, bytes);
+      this.evictedBytes += bytes;
+      this.evict(costliest);
+    }
+    return true;
+  }
+
   private remove(connection: Connection): number {
     const bytes = this.open.get(connection) ?? 0;
     this.open.delete(connection);
@@ -74,13 +90,14 @@ export class HandshakeBudget<Connection extends BudgetedConnection> {
     return bytes;
   }
 
-  private findCostliest(): Connection | undefined {
+  private findCostliest(graceMs: number): Connection | undefined {
     const now = performance.now();
     let costliest: Connection | undefined;
     let highest = -1;
     for (const [connection, bytes] of this.open) {
-      const cost = bytes * (now - connection.idleSince);
-      if (cost > highest && !connection.isBusy) [costliest, highest] = [connection, cost];
+      const idleMs = now - connection.idleSince;
+      if (idleMs < graceMs || connection.isBusy) continue;
+      if (bytes * idleMs > highest) [costliest, highest] = [connection, bytes * idleMs];
     }
     return costliest;
   }

@@ -8,10 +8,11 @@ import { HANDSHAKE_TIMEOUT, HANDSHAKE_TOO_LARGE, NO_MEMORY_FOR_HANDSHAKE } from 
 import { TlsTransport } from './tls-transport.js';
 
 const KIB = 1024;
+const MIB = 1024 * KIB;
 
 /** How long a client may take for its handshake, in milliseconds. */
 const TIMEOUT_MS = 10_000;
-/** Maximum size of a client's messages in a handshake. Three RSA-4096 certificates need a fifth of it. */
+/** Maximum size of a client's messages in a handshake. */
 const MAX_HANDSHAKE_BYTES = 32 * KIB;
 
 /**
@@ -21,10 +22,20 @@ const MAX_HANDSHAKE_BYTES = 32 * KIB;
  */
 const MEMORY_PER_BYTE = 50;
 const BUFFER = { inMessage: 128 * KIB, betweenMessages: 24 * KIB };
-/** So much of the handshake of a verified client is assumed to be harmless, and reserves no memory. */
-const TRUSTED_BYTES = 8 * KIB;
+/**
+ * A usual handshake has at most this size, even with a post-quantum key, a session ticket and a long chain.
+ * For a verified client, this much is assumed to be harmless, and reserves no memory.
+ */
+const USUAL_BYTES = 10 * KIB;
+/**
+ * A larger handshake replaces only connections that have been idle for this long. Parsing and freeing a flood
+ * of them would take all CPU time.
+ */
+const GRACE_FROM_LARGE_MS = 1_000;
 /** The memory beyond the budget for connections that are closed, but not yet freed. */
-const CLOSING_BYTES = 12 * KIB * KIB;
+const CLOSING_BYTES = 12 * MIB;
+/** The memory of a process under its usual load, without handshakes. */
+const PROCESS_BYTES = 160 * MIB;
 
 interface Handshake {
   readonly connection: HttpConnection;
@@ -61,8 +72,9 @@ export class Handshakes {
     private readonly server: Server,
     private readonly options: HandshakesOptions,
   ) {
+    const { maxBytes } = options;
     this.budget = new HandshakeBudget(
-      { maxBytes: options.maxBytes, closingBytes: CLOSING_BYTES },
+      { maxBytes, closingBytes: CLOSING_BYTES, doubleBelowResidentBytes: PROCESS_BYTES + maxBytes },
       (connection) => this.fail(connection, NO_MEMORY_FOR_HANDSHAKE),
     );
     this.startTls = server.listeners('connection')[0] as typeof this.startTls;
@@ -93,8 +105,9 @@ export class Handshakes {
     const { connection } = handshake;
     const bytes = (handshake.bytes += moreBytes);
     this.current = handshake;
+    const graceMs = bytes > USUAL_BYTES ? GRACE_FROM_LARGE_MS : 0;
     if (bytes > MAX_HANDSHAKE_BYTES) this.fail(connection, HANDSHAKE_TOO_LARGE);
-    else if (!this.budget.reserve(connection, BUFFER.inMessage + MEMORY_PER_BYTE * bytes))
+    else if (!this.budget.reserve(connection, BUFFER.inMessage + MEMORY_PER_BYTE * bytes, graceMs))
       this.fail(connection, NO_MEMORY_FOR_HANDSHAKE);
     return !connection.socket.destroyed;
   }
@@ -105,8 +118,8 @@ export class Handshakes {
     if (!this.copyAddress(socket)) return;
     const handshake = this.current as Handshake;
     handshake.socket = socket;
-    // In TLS 1.3, the keys follow from the hello, and no other message may begin in its record.
-    if (socket.getProtocol() === 'TLSv1.3')
+    // In these handshakes, the keys follow from the hello, and no other message may begin in its record.
+    if (socket.getProtocol() === 'TLSv1.3' || socket.isSessionReused())
       this.budget.reserve(handshake.connection, BUFFER.betweenMessages + MEMORY_PER_BYTE * handshake.bytes);
   }
 
@@ -117,7 +130,7 @@ export class Handshakes {
     // OpenSSL refuses a second handshake of TLS 1.2, but only after it has buffered the whole hello.
     socket.disableRenegotiation();
     const isVerified = this.options.onFinished(connection, socket);
-    this.budget.reserve(connection, MEMORY_PER_BYTE * Math.max(0, bytes - (isVerified ? TRUSTED_BYTES : 0)));
+    this.budget.reserve(connection, MEMORY_PER_BYTE * Math.max(0, bytes - (isVerified ? USUAL_BYTES : 0)));
   }
 
   /**

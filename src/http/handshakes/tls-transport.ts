@@ -40,12 +40,11 @@ export class TlsTransport extends Duplex {
 
   override _read(): void {}
 
-  override _write(bytes: Buffer, _encoding: BufferEncoding, callback: Callback): void {
-    this.tcp.write(bytes, () => callback());
-  }
-
   override _writev(chunks: { chunk: Buffer }[], callback: Callback): void {
-    this.tcp.write(Buffer.concat(chunks.map(({ chunk }) => chunk)), () => callback());
+    const last = chunks.at(-1);
+    this.tcp.cork();
+    for (const each of chunks) this.tcp.write(each.chunk, each === last ? () => callback() : undefined);
+    this.tcp.uncork();
   }
 
   override _final(callback: Callback): void {

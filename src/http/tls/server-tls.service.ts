@@ -20,6 +20,10 @@ import { REVERIFY_AFTER_MS } from './peer-certificate.js';
  */
 const DATE_CHECK_MS = 1_000;
 
+/** OpenSSL 3.0 needs hundreds of MiB to check some certificates of a few kB, which no limit can refuse. */
+const UNSAFE_RELEASE =
+  'on Node.js 20, any host that can connect can exhaust the memory with a crafted certificate; use Node.js 22 or later';
+
 const SETTING_OF_FILE = { cert: 'tls.cert', key: 'tls.key', clientCa: 'tls.client_ca' };
 
 /** The options of the server that never change. ServerTlsService adds the others. */
@@ -74,9 +78,10 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
       this.checkAuthorities();
       this.checkRefusedCertificate();
     }, DATE_CHECK_MS).unref();
+    if (!serverTlsOptions(this.settings).requestCert) return;
+    if (parseInt(process.versions.node) < 22) this.logger.warn(UNSAFE_RELEASE);
     // Each resumption gives the client a new ticket, so a TLS session would outlast the client's issuers.
-    if (serverTlsOptions(this.settings).requestCert)
-      this.contextRenewal = setInterval(() => this.setContext(this.files), REVERIFY_AFTER_MS).unref();
+    this.contextRenewal = setInterval(() => this.setContext(this.files), REVERIFY_AFTER_MS).unref();
   }
 
   onApplicationShutdown(): void {

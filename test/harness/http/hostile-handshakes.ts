@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectTls, createSecureContext } from 'node:tls';
 import { temporaryDirectory } from '../system/temporary-directory.js';
 import { CertificateAuthority } from './certificates.js';
+import { element, objectIdentifier, sequence, TAGS, utcTime } from './der.js';
 import { certificateMessage, RawTlsClient } from './raw-tls.js';
 import { clientHello, hex } from './tls-records.js';
 
@@ -17,6 +18,16 @@ export const longHello =
   (authoritiesBytes: number): HostileHandshake =>
   (socket) =>
     socket.write(clientHello({ authoritiesBytes }));
+
+/** A long hello whose last byte comes late, so that it takes its memory long after its reservation. */
+const delayedHello =
+  (authoritiesBytes: number): HostileHandshake =>
+  async (socket) => {
+    const hello = clientHello({ authoritiesBytes });
+    socket.write(hello.subarray(0, -1));
+    await sleep(700);
+    socket.write(hello.subarray(-1));
+  };
 
 /** A short hello that makes the server ask for another, and then a long one. */
 export const longSecondHello =
@@ -50,6 +61,27 @@ export function longCertificate(bytes: number): HostileHandshake {
   return async (socket) => (await RawTlsClient.greet(socket)).send(message);
 }
 
+/**
+ * A certificate of 24 kB with a long issuer, and many CRL distribution points whose names are relative to it.
+ * Its signature is not valid.
+ */
+export function relativeNames(): HostileHandshake {
+  const algorithm = sequence(objectIdentifier('1.2.840.10045.4.3.2'));
+  const name = (parts: number): Buffer => sequence(hex('3108300606012a0c0161'.repeat(parts)));
+  const points = element(TAGS.octetString, sequence(hex('3004a002a100'.repeat(2_000))));
+  const signed = sequence(
+    hex('a003020102020101'), // version and serial number
+    algorithm,
+    name(1_200),
+    sequence(utcTime(new Date(0)), utcTime(new Date())),
+    name(1),
+    new X509Certificate(issueLong(2).cert).publicKey.export({ type: 'spki', format: 'der' }),
+    element(0xa3, sequence(sequence(objectIdentifier('2.5.29.31'), points))),
+  );
+  const message = certificateMessage(sequence(signed, algorithm, element(TAGS.bitString, hex('0000'))));
+  return async (socket) => (await RawTlsClient.greet(socket)).send(message);
+}
+
 /** A whole handshake with a long certificate, and a request, whose refusal is logged. */
 function refusedCertificate(bytes: number): HostileHandshake {
   const secureContext = createSecureContext(issueLong(bytes));
@@ -67,6 +99,7 @@ export function hostileHandshakes(): Record<string, HostileHandshake> {
     'a hello of 15 kB': longHello(15_000),
     'a hello of 4 kB': longHello(4_200),
     'a hello of 1.5 kB': longHello(1_500),
+    'a delayed hello of 9 kB': delayedHello(9_000),
     'a second hello of 15 kB': longSecondHello(15_000),
     'an announced hello': announcedHello,
     'an announced certificate': announcedCertificate,

@@ -1,11 +1,16 @@
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
 import path from 'node:path';
+import { Duplex } from 'node:stream';
+import { connect as connectTls, createSecureContext } from 'node:tls';
 import { promisify } from 'node:util';
 import { imageRuntime } from '../../../bench/peers.js';
 import { APP_PERMISSIONS, postAs } from '../../harness/http/certificate-shapes.js';
 import { CertificateAuthority } from '../../harness/http/certificates.js';
-import { hostileHandshakes, sendAtOnce } from '../../harness/http/hostile-handshakes.js';
+import { hostileHandshakes, relativeNames, sendAtOnce } from '../../harness/http/hostile-handshakes.js';
+import { requestBytes } from '../../harness/http/raw-http.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { nodeRelease } from '../../harness/system/node-release.js';
@@ -72,8 +77,24 @@ const VISIT_TWICE = `
   });
   visit(() => visit(() => {}));`;
 
+describe('a certificate whose issuer OpenSSL 3.0 copies thousands of times', () => {
+  const WARNING = /^on Node.js 20, any host/;
+
+  it('makes Kask warn on Node.js 20', async () => {
+    await (await start('20.20.2')).waitForLog(({ msg }) => WARNING.test(msg));
+  });
+
+  it.each(['22.24.0', IMAGE_RELEASE])('is harmless on Node.js %s', async (release) => {
+    const kask = await start(release);
+    await sendAtOnce(relativeNames(), { port: Number(new URL(kask.origin).port), count: 3 });
+    expect(await postAs(kask.url('key'), { cert: client.certificate, key: client.key })).toBe(201);
+    expect(peakMib([kask.pid])).toBeLessThan(CHART.mib);
+    expect(kask.stdout).not.toContain('on Node.js 20');
+  });
+});
+
 describe.each(['20.20.2', IMAGE_RELEASE])('on Node.js %s', (release) => {
-  it('no kind of hostile handshake takes a process above the memory limit of the chart', async () => {
+  it('the hostile handshakes do not take a process above the memory limit of the chart', async () => {
     const kask = await start(release);
     const target = { port: Number(new URL(kask.origin).port), count: CHART.connections - 10 };
     for (const [title, handshake] of Object.entries(hostileHandshakes())) {
@@ -85,6 +106,41 @@ describe.each(['20.20.2', IMAGE_RELEASE])('on Node.js %s', (release) => {
     process.stdout.write(`At most ${Math.round(peakMib([kask.pid]))} MiB on Node.js ${release}\n`);
     expect(peakMib([kask.pid])).toBeLessThan(CHART.mib);
   });
+
+  it.each([
+    ['resumed TLS 1.3', 'TLSv1.3', true],
+    ['resumed TLS 1.2', 'TLSv1.2', true],
+    ['TLS 1.2', 'TLSv1.2', false],
+  ] as const)(
+    'serves a burst of 450 clients with %s, which all wait after their hello',
+    async (_, maxVersion, resumes) => {
+      const { root, chain, key } = await rsa;
+      const kask = await start(release, root);
+      const [ca, cert, ownKey] = [authority.certificate, chain, key].map((file) => readFileSync(file));
+      const secureContext = createSecureContext({ ca, cert, key: ownKey, maxVersion });
+      const address = { host: '127.0.0.1', port: Number(new URL(kask.origin).port) };
+      const first = connectTls({ ...address, secureContext }).resume();
+      const [session] = (await once(first, 'session')) as [Buffer];
+      const clients = Array.from({ length: 450 }, () => {
+        const tcp = connect(address);
+        const socket = new Duplex({
+          read: () => undefined,
+          write: (bytes: Buffer, _, done) => void tcp.write(bytes, done),
+        });
+        const secure = connectTls({ host: address.host, socket, secureContext, ...(resumes && { session }) });
+        secure.write(requestBytes({ method: 'GET', target: kask.path('key') }));
+        return { tcp, socket, secure };
+      });
+      await Promise.all(clients.map(({ tcp }) => once(tcp, 'readable')));
+      const statuses = clients.map(async ({ tcp, socket, secure }) => {
+        tcp.on('data', (bytes) => socket.push(bytes)).on('close', () => secure.destroy(new Error('Closed')));
+        return String(await once(secure, 'data')).slice(9, 12);
+      });
+      expect(new Set(await Promise.all(statuses))).toEqual(new Set(['404']));
+      for (const { tcp } of clients) tcp.removeAllListeners('close').destroy();
+      first.destroy();
+    },
+  );
 
   it('serves and resumes clients with three RSA-4096 certificates and post-quantum key shares', async () => {
     const { root, chain, key } = await rsa;
