@@ -44,7 +44,7 @@ async function start(checkout: string): Promise<KaskProcess> {
   };
   return KaskProcess.start(settings, {
     program: (file) => [node, ...flags, main, '--config', file],
-    env: { NODE_OPTIONS: options },
+    env: { NODE_OPTIONS: `${options} --max-old-space-size=96` },
   });
 }
 

@@ -175,6 +175,13 @@ describe('the pool of a KaskClient', () => {
     },
   );
 
+  it('grows by at most 8 in 50 ms if handshakes are slow too, as without spare CPU time', async () => {
+    const serve = serveAfter({ connectMs: 20, responseMs: 150 });
+    calls(5_000);
+    await pass(1_000, serve, 5);
+    expect(opened).toBeLessThanOrEqual(32 + 8 * 20);
+  });
+
   it('keeps up with a distant service that closes each connection', async () => {
     const serve = serveAfter({ connectMs: 100, responseMs: 50, closes: true });
     await pass(4_000, () => (serve(), calls(2)));

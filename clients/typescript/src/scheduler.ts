@@ -38,10 +38,14 @@ const BACKLOG_CONNECTIONS = 32;
 const BACKLOG_REQUESTS = 32;
 /** The interval at which waiting calls expire, and at which a backlog with new calls gets a connection. */
 const TICK_MS = 50;
-/** With fewer responses in an interval, a backlog waits for the storage, and gains from connections. */
+/** With fewer responses in an interval, a backlog is slow, and gets several connections. */
 const SLOW_RESPONSES = 16;
-/** The same holds for a growing backlog whose responses take this long. */
+/**
+ * The storage is slow if a response takes this long, and this many times as long as a handshake. A lack of
+ * CPU time slows both, and more connections would make it worse.
+ */
 const SLOW_RESPONSE_MS = 100;
+const SLOW_STORAGE_RATIO = 10;
 /** A call is likely to succeed if it has this much time left, plus twice the latest response time. */
 const MARGIN_MS = 100;
 
@@ -58,16 +62,15 @@ export class Scheduler {
   #lastStarted = 0;
   /** The highest serial number of a request that has completed a handshake. */
   #lastConnected = 0;
-  /** When a handshake has completed last, and how long the quickest one has taken. */
-  #connectedAt = -Infinity;
-  #quickestHandshakeMs: number | undefined;
+  /** The completed handshakes: their number, the end and duration of the latest, and the least duration. */
+  #connected = { count: 0, at: -Infinity, latestMs: 0, quickestMs: Infinity };
   /** The value of `#lastStarted` at the latest response. */
   #startedAtResponse = 0;
   #running = 0;
   /** The requests that have begun to wait in this interval, and the responses in it. */
   #tick = { arrivals: 0, responses: 0 };
-  /** Whether the backlog has waited for the storage in the previous interval. */
-  #isStorageSlow = false;
+  /** Whether the backlog was slow in the previous interval, although the service has answered. */
+  #isBacklogSlow = false;
   #responseTimeMs = 0;
   /** The time of the latest response, or of the first request after a time without any. */
   #unansweredSince = 0;
@@ -111,7 +114,12 @@ export class Scheduler {
    * the kernel than here, because a busy process accepts connections slowly.
    */
   #gainsFromConnections(): boolean {
-    return this.#mayBePaused() ? this.#isSilent() && this.#deletes.size > 0 : this.#isStorageSlow;
+    if (this.#mayBePaused()) return this.#isSilent() && this.#deletes.size > 0;
+    return this.#isBacklogSlow && this.#isStorageSlow();
+  }
+
+  #isStorageSlow(): boolean {
+    return this.#responseTimeMs >= Math.max(SLOW_RESPONSE_MS, SLOW_STORAGE_RATIO * this.#connected.latestMs);
   }
 
   async #send<Response>(attempt: Attempt<Response>): Promise<Response> {
@@ -122,12 +130,11 @@ export class Scheduler {
     try {
       const response = await attempt.send(() => {
         if (!this.#handshakes.delete(serial)) return;
-        this.#connectedAt = performance.now();
-        this.#quickestHandshakeMs = Math.min(
-          this.#quickestHandshakeMs ?? Infinity,
-          this.#connectedAt - sentAt,
-        );
-        sentAt = this.#connectedAt;
+        const at = performance.now();
+        const { count, quickestMs } = this.#connected;
+        const latestMs = at - sentAt;
+        this.#connected = { count: count + 1, at, latestMs, quickestMs: Math.min(quickestMs, latestMs) };
+        sentAt = at;
         this.#lastConnected = Math.max(this.#lastConnected, serial);
         this.#advance();
       });
@@ -174,8 +181,10 @@ export class Scheduler {
   }
 
   #handshakeLimit(): number {
-    if (this.#isSilent() && performance.now() - this.#connectedAt >= SILENCE_MS) return HANDSHAKES_IN_SILENCE;
-    return Math.max(HANDSHAKES, (this.#quickestHandshakeMs ?? 0) / MS_PER_HANDSHAKE);
+    const { count, at, quickestMs } = this.#connected;
+    if (this.#isSilent() && performance.now() - at >= SILENCE_MS) return HANDSHAKES_IN_SILENCE;
+    // The first handshakes of a process are slow at any distance.
+    return count < BACKLOG_CONNECTIONS ? HANDSHAKES : Math.max(HANDSHAKES, quickestMs / MS_PER_HANDSHAKE);
   }
 
   #mayBePaused(): boolean {
@@ -190,16 +199,17 @@ export class Scheduler {
     if (this.#waiting === 0) {
       clearInterval(this.#ticker);
       this.#ticker = undefined;
-      this.#isStorageSlow = false;
+      this.#isBacklogSlow = false;
     } else if (!this.#ticker) {
       this.#tick = { arrivals: 0, responses: 0 };
       this.#ticker = setInterval(() => {
         const { arrivals, responses } = this.#tick;
         this.#tick = { arrivals: 0, responses: 0 };
-        const fallsBehind = arrivals > responses && this.#responseTimeMs >= SLOW_RESPONSE_MS;
-        this.#isStorageSlow = responses < SLOW_RESPONSES || fallsBehind;
-        if (this.#isSilent()) this.#advance(HANDSHAKES_IN_SILENCE);
-        else this.#advance(this.#isStorageSlow ? HANDSHAKES : Math.min(arrivals, 1));
+        const fallsBehind = arrivals > responses && this.#isStorageSlow();
+        const isSilent = this.#isSilent();
+        this.#isBacklogSlow = !isSilent && (responses < SLOW_RESPONSES || fallsBehind);
+        if (isSilent) this.#advance(HANDSHAKES_IN_SILENCE);
+        else this.#advance(this.#isBacklogSlow ? HANDSHAKES : Math.min(arrivals, 1));
       }, TICK_MS);
     }
   }

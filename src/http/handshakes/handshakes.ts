@@ -35,7 +35,7 @@ const GRACE_FROM_LARGE_MS = 1_000;
 /** The memory beyond the budget for connections that are closed, but not yet freed. */
 const CLOSING_BYTES = 12 * MIB;
 /** The memory of a process under its usual load, without handshakes. */
-const PROCESS_BYTES = 160 * MIB;
+const PROCESS_BYTES = 150 * MIB;
 
 interface Handshake {
   readonly connection: HttpConnection;

@@ -25,7 +25,7 @@ afterEach(() => KaskProcess.killAll());
 const run = promisify(execFile);
 const IMAGE_RELEASE = readFileSync(path.join(REPOSITORY, '.nvmrc'), 'utf8').trim();
 /** The chart's limits for a pod with TLS. */
-const CHART = { connections: 500, mib: 256 };
+const CHART = { connections: 500, mib: 256, heapMib: 96 };
 
 const authority = CertificateAuthority.create(temporaryDirectory(), 'Root');
 const { certificate: cert, key } = authority.issueServer('server', { addresses: ['127.0.0.1'] });
@@ -40,7 +40,7 @@ async function start(release: string, client_ca = authority.certificate): Promis
       authorization: APP_PERMISSIONS,
       limits: { connections: CHART.connections },
     },
-    { under: [node, ...flags], env: { NODE_OPTIONS: options } },
+    { under: [node, ...flags], env: { NODE_OPTIONS: `${options} --max-old-space-size=${CHART.heapMib}` } },
   );
 }
 
