@@ -231,6 +231,35 @@ describe.each(['TLSv1.2', 'TLSv1.3'] as const)('serves a client of %s', (maxVers
   });
 });
 
+describe('a certificate with a wrong signature', () => {
+  const namesake = CertificateAuthority.create(temporaryDirectory(), 'Root');
+
+  /** Sends the end of the handshake and a request in one piece. */
+  function send(name: string): void {
+    const tcp = openTcp();
+    const writes: Buffer[] = [];
+    const socket = new Duplex({
+      read: () => undefined,
+      write: (bytes: Buffer, _, done) => (writes.push(bytes) === 1 ? tcp.write(bytes, done) : done()),
+    });
+    tcp.on('data', (bytes) => socket.push(bytes));
+    openTls({ socket, ...pems(namesake.issueClient('app', 'app', { names: [name] })) })
+      .on('error', () => undefined)
+      .write(requestBytes({ target: kask.path('key') }), () => tcp.write(Buffer.concat(writes.slice(1))));
+  }
+
+  it.each(['required', 'optional'])('is refused as a certificate at any length, with %s', async (mode) => {
+    await start(mode);
+    const lengths = [3, 300, 500, 600, 700, 2_000, 20_000];
+    for (const length of lengths) send('x'.repeat(length));
+    await eventually(async () => expect(await closedFor('client_certificate')).toBe(lengths.length), 10_000);
+    expect(await kask.waitForLog(({ certificate }) => certificate === 'DNS:xxx')).toMatchObject({
+      issuer: 'CN=Root',
+    });
+    expect(await ask(openTls())).toBe('201');
+  });
+});
+
 describe('the log line of a refused certificate', () => {
   const stranger = CertificateAuthority.create(temporaryDirectory(), 'Stranger');
 

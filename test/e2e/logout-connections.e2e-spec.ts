@@ -95,9 +95,10 @@ describe('a logout with mTLS applies, although a reset follows it,', () => {
     const [[accepted]] = await Promise.all([secured, once(client.resume(), 'session')]);
     accepted.pause();
     await new Promise(setImmediate);
-    client.write(logout());
-    tcp.resetAndDestroy();
-    for (let turn = 0; turn < 10; turn++) await new Promise(setImmediate);
+    for (const step of [() => client.write(logout()), () => tcp.resetAndDestroy()]) {
+      step();
+      for (let turn = 0; turn < 10; turn++) await new Promise(setImmediate);
+    }
     expect(remove).not.toHaveBeenCalled();
     accepted.resume();
     await eventually(() => expect(remove).toHaveBeenCalledTimes(1), 5_000);

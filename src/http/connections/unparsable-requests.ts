@@ -38,7 +38,7 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
 
   return (error: Error & { code?: string }, socket: Socket): void => {
     const { code = '' } = error;
-    const fault = findHandshakeFault(code, socket, connections.has(socket));
+    const fault = findHandshakeFault(error, socket, connections.has(socket));
     if (fault) {
       connections.closed.inc({ reason: fault.closeReason });
       if (handshakeLines.mayLog()) {

@@ -34,15 +34,16 @@ export interface HandshakeFault {
  * @param isAccepted whether the handshake has succeeded, perhaps in spite of a refused certificate
  */
 export function findHandshakeFault(
-  code: string,
+  { code = '', library }: { code?: string; library?: string },
   socket: Socket,
   isAccepted: boolean,
 ): HandshakeFault | undefined {
-  const closeReason = CLOSE_REASONS[code] ?? (code.startsWith('ERR_SSL_') ? 'tls' : undefined);
-  if (closeReason) return { code, closeReason };
-  // For a refused certificate, the error just says that the connection is closed.
+  // For a refused certificate, the error just says that the connection is closed, or that OpenSSL has failed.
   const refusal: unknown = (socket as Partial<TLSSocket>).authorizationError;
-  return !isAccepted && typeof refusal === 'string'
-    ? { code: refusal, closeReason: 'client_certificate' }
-    : undefined;
+  if (!isAccepted && typeof refusal === 'string') return { code: refusal, closeReason: 'client_certificate' };
+  // A certificate with a wrong signature ends the handshake with an error of OpenSSL's cryptography.
+  if (!isAccepted && library && library !== 'SSL routines')
+    return { code, closeReason: 'client_certificate' };
+  const closeReason = CLOSE_REASONS[code] ?? (code.startsWith('ERR_SSL_') ? 'tls' : undefined);
+  return closeReason && { code, closeReason };
 }

@@ -88,6 +88,8 @@ export class Handshakes {
   start(connection: HttpConnection): void {
     const transport = new TlsTransport(connection.socket, {
       beforeRead: (bytes) => this.admit(handshake, bytes),
+      // After an error, Node.js closes the stream later, and throws if OpenSSL decrypts a request meanwhile.
+      afterRead: () => !handshake.socket?.destroyed,
       beforeClose: () => handshake.socket?.authorizationError && keepRefusedCertificate(handshake.socket),
     });
     const timeout = setTimeout(() => this.fail(connection, HANDSHAKE_TIMEOUT), TIMEOUT_MS);

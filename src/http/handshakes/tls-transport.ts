@@ -7,6 +7,8 @@ type Callback = (error?: Error | null) => void;
 export interface HandshakeObserver {
   /** Called before OpenSSL gets further bytes of the handshake. Returns false to withhold them. */
   beforeRead(contentBytes: number): boolean;
+  /** Called when OpenSSL has read these bytes. Returns false if it must get no more. */
+  afterRead(): boolean;
   /** Called if the transport is destroyed during the handshake, while the TLS socket is still open. */
   beforeClose(): void;
 }
@@ -28,8 +30,7 @@ export class TlsTransport extends Duplex {
     tcp.allowHalfOpen = true;
     tcp.on('data', (bytes: Buffer) => this.receive(bytes));
     tcp.on('end', () => (this.observer ? this.destroy() : this.push(null)));
-    // Errors of reads and writes count only through `close`, which comes later. Until then, the TLS socket
-    // keeps its certificate for a logout that has arrived before a reset.
+    // A failed read or write closes the TCP socket, and so this stream.
     tcp.on('error', () => undefined).on('close', () => this.destroy());
   }
 
@@ -57,14 +58,18 @@ export class TlsTransport extends Duplex {
     callback(error);
   }
 
-  /** Passes on a handshake record by record, so that a request behind its last record is not counted. */
+  /**
+   * Passes on a handshake record by record, so that a request behind its last record is not counted, and so
+   * that no record follows one that has failed.
+   */
   private receive(bytes: Buffer): void {
-    while (this.observer && bytes.length > 0) {
+    for (let observer = this.observer; observer && bytes.length > 0; observer = this.observer) {
       const { length, contentBytes } = this.records.next(bytes);
-      if (!this.observer.beforeRead(contentBytes)) return;
+      if (!observer.beforeRead(contentBytes)) return;
       this.push(bytes.subarray(0, length));
+      if (!observer.afterRead()) return;
       bytes = bytes.subarray(length);
     }
-    if (bytes.length > 0 && !this.observer) this.push(bytes);
+    if (bytes.length > 0) this.push(bytes);
   }
 }
