@@ -5,9 +5,9 @@ import https from 'node:https';
 import type { Socket } from 'node:net';
 import { urlToHttpOptions } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
-import { KaskUnavailable, notSent } from './errors.js';
+import { KaskUnavailable } from './errors.js';
 import type { KaskRequest, KaskResponse } from './responses.js';
-import { Scheduler } from './scheduler.js';
+import { notSent, Scheduler } from './scheduler.js';
 import { startRequest } from './start-request.js';
 import { type ClientTls, mergeTls, parseTls } from './tls-options.js';
 

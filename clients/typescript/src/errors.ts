@@ -34,11 +34,6 @@ export class KaskUnavailable extends KaskError {
   }
 }
 
-/** Returns the error of a request whose call has timed out before it got a connection. */
-export function notSent(method: string): KaskUnavailable {
-  return new KaskUnavailable(`${method} failed: timeout while waiting for a connection`, false);
-}
-
 /**
  * The service rejected the request: forbidden, too large or invalid. Only `over_budget` (429) may succeed
  * after `retryAfterMs`. The problem `key_closed` has no status: the client finds it with the option `verify`.

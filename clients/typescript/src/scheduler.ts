@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import { DeadlineQueue } from './deadline-queue.js';
-import { notSent } from './errors.js';
+import { KaskUnavailable } from './errors.js';
 import type { KaskRequest } from './responses.js';
 
 /** One request of a call. */
@@ -48,6 +48,11 @@ const SLOW_RESPONSE_MS = 100;
 const SLOW_STORAGE_RATIO = 10;
 /** A call is likely to succeed if it has this much time left, plus twice the latest response time. */
 const MARGIN_MS = 100;
+
+/** Returns the error of a request whose call has timed out before it got a connection. */
+export function notSent(method: string): KaskUnavailable {
+  return new KaskUnavailable(`${method} failed: timeout while waiting for a connection`, false);
+}
 
 /**
  * Decides when a request is sent, and whether it may open a connection (ADR 0033). A request waits at most
