@@ -8,6 +8,7 @@ import { FileWatch } from '../../config/files/file-watch.js';
 import { Settings, type TlsSettings } from '../../config/settings.js';
 import { ValidationReport } from '../../config/reader/validation-report.js';
 import { nextTrustChange } from '../../config/tls/authorities.js';
+import { checkOpenssl } from '../../config/tls/openssl-release.js';
 import { serverContextOptions, type TlsFiles } from '../../config/tls/tls-context.js';
 import { nextRetry, readTlsFiles, serverValidities } from '../../config/tls/tls-files.js';
 import { StartError } from '../../config/start-error.js';
@@ -19,10 +20,6 @@ import { REVERIFY_AFTER_MS } from './peer-certificate.js';
  * step of the clock, and cannot be longer than 25 days.
  */
 const DATE_CHECK_MS = 1_000;
-
-/** OpenSSL 3.0 needs hundreds of MiB to check some certificates of a few kB, which no limit can refuse. */
-const UNSAFE_RELEASE =
-  'on Node.js 20, any host that can connect can exhaust the memory with a crafted certificate; use Node.js 22 or later';
 
 const SETTING_OF_FILE = { cert: 'tls.cert', key: 'tls.key', clientCa: 'tls.client_ca' };
 
@@ -78,10 +75,10 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
       this.checkAuthorities();
       this.checkRefusedCertificate();
     }, DATE_CHECK_MS).unref();
-    if (!serverTlsOptions(this.settings).requestCert) return;
-    if (parseInt(process.versions.node) < 22) this.logger.warn(UNSAFE_RELEASE);
+    for (const { found, fix } of checkOpenssl(this.settings)) this.logger.warn(`${found}; ${fix}`);
     // Each resumption gives the client a new ticket, so a TLS session would outlast the client's issuers.
-    this.contextRenewal = setInterval(() => this.setContext(this.files), REVERIFY_AFTER_MS).unref();
+    if (serverTlsOptions(this.settings).requestCert)
+      this.contextRenewal = setInterval(() => this.setContext(this.files), REVERIFY_AFTER_MS).unref();
   }
 
   onApplicationShutdown(): void {

@@ -77,19 +77,23 @@ const VISIT_TWICE = `
   });
   visit(() => visit(() => {}));`;
 
-describe('a certificate whose issuer OpenSSL 3.0 copies thousands of times', () => {
-  const WARNING = /^on Node.js 20, any host/;
-
-  it('makes Kask warn on Node.js 20', async () => {
-    await (await start('20.20.2')).waitForLog(({ msg }) => WARNING.test(msg));
-  });
-
-  it.each(['22.24.0', IMAGE_RELEASE])('is harmless on Node.js %s', async (release) => {
+describe('a certificate whose issuer an old OpenSSL copies thousands of times', () => {
+  // 22.23.3 and 22.23.5 have the last affected release of OpenSSL and the first safe one.
+  it.each([
+    ['20.20.2', true],
+    ['22.23.3', true],
+    ['22.23.5', false],
+    [IMAGE_RELEASE, false],
+  ])('exhausts the memory on Node.js %s just if Kask and doctor warn: %s', async (release, isAffected) => {
     const kask = await start(release);
-    await sendAtOnce(relativeNames(), { port: Number(new URL(kask.origin).port), count: 3 });
+    const doctor = [path.join(REPOSITORY, 'dist/main.js'), 'doctor', '--config', kask.configFile];
+    const { stdout } = await run(await nodeRelease(release), doctor);
+    const warns = [kask.stdout, stdout].map((text) => text.includes('update to a Node.js with OpenSSL'));
+    expect(warns).toEqual([isAffected, isAffected]);
+
+    await sendAtOnce(relativeNames(), { port: Number(new URL(kask.origin).port), count: 1 });
     expect(await postAs(kask.url('key'), { cert: client.certificate, key: client.key })).toBe(201);
-    expect(peakMib([kask.pid])).toBeLessThan(CHART.mib);
-    expect(kask.stdout).not.toContain('on Node.js 20');
+    expect(peakMib([kask.pid]) > CHART.mib).toBe(isAffected);
   });
 });
 
