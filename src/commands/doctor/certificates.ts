@@ -67,12 +67,12 @@ function checkFile(setting: string, file: string | undefined, purpose?: Purpose)
   return certificates.map((each) => checkExpiry(setting, namesOf(each), parseValidity(each)));
 }
 
-/** Only warns of a file without any chain, because its issuer may be a root, or trusted by the clients. */
+/** Fails only for a wrong first issuer. Any other missing one may be a root, or trusted by the clients. */
 function checkChain({ cert, client_ca }: TlsSettings): CheckResult[] {
   const chain = new ServerChain(readFileSync(cert, 'utf8'), client_ca && readFileSync(client_ca, 'utf8'));
   const fault = chain.findMissingIssuer();
   if (!fault) return [];
-  return [(chain.hasAppended ? fail : warn)('tls.cert', fault.found, `use ${fault.expected}`)];
+  return [(chain.hasWrongIssuer ? fail : warn)('tls.cert', fault.found, `use ${fault.expected}`)];
 }
 
 function namesOf(certificate: X509Certificate): string {

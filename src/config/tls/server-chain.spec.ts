@@ -25,6 +25,7 @@ jest.mock('node:tls', () => ({
 
 const root = CertificateAuthority.create(temporaryDirectory(), 'Root');
 const ca = root.issueAuthority('CA');
+const lower = ca.issueAuthority('Lower');
 
 function reload(before: TlsSettings, after: TlsSettings) {
   const [previous, report] = [readTlsFiles(before, new ValidationReport()), new ValidationReport()];
@@ -115,6 +116,7 @@ describe.each<[string, TlsSettings, number, string[]]>([
   ['no chain', tlsSettingsFor([ca], [root]), 0, ['warn']],
   ['another intermediate', tlsSettingsFor([ca, root.issueAuthority('Sibling')]), 1, ['fail']],
   ['another key of the intermediate', tlsSettingsFor([ca, root.issueAuthority('CA')]), 1, ['fail']],
+  ['another upper intermediate', tlsSettingsFor([lower, lower, root.issueAuthority('Sibling')]), 1, ['warn']],
 ])('with %s', (_, tls, warnings, verdicts) => {
   it(`a start succeeds with ${warnings} warnings`, () => {
     const report = new ValidationReport();

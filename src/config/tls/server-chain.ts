@@ -51,22 +51,34 @@ export class ServerChain {
     return this.appended.length > 0;
   }
 
+  /** Whether the file has further certificates, but none of them has issued that of the server. */
+  get hasWrongIssuer(): boolean {
+    return this.hasAppended && this.path.length === 1;
+  }
+
   /**
-   * Returns a fault if the issuer of the server's certificate is neither sent nor a known root. Such a
-   * certificate still works for clients that trust this issuer itself.
+   * Returns a fault if the path ends below no known root, and either has only the server's certificate or
+   * leaves out a certificate of the file. It still works for clients that trust the missing issuer itself.
    */
   findMissingIssuer(): ChainFault | undefined {
-    return this.path.length > 1 || this.endsAtRoot() ? undefined : this.describeGap();
+    return (this.path.length === 1 || this.hasUnused) && !this.endsAtRoot() ? this.describeGap() : undefined;
   }
 
   /** Returns a fault if clients that accept `previous` would probably refuse this chain. */
   findRegression(previous: ServerChain): ChainFault | undefined {
     if (haveSameIssuer(this.last, previous.last)) return undefined;
-    const isShortened = previous.intermediates.some((each) => isSignedBy(this.last, each));
-    const lacksIssuer = this.path.length === 1 && (this.hasAppended || previous.path.length > 1);
-    return (isShortened || lacksIssuer) && !this.endsAtRoot(previous.appended)
+    const isShortened =
+      (this.path.length === 1 && previous.path.length > 1) ||
+      this.intermediates.length < previous.intermediates.length ||
+      previous.intermediates.some((each) => isSignedBy(this.last, each));
+    return (isShortened || this.hasUnused) && !this.endsAtRoot(previous.appended)
       ? this.describeGap()
       : undefined;
+  }
+
+  /** Whether the file has a certificate that is meant to continue the path, but does not. */
+  private get hasUnused(): boolean {
+    return this.appended.some((each) => !this.path.some(({ raw }) => raw.equals(each.raw)));
   }
 
   private get last(): X509Certificate {

@@ -56,6 +56,8 @@ export function chainRenewals(hasKeyIds: boolean): [string, Renewal][] {
   const marked = ca.withTrust({ trust: 'clientAuth' });
   const usual: Omit<Renewal, 'after'> = { before: [ca, ca], trusted: [root] };
   const direct: Omit<Renewal, 'after'> = { before: [root], trusted: [root] };
+  const twoLevels: Omit<Renewal, 'after'> = { before: [lower, lower, ca], trusted: [root] };
+  const [rekeyed, newLower] = [namesake.issueAuthority('Lower'), sibling.issueAuthority('New lower')];
   const [lacks, has] = ['lacks the certificate of', 'has a certificate of CN=CA that'];
 
   return Object.entries<Renewal>({
@@ -66,6 +68,13 @@ export function chainRenewals(hasKeyIds: boolean): [string, Renewal][] {
     'two intermediates in the wrong order': { ...usual, after: [lower, ca, lower] },
     'an unrelated certificate in the chain': { ...usual, after: [ca, newCa, ca] },
     'an expired and a valid copy of the intermediate': { ...usual, after: [ca, expired, ca] },
+    'two new intermediates': { ...twoLevels, after: [newLower, newLower, sibling] },
+    'one intermediate in place of two': { ...twoLevels, after: [sibling, sibling] },
+    'the intermediate of a new authority twice': {
+      ...usual,
+      after: [newCa, newCa, newCa],
+      trusted: [root, newRoot],
+    },
     'a new intermediate': { ...usual, after: [sibling, sibling] },
     'a new key of the intermediate': { ...usual, after: [namesake, namesake] },
     'a certificate from the root itself': { ...usual, after: [root] },
@@ -131,9 +140,29 @@ export function chainRenewals(hasKeyIds: boolean): [string, Renewal][] {
       after: [ca, early],
       fault: `${has} is not valid before`,
     },
-    'only the lower of two intermediates': {
+    'only the lower of two new intermediates': {
+      ...twoLevels,
+      after: [newLower, newLower],
+      fault: `${lacks} CN=Sibling,`,
+    },
+    'a new lower intermediate with the previous upper one': {
+      ...twoLevels,
+      before: [lower, lower, ca, root],
+      after: [newLower, newLower, ca, root],
+      fault: `${lacks} CN=Sibling,`,
+    },
+    'the previous key of the upper intermediate': {
+      ...twoLevels,
+      after: [rekeyed, rekeyed, ca],
+      fault: `${has} has another key`,
+    },
+    'a new upper intermediate that has expired': {
       ...usual,
-      before: [lower, lower, ca],
+      after: [newLower, newLower, root.certify(sibling, { days: -1 })],
+      fault: 'has a certificate of CN=Sibling that expired on',
+    },
+    'only the lower of two intermediates': {
+      ...twoLevels,
       after: [lower, lower],
       fault: `${lacks} CN=CA, which has issued CN=Lower`,
     },
