@@ -81,6 +81,15 @@ describe('doctor and refused clients', () => {
     );
   });
 
+  it('takes only a request that has passed the guard as a success', async () => {
+    await startManaged({ authorization: { clients: { client: { may: ['write'] } } } });
+    await thrice(() => kask.http.get(kask.path(KEY)).set(XFCC, 'unreadable').expect(401));
+    for (const target of [kask.path(''), `${kask.path('a')}/b`]) await kask.http.get(target).expect(404);
+    await untilFinds(/^fail clients: .*401 to certificates .*no success/);
+    await kask.http.put(kask.path(KEY)).set(XFCC, forwardedAs('client')).send('value').expect(201);
+    await untilFinds(/^warn clients: .*401 to certificates /);
+  });
+
   it('fails for certificates that a proxy forwards on a Unix socket', async () => {
     const listen_socket = path.join(directory, 'socket');
     await startManaged({ listen_socket, authorization });
@@ -117,7 +126,7 @@ it('doctor fails for sessions that the process cannot decrypt, and names none', 
   await store('00');
   await thrice(() => get().expect(404));
   await untilFinds(
-    /^fail decryption: .*key file lacks their key.* -> restore the line/,
+    /^fail decryption: .*not in its key file.* -> .*restore its line/,
     /^fail decryption: .*changed or copied outside Kask \(3 in /,
   );
   expect((await kask.http.get('/metrics/diagnosis')).text).not.toContain(KEY);

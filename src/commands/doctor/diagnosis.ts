@@ -64,8 +64,8 @@ const FINDINGS: Record<FailureKind, Finding> = {
   // No stranger can cause this failure, so a single one counts.
   unknown_key: {
     what: 'decryption',
-    found: 'the process cannot decrypt sessions, because its key file lacks their key, and answers 500',
-    fix: `restore the line from the key file of another process; see ${RUNBOOK}#kaskencryptionkeymissing`,
+    found: 'the process has answered 500 for sessions whose key was not in its key file',
+    fix: `if the key is still missing, restore its line from the key file of another process; see ${RUNBOOK}#kaskencryptionkeymissing`,
     isFault: () => true,
   },
   lost_key: {

@@ -11,7 +11,15 @@ const PEER_TAG = 0xa3;
 /** The alternative names that identify clients, by their tag (RFC 5280 section 4.2.1.6). */
 const NAME_TYPES: Record<number, string> = { 0x82: 'DNS', 0x86: 'URI' };
 /** The attributes that the log shows of a distinguished name, by their object identifier as DER in hex. */
-const ATTRIBUTES: Record<string, string> = { '55040a': 'O', '55040b': 'OU', '550403': 'CN' };
+const ATTRIBUTES: Record<string, string> = {
+  '550406': 'C',
+  '550408': 'ST',
+  '550407': 'L',
+  '55040a': 'O',
+  '55040b': 'OU',
+  '550403': 'CN',
+  '0992268993f22c640119': 'DC',
+};
 
 const KEPT_SESSIONS = new WeakMap<Socket, Buffer | undefined>();
 
@@ -39,11 +47,10 @@ export function keepRefusedCertificate(socket: TLSSocket): void {
  * certificate (see `verifiedCertificate`). X509Certificate would keep its memory until a full collection.
  */
 export function describeCertificate(socket: Socket): CertificateClaims {
-  const session = KEPT_SESSIONS.get(socket) ?? (socket as Partial<TLSSocket>).getSession?.();
+  const certificate = findCertificate(socket);
+  if (!certificate) return {};
   try {
-    const peer = childrenOf(session && splitElements(session)[0]).find(({ tag }) => tag === PEER_TAG);
-    if (!peer) return {};
-    const { subject, issuer, extension } = parseFields(peer.content);
+    const { subject, issuer, extension } = parseFields(certificate);
     const names = extension('subjectAltName').flatMap(({ tag, content }) =>
       tag in NAME_TYPES ? [`${NAME_TYPES[tag]}:${content.toString()}`] : [],
     );
@@ -51,6 +58,17 @@ export function describeCertificate(socket: Socket): CertificateClaims {
   } catch {
     return {};
   }
+}
+
+/** Whether the peer has sent a certificate. Node.js sets `authorizationError` also if it has sent none. */
+export function hasSentCertificate(socket: Socket): boolean {
+  return findCertificate(socket) !== undefined;
+}
+
+function findCertificate(socket: Socket): Buffer | undefined {
+  const session = KEPT_SESSIONS.get(socket) ?? (socket as Partial<TLSSocket>).getSession?.();
+  // OpenSSL writes the fields of a session in DER, so this does not throw.
+  return childrenOf(session && splitElements(session)[0]).find(({ tag }) => tag === PEER_TAG)?.content;
 }
 
 function formatName(name: DerElement | undefined): string {

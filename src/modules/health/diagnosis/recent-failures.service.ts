@@ -70,16 +70,16 @@ export class RecentFailuresService implements OnApplicationBootstrap, OnApplicat
   }
 
   private async readTotals(): Promise<Totals> {
-    const [requests, closed, reads, failures] = await Promise.all([
-      readCounter('http_requests_total', 'code'),
+    const [operations, closed, reads, failures] = await Promise.all([
+      readCounter('kask_namespace_operations_total', 'result'),
       readCounter('kask_http_connections_closed_total', 'reason'),
       readCounter('kask_encryption_reads_total', 'key'),
       readCounter('kask_encryption_decryption_failures_total', 'reason'),
     ]);
     return {
       atMs: performance.now(),
-      // The other statuses are also sent before a client is identified.
-      admitted: requests(/^(2..|404|5..)$/),
+      // The status of a response proves nothing: a path without a key gets 404 before the guard runs.
+      admitted: operations(/./),
       handshake_certificate: closed(/^client_certificate$/) - this.anonymousHandshakes,
       handshake_anonymous: this.anonymousHandshakes,
       handshake_other: closed(/^(tls|handshake_memory)$/),

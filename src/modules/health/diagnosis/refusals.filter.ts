@@ -1,13 +1,9 @@
 import type { IncomingMessage } from 'node:http';
-import type { TLSSocket } from 'node:tls';
 import { type ArgumentsHost, Catch, type ExceptionFilter } from '@nestjs/common';
 import type { FastifyRequest } from 'fastify';
 import { ProblemFilter } from '../../../http/problems/problem.filter.js';
-import { verifiedCertificate } from '../../../http/tls/peer-certificate.js';
+import { hasSentCertificate } from '../../../http/tls/refused-certificate.js';
 import { AccessDeniedException } from '../../access/access.guard.js';
-
-/** The `authorizationError` that Node.js gives to a socket whose peer has sent no certificate. */
-const NO_PEER_CERTIFICATE = 'UNABLE_TO_GET_ISSUER_CERT';
 
 /**
  * Counts the refused requests for sessions, and leaves the response to ProblemFilter. The metrics do not show
@@ -31,7 +27,5 @@ export class RefusalsFilter implements ExceptionFilter<AccessDeniedException> {
 
 /** Whether a request has come with a certificate, valid or not, of its peer or from a proxy. */
 function hasCertificate({ headers, socket }: IncomingMessage): boolean {
-  if (headers['x-forwarded-client-cert'] !== undefined) return true;
-  const fault: unknown = (socket as TLSSocket).authorizationError;
-  return fault ? fault !== NO_PEER_CERTIFICATE : verifiedCertificate(socket) !== undefined;
+  return headers['x-forwarded-client-cert'] !== undefined || hasSentCertificate(socket);
 }
