@@ -3,19 +3,22 @@ import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { connect as connectTls, type ConnectionOptions } from 'node:tls';
+import { TlsTransport } from '../../src/http/handshakes/tls-transport.js';
 import { CertificateAuthority, type KeyPair } from '../harness/http/certificates.js';
 import {
   announcedCertificate,
   announcedHello,
+  dataRecords,
   finishedHandshake,
   type HostileHandshake,
   longCertificate,
   longHello,
   longSecondHello,
+  tinyRecords,
 } from '../harness/http/hostile-handshakes.js';
 import { exchange, requestBytes } from '../harness/http/raw-http.js';
 import { RawTlsClient } from '../harness/http/raw-tls.js';
-import { handshakeRecords } from '../harness/http/tls-records.js';
+import { clientHello, handshakeRecords } from '../harness/http/tls-records.js';
 import { eventually } from '../harness/poll.js';
 import { Application } from '../harness/service/application.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
@@ -81,6 +84,7 @@ describe('a handshake above 32 KiB', () => {
     ['a hello', longHello(33_000)],
     ['a hello after a retry', longSecondHello(33_000)],
     ['a certificate', longCertificate(33_000)],
+    ['empty records', tinyRecords(2_000, 30)],
   ])('is closed, counted and logged, if it has %s', async (_, handshake) => {
     await start('required');
     await attack(handshake);
@@ -122,6 +126,25 @@ it('refuses a flood of long hellos without an answer, once they fill the budget'
   for (let i = 0; i < 30; i++) await attack(longHello(15_000));
   await eventually(() => expect(sockets.at(-1)!.closed).toBe(true));
   expect([sockets[0]!.closed, sockets.at(-1)!.bytesRead]).toEqual([false, 0]);
+});
+
+it.each<[string, HostileHandshake]>([
+  ['zeros', (socket) => socket.write(Buffer.alloc(200_000))],
+  ['a hello in records of one byte', tinyRecords(33_000)],
+  ['records of application data', dataRecords(13_000)],
+])('calls OpenSSL at most about a hundred times for %s', async (_, handshake) => {
+  await start('required');
+  const push = jest.spyOn(TlsTransport.prototype, 'push');
+  await attack(handshake);
+  await eventually(() => expect(sockets[0]!.closed).toBe(true));
+  expect(push.mock.calls.length).toBeLessThan(110);
+});
+
+it('does not count an invalid key share as a refused certificate', async () => {
+  await start('required');
+  await attack((socket) => socket.write(clientHello({ keyShare: Buffer.alloc(32) })));
+  await eventually(async () => expect(await closedFor('tls')).toBe(1));
+  expect(await closedFor('client_certificate')).toBe(0);
 });
 
 it('closes a connection that begins a second handshake', async () => {
@@ -296,6 +319,15 @@ describe('the log line of a refused certificate', () => {
       identity: 'none',
       certificate: 'URI:spiffe://site/app',
       issuer: 'CN=Stranger',
+      reason: 'the client has sent no trusted certificate (UNABLE_TO_VERIFY_LEAF_SIGNATURE)',
+    });
+  });
+
+  it('has no verdict of OpenSSL if the client has sent none', async () => {
+    await start('optional');
+    expect(await ask(openTls({ cert: undefined, key: undefined }))).toBe('401');
+    expect(await kask.waitForLog(({ msg }) => msg === 'client refused')).toMatchObject({
+      reason: 'the client has sent no trusted certificate',
     });
   });
 

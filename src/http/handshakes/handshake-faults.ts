@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { CloseReason } from '../connections/close-reasons.js';
 import { CERTIFICATE_EXPIRED } from '../tls/peer-certificate.js';
+import { hasSentCertificate } from '../tls/refused-certificate.js';
 
 /** The codes of the errors for the limits of Handshakes. */
 export const HANDSHAKE_TIMEOUT = 'ERR_TLS_HANDSHAKE_TIMEOUT';
@@ -42,7 +43,7 @@ export function findHandshakeFault(
   const refusal: unknown = (socket as Partial<TLSSocket>).authorizationError;
   if (!isAccepted && typeof refusal === 'string') return { code: refusal, closeReason: 'client_certificate' };
   // A certificate with a wrong signature ends the handshake with an error of OpenSSL's cryptography.
-  if (!isAccepted && library && library !== 'SSL routines')
+  if (!isAccepted && library && library !== 'SSL routines' && hasSentCertificate(socket))
     return { code, closeReason: 'client_certificate' };
   const closeReason = CLOSE_REASONS[code] ?? (code.startsWith('ERR_SSL_') ? 'tls' : undefined);
   return closeReason && { code, closeReason };

@@ -14,6 +14,11 @@ const MIB = 1024 * KIB;
 const TIMEOUT_MS = 10_000;
 /** Maximum size of a client's messages in a handshake. */
 const MAX_HANDSHAKE_BYTES = 32 * KIB;
+/**
+ * Maximum number of its encrypted records, each of which costs CPU time. The smallest size that a client can
+ * ask for is 512 bytes (RFC 6066 section 4), and usual clients send at most three records.
+ */
+const MAX_DATA_RECORDS = 100;
 
 /**
  * Estimates of OpenSSL's memory. A crafted list of names, in a hello or a certificate, takes 50 times its
@@ -87,7 +92,7 @@ export class Handshakes {
   /** Starts the handshake of a connection that has just been accepted. */
   start(connection: HttpConnection): void {
     const transport = new TlsTransport(connection.socket, {
-      beforeRead: (bytes) => this.admit(handshake, bytes),
+      beforeRead: (bytes, dataRecords) => this.admit(handshake, bytes, dataRecords),
       // After an error, Node.js closes the stream later, and throws if OpenSSL decrypts a request meanwhile.
       afterRead: () => !handshake.socket?.destroyed,
       beforeClose: () => handshake.socket?.authorizationError && keepRefusedCertificate(handshake.socket),
@@ -103,12 +108,13 @@ export class Handshakes {
   }
 
   /** Returns whether OpenSSL may read further bytes. Closes the connection if not. */
-  private admit(handshake: Handshake, moreBytes: number): boolean {
+  private admit(handshake: Handshake, moreBytes: number, dataRecords: number): boolean {
     const { connection } = handshake;
     const bytes = (handshake.bytes += moreBytes);
     this.current = handshake;
     const graceMs = bytes > USUAL_BYTES ? GRACE_FROM_LARGE_MS : 0;
-    if (bytes > MAX_HANDSHAKE_BYTES) this.fail(connection, HANDSHAKE_TOO_LARGE);
+    if (bytes > MAX_HANDSHAKE_BYTES || dataRecords > MAX_DATA_RECORDS)
+      this.fail(connection, HANDSHAKE_TOO_LARGE);
     else if (!this.budget.reserve(connection, BUFFER.inMessage + MEMORY_PER_BYTE * bytes, graceMs))
       this.fail(connection, NO_MEMORY_FOR_HANDSHAKE);
     return !connection.socket.destroyed;

@@ -5,8 +5,12 @@ import { RecordSplitter } from './record-splitter.js';
 type Callback = (error?: Error | null) => void;
 
 export interface HandshakeObserver {
-  /** Called before OpenSSL gets further bytes of the handshake. Returns false to withhold them. */
-  beforeRead(contentBytes: number): boolean;
+  /**
+   * Called before OpenSSL gets further bytes of the handshake. Returns false to withhold them.
+   *
+   * @param dataRecords the number of records of application data so far
+   */
+  beforeRead(contentBytes: number, dataRecords: number): boolean;
   /** Called when OpenSSL has read these bytes. Returns false if it must get no more. */
   afterRead(): boolean;
   /** Called if the transport is destroyed during the handshake, while the TLS socket is still open. */
@@ -59,13 +63,13 @@ export class TlsTransport extends Duplex {
   }
 
   /**
-   * Passes on a handshake record by record, so that a request behind its last record is not counted, and so
-   * that no record follows one that has failed.
+   * Passes on each record that may be a request by itself. So a request behind a handshake is not counted, and
+   * is not decrypted if the handshake has failed.
    */
   private receive(bytes: Buffer): void {
     for (let observer = this.observer; observer && bytes.length > 0; observer = this.observer) {
       const { length, contentBytes } = this.records.next(bytes);
-      if (!observer.beforeRead(contentBytes)) return;
+      if (!observer.beforeRead(contentBytes, this.records.dataRecords)) return;
       this.push(bytes.subarray(0, length));
       if (!observer.afterRead()) return;
       bytes = bytes.subarray(length);

@@ -1,4 +1,6 @@
 import type { IncomingMessage } from 'node:http';
+import type { TLSSocket } from 'node:tls';
+import { hasSentCertificate } from '../../http/tls/refused-certificate.js';
 import { type Client, findDateFault } from './client-identity.js';
 
 const HEADER = 'x-forwarded-client-cert';
@@ -28,6 +30,6 @@ export function explainRefusal(
   }
   if (client.certificate) return findDateFault(client) ?? (client.identity === '' ? NAMELESS : undefined);
   // With `client_auth: optional`, the handshake succeeds, and only the socket has the verdict of OpenSSL.
-  const verdict = 'authorizationError' in socket && socket.authorizationError;
+  const verdict: unknown = hasSentCertificate(socket) && (socket as TLSSocket).authorizationError;
   return typeof verdict === 'string' ? `${NO_CERTIFICATE} (${verdict})` : NO_CERTIFICATE;
 }

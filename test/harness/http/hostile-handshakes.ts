@@ -8,7 +8,7 @@ import { temporaryDirectory } from '../system/temporary-directory.js';
 import { CertificateAuthority } from './certificates.js';
 import { element, objectIdentifier, sequence, TAGS, utcTime } from './der.js';
 import { certificateMessage, RawTlsClient } from './raw-tls.js';
-import { clientHello, hex } from './tls-records.js';
+import { clientHello, handshakeRecords, hex } from './tls-records.js';
 
 /** What a stranger sends on one connection. It may reject if the server closes the connection. */
 export type HostileHandshake = (socket: Socket) => unknown;
@@ -43,6 +43,20 @@ export const finishedHandshake =
 
 /** Only the start of a hello of 128 kB, for which OpenSSL prepares a buffer. */
 export const announcedHello: HostileHandshake = (socket) => socket.write(hex('1603010004' + '0101f400'));
+
+/** A hello that never ends, in records of one byte, each followed by so many empty records. */
+export function tinyRecords(bytes: number, emptyRecords = 0): HostileHandshake {
+  const message = [...hex('0101f400'), ...Buffer.alloc(bytes)];
+  const empty = hex('1603030000'.repeat(emptyRecords));
+  const records = Buffer.concat(message.flatMap((byte) => [handshakeRecords(Buffer.of(byte)), empty]));
+  return (socket) => socket.write(records);
+}
+
+/** Empty records of application data, which OpenSSL gets one at a time. */
+export const dataRecords =
+  (count: number): HostileHandshake =>
+  (socket) =>
+    socket.write(hex('1703030000'.repeat(count)));
 
 /** Only the start of a certificate of 100 kB. */
 export const announcedCertificate: HostileHandshake = async (socket) =>
@@ -101,6 +115,8 @@ export function hostileHandshakes(): Record<string, HostileHandshake> {
     'a hello of 1.5 kB': longHello(1_500),
     'a delayed hello of 9 kB': delayedHello(9_000),
     'a second hello of 15 kB': longSecondHello(15_000),
+    'a hello in records of one byte': tinyRecords(30_000),
+    'empty records of application data': dataRecords(13_000),
     'an announced hello': announcedHello,
     'an announced certificate': announcedCertificate,
     'a certificate of 30 kB': longCertificate(30_000),
