@@ -35,7 +35,8 @@ export class TlsSettings {
 
   /**
    * Whether clients need a certificate from an authority in `tls.client_ca`. With `required`, the TLS
-   * handshake fails without a valid one. With `optional`, such a client is accepted, but has no identity.
+   * handshake fails without a valid one. With `optional`, such a client is accepted without an identity,
+   * unless its certificate has a wrong signature.
    * Default: none.
    */
   @IsOneOf(['none', 'optional', 'required'], { refusesEmpty: true })

@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import fc from 'fast-check';
+import { KaskUnavailable } from '../../clients/typescript/src/errors.js';
 import type { KaskRequest } from '../../clients/typescript/src/responses.js';
 import { Scheduler } from '../../clients/typescript/src/scheduler.js';
 
@@ -13,6 +14,7 @@ interface Request {
   outcome?: unknown;
   connect(): void;
   answer(): void;
+  refuse(): void;
 }
 
 const TIMEOUT_MS = 3_000;
@@ -32,14 +34,14 @@ beforeEach(reset);
 afterEach(() => jest.useRealTimers());
 
 function call(method: Method = 'GET', timeoutMs = TIMEOUT_MS): Request {
-  const request: Request = { method, state: 'waiting', connect: () => {}, answer: () => {} };
+  const request: Request = { method, state: 'waiting', connect() {}, answer() {}, refuse() {} };
   const endsAt = performance.now() + timeoutMs;
   const send = (onConnected: () => void): Promise<string> =>
     new Promise((resolve, reject) => {
       const failIn = (state: string) => (): void => {
         if (request.state !== state) return;
         request.state = 'ended';
-        reject(new Error(`timeout when ${state}`));
+        reject(new KaskUnavailable(`${method} failed: timeout when ${state}`, false));
       };
       request.state = idle > 0 ? 'sent' : 'connecting';
       if (idle > 0) idle--;
@@ -48,6 +50,7 @@ function call(method: Method = 'GET', timeoutMs = TIMEOUT_MS): Request {
       setTimeout(failIn('connecting'), Math.min(CONNECT_TIMEOUT_MS, leftMs));
       setTimeout(failIn('sent'), leftMs);
       request.connect = () => ((request.state = 'sent'), onConnected());
+      request.refuse = () => reject(new KaskUnavailable(`${method} failed: ECONNREFUSED`, false));
       request.answer = () => ((request.state = 'ended'), idle++, resolve('answered'));
     });
   const record = (outcome: unknown): void => void Object.assign(request, { outcome, state: 'ended' });
@@ -107,6 +110,17 @@ describe('the handshakes of a KaskClient', () => {
     await pass(20_000, load, 50);
     expect(opened).toBeLessThanOrEqual(16 + 4 * Math.ceil(20_000 / CONNECT_TIMEOUT_MS));
     expect(requests.slice(0, (3 * 17_000) / 50).filter(({ outcome }) => !outcome)).toEqual([]);
+  });
+
+  it('stay few in a pause if calls time out sooner than a silence is noticed', async () => {
+    await pass(1_000, () => [call('GET', 200), call('GET', 200)]);
+    expect(inState('connecting')).toHaveLength(2);
+  });
+
+  it('are not fewer while connections are refused, so that calls fail at once', async () => {
+    const refuseAll = () => inState('connecting').forEach((request) => request.refuse());
+    await pass(2_000, () => (refuseAll(), calls(6)));
+    expect(inState('waiting')).toEqual([]);
   });
 
   it('start for the call with the most time left', async () => {
@@ -175,6 +189,14 @@ describe('the pool of a KaskClient', () => {
     },
   );
 
+  it('works off a backlog while slow storage answers many calls, but fewer than arrive', async () => {
+    const serve = serveAfter({ responseMs: 150 });
+    await pass(1_000, () => (serve(), calls(4)));
+    calls(200);
+    await pass(1_000, () => (serve(), calls(10)));
+    expect(inState('waiting')).toEqual([]);
+  });
+
   it('grows by at most 8 in 50 ms if handshakes are slow too, as without spare CPU time', async () => {
     const serve = serveAfter({ connectMs: 20, responseMs: 150 });
     calls(5_000);
@@ -230,6 +252,12 @@ describe('a free connection of a KaskClient', () => {
     expect(await successorsOf(holder, 4)).toEqual([logout, urgent, first, second]);
   });
 
+  it('goes to a page before a delete that has much more time', async () => {
+    const holder = blockPool();
+    const [bulk, page] = [call('DELETE', 60_000), call()];
+    expect(await successorsOf(holder, 2)).toEqual([page, bulk]);
+  });
+
   it('goes last to a call that has too little time left, unless it is a delete', async () => {
     const holder = blockPool();
     const [late, timely, logout] = [call('GET', 50), call(), call('DELETE', 50)];
@@ -281,6 +309,23 @@ describe('a waiting call of a KaskClient', () => {
     expect(write.state).toBe('waiting');
     await pass(60);
     expect(write.outcome).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: false });
+  });
+
+  it.each([
+    [
+      'names the failure of the latest attempt to connect',
+      false,
+      /connection\. Before that, .*ECONNREFUSED$/,
+    ],
+    ['names no failure that a new connection has followed', true, /waiting for a connection$/],
+  ])('%s', async (_, reconnects, message) => {
+    const [refused, connected] = calls(100, 'DELETE');
+    const write = call('PUT', 200);
+    refused!.refuse();
+    await settle();
+    if (reconnects) connected!.connect();
+    await pass(260);
+    expect((write.outcome as Error).message).toMatch(message);
   });
 
   it('never waits beside an idle connection, and leaves no timer', async () => {

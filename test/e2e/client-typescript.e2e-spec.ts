@@ -213,7 +213,8 @@ describe('KaskClient with a refused certificate', () => {
     ['is invalid for another reason', { usage: 'serverAuth' }, /may have refused the client certificate/],
   ] as const)('names the client certificate in the error if it %s', async (_title, identity, message) => {
     const pair = authority.issueClient('client', 'client', identity);
-    const refused = { ca, cert: readFileSync(pair.certificate), key: readFileSync(pair.key) };
+    const commented = readFileSync(pair.certificate, 'utf8').replace('\n', '\n# A comment\n');
+    const refused = { ca, cert: commented, key: readFileSync(pair.key) };
     expect((await errorOf(clientOf(origin, { tls: refused }).get(KEY))).message).toMatch(message);
   });
 });

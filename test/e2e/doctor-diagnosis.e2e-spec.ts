@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import request from 'supertest';
@@ -165,6 +166,16 @@ describe('doctor and the settings in use', () => {
     expect(await checkService(settings)).toContainEqual(
       expect.objectContaining({ verdict: 'fail', what: 'configuration' }),
     );
+  });
+
+  it('does not read a configuration from a pipe again', async () => {
+    await startManaged({ max_ttl: 100_000 });
+    const pipe = path.join(directory, 'pipe');
+    execFileSync('mkfifo', [pipe]);
+    const source = (kask as Application).app.get(SettingsSource);
+    jest.replaceProperty(source, 'file', pipe);
+    const reload = jest.spyOn(source, 'reload').mockImplementation();
+    expect([await findings(), reload.mock.calls]).toEqual([[], []]);
   });
 
   it('only warns of a variable that the shell lacks, and exits with 1 for a change', async () => {

@@ -1,4 +1,3 @@
-import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import http, { type ClientRequest, type IncomingMessage } from 'node:http';
 import https from 'node:https';
@@ -6,6 +5,7 @@ import type { Socket } from 'node:net';
 import { urlToHttpOptions } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import { KaskUnavailable } from './errors.js';
+import { parseCertificates } from './pem.js';
 import type { KaskRequest, KaskResponse } from './responses.js';
 import { notSent, Scheduler } from './scheduler.js';
 import { startRequest } from './start-request.js';
@@ -115,9 +115,9 @@ export class Connections {
    * refuses a certificate.
    */
   #certificateHint(error: unknown): string {
-    const [certificate] = [this.#tls.cert].flat();
-    if (!certificate || !CLOSED.test((error as NodeJS.ErrnoException).code ?? '')) return '';
-    const expiry = new Date(new X509Certificate(certificate).validTo);
+    const [pem] = [this.#tls.cert].flat();
+    if (!pem || !CLOSED.test((error as NodeJS.ErrnoException).code ?? '')) return '';
+    const expiry = new Date(parseCertificates(String(pem))[0]?.validTo ?? NaN);
     return expiry.getTime() <= Date.now()
       ? `. The client certificate expired at ${expiry.toISOString()}`
       : '. Kask may have refused the client certificate';

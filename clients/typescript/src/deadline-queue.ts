@@ -6,6 +6,11 @@ export class DeadlineQueue<Item extends { endsAt: number }> {
     return this.#items.length;
   }
 
+  /** The earliest deadline, or Infinity without items. */
+  get firstEndsAt(): number {
+    return this.#items[0]?.endsAt ?? Infinity;
+  }
+
   add(item: Item): void {
     this.#items.splice(this.#countUntil(item.endsAt), 0, item);
   }

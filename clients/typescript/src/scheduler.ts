@@ -48,10 +48,20 @@ const SLOW_RESPONSE_MS = 100;
 const SLOW_STORAGE_RATIO = 10;
 /** A call is likely to succeed if it has this much time left, plus twice the latest response time. */
 const MARGIN_MS = 100;
+/**
+ * A delete goes before the calls that end up to this much earlier. Without a limit, a bulk of deletes with a
+ * long timeout would fail all pages.
+ */
+const DELETE_LEAD_MS = 3_000;
 
-/** Returns the error of a request whose call has timed out before it got a connection. */
-export function notSent(method: string): KaskUnavailable {
-  return new KaskUnavailable(`${method} failed: timeout while waiting for a connection`, false);
+/**
+ * Returns the error of a request whose call has timed out before it got a connection.
+ *
+ * @param latest why the latest attempt to connect has failed
+ */
+export function notSent(method: string, latest?: KaskUnavailable): KaskUnavailable {
+  const cause = latest ? `. Before that, a ${latest.message}` : '';
+  return new KaskUnavailable(`${method} failed: timeout while waiting for a connection${cause}`, false);
 }
 
 /**
@@ -77,8 +87,10 @@ export class Scheduler {
   /** Whether the backlog was slow in the previous interval, although the service has answered. */
   #isBacklogSlow = false;
   #responseTimeMs = 0;
-  /** The time of the latest response, or of the first request after a time without any. */
+  /** The time of the latest response or refused connection, or of the first request after a time without. */
   #unansweredSince = 0;
+  /** The error of the latest attempt to connect; undefined if it has succeeded. */
+  #connectError?: KaskUnavailable;
   /** Runs while requests wait, so that no request depends on another one to wake it. */
   #ticker?: NodeJS.Timeout;
 
@@ -139,6 +151,7 @@ export class Scheduler {
         const { count, quickestMs } = this.#connected;
         const latestMs = at - sentAt;
         this.#connected = { count: count + 1, at, latestMs, quickestMs: Math.min(quickestMs, latestMs) };
+        this.#connectError = undefined;
         sentAt = at;
         this.#lastConnected = Math.max(this.#lastConnected, serial);
         this.#advance();
@@ -148,6 +161,14 @@ export class Scheduler {
       this.#startedAtResponse = this.#lastStarted;
       this.#tick.responses++;
       return response;
+    } catch (error) {
+      if (this.#handshakes.has(serial) && error instanceof KaskUnavailable) {
+        const now = performance.now();
+        this.#connectError = error;
+        // A refusal is no silence. With few handshakes at a time, calls would wait instead of failing at once.
+        if (now < Math.min(sentAt + SILENCE_MS, attempt.endsAt - MARGIN_MS)) this.#unansweredSince = now;
+      }
+      throw error;
     } finally {
       this.#handshakes.delete(serial);
       this.#running--;
@@ -160,12 +181,9 @@ export class Scheduler {
     if (this.#waiting === 0) return;
     const now = performance.now();
     for (const queue of [this.#deletes, this.#others])
-      for (const expired of queue.takeUntil(now)) expired.reject(notSent(expired.method));
+      for (const expired of queue.takeUntil(now)) expired.reject(notSent(expired.method, this.#connectError));
 
-    // A request that times out costs its connection. Only a delete is worth that, because it still applies.
-    const likelyAfter = now + MARGIN_MS + 2 * this.#responseTimeMs;
-    while (this.#waiting > 0 && this.#hasIdleConnection())
-      (this.#deletes.takeAfter(now) ?? this.#others.takeAfter(likelyAfter))?.start();
+    while (this.#waiting > 0 && this.#hasIdleConnection()) this.#takeForIdleConnection(now)?.start();
 
     while (this.#running < BACKLOG_CONNECTIONS || extraConnections-- > 0 || this.#gainsFromConnections()) {
       const next = this.#takeForHandshake();
@@ -173,6 +191,13 @@ export class Scheduler {
       next.start();
     }
     this.#updateTicker();
+  }
+
+  #takeForIdleConnection(now: number): Waiting | undefined {
+    if (this.#deletes.firstEndsAt <= this.#others.firstEndsAt + DELETE_LEAD_MS)
+      return this.#deletes.takeAfter(now);
+    // A request that times out costs its connection. Only a delete is worth that, because it still applies.
+    return this.#others.takeAfter(now + MARGIN_MS + 2 * this.#responseTimeMs);
   }
 
   /** Returns the request with the most time left, because a timeout would end the handshake too. */
