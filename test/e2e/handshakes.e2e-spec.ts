@@ -1,8 +1,10 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import type { IncomingMessage } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { connect as connectTls, type ConnectionOptions } from 'node:tls';
+import { ConnectionsService } from '../../src/http/connections/connections.service.js';
 import { TlsTransport } from '../../src/http/handshakes/tls-transport.js';
 import { CertificateAuthority, type KeyPair } from '../harness/http/certificates.js';
 import {
@@ -145,6 +147,29 @@ it('does not count an invalid key share as a refused certificate', async () => {
   await attack((socket) => socket.write(clientHello({ keyShare: Buffer.alloc(32) })));
   await eventually(async () => expect(await closedFor('tls')).toBe(1));
   expect(await closedFor('client_certificate')).toBe(0);
+});
+
+it('knows of a reset before the TLS socket does, so that an abandoned write is dropped', async () => {
+  await start('required');
+  const https = kask.app.getHttpServer();
+  const events = Promise.all([once(https, 'connection'), once(https, 'request'), ask(openTls())]);
+  const [[tcp], [request]] = (await events) as [[Socket], [IncomingMessage], string];
+  const connection = kask.app.get(ConnectionsService).of(request);
+  expect(connection.isClosed).toBe(false);
+  tcp.destroy();
+  expect([request.socket.destroyed, connection.isClosed]).toEqual([false, true]);
+});
+
+it('ends TLS in order after the client has closed its side', async () => {
+  await start('required');
+  const tcp = openTcp();
+  const socket = new Duplex({ read() {}, write: (bytes: Buffer, _, done) => void tcp.write(bytes, done) });
+  tcp.on('data', (bytes) => socket.push(bytes));
+  const client = openTls({ socket });
+  expect(await ask(client)).toBe('201');
+  const bytesBefore = tcp.bytesRead;
+  await once(tcp.end(), 'close');
+  expect(tcp.bytesRead).toBeGreaterThan(bytesBefore);
 });
 
 it('closes a connection that begins a second handshake', async () => {

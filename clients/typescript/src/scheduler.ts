@@ -165,7 +165,7 @@ export class Scheduler {
       if (this.#handshakes.has(serial) && error instanceof KaskUnavailable) {
         const now = performance.now();
         this.#connectError = error;
-        // A refusal is no silence. With few handshakes at a time, calls would wait instead of failing at once.
+        // A refusal is no silence. With fewer handshakes, calls would wait instead of failing at once.
         if (now < Math.min(sentAt + SILENCE_MS, attempt.endsAt - MARGIN_MS)) this.#unansweredSince = now;
       }
       throw error;

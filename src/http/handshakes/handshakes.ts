@@ -126,9 +126,8 @@ export class Handshakes {
     if (!this.copyAddress(socket)) return;
     const handshake = this.current as Handshake;
     handshake.socket = socket;
-    // In these handshakes, the keys follow from the hello, and no other message may begin in its record.
-    if (socket.getProtocol() === 'TLSv1.3' || socket.isSessionReused())
-      this.budget.reserve(handshake.connection, BUFFER.betweenMessages + MEMORY_PER_BYTE * handshake.bytes);
+    // No certificate is in progress now: in TLS 1.2 it precedes the keys, and in TLS 1.3 it needs them.
+    this.budget.reserve(handshake.connection, BUFFER.betweenMessages + MEMORY_PER_BYTE * handshake.bytes);
   }
 
   private finish(socket: TLSSocket): void {

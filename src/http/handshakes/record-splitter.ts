@@ -1,6 +1,6 @@
 /** A TLS record begins with its type, its version, and two bytes with its length (RFC 8446 section 5.1). */
 const HEADER_BYTES = 5;
-/** The type of the records that carry requests. TLS 1.3 also uses it for the encrypted part of a handshake. */
+/** The type of the records that carry requests. TLS 1.3 also uses it for encrypted handshake messages. */
 const APPLICATION_DATA = 23;
 
 /** A part of the bytes of a client. */

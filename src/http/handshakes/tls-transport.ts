@@ -63,8 +63,8 @@ export class TlsTransport extends Duplex {
   }
 
   /**
-   * Passes on each record that may be a request by itself. So a request behind a handshake is not counted, and
-   * is not decrypted if the handshake has failed.
+   * Passes on each record that may be a request by itself. So a request behind a handshake is not counted,
+   * and is not decrypted if the handshake has failed.
    */
   private receive(bytes: Buffer): void {
     for (let observer = this.observer; observer && bytes.length > 0; observer = this.observer) {
