@@ -42,7 +42,7 @@ import { compareSurge } from './surge.js';
 
 const PICTURE = 'docs/images/served.svg';
 const DESCRIPTION = `Compares the service with a Go service of the same interface: on one Cassandra node, while nodes fail, and in and after an overload.
-Needs an idle machine with Linux, Java 17, Maven, and Go 1.25 or later. The rows surge, cpu and small-troubles need root,
+Needs an idle machine with Linux, Java 17, Maven, and Go 1.27 or later. The rows surge, cpu and small-troubles need root,
 and small-troubles also needs micromamba and Python 3, to install Helm and Envoy.
 A run with the rows failures and surge draws ${PICTURE}.`;
 const ROUNDS = 20;

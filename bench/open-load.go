@@ -91,9 +91,7 @@ func main() {
 	for i := range lines {
 		sentAt := start.Add(time.Duration(i) * time.Second / time.Duration(*rate))
 		time.Sleep(time.Until(sentAt))
-		running.Add(1)
-		go func() {
-			defer running.Done()
+		running.Go(func() {
 			late := time.Since(sentAt)
 			request := newRequest(i)
 			status := pools[rand.Intn(len(pools))].send(request, sentAt.Add(*timeout))
@@ -102,7 +100,7 @@ func main() {
 			}
 			lines[i] = fmt.Sprintf(`{"sentAt":%d,"lateMs":%d,"latencyMs":%d,"status":%d}`,
 				sentAt.Sub(start).Milliseconds(), late.Milliseconds(), time.Since(sentAt).Milliseconds(), status)
-		}()
+		})
 	}
 	running.Wait()
 	fmt.Print(strings.Join(lines, "\n"))

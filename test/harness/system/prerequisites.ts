@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { accessSync, constants } from 'node:fs';
+import { accessSync, constants, globSync } from 'node:fs';
 import path from 'node:path';
 
 /** Releases of Java that Cassandra 5.0 supports. */
@@ -18,16 +18,23 @@ export function commandExists(command: string): boolean {
   return folders.some((folder) => isExecutable(path.join(folder, command)));
 }
 
-/** Returns the `java` of JAVA_HOME or the PATH, if Cassandra supports its release. */
+/**
+ * Returns a `java` whose release Cassandra supports: that of JAVA_HOME or the PATH, or else of a package.
+ * The default of a current system is too new for Cassandra.
+ */
 export function requireJava(): string {
   const home = process.env.JAVA_HOME;
-  const java = home ? path.join(home, 'bin/java') : 'java';
-  const { stderr } = spawnSync(java, ['-version'], { encoding: 'utf8' });
-  const release = Number(/ version "(\d+)/.exec(stderr ?? '')?.[1]);
-  if (JAVA_RELEASES.includes(release)) return java;
+  const candidates = [home ? path.join(home, 'bin/java') : 'java', ...globSync('/usr/lib/jvm/*/bin/java')];
+  const java = candidates.find((candidate) => JAVA_RELEASES.includes(javaRelease(candidate)));
+  if (java) return java;
   throw new MissingPrerequisite(
-    'Cassandra needs Java 17 in the PATH or JAVA_HOME: apt-get install openjdk-17-jre-headless',
+    'Cassandra needs Java 17: set JAVA_HOME, or run apt-get install openjdk-17-jre-headless',
   );
+}
+
+function javaRelease(java: string): number {
+  const { stderr } = spawnSync(java, ['-version'], { encoding: 'utf8' });
+  return Number(/ version "(\d+)/.exec(stderr ?? '')?.[1]);
 }
 
 function isExecutable(file: string): boolean {

@@ -13,7 +13,8 @@ const execute = promisify(execFile);
 export async function pythonProgram(wanted: string, program: string): Promise<string> {
   const environment = path.join(REPOSITORY, '.cache/python', wanted);
   await installOnce(environment, async (target) => {
-    await execute('python3', ['-m', 'venv', target]);
+    // pyenv reads .python-version there. The driver of cqlsh has no build for a later Python.
+    await execute('python3', ['-m', 'venv', target], { cwd: REPOSITORY });
     await execute(path.join(target, 'bin/pip'), ['install', '--quiet', wanted]);
   });
   return path.join(environment, 'bin', program);

@@ -50,7 +50,7 @@ async function runSchemathesis(kask: KaskProcess): Promise<{ status: number; sum
 }
 
 it('openapi/kask.yaml is valid OpenAPI as it is committed', async () => {
-  const validator = await pythonProgram('openapi-spec-validator==0.7.2', 'openapi-spec-validator');
+  const validator = await pythonProgram('openapi-spec-validator==0.9.0', 'openapi-spec-validator');
   const { stdout } = await execute(validator, ['openapi/kask.yaml'], { cwd: REPOSITORY });
   expect(stdout).toBe('openapi/kask.yaml: OK\n');
 });

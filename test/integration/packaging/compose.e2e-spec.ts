@@ -42,7 +42,7 @@ const { services } = parse(readFileSync(COMPOSE, 'utf8'), { merge: true }) as {
 // each service.
 describe('docker-compose.yml', () => {
   it('is valid', async () => {
-    const check = await pythonProgram('check-jsonschema==0.39.0', 'check-jsonschema');
+    const check = await pythonProgram('check-jsonschema==0.40.0', 'check-jsonschema');
     const { stdout } = await execute(check, ['--builtin-schema', 'vendor.compose-spec', COMPOSE]);
     expect(stdout).toContain('ok -- validation done');
   });
