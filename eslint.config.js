@@ -28,13 +28,6 @@ export default tseslint.config(
     rules: {
       'max-lines': ['error', { max: 300, skipComments: true }],
       'max-lines-per-function': ['error', { max: 40, skipComments: true }],
-      'no-restricted-properties': [
-        'error',
-        {
-          property: 'getPeerX509Certificate',
-          message: 'It leaks memory on Node.js 20 and 22: use getPeerCertificate.',
-        },
-      ],
       'no-restricted-syntax': [
         'error',
         {

@@ -9,21 +9,21 @@ function readJson(file) {
 
 // Jest 30 runs our sources as CommonJS, because its ESM mode cannot load CommonJS packages that require the ESM-only
 // Nest 12, such as nestjs-pino. So Jest also has to compile each package whose manifest declares ES modules.
-const esmPackages = Object.keys(readJson('package-lock.json').packages)
-  .filter((folder) => folder && readJson(`${folder}/package.json`).type === 'module')
-  // CommonJS, but it calls import(), which no manifest shows.
-  .concat('node_modules/@opentelemetry/otlp-exporter-base');
+const esmPackages = Object.keys(readJson('package-lock.json').packages).filter(
+  (folder) => folder && readJson(`${folder}/package.json`).type === 'module',
+);
 
 const shared = {
   // Contains other copies of package.json.
   modulePathIgnorePatterns: ['<rootDir>/.cache/'],
   testEnvironment: '<rootDir>/test/harness/jest/environment.js',
   transform: {
-    '\\.(ts|js|mjs)$': [
+    // The exporter of OpenTelemetry is CommonJS, but it calls import().
+    '\\.(ts|js|mjs)$|/otlp-exporter-base/.*\\.cjs$': [
       '@swc/jest',
       {
         jsc: {
-          target: 'es2022',
+          target: 'es2024',
           parser: { syntax: 'typescript', decorators: true },
           transform: { legacyDecorator: true, decoratorMetadata: true, useDefineForClassFields: false },
         },

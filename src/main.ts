@@ -3,6 +3,7 @@ import 'reflect-metadata';
 import { isatty } from 'node:tty';
 import type { CommandContext } from './commands/command-line.js';
 import { ExitCode } from './commands/terminal.js';
+import { refuseNodeRelease } from './config/node-release.js';
 import { stackWithoutMessage } from './logging/error-stack.js';
 
 /** Runs the service until a signal stops it. Resolves with the exit code. */
@@ -40,8 +41,14 @@ async function serve({ source, signals }: CommandContext): Promise<number> {
   }
 }
 
+const refusal = refuseNodeRelease();
+if (refusal) {
+  console.error(refusal);
+  process.exit(ExitCode.configuration);
+}
+
 // Without a listener, SIGUSR1 opens the debugger of Node.js, through which every local user can read the
-// sessions. Node.js 20 lacks --disable-sigusr1. The option --inspect still works.
+// sessions. Not every way to start Kask can pass --disable-sigusr1. The option --inspect still works.
 process.on('SIGUSR1', () => undefined);
 
 // Stack traces name the TypeScript files, but only for modules that are loaded after this call.

@@ -1,6 +1,5 @@
 import { type CheckResult, fail, warn } from '../config/check-result.js';
 import type { Settings } from '../config/settings.js';
-import { checkOpenssl } from '../config/tls/openssl-release.js';
 import { explain } from '../modules/storage/cassandra/cassandra-errors.js';
 import { withTimeout } from '../modules/storage/storage-timeout.js';
 import { type CommandContext, unknownStore } from './command-line.js';
@@ -42,7 +41,6 @@ const CHECKS: readonly Check[] = [
   { name: 'file', storage: 'embedded', run: checkEmbeddedStore },
   { name: 'service', run: checkService },
   { name: 'certificates', run: checkCertificates },
-  { name: 'runtime', run: ({ tls }) => checkOpenssl(tls) },
   { name: 'previous', run: checkPrevious },
   { name: 'nodes', storage: 'cassandra', run: checkNodes },
   { name: 'verification', storage: 'cassandra', run: checkVerification },

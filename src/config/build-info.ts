@@ -1,11 +1,14 @@
 import { readFileSync } from 'node:fs';
 
+/** What Kask reads of its package.json. */
+export const manifest = read('package.json') as { version: string; engines: { node: string } };
+
 /**
  * Version of the running service. Dashboards of the Go service expect these names, so `go_version` is that of
  * Node.js.
  */
 export const buildInfo = {
-  version: (read('package.json') as { version: string }).version,
+  version: manifest.version,
   ...readBuild(),
   go_version: `node ${process.version}`,
 };

@@ -34,14 +34,13 @@ const SOCKET_UMASK = 0o117;
  * Options of both servers. The timeouts are in milliseconds. They begin with the first byte of a request or,
  * for a connection's first request, when the connection opens.
  */
-const OPTIONS: ServerOptions & { optimizeEmptyRequests: boolean } = {
+const OPTIONS: ServerOptions = {
   headersTimeout: 10_000,
   requestTimeout: 30_000,
   connectionsCheckingInterval: CHECK_CONNECTIONS_EVERY_MS,
   // validateRequest checks the Host, so that the response is a problem document and is counted.
   requireHostHeader: false,
-  // Since Node.js 24.12, a request without a body emits no `end` or `close` with this option, which saves CPU
-  // time.
+  // A request without a body then emits no `end` or `close`, which saves CPU time.
   optimizeEmptyRequests: true,
   // Node would set a timer after each response; ConnectionsService closes idle connections.
   keepAliveTimeout: 0,
@@ -58,8 +57,8 @@ export function createServer(tls?: TlsOptions): Server {
   const server = tls
     ? createHttpsServer({ ...OPTIONS, ...TCP_BELOW_TLS, ...tls })
     : createHttpServer(OPTIONS);
-  // Node 24 and 26 answer 431 if a request has more fields than this, but Node 20 silently drops them.
-  // Keeping one field more than the limit lets validateRequest see that there were too many.
+  // Node.js documents no refusal of further fields. Keeping one more than the limit lets validateRequest see
+  // that there were too many.
   server.maxHeadersCount = MAX_HEADER_FIELDS + 1;
   // Node would send 100 before the request is checked, and a bare 417 for an expectation that it does not
   // know. A server may ignore such an expectation (RFC 9110 section 10.1.1).

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { inspect } from 'node:util';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { KaskClient } from '../../clients/typescript/src/kask-client.js';
 import { eventually } from '../harness/poll.js';
 import { Application } from '../harness/service/application.js';
@@ -127,21 +127,25 @@ describe('the calls of a KaskClient for one key', () => {
 
   it('end as if they had run one after the other, however the network delays them', async () => {
     const steps = fc.array(fc.constantFrom('set', 'set', 'touch', 'delete', 'get'), { maxLength: 10 });
-    const property = fc.asyncProperty(steps, fc.infiniteStream(fc.nat(2)), async (names, delays) => {
-      key = randomUUID();
-      onArrival = async ({ forward }) => {
-        for (let trips = delays.next().value as number; trips > 0; trips--) await client.get('other');
-        forward();
-      };
-      let value: string | undefined;
-      const checks = [...names, 'get'].map((name, index) => {
-        if (name === 'get') return expect(stored()).resolves.toBe(value);
-        if (name === 'touch') return expect(client.touch(key).then(Boolean)).resolves.toBe(Boolean(value));
-        value = name === 'set' ? String(index) : undefined;
-        return value ? client.set(key, value) : client.delete(key);
-      });
-      await Promise.all(checks);
-    });
+    const property = fc.property(
+      steps,
+      fc.iterator(fc.nat(2), { minLength: Infinity }),
+      async (names, delays) => {
+        key = randomUUID();
+        onArrival = async ({ forward }) => {
+          for (let trips = delays.next().value as number; trips > 0; trips--) await client.get('other');
+          forward();
+        };
+        let value: string | undefined;
+        const checks = [...names, 'get'].map((name, index) => {
+          if (name === 'get') return expect(stored()).resolves.toBe(value);
+          if (name === 'touch') return expect(client.touch(key).then(Boolean)).resolves.toBe(Boolean(value));
+          value = name === 'set' ? String(index) : undefined;
+          return value ? client.set(key, value) : client.delete(key);
+        });
+        await Promise.all(checks);
+      },
+    );
     await fc.assert(property, { seed: 1, numRuns: 30, endOnFailure: true });
   });
 

@@ -43,7 +43,7 @@ describe('KaskClient', () => {
     const paths = new Set<string>();
     const record = (message: unknown) => paths.add((message as { request: ClientRequest }).request.path);
     for (const name of channels) diagnostics.subscribe(`http.client.${name}`, record);
-    // Sentry wraps this method on Node.js 20.
+    // Sentry can wrap this method.
     const prototype = ClientRequest.prototype as unknown as { _storeHeader: (...parts: unknown[]) => void };
     const storeHeader = prototype._storeHeader;
     const wrapper = jest.spyOn(prototype, '_storeHeader').mockImplementation(function (

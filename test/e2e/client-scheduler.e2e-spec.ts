@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { KaskUnavailable } from '../../clients/typescript/src/errors.js';
 import type { KaskRequest } from '../../clients/typescript/src/responses.js';
 import { Scheduler } from '../../clients/typescript/src/scheduler.js';
@@ -62,7 +62,7 @@ function call(method: Method = 'GET', timeoutMs = TIMEOUT_MS): Request {
 const calls = (count: number, method?: Method): Request[] =>
   Array.from({ length: count }, () => call(method));
 const inState = (state: Request['state']): Request[] => requests.filter((each) => each.state === state);
-const settle = (): Promise<void> => new Promise(setImmediate);
+const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 /** Lets time pass in steps, and runs `onStep` before each. */
 async function pass(ms: number, onStep?: () => unknown, stepMs = 10): Promise<void> {
@@ -336,7 +336,7 @@ describe('a waiting call of a KaskClient', () => {
         size: 'max',
       },
     );
-    const property = fc.asyncProperty(steps, async (all) => {
+    const property = fc.property(steps, async (all) => {
       reset();
       for (const [step, amount] of all) {
         if (step === 'connect') inState('connecting')[amount % 4]?.connect();

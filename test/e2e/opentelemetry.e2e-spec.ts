@@ -1,6 +1,6 @@
 import { Server } from 'node:http';
 import { trace } from '@opentelemetry/api';
-import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
+import { TracerProvider } from '@opentelemetry/sdk-trace';
 import { exchange } from '../harness/http/raw-http.js';
 import { Application } from '../harness/service/application.js';
 import { OtlpReceiver } from '../harness/monitoring/otlp-receiver.js';
@@ -68,6 +68,21 @@ describe('the variables of OpenTelemetry', () => {
     expect(receiver.bodies.join('')).not.toContain(MARK);
   });
 
+  it.each(['OTEL_', 'OTEL_SPAN_'])('limit the attributes of spans, with the prefix %s', async (prefix) => {
+    const env = { [`${prefix}ATTRIBUTE_COUNT_LIMIT`]: '1', [`${prefix}ATTRIBUTE_VALUE_LENGTH_LIMIT`]: '3' };
+    await readWith({ tracing: { endpoint: receiver.endpoint, sample_ratio: 1 } }, env);
+    expect(receiver.spans[0]?.attributes).toEqual({ 'server.address': '127' });
+  });
+
+  it('limit the queue of spans, and so each batch', async () => {
+    await readWith(
+      { tracing: { endpoint: receiver.endpoint, sample_ratio: 1 } },
+      { OTEL_BSP_MAX_QUEUE_SIZE: '1' },
+    );
+    expect(receiver.spans).not.toEqual([]);
+    expect(receiver.requests).toHaveLength(receiver.spans.length);
+  });
+
   it('give way to the settings', async () => {
     const env = { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://127.0.0.1:1', OTEL_TRACES_SAMPLER: 'always_off' };
     await readWith({ tracing: { endpoint: receiver.endpoint, sample_ratio: 1 } }, env);
@@ -95,7 +110,7 @@ describe('automatic instrumentation', () => {
   });
 
   it.each([
-    ['registers a tracer provider', () => trace.setGlobalTracerProvider(new BasicTracerProvider())],
+    ['registers a tracer provider', () => trace.setGlobalTracerProvider(new TracerProvider())],
     [
       'wraps the HTTP server',
       () => Reflect.set(Server.prototype, 'emit', Reflect.get(Server.prototype, 'emit')),

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { FastifyInstance, RouteOptions } from 'fastify';
 import { isBasePath } from '../../src/config/addresses.js';
 import { RoutePortsService } from '../../src/http/route-ports.service.js';
@@ -38,9 +38,11 @@ describe.each(['/sessions/v1/', '/healthzs/', '/'])('with the base URI %s', (bas
       '__proto__',
       ':key',
     );
-    const keys = new Set(
-      fc.sample(fc.array(parts, { minLength: 1, maxLength: 5 }), 150).map((all) => all.join('')),
-    );
+    const samples = await fc.sample(fc.array(parts, { minLength: 1, maxLength: 5 }), {
+      seed: 1,
+      numRuns: 150,
+    });
+    const keys = new Set(samples.map((all) => all.join('')));
     keys.add('A'.repeat(1_024));
     for (const key of keys) expect((await ask('PUT', base + encodeURIComponent(key))).status).toBe(201);
     for (const key of keys) {

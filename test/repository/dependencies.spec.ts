@@ -67,7 +67,6 @@ describe('dependencies', () => {
       'esbuild (dev)',
       'lmdb',
       'msgpackr-extract',
-      'unrs-resolver (dev)',
     ]);
   });
 

@@ -20,7 +20,7 @@ export async function load(url, context, nextLoad) {
   const { code } = await transformFile(fileURLToPath(url), {
     sourceMaps: 'inline',
     jsc: {
-      target: 'es2022',
+      target: 'es2024',
       parser: { syntax: 'typescript', decorators: true },
       transform: { legacyDecorator: true, decoratorMetadata: true, useDefineForClassFields: false },
     },

@@ -26,7 +26,7 @@ export function startRequest(options: RequestOptions, call: KaskRequest): Client
   request.on('error', () => undefined);
 
   // Error trackers record the `path` of each request, so it has the key only until `end` has read it. Sentry
-  // gets the request from node:diagnostics_channel, or on Node.js 20 by wrapping `_storeHeader`.
+  // gets the request from node:diagnostics_channel, or by wrapping `_storeHeader`.
   const basePath = request.path;
   const hook: HeaderHook = {
     _storeHeader(...parts) {

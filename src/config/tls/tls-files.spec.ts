@@ -59,8 +59,6 @@ const VALID = { faults: [], warnings: [] };
 
 it('accepts only the key exchanges that replace-the-go-service.md names', () => {
   const files = { cert: readFileSync(file('one.crt'), 'utf8'), key: readFileSync(file('one.key'), 'utf8') };
-  // Node.js 20 would reject a post-quantum group, and so hide it from this test.
-  jest.spyOn(tls, 'createSecureContext').mockReturnValue({ context: {} });
   expect(serverContextOptions(files, files).ecdhCurve).toBe('X25519:prime256v1:secp384r1');
 });
 

@@ -9,8 +9,8 @@ import { closeAfter } from '../headers.js';
  */
 const MAX_FRAMING_BYTES = 128 * 1024;
 /**
- * Maximum number of `data` events for one read from the socket. Node.js 20 emits an event for each chunk,
- * which makes small chunks much more expensive.
+ * Maximum number of `data` events for one read from the socket. An event for each small chunk costs much CPU
+ * time.
  */
 const MAX_CHUNKS_PER_READ = 256;
 /** How long a client may go on sending after the last response of its connection, in milliseconds. */

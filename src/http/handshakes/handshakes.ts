@@ -82,7 +82,7 @@ export class Handshakes {
       { maxBytes, closingBytes: CLOSING_BYTES, doubleBelowResidentBytes: PROCESS_BYTES + maxBytes },
       (connection) => this.fail(connection, NO_MEMORY_FOR_HANDSHAKE),
     );
-    this.startTls = server.listeners('connection')[0] as typeof this.startTls;
+    this.startTls = server.listeners('connection')[0] as unknown as typeof this.startTls;
     server.off('connection', this.startTls);
     server.on('keylog', (_key: Buffer, socket: TLSSocket) => this.noteKeyExchange(socket));
     server.prependListener('tlsClientError', (_error: Error, socket: TLSSocket) => this.copyAddress(socket));

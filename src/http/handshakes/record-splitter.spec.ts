@@ -1,11 +1,11 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { hex, vector } from '../../../test/harness/http/tls-records.js';
 import { RecordSplitter } from './record-splitter.js';
 
-it('separates and counts the records of application data, however the bytes are divided', () => {
+it('separates and counts the records of application data, however the bytes are divided', async () => {
   const record = fc.record({ isData: fc.boolean(), size: fc.oneof(fc.nat(3), fc.nat(700)) });
   const reads = fc.array(fc.integer({ min: 1, max: 2_000 }), { minLength: 1, maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(record, { minLength: 1 }), reads, (records, reads) => {
       const bytes = Buffer.concat(
         records.flatMap(({ isData, size }) => [

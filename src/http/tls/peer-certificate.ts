@@ -7,9 +7,6 @@ const CERTIFICATES = new WeakMap<Socket, PeerCertificate>();
 /**
  * Returns the certificate of the peer if it is verified against `tls.client_ca`. Throws if Node.js cannot
  * convert one of its fields.
- *
- * Never read a certificate that is not verified: a crafted one can crash Node.js 20. Do not use
- * `getPeerX509Certificate` either, which leaks the peer's chain on Node.js 20 and 22.
  */
 export function verifiedCertificate(socket: Socket): PeerCertificate | undefined {
   if (!('authorized' in socket) || socket.authorized !== true) return undefined;

@@ -8,7 +8,6 @@ import { FileWatch } from '../../config/files/file-watch.js';
 import { Settings, type TlsSettings } from '../../config/settings.js';
 import { ValidationReport } from '../../config/reader/validation-report.js';
 import { nextTrustChange } from '../../config/tls/authorities.js';
-import { checkOpenssl } from '../../config/tls/openssl-release.js';
 import { serverContextOptions, type TlsFiles } from '../../config/tls/tls-context.js';
 import { nextRetry, readTlsFiles, serverValidities } from '../../config/tls/tls-files.js';
 import { StartError } from '../../config/start-error.js';
@@ -75,7 +74,6 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
       this.checkAuthorities();
       this.checkRefusedCertificate();
     }, DATE_CHECK_MS).unref();
-    for (const { found, fix } of checkOpenssl(this.settings)) this.logger.warn(`${found}; ${fix}`);
     // Each resumption gives the client a new ticket, so a TLS session would outlast the client's issuers.
     if (serverTlsOptions(this.settings).requestCert)
       this.contextRenewal = setInterval(() => this.setContext(this.files), REVERIFY_AFTER_MS).unref();

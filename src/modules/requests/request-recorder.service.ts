@@ -132,8 +132,7 @@ function routeLabel({ request, failure }: FastifyReply): string {
 
 function isDisconnected({ raw, failure }: FastifyReply): boolean {
   const { socket } = raw.req;
-  // Node.js 20 reports a cut-off response as finished. A socket error proves nothing: it may follow the last
-  // byte.
+  // A socket error proves nothing: it may follow the last byte.
   const isCutOff = socket.destroyed && !socket.errored;
   return isCutOff || !raw.writableFinished || failure?.problem instanceof ClientDisconnectedException;
 }

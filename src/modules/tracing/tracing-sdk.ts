@@ -9,7 +9,6 @@ import {
 } from '@opentelemetry/api';
 import {
   getNumberFromEnv,
-  getStringFromEnv,
   globalErrorHandler,
   setGlobalErrorHandler,
   W3CTraceContextPropagator,
@@ -17,23 +16,18 @@ import {
 import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-http';
 import {
   detectResources,
-  envDetector,
   type Resource,
+  resourceAttributesEnvDetector,
   resourceFromAttributes,
+  serviceNameEnvDetector,
 } from '@opentelemetry/resources';
-import {
-  BasicTracerProvider,
-  BatchSpanProcessor,
-  ParentBasedSampler,
-  TraceIdRatioBasedSampler,
-  type TracerConfig,
-} from '@opentelemetry/sdk-trace-base';
+import { BatchSpanProcessor, type SpanLimits, TracerProvider } from '@opentelemetry/sdk-trace';
 import type { Logger } from 'pino';
 import { buildInfo } from '../../config/build-info.js';
 import type { Settings } from '../../config/settings.js';
 import { onceAMinute } from '../../logging/once-a-minute.js';
+import { createSampler } from './sampler.js';
 
-const DEFAULT_SAMPLE_RATIO = 0.01;
 /**
  * Maximum number of spans in one export. It is below the default of the SDK, because requests wait while a
  * batch is encoded.
@@ -48,7 +42,7 @@ const BATCH_DELAY_MS = 1_000;
  */
 export class TracingSdk {
   readonly tracer: Tracer;
-  private readonly provider: BasicTracerProvider;
+  private readonly provider: TracerProvider;
   private readonly propagator = new W3CTraceContextPropagator();
 
   constructor({ tracing, service_name }: Settings, logger: Logger) {
@@ -58,14 +52,18 @@ export class TracingSdk {
       ),
     );
     const exporter = new OTLPTraceExporter({ url: tracing && tracesUrl(tracing.endpoint) });
-    const processor = new BatchSpanProcessor(exporter, {
+    const processor = new BatchSpanProcessor({
+      exporter,
       maxExportBatchSize: getNumberFromEnv('OTEL_BSP_MAX_EXPORT_BATCH_SIZE') ?? MAX_BATCH_SIZE,
       scheduledDelayMillis: getNumberFromEnv('OTEL_BSP_SCHEDULE_DELAY') ?? BATCH_DELAY_MS,
+      exportTimeoutMillis: getNumberFromEnv('OTEL_BSP_EXPORT_TIMEOUT'),
+      maxQueueSize: getNumberFromEnv('OTEL_BSP_MAX_QUEUE_SIZE'),
     });
-    this.provider = new BasicTracerProvider({
+    this.provider = new TracerProvider({
       resource: createResource(service_name),
       spanProcessors: [processor],
-      ...sampling(tracing?.sample_ratio),
+      sampler: createSampler(tracing?.sample_ratio, logger),
+      spanLimits: spanLimits(),
     });
     this.tracer = this.provider.getTracer('kask', buildInfo.version);
   }
@@ -102,15 +100,17 @@ function createResource(serviceName: string): Resource {
     'service.version': buildInfo.version,
     'host.name': hostname(),
     'process.pid': process.pid,
-  }).merge(detectResources({ detectors: [envDetector] }));
+  }).merge(detectResources({ detectors: [resourceAttributesEnvDetector, serviceNameEnvDetector] }));
 }
 
-/**
- * Returns the sampler option of the provider. The option is omitted if only `OTEL_TRACES_SAMPLER` is set, so
- * that the SDK reads that variable. The SDK's own default is not used, because it traces every request.
- */
-function sampling(ratio: number | undefined): Pick<TracerConfig, 'sampler'> {
-  if (ratio === undefined && getStringFromEnv('OTEL_TRACES_SAMPLER')) return {};
-  const root = new TraceIdRatioBasedSampler(ratio ?? DEFAULT_SAMPLE_RATIO);
-  return { sampler: new ParentBasedSampler({ root }) };
+/** Returns the limits that the variables set. Kask's spans have no links. */
+function spanLimits(): SpanLimits {
+  const limit = (name: string): number | undefined =>
+    getNumberFromEnv(`OTEL_SPAN_${name}_LIMIT`) ?? getNumberFromEnv(`OTEL_${name}_LIMIT`);
+  return {
+    attributeCountLimit: limit('ATTRIBUTE_COUNT'),
+    attributeValueLengthLimit: limit('ATTRIBUTE_VALUE_LENGTH'),
+    attributePerEventCountLimit: limit('ATTRIBUTE_PER_EVENT_COUNT'),
+    eventCountLimit: limit('EVENT_COUNT'),
+  };
 }

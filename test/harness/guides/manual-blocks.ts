@@ -104,6 +104,6 @@ export function printed(output: string): RegExp {
 function inLine(line: string): string {
   return line
     .split('…')
-    .map((part) => part.replace(/[.*+?^${}()|[\]\\]/g, '\\$&'))
+    .map((part) => RegExp.escape(part))
     .join('.*');
 }

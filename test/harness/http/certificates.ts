@@ -3,7 +3,6 @@ import {
   createPublicKey,
   generateKeyPairSync,
   type KeyObject,
-  type KeyPairKeyObjectResult,
   randomBytes,
   sign,
   X509Certificate,
@@ -273,7 +272,7 @@ export class CertificateAuthority {
   }
 }
 
-function generateKeys(type: KeyType): KeyPairKeyObjectResult {
+function generateKeys(type: KeyType): { publicKey: KeyObject; privateKey: KeyObject } {
   if (type === 'rsa') return generateKeyPairSync('rsa', { modulusLength: 2048 });
   if (type === 'ed25519') return generateKeyPairSync('ed25519');
   return generateKeyPairSync('ec', { namedCurve: 'prime256v1' });

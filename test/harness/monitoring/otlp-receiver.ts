@@ -8,6 +8,7 @@ interface KeyValue {
   value: { stringValue?: string; intValue?: string | number };
 }
 
+/** The JSON form of Protocol Buffers may omit empty lists. */
 interface EncodedSpan {
   traceId: string;
   spanId: string;
@@ -18,8 +19,8 @@ interface EncodedSpan {
   kind: number;
   startTimeUnixNano: string;
   endTimeUnixNano: string;
-  attributes: KeyValue[];
-  events: { timeUnixNano: string; name: string; attributes: KeyValue[] }[];
+  attributes?: KeyValue[];
+  events?: { timeUnixNano: string; name: string; attributes?: KeyValue[] }[];
   status: { code?: number; message?: string };
 }
 
@@ -102,13 +103,16 @@ export class OtlpReceiver {
         this.spans.push({
           ...span,
           attributes: decoded(span.attributes),
-          events: span.events.map(({ name, attributes }) => ({ name, attributes: decoded(attributes) })),
+          events: (span.events ?? []).map(({ name, attributes }) => ({
+            name,
+            attributes: decoded(attributes),
+          })),
           resource: decoded(resource.attributes),
         });
   }
 }
 
-function decoded(attributes: KeyValue[]): Attributes {
+function decoded(attributes: KeyValue[] = []): Attributes {
   return Object.fromEntries(
     attributes.map(({ key, value }) => [key, value.stringValue ?? Number(value.intValue)]),
   );

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { REPOSITORY } from '../../harness/repository.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
@@ -97,7 +97,7 @@ it.each([
     });
     const ended = once(php, 'close');
     const lines = createInterface(php.stdout)[Symbol.asyncIterator]();
-    const property = fc.asyncProperty(mapOf('map', NAMES, plans(3)), async (plan) => {
+    const property = fc.property(mapOf('map', NAMES, plans(3)), async (plan) => {
       php.stdin.write(`${JSON.stringify(plan)}\n`);
       const { overlapping, inTurn } = JSON.parse(String((await lines.next()).value)) as Record<
         string,

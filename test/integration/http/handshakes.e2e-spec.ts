@@ -13,7 +13,7 @@ import { hostileHandshakes, relativeNames, sendAtOnce } from '../../harness/http
 import { requestBytes } from '../../harness/http/raw-http.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { KaskProcess } from '../../harness/service/kask.js';
-import { nodeRelease } from '../../harness/system/node-release.js';
+import { IMAGE_RELEASE, nodeRelease, RELEASES } from '../../harness/system/node-release.js';
 import { peakMib } from '../../harness/system/process-memory.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
@@ -23,7 +23,6 @@ jest.setTimeout(300_000);
 afterEach(() => KaskProcess.killAll());
 
 const run = promisify(execFile);
-const IMAGE_RELEASE = readFileSync(path.join(REPOSITORY, '.nvmrc'), 'utf8').trim();
 /** The chart's limits for a pod with TLS. */
 const CHART = { connections: 500, mib: 256, heapMib: 96 };
 
@@ -77,27 +76,29 @@ const VISIT_TWICE = `
   });
   visit(() => visit(() => {}));`;
 
-describe('a certificate whose issuer an old OpenSSL copies thousands of times', () => {
-  // 22.23.3 and 22.23.5 have the last affected release of OpenSSL and the first safe one.
-  it.each([
-    ['20.20.2', true],
-    ['22.23.3', true],
-    ['22.23.5', false],
-    [IMAGE_RELEASE, false],
-  ])('exhausts the memory on Node.js %s just if Kask and doctor warn: %s', async (release, isAffected) => {
-    const kask = await start(release);
-    const doctor = [path.join(REPOSITORY, 'dist/main.js'), 'doctor', '--config', kask.configFile];
-    const { stdout } = await run(await nodeRelease(release), doctor);
-    const warns = [kask.stdout, stdout].map((text) => text.includes('update to a Node.js with OpenSSL'));
-    expect(warns).toEqual([isAffected, isAffected]);
+it.each(['22.23.3', '26.10.0'])(
+  'Kask refuses Node.js %s, whose OpenSSL a stranger can exhaust',
+  async (release) => {
+    const kask = run(await nodeRelease(release), [
+      path.join(REPOSITORY, 'dist/main.js'),
+      '--config',
+      '/dev/null',
+    ]);
+    await expect(kask).rejects.toMatchObject({
+      code: 78,
+      stderr: expect.stringMatching(/^Kask needs Node.js .*\n$/),
+    });
+  },
+);
 
+describe.each(RELEASES)('on Node.js %s', (release) => {
+  it('a certificate whose issuer an old OpenSSL copies thousands of times does not exhaust the memory', async () => {
+    const kask = await start(release);
     await sendAtOnce(relativeNames(), { port: Number(new URL(kask.origin).port), count: 1 });
     expect(await postAs(kask.url('key'), { cert: client.certificate, key: client.key })).toBe(201);
-    expect(peakMib([kask.pid]) > CHART.mib).toBe(isAffected);
+    expect(peakMib([kask.pid])).toBeLessThan(CHART.mib);
   });
-});
 
-describe.each(['20.20.2', IMAGE_RELEASE])('on Node.js %s', (release) => {
   it('the hostile handshakes do not take a process above the memory limit of the chart', async () => {
     const kask = await start(release);
     const target = { port: Number(new URL(kask.origin).port), count: CHART.connections - 10 };

@@ -1,14 +1,12 @@
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { Agent, get } from 'node:https';
-import path from 'node:path';
 import { connect, createSecureContext } from 'node:tls';
 import { imageRuntime } from '../../../bench/peers.js';
 import { APP_PERMISSIONS, postAs, readPems } from '../../harness/http/certificate-shapes.js';
 import { CertificateAuthority, type KeyPair } from '../../harness/http/certificates.js';
-import { REPOSITORY } from '../../harness/repository.js';
 import { KaskProcess } from '../../harness/service/kask.js';
-import { nodeRelease } from '../../harness/system/node-release.js';
+import { nodeRelease, RELEASES } from '../../harness/system/node-release.js';
 import { residentMib } from '../../harness/system/process-memory.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
@@ -17,9 +15,6 @@ import { temporaryDirectory } from '../../harness/system/temporary-directory.js'
 jest.setTimeout(300_000);
 afterEach(() => KaskProcess.killAll());
 
-/** The supported releases whose `getPeerX509Certificate` leaks. */
-const OLD_RELEASES = ['20.20.2', '22.24.0'];
-const IMAGE_RELEASE = readFileSync(path.join(REPOSITORY, '.nvmrc'), 'utf8').trim();
 const HANDSHAKES = 1_000;
 
 const authority = CertificateAuthority.create(temporaryDirectory(), 'Root');
@@ -54,7 +49,7 @@ async function start(release: string, client_auth = 'optional'): Promise<KaskPro
   );
 }
 
-it.each(OLD_RELEASES)(
+it.each(RELEASES)(
   'memory stays flat over handshakes of a client that sends a chain, on Node.js %s',
   async (release) => {
     const kask = await start(release);
@@ -67,18 +62,15 @@ it.each(OLD_RELEASES)(
   },
 );
 
-it.each([...OLD_RELEASES, IMAGE_RELEASE])(
-  'a missing certificate counts as a refused one on Node.js %s',
-  async (release) => {
-    const kask = await start(release, 'required');
-    await new Promise((resolve) => get(kask.url('key'), { rejectUnauthorized: false }).on('error', resolve));
-    await kask.waitForLog(({ msg }) => msg === 'TLS handshake failed');
-    const metrics = await (await fetch(`${kask.management}/metrics`)).text();
-    expect(metrics).toContain('kask_http_connections_closed_total{reason="client_certificate"} 1\n');
-  },
-);
+it.each(RELEASES)('a missing certificate counts as a refused one on Node.js %s', async (release) => {
+  const kask = await start(release, 'required');
+  await new Promise((resolve) => get(kask.url('key'), { rejectUnauthorized: false }).on('error', resolve));
+  await kask.waitForLog(({ msg }) => msg === 'TLS handshake failed');
+  const metrics = await (await fetch(`${kask.management}/metrics`)).text();
+  expect(metrics).toContain('kask_http_connections_closed_total{reason="client_certificate"} 1\n');
+});
 
-describe.each([...OLD_RELEASES, IMAGE_RELEASE])('a certificate that Node.js %s cannot convert', (release) => {
+describe.each(RELEASES)('a certificate that Node.js %s cannot convert', (release) => {
   const identityOf = ({ certificate: cert, key }: KeyPair) => ({ cert, key });
 
   it('does not disturb a revocation if a stranger shows it', async () => {

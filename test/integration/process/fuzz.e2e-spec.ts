@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { forwardedAs } from '../../harness/http/forwarded-certificate.js';
 import { eventually } from '../../harness/poll.js';
 import { createCertificates } from '../../harness/http/certificates.js';
@@ -102,7 +102,7 @@ describe.each([
       minLength: 20,
       maxLength: 20,
     });
-    const property = fc.asyncProperty(batch, async (requests) => {
+    const property = fc.property(batch, async (requests) => {
       const [statuses] = await Promise.all([
         Promise.all(requests.map((each) => statusesOf(kask.origin, each, ca))),
         statusesOf(kask.origin.replace('https:', 'http:'), requests[0] as Buffer),

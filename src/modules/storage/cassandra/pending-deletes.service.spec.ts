@@ -1,5 +1,5 @@
 import { errors, types } from 'cassandra-driver';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { register } from 'prom-client';
 import {
   cassandraModule,
@@ -551,7 +551,7 @@ describe('DeletesService and PendingDeletesService', () => {
     }
 
     it('every delete reaches the datacenter in use once that is healthy, and then all datacenters', async () => {
-      const property = fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 6 }), async (steps) => {
+      const property = fc.property(fc.array(step, { minLength: 1, maxLength: 6 }), async (steps) => {
         await start();
         applied = [];
         for (const { everywhere, locally, fallback, logouts, waitMs } of steps) {

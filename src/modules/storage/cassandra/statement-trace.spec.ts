@@ -1,9 +1,9 @@
 import {
-  BasicTracerProvider,
+  TracerProvider,
   InMemorySpanExporter,
   type ReadableSpan,
   SimpleSpanProcessor,
-} from '@opentelemetry/sdk-trace-base';
+} from '@opentelemetry/sdk-trace';
 import { RequestTrace } from '../../tracing/request-trace.js';
 import { StorageError } from '../storage-error.js';
 import { StatementTrace } from './statement-trace.js';
@@ -16,7 +16,7 @@ describe('the span of a statement', () => {
   let request: RequestTrace;
   beforeEach(() => {
     const exporter = new InMemorySpanExporter();
-    const tracer = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).getTracer(
+    const tracer = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }).getTracer(
       'test',
     );
     spans = exporter.getFinishedSpans();

@@ -1,7 +1,7 @@
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { TestingModule } from '@nestjs/testing';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { PinoLogger } from 'nestjs-pino';
 import { register } from 'prom-client';
 import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
@@ -541,7 +541,7 @@ it('after any series of starts and reloads, a process reads every confirmed sess
     minLength: 3,
     maxLength: 6,
   });
-  const check = fc.asyncProperty(steps, async (series) => {
+  const check = fc.property(steps, async (series) => {
     emptyStorage();
     let kask = await start('value a, row a');
     const confirmed: string[] = [];

@@ -60,8 +60,7 @@ export async function findContactPoints(
   const answers = new Map<string, ContactPoint>();
   const failures: Record<string, unknown> = {};
   let isOver = false;
-  let onAnswer = (): void => undefined;
-  const firstAnswer = new Promise<void>((resolve) => (onAnswer = resolve));
+  const { promise: firstAnswer, resolve: onAnswer } = Promise.withResolvers<void>();
 
   const tryAddress = async (address: string): Promise<void> => {
     if (isOver || signal?.aborted || answers.has(address) || skipped.includes(address)) return;

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { connect, type TLSSocket } from 'node:tls';
+import { connect } from 'node:tls';
 import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
@@ -92,25 +92,15 @@ export class NodeCertificatesService implements OnApplicationBootstrap, OnApplic
     // An orderly close, because the node would log a reset. Its failure does not matter.
     socket.on('error', () => undefined);
     socket.resume().end();
-    if (!socket.authorized) return this.readUnverified(host, socket);
-    const { valid_from, valid_to } = socket.getPeerCertificate();
-    return { validity: { from: Date.parse(valid_from), to: Date.parse(valid_to) } };
-  }
-
-  /**
-   * Logs and reads a certificate only when its fault begins, because `getPeerX509Certificate` leaks the chain
-   * on Node.js 20 and 22. Do not use `getPeerCertificate` here: a crafted certificate can crash Node.js 20.
-   */
-  private readUnverified(node: string, socket: TLSSocket): NodeCertificate {
+    const validity = parseValidity(socket.getPeerX509Certificate()!);
+    if (socket.authorized) return { validity };
     const fault = String(socket.authorizationError);
-    const previous = this.certificates.get(node);
-    if (previous?.fault === fault) return previous;
-    this.logger.warn({
-      msg: 'certificate of a Cassandra node does not pass verification',
-      node,
-      reason: fault,
-    });
-    // eslint-disable-next-line no-restricted-properties -- called once for each fault
-    return { validity: parseValidity(socket.getPeerX509Certificate()!), fault };
+    if (this.certificates.get(host)?.fault !== fault)
+      this.logger.warn({
+        msg: 'certificate of a Cassandra node does not pass verification',
+        node: host,
+        reason: fault,
+      });
+    return { validity, fault };
   }
 }
