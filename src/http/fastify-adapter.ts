@@ -28,6 +28,12 @@ const PORT_CONSTRAINT = {
   validate: () => undefined,
 };
 
+/** Nest's adapter, but one that keeps connections open during `shutdown_delay_ms`. */
+class KeepAliveFastifyAdapter extends FastifyAdapter {
+  /** Nest would close each connection from now on, so that every request needs a handshake (ADR 0029). */
+  override beforeClose(): void {}
+}
+
 /**
  * Creates Fastify on our own server. ServersService connects the two, and handles the errors of connections.
  */
@@ -43,7 +49,7 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
     bodyLimit: MAX_BODY_BYTES,
     return503OnClosing: false,
   };
-  const adapter = new FastifyAdapter(options);
+  const adapter = new KeepAliveFastifyAdapter(options);
   const fastify = adapter.getInstance();
   // Fastify routes only the common methods by default, but health checks answer every method.
   for (const method of METHODS)

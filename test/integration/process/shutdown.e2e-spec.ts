@@ -61,6 +61,20 @@ it('reports that it is not ready, and serves until the delay has passed', async 
   expect(Date.now() - signalledAt).toBeGreaterThanOrEqual(1_500);
 });
 
+it('keeps old and new connections open during the delay', async () => {
+  await start({ shutdown_delay_ms: 600_000 });
+  const old = await open();
+  kask.signal('SIGTERM');
+  await kask.waitForLog(({ msg }) => msg === SHUTTING_DOWN);
+  const connections = [old, await open()];
+  for (const connection of [...connections, ...connections]) {
+    connection.send(requestBytes({ method: 'DELETE', target: kask.path('key') }));
+    expect(await connection.answer()).toMatchObject({ status: 204, headers: { connection: 'keep-alive' } });
+  }
+  kask.signal('SIGTERM');
+  expect(await kask.exited).toBe(0);
+});
+
 it('finishes running requests, accepts no new connections, and keeps what was stored', async () => {
   await start();
   const finish = await beginUpload('slow');
