@@ -83,6 +83,15 @@ describe('the variables of OpenTelemetry', () => {
     expect(receiver.requests).toHaveLength(receiver.spans.length);
   });
 
+  it.each(['HTTP_PROXY', 'http_proxy'])('do not include %s, so no token reaches a proxy', async (name) => {
+    const proxy = await OtlpReceiver.start();
+    const env = { [name]: proxy.endpoint, NO_PROXY: 'example.org', no_proxy: 'example.org' };
+    await readWith({ tracing: { endpoint: receiver.endpoint, sample_ratio: 1 } }, env).finally(() =>
+      proxy.stop(),
+    );
+    expect([receiver.spans.length, proxy.requests.length]).toEqual([3, 0]);
+  });
+
   it('give way to the settings', async () => {
     const env = { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://127.0.0.1:1', OTEL_TRACES_SAMPLER: 'always_off' };
     await readWith({ tracing: { endpoint: receiver.endpoint, sample_ratio: 1 } }, env);

@@ -51,6 +51,9 @@ export class TracingSdk {
         logger.warn({ msg: 'traces cannot be exported', reason: describeExportError(error) }),
       ),
     );
+    // The exporter would give the spans and the collector's token to the host's HTTP_PROXY. Its option for an
+    // agent without a proxy would also turn off the variables for certificates.
+    process.env.no_proxy = '*';
     const exporter = new OTLPTraceExporter({ url: tracing && tracesUrl(tracing.endpoint) });
     const processor = new BatchSpanProcessor({
       exporter,
