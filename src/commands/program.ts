@@ -34,7 +34,7 @@ export function createProgram(run: Run, serve: Task): Command {
       showGlobalOptions: true,
       visibleGlobalOptions: ({ parent }) => (parent ? [config] : []),
     })
-    .configureOutput({ outputError: (text, write) => write(text.replace(/^error:/, 'kask:')) })
+    .configureOutput({ outputError: (text, write) => write(formatError(text)) })
     .showHelpAfterError('(see --help)')
     .exitOverride();
   addOperatorCommands(program, run);
@@ -42,6 +42,11 @@ export function createProgram(run: Run, serve: Task): Command {
   addNamespaceCommands(program, run);
   addService(program, run, serve);
   return program;
+}
+
+/** Rewords an error of Commander. Leaves out its list of excess arguments, which may have a session key. */
+function formatError(text: string): string {
+  return text.replace(/^(error: too many arguments.*? but got \d+):.*/s, '$1.\n').replace(/^error:/, 'kask:');
 }
 
 /**
