@@ -14,10 +14,7 @@ updates:
       production: { dependency-type: production, update-types: [minor, patch] }
       development: { dependency-type: development, update-types: [minor, patch] }
     ignore:
-      - { dependency-name: '@nestjs/core', versions: ['12.7.0'] }
       - { dependency-name: '@types/node', update-types: ['version-update:semver-major'] }
-      - { dependency-name: commander, update-types: ['version-update:semver-major'] }
-      - { dependency-name: dependency-cruiser, update-types: ['version-update:semver-major'] }
       - { dependency-name: typescript, update-types: ['version-update:semver-major'] }
 
   - package-ecosystem: github-actions

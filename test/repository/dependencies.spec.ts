@@ -14,6 +14,7 @@ interface LockedPackage {
   resolved?: string;
   license?: string;
   dev?: boolean;
+  extraneous?: boolean;
   hasInstallScript?: boolean;
 }
 
@@ -50,6 +51,10 @@ describe('dependencies', () => {
         !/^\d+\.\d+\.\d+/.test(version) || !/^sha512-[\w+/]{86}==$/.test(integrity ?? '') || resolved,
     );
     expect(otherwise).toEqual([]);
+  });
+
+  it('are all needed, because npm takes an extraneous package for one of a deployment', () => {
+    expect(locked.filter(([, { extraneous }]) => extraneous)).toEqual([]);
   });
 
   it("have one copy of fastify, at the version that Nest's adapter requires", () => {

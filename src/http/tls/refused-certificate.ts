@@ -43,8 +43,8 @@ export function keepRefusedCertificate(socket: TLSSocket): void {
  * Returns the name and issuer of the peer's certificate for the log, even if it is not verified. Returns `{}`
  * without a readable certificate.
  *
- * The certificate is read from the TLS session, because the direct ways are unsafe for a stranger's
- * certificate (see `verifiedCertificate`). X509Certificate would keep its memory until a full collection.
+ * The certificate is read from the TLS session, because `getPeerCertificate` throws for some
+ * certificates, and X509Certificate would keep its memory until a full collection.
  */
 export function describeCertificate(socket: Socket): CertificateClaims {
   const certificate = findCertificate(socket);

@@ -54,6 +54,16 @@ function inTerminal(command: string, env: Record<string, string> = {}) {
   return terminal;
 }
 
+// Watch mode differs: the command line of Nest repeats Ctrl-C to all its descendants.
+it('npm start gives the service one signal at Ctrl-C', async () => {
+  const terminal = inTerminal('npm start', { KASK_SHUTDOWN_DELAY_MS: '1000' });
+  await terminal.shows(/Kask listens on/);
+  terminal.pressCtrlC();
+  await terminal.exited;
+  expect(terminal.output).toMatch(/shutting down.*SIGINT/);
+  expect(terminal.output).not.toContain('second signal');
+});
+
 describe('watch mode', () => {
   it('restarts the service with its inspector after an edit, and ends it at Ctrl-C', async () => {
     const [port, inspector] = await freePorts(2);
@@ -69,7 +79,7 @@ describe('watch mode', () => {
     terminal.pressCtrlC();
     await terminal.exited;
     expect(() => process.kill(Number(pid), 0)).toThrow('ESRCH');
-    expect(terminal.output).not.toMatch(/"msg"|in use|second signal.*SIGINT/);
+    expect(terminal.output).not.toMatch(/"msg"|in use/);
   });
 
   it('logs JSON without a terminal, and ends the service if only npm gets a signal', async () => {

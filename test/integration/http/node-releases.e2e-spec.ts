@@ -10,7 +10,7 @@ import { nodeRelease, RELEASES } from '../../harness/system/node-release.js';
 import { residentMib } from '../../harness/system/process-memory.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
-// How Kask reads client certificates, which differs between the releases of Node.js.
+// How Kask reads client certificates, on the oldest and the newest supported release of Node.js.
 
 jest.setTimeout(300_000);
 afterEach(() => KaskProcess.killAll());

@@ -162,7 +162,7 @@ describe('a container', () => {
   });
 });
 
-// The image has a newer Node.js than the other tests may have, and its HTTP parser differs.
+// The image may have another release of Node.js, and so of the HTTP parser, than the other tests.
 describe('the HTTP interface of a container', () => {
   describeHttpContract((settings) => image.start(settings));
 });
