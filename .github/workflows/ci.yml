@@ -22,7 +22,7 @@ jobs:
         include:
           - node-version-file: .nvmrc
           # The oldest release that `engines` in package.json allows.
-          - node-version: 26.12.1
+          - node-version: 26.15.0
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:

@@ -2,7 +2,8 @@ import { manifest } from './build-info.js';
 
 /**
  * Returns why Kask must not run on this release of Node.js, or undefined. npm only warns about `engines`, and
- * an older release would start, but let any host that can connect exhaust the memory (ADR 0037).
+ * an older release would start, but let any host that can connect fill the memory
+ * (docs/change/dependencies.md).
  */
 export function refuseNodeRelease(release = process.versions.node): string | undefined {
   const oldest = manifest.engines.node.replace('>=', '');
