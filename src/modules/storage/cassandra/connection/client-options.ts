@@ -33,6 +33,9 @@ export function connectionOptions(settings: CassandraSettings): DseClientOptions
     authProvider: authentication && new ReloadingAuthProvider(authentication),
     sslOptions: cassandraTlsOptions(settings),
     socketOptions: { connectTimeout: timeoutMs, readTimeout: timeoutMs },
+    // Without paging: the results are small, and the guardrail `page_size_fail_threshold` may be below the
+    // driver's page size.
+    queryOptions: { fetchSize: 0 },
     // The warm-up is off because of a fault of the driver: if the first connection breaks during it,
     // `connect` rejects, `shutdown` does nothing, and the client reconnects for ever.
     pooling: { warmup: false },

@@ -335,7 +335,7 @@ function serviceOptions(connection: DseClientOptions): DseClientOptions {
     socketOptions: { ...connection.socketOptions, defunctReadTimeoutThreshold: MAX_OVERDUE_ANSWERS },
     pooling: { ...connection.pooling, heartBeatInterval: HEARTBEAT_INTERVAL_MS },
     policies: { reconnection: new policies.reconnection.ExponentialReconnectionPolicy(min, max, false) },
-    queryOptions: { isIdempotent: true, fetchSize: 0 },
+    queryOptions: { ...connection.queryOptions, isIdempotent: true },
   };
 }
 

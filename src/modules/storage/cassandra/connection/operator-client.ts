@@ -80,6 +80,6 @@ function operatorOptions(connection: DseClientOptions): DseClientOptions {
   return {
     ...connection,
     protocolOptions: { ...connection.protocolOptions, maxSchemaAgreementWaitSeconds },
-    queryOptions: { prepare: false, readTimeout: SCHEMA_CHANGE_TIMEOUT_MS, isIdempotent: true },
+    queryOptions: { ...connection.queryOptions, readTimeout: SCHEMA_CHANGE_TIMEOUT_MS, isIdempotent: true },
   };
 }
