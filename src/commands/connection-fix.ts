@@ -53,6 +53,12 @@ const CONNECTION_FIXES: readonly ConnectionFix[] = [
     fix: 'correct cassandra.authentication, or the role; new or emptied nodes need docs/run/cassandra.md#repairs',
   },
   { reason: /requires authentication|Authentication provider not set/, fix: 'set cassandra.authentication' },
+  { reason: /^Guardrail \w+ violated/, fix: 'see docs/run/cassandra.md#guardrails' },
+  // Cassandra 4.1 and 5.0 throw this when they discard an option of CREATE TABLE.
+  {
+    reason: /^java\.util\.ConcurrentModificationException/,
+    fix: 'if table_properties_ignored is set, let an administrator execute the output of kask schema print',
+  },
   { reason: /has no CREATE permission/, fix: 'let an administrator execute the output of kask schema print' },
   { reason: /has no .+ permission/, fix: 'grant it to the role' },
   { reason: /^(table|keyspace) .+ does not exist/, fix: 'run kask schema apply as a role with CREATE' },

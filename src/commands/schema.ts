@@ -1,4 +1,5 @@
-import { fail, ok } from '../config/check-result.js';
+import type { Host } from 'cassandra-driver';
+import { fail, ok, warn } from '../config/check-result.js';
 import type { Settings } from '../config/settings.js';
 import {
   type OperatorCluster,
@@ -9,6 +10,7 @@ import {
   listLiveNodes,
   readLiveSchema,
 } from '../modules/storage/cassandra/schema/live-schema.js';
+import { awaitSchemaAgreement } from '../modules/storage/cassandra/schema/schema-agreement.js';
 import { checkSchema } from '../modules/storage/cassandra/schema/schema-checks.js';
 import {
   buildCreateStatements,
@@ -118,9 +120,18 @@ class SchemaCommand {
       throw new ConnectionError('no_answer', `${host?.address ?? 'every node'}: no answer`);
     terminal.showProgress(`creating the ${what} …`);
     const { info } = await client.execute(statement, [], { host, isIdempotent: false });
-    // The types of the driver lack this property.
-    const { isSchemaInAgreement } = info as { isSchemaInAgreement?: boolean };
-    if (isSchemaInAgreement) return terminal.report(ok(what, 'created'));
-    terminal.report(fail(what, 'created, but some nodes do not have it yet', 'see nodetool describecluster'));
+    const behind = await awaitSchemaAgreement(client, host);
+    const unreached = client.nodes().filter((each) => !client.isMember(each));
+    const fix = 'see nodetool describecluster';
+    if (behind.length > 0) terminal.report(fail(what, `created, but not yet on ${listed(behind)}`, fix));
+    else if (unreached.length === 0) terminal.report(ok(what, 'created'));
+    // A node gets the schema from the others when it starts.
+    else terminal.report(warn(what, `created, but not checked on ${listed(unreached)}: no connection`, fix));
+    // Guardrails warn in this way, also of an option that they have discarded.
+    for (const warning of info.warnings ?? []) terminal.report(warn(what, warning));
   }
+}
+
+function listed(hosts: readonly Host[]): string {
+  return hosts.map(({ address }) => address).join(', ');
 }

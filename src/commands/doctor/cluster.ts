@@ -2,6 +2,7 @@ import type { Client, Host } from 'cassandra-driver';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { listTables } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
+import { isMissingGrant } from '../../modules/storage/cassandra/cassandra-errors.js';
 import {
   measureClockOffset,
   clockState,
@@ -35,6 +36,11 @@ const NODE_TIMEOUT_MS = 2_000;
  * How often the clock of each node is read. The first reading is slow, because its code is not compiled yet.
  */
 const CLOCK_READINGS = 3;
+/**
+ * Stands for a setting that the role may not read. Doctor advises no GRANT, because `system_views.settings`
+ * of Cassandra 4.1 shows the passwords of the node's key stores.
+ */
+const NOT_PERMITTED = 'not permitted';
 
 /** The state of the cluster for several checks, or the error that prevents reading it. */
 export interface ClusterState extends Partial<Omit<OperatorCluster, 'client'>> {
@@ -43,7 +49,7 @@ export interface ClusterState extends Partial<Omit<OperatorCluster, 'client'>> {
   systemAuth?: LiveKeyspace;
   /** How far our clock is ahead of the nodes in our datacenter; missing if no node answered quickly. */
   offsetMs?: number;
-  /** `commitlog_sync` of each node in our datacenter; undefined if the role may not read it. */
+  /** `commitlog_sync` of each node in our datacenter; undefined if the node has not answered. */
   commitLogSyncs?: (string | undefined)[];
   error?: unknown;
 }
@@ -78,8 +84,10 @@ async function measureNodeClock(client: Client, host: Host): Promise<number | un
 
 async function readCommitLogSync(client: Client, host: Host): Promise<string | undefined> {
   const cql = "SELECT value FROM system_views.settings WHERE name = 'commitlog_sync'";
-  const result = await client.execute(cql, [], { host, readTimeout: NODE_TIMEOUT_MS }).catch(() => undefined);
-  return result?.first()?.value as string | undefined;
+  return client.execute(cql, [], { host, readTimeout: NODE_TIMEOUT_MS }).then(
+    ({ rows }) => rows[0]?.value as string | undefined,
+    (error: unknown) => (isMissingGrant(error) ? NOT_PERMITTED : undefined),
+  );
 }
 
 /**
@@ -175,6 +183,10 @@ export async function checkCommitLog(
 ): Promise<CheckResult[]> {
   const { commitLogSyncs: modes = [] } = await cluster;
   if (modes.length === 0) return [];
+  if (modes.includes(NOT_PERMITTED))
+    return [
+      ok('commit log', 'not checked: to check commitlog_sync, run doctor with the role of an administrator'),
+    ];
   if (modes.every((mode) => mode === 'batch' || mode === 'group'))
     return [ok('commit log', 'logouts are on disk when they are acknowledged')];
   const found = modes.includes('periodic')

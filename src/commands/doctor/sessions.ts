@@ -38,6 +38,8 @@ const SMALL_VALUE = Buffer.from('kask doctor');
 const LARGE_VALUE_BYTES = 10_000;
 const CHECK_MTU =
   'small values work, so the network may drop large packets: check the MTU of the path to the nodes, and between them';
+const CHECK_READ_SIZE =
+  'raise local_read_size_fail_threshold and coordinator_read_size_fail_threshold in cassandra.yaml, or see the logs of the nodes';
 const SEE_REASONS = 'see docs/run/cassandra.md#what-failures-look-like';
 
 /**
@@ -50,7 +52,15 @@ const OPERATIONS = [
   { what: 'delete at EACH_QUORUM', statement: 'delete', permission: 'MODIFY', slowMs: 500 },
 ] as const;
 
-type TrialOperation = (typeof OPERATIONS)[number];
+/** The second read, which the service sends only if several datacenters have sessions. */
+const SECOND_READ = {
+  what: 'read at EACH_QUORUM',
+  statement: 'getEverywhere',
+  permission: 'SELECT',
+  slowMs: 500,
+} as const;
+
+type TrialOperation = (typeof OPERATIONS)[number] | typeof SECOND_READ;
 
 interface Table extends TableName {
   statements: TableStatements;
@@ -83,6 +93,7 @@ export async function checkSessions(
       const remotes = datacentersWithSessions(schema).filter((each) => each !== client.datacenter);
       const fallbacks = await Promise.all(remotes.map((each) => tryFallback(tables, trialIn(each))));
       if (results.some(({ verdict }) => verdict === 'fail')) return [...results, ...fallbacks];
+      if (remotes.length > 0) results.push(...(await tryOperation(SECOND_READ, tables, local)));
       const usable = remotes.filter((_, i) => cassandra.remote_fallback && fallbacks[i]?.verdict === 'ok');
       const large = await Promise.all([
         tryLargeValue(tables[0]!, trialIn(client.datacenter), fail),
@@ -144,8 +155,10 @@ async function tryLargeValue(table: Table, trial: Trial, report: typeof warn): P
     await measure({ statement: 'delete' }, table, trial);
     return ok(what, 'written and read');
   } catch (error) {
+    const found = describeError(error);
+    if (found.startsWith('a replica failed while reading')) return report(what, found, CHECK_READ_SIZE);
     const isRefused = error instanceof StorageError && error.kind === 'too_large';
-    return report(what, describeError(error), isRefused ? 'raise the limit in cassandra.yaml' : CHECK_MTU);
+    return report(what, found, isRefused ? 'raise the limit in cassandra.yaml' : CHECK_MTU);
   }
 }
 

@@ -1,4 +1,6 @@
 import { types } from 'cassandra-driver';
+import type { PinoLogger } from 'nestjs-pino';
+import { pino } from 'pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../src/config/settings.js';
 import type { StatementRunner } from '../../../src/modules/storage/cassandra/cassandra.service.js';
@@ -64,7 +66,12 @@ export class SimulatedCassandra implements StatementRunner {
     const timestamps = new TimestampsService();
     const contexts = new RequestContextService(new Settings(), timestamps);
     const deletes = new DeletesService(this, failover, NO_LIMIT, timestamps, new PendingDeleteList());
-    const confirmation = new ReadConfirmationService(this, failover, outcomes);
+    const confirmation = new ReadConfirmationService(
+      this,
+      failover,
+      outcomes,
+      stub<PinoLogger>({ logger: pino({ enabled: false }) }),
+    );
     const store = new CassandraSessionStore(
       this,
       confirmation,

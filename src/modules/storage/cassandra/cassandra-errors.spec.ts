@@ -51,6 +51,14 @@ describe('an error of the cluster has a reason', () => {
       'Cassandra does not allow the consistency level LOCAL_QUORUM',
     ],
     [
+      'a forbidden serial consistency level',
+      response(
+        code.invalid,
+        'Guardrail write_consistency_levels violated: Provided values [SERIAL] are not allowed for write consistency levels (disallowed values are: [ONE, SERIAL])',
+      ),
+      'Cassandra does not allow the consistency level SERIAL',
+    ],
+    [
       'a TTL past 2038',
       response(
         code.invalid,

@@ -57,9 +57,9 @@ const ROLES_TOO_SLOW = /^Unable to perform auth.* timed out/;
 const ROLES_UNAVAILABLE = /^Unable to perform auth.* Cannot achieve consistency level/;
 /**
  * Finds the consistency level in the message of an Invalid error. A guardrail can forbid a level, and some
- * servers that speak CQL lack one.
+ * servers that speak CQL lack one. A guardrail names the refused level first, and tests SERIAL for each write.
  */
-const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|ONE)\b/;
+const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|ONE|SERIAL)\b/;
 
 /** Messages of OpenSSL for a certificate that does not pass verification. */
 const UNVERIFIED =
@@ -168,6 +168,11 @@ export function explainConnectError(error: unknown, { tls }: CassandraSettings):
 /** Returns whether the role lacks a permission. This lasts until an operator grants it. */
 export function isMissingGrant(error: unknown): boolean {
   return error instanceof errors.ResponseError && error.code === UNAUTHORIZED && !cannotReadRoles(error);
+}
+
+/** Returns whether a guardrail has refused a statement. This lasts until an operator changes the cluster. */
+export function isGuardrailViolation(error: unknown): error is StorageError {
+  return error instanceof StorageError && Boolean(error.detail?.startsWith('Guardrail '));
 }
 
 /** Returns whether a node has refused the credentials, or the role lacks a permission. */

@@ -5,6 +5,7 @@ import type { Session } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs, withTimeout } from '../storage-timeout.js';
 import { type StoredRecord, type StoredRow, TableStore } from '../table.store.js';
+import { toStorageError } from './cassandra-errors.js';
 import { CassandraService } from './cassandra.service.js';
 import type { ClusterClient } from './connection/cluster-client.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
@@ -71,14 +72,18 @@ export class CassandraTableStore extends TableStore {
   }
 
   /**
-   * Runs a query for a whole table, within the time limit of a request. `failure` replaces the driver's
-   * error, which may quote a session key.
+   * Runs a query for a whole table, within the time limit of a request. `failure` and the safe part
+   * of Cassandra's message replace the driver's error, which may quote a session key.
    */
   private async query<T>(failure: string, run: (client: ClusterClient) => Promise<T>): Promise<T> {
     const timeoutMs = storageTimeoutMs(this.settings);
     const deadline = performance.now() + timeoutMs;
     const client = await this.connection.clientFor(this.failover.datacenterInUse(), deadline);
-    const result = run(client).catch(() => Promise.reject(new StorageError('unavailable', failure)));
+    const result = run(client).catch((error: Error) => {
+      const converted = toStorageError(error);
+      const detail = converted instanceof StorageError ? converted.detail : undefined;
+      throw new StorageError('unavailable', failure, { detail });
+    });
     return withTimeout(result, deadline - performance.now(), 'Cassandra did not answer in time');
   }
 }

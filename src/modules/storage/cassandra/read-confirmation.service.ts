@@ -1,9 +1,12 @@
 import { Inject, Injectable } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
+import { onceAMinute } from '../../../logging/once-a-minute.js';
 import type { Row } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 import { RENEWAL_MARGIN_MICROS } from '../timestamps.service.js';
+import { isGuardrailViolation } from './cassandra-errors.js';
 import { CassandraService, type StatementContext, type StatementRunner } from './cassandra.service.js';
 import { CATCH_UP_READS, FailoverService } from './failover.service.js';
 import type { SelectedColumns } from './statements.js';
@@ -76,12 +79,16 @@ export type FailoverForReads = Pick<
 export class ReadConfirmationService {
   private running = 0;
   private reads = 0;
+  private readonly logRefusal: (reason: string) => void;
 
   constructor(
     @Inject(CassandraService) private readonly cassandra: StatementRunner,
     @Inject(FailoverService) private readonly failover: FailoverForReads,
     @InjectMetric('kask_cassandra_second_reads_total') private readonly outcomes: Counter<'outcome'>,
+    { logger }: PinoLogger,
   ) {
+    const msg = 'Cassandra refuses second reads, so clients may get outdated sessions after an outage';
+    this.logRefusal = onceAMinute((reason) => logger.error({ msg, reason }));
     for (const outcome of OUTCOMES) outcomes.inc({ outcome }, 0);
   }
 
@@ -122,6 +129,7 @@ export class ReadConfirmationService {
       const isSlow = error instanceof StorageError && error.isTimeoutOrOverload;
       setTimeout(() => this.running--, isSlow ? BLOCKED_AFTER_TIMEOUT_MS : 0).unref();
       this.outcomes.inc({ outcome: 'failed' });
+      if (isGuardrailViolation(error)) this.logRefusal(error.message);
       return local;
     }
   }

@@ -26,7 +26,7 @@ export class KeyCheckService {
       this.tables.get(table) ??
       new TableKeys(table, this.store, {
         hasRoom: () => this.shedding.hasFreeSlot,
-        onSampleFailed: ({ reason }) =>
+        onSampleFailed: ({ message: reason }) =>
           this.logger.warn({ msg: 'cannot check the keys of older sessions', table, reason }),
       });
     keys.files.add(file);

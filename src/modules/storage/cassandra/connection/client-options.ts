@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
-import { auth, type DseClientOptions } from 'cassandra-driver';
+import { auth, type DseClientOptions, types } from 'cassandra-driver';
 import { buildInfo } from '../../../../config/build-info.js';
 import type {
   AuthenticationSettings,
@@ -33,9 +33,9 @@ export function connectionOptions(settings: CassandraSettings): DseClientOptions
     authProvider: authentication && new ReloadingAuthProvider(authentication),
     sslOptions: cassandraTlsOptions(settings),
     socketOptions: { connectTimeout: timeoutMs, readTimeout: timeoutMs },
-    // Without paging: the results are small, and the guardrail `page_size_fail_threshold` may be below the
-    // driver's page size.
-    queryOptions: { fetchSize: 0 },
+    // Guardrails may forbid the driver's defaults, LOCAL_ONE and pages of 5,000 rows. The driver itself reads
+    // the system tables at ONE and without paging, so a cluster has to allow that.
+    queryOptions: { consistency: types.consistencies.one, fetchSize: 0 },
     // The warm-up is off because of a fault of the driver: if the first connection breaks during it,
     // `connect` rejects, `shutdown` does nothing, and the client reconnects for ever.
     pooling: { warmup: false },

@@ -6,8 +6,8 @@ import { ClusterClient } from './cluster-client.js';
 import { parseIpAddress, findDisagreement, findContactPoints } from './contact-points.js';
 import { listDatacenters } from './local-datacenter.js';
 
-/** How long a command waits for a statement, and for all nodes to agree on a changed schema. */
-const SCHEMA_CHANGE_TIMEOUT_MS = 30_000;
+/** How long a command waits for a statement. */
+const STATEMENT_TIMEOUT_MS = 30_000;
 /**
  * How long a command waits for the other hosts after the first answer. A command that changes the cluster
  * waits longer unless `cluster_name` is set, because a slow host may be the only one of the right cluster.
@@ -76,10 +76,10 @@ export async function withOperatorClient<T>(
 }
 
 function operatorOptions(connection: DseClientOptions): DseClientOptions {
-  const maxSchemaAgreementWaitSeconds = SCHEMA_CHANGE_TIMEOUT_MS / 1000;
   return {
     ...connection,
-    protocolOptions: { ...connection.protocolOptions, maxSchemaAgreementWaitSeconds },
-    queryOptions: { ...connection.queryOptions, readTimeout: SCHEMA_CHANGE_TIMEOUT_MS, isIdempotent: true },
+    // The driver would also wait for left-over rows of `system.peers`. See `awaitSchemaAgreement`.
+    protocolOptions: { ...connection.protocolOptions, maxSchemaAgreementWaitSeconds: 0 },
+    queryOptions: { ...connection.queryOptions, readTimeout: STATEMENT_TIMEOUT_MS, isIdempotent: true },
   };
 }
