@@ -605,7 +605,7 @@ components:
     BadWrite:
       description: >-
         The request is invalid; `detail` contains the reason. Writes are not conditional, so `If-Match` and `If-None-Match`
-        are refused.
+        are refused. So is a value with `Content-Range`, because a write replaces the whole value.
       content:
         application/problem+json:
           schema:

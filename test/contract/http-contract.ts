@@ -406,6 +406,14 @@ export function describeHttpContract(
     });
   });
 
+  it.each(['POST', 'PUT'])('a %s with Content-Range is refused, and changes nothing', async (method) => {
+    await send('PUT', 'plain', 'as before');
+    const refused = problem(400, 'Content-Range is not supported: send the whole value', `${BASE}plain`);
+    for (const range of ['bytes 3-4/9', 'bytes 0-1/2', 'bytes */9', ''])
+      expect(await send(method, 'plain', 'xx', { 'Content-Range': range })).toEqual(refused);
+    expect(await get('plain')).toEqual(value('as before'));
+  });
+
   describe.each(['If-Match', 'If-None-Match'])('%s', (name) => {
     it.each(['POST', 'PUT', 'PATCH', 'DELETE'])(
       'is refused with %s, which changes nothing',

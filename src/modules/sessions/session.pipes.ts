@@ -13,6 +13,7 @@ const FINAL_HEADER = 'kask-final';
 
 const NOT_BOOLEAN = new ProblemException('bad_request', 'Kask-Final must be true or false');
 const CONDITIONAL = new ProblemException('bad_request', 'If-Match and If-None-Match are not supported');
+const PARTIAL = new ProblemException('bad_request', 'Content-Range is not supported: send the whole value');
 const EMPTY_BODY = new ProblemException('bad_request', 'The request body is empty');
 const PATCH_WITH_BODY = new ProblemException(
   'unsupported_media_type',
@@ -28,8 +29,8 @@ export const Parsed = createParamDecorator((_: unknown, context: ExecutionContex
 
 /**
  * Parses the value and `Kask-TTL` of a POST or PUT. Rejects with a ProblemException for an invalid TTL, a
- * precondition or an empty body (400), and for a value that exceeds `max_value_bytes` (413) or the buffer
- * budget (503). Rejects with an OverBudgetError above the write budget (429).
+ * precondition, a range or an empty body (400), and for a value that exceeds `max_value_bytes` (413) or the
+ * buffer budget (503). Rejects with an OverBudgetError above the write budget (429).
  */
 @Injectable()
 export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>> {
@@ -42,6 +43,8 @@ export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>
     this.bodies.allowUnreadValue(reply, namespace);
     const ttlSeconds = parseTtl(headers, namespace);
     assertNoPreconditions(headers);
+    // The fragment would replace the whole session (RFC 9110 section 14.5).
+    if (headers['content-range'] !== undefined) throw PARTIAL;
     const value = await this.bodies.read(reply, namespace, { isValue: true });
     if (value.length === 0) throw EMPTY_BODY;
     return { value, ttlSeconds };
