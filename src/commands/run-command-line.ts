@@ -16,20 +16,26 @@ export async function runCommandLine(args: string[], serve: Task): Promise<numbe
     const source = new SettingsSource(program.opts<{ config: string }>().config, process.env);
     const run = () => task({ source, signals });
     if (options?.handlesSignals) exitCode = await run();
-    else exitCode = await Promise.race([runAndFlush(run), signals.first.then(toExitCode)]);
+    else exitCode = await Promise.race([withOutput(run), signals.first.then(toExitCode)]);
   }, serve);
-  return program.parseAsync(normalizeArguments(args), { from: 'user' }).then(() => exitCode, reportError);
+  try {
+    await program.parseAsync(normalizeArguments(args), { from: 'user' });
+  } catch (error) {
+    await Promise.race([withOutput(() => (exitCode = reportError(error))), signals.first]);
+  }
+  return exitCode;
 }
 
 /**
- * Runs a command, and waits until its output is written. `process.exit()` would discard the output that a
+ * Runs a function, and waits until its output is written. `process.exit()` would discard the output that a
  * slow pipe has not accepted yet.
  */
-async function runAndFlush(run: () => Promise<number>): Promise<number> {
+async function withOutput(run: () => number | Promise<number>): Promise<number> {
+  const outputs = [process.stdout, process.stderr];
   // The reader of a pipe may exit early, as `head` does.
-  for (const output of [process.stdout, process.stderr]) output.on('error', () => undefined);
+  for (const output of outputs) output.on('error', () => undefined);
   const exitCode = await run();
-  await new Promise((resolve) => process.stdout.write('', resolve));
+  await Promise.all(outputs.map((output) => new Promise((resolve) => output.write('', resolve))));
   return exitCode;
 }
 
