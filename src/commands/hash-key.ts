@@ -1,18 +1,35 @@
-import { buffer } from 'node:stream/consumers';
+import { isUtf8 } from 'node:buffer';
+import { MAX_FILE_BYTES } from '../config/files/files.js';
 import { readLogSecret } from '../config/files/key-files.js';
+import { findStrayCharacter, withoutEmptyLines } from '../config/typed-text.js';
 import { LogKey } from '../logging/session-hash.service.js';
 import { type CommandContext, UsageError } from './command-line.js';
 import { ExitCode } from './terminal.js';
 
 /**
  * Prints the hash under which logs show a session. Reads the key from standard input, because every user of a
- * machine can read arguments. The key must not be percent-encoded; one newline at its end is ignored.
+ * machine can read arguments. The key must not be percent-encoded; empty lines around it are ignored.
  */
 export async function run({ source }: CommandContext): Promise<number> {
   const { log_key_file } = source.load().settings;
   const { keys: secret } = log_key_file ? readLogSecret(log_key_file) : {};
   if (!secret) throw new UsageError("Option '--hash-key' needs the setting log_key_file");
-  const key = (await buffer(process.stdin)).toString().replace(/\r?\n$/, '');
+  const key = withoutEmptyLines(await readInput());
+  if (key === '') throw new UsageError('Standard input has no session key');
+  const stray = findStrayCharacter(key);
+  if (stray) process.stderr.write(`kask: warning: the session key ${stray}\n`);
   process.stdout.write(`${new LogKey(secret).hash(key)}\n`);
   return ExitCode.ok;
+}
+
+/** Does not open `/dev/stdin` as a file, because that fails for a socket. */
+async function readInput(): Promise<string> {
+  let bytes = Buffer.alloc(0);
+  for await (const chunk of process.stdin as AsyncIterable<Buffer>) {
+    bytes = Buffer.concat([bytes, chunk]);
+    if (bytes.length > MAX_FILE_BYTES.secret)
+      throw new UsageError(`Standard input is larger than the limit of ${MAX_FILE_BYTES.secret / 1024} KiB`);
+  }
+  if (!isUtf8(bytes)) throw new UsageError('Standard input is not UTF-8');
+  return new TextDecoder().decode(bytes);
 }

@@ -69,6 +69,7 @@ it.each([
   ['--hash-key c0ffee', /^kask: '--hash-key' cannot be combined with a command\n\(see --help\)\n$/],
   ['--datacenter eqiad=3', /unknown option '--datacenter'/],
   ['schema print --datacenter eqiad', /such as eqiad=3/],
+  ['schema print --datacenter eqiad=3,codfw=3', /Repeat the option for each datacenter/],
   ['namespace list --yes', /unknown option '--yes'/],
   ['namespace list a', /^kask: too many arguments.* but got 1\.\n\(see --help\)\n$/],
   ['top wiki:c0ffee a\nb', /^kask: too many arguments.* but got 2\.\n\(see --help\)\n$/],

@@ -22,7 +22,9 @@ export type Run = (task: Task, options?: { handlesSignals: boolean }) => Promise
 /** Defines all commands and options. Parsing throws a CommanderError instead of ending the process. */
 export function createProgram(run: Run, serve: Task): Command {
   const config = new Option('--config <file>', 'the settings; KASK_CONFIG changes the default')
-    .default(process.env.KASK_CONFIG || (CONFIG_FILES.find((file) => existsSync(file)) ?? CONFIG_FILES[0]))
+    .default(
+      process.env.KASK_CONFIG?.trim() || (CONFIG_FILES.find((file) => existsSync(file)) ?? CONFIG_FILES[0]),
+    )
     .argParser(parsePath);
   const program = new Command('kask')
     .description('Session storage. Without a command, kask runs the service.')
@@ -152,7 +154,10 @@ function parsePath(text: string): string {
 }
 
 function addDatacenter(text: string, earlier?: Replicas): Replicas {
-  const [, name, replicas] = /^(.+)=([1-9]\d?)$/.exec(text) ?? [];
-  if (!name) throw new InvalidArgumentError('Expected a name and a number, such as eqiad=3.');
+  const [, name, replicas] = /^([^=]*[^=\s])\s*=\s*([1-9]\d?)$/.exec(text.trim()) ?? [];
+  if (!name)
+    throw new InvalidArgumentError(
+      'Expected one name and a number, such as eqiad=3. Repeat the option for each datacenter.',
+    );
   return { ...earlier, [name]: Number(replicas) };
 }

@@ -95,6 +95,18 @@ describe('kask_reload_refused', () => {
     await expectRefusals('cassandra');
   });
 
+  it('does not report a new password with a stray blank, which gets a warning', async () => {
+    writeFileSync(file, 'hunter2');
+    process.env.KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE = file;
+    const { logger } = (await start(CredentialFilesService)).get<unknown, { logger: PinoLogger }>(
+      CredentialFilesService,
+    );
+    const warn = jest.spyOn(logger, 'warn');
+    writeFileSync(file, 'hunter3 \n');
+    expect(await refused()).toEqual([]);
+    expect(warn.mock.calls).toEqual([[expect.stringContaining('begins or ends with white space')]]);
+  });
+
   it('reports cassandra.tls.ca, whose previous content stays in use', async () => {
     copyFileSync(certificates.ca, file);
     await start(CredentialFilesService, { cassandra });

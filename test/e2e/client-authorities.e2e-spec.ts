@@ -118,13 +118,19 @@ describe('tls.client_ca', () => {
     await expect(start([trusted(sibling), rejected])).rejects.toThrow('has CN=Sibling twice');
   });
 
-  it.each<[string, (pem: string) => string]>([
-    ['is cut off', (pem) => pem.slice(0, -100)],
-    ['lacks the line break between two blocks', (pem) => pem.replace('-\n-', '--')],
-  ])('is refused if it %s', async (_, rewrite) => {
-    await expect(start([join([root.certificate, rejected], rewrite)])).rejects.toThrow(
-      /tls\.client_ca is .* does not contain certificates/,
+  it('is refused if it is cut off', async () => {
+    await expect(start([join([root.certificate, rejected], (pem) => pem.slice(0, -100))])).rejects.toThrow(
+      /tls\.client_ca is .* has a block without its `-----END`/,
     );
+  });
+
+  it.each([
+    ['a blank before it', '-\n -'],
+    ['no line break before it', '--'],
+  ])('applies a second block with %s', async (_, seam) => {
+    const saved = (...files: string[]) => start([join(files, (pem) => pem.replace('-\n-', seam))]);
+    expect(await accepted(await saved(trusted(ours), trusted(sibling)))).toEqual(['ours', 'sibling']);
+    expect(await accepted(await saved(root.certificate, rejected))).toEqual(['ours', 'root']);
   });
 
   it('trusts an intermediate only while it is valid, although no file changes', async () => {

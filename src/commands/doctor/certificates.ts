@@ -1,5 +1,4 @@
 import type { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import type { Settings, TlsSettings } from '../../config/settings.js';
 import {
@@ -11,6 +10,7 @@ import {
   type Validity,
   parseValidity,
 } from '../../config/tls/certificates.js';
+import { requirePem } from '../../config/tls/pem.js';
 import { ServerChain } from '../../config/tls/server-chain.js';
 import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
 
@@ -57,7 +57,7 @@ export function checkExpiry(what: string, names: string, { from, to }: Validity)
 
 /** @param purpose of the first certificate, if Kask shows that certificate to its peers */
 function checkFile(setting: string, file: string | undefined, purpose?: Purpose): CheckResult[] {
-  const certificates = file ? relevantCertificates(readFileSync(file, 'utf8')) : [];
+  const certificates = file ? relevantCertificates(requirePem(file)) : [];
   const [own] = certificates;
   if (own && purpose && !hasPurpose(own, purpose)) {
     const fix = `get a certificate whose extended key usage has ${purpose}`;
@@ -69,7 +69,7 @@ function checkFile(setting: string, file: string | undefined, purpose?: Purpose)
 
 /** Fails only for a wrong first issuer. Any other missing one may be a root, or trusted by the clients. */
 function checkChain({ cert, client_ca }: TlsSettings): CheckResult[] {
-  const chain = new ServerChain(readFileSync(cert, 'utf8'), client_ca && readFileSync(client_ca, 'utf8'));
+  const chain = new ServerChain(requirePem(cert), client_ca && requirePem(client_ca));
   const fault = chain.findMissingIssuer();
   if (!fault) return [];
   return [(chain.hasWrongIssuer ? fail : warn)('tls.cert', fault.found, `use ${fault.expected}`)];

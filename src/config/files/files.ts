@@ -1,4 +1,5 @@
-import { lstatSync, readFileSync } from 'node:fs';
+import { isUtf8 } from 'node:buffer';
+import { closeSync, lstatSync, openSync, readSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 
 /** Why a file cannot be read. Does not contain the path, which may be a key that was pasted in its place. */
@@ -6,16 +7,52 @@ export class FileReadFailure {
   constructor(readonly reason: string) {}
 }
 
-/** Reads a UTF-8 file. Returns a failure instead of throwing. */
-export function readText(file: string): string | FileReadFailure {
+/**
+ * The size limit of each kind of file. A ConfigMap or Secret of Kubernetes has at most 1 MiB, and a bundle of
+ * all public authorities a quarter of that.
+ */
+export const MAX_FILE_BYTES = { document: 1024 * 1024, pem: 1024 * 1024, secret: 64 * 1024 } as const;
+
+export interface ReadOptions {
+  maxBytes: number;
+  /** Whether the file may be a pipe, as in `<(command)`. A second read of a pipe finds nothing, or hangs. */
+  allowsPipe?: boolean;
+}
+
+/**
+ * Reads a file of at most `maxBytes`. Returns a failure instead of throwing. Counts the bytes, because a
+ * device or a pipe reports no size, and may have no end.
+ */
+export function readBytes(file: string, { maxBytes, allowsPipe }: ReadOptions): Buffer | FileReadFailure {
+  let descriptor: number | undefined;
   try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(readFileSync(file));
+    if (!allowsPipe && statSync(file).isFIFO())
+      return new FileReadFailure('is a pipe, and so can be read only once');
+    descriptor = openSync(file, 'r');
+    const buffer = Buffer.alloc(maxBytes + 1);
+    for (let size = 0; size <= maxBytes;) {
+      const count = readSync(descriptor, buffer, { offset: size });
+      if (count === 0) return Buffer.from(buffer.subarray(0, size));
+      size += count;
+    }
+    return new FileReadFailure(`is larger than the limit of ${maxBytes / 1024} KiB`);
   } catch (error) {
-    const code = errorCode(error);
-    return new FileReadFailure(
-      code === 'ERR_ENCODING_INVALID_ENCODED_DATA' ? 'is not UTF-8' : `cannot be read (${code})`,
-    );
+    return new FileReadFailure(`cannot be read (${errorCode(error)})`);
+  } finally {
+    if (descriptor !== undefined) closeSync(descriptor);
   }
+}
+
+/** Like `readBytes`, but returns the text of a UTF-8 file, without a byte order mark. */
+export function readText(
+  file: string,
+  options: ReadOptions = { maxBytes: MAX_FILE_BYTES.document },
+): string | FileReadFailure {
+  const bytes = readBytes(file, options);
+  if (bytes instanceof FileReadFailure) return bytes;
+  // No text has a NUL, but UTF-16 without a byte order mark has many, and is otherwise valid as UTF-8.
+  if (!isUtf8(bytes) || bytes.includes(0)) return new FileReadFailure('is not UTF-8');
+  return new TextDecoder().decode(bytes);
 }
 
 /**

@@ -22,6 +22,21 @@ describe('an encryption key file', () => {
     expect(keys?.row.name).toBe('first');
   });
 
+  it.each<[string, (text: string) => string]>([
+    ['blanks at the ends of lines', (text) => text.replaceAll('\n', ' \n')],
+    ['indented lines', (text) => text.replace(/^/gm, '  ')],
+    ['tabs', (text) => text.replaceAll(' ', '\t')],
+    ['no-break spaces', (text) => text.replaceAll(' ', '\u00a0')],
+    ['blanks before the colons', (text) => text.replaceAll(':', ' :')],
+    ['CR', (text) => text.replaceAll('\n', '\r')],
+    ['comments after the entries', (text) => text.replaceAll('\n', ' # a note\n')],
+    ['an id in capitals', (text) => text.replace('abcdef', 'ABCDEF')],
+  ])('has the same keys with %s', (_, save) => {
+    const { keys } = parseEncryptionKeys(save(`${FILE}lost: 0123456789abcdef\n`));
+    const secrets = [...keys!.values, keys!.row].map((key) => key.secret.export().toString('base64'));
+    expect([secrets, keys!.lost]).toEqual([[1, 2, 3].map(secret), ['0123456789abcdef']]);
+  });
+
   it('is refused with the secrets of the guide', () => {
     const guide = readFileSync(path.join(REPOSITORY, 'docs/run/encryption.md'), 'utf8');
     const { faults } = parseEncryptionKeys(guide.match(/^(value|row) .*=$/gm)!.join('\n'));
@@ -35,6 +50,7 @@ describe('an encryption key file', () => {
 
   it.each([
     ['a name in place of the id of a lost key', `${FILE}lost: 2026-07`, [/^line 6 is not .*`lost: ID`/]],
+    ['two entries in a line', `${FILE.trim()}value a: ${secret(9)}`, [/^line 5 lacks a line break/]],
     ['nothing', '', ['there is no `value` line', 'there is no `row` line']],
     ['no row', `value a: ${secret(1)}`, ['there is no `row` line']],
     ['31 bytes', `value a: ${Buffer.alloc(31).toString('base64')}`, [/^line 1: the secret is not/]],
@@ -78,6 +94,8 @@ describe('a log key file', () => {
 
   it.each([
     [Buffer.alloc(32, 0xff), 32, []],
+    [Buffer.from([...Buffer.alloc(31, 0xff), 0x20]), 32, []],
+    [Buffer.from([...Buffer.alloc(31, 0xff), 0x0a]), 31, []],
     [`${'x'.repeat(32)}\n`, 32, []],
     [`${'x'.repeat(31)}\n`, undefined, ['the secret is shorter than 32 bytes']],
     ['', undefined, ['the secret is shorter than 32 bytes']],
@@ -87,6 +105,18 @@ describe('a log key file', () => {
     const found = readLogSecret(file);
     expect([found.keys?.length, found.faults]).toEqual([bytes, faults]);
   });
+
+  it.each(['A\nB', 'A\r\nB\r\n', '\uFEFFA\nB\n\n', '\n  A \n  B\t\n'])(
+    'has the same secret as %j',
+    (layout) => {
+      const file = path.join(directory, 'secret');
+      writeFileSync(
+        file,
+        layout.replace(/[AB]/g, (letter) => letter.repeat(20)),
+      );
+      expect(readLogSecret(file).keys?.toString()).toBe(`${'A'.repeat(20)}\n${'B'.repeat(20)}`);
+    },
+  );
 
   it('is refused if it cannot be read', () => {
     const { faults } = readLogSecret(path.join(directory, 'absent'));

@@ -1,6 +1,6 @@
+import { isUtf8 } from 'node:buffer';
 import { createSecretKey, type KeyObject } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import { errorCode, readText, FileReadFailure } from './files.js';
+import { FileReadFailure, MAX_FILE_BYTES, readBytes, readText } from './files.js';
 
 /** Minimum size of the log secret. It is the size of a SHA-256 digest, so a longer secret is no stronger. */
 const SECRET_BYTES = 32;
@@ -8,8 +8,10 @@ const SECRET_BYTES = 32;
 const BASE64_SECRET = /^[A-Za-z0-9+/]{43}=$/;
 /** Matches the sample secrets in docs/run/encryption.md, which are public and therefore refused. */
 const SAMPLE_SECRET = /^(GZDHyWCWKUbV|7xUK6PMGGIw9)/;
-const KEY_LINE = /^(value|row) ([\w.-]{1,32}): *(\S+)$/;
-const LOST_LINE = /^lost: *([0-9a-f]{16})$/;
+const KEY_LINE = /^(value|row)\s+([\w.-]{1,32})\s*:\s*(\S+)$/;
+const LOST_LINE = /^lost\s*:\s*([0-9a-fA-F]{16})$/;
+/** Matches the seam of two lines, after `>>` has appended one to a file without a final line break. */
+const JOINED_LINES = /=\s*(value|row|lost)\b/;
 
 /**
  * The result of reading a key file. `keys` is set only if there are no faults. A fault names a line, and
@@ -43,7 +45,7 @@ interface KeyLine extends NamedSecret {
 
 /** Reads and parses a key file. An unreadable file is returned as a fault, not thrown. */
 export function readEncryptionKeys(file: string): KeyFile<EncryptionSecrets> {
-  const text = readText(file);
+  const text = readText(file, { maxBytes: MAX_FILE_BYTES.secret });
   return text instanceof FileReadFailure
     ? { faults: [`the file ${text.reason}`] }
     : parseEncryptionKeys(text);
@@ -56,28 +58,35 @@ export function haveCommonRows(one: string, two: string): boolean {
   return row !== undefined && other !== undefined && row.secret.equals(other.secret);
 }
 
-/** Reads `log_key_file`: text or bytes, without a newline at the end. */
+/**
+ * Reads `log_key_file`, which has text or random bytes. A text gives the same secret whatever its line breaks
+ * and the white space around its lines, so that copies of the file give the same hashes.
+ */
 export function readLogSecret(file: string): KeyFile<Buffer> {
-  try {
-    const bytes = readFileSync(file);
-    const secret = bytes.subarray(0, bytes.at(-1) === 0x0a ? -1 : undefined);
-    if (secret.length < SECRET_BYTES) return { faults: [`the secret is shorter than ${SECRET_BYTES} bytes`] };
-    return { keys: secret, faults: [] };
-  } catch (error) {
-    return { faults: [`the file cannot be read (${errorCode(error)})`] };
-  }
+  const bytes = readBytes(file, { maxBytes: MAX_FILE_BYTES.secret });
+  if (bytes instanceof FileReadFailure) return { faults: [`the file ${bytes.reason}`] };
+  const content = isUtf8(bytes) ? Buffer.from(trimLines(bytes.toString())) : bytes;
+  if (content.length < SECRET_BYTES) return { faults: [`the secret is shorter than ${SECRET_BYTES} bytes`] };
+  // A final newline is no part of random bytes either.
+  return { keys: content.subarray(0, content.at(-1) === 0x0a ? -1 : undefined), faults: [] };
+}
+
+function trimLines(text: string): string {
+  const lines = text.split(/[\r\n]/).map((line) => line.trim());
+  return lines.filter((line) => line !== '').join('\n');
 }
 
 /**
  * Parses the text of a key file (docs/run/encryption.md). It has one `row NAME: SECRET` line, at least one
- * `value NAME: SECRET` line, and any number of `lost: ID` lines. Empty lines and `#` comments are ignored.
+ * `value NAME: SECRET` line, and any number of `lost: ID` lines. White space and `#` comments are ignored.
  */
 export function parseEncryptionKeys(text: string): KeyFile<EncryptionSecrets> {
   const faults: string[] = [];
   const lines: KeyLine[] = [];
   const lost: string[] = [];
-  for (const [index, line] of text.split(/\r?\n/).entries()) {
-    if (/^\s*(#.*)?$/.test(line)) continue;
+  for (const [index, written] of text.split(/\r\n?|\n/).entries()) {
+    const line = written.replace(/(^|\s)#.*/s, '').trim();
+    if (line === '') continue;
     const parsed = parseKeyLine(line, index + 1);
     if (typeof parsed === 'string') faults.push(parsed);
     else if ('lostId' in parsed) lost.push(parsed.lostId);
@@ -100,7 +109,8 @@ export function parseEncryptionKeys(text: string): KeyFile<EncryptionSecrets> {
 /** Returns the content of a line, or the message of its fault as a string. */
 function parseKeyLine(line: string, number: number): KeyLine | { lostId: string } | string {
   const [, lostId] = LOST_LINE.exec(line) ?? [];
-  if (lostId) return { lostId };
+  if (lostId) return { lostId: lostId.toLowerCase() };
+  if (JOINED_LINES.test(line)) return `line ${number} lacks a line break between two entries`;
   const [, kind, name, secret] = KEY_LINE.exec(line) ?? [];
   if (!kind || !name || !secret)
     return `line ${number} is not \`value NAME: SECRET\`, \`row NAME: SECRET\` or \`lost: ID\` (16 hexadecimal digits)`;

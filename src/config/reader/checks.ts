@@ -100,9 +100,8 @@ function whyNoIdentity({ tls, listen_socket, listen_address }: Settings): string
  * apply.
  */
 function checkClientNames(names: string[], report: ValidationReport): void {
-  const identities = names.map(normalizeIdentity);
-  for (const [i, identity] of identities.entries())
-    if (identities.indexOf(identity) < i)
+  for (const [identity, spellings] of Map.groupBy(names, normalizeIdentity))
+    if (spellings.length > 1)
       report.fault('authorization.clients', `has ${quote(identity)} in two spellings`, 'each client once');
 }
 

@@ -1,5 +1,6 @@
-import { readText, FileReadFailure } from '../files/files.js';
+import { FileReadFailure, MAX_FILE_BYTES, readText } from '../files/files.js';
 import { type ValidationReport, UnusableValue, type RawSetting } from './validation-report.js';
+import { withoutEmptyLines } from '../typed-text.js';
 import { allSettings, type Setting } from './schema.js';
 import { Settings } from '../settings.js';
 import { isServiceLink, reportUnknownVariable, toVariableName } from './unknown-variables.js';
@@ -38,7 +39,7 @@ function parseVariable({ isList }: Setting, value: string, file: string | undefi
 
 /** Returns the path of the file with a secret setting, if a variable names one. */
 export function secretFile(path: string): string | undefined {
-  return process.env[`${toVariableName(path)}_FILE`];
+  return process.env[`${toVariableName(path)}_FILE`]?.trim();
 }
 
 /**
@@ -52,11 +53,11 @@ export function readCurrentSecret(path: string): string | undefined {
 }
 
 /**
- * Reads a secret from a file, without the final newline. A fault does not quote the path, which may be the
- * secret itself in the wrong variable.
+ * Reads a secret from a file, without the empty lines around it. A fault does not quote the path, which may
+ * be the secret itself in the wrong variable.
  */
 function readSecret(file: string): RawSetting['value'] {
-  const text = readText(file);
+  const text = readText(file.trim(), { maxBytes: MAX_FILE_BYTES.secret, allowsPipe: true });
   if (text instanceof FileReadFailure) return new UnusableValue(`names a file that ${text.reason}`);
-  return text.replace(/\r?\n$/, '');
+  return withoutEmptyLines(text);
 }

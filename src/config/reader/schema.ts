@@ -54,10 +54,10 @@ type TextOptions = Options & Pick<Setting, 'expected'> & Partial<Format>;
 type NumberOptions = Options & { min: number; max: number; unit?: string };
 
 /**
- * Matches a decimal number, also in the form that Helm gives to large ones (`3.1536e+07`). A leading zero is
+ * Matches a number of YAML, also in the form that Helm gives to large ones (`3.1536e+07`). A leading zero is
  * refused, because `010` is 8 in YAML 1.1 and 10 in YAML 1.2.
  */
-export const NUMBER = /^-?(0|[1-9]\d*)(\.\d*)?(e[+-]?\d+)?$/i;
+export const NUMBER = /^([+-]?((0|[1-9]\d*)(\.\d*)?|\.\d+)(e[+-]?\d+)?|0x[\da-f]+|0o[0-7]+|0b[01]+)$/i;
 
 /** The settings that the decorators of this file have declared, by section class and property name. */
 const schema = new Map<SectionClass, Map<string, Setting>>();
@@ -174,8 +174,10 @@ export function formatSettingNames(section: SectionClass): string {
   return [...collectSettings(section).keys()].join(', ');
 }
 
+/** As in YAML 1.1, which the Go service reads, underscores may group the digits. */
 function toNumber(text: string): unknown {
-  return NUMBER.test(text) ? Number(text) : text;
+  const plain = text.replace(/(?!^)_/g, '');
+  return NUMBER.test(plain) ? Number(plain) : text;
 }
 
 function toFlag(text: string): unknown {

@@ -2,6 +2,7 @@ import { validateSync } from 'class-validator';
 import { type ValidationReport, quote, UnusableValue, type RawSetting } from './validation-report.js';
 import { formatSettingNames, NUMBER, type SectionClass, type Setting, collectSettings } from './schema.js';
 import { Settings } from '../settings.js';
+import { findStrayCharacter } from '../typed-text.js';
 import { reportUnknownName } from './unknown-names.js';
 import { toVariableName } from './unknown-variables.js';
 
@@ -72,8 +73,10 @@ export class SettingsReader {
     if (isSet && isEmpty(part.content)) return [];
     const written = this.variables.get(part.path) ?? readRawSetting(part, isOptional);
     if (!written) return undefined;
-    this.report.written.set(part.path, written);
-    const value: unknown = written.value;
+    const value = setting.secret ? written.value : trimValue(written.value);
+    this.report.written.set(part.path, { ...written, value });
+    const stray = setting.secret && typeof value === 'string' && findStrayCharacter(value);
+    if (stray) this.report.warn(part.path, stray);
     return typeof value === 'string' && setting.convert ? setting.convert(value) : value;
   }
 
@@ -124,6 +127,14 @@ function readRawSetting({ content, isStrict }: Part, isOptional: boolean): RawSe
   };
 }
 
+/** Removes the white space around a value, or around each of a list. A value of only white space stays. */
+function trimValue(value: RawSetting['value']): RawSetting['value'] {
+  // As an empty `listen_address`, white space would mean every address.
+  const trim = (text: string): string => text.trim() || text;
+  if (Array.isArray(value)) return value.map(trim);
+  return typeof value === 'string' ? trim(value) : value;
+}
+
 function isEmpty(content: unknown): boolean {
   return content === null || content === '' || (Array.isArray(content) && content.length === 0);
 }
@@ -134,6 +145,7 @@ function describe(written: RawSetting | undefined, isSecret = false): string {
   if (value instanceof UnusableValue) return value.found;
   if (isSecret) return 'is invalid (the value is not shown)';
   if (Array.isArray(value)) return `is [${value.map(quote).join(', ')}]`;
+  if (/^0\d+$/.test(value)) return `is ${quote(value)}, with a leading zero, which can mean an octal number`;
   return `is ${NUMBER.test(value) ? value : quote(value)}`;
 }
 

@@ -132,7 +132,14 @@ service_name: sessions
   it.each([
     ['a: 1\nlisten_port: 1\nlisten_port: 2\n', ', line 3, column 1: invalid YAML: duplicate key'],
     ['\tlisten_port: 1\n', ', line 1, column 1: invalid YAML: tab as indent'],
-    ['listen_port: 1\n---\nlisten_port: 2\n', ', line 2, column 1: invalid YAML: multiple docs'],
+    ['listen_port: 1\n---\nlisten_port: 2\n', ', line 2: a second YAML document; expected only one'],
+    ['tls: {cert: a, cert: b}', ', line 1, column 16: invalid YAML: duplicate key'],
+    ['listen_port:1\nmax_ttl: 1\n', ', line 1, column 1: invalid YAML: the colon needs a blank after it'],
+    ['```\nmax_ttl: 1\n', ', line 1, column 1: invalid YAML: the line is a fence of Markdown'],
+    [
+      'listen_port:\u00a01\nmax_ttl: 1\n',
+      ', line 1, column 1: invalid YAML: the line has a no-break space or another invisible character',
+    ],
     ['service_name: a: b\n', ', line 1, column 15: invalid YAML: block as implicit key'],
     [Buffer.from([0x61, 0x3a, 0x20, 0xff]), ' is not UTF-8'],
   ])('that is not YAML is refused: %j', (yaml, fault) => {
@@ -165,6 +172,25 @@ service_name: sessions
     ],
   ])('with the wrong structure is refused: %s', (yaml, fault) => {
     expect(faults(yaml)).toEqual([expect.stringContaining(fault)]);
+  });
+
+  it.each([
+    'A\nB\n---\n',
+    'A\nB\n---\n# the end\n---',
+    '---\n# the start\n---\nA\nB\n...\n',
+    '# Old Macs end lines with CR.\rA\rB\r',
+    'A\u00a0\r\nB \r\n',
+  ])('may be saved as %j', (layout) => {
+    const { settings } = load(layout.replace('A', 'listen_port: 1').replace('B', 'service_name: a'));
+    expect(settings).toEqual(Object.assign(new Settings(), { listen_port: 1, service_name: 'a' }));
+  });
+
+  it.each([
+    ['cassandra:\n\u00a0\u00a0port: 1', 'has a no-break space or another invisible character'],
+    ['log_level: info\u200b', 'log_level is "info\\u200b"; expected'],
+    ['listen_port: 010', 'listen_port is "010", with a leading zero, which can mean an octal number;'],
+  ])('is refused with a cause that is hard to see: %j', (yaml, cause) => {
+    expect(faults(yaml)).toEqual([expect.stringContaining(cause)]);
   });
 
   it('may contain aliases and a byte order mark', () => {
@@ -206,6 +232,12 @@ describe('settings', () => {
     ['default_ttl', '3.1536e+07', 31_536_000],
     ['default_ttl', '86400.0', 86_400],
     ['default_ttl', '86400.', 86_400],
+    ['default_ttl', '86_400', 86_400],
+    ['default_ttl', '+86400', 86_400],
+    ['default_ttl', '0x15180', 86_400],
+    ['default_ttl', '0o250600', 86_400],
+    ['cassandra.local_dc', '"eqiad\\n"', 'eqiad'],
+    ['cassandra.hosts', '[" a", "b "]', ['a', 'b']],
     ['docs_page', "'true'", true],
     ['listen_port', '"8080"', 8080],
     ['docs_page', 'Yes', true],
@@ -253,11 +285,12 @@ describe('settings', () => {
   it.each([
     ['listen_port', 'abc', '"abc"'],
     ['listen_port', '8080.5', '8080.5'],
-    ['listen_port', '0x1F90', '"0x1F90"'],
+    ['listen_port', '0x', '"0x"'],
     ['listen_port', '1e5', '1e5'],
-    ['listen_port', '8_080', '"8_080"'],
-    ['listen_port', '010', '"010"'],
-    ['listen_port', '+80', '"+80"'],
+    ['listen_port', '_8080', '"_8080"'],
+    ['listen_port', '0_10', '"0_10"'],
+    ['listen_port', '8 080', '"8 080"'],
+    ['listen_address', '" "', '" "'],
     ['listen_port', '.inf', '".inf"'],
     ['listen_port', '""', '""'],
     ...['yeah', '1', '""'].map((text) => ['docs_page', text, '']),
@@ -637,10 +670,10 @@ describe('the environment', () => {
   });
 
   it('is named in faults', () => {
-    const env = { KASK_LISTEN_PORT: 'http', KASK_CASSANDRA_HOSTS: 'a,', KASK_CASSANDRA_PORT: ' 1' };
+    const env = { KASK_LISTEN_PORT: 'http', KASK_CASSANDRA_HOSTS: 'a,', KASK_CASSANDRA_PORT: '1 1' };
     expect(faults('listen_port: 81', env)).toEqual([
       expect.stringContaining('KASK_CASSANDRA_HOSTS is ["a", ""]; expected '),
-      'KASK_CASSANDRA_PORT is " 1"; expected a whole number from 1 to 65535',
+      'KASK_CASSANDRA_PORT is "1 1"; expected a whole number from 1 to 65535',
       'KASK_LISTEN_PORT is "http"; expected a whole number from 0 to 65535',
     ]);
   });
@@ -648,14 +681,36 @@ describe('the environment', () => {
   it.each([
     ['a b\n', 'a b'],
     ['a\r\n', 'a'],
-    ['a\n\n', 'a\n'],
-    [' a', ' a'],
+    ['a\n\n', 'a'],
+    ['\uFEFF\r\na\r\n \r\n', 'a'],
   ])('can name a file with a secret: %j', (content, password) => {
     const { settings, warnings } = load('cassandra: {authentication: {username: a, password: b}}', {
       [`${PASSWORD}_FILE`]: write(content, 'password'),
     });
     expect(settings.cassandra.authentication?.password).toBe(password);
     expect(warnings).toEqual([]);
+  });
+
+  it.each([
+    [' a', 'begins or ends with white space'],
+    ['a\u00a0', 'begins or ends with white space'],
+    ['a\nb', 'has a line break'],
+    ['a\u200bb', 'has an invisible character'],
+  ])('keeps the password %j, with a warning, wherever it is written', (password, found) => {
+    const role = (more: string) => `cassandra: {authentication: {username: a, ${more}}}`;
+    for (const [name, { settings, warnings }] of Object.entries({
+      'cassandra.authentication.password': load(role(`password: ${JSON.stringify(password)}`)),
+      [PASSWORD]: load(role(''), { [PASSWORD]: password }),
+      [`${PASSWORD}_FILE`]: load(role(''), { [`${PASSWORD}_FILE`]: write(`${password}\n`, 'password') }),
+    })) {
+      expect(settings.cassandra.authentication?.password).toBe(password);
+      expect(warnings).toEqual([`${name} ${found}, which counts as a part of it`]);
+    }
+  });
+
+  it('may have white space around a value, as from a Secret or a file of Windows', () => {
+    const { settings } = load('', { KASK_LISTEN_PORT: '1\n', KASK_CASSANDRA_LOCAL_DC: ' eqiad\r' });
+    expect(settings).toMatchObject({ listen_port: 1, cassandra: { local_dc: 'eqiad' } });
   });
 
   it.each([

@@ -1,8 +1,8 @@
-import { LineCounter, parseDocument, stringify } from 'yaml';
+import { stringify } from 'yaml';
 import { checkSettings } from './checks.js';
 import { readEnvironment } from './environment.js';
 import { FileWatch } from '../files/file-watch.js';
-import { readText, FileReadFailure } from '../files/files.js';
+import { readYaml } from '../files/yaml-file.js';
 import { type RawSetting, ValidationReport } from './validation-report.js';
 import { type SectionClass, collectSettings } from './schema.js';
 import type { Settings } from '../settings.js';
@@ -103,30 +103,11 @@ export function describeSettings(settings: Settings): string {
   return stringify(settings, hideSecrets, { lineWidth: 0 });
 }
 
-/** Returns the content of a YAML file: strings, null, arrays and Maps. */
+/** @throws InvalidSettings if the file cannot be read as YAML */
 function parse(file: string): unknown {
-  const text = readText(file);
-  if (text instanceof FileReadFailure) throw new InvalidSettings(file, [`${file} ${text.reason}`], []);
-  const lineCounter = new LineCounter();
-  // The failsafe schema keeps the source text of each value, as the Go service does: a password of 007 is not
-  // 7.
-  const document = parseDocument(text, {
-    schema: 'failsafe',
-    customTags: ['null'],
-    prettyErrors: false,
-    lineCounter,
-  });
-  // The parser's own messages quote the line, which may contain a password.
-  const faults = document.errors.map(({ code, pos }) => {
-    const { line, col } = lineCounter.linePos(pos[0]);
-    return `${file}, line ${line}, column ${col}: invalid YAML: ${code.toLowerCase().replaceAll('_', ' ')}`;
-  });
+  const { content, faults } = readYaml(file);
   if (faults.length > 0) throw new InvalidSettings(file, faults, []);
-  try {
-    return document.toJS({ mapAsMap: true });
-  } catch {
-    throw new InvalidSettings(file, [`${file} has an alias without an anchor, or too many aliases`], []);
-  }
+  return content;
 }
 
 function freeze<T extends object>(section: T): T {

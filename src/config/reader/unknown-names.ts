@@ -1,6 +1,7 @@
 import { closest, distance } from 'fastest-levenshtein';
 import type { ValidationReport } from './validation-report.js';
 import { allSettings, formatSettingNames, type SectionClass, collectSettings } from './schema.js';
+import { INVISIBLE } from '../typed-text.js';
 import { Settings } from '../settings.js';
 
 const NESTED = 'nested names: write `a.b: x` as `a: {b: x}`';
@@ -35,7 +36,10 @@ export function reportUnknownName(
   if (isRevocationList(name)) return refuseRevocationList(shown, report);
   const expected = likely ? `${likely} in its place` : `one of ${formatSettingNames(section.type)}`;
   const isDotted = name.includes('.') && keys.includes(name.split('.')[0]!);
-  report.fault(shown, 'is not a setting', isDotted ? NESTED : expected);
+  const found = INVISIBLE.test(name)
+    ? 'has a no-break space or another invisible character'
+    : 'is not a setting';
+  report.fault(shown, found, isDotted ? NESTED : expected);
 }
 
 export function isRevocationList(name: string): boolean {

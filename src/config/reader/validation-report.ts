@@ -1,3 +1,5 @@
+import { INVISIBLE } from '../typed-text.js';
+
 /** A setting as the file or the environment contains it, before it is converted. */
 export interface RawSetting {
   value: string | string[] | UnusableValue;
@@ -52,9 +54,14 @@ export class ValidationReport {
 
 /**
  * Quotes a value, unless it may be a secret: a key or a PEM in place of its path, or `user:password@host`.
+ * Shows invisible characters as escapes.
  */
 export function quote(text: string): string {
   return /[\n@]|.{121}|[A-Za-z0-9+/]{43}=|[0-9A-Fa-f]{64}/.test(text)
     ? 'a text that is not shown (it is long, or may contain a secret)'
-    : JSON.stringify(text);
+    : JSON.stringify(text).replace(new RegExp(INVISIBLE, 'gu'), escape);
+}
+
+function escape(character: string): string {
+  return `\\u${character.codePointAt(0)!.toString(16).padStart(4, '0')}`;
 }

@@ -122,10 +122,13 @@ describe('the certificate of the service', () => {
   it.each([
     ['none.crt', 'cannot be read (ENOENT)'],
     ['folder', 'cannot be read (EISDIR)'],
-    ['one.der', 'is not UTF-8'],
-    ['one.key', 'does not contain certificates'],
-    ['broken.crt', 'does not contain certificates'],
-    ['empty.crt', 'does not contain certificates'],
+    [
+      'one.der',
+      'is binary, as DER, PKCS #12 and UTF-16 are (`openssl x509` and `openssl pkey` convert DER with `-inform DER`)',
+    ],
+    ['one.key', 'has only blocks of the type PRIVATE KEY'],
+    ['broken.crt', 'has a damaged certificate, number 1 of the file'],
+    ['empty.crt', 'has no `-----BEGIN` line'],
   ])('may not be in %s', (cert, reason) => {
     const fault = `is "${file(cert)}", which ${reason}; expected the path of a PEM file with certificates`;
     expect(identity(cert, 'one.key').faults).toEqual([`tls.cert ${fault}`]);
@@ -216,7 +219,7 @@ describe('client certificates', () => {
 
   it.each([
     ['client_auth: required', /^tls\.client_ca is missing; expected a PEM file for /],
-    ['client_ca: DIR/one.key, client_auth: optional', /^tls\.client_ca is .* does not contain certificates/],
+    ['client_ca: DIR/one.key, client_auth: optional', /^tls\.client_ca is .* has only blocks of the type/],
     ['client_ca: DIR/one.crt, client_auth: maybe', /^tls\.client_auth is "maybe"; expected one of none, /],
     ['min_version: 1.1', /^tls\.min_version is 1\.1; expected one of 1\.2, 1\.3/],
   ])('are not configured by %s', (settings, fault) => {
@@ -273,7 +276,7 @@ describe('TLS to Cassandra', () => {
 
   it.each([
     ['none.crt', 'cannot be read (ENOENT)'],
-    ['one.key', 'does not contain certificates'],
+    ['one.key', 'has only blocks of the type PRIVATE KEY'],
   ])('accepts %s as its authorities if nodes are not verified', (ca, reason) => {
     expect(nodes(`ca: DIR/${ca}, enable_host_verification: false`)).toMatchObject({
       faults: [],

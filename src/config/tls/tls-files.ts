@@ -1,6 +1,5 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import type { CassandraTlsSettings } from '../sections/cassandra-settings.js';
-import { readText, FileReadFailure } from '../files/files.js';
 import { refuseRevocationList } from '../reader/unknown-names.js';
 import { type ValidationReport, quote } from '../reader/validation-report.js';
 import { checkClientAuthorities, parseAuthorities, trustsServers } from './authorities.js';
@@ -14,6 +13,7 @@ import {
   type Purpose,
   type Validity,
 } from './certificates.js';
+import { type PemContent, readPemWith } from './pem-contents.js';
 import type { Settings, TlsSettings } from '../settings.js';
 import { ServerChain } from './server-chain.js';
 import { secureContextError, serverContextOptions, type TlsFiles } from './tls-context.js';
@@ -32,12 +32,6 @@ const PURPOSE_OF_SECTION = { tls: 'serverAuth', 'cassandra.tls': 'clientAuth' } 
  * of a reload, and clients whose clock is a little ahead.
  */
 const LAST_RESORT_MS = 10_000;
-
-/** A parser for each kind of PEM file, which throws for any other content. The keys appear in messages. */
-const PARSERS = {
-  certificates: parseAuthorities,
-  'an unencrypted private key': createPrivateKey,
-};
 
 /** Reads every TLS file at start, so that a wrong one does not fail the first connection. */
 export function checkTlsFiles({ tls, cassandra, storage }: Settings, report: ValidationReport): void {
@@ -63,7 +57,7 @@ function checkNodeAuthorities(
 ): void {
   if (!isVerified) report.warnings.push(UNVERIFIED_NODES);
   if (!ca) return;
-  const pem = parsePem(ca, 'certificates');
+  const pem = readPemWith(ca, 'certificates');
   if (typeof pem === 'string') {
     if (!isVerified) return;
     checkCertificates('cassandra.tls.ca', pem, report);
@@ -164,7 +158,7 @@ function wrongPurpose(purpose: Purpose): string {
  * than `after`. All times are Unix times in milliseconds.
  */
 export function nextRetry(file: string, inUse: TlsFiles, after: number): number {
-  const pem = parsePem(file, 'certificates');
+  const pem = readPemWith(file, 'certificates');
   if (typeof pem !== 'string' || pem === inUse.cert) return Infinity;
   const starts = relevantCertificates(pem).map((each) => parseValidity(each).from);
   const lastResort = new ServerChain(inUse.cert, inUse.clientCa).expiresAt - LAST_RESORT_MS;
@@ -204,7 +198,7 @@ export function cassandraValidities(tls: CassandraTlsSettings): FileValidities {
     cassandra_ca: tls.enable_host_verification === false ? undefined : tls.ca,
   };
   return Object.entries(files).flatMap(([name, file]) => {
-    const pem = file && parsePem(file, 'certificates');
+    const pem = file && readPemWith(file, 'certificates');
     const certificates = pem && typeof pem === 'string' ? relevantCertificates(pem) : [];
     if (certificates.length === 0 || isBundle(certificates)) return [];
     return [[name, firstToExpire(certificates.map(parseValidity))]];
@@ -218,7 +212,7 @@ function readIdentity(
   report: ValidationReport,
 ): Pick<TlsFiles, 'cert' | 'key'> | undefined {
   const cert = readCertificates(`${section}.cert`, files.cert, report);
-  const key = readPem(`${section}.key`, files.key, { content: 'an unencrypted private key', report });
+  const key = readPemSetting(`${section}.key`, files.key, { content: 'an unencrypted private key', report });
   if (!cert || !key) return undefined;
   const purpose = PURPOSE_OF_SECTION[section];
   if (!hasPurpose(new X509Certificate(cert), purpose)) report.warn(`${section}.cert`, wrongPurpose(purpose));
@@ -245,7 +239,7 @@ function readCertificates(
   file: string | undefined,
   report: ValidationReport,
 ): string | undefined {
-  const pem = readPem(path, file, { content: 'certificates', report });
+  const pem = readPemSetting(path, file, { content: 'certificates', report });
   if (pem) checkCertificates(path, pem, report);
   return pem;
 }
@@ -264,25 +258,14 @@ function checkCertificates(path: string, pem: string, report: ValidationReport):
   }
 }
 
-function readPem(
+function readPemSetting(
   path: string,
   file: string | undefined,
-  { content, report }: { content: keyof typeof PARSERS; report: ValidationReport },
+  { content, report }: { content: PemContent; report: ValidationReport },
 ): string | undefined {
   if (!file) return undefined;
-  const pem = parsePem(file, content);
+  const pem = readPemWith(file, content);
   if (typeof pem === 'string') return pem;
   report.fault(path, `is ${quote(file)}, which ${pem.reason}`, `the path of a PEM file with ${content}`);
   return undefined;
-}
-
-function parsePem(file: string, content: keyof typeof PARSERS): string | FileReadFailure {
-  const text = readText(file);
-  try {
-    if (typeof text === 'string') PARSERS[content](text);
-    return text;
-  } catch {
-    // The error may quote the file, which may be a private key.
-    return new FileReadFailure(`does not contain ${content}`);
-  }
 }

@@ -393,8 +393,8 @@ describe('changed TLS files', () => {
     expect(await untilLogged(NOT_TAKEN_UP)).toMatchObject({
       level: 'ERROR',
       reasons: [
-        expect.stringMatching(/^tls\.cert is .* does not contain/),
-        expect.stringMatching(/^tls\.client_ca is .* does not contain/),
+        expect.stringMatching(/^tls\.cert is .*, which has /),
+        expect.stringMatching(/^tls\.client_ca is .*, which has /),
       ],
     });
     expect([await visitor.ask(), await visit(shows(client)), await visit(shows(other))]).toEqual([

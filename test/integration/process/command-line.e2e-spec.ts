@@ -143,6 +143,50 @@ describe('the command line', () => {
     expect(doctor.stderr).toBe('0\n');
   });
 
+  it.each(['--check-config', 'doctor', ''])(
+    'prints all mistakes of "kask %s" into a slow pipe',
+    async (args) => {
+      const mistakes = Object.fromEntries(Array.from({ length: 2_000 }, (_, i) => [`unknown_${i}`, 1]));
+      // The reader takes a byte at a time, so the pipe is full when Kask is done.
+      const reader = 'while IFS= read -r line; do echo "$line"; done';
+      const under = ['sh', '-c', `"$@" ${args} 2>&1 >/dev/null | ${reader} >&2`, 'sh'];
+      const command = KaskProcess.spawn(mistakes, { under });
+      await command.exited;
+      expect(command.stderr.match(/unknown_\d+ is not a setting/g)).toHaveLength(2_000);
+    },
+  );
+
+  it('reads the settings and the password from pipes', () => {
+    const password = 'KASK_CASSANDRA_AUTHENTICATION_PASSWORD_FILE=<(echo a)';
+    const script = `env ${password} "$0" --check-config --config <(echo 'cassandra: {authentication: {username: b}}')`;
+    const { stdout } = spawnSync('bash', ['-c', script, MAIN], { encoding: 'utf8' });
+    expect(parse(stdout)).toHaveProperty('cassandra.authentication', { username: 'b', password: '(hidden)' });
+  });
+
+  describe('--hash-key', () => {
+    function hashKey(input: string) {
+      writeFileSync(path.join(directory, 'log.key'), 'x'.repeat(32));
+      writeFileSync(file, `log_key_file: ${path.join(directory, 'log.key')}`);
+      const script = `${input} | "$0" --config "$1" --hash-key`;
+      const { status, stdout, stderr } = spawnSync('sh', ['-c', script, MAIN, file], { encoding: 'utf8' });
+      return { status, stdout, stderr };
+    }
+
+    it('ignores empty lines and a byte order mark around the key', () => {
+      const clean = hashKey('printf key');
+      expect(clean).toEqual({ status: 0, stdout: expect.stringMatching(/^\w{4}-\w{16}\n$/), stderr: '' });
+      expect(hashKey(String.raw`printf '\357\273\277key\r\n\r\n'`)).toEqual(clean);
+    });
+
+    it.each([
+      ['echo "key "', 0, 'warning: the session key begins or ends with white space'],
+      ['echo', 64, 'has no session key'],
+      ['cat /dev/zero', 64, 'larger than the limit of 64 KiB'],
+    ])('names what is wrong with the output of %s', (input, status, cause) => {
+      expect(hashKey(input)).toMatchObject({ status, stderr: expect.stringContaining(cause) });
+    });
+  });
+
   it.each([
     ['top', 'SIGINT', 130],
     ['doctor', 'SIGTERM', 143],

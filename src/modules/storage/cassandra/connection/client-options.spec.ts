@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import tls, { type TLSSocket } from 'node:tls';
 import { OPCODE } from '../../../../../test/harness/cassandra/frames.js';
@@ -118,6 +118,23 @@ describe('with the real driver', () => {
     copyFileSync(renewed.key, used.key);
     await reconnect();
     expect(name()).toBe('renewed');
+  });
+
+  it('connects with indented PEM files, also if the authority of the node is not the first', async () => {
+    const [other, authority] = ['Other', 'CA'].map((name) =>
+      CertificateAuthority.create(temporaryDirectory(), name),
+    );
+    const server = authority!.issueServer('server', { addresses: ['127.0.0.1'] });
+    const client = authority!.issueClient('client');
+    const [ca, cert, key] = [authority!.certificate, server.certificate, server.key].map((file) =>
+      readFileSync(file),
+    );
+    await replaceNode({ tls: { ca, cert, key, requestCert: true } });
+    appendFileSync(other!.certificate, ` ${String(ca)}`);
+    for (const file of [client.certificate, client.key])
+      writeFileSync(file, ` ${readFileSync(file, 'utf8')}`);
+    await start({ tls: { ca: other!.certificate, cert: client.certificate, key: client.key } });
+    expect((node.lastConnection.socket as TLSSocket).getPeerCertificate().subject.CN).toBe('client');
   });
 
   describe('a remote datacenter', () => {

@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs';
 import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { auth, type DseClientOptions, types } from 'cassandra-driver';
 import { buildInfo } from '../../../../config/build-info.js';
@@ -7,8 +6,8 @@ import type {
   CassandraSettings,
 } from '../../../../config/sections/cassandra-settings.js';
 import { readCurrentSecret } from '../../../../config/reader/environment.js';
-import { readText } from '../../../../config/files/files.js';
 import { trustsServers } from '../../../../config/tls/authorities.js';
+import { readPem, requirePem } from '../../../../config/tls/pem.js';
 import { isKeyOfCertificate } from '../../../../config/tls/tls-files.js';
 import { ConnectionError } from '../cassandra-errors.js';
 import './driver-streams.js';
@@ -91,8 +90,8 @@ export function cassandraTlsOptions(settings: CassandraSettings) {
      */
     get secureContext(): SecureContext {
       try {
-        const ca = isVerified ? readFileSync(tls.ca, 'utf8') : readIfPossible(tls.ca);
-        const [cert, key] = [tls.cert, tls.key].map((file) => file && readFileSync(file, 'utf8'));
+        const ca = isVerified ? requirePem(tls.ca) : readIfPossible(tls.ca);
+        const [cert, key] = [tls.cert, tls.key].map((file) => file && requirePem(file));
         const files = [ca, cert, key].join();
         // Parsing a bundle of authorities blocks the process for tens of milliseconds, and unreachable nodes
         // are tried often.
@@ -120,7 +119,7 @@ export function cassandraTlsOptions(settings: CassandraSettings) {
  * Node.js would load its own authorities.
  */
 function readIfPossible(file: string): string[] {
-  const text = readText(file);
+  const text = readPem(file);
   return typeof text === 'string' ? [text] : [];
 }
 

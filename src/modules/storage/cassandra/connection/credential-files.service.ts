@@ -4,6 +4,7 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { readCurrentSecret, secretFile } from '../../../../config/reader/environment.js';
 import { FileWatch } from '../../../../config/files/file-watch.js';
+import { findStrayCharacter } from '../../../../config/typed-text.js';
 import { ValidationReport } from '../../../../config/reader/validation-report.js';
 import { Settings } from '../../../../config/settings.js';
 import { cassandraValidities, checkCassandraTls } from '../../../../config/tls/tls-files.js';
@@ -45,8 +46,15 @@ export class CredentialFilesService implements OnApplicationShutdown {
     const { tls } = this.settings.cassandra;
     const report = new ValidationReport();
     if (tls) checkCassandraTls(tls, report);
-    if (secretFile(PASSWORD_SETTING) && !readCurrentSecret(PASSWORD_SETTING))
-      report.fault(PASSWORD_SETTING, 'is in a file that is empty or cannot be read', 'a password');
+    const password = readCurrentSecret(PASSWORD_SETTING);
+    if (secretFile(PASSWORD_SETTING) && !password)
+      report.fault(
+        PASSWORD_SETTING,
+        'is in a file that is empty, too large, unreadable or not UTF-8',
+        'a password',
+      );
+    const stray = password && findStrayCharacter(password);
+    if (stray) report.warn(PASSWORD_SETTING, stray);
     if (report.faults.length > 0) return this.refuse(report.faults);
     for (const warning of report.warnings) this.logger.warn(warning);
     this.isRefused.set({ file: 'cassandra' }, 0);
