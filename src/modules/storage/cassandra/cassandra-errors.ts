@@ -57,7 +57,7 @@ const ROLES_TOO_SLOW = /^Unable to perform auth.* timed out/;
 const ROLES_UNAVAILABLE = /^Unable to perform auth.* Cannot achieve consistency level/;
 /**
  * Finds the consistency level in the message of an Invalid error. A guardrail can forbid a level, and some
- * servers that speak CQL lack one. A guardrail names the refused level first, and tests SERIAL for each write.
+ * servers that speak CQL lack one. A guardrail names the refused level first. It tests SERIAL for writes.
  */
 const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|ONE|SERIAL)\b/;
 

@@ -17,7 +17,7 @@ function clientWith(answers: (string | Error)[]): ClusterClient {
   };
   return stub<ClusterClient>({
     members: () => [changed, other],
-    execute: execute as ClusterClient['execute'],
+    execute: execute as unknown as ClusterClient['execute'],
   });
 }
 
