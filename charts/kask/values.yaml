@@ -78,6 +78,7 @@ management:
   port: 9090
 
 # Each secret is either set here or read from an existing Secret. The values `key` and `…Key` name keys of that Secret.
+# Quote a password that looks like a number, or pass it with --set-file.
 secrets:
   cassandra:
     username: ''
@@ -120,7 +121,8 @@ service:
   type: ClusterIP
   # PreferDualStack gives the Service an IPv4 and an IPv6 address. Empty: one address, of the cluster's first family.
   ipFamilyPolicy: ''
-  # Port on the nodes; null for any free port.
+  # Port on the nodes for a NodePort, 30000 to 32767 in most clusters; null for any free port. With `deployment` and the sidecar,
+  # mesh.public_port replaces it.
   port: null
   # Overrides `port`; false creates no port on the nodes.
   nodePort: null
@@ -242,7 +244,7 @@ schema:
 
 # helm test
 test:
-  # Name in the server certificate; empty for the name of the Service.
+  # Name in the server certificate; empty for the name of the Service, in full if the chart requests the certificate.
   serverName: ''
   # Secret with ca.crt; also tls.crt and tls.key if clients need a certificate.
   existingSecret: ''
@@ -281,18 +283,20 @@ mesh:
   # Entries with `header`, `value` and `append`.
   request_headers_to_add: []
   local_access_log_min_code: 500
+  # PEM: cert and key; also ca with client_auth.
   certs: {}
-  # Secret with tls.crt and tls.key; replaces `certs`.
+  # Secret with tls.crt and tls.key, and ca.crt with client_auth; replaces `certs`.
   existingSecret: ''
   # Without `certs` and `existingSecret`, cert-manager issues the certificate.
   certmanager:
-    # The certificate is valid for NAMESPACE.DOMAIN, or DEFAULT_HOST.DOMAIN, and for these names.
+    # The certificate is valid for SERVICE.NAMESPACE.svc.cluster.local, for NAMESPACE.DOMAIN or DEFAULT_HOST.DOMAIN, and for extraFQDNs.
     domains: []
     default_host: ''
     extraFQDNs: []
     issuer:
       name: discovery
       kind: ClusterIssuer
+      # cert-manager's own issuers need `cert-manager.io`.
       group: cfssl-issuer.wikimedia.org
   admin:
     port: 1666

@@ -86,7 +86,7 @@ neither has the setting, and `unknown` for a variable that Kubernetes reads from
 {{- $_ := unset $cassandra "authentication" }}
 {{- if not $cassandra.hosts }}{{ $_ := set $cassandra "hosts" (list (printf "%s-cassandra" .Release.Name)) }}{{ end }}
 {{- with (include "kask.credentials" . | fromYaml).username }}
-  {{- $_ := set $cassandra "authentication" (dict "username" .) }}
+  {{- $_ := set $cassandra "authentication" (dict "username" (trim .)) }}
 {{- end }}
 {{- toYaml $cassandra }}
 {{- end }}

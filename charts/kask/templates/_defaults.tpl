@@ -5,6 +5,7 @@ are newer than the installed release. Every file that Helm renders calls this fi
 {{- define "kask.defaults" -}}
 {{- if not (hasKey . "hasDefaults") }}
   {{- include "kask.refuseRevocationLists" (list "" .Values) }}
+  {{- include "kask.refuseBinary" (list "" (pick .Values "secrets" "main_app" "schema" "config")) }}
   {{- include "kask.refuseNullProtections" .Values }}
   {{- include "kask.fill" (list .Values (include "kask.defaultValues" . | fromYaml)) }}
   {{- include "kask.removeNulls" .Values.config }}

@@ -22,7 +22,7 @@
 {{- /* Kask uses one port for all nodes. An IPv6 address has a port only after brackets. */}}
 {{- $port := $config.cassandra.port | default 9042 }}
 {{- range $config.cassandra.hosts }}
-  {{- if regexMatch `^(\[.*\]|[^:]*):[0-9]+$` (toString .) }}{{ $port = splitList ":" . | last | atoi }}{{ end }}
+  {{- if regexMatch `^(\[.*\]|[^:]*):[0-9]+$` (toString . | trim) }}{{ $port = splitList ":" . | last | trim | atoi }}{{ end }}
 {{- end }}
 - ports:
     - port: {{ int $port }}

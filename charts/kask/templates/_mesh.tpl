@@ -106,6 +106,11 @@ issued a certificate for the other Service. Otherwise the pod would start with t
 {{- .Values.mesh.existingSecret | default (printf "%s-tls-proxy-certs" $name) }}
 {{- end }}
 
+{{/* Whether the chart asks cert-manager for the sidecar's certificate. */}}
+{{- define "kask.mesh.requestsCertificate" -}}
+{{- if and (include "kask.sidecarPort" .) (not .Values.mesh.existingSecret) }}{{ if not (include "kask.mesh.files" .) }}true{{ end }}{{ end }}
+{{- end }}
+
 {{- define "kask.mesh.annotations" -}}
 {{- if .Values.mesh.enabled }}
 checksum/tls-config: {{ include "kask.mesh.envoy" . | sha256sum }}

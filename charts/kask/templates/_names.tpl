@@ -25,11 +25,16 @@
 {{ .Values.chartName | default .Chart.Name }}-{{ include "kask.routingRelease" . }}{{ if include "kask.sidecarPort" . }}-tls-service{{ end }}
 {{- end }}
 
+{{/* The name of a Service in the certificate that the chart requests, from (root, Service). */}}
+{{- define "kask.fullHost" -}}
+{{ last . }}.{{ (first .).Release.Namespace }}.svc.cluster.local
+{{- end }}
+
 {{/* URL of the sessions, from (root, host). */}}
 {{- define "kask.url" -}}
 {{- $sidecar := include "kask.sidecarPort" .root }}
 {{- $config := include "kask.config" .root | fromYaml }}
-{{- if or $sidecar $config.tls }}https{{ else }}http{{ end }}://{{ .host }}:{{ $sidecar | default $config.listen_port | int }}/{{ with $config.base_uri | trimAll "/" }}{{ . }}/{{ end }}
+{{- if or $sidecar $config.tls }}https{{ else }}http{{ end }}://{{ .host }}:{{ $sidecar | default $config.listen_port | int }}/{{ with include "kask.setting" (list .root $config "base_uri") | trimAll "/" }}{{ . }}/{{ end }}
 {{- end }}
 
 {{- define "kask.selector" -}}

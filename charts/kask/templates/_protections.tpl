@@ -109,7 +109,7 @@ its key, so the pods would otherwise start without that protection. A setting or
     {{- end }}
   {{- end }}
 {{- end }}
-{{- if and $secrets.tls.clientCaKey (eq (include "kask.clientAuth" . | lower) "none") (not (contains "KASK_TLS_CLIENT_AUTH" $env)) }}
+{{- if and $secrets.tls.clientCaKey (eq (include "kask.clientAuth" .) "none") (not (contains "KASK_TLS_CLIENT_AUTH" $env)) }}
   {{- fail "secrets.tls.clientCaKey needs config.tls.client_auth, or Kask asks no client for a certificate: set client_auth to required or optional" }}
 {{- end }}
 {{- range $name, $given := $secrets.encryption.files }}

@@ -46,6 +46,20 @@ An item has the key in the Secret, the file name, and the setting that contains 
 {{- toYaml (dict "files" $files) }}
 {{- end }}
 
+{{/*
+Fails if a value is not text, from (prefix, map). `toYaml` replaces bytes that are not UTF-8, which match U+FFFD here. For some
+control characters it returns nothing, and the release would lose all its Secrets.
+*/}}
+{{- define "kask.refuseBinary" -}}
+{{- range $name, $value := last . }}
+  {{- if kindIs "map" $value }}
+    {{- include "kask.refuseBinary" (list (print (first $) $name ".") $value) }}
+  {{- else if regexMatch `[\x7F-\x9F\x{FFFD}-\x{FFFF}]` (toString $value) }}
+    {{- fail (printf "%s%s is not UTF-8 text: convert a certificate in DER to PEM, and put other binary files into an existing Secret" (first $) $name) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{- define "kask.secretMounts" -}}
 {{- range (include "kask.secretFiles" . | fromYaml).files }}
 - name: {{ .name }}

@@ -28,27 +28,7 @@ data:
           trusted_ca: {filename: /etc/envoy/ssl/ca.crt}
           watched_directory: {path: /etc/envoy/ssl}
   {{- end }}
-{{- if and $mesh.public_port (not $mesh.existingSecret) }}
-{{- if hasPrefix "-----BEGIN" ($mesh.certs.cert | default "") }}
----
-apiVersion: v1
-kind: Secret
-metadata:
-  name: {{ include "kask.mesh.secret" . }}
-  namespace: {{ quote $.Release.Namespace }}
-  labels:
-    {{- include "kask.labels" . | nindent 4 }}
-type: kubernetes.io/tls
-stringData:
-  tls.crt: |
-    {{- $mesh.certs.cert | nindent 4 }}
-  tls.key: |
-    {{- required "mesh.certs.key" $mesh.certs.key | nindent 4 }}
-  {{- if eq $mesh.client_auth "required" }}
-  ca.crt: |
-    {{- required "mesh.client_auth: required needs mesh.certs.ca" $mesh.certs.ca | nindent 4 }}
-  {{- end }}
-{{- else }}
+{{- if include "kask.mesh.requestsCertificate" . }}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -66,7 +46,7 @@ spec:
     {{- end }}
     {{- end }}
     {{- range list (include "kask.service" .) (include "kask.routingService" .) | uniq }}
-    - {{ . }}.{{ $.Release.Namespace }}.svc.cluster.local
+    - {{ include "kask.fullHost" (list $ .) }}
     {{- end }}
     {{- with $mesh.certmanager.extraFQDNs }}
     {{- toYaml . | nindent 4 }}
@@ -74,6 +54,19 @@ spec:
   revisionHistoryLimit: 2
   issuerRef:
     {{- toYaml $mesh.certmanager.issuer | nindent 4 }}
-{{- end }}
+{{- else if and $mesh.public_port $mesh.existingSecret }}
+{{- include "kask.mesh.refuseBadSecret" . }}
+{{- else if $mesh.public_port }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ include "kask.mesh.secret" . }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels:
+    {{- include "kask.labels" . | nindent 4 }}
+type: kubernetes.io/tls
+stringData:
+  {{- include "kask.mesh.files" . | fromJson | toYaml | nindent 2 }}
 {{- end }}
 {{- end }}

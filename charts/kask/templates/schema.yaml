@@ -14,7 +14,7 @@
 {{- /* The job does not read sessions, so it has no key files. The tables in `previous` exist. */}}
 {{- range $config.namespaces }}{{ with . }}{{ $_ := unset (unset . "key_file") "previous" }}{{ end }}{{ end }}
 {{- $config = pick $config "cassandra" "base_uri" "default_ttl" "max_ttl" "namespaces" }}
-{{- with $schema.username }}{{ $_ := set $config.cassandra "authentication" (dict "username" .) }}{{ end }}
+{{- with $schema.username }}{{ $_ := set $config.cassandra "authentication" (dict "username" (trim .)) }}{{ end }}
 {{- $files := dict "config.yaml" (toYaml $config) }}
 {{- if and $password (not $existing) }}{{ $_ := set $files "password" $password }}{{ end }}
 {{- $tls := list }}

@@ -3,7 +3,8 @@
 {{- $sidecar := include "kask.sidecarPort" . }}
 {{- $type := ternary "NodePort" $service.type (or (not (empty $service.deployment)) (not (empty $service.nodePort))) }}
 {{- if and (kindIs "bool" $service.nodePort) (not $service.nodePort) }}{{ $type = "ClusterIP" }}{{ end }}
-{{- $nodePort := ternary "" $service.nodePort (kindIs "bool" $service.nodePort) | default $sidecar | default $service.port }}
+{{- /* The Go service's chart opens the sidecar's own port on the nodes, which needs a wider range than 30000-32767. */}}
+{{- $nodePort := ternary "" $service.nodePort (kindIs "bool" $service.nodePort) | default (and $service.deployment $sidecar) | default $service.port }}
 {{- $port := $sidecar | default .Values.app.port | int }}
 apiVersion: v1
 kind: Service

@@ -16,8 +16,8 @@ export interface KubernetesObject {
 }
 
 export interface Pod extends KubernetesObject {
-  spec: PodSpec & { nodeName?: string; restartPolicy: string };
-  status: { phase: string; podIP?: string };
+  spec: PodSpec & { nodeName?: string; restartPolicy: string; ephemeralContainers?: { name: string }[] };
+  status: { phase: string; podIP?: string; ephemeralContainerStatuses?: object[] };
 }
 
 /** The API server answered with an error. */

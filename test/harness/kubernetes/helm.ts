@@ -46,6 +46,8 @@ export interface RenderOptions {
   namespace?: string;
   kubernetes?: string;
   chart?: string;
+  /** Further arguments of Helm, such as `--set`. */
+  flags?: string[];
 }
 
 /** Helm or the chart rejected the values. */
@@ -65,10 +67,15 @@ export function render(
     namespace = 'sessions',
     kubernetes,
     chart = CHART,
+    flags = [],
   }: RenderOptions = {},
 ) {
   const version = kubernetes ? ['--kube-version', kubernetes] : [];
-  const text = helm(['template', release, chart, '--namespace', namespace, ...version], values, files);
+  const text = helm(
+    ['template', release, chart, '--namespace', namespace, ...version, ...flags],
+    values,
+    files,
+  );
   // Kubernetes reads YAML 1.1, in which 0440 is an octal number.
   const documents = parseAllDocuments(text, { version: '1.1' });
   // Helm accepts a key twice, but strict tools that apply its output do not.

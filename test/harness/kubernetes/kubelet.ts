@@ -10,10 +10,12 @@ const LONG_AGO = '2020-01-01T00:00:00Z';
 
 /**
  * Replaces the kubelets of all nodes, and runs no containers. A scheduled pod becomes ready when the
- * ConfigMaps and Secrets of its volumes exist; the pod of a Job or of `helm test` succeeds. A deleted pod
- * disappears at once. The log of a container is the path at which the API server requests it.
+ * ConfigMaps and Secrets that it names have its keys; the pod of a Job or of `helm test` succeeds. A deleted
+ * pod disappears at once. The log of a container is the path at which the API server requests it.
  */
 export class Kubelet {
+  /** The paths of the API server's requests for logs, commands and terminals, with their queries. */
+  readonly requests: string[] = [];
   private readonly conditions = new Map<string, (pod: Pod) => boolean>();
   private readonly loop: Promise<void>;
   private readonly logs: Server;
@@ -26,7 +28,10 @@ export class Kubelet {
     port: number,
   ) {
     const tls = { cert: readFileSync(certificate), key: readFileSync(key) };
-    this.logs = createServer(tls, ({ url }, response) => response.end(url)).listen(port, '127.0.0.1');
+    this.logs = createServer(tls, ({ url = '' }, response) => {
+      this.requests.push(url);
+      response.end(url);
+    }).listen(port, '127.0.0.1');
     this.loop = this.run();
   }
 
@@ -59,20 +64,22 @@ export class Kubelet {
     if (deletionTimestamp) await this.api.send('DELETE', `${path}?gracePeriodSeconds=0`);
     else if (pod.status.phase === 'Pending' && (await this.canStart(pod)))
       await this.api.send('PATCH', `${path}/status`, { status: this.startedStatus(pod) });
+    else if (pod.spec.ephemeralContainers && !pod.status.ephemeralContainerStatuses) {
+      const running = pod.spec.ephemeralContainers.map(({ name }) => ({ name, state: { running: {} } }));
+      await this.api.send('PATCH', `${path}/status`, { status: { ephemeralContainerStatuses: running } });
+    }
   }
 
   private async canStart(pod: Pod): Promise<boolean> {
     const { namespace } = pod.metadata;
     if (this.conditions.get(namespace)?.(pod) === false) return false;
-    const paths = (pod.spec.volumes ?? []).flatMap(({ configMap, secret }) => [
-      ...(configMap ? [`configmaps/${configMap.name}`] : []),
-      ...(secret ? [`secrets/${secret.secretName}`] : []),
-    ]);
     await this.issueCertificates(namespace);
-    const found = await Promise.allSettled(
-      paths.map((path) => this.api.send('GET', `/api/v1/namespaces/${namespace}/${path}`)),
-    );
-    return found.every(({ status }) => status === 'fulfilled');
+    for (const { path, keys } of sourcesOf(pod)) {
+      const object = await this.api.send('GET', `/api/v1/namespaces/${namespace}/${path}`);
+      const { data = {} } = JSON.parse(object) as { data?: object };
+      if (!keys.every(({ key }) => key in data)) return false;
+    }
+    return true;
   }
 
   /** Creates the Secret of each Certificate, as cert-manager would. Existing Secrets stay unchanged. */
@@ -100,4 +107,16 @@ export class Kubelet {
     }));
     return { phase: 'Running', podIP, podIPs: [{ ip: podIP }], conditions };
   }
+}
+
+/** Returns the ConfigMaps and Secrets that a pod names, with the keys that they must have. */
+function sourcesOf({ spec }: Pod): { path: string; keys: { key: string }[] }[] {
+  const volumes = (spec.volumes ?? []).flatMap(({ configMap, secret }) => [
+    ...(configMap ? [{ path: `configmaps/${configMap.name}`, keys: [] }] : []),
+    ...(secret ? [{ path: `secrets/${secret.secretName}`, keys: secret.items ?? [] }] : []),
+  ]);
+  const variables = spec.containers
+    .flatMap(({ env = [] }) => env.flatMap(({ valueFrom }) => valueFrom?.secretKeyRef ?? []))
+    .map(({ name, key }) => ({ path: `secrets/${name}`, keys: [{ key }] }));
+  return [...volumes, ...variables];
 }

@@ -21,23 +21,15 @@ const DEPLOY_RULES = [
   { apiGroups: ['', 'apps', 'batch', 'networking.k8s.io'], resources: ['*'], verbs: ['*'] },
   { apiGroups: ['cert-manager.io'], resources: ['certificates'], verbs: ['*'] },
 ];
-const CERTIFICATES = {
-  metadata: { name: 'certificates.cert-manager.io' },
-  spec: {
-    group: 'cert-manager.io',
-    scope: 'Namespaced',
-    names: { kind: 'Certificate', plural: 'certificates' },
-    versions: [
-      {
-        name: 'v1',
-        served: true,
-        storage: true,
-        schema: { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } },
-      },
-    ],
-  },
-};
-const CONTROLLERS = 'deployment,replicaset,job,endpointslice,disruption,serviceaccount,garbagecollector';
+const CONTROLLERS = [
+  'deployment,replicaset,job,endpointslice,disruption',
+  'serviceaccount,garbagecollector,clusterrole-aggregation',
+].join();
+
+interface ClusterOptions {
+  /** The range of node ports. The default is that of Kubernetes, 30000-32767. */
+  nodePorts?: string;
+}
 
 /** The control plane of Kubernetes on loopback. `Kubelet` replaces the nodes. */
 export class KubernetesCluster {
@@ -75,12 +67,12 @@ export class KubernetesCluster {
   }
 
   /** Starts a cluster with the nodes `node1` to `node3`, which have no zone labels. */
-  static async start(): Promise<KubernetesCluster> {
+  static async start({ nodePorts }: ClusterOptions = {}): Promise<KubernetesCluster> {
     await fetchKubernetes();
     const [port, client, peer, kubelet] = (await freePorts(4)) as [number, number, number, number];
     const cluster = new KubernetesCluster(port, kubelet);
     try {
-      await cluster.startApiServer(`http://127.0.0.1:${client}`, `http://127.0.0.1:${peer}`);
+      await cluster.startApiServer(`http://127.0.0.1:${client}`, `http://127.0.0.1:${peer}`, nodePorts);
       await cluster.startControllers();
       for (const name of ['node1', 'node2', 'node3']) await cluster.addNode(name);
       return cluster;
@@ -101,6 +93,19 @@ export class KubernetesCluster {
         daemonEndpoints: { kubeletEndpoint: { Port: this.kubeletPort } },
       },
     });
+  }
+
+  /** Adds a kind of objects with any fields, in place of the extension that would serve it. */
+  async define(apiVersion: string, names: { kind: string; plural: string }): Promise<void> {
+    const [group, name] = apiVersion.split('/');
+    const schema = { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } };
+    // A group below k8s.io needs this annotation.
+    const annotations = { 'api-approved.kubernetes.io': 'unapproved, for tests' };
+    await this.api.send('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', {
+      metadata: { name: `${names.plural}.${group}`, annotations },
+      spec: { group, names, scope: 'Namespaced', versions: [{ name, served: true, storage: true, schema }] },
+    });
+    await this.untilFound(`/apis/${apiVersion}/${names.plural}`);
   }
 
   /** Creates a namespace, and restricts it. */
@@ -153,7 +158,7 @@ export class KubernetesCluster {
     await stopped;
   }
 
-  private async startApiServer(etcd: string, peer: string): Promise<void> {
+  private async startApiServer(etcd: string, peer: string, nodePorts?: string): Promise<void> {
     this.launch('etcd', {
       'data-dir': this.file('etcd'),
       'unsafe-no-fsync': true,
@@ -176,7 +181,7 @@ export class KubernetesCluster {
       'service-account-signing-key-file': this.server.key,
       'service-account-issuer': 'https://kubernetes.default.svc',
       'service-cluster-ip-range': '10.0.0.0/24',
-      'service-node-port-range': '1024-32767',
+      ...(nodePorts && { 'service-node-port-range': nodePorts }),
       // No controller would remove the taint of a new node.
       'disable-admission-plugins': 'TaintNodesByCondition',
       'enable-priority-and-fairness': false,
@@ -186,8 +191,7 @@ export class KubernetesCluster {
       metadata: { name: 'deploy' },
       rules: DEPLOY_RULES,
     });
-    await this.api.send('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', CERTIFICATES);
-    await this.untilFound('/apis/cert-manager.io/v1/certificates');
+    await this.define('cert-manager.io/v1', { kind: 'Certificate', plural: 'certificates' });
   }
 
   private async startControllers(): Promise<void> {

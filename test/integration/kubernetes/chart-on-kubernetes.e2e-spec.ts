@@ -1,8 +1,9 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { parse } from 'yaml';
+import { createCertificates } from '../../harness/http/certificates.js';
 import { eventually } from '../../harness/poll.js';
-import { CHART, type Manifest, productionValues, render } from '../../harness/kubernetes/helm.js';
+import { CHART, productionValues, render, type RenderOptions } from '../../harness/kubernetes/helm.js';
 import type { Operator } from '../../harness/kubernetes/operator.js';
 import { HELM_VERSIONS, type HelmVersion } from '../../harness/kubernetes/programs.js';
 import { KubernetesCluster, type User } from '../../harness/kubernetes/kubernetes.js';
@@ -34,9 +35,9 @@ async function operatorIn(namespace: string, helm: HelmVersion, user?: User): Pr
 }
 
 describe.each(HELM_VERSIONS)('the README of the chart with Helm %d', (helm) => {
-  const commands = blocks(README, 'sh');
+  const commands = blocks(README, 'sh', 'Install');
   const [image = '', namespace = '', secrets = '', install = '', check = '', cleanUp = ''] = commands;
-  const [revoke = '', restart = ''] = commands.slice(-2);
+  const [revoke = ''] = blocks(README, 'sh', 'Revoke a client');
   let operator: Operator;
   beforeAll(() => {
     operator = cluster.operator({ helm, namespace: `readme-${helm}` });
@@ -48,7 +49,7 @@ describe.each(HELM_VERSIONS)('the README of the chart with Helm %d', (helm) => {
   });
 
   it('installs the pushed image, and passes the Helm test', async () => {
-    expect(commands).toHaveLength(8);
+    expect(commands).toHaveLength(6);
     const [, built, pushed] = /^build --tag (\S+) \.\npush (\S+)\n$/.exec(await operator.run(image)) ?? [];
     expect(built).toBe(pushed);
     await operator.run(namespace, 'admin');
@@ -92,16 +93,6 @@ describe.each(HELM_VERSIONS)('the README of the chart with Helm %d', (helm) => {
       });
     },
   );
-
-  it('restarts the pods', async () => {
-    const names = async () => (await operator.pods('app=kask')).map(({ metadata }) => metadata.name);
-    const before = await names();
-    await operator.run(restart);
-    await eventually(async () => {
-      const isOld = (await names()).map((name) => before.includes(name));
-      expect(isOld).toEqual([false, false]);
-    });
-  });
 });
 
 describe.each(HELM_VERSIONS)('with Helm %d', (helm) => {
@@ -143,59 +134,83 @@ it('the main README has only commands from the README of the chart', () => {
   expect(lines(README, 'Install').filter((line) => short.includes(line))).toEqual(short);
 });
 
-it('the documented `kubectl debug` adds a container with the user of the image', async () => {
-  const operator = await operatorIn('debug', 4);
-  await operator.run(UPGRADE);
-  await eventually(async () => expect(await operator.pods()).toHaveLength(2));
-  const name = (await operator.pods())[0]?.metadata.name ?? '';
-  const [command = ''] = blocks('docs/run/operations.md', 'sh', 'The image');
-  // Only a kubelet can attach a terminal.
-  await operator.run(`${command.replace('POD', name)} --attach=false`, 'admin');
-  const pod = (await operator.pods()).find(({ metadata }) => metadata.name === name);
-  // The kubelet would refuse to start Debian's default user, root.
-  const [, user] = /^USER (\d+)/m.exec(readFileSync(path.join(REPOSITORY, 'Dockerfile'), 'utf8')) ?? [];
-  expect(pod?.spec.ephemeralContainers).toMatchObject([{ securityContext: { runAsUser: Number(user) } }]);
-});
+describe('an API server with default settings, under Pod Security "restricted"', () => {
+  let count = 0;
 
-describe('the API server under Pod Security "restricted"', () => {
-  let operator: Operator;
-  beforeAll(async () => {
-    operator = await operatorIn('sessions', 4, 'admin');
-    await operator.run('kubectl --namespace sessions create serviceaccount kask');
-  });
-
-  function dryRun(manifests: Manifest[]): Promise<string> {
+  /** Creates the objects in a new namespace. A dry run would accept every node port. */
+  async function create(values: object, options: RenderOptions = {}): Promise<string> {
+    const operator = await operatorIn(`created-${++count}`, 4, 'admin');
+    const manifests = render(values, { ...options, namespace: operator.namespace });
     // The cluster does not have the definitions of the Prometheus operator.
     const items = manifests.filter(({ apiVersion }) => !apiVersion.startsWith('monitoring.coreos.com/'));
     operator.write('manifests.json', JSON.stringify({ apiVersion: 'v1', kind: 'List', items }));
+    await operator.run('kubectl --namespace sessions create serviceaccount kask');
     // Pod Security only warns about the pod template of a Deployment or Job.
-    const strict = '--dry-run=server --validate=strict --warnings-as-errors';
-    return operator.run(`kubectl --namespace sessions create ${strict} --filename manifests.json`);
+    return operator.run('kubectl create --validate=strict --warnings-as-errors --filename manifests.json');
   }
 
   const examples = readdirSync(path.join(CHART, 'ci')).filter((file) => file.endsWith('.yaml'));
-  const production = productionValues('sessionstore', 'eqiad');
+  const files = productionValues('sessionstore', 'eqiad');
+  type Case = [name: string, values: object, options: RenderOptions];
 
-  it.each<[string, () => Manifest[]]>([
-    ...examples.map((file): [string, () => Manifest[]] => [
-      `ci/${file}`,
-      () => render({}, { files: [path.join(CHART, 'ci', file)] }),
-    ]),
-    ['ci/production', () => render({}, { files: production })],
-    ['the sidecar for Kubernetes 1.27', () => render({}, { files: production, kubernetes: '1.27' })],
-    [
-      'the values in the README',
-      () => blocks(README, 'yaml').flatMap((text) => render(parse(text) as object)),
-    ],
-  ])('accepts %s', async (_, manifests) => {
-    expect(await dryRun(manifests())).toContain('deployment.apps/kask-production created');
+  it.each<Case>([
+    ...examples.map((file): Case => [`ci/${file}`, {}, { files: [path.join(CHART, 'ci', file)] }]),
+    ['ci/production', { service: { nodePort: 30_081 } }, { files }],
+    ['the sidecar for Kubernetes 1.27', { service: { nodePort: 30_082 } }, { files, kubernetes: '1.27' }],
+    ...blocks(README, 'yaml').map((text, i): Case => [`values ${i + 1} of the README`, parse(text), {}]),
+  ])('accepts %s', async (_, values, options) => {
+    expect(await create(values, options)).toContain('deployment.apps/kask-production created');
+  });
+
+  it("rejects the node port of the Go service's values", async () => {
+    await expect(create({}, { files })).rejects.toThrow('The range of valid ports is 30000-32767');
   });
 
   it('rejects a container that can gain privileges', async () => {
-    const manifests = render({ securityContext: { allowPrivilegeEscalation: true } });
-    await expect(dryRun(manifests.filter(({ kind }) => kind === 'Deployment'))).rejects.toThrow(
+    await expect(create({ securityContext: { allowPrivilegeEscalation: true } })).rejects.toThrow(
       'PodSecurity',
     );
+  });
+});
+
+describe.each(HELM_VERSIONS)('the sidecar with Helm %d', (helm) => {
+  const SIDECAR = `${UPGRADE} --set mesh.enabled=true`;
+
+  async function nodePortOf({ namespace }: Operator): Promise<number | undefined> {
+    type Service = { spec: { ports: { nodePort?: number }[] } };
+    const [service] = await cluster.api.list<Service>(`/api/v1/namespaces/${namespace}/services`);
+    return service?.spec.ports[0]?.nodePort;
+  }
+
+  it('gets any free node port, or that in service.port, and keeps it without that value', async () => {
+    const operator = await operatorIn(`node-port-${helm}`, helm);
+    await operator.run(`${SIDECAR},service.type=NodePort`);
+    expect(await nodePortOf(operator)).toBeGreaterThanOrEqual(30_000);
+    // Kubernetes takes free ports from above 30085.
+    const port = 30_000 + helm;
+    await operator.run(`${SIDECAR},service.type=NodePort,service.port=${port}`);
+    expect(await nodePortOf(operator)).toBe(port);
+    await operator.run(`${SIDECAR},service.type=NodePort`);
+    expect(await nodePortOf(operator)).toBe(port);
+  });
+
+  it('is installed only with an existing Secret whose files Envoy reads completely', async () => {
+    const operator = await operatorIn(`own-secret-${helm}`, helm);
+    const { ca, strangerCa, serverCertificate, serverKey } = createCertificates();
+    const [first, second] = [ca, strangerCa].map((file) => readFileSync(file, 'utf8'));
+    await operator.run(
+      `kubectl --namespace sessions create secret tls own --cert ${serverCertificate} --key ${serverKey}`,
+    );
+    const install = () => operator.run(`${SIDECAR},mesh.existingSecret=own,mesh.client_auth=required`);
+    const setAuthorities = (text: string) =>
+      cluster.api.send('PATCH', `/api/v1/namespaces/${operator.namespace}/secrets/own`, {
+        stringData: { 'ca.crt': text },
+      });
+    await expect(install()).rejects.toThrow('ca.crt in the Secret own is missing');
+    await setAuthorities(`${first} ${second}`);
+    await expect(install()).rejects.toThrow('ca.crt in the Secret own has a blank');
+    await setAuthorities(`# Ours\n${first}\nsubject=Theirs\n${second}`.replaceAll('\n', ' \r\n'));
+    expect(await install()).toContain('STATUS: deployed');
   });
 });
 

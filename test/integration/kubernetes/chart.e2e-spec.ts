@@ -107,7 +107,7 @@ it('the chart renders valid manifests for the oldest supported Kubernetes', () =
 describe('the Kubernetes namespace of the release', () => {
   // Without quotes, YAML reads the last two names as a number and a boolean.
   it.each(['sessions', '123', 'no'])('is in every object: %s', (namespace) => {
-    const mesh = { enabled: true, certs: { cert: '-----BEGIN', key: 'PEM' } };
+    const mesh = { enabled: true, certs: { cert: pem('serverCertificate'), key: pem('serverKey') } };
     const releases = [
       example('everything', { namespace }),
       example('production', { namespace }),
@@ -1338,6 +1338,24 @@ describe('helm test', () => {
     expect(url(example('production'))).toBe('https://kask-production-tls-service:8081/sessions/v1/');
   });
 
+  it.each([[{}], [{ routed_via: 'main' }]])(
+    'and the notes use names in the requested certificate, with %j',
+    (routing) => {
+      const values = { mesh: { enabled: true }, ...routing };
+      const release = chart(values);
+      const { dnsNames } = release.one('Certificate').spec as { dnsNames: string[] };
+      expect(dnsNames).toContain(
+        testContainer(release).env.find(({ name }) => name === 'SERVER_NAME')?.value,
+      );
+      expect(dnsNames).toContain(/^Sessions: https:..([^:]+)/m.exec(notes(values))?.[1]);
+    },
+  );
+
+  it('follows a base URI in a variable', () => {
+    const env = [{ name: 'KASK_BASE_URI', value: '/shop/v1/' }];
+    expect(url(chart({ main_app: { env } }))).toBe('http://kask-production:8081/shop/v1/');
+  });
+
   it.each(['plain', 'TLS', 'mutual TLS'])('stores, reads and deletes a session: %s', async (kind) => {
     const tls = { cert: certificates.serverCertificate, key: certificates.serverKey };
     const client = { client_ca: certificates.ca, client_auth: 'required' };
@@ -1575,7 +1593,7 @@ describe.each([
 
   it('have the URL and the test of that release in the notes', () => {
     expect(notes({ ...values, ...routing })).toMatch(
-      /https:\/\/store-main-tls-service\.sessions:.*\n.*helm test main /,
+      /https:\/\/store-main-tls-service\.sessions\.svc\.cluster\.local:.*\n.*helm test main /,
     );
   });
 });
@@ -1608,6 +1626,21 @@ describe('the notes after an installation', () => {
     expect(text).toContain('http://kask-production.sessions:8081/kask/v1/');
     expect(text.match(/^WARNING: \S+ \S+/gm)).toEqual(['WARNING: the Cassandra', 'WARNING: every client']);
     expect(text).not.toContain('without effect');
+  });
+
+  it.each([
+    [{}, '/', undefined],
+    [{ mesh: { enabled: true } }, '/', 'test.existingSecret'],
+    [{ mesh: { enabled: true }, test: { existingSecret: 'a' } }, '/', undefined],
+    [
+      { secrets: { tls: { existingSecret: 'a' } } },
+      'has this name)',
+      'test.existingSecret and test.serverName',
+    ],
+  ])('with %j say what the URL and the test need', (values, ending, missing) => {
+    const text = notes(values);
+    expect(text).toContain(`${ending}\nTry it:`);
+    expect(/First set (.*), and upgrade/.exec(text)?.[1]).toBe(missing);
   });
 
   it.each([

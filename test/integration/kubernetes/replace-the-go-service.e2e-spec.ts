@@ -86,7 +86,8 @@ async function prepare(site: GoServiceSite): Promise<void> {
 }
 
 beforeAll(async () => {
-  cluster = await KubernetesCluster.start();
+  // The Go service's values open ports such as 8081 on the nodes.
+  cluster = await KubernetesCluster.start({ nodePorts: '1024-32767' });
   sites = HELM_VERSIONS.flatMap((helm) => [true, false].map((hasSidecar) => ({ helm, hasSidecar }))).map(
     (options, i) => new GoServiceSite(cluster, { ...options, nodePort: 8081 + i }),
   );

@@ -21,9 +21,10 @@ spec:
       env:
         - name: KASK_URL
           value: {{ include "kask.url" (dict "root" . "host" (include "kask.service" .)) }}
-        {{- with .Values.test.serverName }}
+        {{- $requested := and (include "kask.mesh.requestsCertificate" .) (include "kask.fullHost" (list . (include "kask.service" .))) }}
+        {{- with .Values.test.serverName | default $requested }}
         - name: SERVER_NAME
-          value: {{ . }}
+          value: {{ quote . }}
         {{- end }}
         {{- if .Values.test.existingSecret }}
         - name: CERTIFICATES
