@@ -95,8 +95,10 @@ const UNIFIED: TableOption = {
     expired_sstable_check_frequency_seconds: '600',
   },
   reason:
-    'Sessions are overwritten often. Every 600 s, Cassandra deletes files in which all sessions have expired. Before ' +
-    'Cassandra 5.0, use LeveledCompactionStrategy. TimeWindowCompactionStrategy is only for rows that are written once.',
+    'Sessions are overwritten often, and compaction removes old and expired values. The check every 600 s ' +
+    'drops a file only gc_grace_seconds after its last session has expired, and not while a session older ' +
+    'than the file is still renewed. Before Cassandra 5.0, use LeveledCompactionStrategy. ' +
+    'TimeWindowCompactionStrategy is only for rows that are written once.',
 };
 
 /**
