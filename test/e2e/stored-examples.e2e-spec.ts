@@ -15,7 +15,7 @@ import { StoreClient } from '../harness/storage/store-client.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
 // Kask 2.0.0 wrote the examples. If a test here fails, an upgrade would lose what users have stored: correct
-// the code, and never the example. test/integration/clients/php.e2e-spec.ts tests those of the PHP client.
+// the code, and never the example. test/integration tests those of PHP, MediaWiki and Cassandra.
 
 interface EncryptedExample {
   valueKey: 'new' | 'old' | 'lost';
