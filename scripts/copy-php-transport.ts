@@ -2,7 +2,7 @@
 // With `--check`, fails if a copy is out of date instead.
 import { readFileSync, writeFileSync } from 'node:fs';
 
-const CLASSES = ['Exchange', 'ForkDetector', 'Transport'];
+const CLASSES = ['Exchange', 'ForkDetector', 'Settings', 'Transport'];
 
 for (const name of CLASSES) {
   const source = `clients/php/src/${name}.php`;

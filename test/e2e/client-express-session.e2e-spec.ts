@@ -272,6 +272,11 @@ describe('KaskStore', () => {
     expect(() => new KaskStore({ client, secret: SECRET, ttl: invalid })).toThrow('The option ttl');
   });
 
+  it('refuses text for final, where "false" would count as true', () => {
+    const final = 'false' as unknown as boolean;
+    expect(() => new KaskStore({ client, secret: SECRET, final })).toThrow('The option final');
+  });
+
   it("refuses connect-redis's disableTouch, because sessions would live longer than intended", () => {
     const disableTouch = true as unknown as false;
     expect(() => new KaskStore({ client, secret: SECRET, disableTouch })).toThrow('disableTouch');

@@ -278,6 +278,21 @@ describe('KaskClient with TLS', () => {
     expect(() => clientOf(kask.origin, { tls: { ...tls, ...change } })).toThrow('The option tls is invalid');
   });
 
+  it.each([
+    ['a path', { key: certificates.clientKey }, 'key has no private key in PEM format'],
+    [
+      'indented',
+      { key: ` ${readFileSync(certificates.clientKey, 'utf8')}` },
+      'check its lines for indentation',
+    ],
+    ['encrypted', { key: encrypted }, 'key is encrypted, and passphrase is missing'],
+    ['given a wrong passphrase', { key: encrypted, passphrase: 'wrong' }, 'passphrase does not decrypt it'],
+    ['of another pair', { key: readFileSync(certificates.serverKey) }, 'key does not match'],
+    ['missing', { key: undefined }, 'cert and key need each other'],
+  ])('names the cause if the key is %s', (_title, change, cause) => {
+    expect(() => clientOf(kask.origin, { tls: { ...tls, ...change } })).toThrow(cause);
+  });
+
   it('does not show an invalid passphrase', async () => {
     const passphrase = 987_654_321 as unknown as string;
     const creation = Promise.resolve().then(() => clientOf(kask.origin, { tls: { ...tls, passphrase } }));
@@ -767,6 +782,24 @@ describe('KaskClient with a failing server', () => {
     expect(await clientOf(await serve([success])).delete(KEY)).toEqual({ pending: false });
     const error = await errorOf(clientOf(await serve([proxyError(202)])).delete(KEY));
     expect(error).toMatchObject({ name: 'KaskProtocolError', status: 202 });
+  });
+
+  it('takes its URL and numbers as a file or a variable has them', async () => {
+    const url = `\uFEFF${await serve([problem(503, 'unavailable')])}${BASE}\r\n`;
+    const options: object = { url, retries: '0', timeoutMs: '10000\n' };
+    expect(await errorOf(clientOf('', options).get(KEY))).toMatchObject({ status: 503 });
+    expect(requests).toHaveLength(1);
+  });
+
+  it.each<[string, unknown]>([
+    ['retries', -1],
+    ['retries', NaN],
+    ['retries', ''],
+    ['timeoutMs', 0],
+    ['timeoutMs', '3s'],
+    ['url', '"http://127.0.0.1/"'],
+  ])('names the option %s if it is %p', (name, value) => {
+    expect(() => clientOf('http://127.0.0.1', { [name]: value })).toThrow(`The option ${name} must be`);
   });
 
   it('stops after the configured number of retries', async () => {

@@ -4,6 +4,7 @@ namespace MediaWiki\Extension\Kask;
 
 use InvalidArgumentException;
 use MediaWiki\Context\RequestContext;
+use MediaWiki\Extension\Kask\Generated\Settings;
 use MediaWiki\MainConfigNames;
 use MediaWiki\MediaWikiServices;
 use Wikimedia\ObjectCache\RESTBagOStuff;
@@ -70,8 +71,11 @@ class KaskBagOStuff extends RESTBagOStuff {
 		if ( !empty( $params['client'] ) ) {
 			throw new InvalidArgumentException( 'The option client is not supported: this class has its own' );
 		}
+		if ( !empty( $params['url'] ) ) {
+			$params['url'] = Settings::baseUrl( $params['url'] );
+		}
 		$this->kask = new KaskHttpClient( $params );
-		$this->outagePage = ( $params['outagePage'] ?? true ) !== false;
+		$this->outagePage = KaskHttpClient::flag( $params, 'outagePage' ) ?? true;
 		// The Go service before Kask accepts no other method.
 		$params['httpParams']['writeMethod'] ??= 'POST';
 		// Reports of duplicate reads contain session keys.

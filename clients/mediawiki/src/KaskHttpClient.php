@@ -51,7 +51,12 @@ class KaskHttpClient extends MultiHttpClient {
 			);
 		}
 		parent::__construct( [] );
-		$this->failureBudget = new FailureBudget( (float)( $params['reqTimeout'] ?? 0 ) ?: self::TIMEOUT_SECONDS );
+		$connectSeconds = self::seconds( $params, 'connTimeout' ) ?? self::CONNECT_TIMEOUT_SECONDS;
+		$requestSeconds = self::seconds( $params, 'reqTimeout' ) ?? self::TIMEOUT_SECONDS;
+		$writeHeaders = array_change_key_case( $params['httpParams']['writeHeaders'] ?? [] );
+		// Throws for '86,400', which write() would take for 86 seconds.
+		self::seconds( $writeHeaders, 'kask-ttl' );
+		$this->failureBudget = new FailureBudget( $requestSeconds ?: self::TIMEOUT_SECONDS );
 		$this->telemetry = $params['telemetry'] ?? null;
 		$this->transport = new Transport(
 			$params['caBundlePath'] ?? null,
@@ -59,16 +64,38 @@ class KaskHttpClient extends MultiHttpClient {
 			$params['clientKeyPath'] ?? null
 		);
 		$this->options = [
-			CURLOPT_CONNECTTIMEOUT_MS => (int)( 1000 * ( $params['connTimeout'] ?? self::CONNECT_TIMEOUT_SECONDS ) ),
-			CURLOPT_TIMEOUT_MS => (int)( 1000 * ( $params['reqTimeout'] ?? self::TIMEOUT_SECONDS ) ),
+			CURLOPT_CONNECTTIMEOUT_MS => (int)( 1000 * $connectSeconds ),
+			CURLOPT_TIMEOUT_MS => (int)( 1000 * $requestSeconds ),
 		];
 		if ( isset( $params['proxy'] ) ) {
-			$this->options[CURLOPT_PROXY] = $params['proxy'];
+			$this->options[CURLOPT_PROXY] = trim( $params['proxy'] );
 		}
-		$requirement = empty( $params['persistent'] ) ? null : $this->transport->persist( $params['url'] ?? '' );
+		$isPersistent = self::flag( $params, 'persistent' );
+		$requirement = $isPersistent ? $this->transport->persist( $params['url'] ?? '' ) : null;
 		if ( $requirement !== null && isset( $params['logger'] ) ) {
 			$params['logger']->warning( "The wiki ignores the option persistent, which requires $requirement" );
 		}
+	}
+
+	/** Reads an option that may be text, such as 'false' from a variable. Returns null if it is not set. */
+	public static function flag( array $params, string $name ): ?bool {
+		if ( ( $params[$name] ?? '' ) === '' ) {
+			return null;
+		}
+		return filter_var( $params[$name], FILTER_VALIDATE_BOOL, FILTER_NULL_ON_FAILURE )
+			?? throw new InvalidArgumentException( "The option $name must be true or false" );
+	}
+
+	/** Returns null if the option is not set. For a missing variable, getenv() returns false. */
+	private static function seconds( array $params, string $name ): ?float {
+		$value = $params[$name] ?? false;
+		if ( $value === false || $value === '' ) {
+			return null;
+		}
+		if ( !is_numeric( $value ) || $value < 0 ) {
+			throw new InvalidArgumentException( "The option $name must be a number of seconds, such as 3 or 0.5" );
+		}
+		return (float)$value;
 	}
 
 	/** RESTBagOStuff does not call this method. The inherited one would ignore the certificates, and log keys. */

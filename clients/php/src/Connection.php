@@ -17,20 +17,25 @@ final class Connection
     private readonly Transport $transport;
     private int $lastUsedMs = 0;
 
-    public function __construct(string $url, ?string $ca, ?string $cert, ?string $key, bool $persistent)
-    {
+    public function __construct(
+        string $url,
+        ?string $ca,
+        ?string $cert,
+        #[SensitiveParameter] ?string $key,
+        bool $persistent,
+    ) {
         if ($ca === '') {
             throw new ValueError("The option ca is empty. To trust the system's authorities, omit it");
         }
-        $this->url = rtrim($url, '/') . '/';
-        $scheme = strtolower((string) parse_url($url, PHP_URL_SCHEME));
+        $this->url = Settings::baseUrl($url);
+        $scheme = strtolower((string) parse_url($this->url, PHP_URL_SCHEME));
         $schemes = $ca || $cert || $key ? ['https'] : ['https', 'http'];
         // With http:// curl would ignore the certificates and send sessions unencrypted.
         if (!in_array($scheme, $schemes, true)) {
             throw new ValueError('The URL of Kask must begin with https://, or with http:// if ca, cert and key are not set');
         }
         $this->transport = new Transport($ca, $cert, $key);
-        $requirement = $persistent ? $this->transport->persist($url) : null;
+        $requirement = $persistent ? $this->transport->persist($this->url) : null;
         if ($requirement !== null) {
             error_log("The Kask client ignores the option persistent, which requires $requirement");
         }

@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Kask;
 
 use SensitiveParameter;
+use ValueError;
 
 /** Reads and writes sessions. Throws a KaskException for every error. */
 final class KaskClient
@@ -35,9 +36,12 @@ final class KaskClient
         private readonly int $timeoutMs = 3_000,
         ?string $ca = null,
         ?string $cert = null,
-        ?string $key = null,
+        #[SensitiveParameter] ?string $key = null,
         bool $persistent = false,
     ) {
+        if ($timeoutMs < 1) {
+            throw new ValueError('The option timeoutMs must be a number of milliseconds, at least 1');
+        }
         $this->connection = new Connection($url, $ca, $cert, $key, $persistent);
     }
 
@@ -52,7 +56,7 @@ final class KaskClient
             return null;
         }
         $ttlSeconds = $response->ttlSeconds()
-            ?? throw new KaskProtocolError('The response has no kask-ttl: Kask is too old, or a proxy removes headers', 200);
+            ?? throw new KaskProtocolError('The response has no kask-ttl: a proxy may remove headers', 200);
         return new StoredSession($response->body, $ttlSeconds);
     }
 
@@ -144,6 +148,9 @@ final class KaskClient
             return $response;
         }
         $message = "$method failed with status $status" . ($problem === null ? '' : " ($problem)");
+        if ($status === 404) {
+            $message .= ". Check that the URL ends with Kask's base_uri";
+        }
         $facts = [$status, $problem, $response->retryAfterMs()];
         throw match (true) {
             $status >= 500 || $status === 408 => new KaskUnavailable($message, $method !== 'GET', ...$facts),

@@ -26,13 +26,15 @@ final class Transport
     private const RESERVED_BYTES = 8 * 1024 * 1024;
     /** The errors of curl if the server closes the connection during or after the TLS handshake. */
     private const CLOSED = [CURLE_SSL_CONNECT_ERROR, CURLE_SEND_ERROR, CURLE_RECV_ERROR, CURLE_GOT_NOTHING];
-    /** The errors of curl if it cannot load a TLS file. For an unreadable key, curl 8.18 reports a bad argument. */
-    private const BAD_FILE = [CURLE_SSL_CACERT_BADFILE, CURLE_SSL_CERTPROBLEM, CURLE_BAD_FUNCTION_ARGUMENT];
+    /** The errors of curl if it cannot load the certificate or key. 8.18 reports a bad argument for a key. */
+    private const BAD_PAIR = [CURLE_SSL_CERTPROBLEM, CURLE_BAD_FUNCTION_ARGUMENT];
     private const CURL_8_8 = 0x08_08_00;
 
     /** @var array<int, mixed> The options of curl for every request. */
     private array $options;
+    private readonly ?string $ca;
     private readonly ?string $cert;
+    private readonly ?string $key;
     private ?CurlHandle $curl = null;
     /** Detects a fork since the last request. */
     private ?ForkDetector $forkDetector = null;
@@ -44,9 +46,9 @@ final class Transport
      * @param ?string $cert path of the client certificate
      * @param ?string $key path of its private key
      */
-    public function __construct(?string $ca, ?string $cert, ?string $key)
+    public function __construct(?string $ca, ?string $cert, #[SensitiveParameter] ?string $key)
     {
-        $tls = array_map(self::absolutePath(...), array_filter([
+        $tls = array_map(Settings::absolutePath(...), array_filter([
             // @mago-expect analysis:unavailable-constant (PHP 8.1 has it)
             CURLOPT_CAINFO => $ca,
             // curl also trusts the system's CA directory, which PHP cannot unset. A file acts as an empty directory.
@@ -54,7 +56,10 @@ final class Transport
             CURLOPT_SSLCERT => $cert,
             CURLOPT_SSLKEY => $key,
         ]));
+        $this->ca = $tls[CURLOPT_CAPATH] ?? null;
         $this->cert = $tls[CURLOPT_SSLCERT] ?? null;
+        // Without a file of its own, curl looks for the key in that of the certificate.
+        $this->key = $tls[CURLOPT_SSLKEY] ?? $this->cert;
         $this->options = $tls + [
             // With http:// curl would ignore the certificates and send sessions unencrypted.
             CURLOPT_PROTOCOLS => $tls === [] ? CURLPROTO_HTTP | CURLPROTO_HTTPS : CURLPROTO_HTTPS,
@@ -62,6 +67,8 @@ final class Transport
             CURLOPT_PROXY => '',
             // A resumed TLS session keeps the old client certificate after a renewal.
             CURLOPT_SSL_SESSIONID_CACHE => $this->cert === null,
+            // For an encrypted key, OpenSSL would wait for a passphrase on the terminal.
+            CURLOPT_KEYPASSWD => '',
             CURLOPT_NOSIGNAL => true,
             CURLOPT_RETURNTRANSFER => true,
             // Instead of a header callback, which persist() rules out.
@@ -183,16 +190,6 @@ final class Transport
         );
     }
 
-    /**
-     * Resolves a relative path, because PHP-FPM leaves the script's directory before it writes the session. Keeps
-     * symbolic links, because a renewal of the certificate may change their target.
-     */
-    private static function absolutePath(string $path): string
-    {
-        // An absolute path begins with a slash, a backslash, a drive letter, or a scheme such as pkcs11:.
-        return preg_match('~^([/\\\\]|\w+:)~', $path) ? $path : (string) getcwd() . "/$path";
-    }
-
     private static function isTls(#[SensitiveParameter] string $url): bool
     {
         return stripos($url, 'https:') === 0;
@@ -236,8 +233,17 @@ final class Transport
     private function certificateHint(CurlHandle $curl, bool $isTls): string
     {
         // These messages of curl name the file. They are safe to show, because they have no URL with a session key.
-        if (in_array(curl_errno($curl), self::BAD_FILE, true)) {
-            return ': ' . curl_error($curl);
+        if (curl_errno($curl) === CURLE_SSL_CACERT_BADFILE) {
+            return ': ' . curl_error($curl) . Settings::pemHint($this->ca, 'CERTIFICATE');
+        }
+        if (in_array(curl_errno($curl), self::BAD_PAIR, true)) {
+            $hint = Settings::pemHint($this->cert, 'CERTIFICATE')
+                ?: Settings::pemHint($this->key, 'PRIVATE KEY');
+            $advice = '. Both files must be readable, and the key must match the first certificate';
+            return ': ' . curl_error($curl) . ($hint ?: $advice);
+        }
+        if (curl_errno($curl) === CURLE_SSL_CACERT) {
+            return Settings::pemHint($this->ca, 'CERTIFICATE');
         }
         $isNewTls = $isTls && (int) curl_getinfo($curl, CURLINFO_NUM_CONNECTS) > 0;
         if (!$isNewTls || !in_array(curl_errno($curl), self::CLOSED, true)) {
@@ -250,6 +256,7 @@ final class Transport
         $expiry = $certificate['validTo_time_t'] ?? PHP_INT_MAX;
         return $expiry <= time()
             ? ". The client certificate $this->cert expired at " . gmdate('Y-m-d\TH:i:s\Z', $expiry)
-            : ". Kask may have refused the client certificate $this->cert";
+            : ". Kask may have refused the client certificate $this->cert"
+                . Settings::pemHint($this->cert, 'CERTIFICATE');
     }
 }

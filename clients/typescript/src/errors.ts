@@ -42,7 +42,7 @@ export class KaskRefused extends KaskError {
   override name = 'KaskRefused';
 }
 
-/** The response is not from a compatible Kask. Check the URL and the proxies. */
+/** The response is not from Kask. Check the URL and the proxies. */
 export class KaskProtocolError extends KaskError {
   override name = 'KaskProtocolError';
 }

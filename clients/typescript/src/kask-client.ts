@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { CallOrder } from './call-order.js';
 import { Connections, type Deadline } from './connections.js';
 import { KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
+import { wholeNumber } from './options.js';
 import { checkResponse, type KaskRequest, type KaskResponse } from './responses.js';
 import type { ClientTls } from './tls-options.js';
 
@@ -81,16 +82,16 @@ export class KaskClient {
   readonly #timeoutMs: number;
   readonly #retries: number;
 
-  /** Throws a TypeError if `url` or `tls` is invalid, such as a key with a wrong passphrase. */
-  constructor({ url, timeoutMs = 3000, retries = 2, tls }: KaskClientOptions) {
-    const base = new URL(url);
-    if (base.protocol !== 'https:' && base.protocol !== 'http:')
-      throw new TypeError(`Unsupported protocol ${base.protocol} in the URL; use https: or http:`);
+  /** Throws a TypeError if an option is invalid, such as a key with a wrong passphrase. */
+  constructor({ url, timeoutMs, retries, tls }: KaskClientOptions) {
+    const base = URL.parse(String(url).trim());
+    if (base?.protocol !== 'https:' && base?.protocol !== 'http:')
+      throw new TypeError('The option url must be a URL that begins with https:// or http://');
     this.#basePath = base.pathname.replace(/\/*$/, '/');
     this.#connections = new Connections(base);
     if (tls) this.setSecureContext(tls);
-    this.#timeoutMs = timeoutMs;
-    this.#retries = retries;
+    this.#timeoutMs = wholeNumber('timeoutMs', timeoutMs ?? 3000, 1);
+    this.#retries = retries === Infinity ? retries : wholeNumber('retries', retries ?? 2, 0);
   }
 
   /** Resolves with undefined for an absent session. */
@@ -103,10 +104,9 @@ export class KaskClient {
       throw new KaskProtocolError('The response to GET is not a session', { status: 200 });
     const ttl = ttlOf(response);
     if (ttl === undefined)
-      throw new KaskProtocolError(
-        'The response has no kask-ttl: Kask is too old, or a proxy removes headers',
-        { status: 200 },
-      );
+      throw new KaskProtocolError('The response has no kask-ttl: a proxy may remove headers', {
+        status: 200,
+      });
     return { value: response.body, ttl };
   }
 
@@ -165,7 +165,9 @@ export class KaskClient {
   }
 
   #send(request: KaskRequest, options: SetOptions & DeleteOptions): Promise<KaskResponse | undefined> {
-    const { timeoutMs = this.#timeoutMs, ttl, final, verify } = options;
+    const { ttl, final, verify } = options;
+    // A caller that passes on the rest of its own time may have none left.
+    const timeoutMs = wholeNumber('timeoutMs', options.timeoutMs ?? this.#timeoutMs, 0);
     const { method, path } = request;
     const verifies = method === 'PUT' && Boolean(verify);
     const endsAt = performance.now() + timeoutMs;

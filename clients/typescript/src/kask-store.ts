@@ -73,9 +73,11 @@ export class KaskStore extends Store {
     const { client, secret, prefix = 'sess:', ttl, serializer = JSON, final = true } = options;
     if (options.disableTouch)
       throw new TypeError('The option disableTouch is not supported: each request renews its session');
+    // The text 'false' would count as true.
+    if (typeof final === 'string') throw new TypeError('The option final must be true or false, not text');
     if (ttl !== undefined && !(Number.isInteger(ttl) && ttl > 0))
       throw new TypeError(
-        'The option ttl must be a whole number of seconds, at least 1. To use default_ttl, omit it',
+        'The option ttl must be a whole number of seconds, at least 1, not text. For default_ttl, omit it',
       );
     this.#client = client;
     this.#signer = new Signer(secret);

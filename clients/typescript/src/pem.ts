@@ -24,7 +24,8 @@ export function parseCertificates(text: string): X509Certificate[] {
   if (isUtf16(rest)) throw new Error('has text in UTF-16; save it as ASCII');
   if (rest.split('-----BEGIN').length > rest.split(/-----END [\w ]+-----/).length)
     throw new Error('has a last block without an END line');
-  if (certificates.length === 0) throw new Error('has no certificate in PEM format');
+  if (certificates.length === 0)
+    throw new Error('has no certificate in PEM format; pass the text of the file, not its path or DER');
   if ((pem.match(ANY_BEGIN) ?? []).length > certificates.length)
     throw new Error('has a block in PKCS#7, or one that does not begin with -----BEGIN CERTIFICATE-----');
   return certificates;

@@ -24,7 +24,8 @@ export class Signer {
     const signing = this.#secrets.filter((secret) => secret !== UNSIGNED);
     const isUsable =
       signing.length > 0 && signing.every((secret) => typeof secret === 'string' && secret !== '');
-    if (!isUsable) throw new TypeError('The secret that signs sessions is missing or empty');
+    if (!isUsable)
+      throw new TypeError('The secret that signs sessions is missing or empty, or is not a string');
   }
 
   sign(key: string, text: string): Uint8Array {

@@ -1,4 +1,4 @@
-import { createPrivateKey, type X509Certificate } from 'node:crypto';
+import { createPrivateKey, type KeyObject, type X509Certificate } from 'node:crypto';
 import type { AgentOptions } from 'node:https';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { parseCertificates, withoutComments } from './pem.js';
@@ -32,8 +32,8 @@ export function parseTls(tls: ClientTls): AgentOptions {
     throw new TypeError('The option tls.ca is empty. To trust the default authorities, omit it');
   certificatesOf(tls, 'ca');
   const chains = certificatesOf(tls, 'cert');
+  assertPairs(chains, tls);
   try {
-    assertPairs(chains, tls);
     const secureContext = createSecureContext({
       // Trusts an intermediate authority in `ca` without its root, as curl does.
       allowPartialTrustChain: tls.ca !== undefined,
@@ -45,10 +45,8 @@ export function parseTls(tls: ClientTls): AgentOptions {
     // The agent would copy the PEM texts into the name of its pool for each request.
     return { secureContext, ...tls, ca: undefined, cert: undefined, key: undefined };
   } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    const advice = 'ca, cert and key must be PEM texts, key must match cert, and passphrase must decrypt key';
     // The original message can contain the passphrase.
-    throw new TypeError(`The option tls is invalid (${code}): ${advice}`);
+    throw invalid(`node:tls refuses it with ${(error as NodeJS.ErrnoException).code}`);
   }
 }
 
@@ -59,7 +57,7 @@ function certificatesOf(tls: ClientTls, part: 'ca' | 'cert'): X509Certificate[][
       return parseCertificates(String(pem));
     } catch (error) {
       const name = Array.isArray(tls[part]) ? `${part}[${index}]` : part;
-      throw new TypeError(`The option tls is invalid: ${name} ${(error as Error).message}`);
+      throw invalid(`${name} ${(error as Error).message}`);
     }
   });
 }
@@ -68,10 +66,33 @@ function assertPairs(chains: X509Certificate[][], { key, passphrase }: ClientTls
   const keys = [key ?? []]
     .flat()
     .map((each) => (typeof each === 'object' && 'pem' in each ? each : { pem: each }))
-    .map((each) =>
-      createPrivateKey({ key: each.pem, passphrase: each.passphrase ?? passphrase ?? undefined }),
-    );
+    .map((each) => parseKey(each.pem, each.passphrase ?? passphrase ?? undefined));
+  if ((chains.length === 0) !== (keys.length === 0)) throw invalid('cert and key need each other');
   const pairs = chains.filter(([leaf]) => keys.some((one) => leaf?.checkPrivateKey(one)));
   if (pairs.length < Math.max(chains.length, keys.length))
-    throw Object.assign(new Error(), { code: 'ERR_OSSL_X509_KEY_VALUES_MISMATCH' });
+    throw invalid('key does not match the first certificate in cert');
+}
+
+function parseKey(pem: string | Buffer, passphrase?: string): KeyObject {
+  try {
+    return createPrivateKey({ key: pem, passphrase });
+  } catch {
+    // The original message can contain the passphrase.
+    throw invalid(`key ${faultOfKey(String(pem), passphrase)}`);
+  }
+}
+
+function faultOfKey(pem: string, passphrase?: string): string {
+  if (passphrase !== undefined && typeof passphrase !== 'string' && !Buffer.isBuffer(passphrase))
+    return 'has a passphrase that is not a string';
+  if (!pem.includes('PRIVATE KEY-----'))
+    return 'has no private key in PEM format; pass the text of the file in ASCII, not its path or DER';
+  if (!pem.includes('ENCRYPTED'))
+    return 'is unreadable; check its lines for indentation, damage and line breaks';
+  if (passphrase === undefined) return 'is encrypted, and passphrase is missing';
+  return 'is encrypted, and passphrase does not decrypt it; a final line break counts as part of passphrase';
+}
+
+function invalid(cause: string): TypeError {
+  return new TypeError(`The option tls is invalid: ${cause}`);
 }
