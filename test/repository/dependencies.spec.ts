@@ -4,6 +4,7 @@ import path from 'node:path';
 import { REPOSITORY } from '../harness/repository.js';
 
 interface Manifest {
+  allowScripts: Record<string, boolean>;
   dependencies: Record<string, string>;
   devDependencies: Record<string, string>;
 }
@@ -63,7 +64,7 @@ describe('dependencies', () => {
   });
 
   it('run no install scripts', () => {
-    expect(read('.npmrc')).toMatch(/^ignore-scripts=true$/m);
+    expect(read('.npmrc')).toMatch(/^strict-allow-scripts=true$/m);
     const withScript = locked.filter(([, { hasInstallScript }]) => hasInstallScript);
     expect(withScript.map(([place, { dev }]) => `${nameOf(place)}${dev ? ' (dev)' : ''}`)).toEqual([
       '@parcel/watcher (dev)',
@@ -73,6 +74,7 @@ describe('dependencies', () => {
       'lmdb',
       'msgpackr-extract',
     ]);
+    expect(manifest.allowScripts).toEqual(Object.fromEntries(withScript.map(([at]) => [nameOf(at), false])));
   });
 
   it('include those of the build, also with NODE_ENV=production', () => {

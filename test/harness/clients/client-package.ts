@@ -23,7 +23,7 @@ export function installNodeClient(directory: string, packages: Record<string, st
   writeFileSync(path.join(directory, 'shop/package.json'), JSON.stringify({ dependencies }));
   const clone = path.join(directory, 'kask');
   createFreshClone(clone);
-  runInClone(clone, nodeClientBlock('Install'));
+  runInClone(clone, `npm ci\n${nodeClientBlock('Install')}`);
 }
 
 /** Prepares the example of a login in a fresh clone, and returns the path of its program. */
