@@ -1,5 +1,5 @@
 import { execSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { REPOSITORY } from '../harness/repository.js';
 
@@ -75,6 +75,12 @@ describe('dependencies', () => {
       'msgpackr-extract',
     ]);
     expect(manifest.allowScripts).toEqual(Object.fromEntries(withScript.map(([at]) => [nameOf(at), false])));
+  });
+
+  it('have no binding.gyp that npm 11 would build, although the lock file lists no script', () => {
+    const native = locked.filter(([place]) => existsSync(path.join(REPOSITORY, place, 'binding.gyp')));
+    expect(native.map(([place]) => nameOf(place))).toContain('lmdb');
+    expect(native.filter(([place]) => manifest.allowScripts[nameOf(place)] !== false)).toEqual([]);
   });
 
   it('include those of the build, also with NODE_ENV=production', () => {

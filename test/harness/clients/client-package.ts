@@ -21,6 +21,8 @@ export function installNodeClient(directory: string, packages: Record<string, st
   const dependencies = Object.fromEntries(Object.entries(packages).map(([name, at]) => [name, `file:${at}`]));
   mkdirSync(path.join(directory, 'shop'));
   writeFileSync(path.join(directory, 'shop/package.json'), JSON.stringify({ dependencies }));
+  // npm would run `prepare` of the linked packages.
+  writeFileSync(path.join(directory, 'shop/.npmrc'), 'ignore-scripts=true\n');
   const clone = path.join(directory, 'kask');
   createFreshClone(clone);
   runInClone(clone, `npm ci\n${nodeClientBlock('Install')}`);

@@ -35,7 +35,7 @@ function newClone(): string {
 
 async function expectToStoreSession(command: string): Promise<void> {
   const program = (file: string) => [command, '--config', file];
-  const kask = await KaskProcess.start({ storage: 'embedded' }, { program });
+  const kask = await KaskProcess.start({ storage: 'embedded', docs_page: true }, { program });
   await kask.http.put(kask.path('alice')).send('Alice is logged in').expect(201);
   expect(await (await fetch(kask.url('alice'))).text()).toBe('Alice is logged in');
   for (const page of ['/docs', '/openapi']) await kask.http.get(page).expect(200);
@@ -103,17 +103,6 @@ describe('a package', () => {
 });
 
 describe('an install in the checkout', () => {
-  /** Returns a project with our settings for npm, and the package of a dependency with these files. */
-  async function projectWith(files: Record<string, string>): Promise<string> {
-    const project = temporaryDirectory();
-    mkdirSync(path.join(project, 'package'));
-    for (const [name, text] of Object.entries(files))
-      writeFileSync(path.join(project, 'package', name), text);
-    await run(project, `cp ${REPOSITORY}/.npmrc . && echo {} > package.json && tar -czf new.tgz package`);
-    return project;
-  }
-  const manifest = (scripts = {}) => JSON.stringify({ name: 'new', version: '1.0.0', scripts });
-
   it('builds nothing', async () => {
     const clone = newClone();
     await run(clone, 'npm ci --dry-run');
@@ -121,15 +110,12 @@ describe('an install in the checkout', () => {
   });
 
   it('stops at a new dependency with an install script', async () => {
-    const project = await projectWith({ 'package.json': manifest({ postinstall: 'touch ../../ran' }) });
+    const project = temporaryDirectory();
+    const manifest = { name: 'new', version: '1.0.0', scripts: { postinstall: 'touch ../../ran' } };
+    mkdirSync(path.join(project, 'package'));
+    writeFileSync(path.join(project, 'package/package.json'), JSON.stringify(manifest));
+    await run(project, `cp ${REPOSITORY}/.npmrc . && echo {} > package.json && tar -czf new.tgz package`);
     await expect(run(project, 'npm install ./new.tgz')).rejects.toThrow('ESTRICTALLOWSCRIPTS');
     expect(existsSync(path.join(project, 'ran'))).toBe(false);
-  });
-
-  it('does not run node-gyp for a dependency', async () => {
-    // node-gyp would fail at this file.
-    const project = await projectWith({ 'package.json': manifest(), 'binding.gyp': 'not valid' });
-    await run(project, 'npm install ./new.tgz');
-    expect(existsSync(path.join(project, 'node_modules/new/build'))).toBe(false);
   });
 });
