@@ -1,7 +1,7 @@
-import { appendFileSync, fstatSync, statfsSync } from 'node:fs';
+import { appendFileSync, fstatSync } from 'node:fs';
 import { StorageError } from '../storage-error.js';
 import type { Environment } from './environment.js';
-import { DISK_FULL } from './file-check.js';
+import { DISK_FULL, measureDisk } from './file-check.js';
 
 const MEBIBYTE = 1024 * 1024;
 /**
@@ -177,7 +177,7 @@ export class DiskSpace {
 
   private measure(): Usage {
     const { directory, sessions } = this.environment;
-    const { bavail: freeBlocks, blocks, bsize: blockBytes } = statfsSync(directory);
+    const disk = measureDisk(directory);
     const file = sessions.getStats() as FileStats;
     const pageBytes = file.pageSize;
     const usedPages = countPages(file) + countPages(file.root) + countPages(file.free);
@@ -185,8 +185,8 @@ export class DiskSpace {
     return {
       pageBytes,
       bytesPerWrite: pageBytes * Math.max(atLeast, bookkeeping + perTreeLevel * file.treeDepth),
-      roomBytes: freeBlocks * blockBytes + Math.max(0, this.tailBytes(file)),
-      keptFreeBytes: Math.min(KEPT_FREE_BYTES, blocks * blockBytes * KEPT_FREE_SHARE),
+      roomBytes: disk.freeBytes + Math.max(0, this.tailBytes(file)),
+      keptFreeBytes: Math.min(KEPT_FREE_BYTES, disk.totalBytes * KEPT_FREE_SHARE),
       usedPageBytes: usedPages * pageBytes,
       freePageBytes: (file.lastPageNumber - usedPages) * pageBytes,
       logoutBytes: file.entryCount * BYTES_PER_LOGOUT,

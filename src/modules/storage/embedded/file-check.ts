@@ -41,10 +41,11 @@ export function dataFileBytes(directory: string): number {
   return statSync(dataFile(directory), { throwIfNoEntry: false })?.size ?? 0;
 }
 
-/** Returns the space on the directory's file system that a process without privileges can use. */
-export function readFreeDiskBytes(directory: string): number {
-  const { bavail, bsize } = statfsSync(directory);
-  return bavail * bsize;
+/** Returns the size of a directory's disk, and the space that a process without privileges can use. */
+export function measureDisk(directory: string): { totalBytes: number; freeBytes: number } {
+  // Blocks are counted in `frsize`. `bsize` is the best size for a transfer, such as 1 MiB on virtiofs.
+  const { blocks, bavail, frsize } = statfsSync(directory);
+  return { totalBytes: blocks * frsize, freeBytes: bavail * frsize };
 }
 
 /**
@@ -61,7 +62,7 @@ export function findOpeningFault(directory: string): CheckResult | undefined {
   if (isOutdated(directory)) return fail(file, 'is outdated, and would undo logouts', RETURN_FILE);
   // The lock file is sparse, so its size does not show whether it has its disk space.
   const hasLock = statSync(lockFile(directory), { throwIfNoEntry: false })?.blocks;
-  if ((bytes <= MIN_FILE_BYTES || !hasLock) && readFreeDiskBytes(directory) < CREATION_BYTES)
+  if ((bytes <= MIN_FILE_BYTES || !hasLock) && measureDisk(directory).freeBytes < CREATION_BYTES)
     return fail(file, 'cannot be opened, because the disk is full', FREE_SPACE);
   return undefined;
 }

@@ -4,13 +4,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readLastCommit } from './commit-numbers.js';
 import { assertNoReaders, type Environment, InUseError, openEnvironment, openRoot } from './environment.js';
-import {
-  CREATION_BYTES,
-  DISK_FULL,
-  findFormFault,
-  READ_TIMEOUT_MS,
-  readFreeDiskBytes,
-} from './file-check.js';
+import { CREATION_BYTES, DISK_FULL, findFormFault, measureDisk, READ_TIMEOUT_MS } from './file-check.js';
 import { makePrivate } from './open-files.js';
 import { dataFile } from './paths.js';
 
@@ -38,7 +32,7 @@ interface ReplaceOptions {
 export async function replaceWithOwnCopy(environment: Environment, options: ReplaceOptions): Promise<void> {
   const { directory, root } = environment;
   const { lastPageNumber, pageSize } = root.getStats() as { lastPageNumber: number; pageSize: number };
-  if (readFreeDiskBytes(directory) < (lastPageNumber + 1) * pageSize + CREATION_BYTES)
+  if (measureDisk(directory).freeBytes < (lastPageNumber + 1) * pageSize + CREATION_BYTES)
     throw new Error(DISK_FULL);
   const scratch = path.join(directory, SCRATCH);
   try {

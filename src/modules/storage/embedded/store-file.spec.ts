@@ -139,7 +139,7 @@ describe('the embedded store and its files', () => {
       let statfs: jest.SpyInstance;
       beforeEach(async () => {
         replace('lock.mdb');
-        statfs = jest.spyOn(fs, 'statfsSync').mockReturnValue({ bavail: 0, bsize: 4_096 } as fs.StatsFs);
+        statfs = jest.spyOn(fs, 'statfsSync').mockReturnValue({ bavail: 0, frsize: 4_096 } as fs.StatsFs);
         await expect(store.delete(rowOf('user'))).rejects.toThrow(/cannot be written back: the disk .* full/);
       });
 
@@ -368,7 +368,7 @@ describe('the embedded store and its files', () => {
   });
 
   it('logs a logout that does not fit on the disk as given up', async () => {
-    jest.spyOn(fs, 'statfsSync').mockReturnValue({ bavail: 0, bsize: 4_096, blocks: 1 } as fs.StatsFs);
+    jest.spyOn(fs, 'statfsSync').mockReturnValue({ bavail: 0, frsize: 4_096, blocks: 1 } as fs.StatsFs);
     await expect(store.delete(rowOf('late'), { isFinal: true })).rejects.toMatchObject(UNAVAILABLE);
     expect(logs).toEqual(['pending deletes are given up: the disk is full or cannot be read']);
   });
