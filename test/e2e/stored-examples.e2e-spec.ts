@@ -7,6 +7,7 @@ import { KaskStore, UNSIGNED } from '../../clients/typescript/src/kask-store.js'
 import { SessionHashService } from '../../src/logging/session-hash.service.js';
 import { KEY_RECORD_KEY } from '../../src/modules/storage/cassandra/statements.js';
 import { openEnvironment } from '../../src/modules/storage/embedded/environment.js';
+import { joinParts } from '../../src/modules/storage/embedded/value-parts.js';
 import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { Application } from '../harness/service/application.js';
@@ -89,9 +90,13 @@ describe('the file of the embedded store', () => {
 
   async function readEntries(directory: string): Promise<unknown[][]> {
     const { root, sessions } = openEnvironment(directory);
-    const entries = [...sessions.getRange({ versions: true })];
+    const entries = [...sessions.getRange({ versions: true })].map(({ key, value, version }) => [
+      key.toString(),
+      joinParts(root, key, value).toString(),
+      version,
+    ]);
     await root.close();
-    return entries.map(({ key, value, version }) => [key.toString(), value.toString(), version]);
+    return entries;
   }
 
   it('is read with its tables, expiry times and closed keys', async () => {

@@ -238,6 +238,30 @@ describe('the embedded store and its disk', () => {
       expect(await put(kask, 'key', value)).toBe(201);
     }, 60_000);
 
+    it('accepts the logout of the largest value after another program has filled it', async () => {
+      const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
+      expect(await put(kask, 'key', Buffer.alloc(8 * 1024 * 1024))).toBe(201);
+      fillWithAnotherFile(kask);
+      expect(await close(kask, 'key')).toBe(204);
+      expect(await get(kask, 'key')).toBeUndefined();
+      expect(kask.stderr).toBe('');
+    }, 60_000);
+
+    it('stores large values in the scattered space of deleted sessions', async () => {
+      const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
+      const keys = await fill(kask);
+      fillWithAnotherFile(kask);
+      for (const key of keys.filter((_key, i) => i % 2)) expect(await remove(kask, key)).toBe(204);
+      const large = randomBytes(200_000);
+      for (let i = 0; i < 100; i++) expect(await put(kask, `large${i % 10}`, large)).toBe(201);
+      expect((await get(kask, 'large0'))?.equals(large)).toBe(true);
+      for (const key of keys.filter((_key, i) => i % 2 === 0)) {
+        expect((await get(kask, key))?.equals(value)).toBe(true);
+        expect(await close(kask, key)).toBe(204);
+      }
+      expect(kask.stderr).toBe('');
+    }, 120_000);
+
     it.each([
       [[], CANNOT_START],
       [['doctor'], 1],

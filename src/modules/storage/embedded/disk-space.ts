@@ -1,6 +1,6 @@
 import { appendFileSync, fstatSync } from 'node:fs';
 import { StorageError } from '../storage-error.js';
-import type { Environment } from './environment.js';
+import { type Environment, LOADED_FREE_PAGES } from './environment.js';
 import { DISK_FULL, measureDisk } from './file-check.js';
 
 const MEBIBYTE = 1024 * 1024;
@@ -27,18 +27,20 @@ const BYTES_PER_LOGOUT = 256;
  */
 const MAX_TRANSACTION_BYTES = 32 * MEBIBYTE;
 /**
- * The most pages that one write adds to the file, without its value. On each level of the tree, LMDB copies a
- * page and may split or merge it. `bookkeeping` covers the changes to the list of free pages.
+ * The most pages that one write adds to the file, without its value. On each level of both trees, LMDB copies
+ * a page and may split or merge it. `bookkeeping` covers the changes to the list of free pages.
  */
 const PAGES_PER_WRITE = { perTreeLevel: 2, bookkeeping: 8, atLeast: 16 };
 /**
  * The free pages that do not count as reusable: the space of four writes, plus twice that of the present
- * transaction. LMDB cannot reuse the pages that the latest commits have freed, and a large value needs
- * adjacent pages. The file may grow in spite of this margin.
+ * transaction. LMDB cannot reuse the pages that the latest commits have freed. The file may grow in spite of
+ * this margin.
  */
 const REUSE_MARGIN = { writes: 4, transactions: 2 };
-/** A value that is larger than this share of a page needs adjacent pages of its own (overflow pages). */
-const MAX_INLINE_SHARE = 1 / 2;
+/** The space that a value in parts needs for the keys and headers of these parts, as a share of its size. */
+const PARTS_OVERHEAD = 1 / 20;
+/** The space that a deleted part needs in the list of free pages, which LMDB may write several times. */
+const BYTES_PER_FREED_PART = 32;
 
 /** The numbers of one B-tree in the result of lmdb's `getStats`. */
 interface TreeStats {
@@ -58,15 +60,12 @@ interface FileStats extends TreeStats {
 
 /** The state of the disk and the file before a commit. */
 interface Usage {
-  pageBytes: number;
   /** The most that one write adds to the file, without its value. */
   bytesPerWrite: number;
   /** How far the pages can grow: the tail of the file and the free space of the disk. */
   roomBytes: number;
   /** The disk space that new values should leave free. */
   keptFreeBytes: number;
-  /** The size of the pages that contain data. */
-  usedPageBytes: number;
   /** The size of the pages inside the file that LMDB may reuse. */
   freePageBytes: number;
   /** The space for the logouts of all stored sessions. */
@@ -88,6 +87,7 @@ interface Usage {
  */
 export class DiskSpace {
   private reservedBytes = 0;
+  private freedParts = 0;
   private readonly usage: Usage;
 
   /** @param descriptor appends to the open data.mdb, whose path may lead to another file by now */
@@ -104,6 +104,8 @@ export class DiskSpace {
    */
   get isTransactionFull(): boolean {
     if (this.reservedBytes === 0) return false;
+    // LMDB lists the pages that a commit frees in one record, which later commits have to load whole.
+    if (this.freedParts >= LOADED_FREE_PAGES) return true;
     const roomLeft = this.usage.roomBytes - this.reservedBytes;
     return this.reservedBytes >= MAX_TRANSACTION_BYTES || roomLeft < DELETES_ONLY_BYTES;
   }
@@ -113,8 +115,9 @@ export class DiskSpace {
    * StorageError if the disk is full.
    */
   reserveForGrowth(valueBytes: number, deletes = 0): void {
-    const bytes = this.reservedBytes + this.usage.bytesPerWrite * (1 + deletes) + valueBytes;
-    if (!this.leavesRoomForDeletes(bytes, valueBytes)) throw diskFull();
+    const storedBytes = valueBytes * (1 + PARTS_OVERHEAD);
+    const bytes = this.reservedBytes + this.usage.bytesPerWrite * (1 + deletes) + storedBytes;
+    if (!this.leavesRoomForDeletes(bytes)) throw diskFull();
     this.reservedBytes = bytes;
   }
 
@@ -122,9 +125,13 @@ export class DiskSpace {
    * Reserves space for deleting `count` rows. Throws a StorageError if even the tail of the file is used up.
    */
   reserveForDeletes(count: number): void {
-    const bytes = this.reservedBytes + this.usage.bytesPerWrite * count;
-    if (bytes > this.usage.roomBytes) throw diskFull();
-    this.reservedBytes = bytes;
+    this.reserveFromAllRoom(this.usage.bytesPerWrite * count);
+  }
+
+  /** Reserves further space for deleting or replacing a value in parts. Throws like `reserveForDeletes`. */
+  reserveForFreeing(parts: number): void {
+    this.reserveFromAllRoom(parts * BYTES_PER_FREED_PART);
+    this.freedParts += parts;
   }
 
   /**
@@ -140,17 +147,22 @@ export class DiskSpace {
     }
   }
 
+  private reserveFromAllRoom(bytes: number): void {
+    if (this.reservedBytes + bytes > this.usage.roomBytes) throw diskFull();
+    this.reservedBytes += bytes;
+  }
+
   /**
    * Whether a value may be written. The less room the transaction leaves on the disk, the more free pages the
    * file has to contain:
    * - Room for the full reserve (the tail, the space that is kept free, and all logouts): no free pages.
    * - Room for the tail: free pages for all logouts, and for REUSE_MARGIN.
    * - Room only for the part of the tail that belongs to deletes: further free pages that stand in for the
-   *   tail, even if fragmentation wastes the most.
+   *   tail.
    *
    * @param transactionBytes all reservations of the transaction, including the one for this value
    */
-  private leavesRoomForDeletes(transactionBytes: number, valueBytes: number): boolean {
+  private leavesRoomForDeletes(transactionBytes: number): boolean {
     const { bytesPerWrite, roomBytes, keptFreeBytes, freePageBytes, logoutBytes } = this.usage;
     const roomLeft = roomBytes - transactionBytes;
     const leavesFullReserve = roomLeft >= TAIL_BYTES + keptFreeBytes + logoutBytes;
@@ -161,18 +173,7 @@ export class DiskSpace {
     const leavesTail = roomLeft >= TAIL_BYTES;
     if (leavesTail) return sparePageBytes >= 0;
 
-    const fitsInFreePages = sparePageBytes >= TAIL_BYTES + this.maxFragmentedBytes(valueBytes);
-    return fitsInFreePages && roomLeft >= DELETES_ONLY_BYTES;
-  }
-
-  /**
-   * Returns the size of the free pages that may be useless for a value. In the worst case, a run of free
-   * pages that is just too short for the value lies before each used page.
-   */
-  private maxFragmentedBytes(valueBytes: number): number {
-    const { pageBytes, usedPageBytes } = this.usage;
-    const adjacentPages = valueBytes > pageBytes * MAX_INLINE_SHARE ? Math.ceil(valueBytes / pageBytes) : 0;
-    return usedPageBytes * adjacentPages;
+    return sparePageBytes >= TAIL_BYTES && roomLeft >= DELETES_ONLY_BYTES;
   }
 
   private measure(): Usage {
@@ -181,13 +182,12 @@ export class DiskSpace {
     const file = sessions.getStats() as FileStats;
     const pageBytes = file.pageSize;
     const usedPages = countPages(file) + countPages(file.root) + countPages(file.free);
+    const treeLevels = file.treeDepth + file.root.treeDepth;
     const { perTreeLevel, bookkeeping, atLeast } = PAGES_PER_WRITE;
     return {
-      pageBytes,
-      bytesPerWrite: pageBytes * Math.max(atLeast, bookkeeping + perTreeLevel * file.treeDepth),
+      bytesPerWrite: pageBytes * Math.max(atLeast, bookkeeping + perTreeLevel * treeLevels),
       roomBytes: disk.freeBytes + Math.max(0, this.tailBytes(file)),
       keptFreeBytes: Math.min(KEPT_FREE_BYTES, disk.totalBytes * KEPT_FREE_SHARE),
-      usedPageBytes: usedPages * pageBytes,
       freePageBytes: (file.lastPageNumber - usedPages) * pageBytes,
       logoutBytes: file.entryCount * BYTES_PER_LOGOUT,
     };

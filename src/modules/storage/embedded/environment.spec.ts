@@ -47,7 +47,7 @@ describe('openEnvironment', () => {
     expectRefusal('EISDIR');
   });
 
-  it.each(['4', '6'])('refuses a file with the format of another version: %s', async (format) => {
+  it.each(['4', '7'])('refuses a file with the format of another version: %s', async (format) => {
     const other = open<Buffer, Buffer>({
       path: directory,
       noSubdir: false,
@@ -56,6 +56,6 @@ describe('openEnvironment', () => {
     });
     await other.put(Buffer.from('format'), Buffer.from(format));
     await other.close();
-    expectRefusal(`has format ${format}, and this version of the service reads format 5`);
+    expectRefusal(`has format ${format}, and this version of the service reads formats 5 and 6`);
   });
 });

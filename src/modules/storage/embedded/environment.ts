@@ -8,9 +8,11 @@ import { dataFile, lockFile } from './paths.js';
 
 /**
  * The version of the format of rows and their keys, which the file stores under FORMAT_KEY. Increase it when
- * the format changes: a file with another version is refused.
+ * the format changes: a file whose version is not in READABLE_FORMATS is refused.
  */
-const FORMAT = '5';
+const FORMAT = '6';
+/** Format 5 has no values in parts (value-parts.ts). Such a file gets the new number with its first one. */
+const READABLE_FORMATS = ['5', FORMAT];
 const FORMAT_KEY = Buffer.from('format');
 
 /**
@@ -19,13 +21,30 @@ const FORMAT_KEY = Buffer.from('format');
  */
 export const OWN_TABLE = '';
 
+/** Options that lmdb reads in its env.cpp, but does not declare. */
+interface UndeclaredOptions {
+  permissionsMode: number;
+  noReadAhead: boolean;
+  maxFreeSpaceToLoad: number;
+  maxFreeSpaceToRetain: number;
+}
+
+/**
+ * The length of the list of free pages at which LMDB stops loading more of it, and above which it drops the
+ * list from memory after a commit. Each commit checks the whole loaded list, so lmdb's defaults of 50,000 and
+ * 75,000 slow all commits once many sessions have expired. The file keeps all free pages.
+ */
+export const LOADED_FREE_PAGES = 500;
+
 const BINARY = { keyEncoding: 'binary', encoding: 'binary' } as const;
-const OPTIONS: RootDatabaseOptions & { permissionsMode: number; noReadAhead: boolean } = {
+const OPTIONS: RootDatabaseOptions & UndeclaredOptions = {
   ...BINARY,
   maxDbs: 1,
   // Address space, not disk or memory. A file that outgrows its map is mapped again, and the old map stays in
   // memory.
   mapSize: 64 * 1024 ** 3,
+  maxFreeSpaceToLoad: LOADED_FREE_PAGES,
+  maxFreeSpaceToRetain: LOADED_FREE_PAGES,
   // Adjacent rows are scattered over the file. By default, the kernel may read megabytes around each of them.
   noReadAhead: true,
   noSubdir: false, // By default, LMDB takes a directory with a dot in its name for a file.
@@ -40,10 +59,11 @@ const OPTIONS: RootDatabaseOptions & { permissionsMode: number; noReadAhead: boo
 /** An open LMDB file, which LMDB calls an environment, with its database. */
 export interface Environment {
   directory: string;
+  /** Has the number of the format, and the further parts of large values. */
   root: RootDatabase<Buffer, Buffer>;
   /**
    * The rows of all tables. The version of an entry is its expiry, in milliseconds since the epoch, or
-   * Infinity.
+   * Infinity. A large value is incomplete here: read it with `readEntry`.
    */
   sessions: Database<Buffer, Buffer>;
 }
@@ -150,11 +170,16 @@ export function assertNoReaders(root: Environment['root']): void {
     throw new InUseError(`is in use by process ${[...pids].join(', ')}: one service at a time may use it`);
 }
 
+/** Writes the number of the present format, so that a release that would misread the file refuses it. */
+export function markFormat(root: Environment['root']): void {
+  void root.put(FORMAT_KEY, Buffer.from(FORMAT));
+}
+
 function checkFormat(root: RootDatabase<Buffer, Buffer>): void {
   const format = root.getBinary(FORMAT_KEY)?.toString();
-  if (format === undefined) void root.put(FORMAT_KEY, Buffer.from(FORMAT));
-  else if (format !== FORMAT)
+  if (format === undefined) markFormat(root);
+  else if (!READABLE_FORMATS.includes(format))
     throw new FileRefusedError(
-      `has format ${format}, and this version of the service reads format ${FORMAT}; remove the directory to start without its sessions`,
+      `has format ${format}, and this version of the service reads formats ${READABLE_FORMATS.join(' and ')}; remove the directory to start without its sessions`,
     );
 }

@@ -5,6 +5,10 @@ import { ABORT } from 'lmdb';
 import { DiskSpace } from './disk-space.js';
 import { openRoot, openSessions } from './environment.js';
 import { dataFile } from './paths.js';
+import { joinParts } from './value-parts.js';
+
+/** How much of the list of free pages is read. The service cannot write meanwhile. */
+const CHECKED_FREE_PAGES = 50_000;
 
 const directory = process.argv[2]!;
 const roomBytes = Number(process.argv[3]);
@@ -15,13 +19,16 @@ try {
     process.setgid?.(gid);
     process.setuid?.(uid);
   }
-  const root = openRoot(directory, { noReadAhead: false });
+  const root = openRoot(directory, { noReadAhead: false, maxFreeSpaceToLoad: CHECKED_FREE_PAGES });
   const sessions = openSessions(root);
   // Both reads run in one turn of the event loop, and therefore see the same commit.
   const { entryCount } = sessions.getStats() as { entryCount: number };
   let rows = 0;
-  // A row always has an expiry, unless its value begins on a zeroed page.
-  for (const { version } of sessions.getRange({ versions: true })) if (version) rows++;
+  for (const { key, value, version } of sessions.getRange({ versions: true })) {
+    joinParts(root, key, value);
+    // A row always has an expiry, unless its value begins on a zeroed page.
+    if (version) rows++;
+  }
   if (rows !== entryCount) throw new Error(`MDB_CORRUPTED: found ${rows} of ${entryCount} rows`);
   // Only a write reads the list of free pages. This one is never committed.
   root.transactionSync(() => {

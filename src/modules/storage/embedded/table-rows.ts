@@ -1,6 +1,7 @@
 import type { Row } from '../session.store.js';
 import type { StoredRow, TableReader } from '../table.store.js';
 import { type Environment, openRoot, openSessions, OWN_TABLE, rowKey, rowRange } from './environment.js';
+import { joinParts, readEntry } from './value-parts.js';
 
 /** How many rows a sample examines, expired ones included. It blocks the process meanwhile. */
 const SAMPLED_ROWS = 10_000;
@@ -17,10 +18,10 @@ export async function withTableReader<T>(
 ): Promise<T> {
   const root = openRoot(directory, { readOnly: true });
   try {
-    const sessions = openSessions(root);
+    const environment = { directory, root, sessions: openSessions(root) };
     return await use({
-      readKeyRecord: (table) => Promise.resolve(sessions.getEntry(rowKey(keyRecordRow(table)))),
-      sampleRows: (table, visit) => Promise.resolve(sampleTable(sessions, table, visit)),
+      readKeyRecord: (table) => Promise.resolve(readEntry(environment, rowKey(keyRecordRow(table)))),
+      sampleRows: (table, visit) => Promise.resolve(sampleTable(environment, table, visit)),
     });
   } finally {
     await root.close();
@@ -29,17 +30,19 @@ export async function withTableReader<T>(
 
 /** Passes the first sessions of a table that have not expired to `visit`. */
 export function sampleTable(
-  sessions: Environment['sessions'],
+  { root, sessions }: Environment,
   table: string,
   visit: (row: StoredRow) => void,
 ): void {
   const range = rowRange(table);
-  for (const { key, value, version = 0 } of sessions.getRange({
+  for (const { key, value: first, version = 0 } of sessions.getRange({
     ...range,
     limit: SAMPLED_ROWS,
     versions: true,
   })) {
+    if (version <= Date.now()) continue;
+    const value = joinParts(root, key, first);
     const ttlSeconds = version === Infinity ? 0 : Math.ceil((version - Date.now()) / 1000);
-    if (version > Date.now()) visit({ key: key.toString('utf8', range.start.length), value, ttlSeconds });
+    visit({ key: key.toString('utf8', range.start.length), value, ttlSeconds });
   }
 }

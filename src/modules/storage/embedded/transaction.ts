@@ -2,26 +2,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { DiskSpace } from './disk-space.js';
 import type { Environment } from './environment.js';
 import type { StoreFile } from './store-file.js';
+import { countParts, type Entry, readEntry, type Write, writeEntry } from './value-parts.js';
 
 /** How long a failed commit waits for its cause, which usually comes in the same turn of the event loop. */
 const CAUSE_WAIT_MS = 100;
 
 /** Reads and writes inside a transaction, which other changes share. */
 export type Change<T> = (transaction: Transaction) => T;
-
-interface Entry {
-  value: Buffer;
-  /** The expiry, in milliseconds since the epoch, or Infinity. */
-  version: number;
-}
-
-interface Write {
-  key: Buffer;
-  /** Undefined for a delete. */
-  entry?: Entry;
-  /** Whether the file had the row before this transaction. */
-  existed: boolean;
-}
 
 /**
  * Collects the writes of one commit in memory, and gives them to LMDB as one atomic batch.
@@ -59,9 +46,9 @@ export class Transaction {
   }
 
   /** Returns a row as the earlier changes have left it, even if it has expired. */
-  getEntry(key: Buffer): Partial<Entry> | undefined {
+  getEntry(key: Buffer): Entry | undefined {
     const write = this.writes.get(key.toString('latin1'));
-    return write ? write.entry : this.environment.sessions.getEntry(key);
+    return write ? write.entry : readEntry(this.environment, key);
   }
 
   /** Whether an earlier change has written or deleted the row. */
@@ -81,23 +68,24 @@ export class Transaction {
 
   /** Resolves when all writes are on disk, in the file that a restart would open. */
   async commit(): Promise<void> {
-    const { root, sessions } = this.environment;
+    const { root } = this.environment;
     const writeAll = () => {
-      for (const { key, entry } of this.writes.values())
-        void (entry ? sessions.put(key, entry.value, entry.version) : sessions.remove(key));
+      for (const write of this.writes.values()) writeEntry(this.environment, write);
     };
     // A reader that was killed, as in an interrupted `kask doctor`, keeps LMDB from reusing pages. lmdb
     // removes such readers only every ten minutes, and each commit would enlarge the file until then.
     root.readerCheck();
-    const changesRows = [...this.writes.values()].some(({ entry, existed }) => entry ?? existed);
+    const changesRows = [...this.writes.values()].some(({ entry, oldParts }) => entry ?? oldParts > 0);
     await this.file.commit(async () => void (await root.batch(writeAll).catch(rethrowCause)), changesRows);
     // A recovery after the commit has closed the descriptor.
     if (this.file.environment === this.environment) this.space.restoreTail();
   }
 
-  private stage(write: Omit<Write, 'existed'>): void {
+  private stage(write: Omit<Write, 'oldParts'>): void {
     // Throws if the row is on a damaged page. Only this change then fails, instead of the whole commit.
-    this.staged.push({ ...write, existed: this.environment.sessions.doesExist(write.key) });
+    const oldParts = countParts(this.environment, write.key);
+    if (oldParts > 1) this.space.reserveForFreeing(oldParts);
+    this.staged.push({ ...write, oldParts });
   }
 }
 
