@@ -9,7 +9,7 @@ import { nodeRelease } from '../test/harness/system/node-release.js';
 import { REPOSITORY } from '../test/harness/repository.js';
 
 export const DATACENTER = 'eqiad';
-const KEYSPACE = 'kask_bench';
+export const KEYSPACE = 'kask_bench';
 
 /** The files of a server. With `clientCa`, it requires a client certificate from that authority. */
 export type ServerTls = KeyPair & { clientCa?: string };
