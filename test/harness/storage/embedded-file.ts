@@ -6,6 +6,7 @@ import { StoreFile } from '../../../src/modules/storage/embedded/store-file.js';
 import { WriteQueue } from '../../../src/modules/storage/embedded/write-queue.js';
 import { temporaryDirectory } from '../system/temporary-directory.js';
 
+const TABLE = 'kask.values';
 const DAY_SECONDS = 86_400;
 const AT_ONCE = 500;
 
@@ -35,14 +36,14 @@ export class EmbeddedFile {
   put(key: string, bytes: number, ttlSeconds = DAY_SECONDS): Promise<void> {
     return this.writes.write((transaction) => {
       transaction.space.reserveForGrowth(bytes);
-      transaction.put(rowKey({ table: 'values', key }), Buffer.alloc(bytes, 'x'), ttlSeconds);
+      transaction.put(rowKey({ table: TABLE, key }), Buffer.alloc(bytes, 'x'), ttlSeconds);
     });
   }
 
   remove(key: string): Promise<void> {
     return this.writes.write((transaction) => {
       transaction.space.reserveForDeletes(1);
-      transaction.remove(rowKey({ table: 'values', key }));
+      transaction.remove(rowKey({ table: TABLE, key }));
     });
   }
 

@@ -31,6 +31,8 @@ const MAX_TRANSACTION_BYTES = 32 * MEBIBYTE;
  * a page and may split or merge it. `bookkeeping` covers the changes to the list of free pages.
  */
 const PAGES_PER_WRITE = { perTreeLevel: 2, bookkeeping: 8, atLeast: 16 };
+/** The most pages that a further delete in a range of rows copies: a leaf, and its share of the branches. */
+const PAGES_PER_ADJACENT_DELETE = 2;
 /**
  * The free pages that do not count as reusable: the space of four writes, plus twice that of the present
  * transaction. LMDB cannot reuse the pages that the latest commits have freed. The file may grow in spite of
@@ -60,6 +62,7 @@ interface FileStats extends TreeStats {
 
 /** The state of the disk and the file before a commit. */
 interface Usage {
+  pageBytes: number;
   /** The most that one write adds to the file, without its value. */
   bytesPerWrite: number;
   /** How far the pages can grow: the tail of the file and the free space of the disk. */
@@ -128,6 +131,11 @@ export class DiskSpace {
     this.reserveFromAllRoom(this.usage.bytesPerWrite * count);
   }
 
+  /** Reserves space for deleting the row after the last deleted one. Throws like `reserveForDeletes`. */
+  reserveForAdjacentDelete(): void {
+    this.reserveFromAllRoom(this.usage.pageBytes * PAGES_PER_ADJACENT_DELETE);
+  }
+
   /** Reserves further space for deleting or replacing a value in parts. Throws like `reserveForDeletes`. */
   reserveForFreeing(parts: number): void {
     this.reserveFromAllRoom(parts * BYTES_PER_FREED_PART);
@@ -185,6 +193,7 @@ export class DiskSpace {
     const treeLevels = file.treeDepth + file.root.treeDepth;
     const { perTreeLevel, bookkeeping, atLeast } = PAGES_PER_WRITE;
     return {
+      pageBytes,
       bytesPerWrite: pageBytes * Math.max(atLeast, bookkeeping + perTreeLevel * treeLevels),
       roomBytes: disk.freeBytes + Math.max(0, this.tailBytes(file)),
       keptFreeBytes: Math.min(KEPT_FREE_BYTES, disk.totalBytes * KEPT_FREE_SHARE),

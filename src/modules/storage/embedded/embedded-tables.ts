@@ -1,13 +1,14 @@
 import { rowKey, rowRange } from './environment.js';
 import { StoreFile } from './store-file.js';
 import { keyRecordRow } from './table-rows.js';
+import type { Transaction } from './transaction.js';
 import { WriteQueue } from './write-queue.js';
 
 /**
- * The number of sessions that are deleted in one batch, so that not all keys of a table are in memory at
- * once.
+ * The most sessions that one commit deletes. More would free more pages than LOADED_FREE_PAGES, which slows
+ * the commits that reuse them.
  */
-const DELETE_BATCH_SIZE = 250;
+const DELETE_BATCH_SIZE = 1_000;
 
 /** Empties tables of the embedded store, for `kask namespace empty`. The service has to be stopped. */
 export class EmbeddedTables {
@@ -28,23 +29,27 @@ export class EmbeddedTables {
 
   /** Deletes all sessions of a table, and then its key record. */
   async empty(table: string): Promise<void> {
-    const remove = (key: Buffer) =>
-      this.writes.write((transaction) => {
-        transaction.space.reserveForDeletes(1);
-        transaction.remove(key);
-      });
-    for (;;) {
-      // Also after the last delete, the file has to be the one that the service will open.
-      await this.file.recover();
-      const { sessions } = this.file.environment;
-      const keys = [...sessions.getKeys({ ...rowRange(table), limit: DELETE_BATCH_SIZE })];
-      if (keys.length === 0) break;
-      await Promise.all(keys.map(remove));
-    }
-    await remove(rowKey(keyRecordRow(table)));
+    while ((await this.writes.write((transaction) => this.removeFirstRows(table, transaction))) > 0);
+    await this.writes.write((transaction) => {
+      transaction.space.reserveForDeletes(1);
+      transaction.remove(rowKey(keyRecordRow(table)));
+    });
   }
 
   async close(): Promise<void> {
     await this.file.close();
+  }
+
+  /** Removes as many rows as fit in the transaction, and returns their number. */
+  private removeFirstRows(table: string, transaction: Transaction): number {
+    const { space } = transaction;
+    let rows = 0;
+    space.reserveForDeletes(2); // The paths to both ends of the range.
+    for (const key of this.file.environment.sessions.getKeys(rowRange(table))) {
+      space.reserveForAdjacentDelete();
+      transaction.remove(key);
+      if (++rows === DELETE_BATCH_SIZE || space.isTransactionFull) break;
+    }
+    return rows;
   }
 }
