@@ -143,17 +143,13 @@ describe('doctor warns that it has not asked', () => {
     expect(kask.stdout).not.toMatch(/client refused|handshake failed/);
   });
 
-  it('an older version for its failures and settings', async () => {
+  it('another program that has its port', async () => {
     const listen_port = await freePort();
-    const server = createHttpServer(({ url }, response) => {
-      if (url === '/metrics/diagnosis') response.writeHead(404).end('{"status":404}');
-      else response.end('{"error":{}}');
-    }).listen(listen_port, '127.0.0.1');
-    await once(server, 'listening');
+    const server = createHttpServer((_, response) => response.writeHead(404).end());
+    await once(server.listen(listen_port, '127.0.0.1'), 'listening');
     const lines = await report({ listen_port }).finally(() => server.close());
     expect(lines).toEqual([
-      READY,
-      expect.stringMatching(/^warn service: has an older version, .* not checked/),
+      expect.stringMatching(/^warn service: not asked: no answer of Kask .*\(status 404\)/),
     ]);
   });
 });

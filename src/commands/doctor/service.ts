@@ -65,13 +65,13 @@ export async function checkService(settings: Settings): Promise<CheckResult[]> {
     const [readiness, metrics, diagnosis] = await Promise.all([
       requestPage(`${origin}/healthz/ready`, { socketPath, statuses: [200, 503] }),
       scrape(),
-      requestPage(`${origin}/metrics/diagnosis`, { socketPath, statuses: [200, 404] }),
+      requestPage(`${origin}/metrics/diagnosis`, { socketPath }),
     ]);
     return [
       ...checkReadiness(JSON.parse(readiness) as Readiness),
       ...checkEmbeddedPath(settings),
       ...checkReloads(metrics),
-      ...checkDiagnosisPage(diagnosis, settings),
+      ...checkDiagnosis(JSON.parse(diagnosis) as Diagnosis, settings),
       ...checkMetrics(metrics),
       ...(await checkSecondReads(metrics, scrape)),
     ];
@@ -88,13 +88,6 @@ export async function checkService(settings: Settings): Promise<CheckResult[]> {
 
 function notAsked(reason: string, fix?: string): CheckResult {
   return warn('service', `not asked: ${reason}, so ${UNCHECKED}`, fix);
-}
-
-/** Before an upgrade, doctor meets a process of an older version, which answers with the problem of a 404. */
-function checkDiagnosisPage(page: string, settings: Settings): CheckResult[] {
-  const diagnosis = JSON.parse(page) as Diagnosis | { status: 404 };
-  if ('failures' in diagnosis) return checkDiagnosis(diagnosis, settings);
-  return [warn('service', `has an older version, so ${UNCHECKED}`, 'run this again after the upgrade')];
 }
 
 /**
