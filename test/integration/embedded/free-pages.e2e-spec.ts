@@ -16,16 +16,22 @@ describe('the free pages of the embedded store', () => {
   beforeEach(() => (file = new EmbeddedFile()));
   afterEach(() => file.close());
 
-  it('take large values after many sessions have expired, and are not all loaded for that', async () => {
-    await file.fill({ count: 60_000, bytes: () => 1_000, hasExpired: nineTenths });
+  it('take large values after many sessions have expired', async () => {
+    await file.fill({ count: 20_000, bytes: () => 1_000, hasExpired: nineTenths });
     await file.sweep();
     const { bytes } = file;
-    // A commit that loads the list of free pages writes it again, and all later commits check it.
     expect(await bytesWrittenBy(() => file.put('large', 200_000))).toBeLessThan(300_000);
     await file.put('huge', 8_000_000);
-    // The record of these pages needs adjacent pages itself.
-    expect(await bytesWrittenBy(() => file.remove('huge'))).toBeLessThan(150_000);
     expect(file.bytes - bytes).toBeLessThan(50_000);
+  }, 300_000);
+
+  it('are not all loaded in a search for adjacent ones', async () => {
+    await file.fill({ count: 40_000, bytes: () => 3_000, hasExpired: (i) => i % 2 > 0 });
+    await file.sweep();
+    await file.put('huge', 16_000_000);
+    // The list of this value's pages needs adjacent pages itself. A commit writes all entries that it has
+    // loaded, about 400 kB without a limit, and each later commit checks them.
+    expect(await bytesWrittenBy(() => file.remove('huge'))).toBeLessThan(200_000);
   }, 300_000);
 
   it('are enough for wave after wave of small and large sessions that expire', async () => {
