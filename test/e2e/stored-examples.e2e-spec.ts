@@ -82,9 +82,9 @@ describe('the file of the embedded store', () => {
   const LARGE = 'large'.repeat(4_000);
 
   /** The file has pages of 4 KiB. LMDB takes that size from the file, also where the system has another. */
-  function unpack(): string {
+  function unpack(name = 'embedded.mdb.gz'): string {
     const directory = temporaryDirectory();
-    writeFileSync(path.join(directory, 'data.mdb'), gunzipSync(readFileSync(example('embedded.mdb.gz'))));
+    writeFileSync(path.join(directory, 'data.mdb'), gunzipSync(readFileSync(example(name))));
     return directory;
   }
 
@@ -110,6 +110,14 @@ describe('the file of the embedded store', () => {
     expect(await client.get('forever')).toMatchObject({ ttl: 0 });
     for (const key of ['deleted', 'closed']) await client.set(key, 'again');
     expect([await read('deleted'), await read('closed')]).toEqual(['again', undefined]);
+  });
+
+  it('is read with its values in parts', async () => {
+    await start({ embedded: { path: unpack('embedded-parts.mdb.gz') } });
+    for (const bytes of [4_063, 4_064, 4_065, 8_128, 20_000]) {
+      const numbers = Array.from({ length: bytes }, (_, i) => i).join();
+      expect(await read(String(bytes))).toBe(numbers.slice(0, bytes));
+    }
   });
 
   it('has the entries that the same requests write today', async () => {

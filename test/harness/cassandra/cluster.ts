@@ -287,6 +287,6 @@ async function checkRing(client: Client, size: number): Promise<void> {
 
 function directoryForNodes(): string {
   if (!existsSync(MEMORY)) return tmpdir();
-  const { bavail, bsize } = statfsSync(MEMORY);
-  return bavail * bsize > MEMORY_BYTES ? MEMORY : tmpdir();
+  const { bavail, frsize } = statfsSync(MEMORY);
+  return bavail * frsize > MEMORY_BYTES ? MEMORY : tmpdir();
 }
