@@ -71,11 +71,12 @@ final class Settings
     private static function faultOf(#[SensitiveParameter] string $pem, string $label): ?string
     {
         $blocks = substr_count($pem, '-----BEGIN');
+        $boundaries = [];
         return match (true) {
             $pem === '' => 'is empty',
             $blocks === 0 || str_contains($pem, "\0") => 'is not PEM in ASCII. Convert DER, P12 or UTF-16',
             !str_contains($pem, "$label-----") => "has no block with a $label",
-            preg_match_all(self::BOUNDARY, $pem) !== 2 * $blocks =>
+            preg_match_all(self::BOUNDARY, $pem, $boundaries) !== 2 * $blocks =>
                 'needs each BEGIN and END on a line of its own, without an indent, that ends with LF or CRLF',
             $label === 'PRIVATE KEY' && str_contains($pem, 'ENCRYPTED') => 'is encrypted. Decrypt it',
             preg_match('/-----BEGIN.*\n\s*\n/', $pem) === 1 => 'has empty lines inside a block',
