@@ -39,8 +39,12 @@ const PAGES_PER_ADJACENT_DELETE = 2;
  * this margin.
  */
 const REUSE_MARGIN = { writes: 4, transactions: 2 };
-/** The space that a value in parts needs for the keys and headers of these parts, as a share of its size. */
-const PARTS_OVERHEAD = 1 / 20;
+/**
+ * The space that a value needs, as a multiple of its size. A part fills a page of 4 KiB, and adds a key.
+ * Larger pages, as on some arm64 systems, may stay half empty.
+ */
+const SPACE_PER_BYTE = { smallPages: 1.05, largePages: 2.2 };
+const SMALL_PAGE_BYTES = 4_096;
 /** The space that a deleted part needs in the list of free pages, which LMDB may write several times. */
 const BYTES_PER_FREED_PART = 32;
 
@@ -118,7 +122,8 @@ export class DiskSpace {
    * StorageError if the disk is full.
    */
   reserveForGrowth(valueBytes: number, deletes = 0): void {
-    const storedBytes = valueBytes * (1 + PARTS_OVERHEAD);
+    const { smallPages, largePages } = SPACE_PER_BYTE;
+    const storedBytes = valueBytes * (this.usage.pageBytes > SMALL_PAGE_BYTES ? largePages : smallPages);
     const bytes = this.reservedBytes + this.usage.bytesPerWrite * (1 + deletes) + storedBytes;
     if (!this.leavesRoomForDeletes(bytes)) throw diskFull();
     this.reservedBytes = bytes;

@@ -1,6 +1,8 @@
 import { getLastVersion } from 'lmdb';
+import { LOADED_FREE_PAGES } from './environment.js';
 import type { StoreFile } from './store-file.js';
 import type { Change } from './transaction.js';
+import { countParts } from './value-parts.js';
 
 /** How long a step may read. The limit is a time, because rows that are not in memory are slow to read. */
 const STEP_MS = 2;
@@ -80,13 +82,18 @@ export class ExpirySweeper {
     this.file.assertUnchanged();
     const end = performance.now() + STEP_MS;
     const found = { expired: [] as Buffer[], rows: 0 };
+    let parts = 0;
     for (const key of this.file.environment.sessions.getKeys({ start: this.nextKey })) {
       this.nextKey = key;
-      const isOver = this.budgetRows === 0 || performance.now() > end || found.expired.length === MAX_DELETES;
+      // More parts would need several commits, and requests would wait for all of them.
+      const isFull = found.expired.length === MAX_DELETES || parts >= LOADED_FREE_PAGES;
+      const isOver = isFull || this.budgetRows === 0 || performance.now() > end;
       if (found.rows > 0 && isOver) return found;
       found.rows++;
       this.budgetRows = Math.max(this.budgetRows - 1, 0);
-      if (this.hasExpired(key)) found.expired.push(key);
+      if (!this.hasExpired(key)) continue;
+      found.expired.push(key);
+      parts += countParts(this.file.environment, key);
     }
     this.nextKey = undefined;
     return found;

@@ -3,9 +3,11 @@ import { eventually } from '../../../../test/harness/poll.js';
 import { openEmbeddedStore } from '../../../../test/harness/storage/storage-module.js';
 import type { StoreClient } from '../../../../test/harness/storage/store-client.js';
 import { temporaryDirectory } from '../../../../test/harness/system/temporary-directory.js';
+import { DiskSpace } from './disk-space.js';
 import type { EmbeddedSessionStore } from './embedded-session.store.js';
-import { type Environment, openEnvironment, rowKey } from './environment.js';
+import { type Environment, openEnvironment, openRoot, rowKey } from './environment.js';
 import type { StoreFile } from './store-file.js';
+import type { WriteQueue } from './write-queue.js';
 
 const DAY = { ttlSeconds: 86_400 };
 const ROW = { table: 'values', key: 'key' };
@@ -93,6 +95,38 @@ describe('a value in parts', () => {
     await Promise.all(rows.map((row) => store.delete(row)));
     expect(batch).toHaveBeenCalledTimes(3);
   });
+
+  it('expires in steps of one commit, so that requests do not wait for many', async () => {
+    const rows = Array.from({ length: 12 }, (_, i) => ({ ...ROW, key: `key ${i}` }));
+    await Promise.all(rows.map((row) => store.set(row, Buffer.alloc(1_100_000), DAY)));
+    const queue = Reflect.get(store.inner, 'writes') as WriteQueue;
+    const write = jest.spyOn(queue, 'write');
+    const batch = jest.spyOn(environment().root, 'batch');
+    jest.spyOn(performance, 'now').mockReturnValue(performance.now());
+    jest.spyOn(Date, 'now').mockReturnValue(Date.now() + 2 * 86_400_000);
+    await eventually(() => expect(storedParts()).toEqual([]), 10_000);
+    const firstCommit = batch.mock.invocationCallOrder[0]!;
+    expect(write.mock.invocationCallOrder.filter((order) => order < firstCommit).length).toBeLessThanOrEqual(
+      2,
+    );
+  });
+
+  it.each([4_096, 8_192, 16_384, 65_536])(
+    'needs no more than it reserves in pages of %i bytes',
+    async (pageSize) => {
+      await store.inner.onApplicationShutdown();
+      await openRoot((directory = temporaryDirectory()), { pageSize }).close();
+      store = await openEmbeddedStore(directory);
+      const usedBytes = () =>
+        (environment().sessions.getStats() as { lastPageNumber: number }).lastPageNumber * pageSize;
+      const reserve = jest.spyOn(DiskSpace.prototype, 'reserveForGrowth');
+      const before = usedBytes();
+      await store.set(ROW, Buffer.alloc(8_000_000), DAY);
+      expect(usedBytes() - before).toBeLessThanOrEqual(
+        Reflect.get(reserve.mock.contexts[0] as object, 'reservedBytes') as number,
+      );
+    },
+  );
 
   it('is not returned without its last part', async () => {
     await store.set(ROW, randomBytes(10_000), DAY);
