@@ -2,6 +2,7 @@ import { deflateSync } from 'node:zlib';
 import { types } from 'cassandra-driver';
 import { OPCODE } from '../../../test/harness/cassandra/frames.js';
 import { MisbehavingNode } from '../../../test/harness/cassandra/misbehaving-node.js';
+import { CassandraSettings } from '../../config/sections/cassandra-settings.js';
 import { Settings } from '../../config/settings.js';
 import { checkSessions } from './sessions.js';
 
@@ -62,6 +63,15 @@ it('names the local datacenter if only its nodes are down', async () => {
     'ok',
   ]);
 });
+
+it.each([true, false])(
+  'tries a second read only if the service sends them: remote_fallback is %s',
+  async (remote_fallback) => {
+    const cassandra = Object.assign(new CassandraSettings(), { remote_fallback });
+    const checked = (await check('eqiad', { cassandra })).map(({ what }) => what);
+    expect(checked.some((what) => what.includes('read at EACH_QUORUM'))).toBe(remote_fallback);
+  },
+);
 
 it('does not advise to turn off the fallback to a datacenter that is down', async () => {
   expect(await check()).toContainEqual({

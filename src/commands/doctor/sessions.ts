@@ -93,7 +93,8 @@ export async function checkSessions(
       const remotes = datacentersWithSessions(schema).filter((each) => each !== client.datacenter);
       const fallbacks = await Promise.all(remotes.map((each) => tryFallback(tables, trialIn(each))));
       if (results.some(({ verdict }) => verdict === 'fail')) return [...results, ...fallbacks];
-      if (remotes.length > 0) results.push(...(await tryOperation(SECOND_READ, tables, local)));
+      if (remotes.length > 0 && cassandra.remote_fallback)
+        results.push(...(await tryOperation(SECOND_READ, tables, local)));
       const usable = remotes.filter((_, i) => cassandra.remote_fallback && fallbacks[i]?.verdict === 'ok');
       const large = await Promise.all([
         tryLargeValue(tables[0]!, trialIn(client.datacenter), fail),

@@ -1,4 +1,4 @@
-import type { Client } from 'cassandra-driver';
+import { type Client, types } from 'cassandra-driver';
 import { stub } from '../../../../test/harness/stub.js';
 import { assertSessionTables, sampleSessionTable } from './session-table.js';
 
@@ -61,6 +61,14 @@ describe('a sample', () => {
     await sampleSessionTable({ execute } as unknown as Client, 'kask.values', ({ key }) => keys.push(key));
     return keys;
   }
+
+  it('is read only in the local datacenter', async () => {
+    const execute = jest.fn().mockResolvedValue({ rows: [] });
+    await sampleSessionTable({ execute } as unknown as Client, 'kask.values', () => undefined);
+    expect(execute.mock.calls).toMatchObject([
+      [expect.any(String), [], { consistency: types.consistencies.localQuorum }],
+    ]);
+  });
 
   it("leaves out Kask's own rows", async () =>
     expect(await sample(['kask:probe:doctor:1', 'kask:keys\0'], ['ada'])).toEqual(['ada']));

@@ -1,4 +1,4 @@
-import type { Client } from 'cassandra-driver';
+import { type Client, types } from 'cassandra-driver';
 import { ROW_PREFIX } from '../encryption/encrypted-row.js';
 import { UNUSED_KEY } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
@@ -41,7 +41,8 @@ export async function sampleSessionTable(
   visit: (row: StoredRow) => void,
 ): Promise<void> {
   const cql = `SELECT key, value, TTL(value) AS ttl FROM ${qualified(parseTable(table))} LIMIT ${SAMPLE.rows}`;
-  const options = { ...UNPREPARED, fetchSize: SAMPLE.pageRows };
+  // ONE could read in another datacenter, and a guardrail may forbid LOCAL_ONE.
+  const options = { ...UNPREPARED, consistency: types.consistencies.localQuorum, fetchSize: SAMPLE.pageRows };
   let pageState: string | undefined;
   do {
     const page = await client.execute(cql, [], { ...options, pageState });
