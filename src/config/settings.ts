@@ -80,7 +80,12 @@ export class EmbeddedSettings {
    * and `cassandra.table` also name the table in this store. If you change either, Kask no longer finds the
    * existing sessions.
    */
-  @IsText({ expected: 'the path of a directory' })
+  // With or without the white space, the path may name another directory than the one with the sessions.
+  @IsText({
+    expected: 'the path of a directory, without white space around it',
+    accepts: (path) => path !== '' && path === path.trim(),
+    keepsWhiteSpace: true,
+  })
   path = './data';
 }
 

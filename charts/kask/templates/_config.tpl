@@ -61,8 +61,8 @@
   {{- $isWanted := and (kindIs "map" $tls) (or (not $tls) (eq (toString $tls.enable_host_verification) "true")) }}
   {{- if and $isWanted (not (contains "KASK_CASSANDRA_TLS_CA" (toJson $app.env))) }}{{ fail "cassandra.tls.ca is missing: set it, or remove cassandra.tls" }}{{ end }}
 {{- end }}
-{{- /* The service accepts any case, and the templates compare with lower case. */}}
-{{- with $config.storage }}{{ $_ := set $config "storage" (toString . | lower) }}{{ end }}
+{{- /* The service accepts any case and blanks, and the templates compare with lower case. */}}
+{{- with $config.storage }}{{ $_ := set $config "storage" (toString . | trim | lower) }}{{ end }}
 {{- toYaml $config }}
 {{- end }}
 
@@ -78,7 +78,7 @@ neither has the setting, and `unknown` for a variable that Kubernetes reads from
     {{- $value = .value | default (ternary "unknown" $value (hasKey . "valueFrom")) }}
   {{- end }}
 {{- end }}
-{{- $value }}
+{{- toString $value | trim }}
 {{- end }}
 
 {{- define "kask.config.cassandra" -}}

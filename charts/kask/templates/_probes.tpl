@@ -38,5 +38,5 @@ A probe with another handler stays unchanged.
 {{- end }}
 
 {{- define "kask.clientAuth" -}}
-{{- dig "tls" "client_auth" "none" (include "kask.config" . | fromYaml) | toString | lower }}
+{{- dig "tls" "client_auth" "none" (include "kask.config" . | fromYaml) | toString | trim | lower }}
 {{- end }}

@@ -20,6 +20,8 @@ export interface Setting {
   required?: boolean;
   /** Secrets are never shown, and can be read from a file that a variable names. */
   secret?: boolean;
+  /** Whether the white space around a value reaches its validation. It always does for a secret. */
+  keepsWhiteSpace?: boolean;
   isList?: boolean;
   /** Whether an empty list or section counts as set, because it allows less than a missing one. */
   canBeEmpty?: boolean;
@@ -100,7 +102,10 @@ export function allSettings(section: SectionClass, prefix = ''): [path: string, 
 }
 
 /** Declares a string that passes `accepts` after `convert`. By default, only the empty string is invalid. */
-export function IsText({ accepts = Boolean, ...setting }: TextOptions & Pick<Setting, 'convert'>) {
+export function IsText({
+  accepts = Boolean,
+  ...setting
+}: TextOptions & Pick<Setting, 'convert' | 'keepsWhiteSpace'>) {
   return declare(setting, IsAcceptedText(accepts));
 }
 

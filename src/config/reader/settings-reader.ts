@@ -73,7 +73,7 @@ export class SettingsReader {
     if (isSet && isEmpty(part.content)) return [];
     const written = this.variables.get(part.path) ?? readRawSetting(part, isOptional);
     if (!written) return undefined;
-    const value = setting.secret ? written.value : trimValue(written.value);
+    const value = setting.secret || setting.keepsWhiteSpace ? written.value : trimValue(written.value);
     this.report.written.set(part.path, { ...written, value });
     const stray = setting.secret && typeof value === 'string' && findStrayCharacter(value);
     if (stray) this.report.warn(part.path, stray);

@@ -708,6 +708,15 @@ describe('the environment', () => {
     }
   });
 
+  it.each(['data\r', 'data\n', ' data'])(
+    'may not name the embedded store as %j, which could hide its sessions',
+    (path) => {
+      expect(faults('', { KASK_EMBEDDED_PATH: path })).toEqual([
+        expect.stringContaining('without white space'),
+      ]);
+    },
+  );
+
   it('may have white space around a value, as from a Secret or a file of Windows', () => {
     const { settings } = load('', { KASK_LISTEN_PORT: '1\n', KASK_CASSANDRA_LOCAL_DC: ' eqiad\r' });
     expect(settings).toMatchObject({ listen_port: 1, cassandra: { local_dc: 'eqiad' } });

@@ -37,6 +37,7 @@ it.each<[string, (pem: string) => string | Buffer]>([
   ['blanks for line breaks', (pem) => pem.replaceAll('\n', ' ')],
   ['no line break after a block', (pem) => pem.replace(/(END .*)\n/g, '$1')],
   ['a comment in Latin-1', (pem) => Buffer.from(`# Zürich\n${pem}`, 'latin1')],
+  ['banners', (pem) => `=== BEGIN ROOT CERTIFICATE ===\n${pem}--- END ROOT CERTIFICATE ---\n`],
   ['descriptions', (pem) => pem.replaceAll('-----BEGIN', 'subject=CN = FRONT-END CERTIFICATE\n-----BEGIN')],
 ])('a PEM file with %s gives the same blocks as a clean one', (_, save) => {
   expect(read(save(first + second))).toBe(first + second);
@@ -73,6 +74,8 @@ describe('a second certificate is not skipped, but reported', () => {
     ['after a comment without a line break', `# of 2027${second}`, NO_BEGIN],
     ['with four dashes', second.slice(1), NO_BEGIN],
     ['with the dashes of a word processor', second.replaceAll('-----', '—–'), NO_BEGIN],
+    ['without dashes', second.replaceAll('-', ''), NO_BEGIN],
+    ['with blanks beside its dashes', second.replaceAll('-----', ' ----- '), NO_BEGIN],
     ['without its first line', second.replace(/.*\n/, ''), NO_BEGIN],
     ['without its end', second.slice(0, -100), UNFINISHED],
     ['with escaped line breaks', second.replaceAll('\n', '\\n'), UNFINISHED],

@@ -17,8 +17,9 @@ const FAULTS: [pattern: RegExp, reason: string][] = [
     /-----BEGIN [A-Z\d ]{1,40}-----/,
     'has a block without its `-----END`, or with other text than base64, from line',
   ],
+  // The base64 of a certificate begins with MII.
   [
-    /(^[^\w\r\n]*|-----)(BEGIN|END)\s[A-Z\d ]{0,40}(CERTIFICATE|KEY|CRL|PKCS7)/m,
+    /\p{Dash}(BEGIN|END)\s[A-Z\d ]{0,40}(CERTIFICATE|KEY|CRL|PKCS7)\p{Dash}|\bMII[A-Za-z\d+/]{57}/u,
     'has a block with a damaged or missing `-----BEGIN`, in line',
   ],
   [/[^\s\0][^\S\r\n]*\0/, 'has text before `-----BEGIN` (only `#` comments a block out), in line'],

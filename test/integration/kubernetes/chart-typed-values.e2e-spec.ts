@@ -128,6 +128,7 @@ it.each([
   ['mesh.idle_timeout=4500ms', "/mesh/idle_timeout': '4500ms' does not match"],
   ['mesh.local_access_log_min_code=5xx', "/mesh/local_access_log_min_code': '5xx' does not match"],
   ['mesh.certmanager.extraFQDNs=a.example', "/mesh/certmanager/extraFQDNs': got string"],
+  ['config.storage=embedded ,config.embedded.path=/data', 'storage: embedded needs'],
   ['secrets.tls.existingSecret=a,config.tls.client_auth=Required', 'probes have no client certificate'],
 ])('--set %s is refused with its cause', (value, cause) => {
   expect(() => render({}, { flags: ['--set', value] })).toThrow(cause);
