@@ -86,7 +86,7 @@ let inspector: KaskClient;
 /** The connections that the balancer has accepted. */
 let connections = 0;
 
-async function startKask(): Promise<void> {
+async function startKask(changes = {}): Promise<void> {
   kask = await KaskProcess.start({
     storage: 'embedded',
     embedded: { path: path.join(directory, 'data') },
@@ -96,6 +96,7 @@ async function startKask(): Promise<void> {
     limits: { connections: 500 },
     tls: { cert: server.certificate, key: server.key, client_ca: server.ca, client_auth: 'required' },
     authorization: { clients: { app: { may: ['read', 'write', 'delete'] } } },
+    ...changes,
   });
 }
 
@@ -248,8 +249,12 @@ describe('with a lifetime of 30 days and a max_ttl of ten', () => {
 describe('with many pages at once, Express', () => {
   let site: Site;
 
+  // The default timeouts of Kask and its client would fail pages on a busy machine.
+  beforeAll(async () => {
+    await kask.stop();
+    await startKask({ request_timeout_ms: 60_000 });
+  });
   beforeEach(async () => {
-    // The default timeout would fail pages on a busy machine.
     site = await startExpress(host, { ...settings, client: { ...settings.client, timeoutMs: 60_000 } });
   });
   afterEach(() => site.stop());

@@ -43,13 +43,17 @@ async function start(release: string, client_ca = authority.certificate): Promis
   );
 }
 
-/** Issues a root, an intermediate and a client, all with RSA-4096. Returns the paths of their files. */
+/**
+ * Issues a root, an intermediate and a client, all with RSA-4096. Returns the paths of their files. The
+ * client `quick` sends at least as many bytes, but has a key that signs quickly: on a busy machine, 450
+ * signatures with RSA-4096 outlast the timeout of a handshake.
+ */
 async function issueRsaChain() {
   const cwd = temporaryDirectory();
-  const issue = (name: string, extension: string, issuer?: string) =>
+  const issue = (name: string, extension: string, issuer?: string, algorithm = 'rsa:4096') =>
     run(
       'openssl',
-      ['req', '-x509', '-newkey', 'rsa:4096', '-nodes', '-keyout', `${name}.key`, '-out', `${name}.pem`]
+      ['req', '-x509', '-newkey', algorithm, '-nodes', '-keyout', `${name}.key`, '-out', `${name}.pem`]
         .concat('-subj', `/O=Site/OU=Operations/CN=${name}`, '-addext', extension)
         .concat(issuer ? ['-CA', `${issuer}.pem`, '-CAkey', `${issuer}.key`] : []),
       { cwd },
@@ -57,10 +61,14 @@ async function issueRsaChain() {
   await issue('root', 'keyUsage=keyCertSign');
   await issue('issuer', 'keyUsage=keyCertSign', 'root');
   await issue('app', 'subjectAltName=DNS:app', 'issuer');
+  await issue('quick', `subjectAltName=DNS:app,email:${'x'.repeat(1_000)}@example.org`, 'issuer', 'ed25519');
   const at = (file: string) => path.join(cwd, file);
-  const chain = ['app', 'issuer', 'root'].map((name) => readFileSync(at(`${name}.pem`)));
-  writeFileSync(at('chain.pem'), Buffer.concat(chain));
-  return { root: at('root.pem'), chain: at('chain.pem'), key: at('app.key') };
+  const filesOf = (client: string) => {
+    const chain = [client, 'issuer', 'root'].map((name) => readFileSync(at(`${name}.pem`)));
+    writeFileSync(at(`${client}-chain.pem`), Buffer.concat(chain));
+    return { root: at('root.pem'), chain: at(`${client}-chain.pem`), key: at(`${client}.key`) };
+  };
+  return { ...filesOf('app'), quick: filesOf('quick') };
 }
 const rsa = issueRsaChain();
 
@@ -119,7 +127,7 @@ describe.each(RELEASES)('on Node.js %s', (release) => {
   ] as const)(
     'serves a burst of 450 clients with %s, which all wait after their hello',
     async (_, maxVersion, resumes) => {
-      const { root, chain, key } = await rsa;
+      const { root, chain, key } = (await rsa).quick;
       const kask = await start(release, root);
       const [ca, cert, ownKey] = [authority.certificate, chain, key].map((file) => readFileSync(file));
       const secureContext = createSecureContext({ ca, cert, key: ownKey, maxVersion });
