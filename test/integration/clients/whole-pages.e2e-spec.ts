@@ -261,8 +261,9 @@ describe('with many pages at once, Express', () => {
 
   it('serves each page to 500 users with fewer connections, even if Kask pauses', async () => {
     const users = Array.from({ length: 500 }, () => site.newUser());
-    const before = connections;
     for (const page of PAGES) {
+      // Counted for each page, because idle connections may expire while the users are checked.
+      const before = connections;
       const keys = users.map((user) => user.sessionKey());
       const responses = Promise.all(users.map(async (user) => (await user.prepare(page))()));
       // Without the pause, Kask can answer the first calls before the last ones begin.
@@ -272,8 +273,8 @@ describe('with many pages at once, Express', () => {
         const state = await stateOf(user, page === 'logout' ? keys[i] : user.sessionKey());
         expect({ told: told[i], ...state }).toEqual(succeeded(page));
       }
+      expect(connections - before).toBeLessThan(users.length);
     }
-    expect(connections - before).toBeLessThan(users.length);
   });
 
   it('keeps its connection while DNS fails', async () => {
