@@ -11,17 +11,22 @@ const BLOCK =
 /** Stands for a block in the rest of the text. A file with this character has been refused as binary. */
 const PLACEHOLDER = '\0';
 
-/** What must not be left of a text without its blocks. Each reason continues with the number of the line. */
+/**
+ * The signs of a damaged block, which are searched for after each intact block has become a PLACEHOLDER. The
+ * number of the line is appended to each reason.
+ */
 const FAULTS: [pattern: RegExp, reason: string][] = [
   [
     /-----BEGIN [A-Z\d ]{1,40}-----/,
     'has a block without its `-----END`, or with other text than base64, from line',
   ],
-  // The base64 of a certificate begins with MII.
+  // A first or last line with wrong dashes, or base64 outside of a block.
+  // That of a certificate begins with MII.
   [
     /\p{Dash}(BEGIN|END)\s[A-Z\d ]{0,40}(CERTIFICATE|KEY|CRL|PKCS7)\p{Dash}|\bMII[A-Za-z\d+/]{57}/u,
     'has a block with a damaged or missing `-----BEGIN`, in line',
   ],
+  // Text that has a line in common with the PLACEHOLDER after it.
   [/[^\s\0][^\S\r\n]*\0/, 'has text before `-----BEGIN` (only `#` comments a block out), in line'],
 ];
 
@@ -61,11 +66,15 @@ export function labelsOf(pem: string): string[] {
   return [...new Set(pem.match(/(?<=^-----BEGIN ).*(?=-----$)/gm))];
 }
 
+/** Returns only the line breaks of a text. In its place, they keep the numbers of later lines. */
 function lineBreaksOf(text: string): string {
   return text.replace(/[^\r\n]+/g, '');
 }
 
-/** Kask decrypts no key, so the label of an encrypted one replaces its headers. */
+/**
+ * Writes a match of BLOCK with lines of 64 characters. A key with the headers of encryption gets `ENCRYPTED`
+ * in its label instead, because Kask only has to recognize such a key.
+ */
 function formatBlock([, written, encryptionHeaders, base64 = '']: RegExpExecArray): string {
   const label = encryptionHeaders ? `ENCRYPTED ${written}` : written;
   const lines = base64.replace(/\s+/g, '').replace(/.{1,64}/g, '$&\n');

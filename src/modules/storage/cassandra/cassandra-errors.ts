@@ -57,7 +57,8 @@ const ROLES_TOO_SLOW = /^Unable to perform auth.* timed out/;
 const ROLES_UNAVAILABLE = /^Unable to perform auth.* Cannot achieve consistency level/;
 /**
  * Finds the consistency level in the message of an Invalid error. A guardrail can forbid a level, and some
- * servers that speak CQL lack one. A guardrail names the refused level first. It tests SERIAL for writes.
+ * servers that speak CQL lack one. The message of a guardrail names the refused level first. That can be
+ * SERIAL, which Kask never sends, because Cassandra tests it for every write.
  */
 const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|ONE|SERIAL)\b/;
 

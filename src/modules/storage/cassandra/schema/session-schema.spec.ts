@@ -86,3 +86,10 @@ it('names are quoted, and those of datacenters escaped', () => {
     `CREATE KEYSPACE IF NOT EXISTS "K" WITH replication = {'class': 'NetworkTopologyStrategy', 'o''dc': 1}`,
   );
 });
+
+it('does not promise that the check for expired files drops them at once', () => {
+  const { table } = buildCreateStatements(schemasOf()[0]);
+  expect(table.replaceAll('\n-- ', ' ')).toContain(
+    'drops a file only gc_grace_seconds after its last session has expired',
+  );
+});
