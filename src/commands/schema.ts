@@ -20,7 +20,7 @@ import {
   type SessionSchema,
   sessionSchemas,
 } from '../modules/storage/cassandra/schema/session-schema.js';
-import { qualified, quoted } from '../modules/storage/cassandra/statements.js';
+import { qualified, quoted } from '../modules/storage/cassandra/statements/statements.js';
 import { ConnectionError } from '../modules/storage/cassandra/cassandra-errors.js';
 import type { CommandContext } from './command-line.js';
 import { ignoredAddressWarning, reportCassandraError } from './cassandra-error.js';

@@ -5,7 +5,7 @@ import type { SessionData } from 'express-session';
 import { KaskClient } from '../../clients/typescript/src/kask-client.js';
 import { KaskStore, UNSIGNED } from '../../clients/typescript/src/kask-store.js';
 import { SessionHashService } from '../../src/logging/session-hash.service.js';
-import { KEY_RECORD_KEY } from '../../src/modules/storage/cassandra/statements.js';
+import { KEY_RECORD_KEY } from '../../src/modules/storage/cassandra/statements/statements.js';
 import { openEnvironment } from '../../src/modules/storage/embedded/environment.js';
 import { joinParts } from '../../src/modules/storage/embedded/value-parts.js';
 import { SessionStore } from '../../src/modules/storage/session.store.js';

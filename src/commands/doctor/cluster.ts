@@ -24,7 +24,7 @@ import {
 } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { checkSchema } from '../../modules/storage/cassandra/schema/schema-checks.js';
 import { sessionSchemas } from '../../modules/storage/cassandra/schema/session-schema.js';
-import { parseTable } from '../../modules/storage/cassandra/statements.js';
+import { parseTable } from '../../modules/storage/cassandra/statements/statements.js';
 import { withTimeout } from '../../modules/storage/storage-timeout.js';
 import { ignoredAddressWarning } from '../cassandra-error.js';
 

@@ -3,13 +3,16 @@ import { listTables, resolveNamespaces } from '../../config/namespaces/namespace
 import { NOT_ENCRYPTED } from '../../config/sections/namespace-settings.js';
 import type { Settings } from '../../config/settings.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
-import { isSessionTable, sampleSessionTable } from '../../modules/storage/cassandra/session-table.js';
+import {
+  isSessionTable,
+  sampleSessionTable,
+} from '../../modules/storage/cassandra/statements/session-table.js';
 import {
   KEY_RECORD_KEY,
   parseTable,
   qualified,
   statementsFor,
-} from '../../modules/storage/cassandra/statements.js';
+} from '../../modules/storage/cassandra/statements/statements.js';
 import { withTableReader } from '../../modules/storage/embedded/table-rows.js';
 import { readKeys } from '../../modules/storage/encryption/encryption-keys.js';
 import { findKeyFaults, type KeysOfPlaces } from '../../modules/storage/encryption/key-faults.js';

@@ -2,7 +2,7 @@ import { type CheckResult, ok, warn } from '../../config/check-result.js';
 import { RENEWALS_STAY_MS } from '../../config/sections/namespace-settings.js';
 import { longestTtl, resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { parseTable, qualified } from '../../modules/storage/cassandra/statements.js';
+import { parseTable, qualified } from '../../modules/storage/cassandra/statements/statements.js';
 import { MAX_SLACK_MS } from '../../modules/storage/encryption/table-keys.js';
 import type { ClusterState } from './cluster.js';
 

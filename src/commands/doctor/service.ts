@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
 import type { Diagnosis } from '../../modules/health/diagnosis/diagnosis.controller.js';
-import type { FailoverState } from '../../modules/storage/cassandra/failover.service.js';
+import type { FailoverState } from '../../modules/storage/cassandra/failover/failover.service.js';
 import { dataFileBytes, FIND_STORE } from '../../modules/storage/embedded/file-check.js';
 import { NoAnswerError, formatOrigin, requestPage } from '../service-request.js';
 import { checkDiagnosis } from './diagnosis.js';

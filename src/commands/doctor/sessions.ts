@@ -7,7 +7,7 @@ import type { ClusterClient } from '../../modules/storage/cassandra/connection/c
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { Coordinators } from '../../modules/storage/cassandra/coordinators/coordinators.js';
 import { describeTables } from '../../modules/storage/cassandra/schema/schema-checks.js';
-import { isSessionTable } from '../../modules/storage/cassandra/session-table.js';
+import { isSessionTable } from '../../modules/storage/cassandra/statements/session-table.js';
 import {
   parseTable,
   qualified,
@@ -15,7 +15,7 @@ import {
   statementsFor,
   type TableName,
   type TableStatements,
-} from '../../modules/storage/cassandra/statements.js';
+} from '../../modules/storage/cassandra/statements/statements.js';
 import { UNUSED_KEY } from '../../modules/storage/session.store.js';
 import { describeCheckError, StorageError } from '../../modules/storage/storage-error.js';
 import { storageTimeoutMs } from '../../modules/storage/storage-timeout.js';

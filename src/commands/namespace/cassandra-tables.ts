@@ -3,7 +3,7 @@ import { type CheckResult, fail } from '../../config/check-result.js';
 import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
 import type { OperatorCluster } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { listLiveNodes } from '../../modules/storage/cassandra/schema/live-schema.js';
-import { parseTable, qualified } from '../../modules/storage/cassandra/statements.js';
+import { parseTable, qualified } from '../../modules/storage/cassandra/statements/statements.js';
 
 /**
  * How long the command waits for a TRUNCATE. It is longer than Cassandra's own `truncate_request_timeout`,

@@ -7,7 +7,7 @@ import { CassandraService } from '../../../src/modules/storage/cassandra/cassand
 import { ClusterClockService } from '../../../src/modules/storage/cassandra/cluster-clock.service.js';
 import { ClusterConnectionService } from '../../../src/modules/storage/cassandra/connection/cluster-connection.service.js';
 import { STRAGGLER_MS } from '../../../src/modules/storage/cassandra/connection/contact-points.js';
-import { HARMLESS_DELETE_KEY } from '../../../src/modules/storage/cassandra/statements.js';
+import { HARMLESS_DELETE_KEY } from '../../../src/modules/storage/cassandra/statements/statements.js';
 import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { eventually } from '../poll.js';
 import { cassandraModule, type LoggedLine } from './cassandra-module.js';

@@ -6,18 +6,18 @@ import { Settings } from '../../../src/config/settings.js';
 import type { StatementRunner } from '../../../src/modules/storage/cassandra/cassandra.service.js';
 import type { CassandraProbeService } from '../../../src/modules/storage/cassandra/cassandra-probe.service.js';
 import { CassandraSessionStore } from '../../../src/modules/storage/cassandra/cassandra-session.store.js';
-import { DeletesService } from '../../../src/modules/storage/cassandra/deletes.service.js';
-import { PendingDeleteList } from '../../../src/modules/storage/cassandra/pending-delete-list.js';
+import { DeletesService } from '../../../src/modules/storage/cassandra/deletes/deletes.service.js';
+import { PendingDeleteList } from '../../../src/modules/storage/cassandra/deletes/pending-delete-list.js';
 import {
   type FailoverForReads,
   ReadConfirmationService,
-} from '../../../src/modules/storage/cassandra/read-confirmation.service.js';
+} from '../../../src/modules/storage/cassandra/failover/read-confirmation.service.js';
 import {
   type SelectedColumns,
   type Statement,
   type StatementRequest,
   statementsFor,
-} from '../../../src/modules/storage/cassandra/statements.js';
+} from '../../../src/modules/storage/cassandra/statements/statements.js';
 import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { rowId } from '../../../src/modules/storage/session.store.js';
 import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';

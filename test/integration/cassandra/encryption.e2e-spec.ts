@@ -3,7 +3,7 @@ import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Client } from 'cassandra-driver';
 import request from 'supertest';
-import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements.js';
+import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements/statements.js';
 import { PROTOCOL } from '../../harness/cassandra/node-client.js';
 import {
   sharedCassandra,

@@ -8,7 +8,7 @@ import { bootstrap } from '../../../src/application.js';
 import { SettingsSource } from '../../../src/config/reader/settings-source.js';
 import { ServersService } from '../../../src/http/servers.service.js';
 import { createLogger } from '../../../src/logging/logger.js';
-import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements.js';
+import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements/statements.js';
 import { PROTOCOL } from '../../harness/cassandra/node-client.js';
 import { eventually } from '../../harness/poll.js';
 import {

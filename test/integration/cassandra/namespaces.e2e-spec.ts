@@ -1,4 +1,4 @@
-import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements.js';
+import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements/statements.js';
 import {
   sharedCassandra,
   type TestKeyspace,

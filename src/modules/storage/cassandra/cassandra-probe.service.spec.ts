@@ -9,7 +9,7 @@ import { StorageError } from '../storage-error.js';
 import { CassandraProbeService } from './cassandra-probe.service.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService } from './cluster-clock.service.js';
-import { HARMLESS_DELETE_KEY } from './statements.js';
+import { HARMLESS_DELETE_KEY } from './statements/statements.js';
 
 let cassandra: SimulatedCassandra;
 let assertTablesUsable: jest.Mock;

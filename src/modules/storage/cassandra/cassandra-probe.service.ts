@@ -5,7 +5,7 @@ import { RequestContextService } from '../request-context.service.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService, describeOffset } from './cluster-clock.service.js';
-import { harmlessDelete, unusedRow } from './statements.js';
+import { harmlessDelete, unusedRow } from './statements/statements.js';
 
 /**
  * The largest difference from the clocks of the nodes with which a new process becomes ready. It is generous,

@@ -9,11 +9,11 @@ import { toStorageError } from './cassandra-errors.js';
 import { CassandraService } from './cassandra.service.js';
 import type { ClusterClient } from './connection/cluster-client.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
-import { FailoverService } from './failover.service.js';
+import { FailoverService } from './failover/failover.service.js';
 import { secondsToLastExpiry } from './schema/last-expiry.js';
 import { readGraceSeconds } from './schema/live-schema.js';
-import { sampleSessionTable } from './session-table.js';
-import { KEY_RECORD_KEY } from './statements.js';
+import { sampleSessionTable } from './statements/session-table.js';
+import { KEY_RECORD_KEY } from './statements/statements.js';
 
 /** How many nodes get a query for the schema at once, so that one node that hangs does not delay it. */
 const SCHEMA_READERS = 2;

@@ -4,8 +4,8 @@ import { Settings } from '../../../config/settings.js';
 import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 import { verifiesNodes } from './connection/client-options.js';
-import { FAILOVER_STATES, FailoverService } from './failover.service.js';
-import { PendingDeleteList } from './pending-delete-list.js';
+import { FAILOVER_STATES, FailoverService } from './failover/failover.service.js';
+import { PendingDeleteList } from './deletes/pending-delete-list.js';
 
 /** The metrics of the Cassandra store. docs/run/metrics.md describes them for operators. */
 export const cassandraMetrics: Provider[] = [

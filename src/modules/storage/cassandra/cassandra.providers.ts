@@ -11,12 +11,12 @@ import { ClusterClockService } from './cluster-clock.service.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
 import { CredentialFilesService } from './connection/credential-files.service.js';
 import { NodeCertificatesService } from './connection/node-certificates.service.js';
-import { DatacentersService } from './datacenters.service.js';
-import { DeletesService } from './deletes.service.js';
-import { FailoverService } from './failover.service.js';
-import { PendingDeleteList } from './pending-delete-list.js';
-import { PendingDeletesService } from './pending-deletes.service.js';
-import { ReadConfirmationService } from './read-confirmation.service.js';
+import { DatacentersService } from './failover/datacenters.service.js';
+import { DeletesService } from './deletes/deletes.service.js';
+import { FailoverService } from './failover/failover.service.js';
+import { PendingDeleteList } from './deletes/pending-delete-list.js';
+import { PendingDeletesService } from './deletes/pending-deletes.service.js';
+import { ReadConfirmationService } from './failover/read-confirmation.service.js';
 
 /** The store, followed by its dependencies and background tasks. */
 export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [

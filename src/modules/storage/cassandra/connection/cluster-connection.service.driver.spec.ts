@@ -29,9 +29,9 @@ import {
 import { rows, TYPE, VOID } from '../../../../../test/harness/cassandra/results.js';
 import { controlTimers } from '../../../../../test/harness/jest/timers.js';
 import { eventually } from '../../../../../test/harness/poll.js';
-import { DeletesService } from '../deletes.service.js';
-import { PendingDeleteList } from '../pending-delete-list.js';
-import { statementsFor } from '../statements.js';
+import { DeletesService } from '../deletes/deletes.service.js';
+import { PendingDeleteList } from '../deletes/pending-delete-list.js';
+import { statementsFor } from '../statements/statements.js';
 import { ClusterClient } from './cluster-client.js';
 import { ClusterConnectionService, KEYSPACES_MS } from './cluster-connection.service.js';
 

@@ -9,7 +9,7 @@ import { ClusterConnectionService } from './cluster-connection.service.js';
 import { type ContactPoint, findContactPoints, RETRY_MS } from './contact-points.js';
 
 // These tests need an exact order of events. cluster-connection.service.driver.spec.ts has the real driver.
-jest.mock('../session-table.js', () => ({ assertSessionTables: () => Promise.resolve() }));
+jest.mock('../statements/session-table.js', () => ({ assertSessionTables: () => Promise.resolve() }));
 jest.mock('./contact-points.js', () => ({
   ...jest.requireActual<object>('./contact-points.js'),
   findContactPoints: jest.fn(),

@@ -10,8 +10,8 @@ import { Settings } from '../../../../config/settings.js';
 import { StorageError } from '../../storage-error.js';
 import { DatacenterDownError, explain, explainConnectError, isUnauthorized } from '../cassandra-errors.js';
 import { hasReplicasIn, type LiveKeyspace, readKeyspace } from '../schema/live-schema.js';
-import { assertSessionTables } from '../session-table.js';
-import { parseTable, statementsFor } from '../statements.js';
+import { assertSessionTables } from '../statements/session-table.js';
+import { parseTable, statementsFor } from '../statements/statements.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
 import {

@@ -1,7 +1,7 @@
 import { type Client, errors, type Host, policies, types } from 'cassandra-driver';
 import { withTimeout } from '../../storage-timeout.js';
 import { innerErrors, MixedUpAnswerError } from '../cassandra-errors.js';
-import { type BoundStatement, isAnswerTo } from '../statements.js';
+import { type BoundStatement, isAnswerTo } from '../statements/statements.js';
 import { NodeHealth } from './node-health.js';
 
 /**

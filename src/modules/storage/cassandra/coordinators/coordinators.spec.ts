@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
 import { type Client, errors, type QueryOptions, types } from 'cassandra-driver';
 import { stub } from '../../../../../test/harness/stub.js';
-import type { BoundStatement, Statement } from '../statements.js';
+import type { BoundStatement, Statement } from '../statements/statements.js';
 import { Coordinators } from './coordinators.js';
 
 const code = types.responseErrorCodes;

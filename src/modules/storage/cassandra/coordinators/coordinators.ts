@@ -1,6 +1,6 @@
 import { type Client, errors, type Host, type types } from 'cassandra-driver';
 import { QUICK_MS } from '../../load-shedding/concurrency-limit.js';
-import type { BoundStatement, Statement } from '../statements.js';
+import type { BoundStatement, Statement } from '../statements/statements.js';
 import { Coordinator, type CoordinatorOptions, SLOW_MS } from './coordinator.js';
 import { HedgePolicy } from './hedge-policy.js';
 import { type Attempt, type ExecutionOptions, RequestExecution } from './request-execution.js';

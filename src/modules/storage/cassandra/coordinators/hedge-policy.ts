@@ -1,5 +1,5 @@
 import { types } from 'cassandra-driver';
-import type { Statement } from '../statements.js';
+import type { Statement } from '../statements/statements.js';
 
 /** The percentage of answers that may be slower than the hedge delay: the delay is the 98th percentile. */
 const SLOW_PERCENT = 2;

@@ -11,7 +11,7 @@ import { sessionRows, string } from '../../../../../test/harness/cassandra/resul
 import { Settings } from '../../../../config/settings.js';
 import { StorageError } from '../../storage-error.js';
 import { CassandraService } from '../cassandra.service.js';
-import { type SelectedColumns, statementsFor } from '../statements.js';
+import { type SelectedColumns, statementsFor } from '../statements/statements.js';
 
 const TABLE = 'kask.values';
 const ROUNDS = 8;

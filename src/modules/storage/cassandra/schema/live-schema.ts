@@ -1,7 +1,7 @@
 import type { Host } from 'cassandra-driver';
 import type { ClusterClient } from '../connection/cluster-client.js';
-import { queryColumns } from '../session-table.js';
-import { parseTable, qualified, type TableName } from '../statements.js';
+import { queryColumns } from '../statements/session-table.js';
+import { parseTable, qualified, type TableName } from '../statements/statements.js';
 import { type ClusterFacts, DEFAULT_GC_GRACE_SECONDS } from './session-schema.js';
 
 const SELECT_KEYSPACE =

@@ -2,7 +2,7 @@ import type { NamespaceSettings } from '../../../../config/sections/namespace-se
 import { Settings } from '../../../../config/settings.js';
 import type { LiveKeyspace, LiveSchema, LiveTable } from './live-schema.js';
 import { sessionSchemas } from './session-schema.js';
-import { qualified } from '../statements.js';
+import { qualified } from '../statements/statements.js';
 import { checkSchema } from './schema-checks.js';
 
 const DAY = 86_400;

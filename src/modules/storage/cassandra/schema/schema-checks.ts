@@ -9,8 +9,8 @@ import {
   type SessionSchema,
   type TableOption,
 } from './session-schema.js';
-import { isSessionTable } from '../session-table.js';
-import { literal, qualified, quoted, type TableName } from '../statements.js';
+import { isSessionTable } from '../statements/session-table.js';
+import { literal, qualified, quoted, type TableName } from '../statements/statements.js';
 import { MIN_CLOSED_SECONDS } from '../../session.store.js';
 
 const APPLY_ADVICE = 'run kask schema apply as a role with CREATE';

@@ -5,7 +5,14 @@ import {
   listTables,
 } from '../../../../config/namespaces/namespaces.js';
 import type { Settings } from '../../../../config/settings.js';
-import { literal, parseTable, qualified, quoted, replication, type TableName } from '../statements.js';
+import {
+  literal,
+  parseTable,
+  qualified,
+  quoted,
+  replication,
+  type TableName,
+} from '../statements/statements.js';
 
 export type OptionValue = number | string | Readonly<Record<string, string>>;
 

@@ -1,5 +1,5 @@
 import { types } from 'cassandra-driver';
-import { UNUSED_KEY, type Row, type Session } from '../session.store.js';
+import { UNUSED_KEY, type Row, type Session } from '../../session.store.js';
 
 /**
  * The statements that exist for each table:

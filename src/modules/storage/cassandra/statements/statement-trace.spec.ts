@@ -4,8 +4,8 @@ import {
   type ReadableSpan,
   SimpleSpanProcessor,
 } from '@opentelemetry/sdk-trace';
-import { RequestTrace } from '../../tracing/request-trace.js';
-import { StorageError } from '../storage-error.js';
+import { RequestTrace } from '../../../tracing/request-trace.js';
+import { StorageError } from '../../storage-error.js';
 import { StatementTrace } from './statement-trace.js';
 import { statementsFor, type TableStatements } from './statements.js';
 

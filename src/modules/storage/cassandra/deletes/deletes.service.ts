@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Inject, Injectable } from '@nestjs/common';
-import { QUICK_MS } from '../load-shedding/concurrency-limit.js';
-import { LoadSheddingService, NoSlotError } from '../load-shedding/load-shedding.service.js';
-import { CLOSED_SECONDS, type DeleteOptions, type DeleteResult, type Row } from '../session.store.js';
-import { StorageError } from '../storage-error.js';
-import { RENEWAL_MARGIN_MICROS, TimestampsService } from '../timestamps.service.js';
-import { isMissingGrant } from './cassandra-errors.js';
-import { CassandraService, type StatementContext } from './cassandra.service.js';
-import { FailoverService } from './failover.service.js';
+import { QUICK_MS } from '../../load-shedding/concurrency-limit.js';
+import { LoadSheddingService, NoSlotError } from '../../load-shedding/load-shedding.service.js';
+import { CLOSED_SECONDS, type DeleteOptions, type DeleteResult, type Row } from '../../session.store.js';
+import { StorageError } from '../../storage-error.js';
+import { RENEWAL_MARGIN_MICROS, TimestampsService } from '../../timestamps.service.js';
+import { isMissingGrant } from '../cassandra-errors.js';
+import { CassandraService, type StatementContext } from '../cassandra.service.js';
+import { FailoverService } from '../failover/failover.service.js';
 import { FINAL, PendingDeleteList, type RowDelete } from './pending-delete-list.js';
 
 /**

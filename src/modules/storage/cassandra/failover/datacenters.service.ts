@@ -4,20 +4,20 @@ import type { Host, types } from 'cassandra-driver';
 import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
 import { Counter } from 'prom-client';
-import { defaultTable } from '../../../config/namespaces/namespaces.js';
-import { Settings } from '../../../config/settings.js';
-import { LoadSheddingService } from '../load-shedding/load-shedding.service.js';
-import { isConnectionLoss, toStorageError } from './cassandra-errors.js';
-import type { ClusterClient } from './connection/cluster-client.js';
-import { ClusterConnectionService } from './connection/cluster-connection.service.js';
-import { Coordinators } from './coordinators/coordinators.js';
+import { defaultTable } from '../../../../config/namespaces/namespaces.js';
+import { Settings } from '../../../../config/settings.js';
+import { LoadSheddingService } from '../../load-shedding/load-shedding.service.js';
+import { isConnectionLoss, toStorageError } from '../cassandra-errors.js';
+import type { ClusterClient } from '../connection/cluster-client.js';
+import { ClusterConnectionService } from '../connection/cluster-connection.service.js';
+import { Coordinators } from '../coordinators/coordinators.js';
 import {
   type BoundStatement,
   harmlessDelete,
   unusedRow,
   STATEMENT_NAMES,
   statementsFor,
-} from './statements.js';
+} from '../statements/statements.js';
 
 /**
  * How many random rows the local quorum check reads during a fallback. With more nodes than replicas,

@@ -2,19 +2,19 @@ import { EventEmitter } from 'node:events';
 import { inspect } from 'node:util';
 import { errors, type Host, type QueryOptions, types } from 'cassandra-driver';
 import { register } from 'prom-client';
-import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
-import { OPCODE } from '../../../../test/harness/cassandra/frames.js';
-import * as real from '../../../../test/harness/cassandra/real-driver.js';
-import { rows, sessionRows, string, TYPE, VOID } from '../../../../test/harness/cassandra/results.js';
-import { eventually } from '../../../../test/harness/poll.js';
-import { stub } from '../../../../test/harness/stub.js';
-import { LoadSheddingService } from '../load-shedding/load-shedding.service.js';
-import { toStorageError } from './cassandra-errors.js';
-import { ClusterConnectionService } from './connection/cluster-connection.service.js';
-import { Coordinators } from './coordinators/coordinators.js';
+import { cassandraModule, type LoggedLine } from '../../../../../test/harness/cassandra/cassandra-module.js';
+import { OPCODE } from '../../../../../test/harness/cassandra/frames.js';
+import * as real from '../../../../../test/harness/cassandra/real-driver.js';
+import { rows, sessionRows, string, TYPE, VOID } from '../../../../../test/harness/cassandra/results.js';
+import { eventually } from '../../../../../test/harness/poll.js';
+import { stub } from '../../../../../test/harness/stub.js';
+import { LoadSheddingService } from '../../load-shedding/load-shedding.service.js';
+import { toStorageError } from '../cassandra-errors.js';
+import { ClusterConnectionService } from '../connection/cluster-connection.service.js';
+import { Coordinators } from '../coordinators/coordinators.js';
 import { DatacentersService } from './datacenters.service.js';
 import { FailoverService } from './failover.service.js';
-import { statementsFor } from './statements.js';
+import { statementsFor } from '../statements/statements.js';
 
 // These tests show that the coordinators are connected to the other parts. `coordinators.spec.ts` tests their
 // decisions.

@@ -1,15 +1,15 @@
 import { register } from 'prom-client';
-import { cassandraModule, type LoggedLine } from '../../../../test/harness/cassandra/cassandra-module.js';
-import { StoreClient } from '../../../../test/harness/storage/store-client.js';
-import { rowOf, SessionProcesses } from '../../../../test/harness/storage/stored-sessions.js';
-import { type Row, rowId } from '../session.store.js';
-import { StorageError } from '../storage-error.js';
-import { CassandraService, type StatementContext, type StatementRunner } from './cassandra.service.js';
-import { CassandraSessionStore } from './cassandra-session.store.js';
-import { ClusterClockService } from './cluster-clock.service.js';
+import { cassandraModule, type LoggedLine } from '../../../../../test/harness/cassandra/cassandra-module.js';
+import { StoreClient } from '../../../../../test/harness/storage/store-client.js';
+import { rowOf, SessionProcesses } from '../../../../../test/harness/storage/stored-sessions.js';
+import { type Row, rowId } from '../../session.store.js';
+import { StorageError } from '../../storage-error.js';
+import { CassandraService, type StatementContext, type StatementRunner } from '../cassandra.service.js';
+import { CassandraSessionStore } from '../cassandra-session.store.js';
+import { ClusterClockService } from '../cluster-clock.service.js';
 import { FailoverService } from './failover.service.js';
 import type { FailoverForReads } from './read-confirmation.service.js';
-import type { SelectedColumns, StatementRequest } from './statements.js';
+import type { SelectedColumns, StatementRequest } from '../statements/statements.js';
 
 const MINUTE_MS = 60_000;
 const ROW = rowOf('MWSession:ada');

@@ -1,8 +1,8 @@
 import { type Client, types } from 'cassandra-driver';
-import { ROW_PREFIX } from '../encryption/encrypted-row.js';
-import { UNUSED_KEY } from '../session.store.js';
-import { StorageError } from '../storage-error.js';
-import type { StoredRow } from '../table.store.js';
+import { ROW_PREFIX } from '../../encryption/encrypted-row.js';
+import { UNUSED_KEY } from '../../session.store.js';
+import { StorageError } from '../../storage-error.js';
+import type { StoredRow } from '../../table.store.js';
 import { KEY_RECORD_KEY, parseTable, qualified, type TableName } from './statements.js';
 
 /** The query for the columns of a table. It needs no permission, because every role may read the schema. */

@@ -1,6 +1,6 @@
 import type { types } from 'cassandra-driver';
-import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
-import { stub } from '../../../../test/harness/stub.js';
+import { SimulatedCassandra } from '../../../../../test/harness/cassandra/simulated-cassandra.js';
+import { stub } from '../../../../../test/harness/stub.js';
 import { statementsFor } from './statements.js';
 
 const row = { table: 'kask.values', key: 'key' };

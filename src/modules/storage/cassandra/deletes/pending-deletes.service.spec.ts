@@ -5,21 +5,21 @@ import {
   cassandraModule,
   type LoggedLine,
   NO_LIMIT,
-} from '../../../../test/harness/cassandra/cassandra-module.js';
-import { rowOf, TABLES } from '../../../../test/harness/storage/stored-sessions.js';
-import { MAX_PENDING_DELETES } from '../../../config/capacity.js';
-import { Settings } from '../../../config/settings.js';
-import { NoSlotError } from '../load-shedding/load-shedding.service.js';
-import { RequestContextService } from '../request-context.service.js';
-import type { Row } from '../session.store.js';
-import { StorageError } from '../storage-error.js';
-import { toStorageError } from './cassandra-errors.js';
-import { CassandraService, type StatementContext } from './cassandra.service.js';
+} from '../../../../../test/harness/cassandra/cassandra-module.js';
+import { rowOf, TABLES } from '../../../../../test/harness/storage/stored-sessions.js';
+import { MAX_PENDING_DELETES } from '../../../../config/capacity.js';
+import { Settings } from '../../../../config/settings.js';
+import { NoSlotError } from '../../load-shedding/load-shedding.service.js';
+import { RequestContextService } from '../../request-context.service.js';
+import type { Row } from '../../session.store.js';
+import { StorageError } from '../../storage-error.js';
+import { toStorageError } from '../cassandra-errors.js';
+import { CassandraService, type StatementContext } from '../cassandra.service.js';
 import { DeletesService } from './deletes.service.js';
-import { FailoverService } from './failover.service.js';
+import { FailoverService } from '../failover/failover.service.js';
 import { FINAL, PendingDeleteList, type RowDelete } from './pending-delete-list.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
-import type { StatementName, StatementRequest } from './statements.js';
+import type { StatementName, StatementRequest } from '../statements/statements.js';
 
 // These tests follow a delete from its request in DeletesService to its last repeat. The timestamp of a plain
 // delete is the subject of `cassandra-session.store.spec.ts`.

@@ -1,7 +1,7 @@
 import { Client, type QueryOptions, types } from 'cassandra-driver';
 import { register } from 'prom-client';
-import { OPCODE } from '../../../../test/harness/cassandra/frames.js';
-import type { MisbehavingNode } from '../../../../test/harness/cassandra/misbehaving-node.js';
+import { OPCODE } from '../../../../../test/harness/cassandra/frames.js';
+import type { MisbehavingNode } from '../../../../../test/harness/cassandra/misbehaving-node.js';
 import {
   addNode,
   addRemoteNode,
@@ -26,17 +26,17 @@ import {
   VALUE,
   withoutChecks,
   write,
-} from '../../../../test/harness/cassandra/real-driver.js';
-import { int, short } from '../../../../test/harness/cassandra/results.js';
-import { eventually } from '../../../../test/harness/poll.js';
-import { StoreClient } from '../../../../test/harness/storage/store-client.js';
-import { CassandraSessionStore } from './cassandra-session.store.js';
-import { ClusterConnectionService } from './connection/cluster-connection.service.js';
-import { HedgePolicy } from './coordinators/hedge-policy.js';
-import { DeletesService } from './deletes.service.js';
+} from '../../../../../test/harness/cassandra/real-driver.js';
+import { int, short } from '../../../../../test/harness/cassandra/results.js';
+import { eventually } from '../../../../../test/harness/poll.js';
+import { StoreClient } from '../../../../../test/harness/storage/store-client.js';
+import { CassandraSessionStore } from '../cassandra-session.store.js';
+import { ClusterConnectionService } from '../connection/cluster-connection.service.js';
+import { HedgePolicy } from '../coordinators/hedge-policy.js';
+import { DeletesService } from '../deletes/deletes.service.js';
 import { FailoverService } from './failover.service.js';
-import { FINAL } from './pending-delete-list.js';
-import { HARMLESS_DELETE_KEY } from './statements.js';
+import { FINAL } from '../deletes/pending-delete-list.js';
+import { HARMLESS_DELETE_KEY } from '../statements/statements.js';
 
 // These tests use the real driver. failover.service.spec.ts has the states and their limits.
 useRealDriver();

@@ -3,12 +3,12 @@ import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
-import { Settings } from '../../../config/settings.js';
-import { stackWithoutMessage } from '../../../logging/error-stack.js';
-import { onceAMinute } from '../../../logging/once-a-minute.js';
-import { LoadSheddingService, type RepeatScope } from '../load-shedding/load-shedding.service.js';
-import { RequestContextService } from '../request-context.service.js';
-import { StorageError } from '../storage-error.js';
+import { Settings } from '../../../../config/settings.js';
+import { stackWithoutMessage } from '../../../../logging/error-stack.js';
+import { onceAMinute } from '../../../../logging/once-a-minute.js';
+import { LoadSheddingService, type RepeatScope } from '../../load-shedding/load-shedding.service.js';
+import { RequestContextService } from '../../request-context.service.js';
+import { StorageError } from '../../storage-error.js';
 import { DeletesService } from './deletes.service.js';
 import { PENDING_DELETE_EVENTS, PendingDeleteList, type RowDelete } from './pending-delete-list.js';
 

@@ -2,14 +2,14 @@ import { Inject, Injectable } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
-import { onceAMinute } from '../../../logging/once-a-minute.js';
-import type { Row } from '../session.store.js';
-import { StorageError } from '../storage-error.js';
-import { RENEWAL_MARGIN_MICROS } from '../timestamps.service.js';
-import { isGuardrailViolation } from './cassandra-errors.js';
-import { CassandraService, type StatementContext, type StatementRunner } from './cassandra.service.js';
+import { onceAMinute } from '../../../../logging/once-a-minute.js';
+import type { Row } from '../../session.store.js';
+import { StorageError } from '../../storage-error.js';
+import { RENEWAL_MARGIN_MICROS } from '../../timestamps.service.js';
+import { isGuardrailViolation } from '../cassandra-errors.js';
+import { CassandraService, type StatementContext, type StatementRunner } from '../cassandra.service.js';
 import { CATCH_UP_READS, FailoverService } from './failover.service.js';
-import type { SelectedColumns } from './statements.js';
+import type { SelectedColumns } from '../statements/statements.js';
 
 /** The longest time by which a second read delays a request. After it, the client gets the local answer. */
 const TIMEOUT_MS = 1_000;

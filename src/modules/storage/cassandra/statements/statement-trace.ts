@@ -1,7 +1,7 @@
 import type { Span } from '@opentelemetry/api';
 import { types } from 'cassandra-driver';
-import type { RequestTrace } from '../../tracing/request-trace.js';
-import { StorageError } from '../storage-error.js';
+import type { RequestTrace } from '../../../tracing/request-trace.js';
+import { StorageError } from '../../storage-error.js';
 import type { RequestObserver, Statement } from './statements.js';
 
 const { one, localQuorum, eachQuorum } = types.consistencies;

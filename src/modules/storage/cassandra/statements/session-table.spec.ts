@@ -1,5 +1,5 @@
 import { type Client, types } from 'cassandra-driver';
-import { stub } from '../../../../test/harness/stub.js';
+import { stub } from '../../../../../test/harness/stub.js';
 import { assertSessionTables, sampleSessionTable } from './session-table.js';
 
 const NAMES = ['kask.values'];

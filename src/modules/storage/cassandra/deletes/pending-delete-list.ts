@@ -1,8 +1,8 @@
 import { EventEmitter } from 'node:events';
 import { Injectable } from '@nestjs/common';
-import { MAX_PENDING_DELETES } from '../../../config/capacity.js';
-import type { RepeatScope } from '../load-shedding/load-shedding.service.js';
-import { type Row, rowId } from '../session.store.js';
+import { MAX_PENDING_DELETES } from '../../../../config/capacity.js';
+import type { RepeatScope } from '../../load-shedding/load-shedding.service.js';
+import { type Row, rowId } from '../../session.store.js';
 
 /**
  * Stands for the timestamp of a final delete, which a client can ask for at a logout. Such a delete closes
