@@ -30,7 +30,10 @@ const PORT_CONSTRAINT = {
 
 /** Nest's adapter, but one that keeps connections open during `shutdown_delay_ms`. */
 class KeepAliveFastifyAdapter extends FastifyAdapter {
-  /** Nest would close each connection from now on, so that every request needs a handshake (ADR 0029). */
+  /**
+   * Nest would close each connection from now on, so that every request needs a handshake
+   * (docs/change/overload.md#small-troubles-come-first).
+   */
   override beforeClose(): void {}
 }
 

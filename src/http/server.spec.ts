@@ -20,8 +20,9 @@ it('the HTTPS server gets every option of the HTTP server', () => {
   expect(secure).toHaveBeenCalledWith({ ...plain.mock.lastCall?.[0], highWaterMark: 0 });
 });
 
-// With the default of Node.js, 511, a short pause would lose logouts (ADR 0029). The test does not fill the
-// queue, because the kernel of the machine may have a lower limit.
+// With the default of Node.js, 511, a short pause would lose logouts
+// (docs/change/overload.md#small-troubles-come-first). The test does not fill the queue, because the kernel
+// of the machine may have a lower limit.
 it.each([
   ['a TCP port', { listen_port: 0 }],
   ['a Unix socket', { listen_socket: path.join(temporaryDirectory(), 'kask.sock') }],

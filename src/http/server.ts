@@ -14,7 +14,7 @@ import { MAX_HEADER_FIELDS } from './request-rules.js';
 /**
  * Maximum number of connections that wait to be accepted. It equals the usual limit of the kernel: a logout
  * in this queue applies after a pause or a shortage of CPU time, but one that finds it full is lost
- * (ADR 0029).
+ * (docs/change/overload.md#small-troubles-come-first).
  */
 const BACKLOG = 4_096;
 

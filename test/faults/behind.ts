@@ -25,7 +25,10 @@ const WARM_UP = { perSecond: 100, requests: 2_000 };
 const NOISE = 0.01;
 const STALE_HIT = /^GET (older value|alive after its logout)$/;
 
-/** Scenarios of ADR 0026. The simulation is calibrated with the counts that they print. */
+/**
+ * Scenarios of docs/change/failover.md#second-reads. The simulation is calibrated with the counts that they
+ * print.
+ */
 export const BEHIND_SCENARIOS: Scenario[] = [
   {
     name: 'behind-after-cut',

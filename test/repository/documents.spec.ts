@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import ignore from 'ignore';
 import { descriptionsIn } from '../../scripts/docs/settings.js';
 import { problemsOf } from '../../scripts/docs/http.js';
 import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
@@ -11,23 +12,24 @@ import { SettingsSource } from '../../src/config/reader/settings-source.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
-const documents = [
-  'README.md',
-  'SECURITY.md',
-  'CONTRIBUTING.md',
-  'CHANGELOG.md',
-  'charts/kask/README.md',
-  ...readdirSync(path.join(REPOSITORY, 'docs'), { recursive: true, encoding: 'utf8' })
-    .filter((file) => file.endsWith('.md'))
-    .map((file) => path.join('docs', file)),
-  ...readdirSync(path.join(REPOSITORY, 'clients'))
-    .map((client) => path.join('clients', client, 'README.md'))
-    .filter((file) => existsSync(path.join(REPOSITORY, file))),
-];
-
 function read(file: string): string {
   return readFileSync(path.join(REPOSITORY, file), 'utf8');
 }
+
+const ignored = ignore().add(read('.gitignore')).add('.git');
+
+/** Returns the files that git would track. Does not run git, because an unpacked archive has no repository. */
+function filesIn(folder: string): string[] {
+  return readdirSync(path.join(REPOSITORY, folder), { withFileTypes: true }).flatMap((entry) => {
+    const file = path.join(folder, entry.name);
+    // With the slash, the patterns for directories match too.
+    if (ignored.ignores(`${file}/`)) return [];
+    return entry.isDirectory() ? filesIn(file) : [file];
+  });
+}
+
+const repositoryFiles = filesIn('.');
+const documents = repositoryFiles.filter((file) => file.endsWith('.md'));
 
 /** Returns the targets of links to files, relative to the root. */
 function linked(document: string, text: string): string[] {
@@ -147,12 +149,24 @@ it('each internal in ADR 0022 names a test that exists', () => {
   }
 });
 
-it('the code links to existing headings only', () => {
-  const files = readdirSync(path.join(REPOSITORY, 'src'), { recursive: true, encoding: 'utf8' });
-  const code = files.filter((file) => file.endsWith('.ts')).map((file) => read(`src/${file}`));
-  const links = code.join().match(/docs\/[\w/-]+\.md#[\w-]+/g) ?? [];
-  expect(links).not.toEqual([]);
-  expect(links.filter((link) => !anchorsOf(link.split('#')[0] as string).includes(link))).toEqual([]);
+describe('the code', () => {
+  const code = repositoryFiles.filter((file) => /\.(ts|js|php|ya?ml|tpl)$/.test(file)).map(read);
+
+  it('links to existing pages and headings only', () => {
+    const links = code.join().match(/(?<![\w-])docs\/[\w/-]+\.md(#[\w-]+)?/g) ?? [];
+    const targets = documents.flatMap((document) => [document, ...anchorsOf(document)]);
+    expect(links).not.toEqual([]);
+    expect(links.filter((link) => !targets.includes(link))).toEqual([]);
+  });
+
+  it('cites existing decision records only, as do the documents', () => {
+    const text = [...code, ...documents.map(read)].join();
+    // A comment can break its line between the word and the number.
+    const cited = [...text.matchAll(/\bADRs?[\s*/#[]+(\d{4})/g)].map(([, number]) => number);
+    const records = documents.map((document) => /\/decisions\/(\d{4})-/.exec(document)?.[1]);
+    expect(cited).not.toEqual([]);
+    expect(cited.filter((number) => !records.includes(number))).toEqual([]);
+  });
 });
 
 describe('the settings on a page', () => {

@@ -35,8 +35,9 @@ interface Entry extends Call<unknown> {
 const OVERDUE_MS = 1_000;
 
 /**
- * Applies the calls for each key in their order (ADR 0033). Requests on different connections can overtake
- * each other, and Kask keeps the write that it reads last.
+ * Applies the calls for each key in their order. Requests on different connections can overtake each other,
+ * and Kask keeps the write that it reads last. Running just one call at a time would make the parallel pages
+ * of a user serial, and let a read that hangs fail a write.
  */
 export class CallOrder {
   /** Only the keys that have unfinished calls. A private field, so that inspect() shows no key. */

@@ -65,8 +65,13 @@ export function notSent(method: string, latest?: KaskUnavailable): KaskUnavailab
 }
 
 /**
- * Decides when a request is sent, and whether it may open a connection (ADR 0033). A request waits at most
- * until the timeout of its call, which bounds the queues.
+ * Decides when a request is sent, and whether it may open a connection. A request waits at most until the
+ * timeout of its call, which bounds the queues.
+ *
+ * With a connection for each call, or for each that has waited long, a burst or a pause would cause more TLS
+ * handshakes than the event loop can finish. A fixed `maxSockets` loses logouts instead: while Kask pauses,
+ * reads occupy all connections. The price of waiting is that storage which suddenly delays every response by
+ * nearly half of the timeout looks like a pause, so calls fail until the pool has grown.
  */
 export class Scheduler {
   readonly #hasIdleConnection: () => boolean;

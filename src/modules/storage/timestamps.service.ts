@@ -28,7 +28,8 @@ const MAX_ADJUSTMENT_MICROS = 1_000_000;
  * Issues the timestamps by which Cassandra orders writes, in microseconds since the epoch. The system clock
  * counts only milliseconds, so two writes could get the same time, and the earlier one could win. Each
  * timestamp is therefore the time of the clock, or one step after the previous timestamp if that is later.
- * Timestamps follow a large jump of the clock, because all processes have to agree on the time (ADR 0006).
+ * Timestamps follow a large jump of the clock, because all processes have to agree on the time
+ * (docs/change/deletes.md#clocks).
  */
 @Injectable()
 export class TimestampsService {

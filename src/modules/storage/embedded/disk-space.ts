@@ -18,7 +18,7 @@ const TAIL_BYTES = 2 * MEBIBYTE;
 const DELETES_ONLY_BYTES = TAIL_BYTES / 2;
 /**
  * Space that is reserved for the logout of each stored session. A logout closes the session key by adding a
- * row (ADR 0023), and deleting a small session may not free a page for that row.
+ * row (docs/change/deletes.md#final-deletes), and deleting a small session may not free a page for that row.
  */
 const BYTES_PER_LOGOUT = 256;
 /**

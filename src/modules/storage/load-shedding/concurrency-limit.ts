@@ -99,7 +99,7 @@ interface Slot {
  *
  * A request keeps its slot until it ends, unless it hangs while others are quick (HANGING_MS). The limit
  * always stays between MIN_LIMIT and MAX_LIMIT. This class only counts: LoadSheddingService decides which
- * requests start, and queues the others. Source: ADR 0021.
+ * requests start, and queues the others. Source: docs/change/overload.md.
  */
 export class ConcurrencyLimit {
   private readonly answers = new Rate(1);

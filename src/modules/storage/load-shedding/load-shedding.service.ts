@@ -75,8 +75,8 @@ type Work<T> = (turn: { readonly hasWaited: boolean }) => Promise<T>;
  * - A rejected read or write has never reached the storage, so it has changed nothing.
  * - Repeats are never rejected. A rejected delete is not lost: DeletesService runs it or has it repeated.
  *
- * Requests can overtake each other here; the stores order writes by their arrival. Source: ADR 0021 and
- * docs/change/overload.md.
+ * Requests can overtake each other here; the stores order writes by their arrival.
+ * Source: docs/change/overload.md.
  */
 @Injectable()
 export class LoadSheddingService {

@@ -46,8 +46,8 @@ export interface ClusterClientOptions extends Pick<SearchOptions, 'onMismatch'> 
 
 /**
  * A client of the driver that uses only members: nodes that have reported the expected cluster and datacenter
- * on their current connection (ADR 0024). A caller that chooses the `host` of a statement has to choose a
- * member. Emits `memberUp` and `memberDown`.
+ * on their current connection (docs/change/failover.md#node-checks). A caller that chooses the `host` of a
+ * statement has to choose a member. Emits `memberUp` and `memberDown`.
  */
 export class ClusterClient extends Client {
   /**

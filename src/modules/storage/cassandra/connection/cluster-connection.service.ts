@@ -42,8 +42,8 @@ const HEARTBEAT_INTERVAL_MS = 5_000;
 export const KEYSPACES_MS = 60_000;
 /**
  * The number of timed-out requests above which the driver closes a connection: half of its streams. The
- * default of 64 is too low for an overloaded node, which needs many seconds to accept a new connection (ADR
- * 0021).
+ * default of 64 is too low for an overloaded node, which needs many seconds to accept a new connection
+ * (docs/change/overload.md).
  */
 const MAX_OVERDUE_ANSWERS = 1_024;
 const NOT_CONNECTED = 'not connected to Cassandra';
@@ -52,7 +52,7 @@ const LOGIN_REFUSED = `${NOT_CONNECTED}, which refuses the login`;
 /**
  * Connects to Cassandra in the background, so that the service can start before the cluster. The driver
  * reconnects to the nodes by itself. While no local one is up, a new client also searches `cassandra.hosts`,
- * whose addresses may have changed (ADR 0024).
+ * whose addresses may have changed (docs/change/failover.md#node-checks).
  */
 @Injectable()
 export class ClusterConnectionService implements OnModuleInit, OnApplicationShutdown {

@@ -45,7 +45,8 @@ export interface CoordinatorOptions {
  * - is overloaded if its last answer took longer than `SLOW_MS`;
  * - is responsive if it neither hangs nor is overloaded.
  *
- * Independently of these, `health` deprioritizes the node after repeated failures. Source: ADR 0007.
+ * Independently of these, `health` deprioritizes the node after repeated failures.
+ * Source: docs/change/failover.md#hedging.
  */
 export class Coordinator {
   readonly address: string;

@@ -22,7 +22,8 @@ export interface CoordinatorsOptions extends CoordinatorOptions, ExecutionOption
  * yet. `NodeHealth` deprioritizes a node after repeated failures.
  *
  * A failure counts only if another node succeeds with the same request, so requests that fail on all nodes
- * deprioritize none. No request leaves the datacenter; the failover decides that. Source: ADR 0007.
+ * deprioritize none. No request leaves the datacenter; the failover decides that.
+ * Source: docs/change/failover.md#hedging.
  */
 export class Coordinators {
   /**

@@ -48,7 +48,7 @@ const BUDGETS = {
  * longer than the maximum delay. `RequestExecution` sends the hedges, and needs no token to get past a node
  * that hangs.
  *
- * Source: ADR 0007; Dean and Barroso, "The Tail at Scale", 2013.
+ * Source: docs/change/failover.md#hedging; Dean and Barroso, "The Tail at Scale", 2013.
  */
 export class HedgePolicy {
   /** Whether nodes of every datacenter have to acknowledge the statement. */

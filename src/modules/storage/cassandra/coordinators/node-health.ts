@@ -25,7 +25,8 @@ export interface NodeHealthOptions {
  * Each failure adds 1 to a score, and each success subtracts `SUCCESS_CREDIT`, down to 0. At
  * `MAX_FAILURE_SCORE`, the node is deprioritized. It then gets few requests, so recovery reads test it
  * instead. Only successful recovery reads restore it, with a score of 0; requests do not count meanwhile. A
- * deprioritized node is never excluded: it still serves if the others fail. Source: ADR 0007.
+ * deprioritized node is never excluded: it still serves if the others fail.
+ * Source: docs/change/failover.md#hedging.
  */
 export class NodeHealth {
   private failureScore = 0;

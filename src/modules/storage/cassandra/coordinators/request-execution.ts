@@ -57,7 +57,7 @@ interface PlannedRequest {
  * The request settles once: with the first result, or with an error when all attempts have failed or the
  * deadline has passed. No retry or hedge starts after the deadline. Each node is asked once, except by hedges
  * at EACH_QUORUM. Attempts are never cancelled, so a write has to be idempotent, and may be applied although
- * the request has failed. Source: ADR 0007.
+ * the request has failed. Source: docs/change/failover.md#hedging.
  */
 export class RequestExecution {
   private hedgeDelayMs: number;

@@ -66,7 +66,7 @@ interface DeletePlan extends Pick<RowDelete, 'timestamp'> {
  * all. So a delete that is rejected in step 1, or fails at EACH_QUORUM in step 3, is added to the
  * PendingDeleteList. PendingDeletesService repeats it after the request has ended.
  *
- * Source: ADR 0006 and ADR 0023.
+ * Source: docs/change/deletes.md.
  */
 @Injectable()
 export class DeletesService {

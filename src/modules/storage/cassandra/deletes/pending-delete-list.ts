@@ -6,7 +6,8 @@ import { type Row, rowId } from '../../session.store.js';
 
 /**
  * Stands for the timestamp of a final delete, which a client can ask for at a logout. Such a delete closes
- * its key: each attempt gets a timestamp that is hours ahead, so it also cancels later writes (ADR 0023).
+ * its key: each attempt gets a timestamp that is hours ahead, so it also cancels later writes
+ * (docs/change/deletes.md#final-deletes).
  */
 export const FINAL = 'final';
 

@@ -53,7 +53,7 @@ const SCOPES: readonly RepeatScope[] = ['inUse', 'everywhere'];
  *   are lost in a crash, or if the last round at shutdown fails. Above the memory limits, the oldest are
  *   dropped.
  *
- * Source: ADR 0006.
+ * Source: docs/change/deletes.md#pending-deletes.
  */
 @Injectable()
 export class PendingDeletesService implements OnApplicationShutdown {

@@ -121,7 +121,7 @@ export type DatacentersForFailover = Pick<
  * - The two checks start no fallback. The storage probe for readiness does: it is an ordinary read, so a
  *   process without clients falls back too, and stays ready.
  *
- * Source: ADR 0025 and docs/change/failover.md.
+ * Source: docs/change/failover.md.
  */
 @Injectable()
 export class FailoverService implements OnApplicationShutdown {

@@ -73,7 +73,7 @@ export type FailoverForReads = Pick<
  * A second read never fails a request, and never waits in a queue. If it fails, or too many are running, the
  * client gets the local answer, which may be outdated, and the failover counts nothing.
  *
- * Source: ADR 0026 and docs/change/failover.md.
+ * Source: docs/change/failover.md.
  */
 @Injectable()
 export class ReadConfirmationService {

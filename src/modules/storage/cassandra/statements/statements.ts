@@ -137,7 +137,7 @@ export function isAnswerTo(
  *
  * A conditional write (`IF`) breaks all three rules, so Kask has none. `statements.spec.ts` checks the rules.
  *
- * The consistency levels are constants of the design (ADR 0003):
+ * The consistency levels are constants of the design (docs/change/deletes.md#consistency-levels):
  * - Reads and writes at LOCAL_QUORUM share at least one replica in the local datacenter, so a user reads what
  *   they wrote.
  * - Deletes at EACH_QUORUM take effect in every datacenter before the logout is answered. Cassandra refuses
