@@ -1,8 +1,8 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import type { HttpConnection } from './connections/connection.js';
+import type { HttpConnection } from './server/connections/connection.js';
 import { ProblemException } from './problems/problem.exception.js';
-import { sendContinue } from './request-rules.js';
-import { discardBody, hasBody } from './connections/unread-body.js';
+import { sendContinue } from './server/request-rules.js';
+import { discardBody, hasBody } from './server/request-body.js';
 
 /**
  * Maximum size of every request body except the value of a session. Fastify reads such a body before the

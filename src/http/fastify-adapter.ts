@@ -3,9 +3,9 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyReply, FastifyRequest, FastifyServerOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
 import { MAX_BODY_BYTES, METHODS_WITH_BODY } from './body-parsing.js';
-import { portOf } from './connections/connections.service.js';
-import { createServer } from './server.js';
-import { serverTlsOptions } from './tls/server-tls.service.js';
+import { portOf } from './server/connections/connections.service.js';
+import { createServer } from './server/server.js';
+import { serverTlsOptions } from './server/tls/server-tls.service.js';
 
 declare module 'fastify' {
   interface FastifyInstance {

@@ -2,11 +2,11 @@ import { Module } from '@nestjs/common';
 import { APP_FILTER } from '@nestjs/core';
 import { SettingsModule } from '../config/settings.module.js';
 import { LoggingModule } from '../logging/logging.module.js';
-import { ConnectionsService } from './connections/connections.service.js';
+import { ConnectionsService } from './server/connections/connections.service.js';
 import { httpMetrics } from './http.metrics.js';
 import { ProblemFilter } from './problems/problem.filter.js';
-import { BaseUrisService } from './base-uris.service.js';
-import { RoutePortsService } from './route-ports.service.js';
+import { BaseUrisService } from './routes/base-uris.service.js';
+import { RoutePortsService } from './routes/route-ports.service.js';
 import { ServersService } from './servers.service.js';
 
 /** Provides the HTTP servers, their connections, the rules for paths and ports, and error responses. */

@@ -1,5 +1,5 @@
 import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometheus';
-import { ConnectionsService } from './connections/connections.service.js';
+import { ConnectionsService } from './server/connections/connections.service.js';
 import { ServersService } from './servers.service.js';
 
 export const httpMetrics = [

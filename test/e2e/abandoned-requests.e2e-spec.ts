@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { connect } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import { HttpConnection } from '../../src/http/connections/connection.js';
+import { HttpConnection } from '../../src/http/server/connections/connection.js';
 import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { createCertificates } from '../harness/http/certificates.js';
 import { exchange, type RawRequest, requestBytes } from '../harness/http/raw-http.js';

@@ -3,8 +3,8 @@ import type { IncomingMessage } from 'node:http';
 import { connect } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Application } from '../harness/service/application.js';
-import { HttpConnection } from '../../src/http/connections/connection.js';
-import { ConnectionsService } from '../../src/http/connections/connections.service.js';
+import { HttpConnection } from '../../src/http/server/connections/connection.js';
+import { ConnectionsService } from '../../src/http/server/connections/connections.service.js';
 import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { StorageError } from '../../src/modules/storage/storage-error.js';
 

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { Server, type TLSSocket } from 'node:tls';
 import { register } from 'prom-client';
 import { SettingsSource } from '../../src/config/reader/settings-source.js';
-import { ConnectionsService } from '../../src/http/connections/connections.service.js';
+import { ConnectionsService } from '../../src/http/server/connections/connections.service.js';
 import { APP_PERMISSIONS, type Identity, postAs, readPems } from '../harness/http/certificate-shapes.js';
 import { CertificateAuthority } from '../harness/http/certificates.js';
 import { controlTimers } from '../harness/jest/timers.js';

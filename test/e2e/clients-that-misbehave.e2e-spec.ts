@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ConnectionsService } from '../../src/http/connections/connections.service.js';
+import { ConnectionsService } from '../../src/http/server/connections/connections.service.js';
 import { forwardedAs } from '../harness/http/forwarded-certificate.js';
 import { Application } from '../harness/service/application.js';
 import { eventually } from '../harness/poll.js';

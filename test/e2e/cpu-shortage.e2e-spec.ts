@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import type { Server } from 'node:http';
 import { connect, type Socket } from 'node:net';
-import { READS_PER_TURN } from '../../src/http/connections/read-pacer.js';
+import { READS_PER_TURN } from '../../src/http/server/connections/read-pacer.js';
 import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { requestBytes } from '../harness/http/raw-http.js';
 import { eventually } from '../harness/poll.js';

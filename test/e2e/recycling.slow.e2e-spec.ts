@@ -1,6 +1,6 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { ConnectionsService } from '../../src/http/connections/connections.service.js';
+import { ConnectionsService } from '../../src/http/server/connections/connections.service.js';
 import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { StorageError } from '../../src/modules/storage/storage-error.js';
 import { RawConnection, requestBytes } from '../harness/http/raw-http.js';

@@ -1,5 +1,5 @@
 import { Controller, Delete, Get, Post } from '@nestjs/common';
-import { ServedOn } from '../../src/http/served-on.decorator.js';
+import { ServedOn } from '../../src/http/routes/served-on.decorator.js';
 import { Requires } from '../../src/modules/access/access.decorators.js';
 import { forwardedAs } from '../harness/http/forwarded-certificate.js';
 import { exchange, type RawRequest } from '../harness/http/raw-http.js';

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import type { FastifyInstance, RouteOptions } from 'fastify';
 import { isBasePath } from '../../src/config/addresses.js';
-import { RoutePortsService } from '../../src/http/route-ports.service.js';
+import { RoutePortsService } from '../../src/http/routes/route-ports.service.js';
 import { forwardedAs } from '../harness/http/forwarded-certificate.js';
 import { Application } from '../harness/service/application.js';
 import { scrape } from '../harness/monitoring/metrics.js';

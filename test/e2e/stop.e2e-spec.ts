@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
-import { ConnectionsService } from '../../src/http/connections/connections.service.js';
-import { ReadPacer } from '../../src/http/connections/read-pacer.js';
+import { ConnectionsService } from '../../src/http/server/connections/connections.service.js';
+import { ReadPacer } from '../../src/http/server/connections/read-pacer.js';
 import { GracefulShutdownService } from '../../src/modules/health/graceful-shutdown.service.js';
 import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { RawConnection, requestBytes } from '../harness/http/raw-http.js';

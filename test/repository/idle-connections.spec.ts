@@ -21,7 +21,8 @@ describe.each([
   ['transport of both PHP clients', () => curlSeconds('clients/php/src/Transport.php')],
 ])('the %s stops using an idle connection', (_, clientSeconds) => {
   it('before Kask or the sidecar closes it', () => {
-    const kaskSeconds = numberAfter('MAX_IDLE_MS = ', 'src/http/connections/connections.service.ts') / 1000;
+    const kaskSeconds =
+      numberAfter('MAX_IDLE_MS = ', 'src/http/server/connections/connections.service.ts') / 1000;
     const sidecarSeconds = numberAfter('drain_timeout: ', 'charts/kask/templates/_mesh.tpl');
     expect(clientSeconds() + MARGIN_SECONDS).toBeLessThan(Math.min(kaskSeconds, sidecarSeconds));
   });

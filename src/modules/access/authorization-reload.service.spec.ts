@@ -9,7 +9,7 @@ import { temporaryDirectory } from '../../../test/harness/system/temporary-direc
 import { stub } from '../../../test/harness/stub.js';
 import type { Settings } from '../../config/settings.js';
 import { SettingsSource } from '../../config/reader/settings-source.js';
-import type { ConnectionsService } from '../../http/connections/connections.service.js';
+import type { ConnectionsService } from '../../http/server/connections/connections.service.js';
 import type { AccessGuard } from './access.guard.js';
 import { AuthorizationReloadService } from './authorization-reload.service.js';
 

@@ -6,7 +6,7 @@ import type { Gauge } from 'prom-client';
 import { findChangesForRestart } from '../../config/settings-changes.js';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
 import { type LoadedSettings, SettingsSource } from '../../config/reader/settings-source.js';
-import { ConnectionsService } from '../../http/connections/connections.service.js';
+import { ConnectionsService } from '../../http/server/connections/connections.service.js';
 import { AccessGuard } from './access.guard.js';
 
 /**

@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { isLoopback } from '../../config/addresses.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
-import { verifiedCertificate } from '../../http/tls/peer-certificate.js';
+import { verifiedCertificate } from '../../http/server/tls/peer-certificate.js';
 import { type ClientCertificate, summarizePeerCertificate } from './client-certificate.js';
 import { type ClientNames, selectIdentities, parseCertificateNames } from './client-names.js';
 import { parseForwardedHeader } from './forwarded-certificate.js';

@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http';
 import type { TLSSocket } from 'node:tls';
-import { hasSentCertificate } from '../../http/tls/refused-certificate.js';
+import { hasSentCertificate } from '../../http/server/tls/refused-certificate.js';
 import { type Client, findDateFault } from './client-identity.js';
 
 const HEADER = 'x-forwarded-client-cert';

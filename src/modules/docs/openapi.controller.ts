@@ -4,9 +4,9 @@ import type { FastifyRequest } from 'fastify';
 import { installedFile } from '../../config/build-info.js';
 import { readText } from '../../config/files/files.js';
 import { Settings } from '../../config/settings.js';
-import { portOf } from '../../http/connections/connections.service.js';
-import { type Port, RoutePortsService } from '../../http/route-ports.service.js';
-import { ServedOn } from '../../http/served-on.decorator.js';
+import { portOf } from '../../http/server/connections/connections.service.js';
+import { type Port, RoutePortsService } from '../../http/routes/route-ports.service.js';
+import { ServedOn } from '../../http/routes/served-on.decorator.js';
 import { Public } from '../access/access.decorators.js';
 
 /** The file of Kask's OpenAPI document. test/e2e/openapi.e2e-spec.ts compares it with the running service. */

@@ -11,8 +11,8 @@ import {
 import { HealthCheck, type HealthCheckResult, HealthCheckService } from '@nestjs/terminus';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { type BuildInfo, buildInfo } from '../../config/build-info.js';
-import { isOnManagementPort } from '../../http/connections/connections.service.js';
-import { ServedOn } from '../../http/served-on.decorator.js';
+import { isOnManagementPort } from '../../http/server/connections/connections.service.js';
+import { ServedOn } from '../../http/routes/served-on.decorator.js';
 import { Public } from '../access/access.decorators.js';
 import { ReadinessService } from './readiness.service.js';
 import { type StorageState, StorageHealthIndicator } from './storage.health.js';

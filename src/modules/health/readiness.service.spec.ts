@@ -7,7 +7,7 @@ import { eventually } from '../../../test/harness/poll.js';
 import { stub } from '../../../test/harness/stub.js';
 import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import type { Settings } from '../../config/settings.js';
-import type { ConnectionsService } from '../../http/connections/connections.service.js';
+import type { ConnectionsService } from '../../http/server/connections/connections.service.js';
 import { ReadinessService } from './readiness.service.js';
 import type { StorageHealthIndicator } from './storage.health.js';
 

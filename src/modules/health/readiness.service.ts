@@ -6,7 +6,7 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { Settings } from '../../config/settings.js';
-import { ConnectionsService } from '../../http/connections/connections.service.js';
+import { ConnectionsService } from '../../http/server/connections/connections.service.js';
 import { StorageHealthIndicator } from './storage.health.js';
 
 /**

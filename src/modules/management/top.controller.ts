@@ -1,5 +1,5 @@
 import { Controller, Get } from '@nestjs/common';
-import { ServedOn } from '../../http/served-on.decorator.js';
+import { ServedOn } from '../../http/routes/served-on.decorator.js';
 import { Requires } from '../access/access.decorators.js';
 import { RecentWritesService, type Top } from '../namespaces/recent-writes.service.js';
 

@@ -1,7 +1,7 @@
 import { Controller, Get, Res } from '@nestjs/common';
 import { PrometheusController } from '@willsoto/nestjs-prometheus';
 import type { FastifyReply } from 'fastify';
-import { ServedOn } from '../../http/served-on.decorator.js';
+import { ServedOn } from '../../http/routes/served-on.decorator.js';
 import { Requires } from '../access/access.decorators.js';
 
 /** Adds a port and a permission to the library's controller. PrometheusModule gives it the path /metrics. */

@@ -6,7 +6,7 @@ import {
   ClientDisconnectedException,
   RouteNotFoundException,
 } from '../../http/problems/problem.exception.js';
-import { RoutePortsService } from '../../http/route-ports.service.js';
+import { RoutePortsService } from '../../http/routes/route-ports.service.js';
 import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
 import { parseRequestId } from '../../logging/request-id.js';
 import { SessionHashService } from '../../logging/session-hash.service.js';

@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import type { FastifyReply } from 'fastify';
 import { stub } from '../../../test/harness/stub.js';
 import { Settings } from '../../config/settings.js';
-import type { ConnectionsService } from '../../http/connections/connections.service.js';
+import type { ConnectionsService } from '../../http/server/connections/connections.service.js';
 import { BufferBudgetService } from './buffer-budget.service.js';
 
 const KIBIBYTE = 1_024;

@@ -7,7 +7,7 @@ import {
   type SettingsTree,
 } from '../../../config/settings-changes.js';
 import { isAuthenticationRequired, Settings } from '../../../config/settings.js';
-import { ServedOn } from '../../../http/served-on.decorator.js';
+import { ServedOn } from '../../../http/routes/served-on.decorator.js';
 import { Requires } from '../../access/access.decorators.js';
 import { type RecentFailures, RecentFailuresService } from './recent-failures.service.js';
 

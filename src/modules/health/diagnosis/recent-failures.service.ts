@@ -2,7 +2,7 @@ import type { Server } from 'node:http';
 import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import { register } from 'prom-client';
-import { NO_CERTIFICATE } from '../../../http/handshakes/handshake-faults.js';
+import { NO_CERTIFICATE } from '../../../http/server/handshakes/handshake-faults.js';
 import { type Failures, type Reading, summarizeFailures } from './failures.js';
 import { RefusalsFilter } from './refusals.filter.js';
 

@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http';
 import { type ArgumentsHost, Catch, type ExceptionFilter } from '@nestjs/common';
 import type { FastifyRequest } from 'fastify';
 import { ProblemFilter } from '../../../http/problems/problem.filter.js';
-import { hasSentCertificate } from '../../../http/tls/refused-certificate.js';
+import { hasSentCertificate } from '../../../http/server/tls/refused-certificate.js';
 import { AccessDeniedException } from '../../access/access.guard.js';
 
 /**

@@ -1,5 +1,5 @@
 import * as fc from 'fast-check';
-import { hex, vector } from '../../../test/harness/http/tls-records.js';
+import { hex, vector } from '../../../../test/harness/http/tls-records.js';
 import { RecordSplitter } from './record-splitter.js';
 
 it('separates and counts the records of application data, however the bytes are divided', async () => {

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import { parseFields } from '../../config/tls/certificate-fields.js';
-import { childrenOf, type DerElement, splitElements } from '../../config/tls/der.js';
+import { parseFields } from '../../../config/tls/certificate-fields.js';
+import { childrenOf, type DerElement, splitElements } from '../../../config/tls/der.js';
 
 /** Maximum characters of each field in the log: a certificate may contain thousands. */
 const MAX_CHARACTERS = 512;

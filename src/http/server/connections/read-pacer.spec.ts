@@ -1,7 +1,7 @@
 import { IncomingMessage, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { stub } from '../../../test/harness/stub.js';
+import { stub } from '../../../../test/harness/stub.js';
 import type { HttpConnection } from './connection.js';
 import { ReadPacer, READS_PER_TURN } from './read-pacer.js';
 

@@ -2,8 +2,8 @@ import { Injectable } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import type { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyRequest } from 'fastify';
-import { Settings } from '../config/settings.js';
-import { isOnManagementPort, portOf } from './connections/connections.service.js';
+import { Settings } from '../../config/settings.js';
+import { isOnManagementPort, portOf } from '../server/connections/connections.service.js';
 import type { Ports } from './served-on.decorator.js';
 
 export type Port = ReturnType<typeof portOf>;

@@ -1,7 +1,7 @@
 import http from 'node:http';
 import https from 'node:https';
 import path from 'node:path';
-import { temporaryDirectory } from '../../test/harness/system/temporary-directory.js';
+import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import { createServer, listenOn } from './server.js';
 
 afterEach(() => jest.restoreAllMocks());

@@ -2,7 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { portOf } from './connections/connections.service.js';
 import { closeAfter } from './headers.js';
-import { ProblemException } from './problems/problem.exception.js';
+import { ProblemException } from '../problems/problem.exception.js';
 
 /**
  * Maximum number of header fields in a request. Each field takes much more memory than its bytes. 100 is the

@@ -4,13 +4,13 @@ import type { TLSSocket } from 'node:tls';
 import { Injectable } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import type { Counter } from 'prom-client';
-import { MEMORY } from '../../config/capacity.js';
+import { MEMORY } from '../../../config/capacity.js';
 import { Handshakes } from '../handshakes/handshakes.js';
 import { CERTIFICATE_EXPIRED, REVERIFY_AFTER_MS, verifiedCertificate } from '../tls/peer-certificate.js';
 import { CLOSE_REASONS } from './close-reasons.js';
 import { HttpConnection, RECYCLE_EVERY_MS } from './connection.js';
 import type { ConnectionLimits } from './connection-limits.js';
-import { MemoryBudget } from './memory-budget.js';
+import { MemoryBudget } from '../memory/memory-budget.js';
 
 /** Idle connections are closed after this time, in milliseconds. Proxies should close theirs earlier. */
 const MAX_IDLE_MS = 72_000;

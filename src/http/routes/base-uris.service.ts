@@ -1,8 +1,8 @@
 import { Injectable } from '@nestjs/common';
 import type { FastifyRequest } from 'fastify';
-import { listBaseUris } from '../config/namespaces/namespaces.js';
-import { Settings } from '../config/settings.js';
-import { isOnManagementPort } from './connections/connections.service.js';
+import { listBaseUris } from '../../config/namespaces/namespaces.js';
+import { Settings } from '../../config/settings.js';
+import { isOnManagementPort } from '../server/connections/connections.service.js';
 import { RoutePortsService } from './route-ports.service.js';
 
 declare module 'fastify' {

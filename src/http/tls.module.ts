@@ -1,8 +1,8 @@
 import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
-import { reloadRefusedMetric, tlsValidityMetrics } from '../../config/reload.metrics.js';
-import { HttpServerModule } from '../http-server.module.js';
-import { ServerTlsService } from './server-tls.service.js';
+import { reloadRefusedMetric, tlsValidityMetrics } from '../config/reload.metrics.js';
+import { HttpServerModule } from './http-server.module.js';
+import { ServerTlsService } from './server/tls/server-tls.service.js';
 
 const tlsMetrics = [
   makeCounterProvider({

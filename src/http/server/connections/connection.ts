@@ -5,9 +5,9 @@ import type { Counter } from 'prom-client';
 import type { CloseReason } from './close-reasons.js';
 import type { LimitedConnection } from './connection-limits.js';
 import { closeAfter } from '../headers.js';
-import { afterHandler, isInProgress, type MemoryBudget } from './memory-budget.js';
-import { ProblemException } from '../problems/problem.exception.js';
-import { discardBody } from './unread-body.js';
+import { afterHandler, isInProgress, type MemoryBudget } from '../memory/memory-budget.js';
+import { ProblemException } from '../../problems/problem.exception.js';
+import { discardBody } from '../request-body.js';
 
 /**
  * How long a client may take to read a response, in milliseconds, from the first check that finds it written

@@ -1,12 +1,12 @@
 import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Logger } from 'pino';
-import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
+import { RateLimitedLogger } from '../../../logging/rate-limited-logger.js';
 import type { CloseReason } from './close-reasons.js';
 import type { ConnectionsService } from './connections.service.js';
 import { findHandshakeFault } from '../handshakes/handshake-faults.js';
 import { COMMON_HEADERS } from '../headers.js';
-import { ProblemException, PROBLEM_CONTENT_TYPE } from '../problems/problem.exception.js';
+import { ProblemException, PROBLEM_CONTENT_TYPE } from '../../problems/problem.exception.js';
 import { describeCertificate } from '../tls/refused-certificate.js';
 
 const TIMEOUT = 'ERR_HTTP_REQUEST_TIMEOUT';

@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { FastifyReply } from 'fastify';
-import { closeAfter } from '../headers.js';
+import { closeAfter } from './headers.js';
 
 /**
  * Maximum overhead of chunked encoding in a discarded body. It limits the number of chunks, because each one

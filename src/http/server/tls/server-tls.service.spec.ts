@@ -4,11 +4,11 @@ import type { SecureContextOptions } from 'node:tls';
 import type { HttpAdapterHost } from '@nestjs/core';
 import type { PinoLogger } from 'nestjs-pino';
 import { Counter, Gauge } from 'prom-client';
-import { CertificateAuthority, type Terms } from '../../../test/harness/http/certificates.js';
-import { joinCertificates } from '../../../test/harness/http/chain-renewals.js';
-import { stub } from '../../../test/harness/stub.js';
-import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
-import type { Settings, TlsSettings } from '../../config/settings.js';
+import { CertificateAuthority, type Terms } from '../../../../test/harness/http/certificates.js';
+import { joinCertificates } from '../../../../test/harness/http/chain-renewals.js';
+import { stub } from '../../../../test/harness/stub.js';
+import { temporaryDirectory } from '../../../../test/harness/system/temporary-directory.js';
+import type { Settings, TlsSettings } from '../../../config/settings.js';
 import type { ConnectionsService } from '../connections/connections.service.js';
 import { ServerTlsService } from './server-tls.service.js';
 

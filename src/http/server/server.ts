@@ -5,10 +5,10 @@ import { createServer as createHttpServer, type Server, type ServerOptions } fro
 import { createServer as createHttpsServer } from 'node:https';
 import { type AddressInfo, connect } from 'node:net';
 import type { TlsOptions } from 'node:tls';
-import { isEveryAddress } from '../config/addresses.js';
-import { errorCode } from '../config/files/files.js';
-import type { Settings } from '../config/settings.js';
-import { StartError } from '../config/start-error.js';
+import { isEveryAddress } from '../../config/addresses.js';
+import { errorCode } from '../../config/files/files.js';
+import type { Settings } from '../../config/settings.js';
+import { StartError } from '../../config/start-error.js';
 import { MAX_HEADER_FIELDS } from './request-rules.js';
 
 /**
