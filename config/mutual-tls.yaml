@@ -1,4 +1,4 @@
-# Configuration of "Try mutual TLS" in the README. scripts/make-certificates writes its files.
+# Configuration of "Try mutual TLS" in docs/run/ways-to-start.md. scripts/make-certificates writes its files.
 base_uri: /sessions/v1/
 listen_address: 127.0.0.1
 listen_port: 8080

@@ -8,7 +8,7 @@ import { problems, requestHeaders, requests, responseHeaders } from './docs/http
 import { settings, undocumentedSettings } from './docs/settings.js';
 
 const DASHBOARD = 'charts/kask/files/dashboard.json';
-const PAGES = ['README.md', 'docs/run/configuration.md', 'docs/run/monitoring.md', 'docs/use/http.md'];
+const PAGES = ['docs/run/configuration.md', 'docs/run/monitoring.md', 'docs/use/http.md'];
 const PARTS: Record<string, (names: string) => string[]> = {
   settings,
   requests,

@@ -129,12 +129,11 @@ it('links lead from the README to every document', () => {
 });
 
 it('each failure in docs/guarantees.md names a test that exists', () => {
-  const lines = read('docs/guarantees.md').split('\n');
-  const failures = lines.flatMap((line) => /^\| \*\*(.+?)\*\*/.exec(line)?.[1] ?? []);
+  const section = /^## Failures$(.*?)^## /ms.exec(read('docs/guarantees.md'))?.[1] ?? '';
+  const failures = section.split(/^- /m).slice(1);
   expect(failures).not.toEqual([]);
   for (const failure of failures) {
-    const row = lines.find((line) => line.startsWith(`| ${failure} `)) ?? '';
-    const [, title = '', file = ''] = /\[`?([^\]`]+)`?\]\(\.\.\/(test\/[^)]+)\) *\|$/.exec(row) ?? [];
+    const [, file = '', title = ''] = /\[Test\]\(\.\.\/(test\/\S+) '(.+)'\)/.exec(failure) ?? [];
     expect(read(file)).toContain(title);
   }
 });

@@ -8,7 +8,7 @@ const SYSTEMD_DEFAULT_SECONDS = 90;
 
 // An earlier SIGKILL can prevent the last repeat of pending deletes. chart.e2e-spec.ts tests the chart.
 it.each([
-  ['README.md', /^docker run .*--stop-timeout (\d+) /m, DOCKER_DEFAULT_SECONDS],
+  ['docs/run/ways-to-start.md', /^docker run .*--stop-timeout (\d+) /m, DOCKER_DEFAULT_SECONDS],
   ['docker-compose.yml', /^ +stop_grace_period: (\d+)s$/m, DOCKER_DEFAULT_SECONDS],
   ['ops/systemd/kask.service', /^Timeout(?:Stop)?Sec=(.*)$/m, SYSTEMD_DEFAULT_SECONDS],
 ])('%s allows the longest stop with the default settings', (file, pattern, defaultSeconds) => {

@@ -33,5 +33,9 @@ it.each([
   'touch()`',
   'services before the clients',
 ])('the changelog has an upgrade step with %s', (name) =>
-  expect(/^### Upgrade steps$(.*?)^### /ms.exec(read('CHANGELOG.md'))?.[1]).toContain(name),
+  expect(
+    read('CHANGELOG.md')
+      .split(/^#{1,3} /m)
+      .find((section) => section.startsWith('Upgrade steps\n')),
+  ).toContain(name),
 );

@@ -8,14 +8,15 @@ import { sharedCassandra, uniqueKeyspace } from '../../harness/cassandra/shared-
 import { createFreshClone, runInClone } from '../../harness/guides/fresh-clone.js';
 import { ProcessReaper } from '../../harness/system/process-reaper.js';
 import { KaskProcess } from '../../harness/service/kask.js';
-import { fencesOf, printed } from '../../harness/guides/manual-blocks.js';
+import { fencesOf, fencesOfPage } from '../../harness/guides/manual-blocks.js';
 import { untilReady } from '../../harness/service/readiness.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 jest.setTimeout(600_000);
 
-const blocks = fencesOf(readFileSync(path.join(REPOSITORY, 'README.md'), 'utf8'));
+const README = readFileSync(path.join(REPOSITORY, 'README.md'), 'utf8');
+const blocks = [...fencesOf(README), ...fencesOfPage('ways-to-start.md')];
 
 /** Returns the lines of the commands below a heading. */
 function commandsOf(heading: string): string[] {
@@ -24,7 +25,12 @@ function commandsOf(heading: string): string[] {
     .flatMap(({ text }) => text.split('\n'));
 }
 
-describe('README.md', () => {
+/** Returns the output that is shown below a heading. */
+function outputOf(heading: string): string {
+  return blocks.find((block) => block.heading === heading && block.info === 'text')!.text;
+}
+
+describe('README.md and ways-to-start.md', () => {
   const directory = temporaryDirectory();
   const reaper = new ProcessReaper(directory);
   beforeAll(() => {
@@ -50,31 +56,24 @@ describe('README.md', () => {
   it('starts the service and stores a session in the quick start', async () => {
     const [first = '', ...requests] = commandsOf('Quick start');
     const kask = await start(first.replace('npm ci && ', ''));
-    const [started = '', output = ''] = blocks.flatMap(({ heading, info, text }) =>
-      heading === 'Quick start' && info === 'text' ? [text] : [],
-    );
+    const page = /<(http:.*?)>/.exec(README)![1]!.replace('http://127.0.0.1:8080', kask.origin);
     const shown = kask.stdout.trim().split('\n').map(readable).join('').trimEnd();
-    expect(stripVTControlCharacters(shown)).toMatch(
-      printed(started.replace('12:00:00', '…').replaceAll('127.0.0.1:8080', new URL(kask.origin).host)),
-    );
+    expect(stripVTControlCharacters(shown)).toContain(`Open ${page} to try it.`);
     const script = requests.join('\n').replace('http://127.0.0.1:8080', kask.origin);
-    expect(run(script).trimEnd()).toMatch(printed(output));
-    expect((await fetch(`${kask.origin}/docs`)).status).toBe(200);
+    expect(run(script).trimEnd()).toBe(outputOf('Quick start'));
+    expect((await fetch(page)).status).toBe(200);
     expect(await kask.stop()).toBe(0);
   });
 
   describe('"Try mutual TLS"', () => {
-    const [install = '', make = '', serve = '', ...requests] = commandsOf('Try mutual TLS');
-    beforeAll(() => run(`${install}\n${make}`));
+    const [make = '', serve = '', ...requests] = commandsOf('Try mutual TLS');
+    beforeAll(() => run(make));
 
     it('serves the writer, and refuses the reader and the stranger', async () => {
       const kask = await start(serve);
-      const output = blocks.find(
-        ({ heading, info }) => heading === 'Try mutual TLS' && info === 'text',
-      )!.text;
       const script = requests.join('\n').replace('8080', new URL(kask.origin).port);
       // The stranger's curl exits with an error.
-      expect(run(`${script} || true`).trimEnd()).toBe(output);
+      expect(run(`${script} || true`).trimEnd()).toBe(outputOf('Try mutual TLS'));
       await kask.waitForLog(({ msg }) => msg === 'TLS handshake failed');
       // A browser would be refused like the stranger.
       expect(kask.stdout.split('\n').map(readable).join('')).not.toContain('to try it');

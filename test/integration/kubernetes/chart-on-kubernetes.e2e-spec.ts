@@ -128,12 +128,6 @@ describe.each(HELM_VERSIONS)('with Helm %d', (helm) => {
   });
 });
 
-it('the main README has only commands from the README of the chart', () => {
-  const lines = (page: string, heading: string) => blocks(page, 'sh', heading).join('\n').split('\n');
-  const short = lines('README.md', 'Kubernetes');
-  expect(lines(README, 'Install').filter((line) => short.includes(line))).toEqual(short);
-});
-
 describe('an API server with default settings, under Pod Security "restricted"', () => {
   let count = 0;
 

@@ -30,7 +30,7 @@ const GO: Traffic = {
   'post 201': [35, 0.004],
   'delete 204': [2, 0.04],
 };
-/** Has twice the requests of a Go pod, and the highest 99th percentile in the README. */
+/** Has twice the requests of a Go pod, and a 99th percentile like that in performance.md. */
 const KASK: Traffic = {
   'GET 200': [193, 0.017],
   'GET 404': [7, 0.017],

@@ -144,10 +144,10 @@ describe('a container', () => {
     expect(await kask.exited).toBe(0);
   });
 
-  it('serves from Cassandra without a writable file system, started as in README.md', async () => {
+  it('serves from Cassandra without a writable file system, started as in ways-to-start.md', async () => {
     const backend = await openBackend('cassandra');
-    const readme = readFileSync(path.join(REPOSITORY, 'README.md'), 'utf8');
-    const kask = await image.startAs(/^docker run .*$/m.exec(readme)?.[0] ?? '', backend.settings);
+    const page = readFileSync(path.join(REPOSITORY, 'docs/run/ways-to-start.md'), 'utf8');
+    const kask = await image.startAs(/^docker run .*$/m.exec(page)?.[0] ?? '', backend.settings);
     await untilReady(kask);
     expect((await fetch(kask.url('key'), { method: 'POST', body: 'value' })).status).toBe(201);
     expect(String(await backend.select?.('key'))).toBe('value');

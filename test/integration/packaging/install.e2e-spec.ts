@@ -1,9 +1,9 @@
 import { execFile } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { createFreshClone, runInClone } from '../../harness/guides/fresh-clone.js';
-import { fencesOf } from '../../harness/guides/manual-blocks.js';
+import { listingOf } from '../../harness/guides/manual-blocks.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
@@ -11,8 +11,7 @@ import { temporaryDirectory } from '../../harness/system/temporary-directory.js'
 // An install from a git URL first installs all development packages.
 jest.setTimeout(1_200_000);
 
-const README = readFileSync(path.join(REPOSITORY, 'README.md'), 'utf8');
-const GLOBAL_INSTALL = fencesOf(README).find(({ heading }) => heading === 'npm')!.text;
+const GLOBAL_INSTALL = listingOf('ways-to-start.md', 'npm', 'sh');
 
 /** Runs a script without the settings of an npm that has started the tests, and returns its output. */
 async function run(cwd: string, script: string): Promise<string> {
@@ -67,7 +66,7 @@ describe('a git URL', () => {
 });
 
 describe('a package', () => {
-  it('of an unbuilt clone installs a kask that stores a session, as in the README', async () => {
+  it('of an unbuilt clone installs a kask that stores a session, as in ways-to-start.md', async () => {
     const [clone, prefix] = [newClone(), temporaryDirectory()];
     runInClone(clone, 'npm ci');
     await run(clone, `${GLOBAL_INSTALL} --prefix ${prefix}`);
