@@ -12,7 +12,7 @@ export type Operation = (typeof OPERATIONS)[number];
 export type OperationResult = Session | DeleteResult | void;
 
 /** Returns the label `result` for an operation that has not failed. */
-export function classifyResult(operation: Operation, result: OperationResult): DeleteResult | 'miss' {
+function classifyResult(operation: Operation, result: OperationResult): DeleteResult | 'miss' {
   if (result === 'pending') return result;
   return result || operation === 'set' ? 'ok' : 'miss';
 }
@@ -21,6 +21,23 @@ export function classifyResult(operation: Operation, result: OperationResult): D
 export function classifyError(error: unknown): string {
   if (!(error instanceof StorageError)) return 'error';
   return error.code === 'rejected' ? error.code : error.kind;
+}
+
+/** Runs an operation, and calls `count` with its label `result`. `classify` gives that of a failure. */
+export async function countResult<T extends OperationResult>(
+  operation: Operation,
+  execute: () => Promise<T>,
+  { count, classify = classifyError }: { count: (result: string) => void; classify?: typeof classifyError },
+): Promise<T> {
+  let result: T;
+  try {
+    result = await execute();
+  } catch (error) {
+    count(classify(error));
+    throw error;
+  }
+  count(classifyResult(operation, result));
+  return result;
 }
 
 export const storageMetrics = [
