@@ -1,7 +1,7 @@
 import { Logger as NestLogger } from 'nestjs-pino';
 import { type DestinationStream, type Logger, pino, symbols } from 'pino';
 import type { Settings } from '../config/settings.js';
-import { onceAMinute } from './once-a-minute.js';
+import { onceAMinute } from './log-throttle.js';
 import { StandardOutput } from './standard-output.js';
 import { SyslogOutput } from './syslog-output.js';
 

@@ -10,7 +10,7 @@ import { isAuthenticationRequired, Settings } from '../../config/settings.js';
 import { isOnManagementPort } from '../../http/server/connections/connections.service.js';
 import { ProblemException } from '../../http/problems/problem.exception.js';
 import { describeCertificate } from '../../http/server/tls/refused-certificate.js';
-import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
+import { clientLineThrottle, type LogThrottle } from '../../logging/log-throttle.js';
 import { Public, Requires } from './access.decorators.js';
 import { CertificateUsage } from './certificate-usage.js';
 import { type Client, ClientIdentification, findDateFault } from './client-identity.js';
@@ -38,7 +38,7 @@ export class AccessGuard implements CanActivate {
   private readonly clients: ClientIdentification;
   /** Whether every client may do everything, as with `authentication: none`. */
   private readonly isOpen: boolean;
-  private readonly lines: RateLimitedLogger;
+  private readonly lines: LogThrottle;
 
   constructor(
     settings: Settings,
@@ -49,7 +49,7 @@ export class AccessGuard implements CanActivate {
   ) {
     this.clients = new ClientIdentification(settings);
     this.isOpen = !isAuthenticationRequired(settings);
-    this.lines = new RateLimitedLogger(logger.logger);
+    this.lines = clientLineThrottle(logger.logger);
     for (const problem of ['not_authorized', 'forbidden']) refused.inc({ problem }, 0);
   }
 

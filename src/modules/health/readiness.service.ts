@@ -7,6 +7,7 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { Settings } from '../../config/settings.js';
 import { ConnectionsService } from '../../http/server/connections/connections.service.js';
+import { LogThrottle } from '../../logging/log-throttle.js';
 import { StorageHealthIndicator } from './storage.health.js';
 
 /**
@@ -26,8 +27,8 @@ const CHECK_EVERY_MS = 500;
 export class ReadinessService implements OnApplicationBootstrap {
   private isShuttingDown = false;
   private isDepooled = false;
-  /** The error code of the last check of `depool_file`, kept so that a lasting error is logged only once. */
-  private failure: string | undefined;
+  /** Logs a lasting error of the check of `depool_file` only once. */
+  private readonly failures = new LogThrottle({ maxKinds: 1 });
 
   constructor(
     private readonly indicators: HealthIndicatorService,
@@ -73,11 +74,10 @@ export class ReadinessService implements OnApplicationBootstrap {
       ({ code = 'unknown error' }: NodeJS.ErrnoException) => code,
     );
     if (error === undefined || error === 'ENOENT') {
-      this.failure = undefined;
+      this.failures.reset();
       this.setDepooled(error === undefined, file);
-    } else if (error !== this.failure) {
+    } else if (this.failures.mayLog(error)) {
       // The state does not change: a wrong file mode must not depool every instance.
-      this.failure = error;
       this.logger.error({ file, reason: error }, 'depool_file cannot be checked');
     }
   }

@@ -4,6 +4,7 @@ import { type HealthIndicatorResult, HealthIndicatorService } from '@nestjs/term
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
+import { LogThrottle } from '../../logging/log-throttle.js';
 import { KeyCheckService } from '../storage/encryption/key-check.service.js';
 import { SessionStore } from '../storage/session.store.js';
 import { describeCheckError, StorageError } from '../storage/storage-error.js';
@@ -19,10 +20,11 @@ const FIRST_RESULT_MS = 900;
 const SLOW_START_MS = 30_000;
 /** How many equal results in a row change the state to up or to down, so that one probe cannot change it. */
 const CHANGE_AFTER = { up: 2, down: 3 };
-/** How often a lasting outage is logged again. */
-const REPEAT_LOG_MS = 60_000;
-/** Minimum time before an outage is logged with a new reason. Reasons may alternate with every probe. */
-const REPEAT_LOG_WITH_NEW_REASON_MS = 10_000;
+/**
+ * A lasting outage is logged again after a minute, or after ten seconds if it has a new reason. Reasons may
+ * alternate with every probe.
+ */
+const OUTAGE_LINES = { periodMs: 60_000, maxKinds: 1, replaceAfterMs: 10_000 };
 
 export type StorageState = { up: true } | { up: false; reason: string };
 
@@ -49,10 +51,8 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
    * storage is up, or fails for another reason than slowness.
    */
   private startEndsAt = performance.now() + SLOW_START_MS;
-  /**
-   * The last logged state, and its time of `performance.now()`. The reason is empty if the storage was up.
-   */
-  private logged = { reason: '', at: 0, isStarting: false };
+  private loggedPhase: 'up' | 'starting' | 'down' = 'up';
+  private readonly outageLines = new LogThrottle(OUTAGE_LINES);
 
   constructor(
     private readonly store: SessionStore,
@@ -96,7 +96,7 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
     }
     if (this.state.up) this.startEndsAt = 0;
     this.isProbing = false;
-    this.log(this.state, performance.now());
+    this.log(this.state);
   }
 
   /** Replaces the only series of `kask_storage_failure_info`. The reason is empty after a success. */
@@ -116,17 +116,16 @@ export class StorageHealthIndicator implements OnApplicationBootstrap, OnApplica
   }
 
   /** Logs each change of the state at once, and a lasting outage again at intervals. */
-  private log(state: StorageState, now: number): void {
-    const reason = state.up ? '' : state.reason;
-    const { reason: previous, at } = this.logged;
-    const isStarting = now < this.startEndsAt;
-    const isChange =
-      (reason === '') !== (previous === '') || (!state.up && isStarting !== this.logged.isStarting);
-    const repeatMs = reason === previous ? REPEAT_LOG_MS : REPEAT_LOG_WITH_NEW_REASON_MS;
-    if (!isChange && (state.up || now - at < repeatMs)) return;
-    if (state.up) this.logger.info({ msg: 'storage serves again' });
-    else if (isStarting) this.logger.info({ msg: 'waiting for the storage', reason });
-    else this.logger.error({ msg: 'storage does not serve', reason });
-    this.logged = { reason, at: now, isStarting };
+  private log(state: StorageState): void {
+    const isStarting = performance.now() < this.startEndsAt;
+    const phase = state.up ? 'up' : isStarting ? 'starting' : 'down';
+    if (phase !== this.loggedPhase) {
+      this.loggedPhase = phase;
+      this.outageLines.reset();
+      if (state.up) this.logger.info({ msg: 'storage serves again' });
+    }
+    if (state.up || !this.outageLines.mayLog(state.reason)) return;
+    if (isStarting) this.logger.info({ msg: 'waiting for the storage', reason: state.reason });
+    else this.logger.error({ msg: 'storage does not serve', reason: state.reason });
   }
 }

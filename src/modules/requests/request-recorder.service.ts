@@ -7,7 +7,7 @@ import {
   RouteNotFoundException,
 } from '../../http/problems/problem.exception.js';
 import { RoutePortsService } from '../../http/routes/route-ports.service.js';
-import { RateLimitedLogger } from '../../logging/rate-limited-logger.js';
+import { clientLineThrottle, type LogThrottle } from '../../logging/log-throttle.js';
 import { parseRequestId } from '../../logging/request-id.js';
 import { SessionHashService } from '../../logging/session-hash.service.js';
 import { AccessDeniedException } from '../access/access.guard.js';
@@ -43,7 +43,7 @@ interface RequestSummary {
 export class RequestRecorderService {
   private readonly logger: Logger;
   /** A rate limit for each message and level, so that errors of clients do not suppress those of Kask. */
-  private readonly rateLimits = new Map<string, RateLimitedLogger>();
+  private readonly lines: LogThrottle;
 
   constructor(
     private readonly metrics: RequestMetrics,
@@ -53,6 +53,7 @@ export class RequestRecorderService {
     { logger }: PinoLogger,
   ) {
     this.logger = logger;
+    this.lines = clientLineThrottle(logger);
   }
 
   /**
@@ -101,7 +102,7 @@ export class RequestRecorderService {
     if (!this.logger.isLevelEnabled(level)) return;
     const { method, trace, session, sessionBaseUri, headers } = reply.request;
     const msg = sessionBaseUri ? 'session request' : 'request outside base_uri';
-    if (level !== 'debug' && !this.getOrCreateRateLimit(`${level} ${msg}`).mayLog()) return;
+    if (level !== 'debug' && !this.lines.mayLog(`${level} ${msg}`)) return;
     const isCutOff = status === CLIENT_DISCONNECTED;
     this.logger[level]({
       msg,
@@ -114,12 +115,6 @@ export class RequestRecorderService {
       duration_ms: Math.round(durationMs * 10) / 10,
       reason: isCutOff ? 'The client disconnected before the end of the response' : reply.failure?.reason,
     });
-  }
-
-  private getOrCreateRateLimit(kind: string): RateLimitedLogger {
-    const limit = this.rateLimits.get(kind) ?? new RateLimitedLogger(this.logger);
-    this.rateLimits.set(kind, limit);
-    return limit;
   }
 }
 

@@ -25,7 +25,7 @@ import { BatchSpanProcessor, type SpanLimits, TracerProvider } from '@openteleme
 import type { Logger } from 'pino';
 import { buildInfo } from '../../config/build-info.js';
 import type { Settings } from '../../config/settings.js';
-import { onceAMinute } from '../../logging/once-a-minute.js';
+import { onceAMinute } from '../../logging/log-throttle.js';
 import { createSampler } from './sampler.js';
 
 /**

@@ -1,7 +1,7 @@
 import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Logger } from 'pino';
-import { RateLimitedLogger } from '../../../logging/rate-limited-logger.js';
+import { clientLineThrottle } from '../../../logging/log-throttle.js';
 import type { CloseReason } from './close-reasons.js';
 import type { ConnectionsService } from './connections.service.js';
 import { findHandshakeFault } from '../handshakes/handshake-faults.js';
@@ -33,15 +33,14 @@ const OTHER_FAULT: Fault = {
  * HTTP.
  */
 export function clientErrorHandler(connections: ConnectionsService, logger: Logger) {
-  const requestLines = new RateLimitedLogger(logger);
-  const handshakeLines = new RateLimitedLogger(logger);
+  const lines = clientLineThrottle(logger);
 
   return (error: Error & { code?: string }, socket: Socket): void => {
     const { code = '' } = error;
     const fault = findHandshakeFault(error, socket, connections.has(socket));
     if (fault) {
       connections.closed.inc({ reason: fault.closeReason });
-      if (handshakeLines.mayLog()) {
+      if (lines.mayLog('handshake')) {
         const claims = fault.closeReason === 'client_certificate' ? describeCertificate(socket) : {};
         logger.warn({
           msg: 'TLS handshake failed',
@@ -64,7 +63,8 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
     if (connection.failBody(problem)) return;
     if (!connection.sendFinalResponse(responseText(problem))) return;
     connections.closed.inc({ reason });
-    requestLines.warn({
+    if (!lines.mayLog('request')) return;
+    logger.warn({
       msg: 'invalid HTTP request',
       peer: socket.remoteAddress,
       status: problem.getStatus(),

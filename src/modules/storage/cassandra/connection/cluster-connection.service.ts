@@ -7,6 +7,7 @@ import type { Logger } from 'pino';
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { listTables } from '../../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../../config/settings.js';
+import { LogThrottle } from '../../../../logging/log-throttle.js';
 import { StorageError } from '../../storage-error.js';
 import { DatacenterDownError, explain, explainConnectError, isUnauthorized } from '../cassandra-errors.js';
 import { hasReplicasIn, type LiveKeyspace, readKeyspace } from '../schema/live-schema.js';
@@ -79,7 +80,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     isTimeoutOrOverload: true,
   });
   /** Faults that have been logged since a local node was lost. Each attempt to connect would repeat them. */
-  private readonly logged = new Set<string>();
+  private readonly logged = new LogThrottle();
   /**
    * The keyspaces of the session tables. Until they have been read, every datacenter is assumed to have
    * replicas.
@@ -285,7 +286,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
     client.on('memberUp', () => this.onMemberUp(client));
     client.on('memberDown', ({ datacenter }: Host) => {
       this.lostAt.set(datacenter, performance.now());
-      if (datacenter === client.datacenter) this.logged.clear();
+      if (datacenter === client.datacenter) this.logged.reset();
       if (this.isConnectedTo(client.datacenter) || this.isSearching) return;
       const { signal } = (this.latestSearch = new AbortController());
       // The search for a new client waits, so that the driver can reconnect first: the driver needs only one
@@ -323,8 +324,7 @@ export class ClusterConnectionService implements OnModuleInit, OnApplicationShut
   }
 
   private logOnce(line: Record<string, string>): void {
-    if (!this.logged.has(JSON.stringify(line))) this.logger.error(line);
-    this.logged.add(JSON.stringify(line));
+    if (this.logged.mayLog(JSON.stringify(line))) this.logger.error(line);
   }
 }
 

@@ -5,7 +5,7 @@ import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
 import { Settings } from '../../../../config/settings.js';
 import { stackWithoutMessage } from '../../../../logging/error-stack.js';
-import { onceAMinute } from '../../../../logging/once-a-minute.js';
+import { onceAMinute } from '../../../../logging/log-throttle.js';
 import { LoadSheddingService, type RepeatScope } from '../../load-shedding/load-shedding.service.js';
 import { RequestContextService } from '../../request-context.service.js';
 import { StorageError } from '../../storage-error.js';

@@ -2,7 +2,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
-import { onceAMinute } from '../../../../logging/once-a-minute.js';
+import { onceAMinute } from '../../../../logging/log-throttle.js';
 import type { Row } from '../../session.store.js';
 import { StorageError } from '../../storage-error.js';
 import { RENEWAL_MARGIN_MICROS } from '../../timestamps.service.js';
