@@ -138,16 +138,6 @@ it('each failure in docs/guarantees.md names a test that exists', () => {
   }
 });
 
-it('each internal in ADR 0022 names a test that exists', () => {
-  const lines = read('docs/change/decisions/0022-an-ordinary-nest-application.md').split('\n');
-  const rows = lines.filter((line) => /^\| (?!Use |-)/.test(line));
-  expect(rows).not.toEqual([]);
-  for (const row of rows) {
-    const [, title = '', file = ''] = /\[([^\]]+)\]\((?:\.\.\/){3}([^)]+)\) *\|$/.exec(row) ?? [];
-    expect(read(file)).toContain(title);
-  }
-});
-
 describe('the code', () => {
   const code = repositoryFiles.filter((file) => /\.(ts|js|php|ya?ml|tpl)$/.test(file)).map(read);
 

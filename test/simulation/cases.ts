@@ -29,10 +29,7 @@ function event(...faults: Fault[]): Schedule {
   return testbed(faults, { clientTimeoutMs: 20_000 });
 }
 
-/**
- * The events that `test/faults` runs on real nodes, under the same names. docs/change/simulation.md has both
- * results.
- */
+/** The events that `test/faults` runs on real nodes, under the same names, to calibrate the model. */
 export const CASES = {
   'one-frozen': event(eqiad('nodes frozen', [5, 15], { nodes: [1] })),
   'two-frozen': event(eqiad('nodes frozen', [5, 35], { nodes: [2, 3] })),

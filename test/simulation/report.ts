@@ -72,7 +72,17 @@ export function describeTimeLine({ timeLine }: SimulationResult): string {
 const seconds = (ms: number) => (ms === Infinity ? 'never' : (ms / 1_000).toFixed(ms < 9_995 ? 2 : 0));
 const percent = ({ sent, served }: Served['views']) => (sent > 0 ? ((100 * served) / sent).toFixed(1) : '-');
 
-/** The columns of the table on recovery. docs/change/simulation.md explains them. */
+/**
+ * The columns of the table on recovery:
+ * - recovery: the time from the end of the cause to the last failed read or write.
+ * - views to writes: the share that is served during the flood, or in the whole run if it has none.
+ * - deletes, dropped: the deletes that the processes have received, and those that miss a datacenter.
+ * - statements: DELETE statements for each delete.
+ * - p50, p99: the time until a delete has reached a local quorum, if it came before the last fault ended.
+ * - later: the same p99 for the deletes that came afterwards.
+ * - backlog: how long after the last fault the earlier deletes are still being sent.
+ * - isolated: how often a process has entered that state.
+ */
 const RECOVERY_COLUMNS: Record<string, (result: SimulationResult) => string | number> = {
   'recovery s': ({ recoveryMs }) => seconds(recoveryMs),
   'views %': ({ served }) => percent(served.views),

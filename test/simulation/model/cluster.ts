@@ -58,8 +58,8 @@ interface Coordination extends Query {
  * replicas, and waits until the consistency level is met or the statement times out. A write that times out
  * is not rolled back. A replica that misses a write gets it later, from a hint or from a read repair.
  *
- * Source: the chapter "Dynamo" of Cassandra's documentation. docs/change/simulation.md compares the model
- * with real nodes.
+ * Source: the chapter "Dynamo" of Cassandra's documentation. docs/change/simulation.md says where the model
+ * differs from real nodes.
  */
 export class Cluster {
   readonly nodes: Node[];
