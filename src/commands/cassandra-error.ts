@@ -1,9 +1,10 @@
 import { errors } from 'cassandra-driver';
 import { type CheckResult, fail, warn } from '../config/check-result.js';
 import type { CassandraSettings } from '../config/sections/cassandra-settings.js';
-import { explain, isUnauthorized } from '../modules/storage/cassandra/cassandra-errors.js';
+import { isUnauthorized } from '../modules/storage/cassandra/errors/classification.js';
+import { explain } from '../modules/storage/cassandra/errors/node-errors.js';
 import type { IgnoredAddress } from '../modules/storage/cassandra/connection/operator-client.js';
-import { connectionFix } from './connection-fix.js';
+import { connectionFix } from '../modules/storage/cassandra/errors/advice.js';
 import { ExitCode, type Terminal } from './terminal.js';
 
 /** Reports why a command that uses Cassandra has failed. Returns the exit code. */

@@ -1,7 +1,6 @@
 import { CertificateAuthority } from '../../test/harness/http/certificates.js';
 import { temporaryDirectory } from '../../test/harness/system/temporary-directory.js';
 import { Settings } from '../config/settings.js';
-import { connectionFix } from './connection-fix.js';
 import { checkCertificates, checkExpiry } from './doctor/certificates.js';
 import type { LiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
 import { stub } from '../../test/harness/stub.js';
@@ -10,13 +9,6 @@ import { checkPrevious } from './doctor/previous.js';
 import { checkVerification } from './doctor/verification.js';
 
 const DAY_MS = 86_400_000;
-
-it.each(['Server timeout during read query at consistency ONE', 'unknown to Kask'])(
-  'has no fix for: %s',
-  (message) => {
-    expect(connectionFix(new Error(message), {})).toBeUndefined();
-  },
-);
 
 it.each([
   { lifetime: 1, left: 0.33, verdict: 'ok' },

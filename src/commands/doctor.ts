@@ -1,6 +1,6 @@
 import { type CheckResult, fail, warn } from '../config/check-result.js';
 import type { Settings } from '../config/settings.js';
-import { explain } from '../modules/storage/cassandra/cassandra-errors.js';
+import { explain } from '../modules/storage/cassandra/errors/node-errors.js';
 import { withTimeout } from '../modules/storage/storage-timeout.js';
 import { type CommandContext, unknownStore } from './command-line.js';
 import { checkCertificates } from './doctor/certificates.js';

@@ -21,7 +21,7 @@ import {
   sessionSchemas,
 } from '../modules/storage/cassandra/schema/session-schema.js';
 import { qualified, quoted } from '../modules/storage/cassandra/statements/statements.js';
-import { ConnectionError } from '../modules/storage/cassandra/cassandra-errors.js';
+import { ConnectionError } from '../modules/storage/cassandra/errors/node-errors.js';
 import type { CommandContext } from './command-line.js';
 import { ignoredAddressWarning, reportCassandraError } from './cassandra-error.js';
 import { ExitCode, Terminal } from './terminal.js';

@@ -2,7 +2,7 @@ import type { Client, Host } from 'cassandra-driver';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { listTables } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { isMissingGrant } from '../../modules/storage/cassandra/cassandra-errors.js';
+import { isMissingGrant } from '../../modules/storage/cassandra/errors/classification.js';
 import {
   measureClockOffset,
   clockState,

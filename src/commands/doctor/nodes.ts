@@ -8,7 +8,7 @@ import {
   innerErrors,
   messageOf,
   nodeErrors,
-} from '../../modules/storage/cassandra/cassandra-errors.js';
+} from '../../modules/storage/cassandra/errors/node-errors.js';
 import { connectionOptions } from '../../modules/storage/cassandra/connection/client-options.js';
 import {
   resolveAddresses,
@@ -16,7 +16,7 @@ import {
   identifyContactPoint,
 } from '../../modules/storage/cassandra/connection/contact-points.js';
 import { withTimeout } from '../../modules/storage/storage-timeout.js';
-import { connectionFix } from '../connection-fix.js';
+import { connectionFix } from '../../modules/storage/cassandra/errors/advice.js';
 import { checkExpiry } from './certificates.js';
 import type { ClusterState } from './cluster.js';
 

@@ -2,7 +2,8 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { listTables, resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { explain, toStorageError } from '../../modules/storage/cassandra/cassandra-errors.js';
+import { toStorageError } from '../../modules/storage/cassandra/errors/classification.js';
+import { explain } from '../../modules/storage/cassandra/errors/node-errors.js';
 import type { ClusterClient } from '../../modules/storage/cassandra/connection/cluster-client.js';
 import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { Coordinators } from '../../modules/storage/cassandra/coordinators/coordinators.js';
@@ -19,7 +20,7 @@ import {
 import { UNUSED_KEY } from '../../modules/storage/session.store.js';
 import { describeCheckError, StorageError } from '../../modules/storage/storage-error.js';
 import { storageTimeoutMs } from '../../modules/storage/storage-timeout.js';
-import { connectionFix } from '../connection-fix.js';
+import { connectionFix } from '../../modules/storage/cassandra/errors/advice.js';
 import { type ClusterState, datacentersWithSessions } from './cluster.js';
 
 /**

@@ -1,8 +1,8 @@
 import { isCertificateName } from '../../config/addresses.js';
 import { type CheckResult, warn } from '../../config/check-result.js';
 import type { Settings } from '../../config/settings.js';
-import { ConnectionError, messageOf } from '../../modules/storage/cassandra/cassandra-errors.js';
-import { connectionFix } from '../connection-fix.js';
+import { ConnectionError, messageOf } from '../../modules/storage/cassandra/errors/node-errors.js';
+import { connectionFix } from '../../modules/storage/cassandra/errors/advice.js';
 import type { ClusterState } from './cluster.js';
 import { findNodes, logIn, type Login } from './nodes.js';
 

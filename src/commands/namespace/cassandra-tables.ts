@@ -1,6 +1,6 @@
 import { errors, types } from 'cassandra-driver';
 import { type CheckResult, fail } from '../../config/check-result.js';
-import { explain } from '../../modules/storage/cassandra/cassandra-errors.js';
+import { explain } from '../../modules/storage/cassandra/errors/node-errors.js';
 import type { OperatorCluster } from '../../modules/storage/cassandra/connection/operator-client.js';
 import { listLiveNodes } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { parseTable, qualified } from '../../modules/storage/cassandra/statements/statements.js';

@@ -1,5 +1,5 @@
 import { policies, types } from 'cassandra-driver';
-import { explain } from '../../../src/modules/storage/cassandra/cassandra-errors.js';
+import { explain } from '../../../src/modules/storage/cassandra/errors/node-errors.js';
 import type { CassandraNode } from './node.js';
 import { SERVICE_ROLE, withClient } from './node-client.js';
 import { patiently } from '../poll.js';

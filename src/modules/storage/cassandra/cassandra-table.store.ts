@@ -5,7 +5,7 @@ import type { Session } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 import { storageTimeoutMs, withTimeout } from '../storage-timeout.js';
 import { type StoredRecord, type StoredRow, TableStore } from '../table.store.js';
-import { toStorageError } from './cassandra-errors.js';
+import { toStorageError } from './errors/classification.js';
 import { CassandraService } from './cassandra.service.js';
 import type { ClusterClient } from './connection/cluster-client.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';

@@ -9,7 +9,7 @@ import { readCurrentSecret } from '../../../../config/reader/environment.js';
 import { trustsServers } from '../../../../config/tls/authorities.js';
 import { readPem, requirePem } from '../../../../config/tls/pem.js';
 import { isKeyOfCertificate } from '../../../../config/tls/tls-files.js';
-import { ConnectionError } from '../cassandra-errors.js';
+import { ConnectionError } from '../errors/node-errors.js';
 import './driver-streams.js';
 
 /**

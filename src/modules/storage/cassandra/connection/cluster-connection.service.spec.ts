@@ -3,7 +3,7 @@ import type { PinoLogger } from 'nestjs-pino';
 import { stub } from '../../../../../test/harness/stub.js';
 import { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../../config/settings.js';
-import { DatacenterDownError } from '../cassandra-errors.js';
+import { DatacenterDownError } from '../errors/classification.js';
 import { ClusterClient } from './cluster-client.js';
 import { ClusterConnectionService } from './cluster-connection.service.js';
 import { type ContactPoint, findContactPoints, RETRY_MS } from './contact-points.js';

@@ -2,7 +2,7 @@ import { lookup } from 'node:dns/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, type ClientOptions, errors, type Host, policies, type QueryOptions } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
-import { ConnectionError } from '../cassandra-errors.js';
+import { ConnectionError } from '../errors/node-errors.js';
 
 /**
  * How long the last nodes may take to answer once others have. A node that hangs must not delay the service.

@@ -1,5 +1,5 @@
 import type { Host } from 'cassandra-driver';
-import { ConnectionError } from '../cassandra-errors.js';
+import { ConnectionError } from '../errors/node-errors.js';
 import { parseIpAddress } from './contact-points.js';
 
 type Node = Pick<Host, 'address' | 'datacenter'>;

@@ -1,6 +1,6 @@
 import type { DseClientOptions } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
-import { ConnectionError } from '../cassandra-errors.js';
+import { ConnectionError } from '../errors/node-errors.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
 import { parseIpAddress, findDisagreement, findContactPoints } from './contact-points.js';

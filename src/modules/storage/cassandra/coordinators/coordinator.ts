@@ -1,6 +1,7 @@
 import { type Client, errors, type Host, policies, types } from 'cassandra-driver';
 import { withTimeout } from '../../storage-timeout.js';
-import { innerErrors, MixedUpAnswerError } from '../cassandra-errors.js';
+import { MixedUpAnswerError } from '../errors/classification.js';
+import { innerErrors } from '../errors/node-errors.js';
 import { type BoundStatement, isAnswerTo } from '../statements/statements.js';
 import { NodeHealth } from './node-health.js';
 

@@ -1,5 +1,5 @@
 import { errors, type types } from 'cassandra-driver';
-import { isRetryable } from '../cassandra-errors.js';
+import { isRetryable } from '../errors/classification.js';
 import type { BoundStatement, Statement } from '../statements/statements.js';
 import type { Coordinator } from './coordinator.js';
 import type { HedgePolicy } from './hedge-policy.js';

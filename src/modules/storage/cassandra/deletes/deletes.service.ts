@@ -5,7 +5,7 @@ import { LoadSheddingService, NoSlotError } from '../../load-shedding/load-shedd
 import { CLOSED_SECONDS, type DeleteOptions, type DeleteResult, type Row } from '../../session.store.js';
 import { StorageError } from '../../storage-error.js';
 import { RENEWAL_MARGIN_MICROS, TimestampsService } from '../../timestamps.service.js';
-import { isMissingGrant } from '../cassandra-errors.js';
+import { isMissingGrant } from '../errors/classification.js';
 import { CassandraService, type StatementContext } from '../cassandra.service.js';
 import { FailoverService } from '../failover/failover.service.js';
 import { FINAL, PendingDeleteList, type RowDelete } from './pending-delete-list.js';

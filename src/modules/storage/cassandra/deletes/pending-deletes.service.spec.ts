@@ -13,7 +13,7 @@ import { NoSlotError } from '../../load-shedding/load-shedding.service.js';
 import { RequestContextService } from '../../request-context.service.js';
 import type { Row } from '../../session.store.js';
 import { StorageError } from '../../storage-error.js';
-import { toStorageError } from '../cassandra-errors.js';
+import { toStorageError } from '../errors/classification.js';
 import { CassandraService, type StatementContext } from '../cassandra.service.js';
 import { DeletesService } from './deletes.service.js';
 import { FailoverService } from '../failover/failover.service.js';

@@ -1,4 +1,4 @@
-import { DatacenterDownError } from '../cassandra-errors.js';
+import { DatacenterDownError } from '../errors/classification.js';
 
 /** Executes one statement in a datacenter. Has to settle by the deadline of the statement. */
 export type ExecuteIn<T> = (datacenter: string) => Promise<T>;

@@ -9,7 +9,7 @@ import { rows, sessionRows, string, TYPE, VOID } from '../../../../../test/harne
 import { eventually } from '../../../../../test/harness/poll.js';
 import { stub } from '../../../../../test/harness/stub.js';
 import { LoadSheddingService } from '../../load-shedding/load-shedding.service.js';
-import { toStorageError } from '../cassandra-errors.js';
+import { toStorageError } from '../errors/classification.js';
 import { ClusterConnectionService } from '../connection/cluster-connection.service.js';
 import { Coordinators } from '../coordinators/coordinators.js';
 import { DatacentersService } from './datacenters.service.js';

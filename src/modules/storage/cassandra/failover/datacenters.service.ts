@@ -7,7 +7,7 @@ import { Counter } from 'prom-client';
 import { defaultTable } from '../../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../../config/settings.js';
 import { LoadSheddingService } from '../../load-shedding/load-shedding.service.js';
-import { isConnectionLoss, toStorageError } from '../cassandra-errors.js';
+import { isConnectionLoss, toStorageError } from '../errors/classification.js';
 import type { ClusterClient } from '../connection/cluster-client.js';
 import { ClusterConnectionService } from '../connection/cluster-connection.service.js';
 import { Coordinators } from '../coordinators/coordinators.js';

@@ -3,7 +3,7 @@ import type { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
 import { stub } from '../../../../../test/harness/stub.js';
 import { StorageError } from '../../storage-error.js';
-import { DatacenterDownError, toStorageError } from '../cassandra-errors.js';
+import { DatacenterDownError, toStorageError } from '../errors/classification.js';
 import { type DatacentersForFailover, FailoverService } from './failover.service.js';
 
 // test/simulation shows what clients get. These tests have the limits and the races that its schedules do not

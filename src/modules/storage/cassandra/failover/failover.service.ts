@@ -2,7 +2,7 @@ import { Inject, Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
 import { describeCheckError, StorageError } from '../../storage-error.js';
-import { DatacenterDownError, isMissingGrant } from '../cassandra-errors.js';
+import { DatacenterDownError, isMissingGrant } from '../errors/classification.js';
 import { type DatacenterAttempt, DatacenterAttempts, type ExecuteIn } from './datacenter-attempts.js';
 import { DatacentersService } from './datacenters.service.js';
 

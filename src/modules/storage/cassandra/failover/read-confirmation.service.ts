@@ -6,7 +6,7 @@ import { onceAMinute } from '../../../../logging/log-throttle.js';
 import type { Row } from '../../session.store.js';
 import { StorageError } from '../../storage-error.js';
 import { RENEWAL_MARGIN_MICROS } from '../../timestamps.service.js';
-import { isGuardrailViolation } from '../cassandra-errors.js';
+import { isGuardrailViolation } from '../errors/classification.js';
 import { CassandraService, type StatementContext, type StatementRunner } from '../cassandra.service.js';
 import { CATCH_UP_READS, FailoverService } from './failover.service.js';
 import type { SelectedColumns } from '../statements/statements.js';

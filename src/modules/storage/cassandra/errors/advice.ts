@@ -1,6 +1,6 @@
-import type { CassandraSettings } from '../config/sections/cassandra-settings.js';
-import { ConnectionError, messageOf, nodeErrors } from '../modules/storage/cassandra/cassandra-errors.js';
-import { StorageError } from '../modules/storage/storage-error.js';
+import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
+import { ConnectionError, explain, messageOf, nodeErrors } from './node-errors.js';
+import { StorageError } from '../../storage-error.js';
 
 /** The reason why a node cannot be connected to, and what to do about it. */
 interface ConnectionFix {
@@ -15,6 +15,13 @@ interface ConnectionFix {
 
 /** Matches the messages for a connection that the node has closed without giving a reason. */
 const CLOSED = /ECONNRESET|EPIPE|Socket was closed|closed the connection/;
+
+/** Messages of OpenSSL for a certificate that does not pass verification. */
+const UNVERIFIED =
+  /self-signed certificate|unable to (verify|get)|certificate (has expired|is not yet valid|purpose|signature failure)|too weak/;
+/** The advice for such a certificate. It names the Go service, which connects with the same settings. */
+const VERIFICATION_ADVICE =
+  'correct cassandra.tls or the certificate of the node; unlike in the Go service, enable_host_verification is true by default';
 
 /** The known connection errors. The order matters: `connectionFix` uses the first entry that matches. */
 const CONNECTION_FIXES: readonly ConnectionFix[] = [
@@ -80,10 +87,26 @@ const CONNECTION_FIXES: readonly ConnectionFix[] = [
   },
 ];
 
-/** Returns the advice for an error of one node or of several. An unknown error gets none. */
+/** Returns a command's advice for an error of one node or of several. An unknown error gets none. */
 export function connectionFix(error: unknown, { tls }: Pick<CassandraSettings, 'tls'>): string | undefined {
   const fixes = CONNECTION_FIXES.filter(({ isTls }) => isTls === undefined || isTls === Boolean(tls));
   return fixes.find((fix) => nodeErrors(error).some((each) => matches(fix, each)))?.fix;
+}
+
+/**
+ * Returns the text of `explain` for the log, with advice if a certificate is refused or TLS may be missing. A node that
+ * requires TLS closes an unencrypted connection without giving a reason.
+ */
+export function explainConnectError(error: unknown, { tls }: CassandraSettings): string {
+  const reason = explain(error);
+  const isUnverified = nodeErrors(error).some((each) =>
+    each instanceof ConnectionError
+      ? each.code === 'wrong_certificate_name'
+      : UNVERIFIED.test(messageOf(each)),
+  );
+  if (isUnverified) return `${reason} (${VERIFICATION_ADVICE})`;
+  const isHungUp = !tls && /ECONNRESET|Socket was closed/.test(reason);
+  return isHungUp ? `${reason} (set cassandra.tls if the nodes require TLS)` : reason;
 }
 
 function matches({ code, reason }: ConnectionFix, error: unknown): boolean {

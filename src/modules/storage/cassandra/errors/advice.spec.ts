@@ -1,10 +1,10 @@
-import { OPCODE } from '../../test/harness/cassandra/frames.js';
-import { MisbehavingNode } from '../../test/harness/cassandra/misbehaving-node.js';
-import { string } from '../../test/harness/cassandra/results.js';
-import { CassandraSettings } from '../config/sections/cassandra-settings.js';
-import { connectionOptions } from '../modules/storage/cassandra/connection/client-options.js';
-import { identifyContactPoint } from '../modules/storage/cassandra/connection/contact-points.js';
-import { connectionFix } from './connection-fix.js';
+import { OPCODE } from '../../../../../test/harness/cassandra/frames.js';
+import { MisbehavingNode } from '../../../../../test/harness/cassandra/misbehaving-node.js';
+import { string } from '../../../../../test/harness/cassandra/results.js';
+import { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
+import { connectionOptions } from '../connection/client-options.js';
+import { identifyContactPoint } from '../connection/contact-points.js';
+import { connectionFix } from './advice.js';
 
 // The advice depends on the wording of the driver, so these tests use real connections.
 
@@ -36,3 +36,10 @@ describe('the advice fits the error of a real connection', () => {
     expect(await adviceWith({ connect_timeout_ms: 50 })).toContain('check the address');
   });
 });
+
+it.each(['Server timeout during read query at consistency ONE', 'unknown to Kask'])(
+  'has no fix for: %s',
+  (message) => {
+    expect(connectionFix(new Error(message), {})).toBeUndefined();
+  },
+);

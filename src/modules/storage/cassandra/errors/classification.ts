@@ -1,6 +1,6 @@
 import { errors, types } from 'cassandra-driver';
-import type { CassandraSettings } from '../../../config/sections/cassandra-settings.js';
-import { StorageError, type StorageErrorCode } from '../storage-error.js';
+import { StorageError, type StorageErrorCode } from '../../storage-error.js';
+import { explain, innerErrors } from './node-errors.js';
 import { extractSafePart } from './safe-messages.js';
 
 const code = types.responseErrorCodes;
@@ -62,29 +62,6 @@ const ROLES_UNAVAILABLE = /^Unable to perform auth.* Cannot achieve consistency 
  */
 const CONSISTENCY_LEVEL = /\b(EACH_QUORUM|LOCAL_QUORUM|ONE|SERIAL)\b/;
 
-/** Messages of OpenSSL for a certificate that does not pass verification. */
-const UNVERIFIED =
-  /self-signed certificate|unable to (verify|get)|certificate (has expired|is not yet valid|purpose|signature failure)|too weak/;
-/** The advice for such a certificate. It names the Go service, which connects with the same settings. */
-const VERIFICATION_ADVICE =
-  'correct cassandra.tls or the certificate of the node; unlike in the Go service, enable_host_verification is true by default';
-
-/** Kask cannot connect to a node, or refuses it. Callers branch on the code; the message is for operators. */
-export class ConnectionError extends Error {
-  constructor(
-    readonly code:
-      | 'unknown_datacenter'
-      | 'several_clusters'
-      | 'wrong_cluster'
-      | 'unresolved'
-      | 'wrong_certificate_name'
-      | 'no_answer',
-    message: string,
-  ) {
-    super(message);
-  }
-}
-
 /** A node has sent the answer to another request. The message names neither key. */
 export class MixedUpAnswerError extends Error {
   constructor() {
@@ -135,35 +112,6 @@ function unavailable(error: Error, reason: string | undefined, code?: StorageErr
     ROLES_TOO_SLOW.test(error.message);
   const detail = extractSafePart(error.message);
   return new StorageError('unavailable', reason, { cause: error, code, detail, isTimeoutOrOverload });
-}
-
-/**
- * Returns the messages of all nodes, for checks and logs. They may contain the key if a request for a session
- * has failed.
- */
-export function explain(error: unknown): string {
-  if (!(error instanceof errors.NoHostAvailableError)) return messageOf(error);
-  const nodesByMessage = new Map<string, string[]>();
-  for (const [node, each] of Object.entries(innerErrors(error)))
-    nodesByMessage.set(messageOf(each), [...(nodesByMessage.get(messageOf(each)) ?? []), node]);
-  const messages = [...nodesByMessage].map(([message, nodes]) => `${nodes.sort().join(', ')}: ${message}`);
-  return messages.length > 0 ? messages.sort().join('; ') : error.message;
-}
-
-/**
- * Returns the text of `explain`, with advice if a certificate is refused or TLS may be missing. A node that
- * requires TLS closes an unencrypted connection without giving a reason.
- */
-export function explainConnectError(error: unknown, { tls }: CassandraSettings): string {
-  const reason = explain(error);
-  const isUnverified = nodeErrors(error).some((each) =>
-    each instanceof ConnectionError
-      ? each.code === 'wrong_certificate_name'
-      : UNVERIFIED.test(messageOf(each)),
-  );
-  if (isUnverified) return `${reason} (${VERIFICATION_ADVICE})`;
-  const isHungUp = !tls && /ECONNRESET|Socket was closed/.test(reason);
-  return isHungUp ? `${reason} (set cassandra.tls if the nodes require TLS)` : reason;
 }
 
 /** Returns whether the role lacks a permission. This lasts until an operator grants it. */
@@ -269,24 +217,4 @@ function convertResponseError(error: errors.ResponseError): Error {
 /** Recognizes errors of the driver's sockets and pools by their fields, because they have no class. */
 function isSocketOrPoolError(error: Error): boolean {
   return 'isSocketError' in error || 'syscall' in error || error.message === 'No connection available';
-}
-
-/** Returns the error of each node by its address. Some of the errors are strings, not Error objects. */
-export function innerErrors(error: errors.NoHostAvailableError): Record<string, unknown> {
-  return (error.innerErrors ?? {}) as Record<string, unknown>;
-}
-
-/** Returns the errors of the single nodes, or the error itself if it contains none. */
-export function nodeErrors(error: unknown): unknown[] {
-  const inner = error instanceof errors.NoHostAvailableError ? Object.values(innerErrors(error)) : [];
-  return inner.length > 0 ? inner : [error];
-}
-
-/**
- * Returns the message of one node's error, which may be a string or missing. It may contain a session key.
- */
-export function messageOf(error: unknown): string {
-  if (!(error instanceof Error)) return typeof error === 'string' ? error : 'no answer';
-  // Messages of OpenSSL consist of addresses and source lines around the reason.
-  return 'library' in error && 'reason' in error ? `TLS: ${String(error.reason)}` : error.message;
 }

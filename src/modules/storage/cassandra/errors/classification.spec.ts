@@ -1,11 +1,11 @@
 import { inspect } from 'node:util';
 import { Client, errors, policies, types } from 'cassandra-driver';
-import { OPCODE } from '../../../../test/harness/cassandra/frames.js';
-import { MisbehavingNode } from '../../../../test/harness/cassandra/misbehaving-node.js';
-import { int, short, string } from '../../../../test/harness/cassandra/results.js';
-import { StorageError } from '../storage-error.js';
-import { explain, toStorageError } from './cassandra-errors.js';
-import { identifyContactPoint } from './connection/contact-points.js';
+import { OPCODE } from '../../../../../test/harness/cassandra/frames.js';
+import { MisbehavingNode } from '../../../../../test/harness/cassandra/misbehaving-node.js';
+import { int, short, string } from '../../../../../test/harness/cassandra/results.js';
+import { StorageError } from '../../storage-error.js';
+import { toStorageError } from './classification.js';
+import { identifyContactPoint } from '../connection/contact-points.js';
 
 const code = types.responseErrorCodes;
 const KEY = 'enwiki:MWSession:secret';
@@ -212,27 +212,6 @@ describe('the message for the log', () => {
     'Invalid key:\nGuardrail key_of_a_client violated',
   ])('has nothing of the unknown message %j', (message) => {
     expect(messagesOf(response(code.invalid, message))).toEqual([TABLE, TABLE]);
-  });
-});
-
-describe('the explanation of an error', () => {
-  it('has a message once if several nodes have sent it', () => {
-    expect(explain(fromNodes({ c: 'full', b: 'down', a: 'full' }))).toBe('a, c: full; b: down');
-  });
-
-  it('has the message of each node in order', () => {
-    expect(
-      explain(fromNodes({ 'b:9042': refused, 'a:9042': 'Host considered as DOWN', 'c:9042': null })),
-    ).toBe('a:9042: Host considered as DOWN; b:9042: connect ECONNREFUSED 10.0.0.1:9042; c:9042: no answer');
-    expect(explain(new errors.NoHostAvailableError({}, 'No host could be resolved'))).toBe(
-      'No host could be resolved',
-    );
-  });
-
-  it('has the reason of OpenSSL without addresses and source lines', () => {
-    const message = '808C:error:0A00010B:SSL routines:ssl3_get_record:wrong version number:record.c:350:\n';
-    const error = Object.assign(new Error(message), { library: 'SSL', reason: 'wrong version number' });
-    expect(explain(fromNodes({ 'a:9042': error }))).toBe('a:9042: TLS: wrong version number');
   });
 });
 
