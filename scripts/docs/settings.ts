@@ -33,10 +33,12 @@ function describe(path: string): string {
     Settings,
   );
   const value: unknown = Reflect.get(new section(), key);
-  // The error for a number names its range.
+  // The type is a short form of what an error says. The error for a number names its range.
   const type = names
     ? `sections, each named by ${names.expected}`
-    : expected.replace(/^a whole number (?:of (\w+) )?from .*/, (_, unit?: string) => unit ?? 'a number');
+    : expected
+        .replace(/^a whole number (?:of (\w+) )?from .*/, (_, unit?: string) => unit ?? 'number')
+        .replace(/^(the path of an? |the |an? )/, '');
   const initial = Array.isArray(value) ? `[${value.join(', ')}]` : String(value);
   const presence = required ? '; required' : value === undefined ? '' : `; default \`${initial}\``;
   const comment = comments.get(`${section.name}.${key}`);

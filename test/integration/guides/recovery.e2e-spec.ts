@@ -13,6 +13,7 @@ const WITH_DATA = 'The datacenter comes back with its data';
 const EMPTY = 'The datacenter comes back empty';
 const GONE = 'The datacenter does not come back';
 const RETURN = 'Let the clients return';
+const REPAIRS = 'Repairs';
 const WAIT_MS = 120_000;
 /** Checks the fallback too, even if the process runs without it. */
 const DOCTOR = 'KASK_CASSANDRA_REMOTE_FALLBACK=true kask doctor';
@@ -250,7 +251,7 @@ describe('an operator of two datacenters with passwords', () => {
     await users.checkAll('eqiad');
     await users.during('eqiad', async () => {
       await startCodfw();
-      await follow(WITH_DATA, 'codfw', 'repair');
+      await follow(REPAIRS, 'codfw');
     });
     await returnToCodfw();
     await expectRecovered();
@@ -269,7 +270,7 @@ describe('an operator of two datacenters with passwords', () => {
       await expect(machine.run(DOCTOR, 'codfw')).rejects.toThrow(
         /^fail +node .*password are incorrect -> .*#repairs/m,
       );
-      await follow(EMPTY, 'codfw');
+      await follow(REPAIRS, 'codfw');
     });
     writeFileSync(jvmOptions, '');
     await restartKask('eqiad', { remote_fallback: true });
@@ -310,7 +311,7 @@ describe('an operator of two datacenters with passwords', () => {
       expect(report).toContain('replication in codfw: no replicas');
       expect(report).not.toMatch(/append a node|fallback to codfw/);
       await follow('Add a datacenter', 'eqiad', 'ALTER');
-      await follow('Add a datacenter', 'codfw', 'repair');
+      await follow(REPAIRS, 'codfw');
     });
     for (const datacenter of BOTH) configure(datacenter, { hosts: machine.cluster.contactPoints });
     await restartKask('eqiad', { remote_fallback: true });

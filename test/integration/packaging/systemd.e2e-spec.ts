@@ -8,7 +8,8 @@ import { fencesOfPage, listingOf } from '../../harness/guides/manual-blocks.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
-const UNIT = readFileSync(path.join(REPOSITORY, 'ops/systemd/kask.service'), 'utf8');
+const readUnit = (name: string) => readFileSync(path.join(REPOSITORY, 'ops/systemd', name), 'utf8');
+const UNIT = readUnit('kask.service');
 
 function analyze(args: string[], unit = UNIT, name = 'kask.service') {
   const directory = temporaryDirectory();
@@ -25,7 +26,7 @@ function analyze(args: string[], unit = UNIT, name = 'kask.service') {
 describe('the systemd unit', () => {
   it.each([
     ['as shipped', UNIT],
-    ['with the drop-in of install.md', `${UNIT}\n${listingOf('install.md', 'Sandbox', 'ini')}`],
+    ['with overrides.conf', `${UNIT}\n${readUnit('overrides.conf')}`],
   ])('has no line that systemd refuses or ignores, %s', (_, unit) => {
     expect(analyze(['verify', '--recursive-errors=no'], unit)).toEqual({ status: 0, stdout: '', stderr: '' });
   });
@@ -65,20 +66,17 @@ describe('the systemd unit', () => {
   });
 });
 
-describe('the units for repairs in cassandra.md', () => {
-  const fences = fencesOfPage('cassandra.md');
-  const unit = (name: string) => fences.find(({ text }) => text.startsWith(`# ${name}\n`))?.text ?? '';
-
+describe('the units for repairs', () => {
   it.each(['cassandra-repair.service', 'cassandra-repair.timer'])(
     'have no line that systemd refuses or ignores in %s',
     (name) => {
-      const result = analyze(['verify', '--recursive-errors=no'], unit(name), name);
+      const result = analyze(['verify', '--recursive-errors=no'], readUnit(name), name);
       expect(result).toEqual({ status: 0, stdout: '', stderr: '' });
     },
   );
 
   it('run the commands of a repair by hand', () => {
-    const commands = unit('cassandra-repair.service').match(/(?<=^ExecStart=\/usr\/bin\/).*/gm);
+    const commands = readUnit('cassandra-repair.service').match(/(?<=^ExecStart=\/usr\/bin\/).*/gm);
     expect(commands).toEqual(listingOf('cassandra.md', 'Repairs', 'sh').split('\n'));
   });
 });
