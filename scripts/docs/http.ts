@@ -34,11 +34,11 @@ const operations = Object.entries(api.paths).flatMap(([path, item]) =>
 );
 const onSessions = operations.filter(({ path }) => path.endsWith('{key}'));
 
-/** With a base URI, lists only the requests for sessions, below that URI. */
-export function requests(baseUri?: string): string[] {
-  const rows = (baseUri ? onSessions : operations).map(({ method, path, summary, responses }) => {
+/** Lists the requests for sessions, below the default `base_uri`. */
+export function requests(): string[] {
+  const rows = onSessions.map(({ method, path, summary, responses }) => {
     const successes = Object.keys(responses).filter((status) => status < '300');
-    return `| \`${method} ${path.replace('/sessions/v1/', baseUri ?? '/v1/')}\` | ${summary} | ${successes.join(', ')} |`;
+    return `| \`${method} ${path.replace('/sessions/v1/', '/v1/')}\` | ${summary} | ${successes.join(', ')} |`;
   });
   return ['| Request | Result | Status |', '| --- | --- | --- |', ...rows];
 }

@@ -138,7 +138,7 @@ is just being sent. So drain_timeout has to exceed the 8 s for which our clients
 
 - Without client certificates, drain_timeout is an hour, as long as Envoy keeps an idle connection by default.
 - With client certificates, the three times add up to the 60 s after which a client of a removed authority has no access
-  (docs/run/threat-model.md). request_timeout stops a client that begins a request in time and completes it later; the
+  (docs/run/security.md). request_timeout stops a client that begins a request in time and completes it later; the
   service has the same limit. By default Envoy would wait a second before it closes, and discard a request that arrives
   in that second (delayed_close_timeout).
 
