@@ -3,19 +3,17 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { format, resolveConfig } from 'prettier';
 import { dashboard } from '../ops/grafana/dashboard.js';
-import { alerts } from './docs/alerts.js';
 import { problems, requestHeaders, requests, responseHeaders } from './docs/http.js';
 import { settings, undocumentedSettings } from './docs/settings.js';
 
 const DASHBOARD = 'charts/kask/files/dashboard.json';
-const PAGES = ['docs/run/configuration.md', 'docs/run/monitoring.md', 'docs/use/http.md'];
+const PAGES = ['docs/run/configuration.md', 'docs/use/http.md'];
 const PARTS: Record<string, (names: string) => string[]> = {
   settings,
   requests,
   'request-headers': requestHeaders,
   'response-headers': responseHeaders,
   problems,
-  alerts,
 };
 
 async function generate(page: string): Promise<string> {

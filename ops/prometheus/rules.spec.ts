@@ -44,6 +44,11 @@ it('the runbook has a heading for each alert, and none without an alert', () => 
   expect(headings.sort()).toEqual(ALERT_NAMES.toSorted());
 });
 
+// Sibling alerts have their headings directly below each other, and share the text below the last one.
+it.each(ALERT_NAMES)('the heading of %s leads to an entry', (name) => {
+  expect(runbook).toMatch(new RegExp(`^### ${name}\\n\\n(?:### Kask\\w+\\n\\n)*[^#\\s]`, 'm'));
+});
+
 it('all rules use documented metrics', () => {
   expect(RULES.flatMap(({ expr }) => undocumentedMetrics(expr, recorded))).toEqual([]);
 });

@@ -1,7 +1,7 @@
 # Inhibition rules for the alerts in rules.yml. Copy them into alertmanager.yml. Without them, one fault can cause several pages.
 # While a source fires, Alertmanager suppresses the targets that have the same values for the labels in `equal`.
 # A source is always at least as serious as its targets, so that no rule hides a worse fault (ADR 0031).
-# Give pages a `repeat_interval` of 30 minutes, as in docs/run/monitoring.md. Otherwise an inhibition can hide a later page for hours.
+# Give pages a `repeat_interval` of 30 minutes, as in ops/prometheus/alertmanager.yml. Otherwise an inhibition can hide a later page for hours.
 inhibit_rules:
   # KaskRequestsVanished has no label `datacenter`, so this rule suppresses it only in a Prometheus for a single datacenter.
   - source_matchers: ['alertname="KaskStorageDown"']

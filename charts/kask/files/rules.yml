@@ -1,4 +1,4 @@
-# The alerts of Kask, for Prometheus 2.42 or later. docs/run/monitoring.md lists them, and docs/run/runbook.md says how to respond.
+# The alerts of Kask, for Prometheus 2.42 or later. docs/run/monitoring.md says how to load them, and docs/run/runbook.md how to respond.
 # Each alert reports one symptom. inhibit-rules.yml lets Alertmanager suppress the alerts that follow from another one.
 # `keep_firing_for` lets an alert outlast the alerts that it suppresses, which would otherwise page after the fault.
 # `job="kask"` selects the targets. Replace it in the whole file by your own selector of the labels `job` and

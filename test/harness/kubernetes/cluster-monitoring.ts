@@ -1,8 +1,8 @@
 import path from 'node:path';
 import { parse } from 'yaml';
-import { fencesOfPage } from '../guides/manual-blocks.js';
 import { RULE_GROUPS } from '../monitoring/alerts.js';
 import { Prometheus } from '../monitoring/prometheus.js';
+import { readRecipe } from '../monitoring/recipes.js';
 import { Hopeless, patiently } from '../poll.js';
 import { KaskProcess } from '../service/kask.js';
 import { temporaryDirectory } from '../system/temporary-directory.js';
@@ -17,7 +17,7 @@ interface ScrapeJob {
 }
 
 /**
- * A Prometheus that discovers pods with the scrape job of docs/run/monitoring.md. Each Kubernetes namespace
+ * A Prometheus that discovers pods with ops/prometheus/scrape-kubernetes.yml. Each Kubernetes namespace
  * counts as a datacenter. The cluster runs no containers, so one healthy process of Kask with steady traffic
  * answers the scrapes of all pods.
  */
@@ -101,8 +101,8 @@ export class ClusterMonitoring {
 }
 
 function documentedJob(discovery: object, address: string): object {
-  const example = fencesOfPage('monitoring.md').find(({ text }) => text.includes('kubernetes_sd_configs'))!;
-  const [job] = (parse(example.text) as { scrape_configs: [ScrapeJob] }).scrape_configs;
+  const recipe = parse(readRecipe('scrape-kubernetes.yml')) as { scrape_configs: [ScrapeJob] };
+  const [job] = recipe.scrape_configs;
   return {
     ...job,
     scrape_interval: '2s',

@@ -6,16 +6,16 @@ import type { AddressInfo } from 'node:net';
 import path from 'node:path';
 import { json } from 'node:stream/consumers';
 import { parse, stringify } from 'yaml';
-import { listingOf } from '../guides/manual-blocks.js';
 import { eventually, Hopeless } from '../poll.js';
 import { freePort } from '../system/free-ports.js';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { temporaryDirectory } from '../system/temporary-directory.js';
 import { INHIBIT_RULES } from './alerts.js';
+import { readRecipe } from './recipes.js';
 
 const START_MS = 60_000;
 
-/** The tests shorten the guide's durations: each of its minutes lasts this many milliseconds. */
+/** The tests shorten the recipe's durations: each of its minutes lasts this many milliseconds. */
 export const MINUTE_MS = 200;
 
 type Labels = Record<string, string>;
@@ -39,7 +39,7 @@ interface Notification {
   alerts: (Alert & { status: 'firing' | 'resolved' })[];
 }
 
-/** An Alertmanager with the configuration in monitoring.md, and Kask's inhibition rules. */
+/** An Alertmanager with ops/prometheus/alertmanager.yml, and Kask's inhibition rules. */
 export class Alertmanager {
   /** Each firing alert of each notification so far. */
   readonly received: (Alert & Omit<Notification, 'alerts'>)[] = [];
@@ -60,14 +60,12 @@ export class Alertmanager {
     });
   }
 
-  /** `firstRoutes` is the YAML text of entries that precede the routes of the guide. */
+  /** `firstRoutes` is the YAML text of entries that precede the routes of the recipe. */
   static async start(firstRoutes = '[]'): Promise<Alertmanager> {
     const directory = temporaryDirectory();
     const webhook = createServer().listen(0, '127.0.0.1');
     await once(webhook, 'listening');
-    const example = parseWithShortDurations(
-      listingOf('monitoring.md', 'Set up Alertmanager', 'yaml'),
-    ) as Configuration;
+    const example = parseWithShortDurations(readRecipe('alertmanager.yml')) as Configuration;
     example.route.routes.unshift(...(parseWithShortDurations(firstRoutes) as object[]));
     for (const { webhook_configs } of example.receivers)
       webhook_configs[0].url = `http://127.0.0.1:${(webhook.address() as AddressInfo).port}`;

@@ -11,7 +11,7 @@ export interface Metric {
 }
 
 export interface DocumentedMetric extends Metric {
-  /** Possible values of each label. Undefined if the document says that they are free. */
+  /** Possible values of each label. Undefined if the document lists none. */
   values: Map<string, string[] | undefined>;
 }
 
@@ -23,30 +23,26 @@ function documentedMetrics(): DocumentedMetric[] {
 /** The metrics in one section of the document. */
 export function section(title: string): DocumentedMetric[] {
   const [, text = ''] = METRICS_DOCUMENT.split(`## ${title}\n`);
-  const rows =
+  const items =
     text
       .split('\n## ')[0]
       ?.split('\n')
-      .filter((line) => line.startsWith('| `')) ?? [];
+      .filter((line) => line.startsWith('- `')) ?? [];
   const documented: DocumentedMetric[] = [];
-  for (const row of rows) documented.push(parseRow(row, [...documented]));
+  for (const item of items) documented.push(parseItem(item, documented.at(-1)));
   return documented;
 }
 
-function parseRow(row: string, above: DocumentedMetric[]): DocumentedMetric {
-  const [, name = '', type = '', labels = ''] = row.split('|').map((cell) => cell.trim());
-  const parts = labels === '' ? [] : labels.split(';');
-  const values = new Map(parts.map((part) => parseLabel(part, above)));
-  return { name: name.replaceAll('`', ''), type, labels: [...values.keys()].sort(), values };
-}
-
-/** Parses "`operation`: `get` `set`", "`code`: as above" and "`version`: free". */
-function parseLabel(part: string, above: DocumentedMetric[]): [string, string[] | undefined] {
-  const [head = '', text = ''] = part.split(':');
-  const label = head.replaceAll('`', '').trim();
-  if (text.trim() === 'free') return [label, undefined];
-  if (text.trim() === 'as above') return [label, above.at(-1)?.values.get(label)];
-  return [label, [...text.matchAll(/`(\w+)`/g)].map(([, value = '']) => value)];
+/** Parses "- `name`, histogram by `operation` (`get` `set`), `code` (as above), `version`: Meaning". */
+function parseItem(item: string, above: DocumentedMetric | undefined): DocumentedMetric {
+  const match = /^- `(\w+)`(, histogram)?(?: by ([^:]+))?: \S/.exec(item);
+  if (!match) throw new Error(`docs/run/metrics.md has an item that is not a metric with a meaning: ${item}`);
+  const [, name = '', histogram, labels = ''] = match;
+  const values = new Map<string, string[] | undefined>();
+  for (const [, label = '', listed] of labels.matchAll(/`(\w+)`(?: \((.*?)\))?/g))
+    values.set(label, listed === 'as above' ? above?.values.get(label) : listed?.match(/\w+(?=`)/g)?.slice());
+  const type = histogram ? 'histogram' : name.endsWith('_total') ? 'counter' : 'gauge';
+  return { name, type, labels: [...values.keys()].sort(), values };
 }
 
 /** The names of the metrics and recording rules in a PromQL expression. `kask_namespace` is a label. */

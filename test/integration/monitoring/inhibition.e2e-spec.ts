@@ -1,10 +1,10 @@
-// Runs a real Alertmanager with the routes of the guide. The first test calibrates `NOTIFYING_RULE`, the
-// model of Alertmanager with which the other tests of the alerts run.
+// Runs a real Alertmanager with the routes in ops/prometheus. The first test calibrates `NOTIFYING_RULE`,
+// the model of Alertmanager with which the other tests of the alerts run.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { listingOf } from '../../harness/guides/manual-blocks.js';
 import { Alertmanager, MINUTE_MS } from '../../harness/monitoring/alertmanager.js';
 import { ALERT_NAMES, NOTIFYING } from '../../harness/monitoring/alerts.js';
 import { evaluate } from '../../harness/monitoring/promtool.js';
+import { readRecipe } from '../../harness/monitoring/recipes.js';
 import { eventually } from '../../harness/poll.js';
 
 jest.setTimeout(120_000);
@@ -78,7 +78,7 @@ it('pages for a fault that returns after it has ended during an inhibition', asy
   await alertmanager.post([slow('second')]);
   await untilPaged(slow('second'));
   // The wait allows for a busy machine, so it would also pass with an interval of two hours.
-  expect(listingOf('monitoring.md', 'Set up Alertmanager', 'yaml')).toContain('repeat_interval: 30m');
+  expect(readRecipe('alertmanager.yml')).toContain('repeat_interval: 30m');
 });
 
 it('opens another incident for the same fault in another datacenter or installation', async () => {
@@ -96,8 +96,8 @@ it('opens another incident for the same fault in another datacenter or installat
   }, 30_000);
 });
 
-it("with the guide's routes for crawlers, pages for 429 only in other namespaces", async () => {
-  alertmanager = await Alertmanager.start(listingOf('monitoring.md', 'Budgets that refuse crawlers', 'yaml'));
+it('with the routes for crawlers, pages for 429 only in other namespaces', async () => {
+  alertmanager = await Alertmanager.start(readRecipe('crawler-routes.yml'));
   const refused = { alertname: 'KaskRequestsRefused', severity: 'page' };
   const overBudget = { alertname: 'KaskNamespaceOverBudget', severity: 'ticket' };
   const routed = [

@@ -5,7 +5,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { parse, stringify } from 'yaml';
 import { eventually } from '../../harness/poll.js';
-import { fencesOf } from '../../harness/guides/manual-blocks.js';
 import { createCertificates } from '../../harness/http/certificates.js';
 import { forwardedAs } from '../../harness/http/forwarded-certificate.js';
 import { KaskProcess } from '../../harness/service/kask.js';
@@ -15,6 +14,7 @@ import { FIRST_ROW, PANELS, tilesOf, withVariables } from '../../harness/monitor
 import { TILES } from '../../harness/monitoring/expected-tiles.js';
 import { metricsIn } from '../../harness/monitoring/documented-metrics.js';
 import { exchange } from '../../harness/http/raw-http.js';
+import { readRecipe } from '../../harness/monitoring/recipes.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
 import { openBackend, type SessionBackend } from '../../harness/storage/session-backend.js';
@@ -49,18 +49,16 @@ describe('promtool', () => {
     await promisify(execFile)('promtool', ['check', 'rules', '--lint-fatal', RULES_FILE]);
   });
 
-  it.each(['static_configs', 'kubernetes_sd_configs', 'sidecar-of-kask', 'probe-of-kask'])(
-    "accepts the guide's example with %s",
+  it.each(['scrape-servers.yml', 'scrape-kubernetes.yml', 'scrape-sidecar.yml', 'probe-scrape.yml'])(
+    'accepts the job in %s',
     async (name) => {
-      const guide = readFileSync(path.join(REPOSITORY, 'docs/run/monitoring.md'), 'utf8');
-      const example = fencesOf(guide).find(({ text }) => text.includes(name))!;
       const directory = temporaryDirectory();
       const file = path.join(directory, 'prometheus.yml');
       // Debian builds Prometheus without Kubernetes discovery, so only the rest of that example can be
       // checked.
       writeFileSync(
         file,
-        stringify(parse(example.text), (key, value: unknown) =>
+        stringify(parse(readRecipe(name)), (key, value: unknown) =>
           key === 'kubernetes_sd_configs' ? undefined : value,
         ),
       );

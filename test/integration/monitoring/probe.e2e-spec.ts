@@ -1,4 +1,4 @@
-// Runs the probe of monitoring.md with a real blackbox exporter and Prometheus, and mutual TLS.
+// Runs the probe in ops/prometheus with a real blackbox exporter and Prometheus, and mutual TLS.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
@@ -6,9 +6,9 @@ import { connect, createServer, type Server } from 'node:net';
 import path from 'node:path';
 import { pipeline } from 'node:stream';
 import { parse } from 'yaml';
-import { fencesOfPage } from '../../harness/guides/manual-blocks.js';
 import { createCertificates } from '../../harness/http/certificates.js';
 import { Prometheus } from '../../harness/monitoring/prometheus.js';
+import { readRecipe } from '../../harness/monitoring/recipes.js';
 import { eventually } from '../../harness/poll.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { freePort } from '../../harness/system/free-ports.js';
@@ -19,9 +19,9 @@ jest.setTimeout(180_000);
 
 const PATIENCE_MS = 60_000;
 
-const [modules = '', scrape = '', rules = ''] = fencesOfPage('monitoring.md')
-  .filter(({ heading }) => heading === "Probe from the client's side")
-  .map(({ text }) => text);
+const modules = readRecipe('probe-module.yml');
+const scrape = readRecipe('probe-scrape.yml');
+const rules = readRecipe('probe-rules.yml');
 const directory = temporaryDirectory();
 const reaper = new ProcessReaper(directory);
 const certificates = createCertificates({ names: ['sessions.example.org'] });
