@@ -3,7 +3,7 @@ import { Module } from '@nestjs/common';
 import { makeCounterProvider } from '@willsoto/nestjs-prometheus';
 import { LoggerModule, type Params } from 'nestjs-pino';
 import { type Logger, pino } from 'pino';
-import { reloadRefusedMetric } from '../config/reload.metrics.js';
+import { ReloadModule } from '../config/reload/reload.module.js';
 import { APP_OPTIONS, SettingsModule } from '../config/settings.module.js';
 import { parseRequestId } from './request-id.js';
 import { SessionHashService } from './session-hash.service.js';
@@ -29,10 +29,13 @@ function createPinoParams(options?: { log: Log }): Params {
 
 /** Provides PinoLogger to all modules. Without `AppModule.register`, it prints only errors. */
 @Module({
-  imports: [SettingsModule, LoggerModule.forRootAsync({ inject, useFactory: createPinoParams })],
+  imports: [
+    SettingsModule,
+    ReloadModule,
+    LoggerModule.forRootAsync({ inject, useFactory: createPinoParams }),
+  ],
   providers: [
     SessionHashService,
-    reloadRefusedMetric,
     makeCounterProvider({
       name: 'kask_log_lines_dropped_total',
       help: 'Lost log lines, by output',

@@ -1,11 +1,11 @@
 import { hash } from 'node:crypto';
-import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
-import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { Injectable } from '@nestjs/common';
 import { PinoLogger } from 'nestjs-pino';
-import type { Gauge } from 'prom-client';
-import { FileWatch } from '../config/files/file-watch.js';
+import { FileWatch } from '../config/reload/file-watch.js';
+import { type Refusal, ReloadService } from '../config/reload/reload.service.js';
 import { readLogSecret } from '../config/files/key-files.js';
 import { Settings } from '../config/settings.js';
+import { StartError } from '../config/start-error.js';
 
 /** Number of hexadecimal digits that identify the secret. */
 const ID_DIGITS = 4;
@@ -46,24 +46,23 @@ export class LogKey {
 
 /** Hashes session keys with the secret in `log_key_file`, and reloads that file when it changes. */
 @Injectable()
-export class SessionHashService implements OnApplicationShutdown {
+export class SessionHashService {
   private key: LogKey | undefined;
-  private readonly watch: FileWatch | undefined;
 
-  constructor(
-    { log_key_file: file }: Settings,
-    private readonly logger: PinoLogger,
-    @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
-  ) {
+  /** @throws StartError if the file has become invalid since the settings were loaded */
+  constructor({ log_key_file: file }: Settings, reloads: ReloadService, logger: PinoLogger) {
     if (!file) return;
-    isRefused.set({ file: 'log_key' }, 0);
-    this.watch = new FileWatch([file]);
-    const { keys: secret } = readLogSecret(file);
-    this.key = secret && new LogKey(secret);
-    this.watch.follow(
-      () => this.reload(file),
-      (fault) => this.refuse([fault]),
-    );
+    const watch = new FileWatch([file]);
+    const refusal = this.read(file);
+    if (refusal)
+      throw new StartError(`log_key_file has changed and is invalid: ${refusal.faults.join('; ')}`);
+    reloads.follow({
+      label: 'log_key',
+      watch,
+      reload: () => this.read(file) ?? logger.info({ msg: 'log key reloaded', id: this.id }),
+      logRefusal: (faults) =>
+        logger.error({ msg: 'log key not reloaded: the previous one stays in use', faults }),
+    });
   }
 
   /** The id of the secret; undefined without `log_key_file`. */
@@ -79,20 +78,10 @@ export class SessionHashService implements OnApplicationShutdown {
     return sessionKey === '' ? undefined : this.key?.hash(sessionKey);
   }
 
-  onApplicationShutdown(): void {
-    this.watch?.close();
-  }
-
-  private reload(file: string): void {
+  private read(file: string): Refusal | undefined {
     const { keys: secret, faults } = readLogSecret(file);
-    if (!secret) return this.refuse(faults);
-    this.isRefused.set({ file: 'log_key' }, 0);
+    if (!secret) return { faults };
     this.key = new LogKey(secret);
-    this.logger.info({ msg: 'log key reloaded', id: this.key.id });
-  }
-
-  private refuse(faults: string[]): void {
-    this.isRefused.set({ file: 'log_key' }, 1);
-    this.logger.error({ msg: 'log key not reloaded: the previous one stays in use', faults });
+    return undefined;
   }
 }

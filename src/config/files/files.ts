@@ -26,8 +26,7 @@ export interface ReadOptions {
 export function readBytes(file: string, { maxBytes, allowsPipe }: ReadOptions): Buffer | FileReadFailure {
   let descriptor: number | undefined;
   try {
-    if (!allowsPipe && statSync(file).isFIFO())
-      return new FileReadFailure('is a pipe, and so can be read only once');
+    if (!allowsPipe && isPipe(file)) return new FileReadFailure('is a pipe, and so can be read only once');
     descriptor = openSync(file, 'r');
     const buffer = Buffer.alloc(maxBytes + 1);
     for (let size = 0; size <= maxBytes;) {
@@ -40,6 +39,14 @@ export function readBytes(file: string, { maxBytes, allowsPipe }: ReadOptions): 
     return new FileReadFailure(`cannot be read (${errorCode(error)})`);
   } finally {
     if (descriptor !== undefined) closeSync(descriptor);
+  }
+}
+
+export function isPipe(file: string): boolean {
+  try {
+    return statSync(file).isFIFO();
+  } catch {
+    return false;
   }
 }
 

@@ -1,7 +1,7 @@
 import { stringify } from 'yaml';
 import { checkSettings } from './checks.js';
 import { readEnvironment } from './environment.js';
-import { FileWatch } from '../files/file-watch.js';
+import { FileWatch } from '../reload/file-watch.js';
 import { readYaml } from '../files/yaml-file.js';
 import { type RawSetting, ValidationReport } from './validation-report.js';
 import { type SectionClass, collectSettings } from './schema.js';

@@ -1,6 +1,6 @@
 import { Module } from '@nestjs/common';
 import { APP_GUARD } from '@nestjs/core';
-import { reloadRefusedMetric } from '../../config/reload.metrics.js';
+import { ReloadModule } from '../../config/reload/reload.module.js';
 import { HttpServerModule } from '../../http/http-server.module.js';
 import { AccessGuard } from './access.guard.js';
 import { accessMetrics } from './access.metrics.js';
@@ -9,13 +9,12 @@ import { CertificateUsage } from './certificate-usage.js';
 
 /** Guards all routes of the application. */
 @Module({
-  imports: [HttpServerModule],
+  imports: [HttpServerModule, ReloadModule],
   providers: [
     AccessGuard,
     AuthorizationReloadService,
     CertificateUsage,
     { provide: APP_GUARD, useExisting: AccessGuard },
-    reloadRefusedMetric,
     ...accessMetrics,
   ],
 })

@@ -7,6 +7,7 @@ import { createCertificates } from '../../../test/harness/http/certificates.js';
 import { KeyFileWriter } from '../../../test/harness/storage/key-file-writer.js';
 import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import { stub } from '../../../test/harness/stub.js';
+import { ReloadService } from '../../config/reload/reload.service.js';
 import type { Settings } from '../../config/settings.js';
 import { SettingsSource } from '../../config/reader/settings-source.js';
 import type { ConnectionsService } from '../../http/server/connections/connections.service.js';
@@ -48,11 +49,18 @@ async function change(before: string, after: string, { env = {}, meanwhile, late
     error: (line) => errors.push(line),
   });
   const gauge = new Gauge({ name: 'refused', help: 'refused', labelNames: ['file'], registers: [] });
-  const reload = new AuthorizationReloadService(source, guard, connections, settings, logger, gauge);
-  reload.onApplicationBootstrap();
+  const reloads = new ReloadService(gauge);
+  new AuthorizationReloadService(
+    source,
+    guard,
+    connections,
+    settings,
+    logger,
+    reloads,
+  ).onApplicationBootstrap();
   jest.advanceTimersByTime(2_000);
   later?.(file);
-  reload.onApplicationShutdown();
+  reloads.onApplicationShutdown();
   return { applied, refused: (await gauge.get()).values[0]?.value, errors };
 }
 

@@ -1,19 +1,15 @@
 import { isDeepStrictEqual } from 'node:util';
-import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
-import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { Injectable, type OnApplicationBootstrap } from '@nestjs/common';
 import { PinoLogger } from 'nestjs-pino';
-import type { Gauge } from 'prom-client';
+import { type Refusal, ReloadService } from '../../config/reload/reload.service.js';
 import { findChangesForRestart } from '../../config/settings-changes.js';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
 import { type LoadedSettings, SettingsSource } from '../../config/reader/settings-source.js';
 import { ConnectionsService } from '../../http/server/connections/connections.service.js';
 import { AccessGuard } from './access.guard.js';
 
-/**
- * Time after which refused settings are read again. Waiting for the next change of the file is not enough,
- * because reading it can fail for a while, as when the process has too many open files.
- */
-const RETRY_MS = 5_000;
+/** Refused settings are read again sooner than other files, because they may revoke a permission. */
+const RETRY_SECONDS = 5;
 
 const NEEDS_RESTART = 'a change of authentication requires a restart';
 const WOULD_OPEN =
@@ -26,11 +22,9 @@ const TLS_NEEDS_RESTART =
  * restart. Reports a change of `tls`, because the operator may believe that it has locked out a client.
  */
 @Injectable()
-export class AuthorizationReloadService implements OnApplicationBootstrap, OnApplicationShutdown {
+export class AuthorizationReloadService implements OnApplicationBootstrap {
   /** The settings with which the process has started. */
   private readonly initial: Settings;
-  private retry: NodeJS.Timeout | undefined;
-  private loggedReason: string | undefined;
 
   constructor(
     private readonly source: SettingsSource,
@@ -38,52 +32,37 @@ export class AuthorizationReloadService implements OnApplicationBootstrap, OnApp
     private readonly connections: ConnectionsService,
     private settings: Settings,
     private readonly logger: PinoLogger,
-    @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
+    private readonly reloads: ReloadService,
   ) {
     this.initial = settings;
-    isRefused.set({ file: 'settings' }, 0);
   }
 
   onApplicationBootstrap(): void {
     // The file is watched even without authentication: an operator who adds clients has to learn that the
     // service is still open.
-    this.source.watch.follow(
-      () => {
-        // Each refused change is logged, even if its reason is the same.
-        this.loggedReason = undefined;
-        this.reload();
+    this.reloads.follow({
+      label: 'settings',
+      watch: this.source.watch,
+      reload: () => this.reload(),
+      logRefusal: ([reason]) => {
+        if (reason === TLS_NEEDS_RESTART) this.logger.error(reason);
+        else this.logger.error({ reason }, 'invalid settings: authorization is unchanged');
       },
-      (fault) => this.refuse(fault),
-    );
+    });
   }
 
-  onApplicationShutdown(): void {
-    this.source.watch.close();
-    clearTimeout(this.retry);
-  }
-
-  private reload(): void {
-    clearTimeout(this.retry);
+  private reload(): Refusal | void {
+    const previous = this.settings;
     try {
-      const previous = this.settings;
       this.apply(this.source.reload());
-      const changed = findChangesForRestart(this.initial, this.settings);
-      if (changed.length > 0 && findChangesForRestart(previous, this.settings).length > 0)
-        this.logger.warn({ changed }, 'changed settings need a restart');
-      const isTlsChanged = !isDeepStrictEqual(this.settings.tls, this.initial.tls);
-      if (isTlsChanged) this.logger.error(TLS_NEEDS_RESTART);
-      this.isRefused.set({ file: 'settings' }, isTlsChanged ? 1 : 0);
     } catch (error) {
-      this.refuse(error instanceof Error ? error.message : typeof error);
+      return { faults: [error instanceof Error ? error.message : typeof error], retrySeconds: RETRY_SECONDS };
     }
-  }
-
-  private refuse(reason: string): void {
-    if (reason !== this.loggedReason)
-      this.logger.error({ reason }, 'invalid settings: authorization is unchanged');
-    this.loggedReason = reason;
-    this.retry = setTimeout(() => this.reload(), RETRY_MS).unref();
-    this.isRefused.set({ file: 'settings' }, 1);
+    const changed = findChangesForRestart(this.initial, this.settings);
+    if (changed.length > 0 && findChangesForRestart(previous, this.settings).length > 0)
+      this.logger.warn({ changed }, 'changed settings need a restart');
+    if (!isDeepStrictEqual(this.settings.tls, this.initial.tls))
+      return { faults: [TLS_NEEDS_RESTART], retrySeconds: Infinity };
   }
 
   private apply({ settings, warnings }: LoadedSettings): void {

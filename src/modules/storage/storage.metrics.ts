@@ -1,5 +1,4 @@
 import { makeCounterProvider, makeGaugeProvider, makeHistogramProvider } from '@willsoto/nestjs-prometheus';
-import { reloadRefusedMetric } from '../../config/reload.metrics.js';
 import type { DeleteResult, Session } from './session.store.js';
 import { StorageError } from './storage-error.js';
 
@@ -41,7 +40,6 @@ export async function countResult<T extends OperationResult>(
 }
 
 export const storageMetrics = [
-  reloadRefusedMetric,
   makeCounterProvider({
     name: 'kask_storage_operations_total',
     help: 'Storage operations by result',

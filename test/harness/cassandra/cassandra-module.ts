@@ -2,6 +2,7 @@ import type { Provider } from '@nestjs/common';
 import { Test, type TestingModuleBuilder } from '@nestjs/testing';
 import { PinoLogger } from 'nestjs-pino';
 import { register } from 'prom-client';
+import { ReloadModule } from '../../../src/config/reload/reload.module.js';
 import { Settings } from '../../../src/config/settings.js';
 import { cassandraProviders } from '../../../src/modules/storage/cassandra/cassandra.providers.js';
 import { LoadSheddingService } from '../../../src/modules/storage/load-shedding/load-shedding.service.js';
@@ -34,5 +35,5 @@ export function cassandraModule(settings = new Settings(), lines: LoggedLine[] =
     { provide: Settings, useValue: settings },
     { provide: PinoLogger, useValue: { ...logger, logger, runInContext: (run: () => unknown) => run() } },
   ];
-  return Test.createTestingModule({ providers });
+  return Test.createTestingModule({ imports: [ReloadModule], providers });
 }

@@ -20,7 +20,7 @@ export function controlTimers(except: FakeableAPI[] = []): void {
   afterEach(() => jest.useRealTimers());
 }
 
-/** A FileWatch reports a change at its second check. */
+/** ReloadService reloads a changed file at its second poll. */
 export function noticeChangedFiles(): void {
   jest.advanceTimersByTime(2_000);
 }

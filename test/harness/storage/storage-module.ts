@@ -2,6 +2,7 @@ import type { ModuleMetadata } from '@nestjs/common';
 import { Test, type TestingModuleBuilder } from '@nestjs/testing';
 import { PinoLogger } from 'nestjs-pino';
 import { register } from 'prom-client';
+import { ReloadModule } from '../../../src/config/reload/reload.module.js';
 import { SettingsModule } from '../../../src/config/settings.module.js';
 import { Settings } from '../../../src/config/settings.js';
 import { LoggingModule } from '../../../src/logging/logging.module.js';
@@ -22,7 +23,10 @@ export function storageTestingModule(
   settings: object = {},
 ): TestingModuleBuilder {
   register.clear();
-  return Test.createTestingModule({ imports: [SettingsModule, LoggingModule, ...imports], providers })
+  return Test.createTestingModule({
+    imports: [SettingsModule, ReloadModule, LoggingModule, ...imports],
+    providers,
+  })
     .overrideProvider(Settings)
     .useValue(Object.assign(new Settings(), settings))
     .overrideProvider(TableStore)

@@ -8,6 +8,8 @@ import { CertificateAuthority, type Terms } from '../../../../test/harness/http/
 import { joinCertificates } from '../../../../test/harness/http/chain-renewals.js';
 import { stub } from '../../../../test/harness/stub.js';
 import { temporaryDirectory } from '../../../../test/harness/system/temporary-directory.js';
+import { ReloadService } from '../../../config/reload/reload.service.js';
+import type { TlsValidityMetrics } from '../../../config/reload/tls-validity.metrics.js';
 import type { Settings, TlsSettings } from '../../../config/settings.js';
 import type { ConnectionsService } from '../connections/connections.service.js';
 import { ServerTlsService } from './server-tls.service.js';
@@ -29,10 +31,9 @@ function start(tls: TlsSettings, setSecureContext: (options: SecureContextOption
     stub<HttpAdapterHost>({ httpAdapter: { getHttpServer: () => ({ setSecureContext }) } }),
     stub<ConnectionsService>({ closeTlsConnections }),
     stub<PinoLogger>({ info: jest.fn(), warn: jest.fn(), error }),
+    new ReloadService(isRefused),
+    stub<TlsValidityMetrics>({ report: jest.fn() }),
     new Counter(metric),
-    isRefused,
-    new Gauge(metric),
-    new Gauge(metric),
   ).onModuleInit();
   return { isRefused, error, closeTlsConnections };
 }

@@ -3,8 +3,10 @@ import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nest
 import { HttpAdapterHost } from '@nestjs/core';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
-import type { Counter, Gauge } from 'prom-client';
-import { FileWatch } from '../../../config/files/file-watch.js';
+import type { Counter } from 'prom-client';
+import { FileWatch } from '../../../config/reload/file-watch.js';
+import { type Refusal, ReloadService } from '../../../config/reload/reload.service.js';
+import { TlsValidityMetrics } from '../../../config/reload/tls-validity.metrics.js';
 import { Settings, type TlsSettings } from '../../../config/settings.js';
 import { ValidationReport } from '../../../config/reader/validation-report.js';
 import { nextTrustChange } from '../../../config/tls/authorities.js';
@@ -48,10 +50,9 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     private readonly adapterHost: HttpAdapterHost,
     private readonly connections: ConnectionsService,
     private readonly logger: PinoLogger,
-    @InjectMetric('kask_tls_reloads_total') private readonly reloads: Counter<'result'>,
-    @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
-    @InjectMetric('kask_tls_expiry_timestamp_seconds') private readonly expiries: Gauge<'file'>,
-    @InjectMetric('kask_tls_lifetime_seconds') private readonly lifetimes: Gauge<'file'>,
+    private readonly reloads: ReloadService,
+    private readonly validities: TlsValidityMetrics,
+    @InjectMetric('kask_tls_reloads_total') private readonly results: Counter<'result'>,
   ) {
     this.settings = tls as TlsSettings;
     const { cert, key, client_ca } = this.settings;
@@ -60,16 +61,20 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     // The files were valid when the settings were loaded.
     if (!files) throw new StartError(`the TLS files have changed and are invalid: ${faults.join('; ')}`);
     this.files = files;
-    for (const result of ['ok', 'failed']) reloads.inc({ result }, 0);
-    isRefused.set({ file: 'tls' }, 0);
+    for (const result of ['ok', 'failed']) results.inc({ result }, 0);
   }
 
   onModuleInit(): void {
     this.apply(this.files);
-    this.watch.follow(
-      () => this.reload(),
-      (fault) => this.refuse([fault]),
-    );
+    this.reloads.follow({
+      label: 'tls',
+      watch: this.watch,
+      reload: () => this.reload(),
+      logRefusal: (reasons) => {
+        this.results.inc({ result: 'failed' });
+        this.logger.error({ reasons }, 'changed TLS files are invalid, and the previous ones stay in use');
+      },
+    });
     this.dateCheck = setInterval(() => {
       this.checkAuthorities();
       this.checkRefusedCertificate();
@@ -80,13 +85,12 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
   }
 
   onApplicationShutdown(): void {
-    this.watch.close();
     clearInterval(this.dateCheck);
     clearInterval(this.contextRenewal);
   }
 
   /** Applies the valid files, even if another one is refused. */
-  private reload(): void {
+  private reload(): Refusal | void {
     const previous = this.files;
     // Taken first, because a certificate can be refused as early, and become valid before this method ends.
     const startedAt = Date.now();
@@ -96,20 +100,13 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
       .map(([, setting]) => setting);
     if (changed.length > 0) {
       this.apply(files);
-      this.reloads.inc({ result: 'ok' });
+      this.results.inc({ result: 'ok' });
       for (const warning of warnings) this.logger.warn(warning);
       this.logger.info({ changed }, 'TLS files reloaded');
     }
     if (files.clientCa !== previous.clientCa) this.connections.closeTlsConnections();
     this.reloadAt = faults.length > 0 ? nextRetry(this.settings.cert, files, startedAt) : Infinity;
-    if (faults.length > 0) this.refuse(faults);
-    else this.isRefused.set({ file: 'tls' }, 0);
-  }
-
-  private refuse(reasons: string[]): void {
-    this.isRefused.set({ file: 'tls' }, 1);
-    this.reloads.inc({ result: 'failed' });
-    this.logger.error({ reasons }, 'changed TLS files are invalid, and the previous ones stay in use');
+    if (faults.length > 0) return { faults };
   }
 
   /** Enforces the dates of trusted intermediate authorities, which OpenSSL ignores. */
@@ -138,10 +135,7 @@ export class ServerTlsService implements OnModuleInit, OnApplicationShutdown {
     this.setContext(files);
     this.files = files;
     this.trustChangesAt = trustChangesAt;
-    for (const [file, { from, to }] of validities) {
-      this.expiries.set({ file }, to / 1_000);
-      this.lifetimes.set({ file }, (to - from) / 1_000);
-    }
+    this.validities.report(validities);
   }
 
   /**

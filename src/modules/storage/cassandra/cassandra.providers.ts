@@ -1,5 +1,4 @@
 import type { Provider, Type } from '@nestjs/common';
-import { reloadRefusedMetric, tlsValidityMetrics } from '../../../config/reload.metrics.js';
 import type { SessionStore } from '../session.store.js';
 import { BACKING_TABLE_STORE } from '../table.store.js';
 import { cassandraMetrics } from './cassandra.metrics.js';
@@ -34,7 +33,5 @@ export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   ClusterConnectionService,
   CredentialFilesService,
   NodeCertificatesService,
-  reloadRefusedMetric,
-  ...tlsValidityMetrics,
   ...cassandraMetrics,
 ];

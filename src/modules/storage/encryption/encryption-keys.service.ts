@@ -1,8 +1,9 @@
-import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
+import { Injectable } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import { Counter, type Gauge, register } from 'prom-client';
-import { FileWatch } from '../../../config/files/file-watch.js';
+import { FileWatch } from '../../../config/reload/file-watch.js';
+import { type Refusal, ReloadService } from '../../../config/reload/reload.service.js';
 import { NOT_ENCRYPTED } from '../../../config/sections/namespace-settings.js';
 import { StartError } from '../../../config/start-error.js';
 import {
@@ -22,17 +23,14 @@ export const UNENCRYPTED = { row: 'unencrypted', key: 'none' };
 
 /** Reloads key files when they change, and has the metrics of keys and decryption. */
 @Injectable()
-export class EncryptionKeysService implements OnApplicationShutdown {
+export class EncryptionKeysService {
   private readonly files = new Map<string, EncryptionKeyFile>();
-  private readonly watches: FileWatch[] = [];
-  /** The faults that were logged last, by the path of each file that is refused. */
-  private readonly refusals = new Map<string, string>();
 
   constructor(
     @InjectMetric('kask_encryption_reads_total') readonly reads: Counter,
     @InjectMetric('kask_encryption_decryption_failures_total') readonly failures: Counter,
     @InjectMetric('kask_encryption_key_info') private readonly keyInfo: Gauge,
-    @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
+    private readonly reloads: ReloadService,
     private readonly keyCheck: KeyCheckService,
     private readonly logger: PinoLogger,
   ) {}
@@ -55,35 +53,28 @@ export class EncryptionKeysService implements OnApplicationShutdown {
     this.initializeReads(keys);
     this.files.set(path, file);
     this.reportKeys();
-    this.watches.push(watch);
-    watch.follow(
-      () => this.reload(path, file, watch),
-      (fault) => this.refuse(path, [fault]),
-    );
+    const msg = 'cannot use the new encryption keys: the old ones stay in use';
+    this.reloads.follow({
+      label: 'encryption',
+      watch,
+      reload: () => this.reload(path, file),
+      logRefusal: (faults) => this.logger.error({ msg, file: path, faults }),
+    });
     return file;
-  }
-
-  onApplicationShutdown(): void {
-    for (const watch of this.watches) watch.close();
   }
 
   /**
    * A file that is invalid, or lacks keys that stored sessions need, leaves the old keys in use. Sessions
    * expire and outages end, so a valid file is tried again once a second, until it is accepted or replaced.
    */
-  private async reload(path: string, file: EncryptionKeyFile, watch: FileWatch): Promise<void> {
+  private async reload(path: string, file: EncryptionKeyFile): Promise<Refusal | void> {
     const tables = this.keyCheck.tablesOf(file);
     const outages = await Promise.all(tables.map((table) => table.refresh()));
     // From here on nothing waits, so no write can begin between the check and the change of the keys.
     const { keys, faults } = readKeys(path);
-    if (!keys) return this.refuse(path, faults);
+    if (!keys) return { faults };
     faults.push(...tables.flatMap((table, i) => outages[i] ?? table.checkReload(file, keys)));
-    if (faults.length > 0) {
-      watch.markChanged();
-      return this.refuse(path, faults);
-    }
-    this.refusals.delete(path);
-    this.isRefused.set({ file: 'encryption' }, Math.min(1, this.refusals.size));
+    if (faults.length > 0) return { faults, retrySeconds: 1 };
     this.initializeReads(keys);
     file.keys = keys;
     for (const table of tables) table.forgetRefusal();
@@ -94,17 +85,6 @@ export class EncryptionKeysService implements OnApplicationShutdown {
       values,
       row: keys.row.name,
       lost: keys.lost.join(', '),
-    });
-  }
-
-  private refuse(path: string, faults: string[]): void {
-    if (this.refusals.get(path) === faults.join()) return;
-    this.refusals.set(path, faults.join());
-    this.isRefused.set({ file: 'encryption' }, 1);
-    this.logger.error({
-      msg: 'cannot use the new encryption keys: the old ones stay in use',
-      file: path,
-      faults,
     });
   }
 
@@ -131,7 +111,6 @@ export class EncryptionKeysService implements OnApplicationShutdown {
     register.registerMetric(this.reads);
     register.registerMetric(this.failures);
     register.registerMetric(this.keyInfo);
-    this.isRefused.set({ file: 'encryption' }, 0);
     this.reads.inc(UNENCRYPTED, 0);
     for (const reason of ['unknown_key', 'lost_key', 'damaged']) this.failures.inc({ reason }, 0);
   }

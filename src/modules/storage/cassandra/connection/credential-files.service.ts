@@ -1,9 +1,10 @@
-import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
-import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import { Injectable } from '@nestjs/common';
 import { PinoLogger } from 'nestjs-pino';
-import type { Gauge } from 'prom-client';
+import { isPipe } from '../../../../config/files/files.js';
 import { readCurrentSecret, secretFile } from '../../../../config/reader/environment.js';
-import { FileWatch } from '../../../../config/files/file-watch.js';
+import { FileWatch } from '../../../../config/reload/file-watch.js';
+import { type Refusal, ReloadService } from '../../../../config/reload/reload.service.js';
+import { TlsValidityMetrics } from '../../../../config/reload/tls-validity.metrics.js';
 import { findStrayCharacter } from '../../../../config/typed-text.js';
 import { ValidationReport } from '../../../../config/reader/validation-report.js';
 import { Settings } from '../../../../config/settings.js';
@@ -16,38 +17,45 @@ const PASSWORD_SETTING = 'cassandra.authentication.password';
  * The driver reads them only for its next connection, so a fault could otherwise stay unnoticed for weeks.
  */
 @Injectable()
-export class CredentialFilesService implements OnApplicationShutdown {
-  private readonly watch: FileWatch;
+export class CredentialFilesService {
+  private readonly passwordFile: string | undefined;
 
   constructor(
     private readonly settings: Settings,
+    reloads: ReloadService,
+    private readonly validities: TlsValidityMetrics,
     private readonly logger: PinoLogger,
-    @InjectMetric('kask_reload_refused') private readonly isRefused: Gauge<'file'>,
-    @InjectMetric('kask_tls_expiry_timestamp_seconds') private readonly expiries: Gauge<'file'>,
-    @InjectMetric('kask_tls_lifetime_seconds') private readonly lifetimes: Gauge<'file'>,
   ) {
+    const passwordFile = secretFile(PASSWORD_SETTING);
+    // A pipe can be read only once.
+    this.passwordFile = passwordFile && !isPipe(passwordFile) ? passwordFile : undefined;
     const { ca, cert, key } = settings.cassandra.tls ?? {};
-    this.watch = new FileWatch(
-      [secretFile(PASSWORD_SETTING), ca, cert, key].filter((file) => file !== undefined),
-    );
-    this.watch.follow(
-      () => this.check(),
-      (fault) => this.refuse([fault]),
-    );
-    isRefused.set({ file: 'cassandra' }, 0);
-    this.reportExpiries();
+    const watch = new FileWatch([this.passwordFile, ca, cert, key].filter((file) => file !== undefined));
+    // The files were valid when the settings were loaded, which was before the watch began.
+    if (this.check().faults.length > 0) watch.markChanged();
+    this.reportValidities();
+    reloads.follow({
+      label: 'cassandra',
+      watch,
+      reload: () => this.reload(),
+      logRefusal: (faults) => logger.error({ msg: 'changed files for Cassandra are invalid', faults }),
+    });
   }
 
-  onApplicationShutdown(): void {
-    this.watch.close();
+  private reload(): Refusal | void {
+    const { faults, warnings } = this.check();
+    if (faults.length > 0) return { faults };
+    for (const warning of warnings) this.logger.warn(warning);
+    this.reportValidities();
   }
 
-  private check(): void {
+  private check(): ValidationReport {
     const { tls } = this.settings.cassandra;
     const report = new ValidationReport();
     if (tls) checkCassandraTls(tls, report);
+    if (!this.passwordFile) return report;
     const password = readCurrentSecret(PASSWORD_SETTING);
-    if (secretFile(PASSWORD_SETTING) && !password)
+    if (!password)
       report.fault(
         PASSWORD_SETTING,
         'is in a file that is empty, too large, unreadable or not UTF-8',
@@ -55,25 +63,15 @@ export class CredentialFilesService implements OnApplicationShutdown {
       );
     const stray = password && findStrayCharacter(password);
     if (stray) report.warn(PASSWORD_SETTING, stray);
-    if (report.faults.length > 0) return this.refuse(report.faults);
-    for (const warning of report.warnings) this.logger.warn(warning);
-    this.isRefused.set({ file: 'cassandra' }, 0);
-    this.reportExpiries();
+    return report;
   }
 
-  private refuse(faults: string[]): void {
-    this.isRefused.set({ file: 'cassandra' }, 1);
-    this.logger.error({ msg: 'changed files for Cassandra are invalid', faults });
-  }
-
-  private reportExpiries(): void {
+  private reportValidities(): void {
     const { tls } = this.settings.cassandra;
+    if (!tls) return;
     // Kask reports no dates for the bundle of an operating system. If the file has become one, the dates of
     // its previous content would otherwise stay.
-    for (const gauge of [this.expiries, this.lifetimes]) gauge.remove({ file: 'cassandra_ca' });
-    for (const [file, { from, to }] of tls ? cassandraValidities(tls) : []) {
-      this.expiries.set({ file }, to / 1_000);
-      this.lifetimes.set({ file }, (to - from) / 1_000);
-    }
+    this.validities.remove('cassandra_ca');
+    this.validities.report(cassandraValidities(tls));
   }
 }

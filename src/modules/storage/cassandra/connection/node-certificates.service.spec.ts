@@ -11,6 +11,7 @@ import { CertificateAuthority, type ClientIdentity } from '../../../../../test/h
 import { eventually } from '../../../../../test/harness/poll.js';
 import { stub } from '../../../../../test/harness/stub.js';
 import { temporaryDirectory } from '../../../../../test/harness/system/temporary-directory.js';
+import { TlsValidityMetrics } from '../../../../config/reload/tls-validity.metrics.js';
 import { Settings } from '../../../../config/settings.js';
 import { parseValidity } from '../../../../config/tls/certificates.js';
 import { cassandraTlsOptions } from './client-options.js';
@@ -28,12 +29,12 @@ const newGauge = () => new Gauge({ name: 'gauge', help: 'gauge', labelNames: ['f
 
 let nodes: Server[];
 let port: number;
-let expiries: Gauge<'file'>;
 let unverified: Gauge;
 let service: NodeCertificatesService;
 
 beforeEach(() => {
-  [nodes, port, expiries, unverified] = [[], 0, newGauge(), newGauge()];
+  register.clear();
+  [nodes, port, unverified] = [[], 0, newGauge()];
   warn.mockClear();
   trust(root.certificate);
   jest.useFakeTimers({ advanceTimers: true, doNotFake: ['Date', 'nextTick', 'performance'] });
@@ -73,8 +74,7 @@ function start({ enable_host_verification = true } = {}) {
   service = new NodeCertificatesService(
     settings,
     { nodeAddresses, tlsOptions: () => tlsOptions },
-    expiries,
-    newGauge(),
+    new TlsValidityMetrics(),
     unverified,
     stub<PinoLogger>({ warn }),
   );
@@ -84,7 +84,8 @@ function start({ enable_host_verification = true } = {}) {
 
 const untilDaysLeft = (days: number) =>
   eventually(async () => {
-    const [expiry] = (await expiries.get()).values;
+    const [expiry] =
+      (await register.getSingleMetric('kask_tls_expiry_timestamp_seconds')?.get())?.values ?? [];
     expect((expiry!.value - Date.now() / 1_000) / 86_400).toBeCloseTo(days, 1);
   }, 30_000);
 

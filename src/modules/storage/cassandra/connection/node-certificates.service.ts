@@ -4,6 +4,7 @@ import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShut
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
+import { TlsValidityMetrics } from '../../../../config/reload/tls-validity.metrics.js';
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../../config/settings.js';
 import { firstToExpire, parseValidity, type Validity } from '../../../../config/tls/certificates.js';
@@ -12,7 +13,6 @@ import { ClusterConnectionService } from './cluster-connection.service.js';
 
 /** The pause between two checks of all nodes. */
 export const CHECK_INTERVAL_MS = 60_000;
-const LABELS = { file: 'cassandra_node' };
 
 type ClusterForCertificates = Pick<ClusterConnectionService, 'nodeAddresses' | 'tlsOptions'>;
 
@@ -39,8 +39,7 @@ export class NodeCertificatesService implements OnApplicationBootstrap, OnApplic
   constructor(
     { cassandra }: Settings,
     @Inject(ClusterConnectionService) private readonly cluster: ClusterForCertificates,
-    @InjectMetric('kask_tls_expiry_timestamp_seconds') private readonly expiries: Gauge<'file'>,
-    @InjectMetric('kask_tls_lifetime_seconds') private readonly lifetimes: Gauge<'file'>,
+    private readonly validities: TlsValidityMetrics,
     @InjectMetric('kask_cassandra_nodes_unverified') private readonly unverified: Gauge,
     private readonly logger: PinoLogger,
   ) {
@@ -75,9 +74,7 @@ export class NodeCertificatesService implements OnApplicationBootstrap, OnApplic
     const results = [...certificates.values()];
     this.unverified.set(results.filter(({ fault }) => fault).length);
     if (results.length === 0) return;
-    const { from, to } = firstToExpire(results.map(({ validity }) => validity));
-    this.expiries.set(LABELS, to / 1_000);
-    this.lifetimes.set(LABELS, (to - from) / 1_000);
+    this.validities.report([['cassandra_node', firstToExpire(results.map(({ validity }) => validity))]]);
   }
 
   /**
