@@ -11,7 +11,7 @@ import { SessionsModule } from '../../src/modules/sessions/sessions.module.js';
 import '../../src/modules/storage/cassandra/cassandra.providers.js';
 import { ClusterClockService } from '../../src/modules/storage/cassandra/cluster-clock.service.js';
 import type { ClusterClient } from '../../src/modules/storage/cassandra/connection/cluster-client.js';
-import { ClusterConnectionService } from '../../src/modules/storage/cassandra/connection/cluster-connection.service.js';
+import { ClusterSearchService } from '../../src/modules/storage/cassandra/connection/cluster-search.service.js';
 import { StorageModule } from '../../src/modules/storage/storage.module.js';
 import { Driver } from './driver.js';
 import type { ServiceOptions } from './service.js';
@@ -39,8 +39,8 @@ export async function createApplication(options: ApplicationOptions): Promise<Te
   })
     .overrideProvider(Settings)
     .useValue(settings)
-    .overrideProvider(ClusterConnectionService)
-    .useClass(createConnectionClass(new Driver(options)))
+    .overrideProvider(ClusterSearchService)
+    .useClass(createSearchClass(new Driver(options)))
     .overrideProvider(PinoLogger)
     .useValue(createLogger(options.log))
     .overrideProvider(ServersService)
@@ -65,9 +65,9 @@ function detachMetrics({ metrics }: ApplicationOptions): void {
   register.clear();
 }
 
-/** Returns a ClusterConnectionService that connects to the model. */
-function createConnectionClass(driver: Driver): Type<ClusterConnectionService> {
-  return class SimulatedConnectionService extends ClusterConnectionService {
+/** Returns a ClusterSearchService that connects to the model. */
+function createSearchClass(driver: Driver): Type<ClusterSearchService> {
+  return class SimulatedSearchService extends ClusterSearchService {
     protected override openClient(): Promise<ClusterClient> {
       // The addresses of the nodes never change, so the first client is never replaced.
       if (this.client || driver.members().length === 0) return Promise.reject(new Error('no node answers'));

@@ -8,6 +8,7 @@ import { CassandraSessionStore } from './cassandra-session.store.js';
 import { CassandraTableStore } from './cassandra-table.store.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 import { ClusterConnectionService } from './connection/cluster-connection.service.js';
+import { ClusterSearchService } from './connection/cluster-search.service.js';
 import { CredentialFilesService } from './connection/credential-files.service.js';
 import { NodeCertificatesService } from './connection/node-certificates.service.js';
 import { DatacentersService } from './failover/datacenters.service.js';
@@ -16,6 +17,7 @@ import { FailoverService } from './failover/failover.service.js';
 import { PendingDeleteList } from './deletes/pending-delete-list.js';
 import { PendingDeletesService } from './deletes/pending-deletes.service.js';
 import { ReadConfirmationService } from './failover/read-confirmation.service.js';
+import { ReplicationService } from './failover/replication.service.js';
 
 /** The store, followed by its dependencies and background tasks. */
 export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
@@ -31,6 +33,8 @@ export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   FailoverService,
   DatacentersService,
   ClusterConnectionService,
+  ReplicationService,
+  ClusterSearchService,
   CredentialFilesService,
   NodeCertificatesService,
   ...cassandraMetrics,

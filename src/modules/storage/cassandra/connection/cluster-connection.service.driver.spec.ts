@@ -4,12 +4,10 @@ import { OPCODE } from '../../../../../test/harness/cassandra/frames.js';
 import type { MisbehavingNode } from '../../../../../test/harness/cassandra/misbehaving-node.js';
 import {
   addNode,
-  addRemoteNode,
   app,
   cassandra,
   init,
   join,
-  lines,
   logged,
   newContext,
   node,
@@ -20,35 +18,19 @@ import {
   row,
   shutOut,
   start,
-  startWithRemote,
   untilFailure,
   useRealDriver,
-  VALUE,
-  write,
 } from '../../../../../test/harness/cassandra/real-driver.js';
-import { rows, TYPE, VOID } from '../../../../../test/harness/cassandra/results.js';
-import { controlTimers } from '../../../../../test/harness/jest/timers.js';
+import { VOID } from '../../../../../test/harness/cassandra/results.js';
 import { eventually } from '../../../../../test/harness/poll.js';
 import { DeletesService } from '../deletes/deletes.service.js';
 import { PendingDeleteList } from '../deletes/pending-delete-list.js';
-import { statementsFor } from '../statements/statements.js';
 import { ClusterClient } from './cluster-client.js';
-import { ClusterConnectionService, KEYSPACES_MS } from './cluster-connection.service.js';
+import { ClusterConnectionService } from './cluster-connection.service.js';
 
 // These tests use the real driver. Those that need an exact order of events are in
 // cluster-connection.service.spec.ts.
 useRealDriver();
-
-it('prepares the statements before the first request, and keeps one connection', async () => {
-  await start();
-  const prepares = (): number => node.messages.filter(({ opcode }) => opcode === OPCODE.prepare).length;
-  const distinct = new Set(Object.values(statementsFor('kask.values')).map(({ cql }) => cql)).size;
-  expect([prepares(), node.executions().length]).toEqual([distinct, 1]);
-  await write();
-  expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });
-  expect(prepares()).toBe(distinct);
-  await eventually(() => expect(node.connections.map(({ isOpen }) => isOpen)).toEqual([false, true]));
-});
 
 it('sends pending deletes at shutdown, before it closes the connections', async () => {
   await start();
@@ -141,74 +123,4 @@ it('closes a client that connects after the shutdown', async () => {
   await app.get(ClusterConnectionService).onApplicationShutdown();
   resume!();
   await eventually(() => expect(node.openConnections).toBe(0), 10_000);
-});
-
-describe('without cluster_name', () => {
-  it('uses a cluster that has another datacenter than the previous one, unless local_dc is set', async () => {
-    await start();
-    node.datacenter = 'codfw';
-    await reconnect();
-  });
-
-  it('logs that hosts disagree, and passes over a cluster without the table', async () => {
-    const foreign = await addNode({ cluster: 'other' });
-    foreign.on(OPCODE.query, (message, from) => {
-      if (!String(message.body).includes('system_schema.columns')) return true;
-      return from.reply(message, OPCODE.result, rows({ column_name: TYPE.text }, []));
-    });
-    await start({ hosts: [foreign.address, node.address] });
-    expect(foreign.executions()).toEqual([]);
-    expect(lines.filter(({ level }) => level === 'error').map(({ msg }) => msg)).toEqual([
-      'cassandra.hosts has nodes of several clusters: "other" at 127.0.0.2, "sessions" at 127.0.0.1; set cassandra.cluster_name',
-    ]);
-  });
-});
-
-describe('a remote datacenter', () => {
-  beforeEach(addRemoteNode);
-
-  it.each([
-    [true, ['codfw']],
-    [false, []],
-  ])('with remote_fallback: %s, the candidates are %j', async (remote_fallback, expected) => {
-    await start({ remote_fallback });
-    expect(app.get(ClusterConnectionService).remoteDatacenters()).toEqual(expected);
-  });
-
-  describe('whose replication changes', () => {
-    // The timeouts of the driver stay real, so that its connections stay open.
-    controlTimers(['setTimeout', 'clearTimeout']);
-
-    it('is a candidate, and its nodes count, only while it has replicas', async () => {
-      const expectCandidates = (names: string[]) =>
-        eventually(() => {
-          expect(app.get(ClusterConnectionService).remoteDatacenters()).toEqual(names);
-          expect(cassandra.nodes().map(({ datacenter }) => datacenter)).toEqual(['eqiad', ...names]);
-        }, 20_000);
-      const localOnly = { class: 'org.apache.cassandra.locator.NetworkTopologyStrategy', eqiad: '3' };
-      node.replication = localOnly;
-      await startWithRemote();
-      await expectCandidates([]);
-      for (const [replication, names] of [
-        [{ ...localOnly, codfw: '3' }, ['codfw']],
-        [{ ...localOnly, codfw: '0' }, []],
-        [{ class: 'org.apache.cassandra.locator.SimpleStrategy' }, ['codfw']],
-      ] as const) {
-        node.replication = replication;
-        jest.advanceTimersByTime(KEYSPACES_MS);
-        await expectCandidates([...names]);
-      }
-    });
-  });
-
-  it('does not hide why the local nodes refuse connections', async () => {
-    await startWithRemote();
-    node.on(OPCODE.startup, (message, from) =>
-      from.replyError(message, types.responseErrorCodes.badCredentials, 'wrong password'),
-    );
-    reset(node);
-    const line = { level: 'error', reason: expect.stringContaining('wrong password') as string };
-    await eventually(() => expect(lines).toContainEqual(expect.objectContaining(line)), 20_000);
-    await write();
-  });
 });

@@ -6,6 +6,7 @@ import { Settings } from '../../../../config/settings.js';
 import { DatacenterDownError } from '../errors/classification.js';
 import { ClusterClient } from './cluster-client.js';
 import { ClusterConnectionService } from './cluster-connection.service.js';
+import { ClusterSearchService } from './cluster-search.service.js';
 import { type ContactPoint, findContactPoints, RETRY_MS } from './contact-points.js';
 
 // These tests need an exact order of events. cluster-connection.service.driver.spec.ts has the real driver.
@@ -53,10 +54,9 @@ beforeEach(() => {
   open = jest.spyOn(ClusterClient, 'open').mockResolvedValue(stub<ClusterClient>(client));
   logger = { debug: jest.fn(), info: jest.fn(), warn: jest.fn(), error: jest.fn() };
   const cassandra = Object.assign(new CassandraSettings(), { local_dc: 'eqiad' });
-  connection = new ClusterConnectionService(
-    Object.assign(new Settings(), { cassandra }),
-    stub<PinoLogger>({ logger }),
-  );
+  const settings = Object.assign(new Settings(), { cassandra });
+  const pino = stub<PinoLogger>({ logger });
+  connection = new ClusterConnectionService(new ClusterSearchService(settings, pino), settings, pino);
 });
 afterEach(() => jest.restoreAllMocks().useRealTimers());
 

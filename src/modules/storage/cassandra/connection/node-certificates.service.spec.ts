@@ -14,7 +14,9 @@ import { temporaryDirectory } from '../../../../../test/harness/system/temporary
 import { TlsValidityMetrics } from '../../../../config/reload/tls-validity.metrics.js';
 import { Settings } from '../../../../config/settings.js';
 import { parseValidity } from '../../../../config/tls/certificates.js';
+import type { ReplicationService } from '../failover/replication.service.js';
 import { cassandraTlsOptions } from './client-options.js';
+import type { ClusterSearchService } from './cluster-search.service.js';
 import { CHECK_INTERVAL_MS, NodeCertificatesService } from './node-certificates.service.js';
 
 /** The root expires in two days, before most certificates of these tests. */
@@ -69,17 +71,18 @@ async function addNode<T extends Server>(node: T): Promise<T> {
 function start({ enable_host_verification = true } = {}) {
   const settings = new Settings();
   Object.assign(settings.cassandra, { port, tls: { ca, server_names: ['node'], enable_host_verification } });
-  const tlsOptions = cassandraTlsOptions(settings.cassandra);
-  const nodeAddresses = jest.fn().mockResolvedValue(nodes.map((_, i) => `127.0.0.${i + 1}`));
+  const sslOptions = cassandraTlsOptions(settings.cassandra);
+  const listNodes = jest.fn().mockReturnValue(nodes.map((_, i) => ({ address: `127.0.0.${i + 1}:${port}` })));
   service = new NodeCertificatesService(
     settings,
-    { nodeAddresses, tlsOptions: () => tlsOptions },
+    stub<ReplicationService>({ nodes: listNodes }),
+    stub<ClusterSearchService>({ connection: { sslOptions } }),
     new TlsValidityMetrics(),
     unverified,
     stub<PinoLogger>({ warn }),
   );
   service.onApplicationBootstrap();
-  return { nodeAddresses };
+  return { listNodes };
 }
 
 const untilDaysLeft = (days: number) =>
@@ -188,7 +191,7 @@ it('skips nodes that hang, close the connection or are down', async () => {
 });
 
 it('checks no node without verification, because an expiry then does no harm', () => {
-  expect(start({ enable_host_verification: false }).nodeAddresses).not.toHaveBeenCalled();
+  expect(start({ enable_host_verification: false }).listNodes).not.toHaveBeenCalled();
 });
 
 describe('with the real driver', () => {

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { connect } from 'node:tls';
-import { Inject, Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
+import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
@@ -8,13 +8,13 @@ import { TlsValidityMetrics } from '../../../../config/reload/tls-validity.metri
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { Settings } from '../../../../config/settings.js';
 import { firstToExpire, parseValidity, type Validity } from '../../../../config/tls/certificates.js';
+import { ReplicationService } from '../failover/replication.service.js';
 import { verifiesNodes } from './client-options.js';
-import { ClusterConnectionService } from './cluster-connection.service.js';
+import { ClusterSearchService } from './cluster-search.service.js';
+import { parseIpAddress, resolveAddresses } from './contact-points.js';
 
 /** The pause between two checks of all nodes. */
 export const CHECK_INTERVAL_MS = 60_000;
-
-type ClusterForCertificates = Pick<ClusterConnectionService, 'nodeAddresses' | 'tlsOptions'>;
 
 /** The result of a handshake with a node. */
 interface NodeCertificate {
@@ -38,7 +38,8 @@ export class NodeCertificatesService implements OnApplicationBootstrap, OnApplic
 
   constructor(
     { cassandra }: Settings,
-    @Inject(ClusterConnectionService) private readonly cluster: ClusterForCertificates,
+    private readonly replication: ReplicationService,
+    private readonly search: ClusterSearchService,
     private readonly validities: TlsValidityMetrics,
     @InjectMetric('kask_cassandra_nodes_unverified') private readonly unverified: Gauge,
     private readonly logger: PinoLogger,
@@ -66,7 +67,7 @@ export class NodeCertificatesService implements OnApplicationBootstrap, OnApplic
    */
   private async check(): Promise<void> {
     const certificates = new Map<string, NodeCertificate>();
-    for (const node of await this.cluster.nodeAddresses()) {
+    for (const node of await this.nodeAddresses()) {
       const certificate = await this.checkNode(node).catch(() => undefined);
       if (certificate) certificates.set(node, certificate);
     }
@@ -77,13 +78,27 @@ export class NodeCertificatesService implements OnApplicationBootstrap, OnApplic
     this.validities.report([['cassandra_node', firstToExpire(results.map(({ validity }) => validity))]]);
   }
 
+  /** Until a client has connected, returns those of `cassandra.hosts` that can be resolved. */
+  private async nodeAddresses(): Promise<string[]> {
+    const lookUp = (host: string) => resolveAddresses(host).catch(() => []);
+    return (
+      this.replication.nodes()?.map(parseIpAddress) ??
+      (await Promise.all(this.settings.hosts.map(lookUp))).flat()
+    );
+  }
+
   /**
    * Makes a handshake with the options of the driver, but accepts any certificate, in order to read an
    * expired one. Never send data on this connection.
    */
   private async checkNode(host: string): Promise<NodeCertificate> {
     const { port, connect_timeout_ms: timeoutMs } = this.settings;
-    const socket = connect({ ...this.cluster.tlsOptions(), host, port, rejectUnauthorized: false }).unref();
+    const socket = connect({
+      ...this.search.connection.sslOptions,
+      host,
+      port,
+      rejectUnauthorized: false,
+    }).unref();
     setTimeout(() => socket.destroy(new Error('no answer')), timeoutMs).unref();
     await once(socket, 'secureConnect');
     // An orderly close, because the node would log a reset. Its failure does not matter.

@@ -18,6 +18,7 @@ import {
   STATEMENT_NAMES,
   statementsFor,
 } from '../statements/statements.js';
+import { ReplicationService } from './replication.service.js';
 
 /**
  * How many random rows the local quorum check reads during a fallback. With more nodes than replicas,
@@ -40,6 +41,7 @@ export class DatacentersService {
 
   constructor(
     private readonly connection: ClusterConnectionService,
+    private readonly replication: ReplicationService,
     private readonly shedding: LoadSheddingService,
     settings: Settings,
     { logger }: PinoLogger,
@@ -59,7 +61,7 @@ export class DatacentersService {
 
   /** Returns the other datacenters that may get statements, or undefined before the first connection. */
   remotes(): readonly string[] | undefined {
-    return this.connection.client && this.connection.remoteDatacenters();
+    return this.replication.remoteDatacenters();
   }
 
   /**
@@ -142,7 +144,7 @@ export class DatacentersService {
       onHealthChange: (...change) => this.logHealth(...change),
       onMixedUpAnswer: (node) => {
         this.logger.error({ msg: 'Cassandra node sent the answer to another request', node });
-        // The next wrong answer may be "no row", which has no key to check. ClusterConnectionService opens a
+        // The next wrong answer may be "no row", which has no key to check. ClusterSearchService opens a
         // new client.
         void client.close();
       },

@@ -1,0 +1,60 @@
+import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
+import type { Host } from 'cassandra-driver';
+import { listTables } from '../../../../config/namespaces/namespaces.js';
+import { Settings } from '../../../../config/settings.js';
+import type { ClusterClient } from '../connection/cluster-client.js';
+import { ClusterSearchService } from '../connection/cluster-search.service.js';
+import { listDatacenters } from '../connection/local-datacenter.js';
+import { hasReplicasIn, type LiveKeyspace, readKeyspace } from '../schema/live-schema.js';
+import { parseTable } from '../statements/statements.js';
+
+/** How often the replication of the keyspaces is read again. */
+export const KEYSPACES_MS = 60_000;
+
+/** Knows which datacenters have replicas of sessions. Another datacenter, as for analytics, cannot serve. */
+@Injectable()
+export class ReplicationService implements OnApplicationShutdown {
+  private readonly keyspaceNames: readonly string[];
+  private keyspaces: LiveKeyspace[] | undefined;
+  private client: ClusterClient | undefined;
+  private readonly timer = setInterval(() => void this.readKeyspaces(), KEYSPACES_MS).unref();
+
+  constructor(search: ClusterSearchService, settings: Settings) {
+    this.keyspaceNames = [...new Set(listTables(settings).map((table) => parseTable(table).keyspace))];
+    search.on('client', (client) => {
+      this.client = client;
+      void this.readKeyspaces();
+    });
+  }
+
+  onApplicationShutdown(): void {
+    clearInterval(this.timer);
+  }
+
+  /** Returns whether any keyspace of sessions has replicas there. Returns true until they have been read. */
+  hasReplicasIn(datacenter: string): boolean {
+    return this.keyspaces?.some((keyspace) => hasReplicasIn(keyspace, datacenter)) ?? true;
+  }
+
+  /** Returns the nodes that may get statements, up or not, or undefined before the first connection. */
+  nodes(): Host[] | undefined {
+    const { client } = this;
+    return client?.nodes().filter((host) => client.uses(host) && this.hasReplicasIn(host.datacenter));
+  }
+
+  /** Returns the other datacenters that may get statements, or undefined before the first connection. */
+  remoteDatacenters(): string[] | undefined {
+    const nodes = this.nodes();
+    return nodes && listDatacenters(nodes).filter((each) => each !== this.client?.datacenter);
+  }
+
+  /** Keeps the last result if a keyspace cannot be read. */
+  private async readKeyspaces(): Promise<void> {
+    const { client } = this;
+    if (!client || listDatacenters(client.nodes()).length < 2) return;
+    const keyspaces = await Promise.all(
+      this.keyspaceNames.map((name) => readKeyspace(client, name).catch(() => undefined)),
+    );
+    if (keyspaces.every((keyspace) => keyspace !== undefined)) this.keyspaces = keyspaces;
+  }
+}
