@@ -1,6 +1,8 @@
 import tseslint from 'typescript-eslint';
 
-const NO_HTTP = 'Storage and limits know nothing of HTTP. ProblemFilter turns their errors into responses.';
+const NO_HTTP =
+  'Storage and limits know nothing of HTTP. StorageErrorsFilter turns their errors into problems.';
+const USE_EXCHANGE = 'Modules know nothing of connections: ask `request.exchange` (src/http/exchange.ts).';
 
 export default tseslint.config(
   { ignores: ['dist', 'data', '.cache', 'coverage', 'clients/*/dist'] },
@@ -36,6 +38,18 @@ export default tseslint.config(
             ':matches(FunctionDeclaration, :not(MethodDefinition[kind="constructor"]) > FunctionExpression)[params.length>3]',
           message: 'More than three positional arguments: use an options object.',
         },
+      ],
+    },
+  },
+  {
+    files: ['src/modules/**/*.ts'],
+    // The storage has connections of its own, and certificates have a property `raw` too.
+    ignores: ['**/*.spec.ts', 'src/modules/storage/**'],
+    rules: {
+      'no-restricted-properties': [
+        'error',
+        { property: 'socket', message: USE_EXCHANGE },
+        { property: 'raw', allowObjects: ['certificate'], message: USE_EXCHANGE },
       ],
     },
   },

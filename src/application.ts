@@ -66,6 +66,8 @@ export async function stop(
   const timeout = Promise.race([second, sleep(delayMs, undefined, { ref: false })]).then(() =>
     sleep(timeoutMs, 'timeout'),
   );
+  // Internal of Nest: `close` passes a signal to the shutdown hooks. Test: shutdown.e2e-spec.ts, "reports
+  // that it is not ready, and serves until the delay has passed".
   const result = await Promise.race([(app as NestApplication).close(signals.signal), timeout]);
   if (result === 'timeout') logger.warn('shutdown timed out: the storage was not closed');
   return shutdown.requestsCutOff > 0 ? 1 : 0;

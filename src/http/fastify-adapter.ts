@@ -2,17 +2,10 @@ import { type IncomingMessage, maxHeaderSize, METHODS } from 'node:http';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyReply, FastifyRequest, FastifyServerOptions } from 'fastify';
 import type { Settings } from '../config/settings.js';
-import { MAX_BODY_BYTES, METHODS_WITH_BODY } from './body-parsing.js';
-import { portOf } from './server/connections/connections.service.js';
+import { connectionOf } from './server/connections/connections.service.js';
+import { MAX_PARSED_BYTES, METHODS_WITH_BODY } from './server/request-body.js';
 import { createServer } from './server/server.js';
 import { serverTlsOptions } from './server/tls/server-tls.service.js';
-
-declare module 'fastify' {
-  interface FastifyInstance {
-    /** Answers a request whose target the router cannot decode. RequestHooksService adds this method. */
-    refuseMalformedUrl(request: FastifyRequest, reply: FastifyReply): void;
-  }
-}
 
 /**
  * Lets the router match a route on one port only (Fastify's reference, Routes, "Constraints").
@@ -24,15 +17,21 @@ const PORT_CONSTRAINT = {
     const handlers = new Map<string, Handler>();
     return { get: (port: string) => handlers.get(port) ?? null, set: handlers.set.bind(handlers) };
   },
-  deriveConstraint: (request: IncomingMessage) => portOf(request),
+  deriveConstraint: (request: IncomingMessage) => connectionOf(request).port,
   validate: () => undefined,
 };
 
-/** Nest's adapter, but one that keeps connections open during `shutdown_delay_ms`. */
-class KeepAliveFastifyAdapter extends FastifyAdapter {
+/** Nest's adapter for Fastify, with the two changes that Kask needs. */
+export class KaskFastifyAdapter extends FastifyAdapter {
+  /** Answers a request whose target the router cannot decode. RequestHooksService sets it. */
+  onMalformedUrl?: (request: FastifyRequest, reply: FastifyReply) => void;
+
   /**
-   * Nest would close each connection from now on, so that every request needs a handshake
-   * (docs/change/overload.md#small-troubles-come-first).
+   * Keeps connections open during `shutdown_delay_ms`. Nest would close each connection from now on, so that
+   * every request needs a handshake (docs/change/overload.md#small-troubles-come-first).
+   *
+   * Internal of Nest: without `beforeClose`, the adapter keeps connections during a stop. Test:
+   * shutdown.e2e-spec.ts, "keeps old and new connections open during the delay".
    */
   override beforeClose(): void {}
 }
@@ -47,12 +46,12 @@ export function createFastifyAdapter(settings: Settings): FastifyAdapter {
     // Fastify's own answers to a malformed URL and to a long parameter quote the path, and so the session
     // key.
     frameworkErrors: (_error, request: FastifyRequest, reply: FastifyReply) =>
-      request.server.refuseMalformedUrl(request, reply),
+      adapter.onMalformedUrl?.(request, reply),
     routerOptions: { maxParamLength: maxHeaderSize, constraints: { port: PORT_CONSTRAINT } },
-    bodyLimit: MAX_BODY_BYTES,
+    bodyLimit: MAX_PARSED_BYTES,
     return503OnClosing: false,
   };
-  const adapter = new KeepAliveFastifyAdapter(options);
+  const adapter: KaskFastifyAdapter = new KaskFastifyAdapter(options);
   const fastify = adapter.getInstance();
   // Fastify routes only the common methods by default, but health checks answer every method.
   for (const method of METHODS)

@@ -1,26 +1,35 @@
 import { Module } from '@nestjs/common';
-import { APP_FILTER } from '@nestjs/core';
 import { SettingsModule } from '../config/settings.module.js';
 import { LoggingModule } from '../logging/logging.module.js';
 import { ConnectionsService } from './server/connections/connections.service.js';
 import { httpMetrics } from './http.metrics.js';
 import { ProblemFilter } from './problems/problem.filter.js';
+import { RequestHooksService } from './request-hooks.service.js';
 import { BaseUrisService } from './routes/base-uris.service.js';
+import { RouteCheckService } from './routes/route-check.service.js';
 import { RoutePortsService } from './routes/route-ports.service.js';
 import { ServersService } from './servers.service.js';
 
-/** Provides the HTTP servers, their connections, the rules for paths and ports, and error responses. */
+/** Provides the HTTP servers, the hooks of their requests, the rules for paths and ports, and problems. */
 @Module({
   imports: [SettingsModule, LoggingModule],
   providers: [
     BaseUrisService,
     ConnectionsService,
+    RequestHooksService,
+    RouteCheckService,
     RoutePortsService,
     ServersService,
     ProblemFilter,
-    { provide: APP_FILTER, useExisting: ProblemFilter },
     ...httpMetrics,
   ],
-  exports: [BaseUrisService, ConnectionsService, ProblemFilter, RoutePortsService, ServersService],
+  exports: [
+    BaseUrisService,
+    ConnectionsService,
+    ProblemFilter,
+    RequestHooksService,
+    RoutePortsService,
+    ServersService,
+  ],
 })
 export class HttpServerModule {}

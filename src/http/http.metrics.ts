@@ -16,7 +16,7 @@ export const httpMetrics = [
     help: 'Maximum open client connections',
     inject: [ServersService],
     collect(servers: ServersService) {
-      this.set(servers.limits.max);
+      this.set(servers.maxConnections);
     },
   }),
   makeCounterProvider({

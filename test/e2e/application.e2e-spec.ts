@@ -3,8 +3,8 @@ import type { IncomingMessage } from 'node:http';
 import { connect } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Application } from '../harness/service/application.js';
-import { HttpConnection } from '../../src/http/server/connections/connection.js';
 import { ConnectionsService } from '../../src/http/server/connections/connections.service.js';
+import { RequestMemory } from '../../src/http/server/memory/request-memory.js';
 import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { StorageError } from '../../src/modules/storage/storage-error.js';
 
@@ -138,7 +138,7 @@ describe('the memory of clients', () => {
 
   it('includes responses other than values', async () => {
     await start();
-    const reserve = jest.spyOn(HttpConnection.prototype, 'reserveText');
+    const reserve = jest.spyOn(RequestMemory.prototype, 'reserveText');
     for (const target of ['/openapi', '/metrics']) {
       const { headers } = await kask.http.get(target).expect(200);
       expect(reserve.mock.lastCall?.[0]).toBeCloseTo(Number(headers['content-length']), -2);

@@ -4,7 +4,7 @@ import type { IncomingMessage } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { connect as connectTls, type ConnectionOptions } from 'node:tls';
-import { ConnectionsService } from '../../src/http/server/connections/connections.service.js';
+import { connectionOf } from '../../src/http/server/connections/connections.service.js';
 import { TlsTransport } from '../../src/http/server/handshakes/tls-transport.js';
 import { CertificateAuthority, type KeyPair } from '../harness/http/certificates.js';
 import {
@@ -154,7 +154,7 @@ it('knows of a reset before the TLS socket does, so that an abandoned write is d
   const https = kask.app.getHttpServer();
   const events = Promise.all([once(https, 'connection'), once(https, 'request'), ask(openTls())]);
   const [[tcp], [request]] = (await events) as [[Socket], [IncomingMessage], string];
-  const connection = kask.app.get(ConnectionsService).of(request);
+  const connection = connectionOf(request);
   expect(connection.isClosed).toBe(false);
   tcp.destroy();
   expect([request.socket.destroyed, connection.isClosed]).toEqual([false, true]);

@@ -44,7 +44,7 @@ export async function createApplication(options: ApplicationOptions): Promise<Te
     .overrideProvider(PinoLogger)
     .useValue(createLogger(options.log))
     .overrideProvider(ServersService)
-    .useValue({})
+    .useValue({ recycleConnectionsWhile: ignore } satisfies Partial<ServersService>)
     .overrideProvider(ClusterClockService)
     .useValue({ readOffset: () => Promise.resolve(0) } satisfies Partial<ClusterClockService>)
     .compile();

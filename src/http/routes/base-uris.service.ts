@@ -2,18 +2,7 @@ import { Injectable } from '@nestjs/common';
 import type { FastifyRequest } from 'fastify';
 import { listBaseUris } from '../../config/namespaces/namespaces.js';
 import { Settings } from '../../config/settings.js';
-import { isOnManagementPort } from '../server/connections/connections.service.js';
 import { RoutePortsService } from './route-ports.service.js';
-
-declare module 'fastify' {
-  interface FastifyRequest {
-    /**
-     * The base URI of a request for a session, even if its key is invalid. Undefined for other requests.
-     * RequestHooksService sets it.
-     */
-    sessionBaseUri?: string;
-  }
-}
 
 /**
  * Distinguishes the paths of sessions from other paths, by the base URIs of all namespaces.
@@ -48,15 +37,15 @@ export class BaseUrisService {
   }
 
   /**
-   * Returns the base URI of a request for a session. Returns undefined on the management port, and if the
-   * router has found a route that is not for sessions.
+   * Returns the base URI of a request on the main port. Returns undefined if the router has found a route
+   * that is not for sessions.
    *
    * A request below a base URI counts as a request for a session even if it matches no route. It then appears
    * in the metrics of sessions, and gets the error of an invalid key.
    */
-  findForSessionRequest({ raw, url, routeOptions }: FastifyRequest): string | undefined {
+  findForSessionRequest({ url, routeOptions }: FastifyRequest): string | undefined {
     const route = routeOptions.url;
-    if (isOnManagementPort(raw) || (route !== undefined && !this.isSessionRoute(route))) return undefined;
+    if (route !== undefined && !this.isSessionRoute(route)) return undefined;
     // The router also matches `/se%73sions/`. Kask refuses that form, because it would evade the path rules
     // of a proxy.
     return this.find(parsePath(url));

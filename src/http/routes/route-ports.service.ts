@@ -3,10 +3,9 @@ import { HttpAdapterHost } from '@nestjs/core';
 import type { FastifyAdapter } from '@nestjs/platform-fastify';
 import type { FastifyRequest } from 'fastify';
 import { Settings } from '../../config/settings.js';
-import { isOnManagementPort, portOf } from '../server/connections/connections.service.js';
+import type { Port } from '../server/connections/connection.js';
+import { connectionOf } from '../server/connections/connections.service.js';
 import type { Ports } from './served-on.decorator.js';
-
-export type Port = ReturnType<typeof portOf>;
 
 /**
  * Decides which port serves a route, from its `@ServedOn`. Both ports share one router, so the router also
@@ -34,7 +33,7 @@ export class RoutePortsService {
 
   /** Whether the port of a request serves the route that the router has found for it. */
   servesRoute({ raw, routeOptions }: FastifyRequest): boolean {
-    return this.resolvePorts(routeOptions.config.servedOn).includes(portOf(raw));
+    return this.resolvePorts(routeOptions.config.servedOn).includes(connectionOf(raw).port);
   }
 
   /** Whether a port serves a path with at least one method. */
@@ -44,12 +43,12 @@ export class RoutePortsService {
 
   /** Whether middleware may see a request. Middleware can answer any path, and declares no port. */
   allowsMiddleware(request: FastifyRequest): boolean {
-    return !isOnManagementPort(request.raw) || this.servesRoute(request);
+    return connectionOf(request.raw).port === 'main' || this.servesRoute(request);
   }
 
-  /** Whether the port of a request answers 404 for a path, whichever methods the router has for that path. */
-  hidesPath({ raw }: FastifyRequest, path: string): boolean {
-    return (isOnManagementPort(raw) || this.isReserved(path)) && !this.servesPath(portOf(raw), path);
+  /** Whether a port answers 404 for a path, whichever methods the router has for that path. */
+  hidesPath(port: Port, path: string): boolean {
+    return (port === 'management' || this.isReserved(path)) && !this.servesPath(port, path);
   }
 
   /**
@@ -58,11 +57,6 @@ export class RoutePortsService {
    */
   isReserved(path: string): boolean {
     return this.reservedPaths.has(path);
-  }
-
-  /** Whether the router has found a route with `@ServedOn` for a request. */
-  isOperatorRoute({ routeOptions }: FastifyRequest): boolean {
-    return routeOptions.config.servedOn !== undefined;
   }
 
   private add(path: string, declared: Ports | undefined): void {

@@ -1,6 +1,5 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { portOf } from './connections/connections.service.js';
 import { closeAfter } from './headers.js';
 import { ProblemException } from '../problems/problem.exception.js';
 
@@ -9,9 +8,6 @@ import { ProblemException } from '../problems/problem.exception.js';
  * default of Envoy and Apache.
  */
 export const MAX_HEADER_FIELDS = 100;
-
-/** The methods that the header `Allow` can list, in the order in which it lists them. */
-const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'];
 
 /** The characters of a valid Host header: a name or an IP address, and a port (RFC 9110 section 7.2). */
 const HOST = /^[\w.~!$&'()*+,;=%:[\]-]*$/;
@@ -35,33 +31,6 @@ export function validateRequest(
   }
   // Node drops data that arrives together with an upgrade request, because it expects another protocol.
   if (request.headers.upgrade !== undefined) closeAfter(response);
-}
-
-/**
- * Throws a 405 with the header `Allow` if the URL of a request has routes, but none for its method. Returns
- * if the URL has no route at all.
- *
- * @param route A pattern such as `/notes/:id`. If given, only its methods count, and the URL is ignored.
- */
-export function assertMethodAllowed({ server, method, url, raw }: FastifyRequest, route?: string): void {
-  const constraints = { port: portOf(raw) };
-  const allowed = METHODS.filter((each) =>
-    route
-      ? server.hasRoute({ method: each, url: route })
-      : server.findRoute({ method: each, url, constraints }),
-  );
-  if (allowed.length === 0 || allowed.includes(method)) return;
-  const allow = allowed.join(', ');
-  throw new ProblemException('method_not_allowed', `${method} is not allowed; ${allow} are`, { allow });
-}
-
-/**
- * Sends `100 Continue` if the client waits for it before sending the body. A client of HTTP/1.0 gets none,
- * because it would take the 100 for the final response (RFC 9110 section 10.1.1).
- */
-export function sendContinue(response: ServerResponse): void {
-  const { headers, httpVersion } = response.req;
-  if (headers.expect?.toLowerCase() === '100-continue' && httpVersion !== '1.0') response.writeContinue();
 }
 
 /** Returns why the version, target or transfer coding is refused, or undefined if all are valid. */

@@ -1,4 +1,3 @@
-import type { IncomingMessage } from 'node:http';
 import { type CanActivate, type ExecutionContext, Injectable } from '@nestjs/common';
 import { Reflector } from '@nestjs/core';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
@@ -7,14 +6,12 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Counter } from 'prom-client';
 import type { Permission } from '../../config/sections/authorization-settings.js';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
-import { isOnManagementPort } from '../../http/server/connections/connections.service.js';
+import type { Exchange } from '../../http/exchange.js';
 import { ProblemException } from '../../http/problems/problem.exception.js';
-import { describeCertificate } from '../../http/server/tls/refused-certificate.js';
 import { clientLineThrottle, type LogThrottle } from '../../logging/log-throttle.js';
 import { Public, Requires } from './access.decorators.js';
 import { CertificateUsage } from './certificate-usage.js';
 import { type Client, ClientIdentification, findDateFault } from './client-identity.js';
-import type { RequestedSession } from './permissions.js';
 import { explainRefusal } from './refusal-reason.js';
 
 /** Maximum characters of a refused identity in the log: a forwarded header may contain thousands. */
@@ -58,26 +55,24 @@ export class AccessGuard implements CanActivate {
    * lacks the permission or may not use the session.
    */
   canActivate(context: ExecutionContext): boolean {
-    const { raw, session } = context
-      .switchToHttp()
-      .getRequest<FastifyRequest & { session?: RequestedSession }>();
-    const isAnonymous = !('encrypted' in raw.socket) && raw.headers['x-forwarded-client-cert'] === undefined;
+    const { exchange } = context.switchToHttp().getRequest<FastifyRequest>();
+    const isAnonymous = !exchange.peer.isTls && exchange.headers['x-forwarded-client-cert'] === undefined;
     if (this.isOpen && isAnonymous) return true;
     const route = [context.getHandler(), context.getClass()];
     const permission = this.reflector.getAllAndOverride<Permission | undefined>(Requires, route);
     const isPublic = !permission && this.reflector.getAllAndOverride(Public, route);
     // On the management port, the network decides which clients have access.
-    const isManagement = isOnManagementPort(raw);
+    const isManagement = exchange.port === 'management';
     if (isManagement && (isPublic || permission === 'metrics')) return true;
 
-    const client = this.clients.identifyClient(raw);
+    const client = this.clients.identifyClient(exchange);
     // Also with `authentication: none`, because the proxy may be all that protects the sessions.
-    if (!isPublic && findDateFault(client)) throw this.recordRefusal(client, 'not_authorized', raw);
+    if (!isPublic && findDateFault(client)) throw this.recordRefusal(client, 'not_authorized', exchange);
     if (!isPublic && !this.isOpen) {
-      if (client.identity === '') throw this.recordRefusal(client, 'not_authorized', raw);
+      if (client.identity === '') throw this.recordRefusal(client, 'not_authorized', exchange);
       // An identity grants nothing on the management port, where a client could forge the header of a proxy.
-      if (!permission || isManagement || !client.permissions?.allows(permission, session))
-        throw this.recordRefusal(client, 'forbidden', raw);
+      if (!permission || isManagement || !client.permissions?.allows(permission, exchange.session))
+        throw this.recordRefusal(client, 'forbidden', exchange);
     }
     if (!isManagement) this.recordUse(client);
     return true;
@@ -102,9 +97,10 @@ export class AccessGuard implements CanActivate {
   private recordRefusal(
     client: Client,
     problem: 'not_authorized' | 'forbidden',
-    request: IncomingMessage,
+    exchange: Exchange,
   ): AccessDeniedException {
-    const refusal = new AccessDeniedException(problem, undefined, problem === 'forbidden' ? {} : CHALLENGE);
+    const headers = problem === 'forbidden' ? {} : CHALLENGE;
+    const refusal = new AccessDeniedException(problem, undefined, { headers });
     this.refused.inc({ problem });
     if (!client.isRefusalLogged) {
       client.isRefusalLogged = true;
@@ -113,10 +109,10 @@ export class AccessGuard implements CanActivate {
           msg: 'client refused',
           identity: client.identity.slice(0, MAX_LOGGED_IDENTITY) || 'none',
           issuer: client.certificate?.issuer.name,
-          ...(!client.certificate && !client.forwardedBy && describeCertificate(request.socket)),
-          peer: request.socket.remoteAddress,
+          ...(!client.certificate && !client.forwardedBy && exchange.peer.describeCertificate()),
+          peer: exchange.peer.address,
           status: refusal.getStatus(),
-          reason: explainRefusal(client, request, this.clients.isFromProxy(request)),
+          reason: explainRefusal(client, exchange, this.clients.isTrustedProxy(exchange.peer)),
         });
     }
     return refusal;

@@ -10,7 +10,7 @@ import { stub } from '../../../test/harness/stub.js';
 import { ReloadService } from '../../config/reload/reload.service.js';
 import type { Settings } from '../../config/settings.js';
 import { SettingsSource } from '../../config/reader/settings-source.js';
-import type { ConnectionsService } from '../../http/server/connections/connections.service.js';
+import type { ServersService } from '../../http/servers.service.js';
 import type { AccessGuard } from './access.guard.js';
 import { AuthorizationReloadService } from './authorization-reload.service.js';
 
@@ -41,7 +41,7 @@ async function change(before: string, after: string, { env = {}, meanwhile, late
   meanwhile?.(source);
   let applied: Settings | undefined;
   const guard = stub<AccessGuard>({ reload: (reloaded: Settings) => (applied = reloaded) });
-  const connections = stub<ConnectionsService>({ closeTlsConnections: jest.fn() });
+  const connections = stub<ServersService>({ closeTlsConnections: jest.fn() });
   const errors: unknown[] = [];
   const logger = stub<PinoLogger>({
     info: jest.fn(),

@@ -5,7 +5,7 @@ import { type Refusal, ReloadService } from '../../config/reload/reload.service.
 import { findChangesForRestart } from '../../config/settings-changes.js';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
 import { type LoadedSettings, SettingsSource } from '../../config/reader/settings-source.js';
-import { ConnectionsService } from '../../http/server/connections/connections.service.js';
+import { ServersService } from '../../http/servers.service.js';
 import { AccessGuard } from './access.guard.js';
 
 /** Refused settings are read again sooner than other files, because they may revoke a permission. */
@@ -29,7 +29,7 @@ export class AuthorizationReloadService implements OnApplicationBootstrap {
   constructor(
     private readonly source: SettingsSource,
     private readonly guard: AccessGuard,
-    private readonly connections: ConnectionsService,
+    private readonly servers: ServersService,
     private settings: Settings,
     private readonly logger: PinoLogger,
     private readonly reloads: ReloadService,
@@ -75,7 +75,7 @@ export class AuthorizationReloadService implements OnApplicationBootstrap {
     this.guard.reload(settings);
     this.settings = settings;
     if (isDeepStrictEqual(settings.authorization, previous.authorization)) return;
-    this.connections.closeTlsConnections();
+    this.servers.closeTlsConnections();
     for (const warning of warnings) this.logger.warn(warning);
     this.logger.info('authorization reloaded');
   }

@@ -1,7 +1,8 @@
-import type { IncomingMessage } from 'node:http';
+import type { TLSSocket } from 'node:tls';
 import { forwardedAs } from '../../../test/harness/http/forwarded-certificate.js';
 import { stub } from '../../../test/harness/stub.js';
 import { Settings } from '../../config/settings.js';
+import { Peer } from '../../http/server/tls/peer.js';
 import { ClientIdentification } from './client-identity.js';
 
 const WEB = 'spiffe://prod/web';
@@ -24,14 +25,9 @@ function connect({ subjectAltName, listen_socket, authorization = AUTHORIZATION,
     : {};
   const getPeerCertificate = jest.fn(() => certificate);
   const clients = new ClientIdentification(Object.assign(new Settings(), { authorization, listen_socket }));
-  const request = { socket: { ...socket, getPeerCertificate } };
+  const peer = new Peer(stub<TLSSocket>({ ...socket, getPeerCertificate }));
   const identifyClient = (forwarded?: string) =>
-    clients.identifyClient(
-      stub<IncomingMessage>({
-        ...request,
-        headers: { 'x-forwarded-client-cert': forwarded },
-      }),
-    );
+    clients.identifyClient({ peer, headers: { 'x-forwarded-client-cert': forwarded } });
   return { identifyClient, clients, getPeerCertificate };
 }
 

@@ -1,8 +1,6 @@
-import type { IncomingMessage } from 'node:http';
-import type { Socket } from 'node:net';
 import { isLoopback } from '../../config/addresses.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
-import { verifiedCertificate } from '../../http/server/tls/peer-certificate.js';
+import type { Exchange, Peer } from '../../http/exchange.js';
 import { type ClientCertificate, summarizePeerCertificate } from './client-certificate.js';
 import { type ClientNames, selectIdentities, parseCertificateNames } from './client-names.js';
 import { parseForwardedHeader } from './forwarded-certificate.js';
@@ -33,7 +31,7 @@ export interface Client {
   /** Undefined without a verified certificate, or if a forwarded one cannot be read. */
   readonly certificate?: ClientCertificate;
   /** The peer that has forwarded the certificate. Undefined if the client is the peer. */
-  readonly forwardedBy?: Peer;
+  readonly forwardedBy?: IdentifiedPeer;
   /** Whether the guard has already logged a refusal of this client on this connection. */
   isRefusalLogged: boolean;
 }
@@ -43,7 +41,7 @@ export interface Client {
  * dates neither on an open connection, nor when a client resumes a TLS session.
  */
 export function findDateFault({ certificate, forwardedBy }: Client): string | undefined {
-  // ConnectionsService enforces the dates of a peer's own certificate.
+  // The server enforces the dates of a peer's own certificate.
   if (!certificate || !forwardedBy) return undefined;
   const { validity } = certificate;
   const now = Date.now();
@@ -52,7 +50,7 @@ export function findDateFault({ certificate, forwardedBy }: Client): string | un
 }
 
 /** The other end of a connection: a client, or a proxy that forwards the certificates of its clients. */
-interface Peer {
+interface IdentifiedPeer {
   /** The permissions that were in force when the peer was identified. */
   readonly permissions: Permissions;
   readonly client: Client;
@@ -72,7 +70,7 @@ interface Peer {
  * for each header. A reload invalidates these results.
  */
 export class ClientIdentification {
-  private readonly peers = new WeakMap<Socket, Peer>();
+  private readonly peers = new WeakMap<Peer, IdentifiedPeer>();
   private readonly isRequired: boolean;
   private permissions: Permissions;
 
@@ -85,8 +83,8 @@ export class ClientIdentification {
    * Returns the client of a request. A client that cannot be identified has an empty identity and no
    * permissions.
    */
-  identifyClient(request: IncomingMessage): Client {
-    const peer = this.peerOf(request);
+  identifyClient(request: Pick<Exchange, 'peer' | 'headers'>): Client {
+    const peer = this.lookUp(request.peer);
     // Node.js joins repeated header fields into one string.
     const header = request.headers['x-forwarded-client-cert'] as string | undefined;
     // Without authentication, a header grants nothing, so a forged one harms only its sender.
@@ -94,9 +92,9 @@ export class ClientIdentification {
     return peer.forwarded.get(header) ?? this.addForwarded(peer, header);
   }
 
-  /** Whether the other end of a request's connection may forward the certificates of its clients. */
-  isFromProxy(request: IncomingMessage): boolean {
-    return this.peerOf(request).isTrustedProxy;
+  /** Whether a peer may forward the certificates of its clients. */
+  isTrustedProxy(peer: Peer): boolean {
+    return this.lookUp(peer).isTrustedProxy;
   }
 
   /** Replaces the permissions. They apply from the next request on, also on open connections. */
@@ -104,25 +102,25 @@ export class ClientIdentification {
     this.permissions = new Permissions(settings);
   }
 
-  private peerOf(request: IncomingMessage): Peer {
-    let peer = this.peers.get(request.socket);
-    if (peer?.permissions !== this.permissions)
-      this.peers.set(request.socket, (peer = this.identifyPeer(request)));
-    return peer;
+  private lookUp(peer: Peer): IdentifiedPeer {
+    let identified = this.peers.get(peer);
+    if (identified?.permissions !== this.permissions)
+      this.peers.set(peer, (identified = this.identifyPeer(peer)));
+    return identified;
   }
 
-  private identifyPeer(request: IncomingMessage): Peer {
-    const verified = verifiedCertificate(request.socket);
+  private identifyPeer(peer: Peer): IdentifiedPeer {
+    const verified = peer.verifiedCertificate();
     const names = verified && parseCertificateNames({ subjectAltName: verified.subjectaltname });
     const client = {
       ...this.createClient(names),
       certificate: verified && summarizePeerCertificate(verified),
     };
-    const isTrustedProxy = names ? client.isProxy : this.isLocalProxy(request);
+    const isTrustedProxy = names ? client.isProxy : this.isLocalProxy(peer);
     return { permissions: this.permissions, client, isTrustedProxy, forwarded: new Map(), cachedBytes: 0 };
   }
 
-  private addForwarded(peer: Peer, header: string): Client {
+  private addForwarded(peer: IdentifiedPeer, header: string): Client {
     const certificate = parseForwardedHeader(header);
     const client = { ...this.createClient(certificate?.names), certificate, forwardedBy: peer };
     const bytes = header.length + BYTES_PER_CLIENT;
@@ -139,9 +137,9 @@ export class ClientIdentification {
    * Whether a peer without a certificate is a sidecar proxy: it connects by loopback or Unix socket, and has
    * ended TLS for Kask. On TCP a missing address proves nothing, as a socket loses it when it closes.
    */
-  private isLocalProxy(request: IncomingMessage): boolean {
+  private isLocalProxy({ address = '' }: Peer): boolean {
     if (this.settings.tls) return false;
-    return this.settings.listen_socket !== undefined || isLoopback(request.socket.remoteAddress ?? '');
+    return this.settings.listen_socket !== undefined || isLoopback(address);
   }
 
   /**

@@ -1,6 +1,4 @@
-import type { IncomingMessage } from 'node:http';
-import type { TLSSocket } from 'node:tls';
-import { hasSentCertificate } from '../../http/server/tls/refused-certificate.js';
+import type { Exchange } from '../../http/exchange.js';
 import { type Client, findDateFault } from './client-identity.js';
 
 const HEADER = 'x-forwarded-client-cert';
@@ -18,7 +16,7 @@ const NO_CERTIFICATE = 'the client has sent no trusted certificate';
  */
 export function explainRefusal(
   client: Client,
-  { headers, socket }: IncomingMessage,
+  { headers, peer }: Exchange,
   isFromProxy: boolean,
 ): string | undefined {
   if (client.forwardedBy) {
@@ -29,7 +27,6 @@ export function explainRefusal(
     return IGNORED;
   }
   if (client.certificate) return findDateFault(client) ?? (client.identity === '' ? NAMELESS : undefined);
-  // With `client_auth: optional`, the handshake succeeds, and only the socket has the verdict of OpenSSL.
-  const verdict: unknown = hasSentCertificate(socket) && (socket as TLSSocket).authorizationError;
-  return typeof verdict === 'string' ? `${NO_CERTIFICATE} (${verdict})` : NO_CERTIFICATE;
+  const fault = peer.findCertificateFault();
+  return fault ? `${NO_CERTIFICATE} (${fault})` : NO_CERTIFICATE;
 }

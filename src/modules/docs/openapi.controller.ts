@@ -4,8 +4,8 @@ import type { FastifyRequest } from 'fastify';
 import { installedFile } from '../../config/build-info.js';
 import { readText } from '../../config/files/files.js';
 import { Settings } from '../../config/settings.js';
-import { portOf } from '../../http/server/connections/connections.service.js';
-import { type Port, RoutePortsService } from '../../http/routes/route-ports.service.js';
+import type { Port } from '../../http/exchange.js';
+import { RoutePortsService } from '../../http/routes/route-ports.service.js';
 import { ServedOn } from '../../http/routes/served-on.decorator.js';
 import { Public } from '../access/access.decorators.js';
 
@@ -33,8 +33,8 @@ export class OpenapiController implements OnModuleInit {
   @Get()
   @ServedOn('both')
   @Header('Content-Type', 'application/x-yaml')
-  serve(@Req() { raw }: FastifyRequest): string {
-    return this.documents[portOf(raw)];
+  serve(@Req() { exchange }: FastifyRequest): string {
+    return this.documents[exchange.port];
   }
 
   private buildDocument(port: Port): string {

@@ -11,7 +11,6 @@ import {
 import { HealthCheck, type HealthCheckResult, HealthCheckService } from '@nestjs/terminus';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { type BuildInfo, buildInfo } from '../../config/build-info.js';
-import { isOnManagementPort } from '../../http/server/connections/connections.service.js';
 import { ServedOn } from '../../http/routes/served-on.decorator.js';
 import { Public } from '../access/access.decorators.js';
 import { ReadinessService } from './readiness.service.js';
@@ -74,9 +73,9 @@ export class HealthController {
    * Returns the state of the storage, with the reason for an outage only on the management port. A reason can
    * name nodes, tables and the Cassandra role, and the main port answers health checks of unknown clients.
    */
-  private storageStateFor({ raw }: FastifyRequest): StorageState {
+  private storageStateFor({ exchange }: FastifyRequest): StorageState {
     const { state } = this.storage;
-    return state.up || isOnManagementPort(raw)
+    return state.up || exchange.port === 'management'
       ? state
       : { up: false, reason: 'storage does not serve; the log says why' };
   }

@@ -7,7 +7,7 @@ import { eventually } from '../../../test/harness/poll.js';
 import { stub } from '../../../test/harness/stub.js';
 import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import type { Settings } from '../../config/settings.js';
-import type { ConnectionsService } from '../../http/server/connections/connections.service.js';
+import type { ServersService } from '../../http/servers.service.js';
 import { ReadinessService } from './readiness.service.js';
 import type { StorageHealthIndicator } from './storage.health.js';
 
@@ -25,7 +25,7 @@ describe('ReadinessService', () => {
     storage = stub<StorageHealthIndicator>({ state: { up: true } });
     readiness = new ReadinessService(
       new HealthIndicatorService(),
-      stub<ConnectionsService>({ recycleWhile: (condition) => (isRecycling = condition) }),
+      stub<ServersService>({ recycleConnectionsWhile: (condition) => (isRecycling = condition) }),
       storage,
       stub<Settings>({ depool_file }),
       stub<PinoLogger>({ info: jest.fn(), warn: jest.fn(), error: jest.fn() }),

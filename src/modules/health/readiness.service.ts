@@ -6,7 +6,7 @@ import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import type { Gauge } from 'prom-client';
 import { Settings } from '../../config/settings.js';
-import { ConnectionsService } from '../../http/server/connections/connections.service.js';
+import { ServersService } from '../../http/servers.service.js';
 import { LogThrottle } from '../../logging/log-throttle.js';
 import { StorageHealthIndicator } from './storage.health.js';
 
@@ -32,14 +32,14 @@ export class ReadinessService implements OnApplicationBootstrap {
 
   constructor(
     private readonly indicators: HealthIndicatorService,
-    connections: ConnectionsService,
+    servers: ServersService,
     storage: StorageHealthIndicator,
     private readonly settings: Settings,
     private readonly logger: PinoLogger,
     @InjectMetric('kask_pooled') private readonly pooled: Gauge,
   ) {
     pooled.set(1);
-    connections.recycleWhile(() => this.isDepooled || !storage.state.up);
+    servers.recycleConnectionsWhile(() => this.isDepooled || !storage.state.up);
   }
 
   async onApplicationBootstrap(): Promise<void> {

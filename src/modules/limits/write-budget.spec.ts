@@ -2,12 +2,14 @@ import { storageTestingModule } from '../../../test/harness/storage/storage-modu
 import { type NamespaceConfig, resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import { NamespaceSettings } from '../../config/sections/namespace-settings.js';
 import { Settings } from '../../config/settings.js';
-import { toProblem } from '../../http/problems/problem.exception.js';
+import type { ProblemException } from '../../http/problems/problem.exception.js';
 import { NamespacesModule } from '../namespaces/namespaces.module.js';
 import { SessionsService } from '../sessions/sessions.service.js';
 import { SessionStore } from '../storage/session.store.js';
 import { StorageModule } from '../storage/storage.module.js';
+import { TracingModule } from '../tracing/tracing.module.js';
 import { LimitsModule } from './limits.module.js';
+import { OverBudgetError } from './over-budget.error.js';
 
 // Half an hour of traffic under virtual time. limits.service.spec.ts has the short cases.
 
@@ -46,7 +48,7 @@ describe('a budget of 3,000 bytes a second', () => {
     jest.replaceProperty(Error, 'stackTraceLimit', 0);
     const one = Object.assign(new NamespaceSettings(), { keys: ['one'], write_bytes_per_second: 3_000 });
     const metadata = {
-      imports: [LimitsModule, NamespacesModule, StorageModule],
+      imports: [LimitsModule, NamespacesModule, StorageModule, TracingModule],
       providers: [SessionsService],
     };
     const module = await storageTestingModule(metadata, { namespaces: { one } })
@@ -64,7 +66,7 @@ describe('a budget of 3,000 bytes a second', () => {
   const outcomeOf = (operation: Promise<unknown>): Promise<unknown> =>
     operation.then(
       () => 'ok',
-      (error) => toProblem(error, () => true).type,
+      (error) => (error instanceof OverBudgetError ? 'over_budget' : (error as ProblemException).type),
     );
   const logIn = (key: string, bytes = 2_000) =>
     outcomeOf(sessions.write({ key, namespace }, { value: Buffer.alloc(bytes), ...LIFETIME }));

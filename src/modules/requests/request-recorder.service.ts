@@ -1,26 +1,14 @@
 import { Injectable } from '@nestjs/common';
-import type { FastifyReply, FastifyRequest } from 'fastify';
 import { PinoLogger } from 'nestjs-pino';
 import type { Logger } from 'pino';
-import {
-  ClientDisconnectedException,
-  RouteNotFoundException,
-} from '../../http/problems/problem.exception.js';
-import { RoutePortsService } from '../../http/routes/route-ports.service.js';
+import type { Exchange } from '../../http/exchange.js';
+import { RouteNotFoundException } from '../../http/problems/problem.exception.js';
 import { clientLineThrottle, type LogThrottle } from '../../logging/log-throttle.js';
 import { parseRequestId } from '../../logging/request-id.js';
 import { SessionHashService } from '../../logging/session-hash.service.js';
 import { AccessDeniedException } from '../access/access.guard.js';
 import { RequestMetrics, UNMATCHED } from '../metrics/request.metrics.js';
-import type { RequestTrace } from '../tracing/request-trace.js';
 import { TracerService } from '../tracing/tracer.service.js';
-
-declare module 'fastify' {
-  interface FastifyRequest {
-    /** Undefined if the request is not traced. */
-    trace?: RequestTrace;
-  }
-}
 
 /**
  * The status that is recorded if the client disconnects before the end of the response. HTTP does not define
@@ -49,87 +37,72 @@ export class RequestRecorderService {
     private readonly metrics: RequestMetrics,
     private readonly sessionHash: SessionHashService,
     private readonly tracer: TracerService,
-    private readonly ports: RoutePortsService,
     { logger }: PinoLogger,
   ) {
     this.logger = logger;
     this.lines = clientLineThrottle(logger);
   }
 
-  /**
-   * Records a request when its response or its connection ends. Call it before any middleware, which may
-   * answer the request itself.
-   */
-  begin(request: FastifyRequest, reply: FastifyReply): void {
+  /** Records a request when its response or its connection ends. */
+  begin(exchange: Exchange): void {
     const startedAt = performance.now();
-    if (request.sessionBaseUri) {
-      request.trace = this.tracer.begin(request.headers, startedAt);
+    if (exchange.sessionBaseUri) {
+      this.tracer.begin(exchange, startedAt);
       this.metrics.beginSessionRequest();
     }
-    // The hook `onResponse` does not run if the client disconnects.
-    reply.raw.once('close', () => this.end(reply, performance.now() - startedAt));
+    exchange.onEnd(() => this.end(exchange, performance.now() - startedAt));
   }
 
-  private end(reply: FastifyReply, durationMs: number): void {
-    const { method, sessionBaseUri } = reply.request;
-    const status = isDisconnected(reply) ? CLIENT_DISCONNECTED : reply.statusCode;
-    const summary = { route: routeLabel(reply), status, durationMs };
-    this.metrics.countByRoute({ route: summary.route, code: status, method });
-    if (sessionBaseUri) this.endSessionRequest(reply, summary);
-    this.log(reply, summary);
+  private end(exchange: Exchange, durationMs: number): void {
+    const status = exchange.isCutOff ? CLIENT_DISCONNECTED : exchange.status;
+    const summary = { route: routeLabel(exchange), status, durationMs };
+    this.metrics.countByRoute({ route: summary.route, code: status, method: exchange.method });
+    if (exchange.sessionBaseUri) this.endSessionRequest(exchange, summary);
+    this.log(exchange, summary);
   }
 
-  private endSessionRequest(reply: FastifyReply, { status, durationMs }: RequestSummary): void {
-    const { method, trace, session, sessionBaseUri, raw } = reply.request;
+  private endSessionRequest(exchange: Exchange, { status, durationMs }: RequestSummary): void {
+    const { method, session } = exchange;
     this.metrics.endSessionRequest({ code: status, method }, durationMs / 1000);
-    trace?.end({
+    this.tracer.find(exchange)?.end({
       method,
-      route: reply.request.routeOptions.url ?? `${sessionBaseUri}:key`,
+      route: exchange.route ?? `${exchange.sessionBaseUri}:key`,
       status,
-      version: raw.httpVersion,
-      scheme: 'encrypted' in raw.socket ? 'https' : 'http',
-      problem: reply.failure?.problem.type,
+      version: exchange.httpVersion,
+      scheme: exchange.peer.isTls ? 'https' : 'http',
+      problem: exchange.failure?.problem.type,
       session: session && this.sessionHash.hash(session.key),
     });
   }
 
-  private log(reply: FastifyReply, summary: RequestSummary): void {
+  private log(exchange: Exchange, summary: RequestSummary): void {
     const { route, status, durationMs } = summary;
-    const isForOperators = route !== UNMATCHED && this.ports.isOperatorRoute(reply.request);
+    const { method, session, sessionBaseUri, headers, failure } = exchange;
+    const isForOperators = route !== UNMATCHED && exchange.servedOn !== undefined;
     // Probes and scrapes repeat every few seconds, and ReadinessService logs why a process is not ready.
-    if (isForOperators && !(status >= 500 && reply.failure)) return;
-    const level = chooseLogLevel(reply, summary);
+    if (isForOperators && !(status >= 500 && failure)) return;
+    const level = chooseLogLevel(exchange, summary);
     if (!this.logger.isLevelEnabled(level)) return;
-    const { method, trace, session, sessionBaseUri, headers } = reply.request;
     const msg = sessionBaseUri ? 'session request' : 'request outside base_uri';
     if (level !== 'debug' && !this.lines.mayLog(`${level} ${msg}`)) return;
     const isCutOff = status === CLIENT_DISCONNECTED;
     this.logger[level]({
       msg,
       request_id: parseRequestId(headers),
-      trace_id: trace?.traceId,
+      trace_id: this.tracer.find(exchange)?.traceId,
       session: session && this.sessionHash.hash(session.key),
       method,
       route: sessionBaseUri ? undefined : route,
       status,
       duration_ms: Math.round(durationMs * 10) / 10,
-      reason: isCutOff ? 'The client disconnected before the end of the response' : reply.failure?.reason,
+      reason: isCutOff ? 'The client disconnected before the end of the response' : failure?.reason,
     });
   }
 }
 
 /** Returns the pattern of the route, or UNMATCHED if there is none or the port does not serve it. */
-function routeLabel({ request, failure }: FastifyReply): string {
-  return failure?.problem instanceof RouteNotFoundException
-    ? UNMATCHED
-    : (request.routeOptions.url ?? UNMATCHED);
-}
-
-function isDisconnected({ raw, failure }: FastifyReply): boolean {
-  const { socket } = raw.req;
-  // A socket error proves nothing: it may follow the last byte.
-  const isCutOff = socket.destroyed && !socket.errored;
-  return isCutOff || !raw.writableFinished || failure?.problem instanceof ClientDisconnectedException;
+function routeLabel({ route = UNMATCHED, failure }: Exchange): string {
+  return failure?.problem instanceof RouteNotFoundException ? UNMATCHED : route;
 }
 
 /**
@@ -141,14 +114,14 @@ function isDisconnected({ raw, failure }: FastifyReply): boolean {
  * - a refusal by AccessGuard, which logs it itself.
  */
 function chooseLogLevel(
-  { request, failure }: FastifyReply,
+  { method, session, sessionBaseUri, failure }: Exchange,
   { route, status }: RequestSummary,
 ): 'debug' | 'warn' | 'error' {
   if (status >= 500) return 'error';
   if (status === CLIENT_DISCONNECTED) return 'warn';
-  const isValid = request.sessionBaseUri ? request.session !== undefined : route !== UNMATCHED;
+  const isValid = sessionBaseUri ? session !== undefined : route !== UNMATCHED;
   const isMiss = isValid && failure?.problem.type === 'not_found';
-  const isPostponed = failure?.problem.type === 'over_budget' && request.method === 'PATCH';
+  const isPostponed = failure?.problem.type === 'over_budget' && method === 'PATCH';
   const isDenied = failure?.problem instanceof AccessDeniedException;
   return status < 400 || isMiss || isPostponed || isDenied ? 'debug' : 'warn';
 }

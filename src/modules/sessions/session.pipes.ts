@@ -1,9 +1,10 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { createParamDecorator, type ExecutionContext, Injectable, type PipeTransform } from '@nestjs/common';
-import type { FastifyReply } from 'fastify';
+import type { FastifyRequest } from 'fastify';
 import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
+import type { Exchange } from '../../http/exchange.js';
 import { ClientDisconnectedException, ProblemException } from '../../http/problems/problem.exception.js';
-import { RequestBodiesService } from './request-bodies.service.js';
+import { LimitsService } from '../limits/limits.service.js';
 import { requireSession } from './session-param.decorator.js';
 import type { Deletion, Renewal, Write } from './sessions.service.js';
 
@@ -21,11 +22,13 @@ const PATCH_WITH_BODY = new ProblemException(
 );
 
 /**
- * Passes the request to one of the pipes below. One pipe parses both the headers and the body, because Nest
+ * Passes the Exchange to one of the pipes below. One pipe parses both the headers and the body, because Nest
  * runs the pipes of different parameters concurrently: invalid headers must be refused before the body is
  * asked for.
  */
-export const Parsed = createParamDecorator((_: unknown, context: ExecutionContext) => context);
+export const Parsed = createParamDecorator(
+  (_: unknown, context: ExecutionContext) => context.switchToHttp().getRequest<FastifyRequest>().exchange,
+);
 
 /**
  * Parses the value and `Kask-TTL` of a POST or PUT. Rejects with a ProblemException for an invalid TTL, a
@@ -33,19 +36,21 @@ export const Parsed = createParamDecorator((_: unknown, context: ExecutionContex
  * buffer budget (503). Rejects with an OverBudgetError above the write budget (429).
  */
 @Injectable()
-export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>> {
-  constructor(private readonly bodies: RequestBodiesService) {}
+export class WritePipe implements PipeTransform<Exchange, Promise<Write>> {
+  constructor(private readonly limits: LimitsService) {}
 
-  async transform(context: ExecutionContext): Promise<Write> {
-    const reply = context.switchToHttp().getResponse<FastifyReply>();
-    const { headers } = reply.request;
-    const { namespace } = requireSession(reply.request);
-    this.bodies.allowUnreadValue(reply, namespace);
+  async transform(exchange: Exchange): Promise<Write> {
+    const { headers, body } = exchange;
+    const { namespace } = requireSession(exchange);
+    body.allowUnread(namespace.max_value_bytes);
     const ttlSeconds = parseTtl(headers, namespace);
     assertNoPreconditions(headers);
     // The fragment would replace the whole session (RFC 9110 section 14.5).
     if (headers['content-range'] !== undefined) throw PARTIAL;
-    const value = await this.bodies.read(reply, namespace, { isValue: true });
+    const value = await body.read({
+      maxBytes: namespace.max_value_bytes,
+      admit: (bytes) => this.limits.assertWithinBudget(namespace, bytes),
+    });
     if (value.length === 0) throw EMPTY_BODY;
     return { value, ttlSeconds };
   }
@@ -56,15 +61,12 @@ export class WritePipe implements PipeTransform<ExecutionContext, Promise<Write>
  * and for a body (413, 415).
  */
 @Injectable()
-export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Renewal>> {
-  constructor(private readonly bodies: RequestBodiesService) {}
-
-  async transform(context: ExecutionContext): Promise<Renewal> {
-    const reply = context.switchToHttp().getResponse<FastifyReply>();
-    const { headers } = reply.request;
-    const { namespace } = requireSession(reply.request);
-    const body = await this.bodies.read(reply, namespace);
-    if (body.length > 0) throw PATCH_WITH_BODY;
+export class RenewalPipe implements PipeTransform<Exchange, Promise<Renewal>> {
+  async transform(exchange: Exchange): Promise<Renewal> {
+    const { headers, body } = exchange;
+    const { namespace } = requireSession(exchange);
+    const { length } = await body.read({ maxBytes: namespace.max_value_bytes });
+    if (length > 0) throw PATCH_WITH_BODY;
     assertNoPreconditions(headers);
     return { ttlSeconds: parseTtl(headers, namespace) };
   }
@@ -75,17 +77,14 @@ export class RenewalPipe implements PipeTransform<ExecutionContext, Promise<Rene
  * (400), or too large a body (413).
  */
 @Injectable()
-export class DeletionPipe implements PipeTransform<ExecutionContext, Promise<Deletion>> {
-  constructor(private readonly bodies: RequestBodiesService) {}
-
-  async transform(context: ExecutionContext): Promise<Deletion> {
-    const reply = context.switchToHttp().getResponse<FastifyReply>();
-    const { headers } = reply.request;
-    const { namespace } = requireSession(reply.request);
+export class DeletionPipe implements PipeTransform<Exchange, Promise<Deletion>> {
+  async transform(exchange: Exchange): Promise<Deletion> {
+    const { headers, body } = exchange;
+    const { namespace } = requireSession(exchange);
     // The body has no meaning, but a request that turns out to be malformed must change nothing.
-    await this.bodies.read(reply, namespace).catch((error: unknown) => {
+    await body.read({ maxBytes: namespace.max_value_bytes }).catch((error: unknown) => {
       // A logout that has arrived completely applies even if its client has gone.
-      if (!(error instanceof ClientDisconnectedException && reply.request.raw.complete)) throw error;
+      if (!(error instanceof ClientDisconnectedException && body.isComplete)) throw error;
     });
     assertNoPreconditions(headers);
     const final = headers[FINAL_HEADER] ?? 'false';

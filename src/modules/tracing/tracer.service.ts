@@ -11,12 +11,17 @@ import type { TracingSdk } from './tracing-sdk.js';
 /** How long the shutdown waits for the export of the last spans, in milliseconds. */
 const FLUSH_TIMEOUT_MS = 500;
 
-/** Begins the traces of requests. */
+interface TracedRequest {
+  readonly headers: IncomingHttpHeaders;
+}
+
+/** Begins the traces of requests, and keeps them. */
 @Injectable()
 export class TracerService implements OnModuleInit, OnApplicationShutdown {
   /** Undefined while tracing is off. */
   private sdk: TracingSdk | undefined;
   private readonly server: Attributes;
+  private readonly traces = new WeakMap<TracedRequest, RequestTrace>();
 
   constructor(
     private readonly settings: Settings,
@@ -43,18 +48,23 @@ export class TracerService implements OnModuleInit, OnApplicationShutdown {
   }
 
   /**
-   * Begins the trace of a request, as part of the caller's trace if the headers have a `traceparent`. Returns
-   * undefined if tracing is off or the request is not sampled.
+   * Begins the trace of a request, as part of the caller's trace if the headers have a `traceparent`. Does
+   * nothing if tracing is off or the request is not sampled.
    *
    * @param startedAt when the request arrived, as a time of `performance.now()`
    */
-  begin(headers: IncomingHttpHeaders, startedAt: number): RequestTrace | undefined {
-    if (!this.sdk) return undefined;
+  begin(request: TracedRequest, startedAt: number): void {
+    if (!this.sdk) return;
     const { tracer } = this.sdk;
     const epochMs = Date.now() - performance.now();
     const options = { kind: SpanKind.SERVER, startTime: epochMs + startedAt, attributes: this.server };
-    const span = tracer.startSpan('HTTP', options, this.sdk.extractContext(headers));
-    return span.isRecording() ? new RequestTrace(tracer, span, epochMs) : undefined;
+    const span = tracer.startSpan('HTTP', options, this.sdk.extractContext(request.headers));
+    if (span.isRecording()) this.traces.set(request, new RequestTrace(tracer, span, epochMs));
+  }
+
+  /** Returns the trace of a request, or undefined if it is not traced. */
+  find(request: TracedRequest): RequestTrace | undefined {
+    return this.traces.get(request);
   }
 
   async onApplicationShutdown(): Promise<void> {

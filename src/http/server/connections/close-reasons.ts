@@ -19,3 +19,8 @@ export const CLOSE_REASONS = [
 ] as const;
 
 export type CloseReason = (typeof CLOSE_REASONS)[number];
+
+/** The part of HttpConnection that its requests and the limits need. */
+export interface ClosableConnection {
+  close(reason: CloseReason): void;
+}

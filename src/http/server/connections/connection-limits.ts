@@ -1,3 +1,5 @@
+import type { ClosableConnection } from './close-reasons.js';
+
 /**
  * How many connections are compared at most to make room for one, so that a flood of connections costs little
  * CPU time. Busy connections do not count.
@@ -10,14 +12,13 @@ const MAX_COMPARED = 64;
  */
 const REJECTED_PENALTY_MS = 1_000;
 
-export interface LimitedConnection {
+export interface LimitedConnection extends ClosableConnection {
   /** Whether the service works on a request. Other connections may be closed to make room. */
   readonly isBusy: boolean;
   /** When a request began or ended last, or the connection was opened: a time of `performance.now()`. */
   readonly idleSince: number;
   /** Whether the last request has got 503, and no other has begun. */
   readonly wasRejected: boolean;
-  close(reason: 'full'): void;
 }
 
 /**
@@ -35,7 +36,7 @@ export interface LimitedConnection {
 export class ConnectionLimits {
   private readonly open = new Set<LimitedConnection>();
 
-  constructor(readonly max: number) {}
+  constructor(private readonly max: number) {}
 
   /**
    * Adds a connection, and closes another one if necessary. Returns false if the caller has to close the new

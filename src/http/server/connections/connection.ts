@@ -1,13 +1,18 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { setImmediate as endOfTurn } from 'node:timers/promises';
+import type { TLSSocket } from 'node:tls';
 import type { Counter } from 'prom-client';
+import { ProblemException } from '../../problems/problem.exception.js';
+import { closeAfter } from '../headers.js';
+import { afterHandler, isInProgress } from '../memory/memory-budget.js';
+import type { MemoryBudgets } from '../memory/memory-budgets.js';
+import { estimateHeadBytes, RequestMemory } from '../memory/request-memory.js';
+import { RequestBody } from '../request-body.js';
+import { CertificateTrust } from '../tls/certificate-trust.js';
+import { Peer } from '../tls/peer.js';
 import type { CloseReason } from './close-reasons.js';
 import type { LimitedConnection } from './connection-limits.js';
-import { closeAfter } from '../headers.js';
-import { afterHandler, isInProgress, type MemoryBudget } from '../memory/memory-budget.js';
-import { ProblemException } from '../../problems/problem.exception.js';
-import { discardBody } from '../request-body.js';
 
 /**
  * How long a client may take to read a response, in milliseconds, from the first check that finds it written
@@ -22,30 +27,30 @@ const READ_TIMEOUT_MS = 30_000;
 export const RECYCLE_EVERY_MS = 15_000;
 
 /**
- * Estimates of the heap that a request needs: for itself, each header field, and each character of its head
- * or response.
- */
-const BYTES_PER_REQUEST = 8 * 1024;
-const BYTES_PER_FIELD = 100;
-const BYTES_PER_CHARACTER = 3;
-/**
  * Maximum memory for the dropped pipelined requests of a connection, which Node.js keeps until the connection
  * is closed. Above this limit, the connection is closed at once, and the client loses the current response.
+ *
+ * Internal of Node.js: the parser stops when its socket is destroyed. Test: connections.service.spec.ts, "is
+ * not parsed if there are more than a few".
  */
 const MAX_DROPPED_BYTES = 64 * 1024;
 
 const TOO_SLOW = new ProblemException('request_timeout');
 
+export type Port = 'main' | 'management';
+
 export interface ConnectionOptions {
+  port: Port;
   isTls: boolean;
-  isManagement: boolean;
   /** Counts closed connections by reason. */
   closed: Counter<'reason'>;
-  /**
-   * The memory budget for request heads and for bodies that are text. The values of sessions use
-   * BufferBudgetService instead.
-   */
-  budget: MemoryBudget;
+  budgets: MemoryBudgets;
+}
+
+interface ConnectionRequest {
+  readonly response: ServerResponse;
+  readonly body: RequestBody;
+  readonly memory: RequestMemory;
 }
 
 /**
@@ -69,36 +74,21 @@ export class HttpConnection implements LimitedConnection {
    */
   recycleAt = performance.now() + RECYCLE_EVERY_MS;
   wasRejected = false;
-  /**
-   * When trust in the client certificate ends, as Unix time in milliseconds: at its expiry, or at a reload of
-   * authorities or permissions. Infinity until either is known.
-   */
-  trustedUntil = Infinity;
-  /**
-   * From when the next response closes the connection, so that its client certificate is verified again, by
-   * `performance.now()`. Infinity without a certificate.
-   */
-  reverifyAt = Infinity;
-  /** Whether the connection was opened on the management port. */
-  readonly isManagement: boolean;
-  readonly isTls: boolean;
+  readonly port: Port;
+  /** Undefined without TLS. */
+  readonly trust: CertificateTrust | undefined;
+  peer: Peer;
 
   private isKeepAliveOff = false;
   /** Whether no further request is executed. */
   private isClosing = false;
   private droppedBytes = 0;
-  /** The response to the last request that was executed; undefined if the connection is idle. */
-  private response: ServerResponse | undefined;
+  /** The last request that was executed; undefined if the connection is idle. */
+  private current: ConnectionRequest | undefined;
   /** The socket below TLS, whose reads can contain several records. */
   private readonly tcp: Socket;
   /** The value of `tcp.bytesRead` when the last executed request arrived. */
   private bytesRead = -1;
-  /** The memory that is reserved for the last executed request. */
-  private reservedBytes = 0;
-  /** Why the body of the current request will not arrive. */
-  private bodyFault: ProblemException | undefined;
-  /** Reports `bodyFault` to the code that reads the body. */
-  private abortBody: ((problem: ProblemException) => void) | undefined;
   /** When a check first found that the client has not read a response. */
   private unreadSince: number | undefined;
 
@@ -108,13 +98,19 @@ export class HttpConnection implements LimitedConnection {
     private readonly options: ConnectionOptions,
   ) {
     this.tcp = socket;
-    this.isManagement = options.isManagement;
-    this.isTls = options.isTls;
+    this.port = options.port;
+    this.trust = options.isTls ? new CertificateTrust() : undefined;
+    this.peer = new Peer(socket);
+  }
+
+  /** The request that `begin` has just accepted. */
+  get currentRequest(): ConnectionRequest {
+    return this.current as ConnectionRequest;
   }
 
   /** Whether the service works on a request, even if its client has disconnected. */
   get isBusy(): boolean {
-    return this.response !== undefined && isInProgress(this.response);
+    return this.current !== undefined && isInProgress(this.current.response);
   }
 
   /**
@@ -125,19 +121,20 @@ export class HttpConnection implements LimitedConnection {
     return this.socket.destroyed || this.socket.readableEnded || this.tcp.destroyed;
   }
 
-  /** The memory that the current request takes from the shared budget; 0 unless its head is large. */
-  get budgetedBytes(): number {
-    return this.reservedBytes > this.options.budget.options.exemptUpToBytes ? this.reservedBytes : 0;
-  }
-
   /**
    * Whether the client has sent the next request before it could have received the previous response. The
    * bytes read are compared too, because the service may end a response before Node.js has parsed the rest of
    * the same read from the socket.
    */
   private get isNextPipelined(): boolean {
-    const isUnanswered = this.response?.writableEnded === false;
+    const isUnanswered = this.current?.response.writableEnded === false;
     return isUnanswered || this.requestsInFlight > 1 || this.tcp.bytesRead === this.bytesRead;
+  }
+
+  /** Continues on the TLS socket of a finished handshake. */
+  upgrade(socket: TLSSocket): void {
+    this.socket = socket;
+    this.peer = new Peer(socket);
   }
 
   /**
@@ -145,13 +142,14 @@ export class HttpConnection implements LimitedConnection {
    * it is pipelined or the connection is closing.
    */
   begin(response: ServerResponse): boolean {
+    const memory = new RequestMemory(response, this, this.options.budgets);
+    const request = { response, memory, body: new RequestBody(response, this, memory) };
     if (this.isClosing || !this.socket.writable || this.isNextPipelined) {
-      this.drop(response.req);
+      this.drop(request);
       return false;
     }
-    this.response = response;
+    this.current = request;
     this.bytesRead = this.tcp.bytesRead;
-    this.reservedBytes = 0;
     this.wasRejected = false;
     this.requestsInFlight++;
     this.idleSince = performance.now();
@@ -166,6 +164,9 @@ export class HttpConnection implements LimitedConnection {
    *
    * The close waits in the kernel behind the bytes of the request, and Node.js reads it in the next turn of
    * the event loop. So this method waits for the end of the current turn, and of the next one.
+   *
+   * Internal of Node.js: a client's close shows within two turns of the event loop. Test:
+   * abandoned-requests.e2e-spec.ts, "does not reach the store, and counts as 499".
    */
   async isStillConnected(): Promise<boolean> {
     await endOfTurn();
@@ -173,47 +174,18 @@ export class HttpConnection implements LimitedConnection {
     return !this.isClosed;
   }
 
-  /** Reserves memory for the head of a request. Returns false if there is not enough. */
-  reserveHead(request: IncomingMessage): boolean {
-    return this.reserve(estimateHeadBytes(request));
-  }
-
-  /**
-   * Reserves memory for a request or response body that is a string. Closes the connection if there is not
-   * enough.
-   */
-  reserveText(characters: number): void {
-    if (!this.reserve(BYTES_PER_CHARACTER * characters)) this.close('memory');
-  }
-
   /**
    * Calls back once the service no longer works on a request of this connection. Call this when the socket is
    * closed.
    */
   release(callback: () => void): void {
-    if (this.response) afterHandler(this.response, callback);
+    if (this.current) afterHandler(this.current.response, callback);
     else callback();
   }
 
-  /**
-   * Calls back if the body of the request is malformed or too slow, even if that was found before this call.
-   */
-  onBodyFault(abort: (problem: ProblemException) => void): void {
-    if (this.bodyFault) abort(this.bodyFault);
-    else this.abortBody = abort;
-  }
-
-  /**
-   * Reports a fault to the reader of the body. Returns false unless a request with an incomplete body awaits
-   * its response.
-   */
+  /** Reports a fault in a body. Returns false unless a request with an incomplete body awaits its response. */
   failBody(problem: ProblemException): boolean {
-    const { response } = this;
-    if (!response || response.req.complete || response.headersSent) return false;
-    closeAfter(response);
-    this.bodyFault ??= problem;
-    this.abortBody?.(problem);
-    return true;
+    return this.current?.body.fail(problem) ?? false;
   }
 
   /**
@@ -221,7 +193,7 @@ export class HttpConnection implements LimitedConnection {
    * client could mistake the answer for the response to another request.
    */
   sendFinalResponse(text: string): boolean {
-    if (this.isClosing || this.isNextPipelined || this.response?.req.complete === false) {
+    if (this.isClosing || this.isNextPipelined || this.current?.body.isComplete === false) {
       this.closeAfterResponse();
       return false;
     }
@@ -231,7 +203,7 @@ export class HttpConnection implements LimitedConnection {
 
   closeAfterNextResponse(): void {
     this.isKeepAliveOff = true;
-    if (this.response) closeAfter(this.response);
+    if (this.current) closeAfter(this.current.response);
   }
 
   /** Destroys the socket at once, and counts the reason. Does nothing if the socket is already destroyed. */
@@ -243,7 +215,7 @@ export class HttpConnection implements LimitedConnection {
 
   /** Closes the connection of a slow client whose memory other clients need. */
   evict(): void {
-    this.close(this.response?.req.complete === false ? 'slow_request' : 'slow_reader');
+    this.close(this.current?.body.isComplete === false ? 'slow_request' : 'slow_reader');
     // Drops the body now. Node.js reports the closed connection only after it has read all others.
     this.failBody(TOO_SLOW);
   }
@@ -264,19 +236,12 @@ export class HttpConnection implements LimitedConnection {
     else if (now - (this.unreadSince ??= now) >= READ_TIMEOUT_MS) this.close('slow_reader');
   }
 
-  private reserve(moreBytes: number): boolean {
-    const { response } = this;
-    if (response && !this.options.budget.reserve(response, this.reservedBytes + moreBytes)) return false;
-    this.reservedBytes += moreBytes;
-    return true;
-  }
-
   /** Discards a request without a response. The client has to send it again on another connection. */
-  private drop(request: IncomingMessage): void {
+  private drop({ response, body }: ConnectionRequest): void {
     if (!this.isClosing) this.options.closed.inc({ reason: 'pipelined' });
     this.closeAfterResponse();
-    this.droppedBytes += estimateHeadBytes(request);
-    if (this.droppedBytes <= MAX_DROPPED_BYTES) discardBody(request, this);
+    this.droppedBytes += estimateHeadBytes(response.req);
+    if (this.droppedBytes <= MAX_DROPPED_BYTES) body.discard();
     else this.socket.destroy();
   }
 
@@ -292,15 +257,10 @@ export class HttpConnection implements LimitedConnection {
     this.unreadSince = undefined;
     this.idleSince = performance.now();
     if (this.requestsInFlight > 0) return;
-    this.wasRejected = this.response?.statusCode === 503;
-    this.abortBody = undefined;
+    const { response, body } = this.currentRequest;
+    this.wasRejected = response.statusCode === 503;
     if (this.isClosing) this.socket.destroySoon();
     // Without its last request and response, an idle connection needs 40 % less heap.
-    if (this.response?.req.complete && this.response.writableEnded) this.response = undefined;
+    if (body.isComplete && response.writableEnded) this.current = undefined;
   }
-}
-
-function estimateHeadBytes({ url = '', rawHeaders }: IncomingMessage): number {
-  const characters = rawHeaders.reduce((sum, text) => sum + text.length, url.length);
-  return BYTES_PER_REQUEST + (BYTES_PER_FIELD * rawHeaders.length) / 2 + BYTES_PER_CHARACTER * characters;
 }

@@ -15,15 +15,17 @@ import { createCertificates } from '../../../../test/harness/http/certificates.j
 import { RawConnection } from '../../../../test/harness/http/raw-http.js';
 import { clientHello } from '../../../../test/harness/http/tls-records.js';
 import { stub } from '../../../../test/harness/stub.js';
+import { Settings } from '../../../config/settings.js';
 import type { HttpConnection } from './connection.js';
 import { ConnectionLimits } from './connection-limits.js';
-import { ConnectionsService } from './connections.service.js';
+import { connectionOf, ConnectionsService } from './connections.service.js';
 import { ProblemException } from '../../problems/problem.exception.js';
 import { createServer } from '../server.js';
 import { clientErrorHandler } from './unparsable-requests.js';
 
 const createConnections = () =>
   new ConnectionsService(
+    new Settings(),
     new Counter({ name: 'closed', help: 'Closed', labelNames: ['reason'], registers: [] }),
   );
 
@@ -32,13 +34,16 @@ function fakeConnection() {
   const methods = { destroy: jest.fn(), destroySoon: jest.fn(), end: jest.fn() };
   const state = { writable: true, writableLength: 0, bytesRead: 0 };
   const socket = Object.assign(new EventEmitter(), state, methods);
-  const connection = createConnections().of({ socket: stub<Socket>(socket) });
+  const server = new EventEmitter();
+  createConnections().track(server as Server, { port: 'main' });
+  server.emit('connection', socket);
+  const connection = connectionOf({ socket: stub<Socket>(socket) });
   const send = () => {
     socket.bytesRead++;
     const methods = { setHeader: jest.fn() };
     const response = Object.assign(new EventEmitter(), methods, {
       writableEnded: false,
-      req: { complete: true, headers: {}, rawHeaders: [] },
+      req: Object.assign(new EventEmitter(), { complete: true, headers: {}, rawHeaders: [], socket }),
     });
     return { response, isExecuted: connection.begin(stub<ServerResponse>(response)) };
   };
@@ -73,12 +78,12 @@ async function listen(
   const connections = createConnections();
   const server = createServer().listen(0, '127.0.0.1');
   cleanUps.push(() => server.close().closeAllConnections());
-  connections.track(server, { limits, isManagement: false });
+  connections.track(server, { limits, port: 'main' });
   server.on('clientError', clientErrorHandler(connections, pino({ enabled: false })));
   server.on('request', (request, response) => {
-    const connection = connections.of(request);
+    const connection = connectionOf(request);
     if (!connection.begin(response)) return;
-    if (connection.reserveHead(request)) start(connection, request, response);
+    if (connection.currentRequest.memory.reserveHead()) start(connection, request, response);
     else response.writeHead(503, { 'content-length': 0 }).end();
   });
   await once(server, 'listening');
@@ -174,7 +179,7 @@ describe('the memory for requests', () => {
 
   it('is taken from clients that do not read large responses', async () => {
     const { port, connections } = await listen((connection, _, response) => {
-      connection.reserveText(1_000_000);
+      connection.currentRequest.memory.reserveText(1_000_000);
       response.end(Buffer.alloc(16_000_000));
     });
     passSecondsWithEachCall();
@@ -221,7 +226,7 @@ describe('a TLS handshake', () => {
     const [cert, key] = [readFileSync(files.serverCertificate), readFileSync(files.serverKey)];
     server = createServer({ cert, key, ca, requestCert: true });
     connections = createConnections();
-    connections.track(server, { isManagement: false });
+    connections.track(server, { port: 'main' });
     server.on('clientError', clientErrorHandler(connections, pino({ enabled: false })));
     await once(server.listen(0, host), 'listening');
   });
@@ -235,7 +240,7 @@ describe('a TLS handshake', () => {
     const client = connect((server.address() as AddressInfo).port, host);
     const [socket] = (await once(server, 'connection')) as [Socket];
     cleanUps.push(() => client.destroy());
-    return { client: client.on('error', () => undefined), connection: connections.of({ socket }) };
+    return { client: client.on('error', () => undefined), connection: connectionOf({ socket }) };
   }
 
   function startTls(socket: Duplex) {
@@ -248,7 +253,7 @@ describe('a TLS handshake', () => {
     for (const { client, connection } of [second, first, third]) {
       startTls(client);
       const [socket] = (await once(server, 'secureConnection')) as [Socket];
-      expect(connections.of({ socket })).toBe(connection);
+      expect(connectionOf({ socket })).toBe(connection);
       expect(connection.socket).toBe(socket);
     }
     expect(connections.count).toBe(3);
@@ -267,7 +272,7 @@ describe('a TLS handshake', () => {
   });
 
   it('begins a connection that ends with the next response once the client certificate has expired', async () => {
-    server.on('request', (request, response) => connections.of(request).begin(response));
+    server.on('request', (request, response) => connectionOf(request).begin(response));
     const secure = startTls((await openTcp()).client);
     await once(server, 'secureConnection');
     jest.spyOn(Date, 'now').mockReturnValue(expiresAt);
@@ -289,7 +294,7 @@ describe('a TLS handshake', () => {
     [119_000, undefined],
     [240_000, 'close'],
   ])('begins a connection whose response after %d ms has the header Connection %s', async (ms, header) => {
-    server.on('request', (request, response) => connections.of(request).begin(response));
+    server.on('request', (request, response) => connectionOf(request).begin(response));
     const clock = jest.spyOn(performance, 'now').mockReturnValue(0);
     const secure = startTls((await openTcp()).client);
     await once(server, 'secureConnection');
@@ -350,7 +355,7 @@ describe('a TLS handshake', () => {
   it('is not followed by a request that is pipelined in a record of its own', async () => {
     const executed: boolean[] = [];
     server.on('request', (request, response) => {
-      executed.push(connections.of(request).begin(response));
+      executed.push(connectionOf(request).begin(response));
       response.end();
     });
     const { client } = await openTcp();
@@ -381,7 +386,7 @@ describe('a TLS handshake', () => {
     });
     client.on('data', (bytes) => transport.push(bytes));
     server.on('request', (request, response) => {
-      connections.of(request).begin(response);
+      connectionOf(request).begin(response);
       client.resetAndDestroy();
       setImmediate(() => response.end());
     });
@@ -396,7 +401,7 @@ describe('a TLS handshake', () => {
   it('is followed by requests that are served, although each arrives before the previous response is reported as written', async () => {
     let mostInFlight = 0;
     server.on('request', (request, response) => {
-      const connection = connections.of(request);
+      const connection = connectionOf(request);
       if (!connection.begin(response)) return;
       mostInFlight = Math.max(mostInFlight, connection.requestsInFlight);
       setImmediate(() => {
@@ -457,8 +462,8 @@ describe('the check of the time limits', () => {
       key: readFileSync(files.serverKey),
     });
     connections = createConnections();
-    connections.track(server, { isManagement: false });
-    server.on('request', (request, response) => connections.of(request).begin(response));
+    connections.track(server, { port: 'main' });
+    server.on('request', (request, response) => connectionOf(request).begin(response));
     await once(server.listen(0, '127.0.0.1'), 'listening');
     const secured = once(server, 'secureConnection');
     const origin = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -500,7 +505,7 @@ describe('the check of the time limits', () => {
     [false, undefined],
     [true, 'close'],
   ])('after 15 s, with recycling %s, sets the header Connection to %s', async (isRecycling, header) => {
-    connections.recycleWhile(() => isRecycling);
+    connections.isRecycling = () => isRecycling;
     await isOpenAt(15_000);
     client.send(GET);
     const [, response] = (await once(server, 'request')) as [unknown, ServerResponse];
@@ -531,7 +536,7 @@ describe('the check of the time limits', () => {
 it('forgets a closed connection', () => {
   const server = new EventEmitter();
   const connections = createConnections();
-  connections.track(server as Server, { limits: new ConnectionLimits(100), isManagement: false });
+  connections.track(server as Server, { limits: new ConnectionLimits(100), port: 'main' });
   const socket = new EventEmitter();
   server.emit('connection', socket);
   expect(connections.count).toBe(1);
@@ -542,23 +547,27 @@ it('forgets a closed connection', () => {
 describe('a fault in a body', () => {
   const problem = new ProblemException('request_timeout');
 
-  it.each(['before', 'after'])('reaches a reader that starts %s it', (order) => {
+  function sendBody({ isComplete }: { isComplete: boolean }) {
     const { connection, send } = fakeConnection();
-    const abort = jest.fn();
-    send().response.req.complete = false;
-    if (order === 'before') connection.onBodyFault(abort);
+    const { req } = send().response;
+    Object.assign(req, { complete: isComplete, headers: { 'content-length': '1' } });
+    return { connection, req, read: () => connection.currentRequest.body.read({ maxBytes: 1 }) };
+  }
+
+  it.each(['before', 'after'])('reaches a reader that starts %s it', async (order) => {
+    const { connection, read } = sendBody({ isComplete: false });
+    const reading = order === 'before' ? read() : undefined;
     expect(connection.failBody(problem)).toBe(true);
-    if (order === 'after') connection.onBodyFault(abort);
-    expect(abort.mock.calls).toEqual([[problem]]);
+    await expect(reading ?? read()).rejects.toBe(problem);
   });
 
-  it('does not reach the reader of a complete body', () => {
-    const { connection, send } = fakeConnection();
-    const abort = jest.fn();
-    send();
-    connection.onBodyFault(abort);
+  it('does not reach the reader of a complete body', async () => {
+    const { connection, req, read } = sendBody({ isComplete: true });
+    const reading = read();
     expect(connection.failBody(problem)).toBe(false);
-    expect(abort).not.toHaveBeenCalled();
+    req.emit('data', Buffer.from('x'));
+    req.emit('end');
+    expect(String(await reading)).toBe('x');
   });
 });
 

@@ -19,6 +19,9 @@ export const READS_PER_TURN = 32;
  * resumes that many of them, the oldest first. The next request of a paused connection waits in the kernel,
  * where it costs no CPU time. A request that has been read never waits here, nor does the first request of a
  * connection.
+ *
+ * Internal of Node.js: the server reads no request from a paused socket. Test: cpu-shortage.e2e-spec.ts,
+ * "leave turns of the event loop for new connections".
  */
 export class ReadPacer {
   /** The oldest first. */

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import type { Logger } from 'pino';
 import { clientLineThrottle } from '../../../logging/log-throttle.js';
 import type { CloseReason } from './close-reasons.js';
-import type { ConnectionsService } from './connections.service.js';
+import { connectionOf, type ConnectionsService, hasConnection } from './connections.service.js';
 import { findHandshakeFault } from '../handshakes/handshake-faults.js';
 import { COMMON_HEADERS } from '../headers.js';
 import { ProblemException, PROBLEM_CONTENT_TYPE } from '../../problems/problem.exception.js';
@@ -18,6 +18,9 @@ interface Fault {
 
 /**
  * The response and the close reason, by the error code of Node's HTTP server. Other codes get OTHER_FAULT.
+ *
+ * Internal of Node.js: the parser reports a short body as `HPE_INVALID_EOF_STATE`. Test:
+ * clients-that-misbehave.e2e-spec.ts, "a body that ends early is answered".
  */
 const FAULTS: Record<string, Fault> = {
   HPE_INVALID_EOF_STATE: { problem: new ProblemException('bad_request', 'The request body ended early') },
@@ -37,7 +40,7 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
 
   return (error: Error & { code?: string }, socket: Socket): void => {
     const { code = '' } = error;
-    const fault = findHandshakeFault(error, socket, connections.has(socket));
+    const fault = findHandshakeFault(error, socket, hasConnection(socket));
     if (fault) {
       connections.closed.inc({ reason: fault.closeReason });
       if (lines.mayLog('handshake')) {
@@ -55,7 +58,7 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
     if (!/^(HPE|ERR_HTTP)_/.test(code) || !socket.writable) return void socket.destroy();
 
     const { problem, reason = 'not_http' } = FAULTS[code] ?? OTHER_FAULT;
-    const connection = connections.of({ socket });
+    const connection = connectionOf({ socket });
     // Closes without a response: a client that is just sending its first request would mistake the 408 for
     // the answer to it.
     if (code === TIMEOUT && socket.bytesRead === 0) return connection.close(reason);

@@ -1,7 +1,6 @@
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { CloseReason } from '../connections/close-reasons.js';
-import { CERTIFICATE_EXPIRED } from '../tls/peer-certificate.js';
 import { hasSentCertificate } from '../tls/refused-certificate.js';
 
 /** The codes of the errors for the limits of Handshakes. */
@@ -9,6 +8,8 @@ export const HANDSHAKE_TIMEOUT = 'ERR_TLS_HANDSHAKE_TIMEOUT';
 export const HANDSHAKE_TOO_LARGE = 'HANDSHAKE_TOO_LARGE';
 export const NO_MEMORY_FOR_HANDSHAKE = 'NO_MEMORY_FOR_HANDSHAKE';
 
+/** OpenSSL's code for an expired certificate. */
+export const CERTIFICATE_EXPIRED = 'CERT_HAS_EXPIRED';
 /** OpenSSL ends the handshake with this error if the client sends no certificate, but has to. */
 export const NO_CERTIFICATE = 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE';
 

@@ -65,11 +65,18 @@ export interface HandshakesOptions {
  */
 export class Handshakes {
   private readonly budget: HandshakeBudget<HttpConnection>;
-  /** The server's own listener for `connection`, which accepts any Duplex. */
+  /**
+   * The server's own listener for `connection`, which accepts any Duplex.
+   *
+   * Internal of Node.js: a server's first listener for `connection` starts TLS. Test:
+   * e2e/handshakes.e2e-spec.ts, "a handshake above 32 KiB".
+   */
   private readonly startTls: (transport: TlsTransport) => void;
   /**
-   * The handshake whose bytes OpenSSL has got last. Node.js does not say which stream a TLS socket uses, but
-   * it emits the events of a handshake before it reads the next connection.
+   * The handshake whose bytes OpenSSL has got last. Node.js does not say which stream a TLS socket uses.
+   *
+   * Internal of Node.js: a handshake emits its events before the next connection is read. Test:
+   * http/handshakes.e2e-spec.ts, "serves a burst of 450 clients".
    */
   private current: Handshake | undefined;
 

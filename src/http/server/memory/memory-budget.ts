@@ -82,6 +82,9 @@ export function isInProgress(response: ServerResponse): boolean {
 /**
  * Calls back when the handler of a request has ended its response, which may be after the client has
  * disconnected.
+ *
+ * Internal of Node.js: a response emits `prefinish` at `end`, also after its socket has closed. Test:
+ * connections.service.spec.ts, "stays reserved after the client has disconnected, until the handler ends".
  */
 export function afterHandler(response: ServerResponse, callback: () => void): void {
   if (response.writableEnded) callback();

@@ -6,7 +6,12 @@ import { childrenOf, type DerElement, splitElements } from '../../../config/tls/
 /** Maximum characters of each field in the log: a certificate may contain thousands. */
 const MAX_CHARACTERS = 512;
 
-/** The field `[3]` of a TLS session, in which OpenSSL keeps the peer's certificate. */
+/**
+ * The tag of the field `[3]` of a TLS session.
+ *
+ * Internal of Node.js: that field has the peer's certificate. Test: node-releases.e2e-spec.ts, "is logged
+ * with its name and issuer if it is refused".
+ */
 const PEER_TAG = 0xa3;
 /** The alternative names that identify clients, by their tag (RFC 5280 section 4.2.1.6). */
 const NAME_TYPES: Record<number, string> = { 0x82: 'DNS', 0x86: 'URI' };

@@ -14,7 +14,7 @@ import { serverContextOptions, type TlsFiles } from '../../../config/tls/tls-con
 import { nextRetry, readTlsFiles, serverValidities } from '../../../config/tls/tls-files.js';
 import { StartError } from '../../../config/start-error.js';
 import { ConnectionsService } from '../connections/connections.service.js';
-import { REVERIFY_AFTER_MS } from './peer-certificate.js';
+import { REVERIFY_AFTER_MS } from './certificate-trust.js';
 
 /**
  * How often the clock is compared with the dates of certificates. A single timeout would miss a

@@ -1,8 +1,6 @@
-import type { Server } from 'node:http';
 import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
-import { HttpAdapterHost } from '@nestjs/core';
 import { register } from 'prom-client';
-import { NO_CERTIFICATE } from '../../../http/server/handshakes/handshake-faults.js';
+import { ServersService } from '../../../http/servers.service.js';
 import { type Failures, type Reading, summarizeFailures } from './failures.js';
 import { RefusalsFilter } from './refusals.filter.js';
 
@@ -34,20 +32,14 @@ type Totals = Record<FailureKind | (typeof KINDS)[FailureKind] | 'atMs', number>
 @Injectable()
 export class RecentFailuresService implements OnApplicationBootstrap, OnApplicationShutdown {
   private readonly history: Totals[] = [];
-  private anonymousHandshakes = 0;
   private timer: NodeJS.Timeout | undefined;
 
   constructor(
-    private readonly adapterHost: HttpAdapterHost,
+    private readonly servers: ServersService,
     private readonly refusals: RefusalsFilter,
   ) {}
 
   async onApplicationBootstrap(): Promise<void> {
-    // A testing module has no adapter.
-    const server = this.adapterHost.httpAdapter?.getHttpServer() as Server | undefined;
-    server?.on('tlsClientError', ({ code }: NodeJS.ErrnoException) => {
-      if (code === NO_CERTIFICATE) this.anonymousHandshakes++;
-    });
     await this.record();
     this.timer = setInterval(() => void this.record(), READ_EVERY_MS).unref();
   }
@@ -80,8 +72,8 @@ export class RecentFailuresService implements OnApplicationBootstrap, OnApplicat
       atMs: performance.now(),
       // The status of a response proves nothing: a path without a key gets 404 before the guard runs.
       admitted: operations(/./),
-      handshake_certificate: closed(/^client_certificate$/) - this.anonymousHandshakes,
-      handshake_anonymous: this.anonymousHandshakes,
+      handshake_certificate: closed(/^client_certificate$/) - this.servers.anonymousHandshakes,
+      handshake_anonymous: this.servers.anonymousHandshakes,
       handshake_other: closed(/^(tls|handshake_memory)$/),
       ...this.refusals.counts,
       decrypted: reads(/./),

@@ -1,8 +1,7 @@
-import type { IncomingMessage } from 'node:http';
 import { type ArgumentsHost, Catch, type ExceptionFilter } from '@nestjs/common';
 import type { FastifyRequest } from 'fastify';
+import type { Exchange } from '../../../http/exchange.js';
 import { ProblemFilter } from '../../../http/problems/problem.filter.js';
-import { hasSentCertificate } from '../../../http/server/tls/refused-certificate.js';
 import { AccessDeniedException } from '../../access/access.guard.js';
 
 /**
@@ -16,16 +15,16 @@ export class RefusalsFilter implements ExceptionFilter<AccessDeniedException> {
   constructor(private readonly problems: ProblemFilter) {}
 
   catch(refusal: AccessDeniedException, host: ArgumentsHost): void {
-    const { raw, sessionBaseUri } = host.switchToHttp().getRequest<FastifyRequest>();
-    if (sessionBaseUri) {
+    const { exchange } = host.switchToHttp().getRequest<FastifyRequest>();
+    if (exchange.sessionBaseUri) {
       if (refusal.getStatus() === 403) this.counts.forbidden++;
-      else this.counts[hasCertificate(raw) ? 'unidentified' : 'anonymous']++;
+      else this.counts[hasCertificate(exchange) ? 'unidentified' : 'anonymous']++;
     }
     this.problems.catch(refusal, host);
   }
 }
 
 /** Whether a request has come with a certificate, valid or not, of its peer or from a proxy. */
-function hasCertificate({ headers, socket }: IncomingMessage): boolean {
-  return headers['x-forwarded-client-cert'] !== undefined || hasSentCertificate(socket);
+function hasCertificate({ headers, peer }: Exchange): boolean {
+  return headers['x-forwarded-client-cert'] !== undefined || peer.hasSentCertificate();
 }
