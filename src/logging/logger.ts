@@ -65,7 +65,11 @@ export function createLogger(
   return pino(options, destination);
 }
 
-/** Matches the parts of Nest that log each module and route when the service starts. */
+/**
+ * Matches the parts of Nest that log each module and route when the service starts.
+ * Internal of Nest: the names of these contexts. Test: start.e2e-spec.ts, "npm start prints a URL that
+ * works".
+ */
 const START_CONTEXTS = /^(NestFactory|InstanceLoader|RoutesResolver|RouterExplorer|NestApplication)$/;
 
 /** Writes the lines of Nest's `Logger`. Those about the start of Nest itself get level debug. */

@@ -80,6 +80,8 @@ function nonBlocking(fd: number): number {
     if (isatty(fd))
       return openSync(`/dev/fd/${fd}`, constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
     // Opening a pipe as a socket makes it non-blocking.
+    // Internal of Node.js: that side effect of `Socket`, for which no function exists. Test:
+    // log-output.e2e-spec.ts, "the reader does not read".
     new Socket({ fd, readable: false, writable: true });
   } catch {
     // The descriptor stays as it is. It belongs to a file, which does not block for long, or to the terminal

@@ -148,6 +148,24 @@ describe('the code', () => {
     expect(links.filter((link) => !targets.includes(link))).toEqual([]);
   });
 
+  it('names an existing test for each internal that it uses (ADR 0022)', () => {
+    const sources = repositoryFiles.filter((file) => file.startsWith('src/')).map(read);
+    // Joins the lines of each comment.
+    const uses = sources.flatMap((text) =>
+      [...text.replace(/\n *(\*(?!\/)|\/\/) ?/g, ' ').matchAll(/Internal of .*?(?=Internal of |$)/gm)].map(
+        ([use]) => use,
+      ),
+    );
+    const exists = ([, name = '', title = '']: RegExpExecArray) =>
+      repositoryFiles.some((file) => `/${file}`.endsWith(`/${name}`) && read(file).includes(title));
+    const isTested = (use: string) => {
+      const tests = [...use.matchAll(/Test: (\S+), "([^"]+)"/g)];
+      return tests.length > 0 && tests.every(exists);
+    };
+    expect(uses).not.toEqual([]);
+    expect(uses.filter((use) => !isTested(use))).toEqual([]);
+  });
+
   it('cites existing decision records only, as do the documents', () => {
     const text = [...code, ...documents.map(read)].join();
     // A comment can break its line between the word and the number.

@@ -70,6 +70,8 @@ const schema = new Map<SectionClass, Map<string, Setting>>();
  */
 export function collectSettings(section: SectionClass): Map<string, Setting> {
   const settings = new Map(schema.get(section));
+  // Internal of class-validator: its storage of metadata, which alone lists the rules of a property. Test:
+  // schema.spec.ts, "is read from the file and from the environment".
   const storage = getMetadataStorage();
   const rules = storage.groupByPropertyName(storage.getTargetValidationMetadatas(section, '', false, false));
   for (const [key, ofKey] of Object.entries(rules))

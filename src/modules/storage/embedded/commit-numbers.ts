@@ -14,7 +14,11 @@ import {
 import path from 'node:path';
 import { dataFile, lockFile } from './paths.js';
 
-/** Positions in bytes, from `MDB_meta` and `MDB_txbody` in mdb.c. */
+/**
+ * Positions in bytes, from `MDB_meta` and `MDB_txbody` in mdb.c.
+ * Internal of lmdb: the layout of both files. Test: store-file.spec.ts, "undoes no logout in a read or a
+ * write".
+ */
 const META_PAGE = { pageBytes: 48, commit: 152 };
 const LOCK = { magic: 0, commit: 8 };
 export const LMDB_MAGIC = 0xbeefc0de;

@@ -48,7 +48,11 @@ const SMALL_PAGE_BYTES = 4_096;
 /** The space that a deleted part needs in the list of free pages, which LMDB may write several times. */
 const BYTES_PER_FREED_PART = 32;
 
-/** The numbers of one B-tree in the result of lmdb's `getStats`. */
+/**
+ * The numbers of one B-tree in the result of lmdb's `getStats`.
+ * Internal of lmdb: the fields of that result, which its types leave out. Test:
+ * embedded-session.store.spec.ts, "reuses the space of deleted sessions".
+ */
 interface TreeStats {
   treeDepth: number;
   treeBranchPageCount: number;

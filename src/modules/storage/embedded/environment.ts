@@ -21,7 +21,10 @@ const FORMAT_KEY = Buffer.from('format');
  */
 export const OWN_TABLE = '';
 
-/** Options that lmdb reads in its env.cpp, but does not declare. */
+/**
+ * Options that lmdb reads in its env.cpp, but does not declare.
+ * Internal of lmdb: these options. Test: environment.spec.ts, "files that only their owner can read".
+ */
 interface UndeclaredOptions {
   permissionsMode: number;
   noReadAhead: boolean;
@@ -163,7 +166,11 @@ function lock(root: RootDatabase<Buffer, Buffer>, directory: string, wasLocked: 
   });
 }
 
-/** Throws an InUseError if LMDB's list of readers names a process. */
+/**
+ * Throws an InUseError if LMDB's list of readers names a process.
+ * Internal of lmdb: the text of `readerList`, the only place that names the processes. Test:
+ * embedded-store.e2e-spec.ts, "exits with one line on standard error, and the first one continues".
+ */
 export function assertNoReaders(root: Environment['root']): void {
   const pids = new Set([...root.readerList().matchAll(/^\s*(\d+)\s/gm)].map(([, pid]) => pid));
   if (pids.size > 0)

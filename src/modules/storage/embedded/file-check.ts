@@ -5,7 +5,11 @@ import { type CheckResult, fail, ok, warn } from '../../../config/check-result.j
 import { isOutdated, LMDB_MAGIC } from './commit-numbers.js';
 import { dataFile, lockFile } from './paths.js';
 
-/** The position of MAGIC in the file, in bytes. */
+/**
+ * The position of MAGIC in the file, in bytes.
+ * Internal of lmdb: this position, which Kask checks because LMDB crashes on a foreign file. Test:
+ * e2e/stored-examples.e2e-spec.ts, "is read with its tables, expiry times and closed keys".
+ */
 const MAGIC_OFFSET = 24;
 /** The magic number of LMDB and the version of its file layout, in the byte order of this machine. */
 const MAGIC = Buffer.from(new Uint32Array([LMDB_MAGIC, 2]).buffer);

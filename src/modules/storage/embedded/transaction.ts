@@ -93,6 +93,7 @@ export class Transaction {
  * Throws the cause of a failed commit. The error of lmdb says only that the commit failed, and has the cause
  * in a promise that rejects. That promise never settles after EPERM or ENOENT, because lmdb takes their
  * numbers for its own status codes.
+ * Internal of lmdb: `commitError`. Test: disk.e2e-spec.ts, "answers 503 for a commit that fails".
  */
 async function rethrowCause(error: Error & { commitError?: Promise<never> }): Promise<never> {
   if (!error.commitError) throw error;

@@ -30,6 +30,8 @@ export function connectionOptions(settings: CassandraSettings): DseClientOptions
     applicationVersion: buildInfo.version,
     protocolOptions: { port, maxVersion: PROTOCOL_VERSION },
     authProvider: authentication && new ReloadingAuthProvider(authentication),
+    // Internal of the driver: it reads these options again for each connection, and so finds a renewed
+    // certificate. Test: client-options.spec.ts, "presents the current certificate".
     sslOptions: cassandraTlsOptions(settings),
     socketOptions: { connectTimeout: timeoutMs, readTimeout: timeoutMs },
     // Guardrails may forbid the driver's defaults, LOCAL_ONE and pages of 5,000 rows. The driver itself reads
@@ -48,6 +50,8 @@ export function connectionOptions(settings: CassandraSettings): DseClientOptions
 /**
  * Discards the contents of a CQL set. The only sets that the driver reads for Kask are the tokens of the
  * nodes. Kask does not route by token, and sorting those of 90 nodes would block the process for a second.
+ * Internal of the driver: it reads the tokens into the class of `encoding.set`. Test: client-options.spec.ts,
+ * "does not let the driver sort the tokens".
  */
 class EmptySet extends Set {
   constructor() {

@@ -133,6 +133,8 @@ export async function identifyContactPoint(
 ): Promise<ContactPoint> {
   const contactPoints = [address];
   // The driver skips a peer without an address, and does not connect to it.
+  // Internal of the driver: an address translator may return no address. Test:
+  // failover.service.driver.spec.ts, "gets no connection with remote_fallback: false".
   const translate = (_peer: string, _port: number, callback: () => void): void => callback();
   const client = new Client({
     ...connection,
@@ -160,6 +162,8 @@ export async function connectOnce(client: Client, contactPoints: string[]): Prom
   } catch (error) {
     // If the first queries fail, the driver leaves their connection open, and has no public method to close
     // it.
+    // Internal of the driver: `controlConnection`. Test: contact-points.spec.ts, "leaves no connection open
+    // to a node that refuses the first queries".
     (
       client as { controlConnection?: { connection?: { close(): void } } }
     ).controlConnection?.connection?.close();
@@ -168,6 +172,8 @@ export async function connectOnce(client: Client, contactPoints: string[]): Prom
   // When no node is left, the driver starts again from the contact points. Each time it leaves a connection
   // open, and an early error on the new one ends the process with an unhandled rejection. Without contact
   // points, it waits for its nodes.
+  // Internal of the driver: it shares this array with its caller. Test: contact-points.spec.ts, "leaves the
+  // driver no contact points".
   contactPoints.length = 0;
 }
 

@@ -154,6 +154,8 @@ export class Coordinator {
   /**
    * Returns the node's own error if the driver has wrapped it in a NoHostAvailableError, as it does for a
    * statement that it cannot prepare again.
+   * Internal of the driver: this wrapping. Test: datacenters.service.spec.ts, "reports the refusal of a
+   * node".
    */
   private unwrap(error: unknown): unknown {
     const inner = error instanceof errors.NoHostAvailableError && innerErrors(error)[this.address];

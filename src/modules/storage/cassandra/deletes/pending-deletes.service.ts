@@ -88,6 +88,8 @@ export class PendingDeletesService implements OnApplicationShutdown {
    * Runs a last round, and logs how many deletes remain. The round includes the requests that still wait or
    * run, because a shutdown does not wait for those whose client has gone. Cassandra is still connected,
    * because Nest stops the dependencies of this class later.
+   * Internal of Nest: this order of the shutdown hooks. Test: cluster-connection.service.driver.spec.ts,
+   * "sends pending deletes at shutdown".
    */
   async onApplicationShutdown(): Promise<void> {
     this.isStopped = true;

@@ -6,7 +6,12 @@ import { StorageError } from '../../storage-error.js';
 interface ConnectionFix {
   /** Matches an error of Kask. */
   code?: ConnectionError['code'];
-  /** Matches a message of Cassandra, the driver or Node.js. */
+  /**
+   * Matches a message of Cassandra, the driver or Node.js.
+   * Internal of Node.js and the driver: the wording of errors that have no code. Test: advice.spec.ts, "the
+   * advice fits the error of a real connection". Test: cassandra-commands.e2e-spec.ts, "advises only to
+   * correct a wrong authority".
+   */
   reason?: RegExp;
   /** Limits the fix to services with or without cassandra.tls. */
   isTls?: boolean;

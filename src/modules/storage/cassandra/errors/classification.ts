@@ -214,7 +214,11 @@ function convertResponseError(error: errors.ResponseError): Error {
   return unavailable(error, UNAVAILABLE_REASONS.get(error.code));
 }
 
-/** Recognizes errors of the driver's sockets and pools by their fields, because they have no class. */
+/**
+ * Recognizes errors of the driver's sockets and pools by their fields, because they have no class.
+ * Internal of the driver: `isSocketError` and this message. Test: classification.spec.ts, "is a lost
+ * connection if".
+ */
 function isSocketOrPoolError(error: Error): boolean {
   return 'isSocketError' in error || 'syscall' in error || error.message === 'No connection available';
 }

@@ -2,6 +2,8 @@
  * The beginnings of messages that cannot contain a session key or value. Other messages of Cassandra can
  * quote both, also in hexadecimal. Each pattern therefore starts at the first character, and has no wildcard
  * in a place where Cassandra prints data. The first match counts.
+ * Internal of the driver: the wording of Unavailable and of timeouts. Test: classification.spec.ts, "has a
+ * message that may be logged".
  */
 const SAFE_BEGINNINGS = [
   /^Guardrail replica_disk_usage violated: Write request failed because disk usage exceeds failure threshold/,
