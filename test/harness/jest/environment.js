@@ -1,16 +1,66 @@
-import { TestEnvironment } from 'jest-environment-node';
+import { constants, createContext, runInContext } from 'node:vm';
+import { ModernFakeTimers } from '@jest/fake-timers';
+import { ModuleMocker } from 'jest-mock';
+import { installCommonGlobals } from 'jest-util';
 
-/** Cleans up after each test file, when all of its hooks have run. */
-export default class Environment extends TestEnvironment {
+const NODE_GLOBALS = Object.getOwnPropertyNames(globalThis);
+
+/**
+ * Gives each test file a global object of its own, and cleans up when all hooks of the file have run.
+ *
+ * It replaces jest-environment-node, whose global object intercepts every access, such as to `Math` or `Object`.
+ * That makes the simulation and the start of an application several times slower.
+ */
+export default class Environment {
+  global;
+  moduleMocker;
+  fakeTimersModern;
+  /** Jest's legacy fake timers are not available. */
+  fakeTimers = null;
+  #context = createContext(constants.DONT_CONTEXTIFY);
   #afterTestFile = [];
 
-  async setup() {
-    await super.setup();
-    this.global.afterTestFile = this.#afterTestFile;
+  constructor({ projectConfig: config }) {
+    const global = runInContext('globalThis', this.#context);
+    // Node.js creates binary data with its own constructors, which `instanceof` has to recognize.
+    Object.assign(global, { global, ArrayBuffer, Uint8Array, afterTestFile: this.#afterTestFile });
+    for (const name of NODE_GLOBALS) if (!Object.hasOwn(global, name)) shareLazily(global, name);
+    installCommonGlobals(global, config.globals);
+    global.Error.stackTraceLimit = 100;
+    this.global = global;
+    this.moduleMocker = new ModuleMocker(global);
+    this.fakeTimersModern = new ModernFakeTimers({ config, global });
   }
+
+  getVmContext() {
+    return this.#context;
+  }
+
+  exportConditions() {
+    return ['node', 'node-addons'];
+  }
+
+  async setup() {}
 
   async teardown() {
     for (const cleanUp of this.#afterTestFile.splice(0)) cleanUp();
-    await super.teardown();
+    this.fakeTimersModern.dispose();
+    this.fakeTimersModern = null;
+    this.#context = null;
   }
+}
+
+/** Shares a global of Node.js at its first use, because reading some globals loads a module or prints a warning. */
+function shareLazily(global, name) {
+  const { enumerable } = Object.getOwnPropertyDescriptor(globalThis, name);
+  function set(value) {
+    Object.defineProperty(global, name, { value, writable: true });
+    return value;
+  }
+  Object.defineProperty(global, name, {
+    configurable: true,
+    enumerable,
+    set,
+    get: () => set(globalThis[name]),
+  });
 }
