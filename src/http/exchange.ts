@@ -94,7 +94,7 @@ export class Exchange {
     return this.connection.isStillConnected();
   }
 
-  /** Calls back when the response is sent, or the client has left. The hook `onResponse` misses the latter. */
+  /** Calls back when the response is sent or, unlike the hook `onResponse`, when the client has left. */
   onEnd(callback: () => void): void {
     this.reply.raw.once('close', callback);
   }

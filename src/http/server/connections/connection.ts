@@ -183,7 +183,7 @@ export class HttpConnection implements LimitedConnection {
     else callback();
   }
 
-  /** Reports a fault in a body. Returns false unless a request with an incomplete body awaits its response. */
+  /** Reports a fault in a body. Returns false unless an incomplete request awaits its response. */
   failBody(problem: ProblemException): boolean {
     return this.current?.body.fail(problem) ?? false;
   }
