@@ -11,6 +11,7 @@ import { forwardedAs } from '../harness/http/forwarded-certificate.js';
 import { longHello } from '../harness/http/hostile-handshakes.js';
 import { type RawRequest, requestBytes } from '../harness/http/raw-http.js';
 import { clientHello } from '../harness/http/tls-records.js';
+import { OtlpReceiver } from '../harness/monitoring/otlp-receiver.js';
 import { eventually } from '../harness/poll.js';
 import { Application } from '../harness/service/application.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
@@ -142,6 +143,18 @@ describe.each([
     for (let i = 0; i < 110; i++) await openTcp();
     await expectNothingKept(open);
   });
+});
+
+it('nothing is kept of a traced request', async () => {
+  const receiver = await OtlpReceiver.start();
+  try {
+    await start({ tracing: { endpoint: receiver.endpoint, sample_ratio: 1 } });
+    await send(await openTcp(), bytesOf());
+    await expectNothingKept(openTcp);
+    await kask.stop();
+  } finally {
+    await receiver.stop();
+  }
 });
 
 describe('nothing is kept of a TLS handshake', () => {
