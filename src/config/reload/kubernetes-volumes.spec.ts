@@ -13,6 +13,7 @@ import { storageTestingModule } from '../../../test/harness/storage/storage-modu
 import { temporaryDirectory } from '../../../test/harness/system/temporary-directory.js';
 import { ConnectionsService } from '../../http/server/connections/connections.service.js';
 import { ServerTlsService } from '../../http/server/tls/server-tls.service.js';
+import { ServersService } from '../../http/servers.service.js';
 import { LogKey, SessionHashService } from '../../logging/session-hash.service.js';
 import { AccessGuard } from '../../modules/access/access.guard.js';
 import { AuthorizationReloadService } from '../../modules/access/authorization-reload.service.js';
@@ -63,11 +64,10 @@ const [secrets, rowSecret] = [VERSIONS.map(secret), secret()];
 let context: Pair & { ca?: unknown };
 let guarded: Settings | undefined;
 
-const connections = { provide: ConnectionsService, useValue: { closeTlsConnections: () => undefined } };
 const server = { setSecureContext: (options: typeof context) => (context = options) };
 const serverProviders = [
   ServerTlsService,
-  connections,
+  { provide: ConnectionsService, useValue: { closeTlsConnections: () => undefined } },
   { provide: HttpAdapterHost, useValue: { httpAdapter: { getHttpServer: () => server } } },
   makeCounterProvider({ name: 'kask_tls_reloads_total', help: 'Reloads', labelNames: ['result'] }),
 ];
@@ -99,7 +99,7 @@ const SUBJECTS: Record<string, Subject> = {
     }),
     providers: [
       AuthorizationReloadService,
-      connections,
+      { provide: ServersService, useValue: { closeTlsConnections: () => undefined } },
       { provide: AccessGuard, useValue: { reload: (settings: Settings) => (guarded = settings) } },
     ],
     observe: (module) => () => {
@@ -249,6 +249,12 @@ describe.each(Object.entries(SUBJECTS))('%s in a volume of Kubernetes', (_, subj
     expect(await state()).toEqual({ version: 1, refused: 1 });
     swap(2);
     expect(await state()).toEqual({ version: 2, refused: 0 });
+  });
+
+  it.each(Object.keys(subject.files(0)))('notices damage to %s alone', async (name) => {
+    const state = await start();
+    fs.writeFileSync(volume.at(name), '\0');
+    expect(await state()).toEqual({ version: 0, refused: 1 });
   });
 
   it('follows a swap in the middle of a reload', async () => {

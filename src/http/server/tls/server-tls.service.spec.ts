@@ -60,7 +60,11 @@ function renewWith(terms: Issued, first: Issued = {}) {
   install('renewed', terms);
 
   return async function stateAfter(ms: number) {
-    jest.advanceTimersByTime(ms);
+    // Timers run in the first 70 seconds, which include a retry, and in the last 10. The rest is skipped.
+    const [head, skipped] = [Math.min(ms, 70_000), Math.max(0, ms - 80_000)];
+    jest.advanceTimersByTime(head);
+    if (skipped > 0) jest.setSystemTime(Date.now() + skipped);
+    jest.advanceTimersByTime(ms - head - skipped);
     return { inUse, refused: (await isRefused.get()).values[0]?.value, errors: error.mock.calls.length };
   };
 }
