@@ -5,6 +5,11 @@ import { MOVING, sessionsIn } from './encrypted-and-moving-sessions.js';
 import { type OpenStore, rowsContract, sessionStoreContract } from './session-store-contract.js';
 import { undecryptableRowsContract } from './undecryptable-rows-contract.js';
 
+// The contract of HTTP lets a session of this store expire by the real clock.
+const { now } = Date;
+let aheadMs = 0;
+jest.spyOn(Date, 'now').mockImplementation(() => now() + aheadMs);
+
 rowsContract('the embedded store', open);
 sessionStoreContract('the embedded store', async () => sessionsIn(await open()));
 sessionStoreContract('the embedded store, during a move', async () => sessionsIn(await open(), MOVING));
@@ -16,5 +21,5 @@ async function open(): Promise<OpenStore> {
   const close = async (): Promise<void> => {
     await store.inner.onApplicationShutdown();
   };
-  return { store, tables: TABLES, expiryToleranceMs: 20, close };
+  return { store, tables: TABLES, expiryToleranceMs: 20, advanceClock: (ms) => (aheadMs += ms), close };
 }

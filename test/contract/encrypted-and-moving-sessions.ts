@@ -3,12 +3,13 @@ import type { OpenSessions, OpenStore } from './session-store-contract.js';
 
 /** The sessions of a namespace with these places in a store. */
 export async function sessionsIn(opened: OpenStore, places: Places = {}): Promise<OpenSessions> {
-  const { store, tables, expiryToleranceMs, close } = opened;
+  const { store, tables, expiryToleranceMs, advanceClock, close } = opened;
   const processes = await SessionProcesses.on(store, tables);
   return {
     // The contract is not about time: on two busy cores, 300 concurrent writers can exceed the default.
     store: processes.open(places, { request_timeout_ms: 12_000 }),
     expiryToleranceMs,
+    advanceClock,
     close: async () => {
       processes.close();
       await close();

@@ -8,7 +8,7 @@ import { SettingsSource } from '../../src/config/reader/settings-source.js';
 import { ConnectionsService } from '../../src/http/server/connections/connections.service.js';
 import { APP_PERMISSIONS, type Identity, postAs, readPems } from '../harness/http/certificate-shapes.js';
 import { CertificateAuthority } from '../harness/http/certificates.js';
-import { controlTimers } from '../harness/jest/timers.js';
+import { controlTimers, shortenIntervals } from '../harness/jest/timers.js';
 import { Application } from '../harness/service/application.js';
 import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 
@@ -150,22 +150,29 @@ describe('tls.client_ca', () => {
   });
 });
 
-it('keeps the previous files after an exception in a reload, and reloads the next change', async () => {
-  const client_ca = join([trusted(ours)]);
-  const kask = await start([], { client_ca });
-  jest.spyOn(Server.prototype, 'setSecureContext').mockImplementationOnce(() => {
-    throw new TypeError('content of a key');
-  });
-  copyFileSync(trusted(sibling), client_ca);
-  const failure = await kask.waitForLog(({ msg }) => msg.startsWith('changed TLS files are invalid'), 30_000);
-  expect(failure.reasons).toEqual(['the reload failed with TypeError (unknown error)']);
-  expect(await register.metrics()).toMatch(/^kask_tls_reloads_total{result="failed".*} 1$/m);
-  expect(await register.metrics()).toMatch(/^kask_reload_refused{file="tls".*} 1$/m);
-  expect(await accepted(kask)).toEqual(['ours']);
+describe('a reload', () => {
+  shortenIntervals();
 
-  copyFileSync(trusted(sibling), client_ca);
-  await kask.waitForLog(({ msg }) => msg === 'TLS files reloaded', 30_000);
-  expect(await accepted(kask)).toEqual(['sibling']);
+  it('keeps the previous files after an exception, and reloads the next change', async () => {
+    const client_ca = join([trusted(ours)]);
+    const kask = await start([], { client_ca });
+    jest.spyOn(Server.prototype, 'setSecureContext').mockImplementationOnce(() => {
+      throw new TypeError('content of a key');
+    });
+    copyFileSync(trusted(sibling), client_ca);
+    const failure = await kask.waitForLog(
+      ({ msg }) => msg.startsWith('changed TLS files are invalid'),
+      30_000,
+    );
+    expect(failure.reasons).toEqual(['the reload failed with TypeError (unknown error)']);
+    expect(await register.metrics()).toMatch(/^kask_tls_reloads_total{result="failed".*} 1$/m);
+    expect(await register.metrics()).toMatch(/^kask_reload_refused{file="tls".*} 1$/m);
+    expect(await accepted(kask)).toEqual(['ours']);
+
+    copyFileSync(trusted(sibling), client_ca);
+    await kask.waitForLog(({ msg }) => msg === 'TLS files reloaded', 30_000);
+    expect(await accepted(kask)).toEqual(['sibling']);
+  });
 });
 
 describe.each(['TLSv1.2', 'TLSv1.3'] as const)('a session of %s', (maxVersion) => {

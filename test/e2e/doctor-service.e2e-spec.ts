@@ -11,6 +11,7 @@ import { OPCODE } from '../harness/cassandra/frames.js';
 import { MisbehavingNode } from '../harness/cassandra/misbehaving-node.js';
 import { int, short } from '../harness/cassandra/results.js';
 import { createCertificates } from '../harness/http/certificates.js';
+import { shortenIntervals } from '../harness/jest/timers.js';
 import { eventually } from '../harness/poll.js';
 import { Application } from '../harness/service/application.js';
 import { KeyFileWriter } from '../harness/storage/key-file-writer.js';
@@ -83,10 +84,13 @@ describe('doctor asks the running process', () => {
   });
 
   it('and fails if it hangs', async () => {
+    const timeout = AbortSignal.timeout.bind(AbortSignal);
+    const shortened = jest.spyOn(AbortSignal, 'timeout').mockImplementation((ms) => timeout(ms / 10));
     const listen_port = await freePort();
     const server = createServer((socket) => socket.resume()).listen(listen_port, '127.0.0.1');
     await once(server, 'listening');
     const lines = await report({ listen_port }).finally(() => server.close());
+    shortened.mockRestore();
     expect(lines).toEqual([expect.stringMatching(/^fail service: no answer at .*: timeout after 5 s$/)]);
   });
 
@@ -98,6 +102,8 @@ describe('doctor asks the running process', () => {
 });
 
 describe('doctor fails for a refused reload', () => {
+  shortenIntervals();
+
   it('of a valid key file with another row secret', async () => {
     const key_file = path.join(directory, 'keys');
     new KeyFileWriter().write(key_file, ['value a', 'row a']);

@@ -4,6 +4,7 @@ import path from 'node:path';
 import { parse, stringify } from 'yaml';
 import { type Identity, postAs, readPems } from '../harness/http/certificate-shapes.js';
 import { CertificateAuthority } from '../harness/http/certificates.js';
+import { shortenIntervals } from '../harness/jest/timers.js';
 import { eventually } from '../harness/poll.js';
 import { REPOSITORY } from '../harness/repository.js';
 import { Application } from '../harness/service/application.js';
@@ -13,6 +14,7 @@ import { temporaryDirectory } from '../harness/system/temporary-directory.js';
 // connections, the TLS sessions and the expiry of a certificate.
 
 jest.setTimeout(60_000);
+shortenIntervals();
 
 const WEB = 'spiffe://prod.example/ns/mediawiki/sa/web';
 const directory = temporaryDirectory();
