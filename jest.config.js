@@ -46,10 +46,13 @@ const SLOW = String.raw`\.slow\.(e2e-)?spec\.ts$`;
 /** Matches the integration suites that need only Node.js on Linux. */
 const WITHOUT_CASSANDRA = 'test/integration/(process/|http/(tls|limits)[.])';
 
+const cores = availableParallelism();
+
 export default {
   testTimeout: 60_000,
-  // Suites mostly wait for the processes that they start: three at a time keep two cores busy.
-  maxWorkers: Math.ceil(availableParallelism() * 1.5),
+  // The suites of `npm test` wait for timers half of the time, so it takes five of them to keep two cores busy.
+  // Integration suites wait for programs that need the cores themselves.
+  maxWorkers: process.env.npm_lifecycle_event === 'test' ? cores + 3 : Math.ceil(cores * 1.5),
   testSequencer: '<rootDir>/test/harness/jest/sequencer.js',
   reporters: ['default', '<rootDir>/test/harness/jest/summary-reporter.js'],
   // Only code that runs in the process of a test counts, not the processes of the service that tests start.
