@@ -1,21 +1,12 @@
-import { errors } from 'cassandra-driver';
 import { type CheckResult, fail, warn } from '../config/check-result.js';
-import type { CassandraSettings } from '../config/sections/cassandra-settings.js';
-import { isUnauthorized } from '../modules/storage/cassandra/errors/classification.js';
-import { explain } from '../modules/storage/cassandra/errors/node-errors.js';
-import type { IgnoredAddress } from '../modules/storage/cassandra/connection/operator-client.js';
-import { connectionFix } from '../modules/storage/cassandra/errors/advice.js';
+import type { Failure, IgnoredAddress } from '../modules/storage/cassandra/cassandra-admin.js';
 import { ExitCode, type Terminal } from './terminal.js';
 
 /** Reports why a command that uses Cassandra has failed. Returns the exit code. */
-export function reportCassandraError(
-  error: unknown,
-  settings: CassandraSettings,
-  terminal: Terminal,
-): number {
-  terminal.report(fail('cassandra', explain(error), connectionFix(error, settings)));
-  if (isUnauthorized(error)) return ExitCode.noPermission;
-  return error instanceof errors.ResponseError ? ExitCode.faults : ExitCode.unavailable;
+export function reportCassandraFailure({ kind, reason, fix }: Failure, terminal: Terminal): number {
+  terminal.report(fail('cassandra', reason, fix));
+  if (kind === 'unauthorized') return ExitCode.noPermission;
+  return kind === 'refused' ? ExitCode.faults : ExitCode.unavailable;
 }
 
 export function ignoredAddressWarning({ address, mismatch }: IgnoredAddress): CheckResult {

@@ -1,6 +1,9 @@
 import type { SettingsSource } from '../config/reader/settings-source.js';
 import type { StopSignals } from './stop-signals.js';
 
+/** The advice of a command that finds no embedded store. The default of `embedded.path` is relative. */
+export const FIND_STORE = "check embedded.path, or run this command in the service's working directory";
+
 /** The parameters that every command gets. */
 export interface CommandContext {
   source: SettingsSource;

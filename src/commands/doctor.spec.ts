@@ -1,10 +1,8 @@
 import { CertificateAuthority } from '../../test/harness/http/certificates.js';
 import { temporaryDirectory } from '../../test/harness/system/temporary-directory.js';
 import { Settings } from '../config/settings.js';
+import type { ClusterState } from '../modules/storage/cassandra/cassandra-admin.js';
 import { checkCertificates, checkExpiry } from './doctor/certificates.js';
-import type { LiveSchema } from '../modules/storage/cassandra/schema/live-schema.js';
-import { stub } from '../../test/harness/stub.js';
-import type { ClusterState } from './doctor/cluster.js';
 import { checkPrevious } from './doctor/previous.js';
 import { checkVerification } from './doctor/verification.js';
 
@@ -57,9 +55,8 @@ it('does not advise to verify nodes while the nodes of the cluster are unknown',
 describe('says when sessions have moved', () => {
   const now = Date.now();
   const daysAgo = (days: number, plusMs = 0) => new Date(now - days * DAY_MS + plusMs).toISOString();
-  const options = { gc_grace_seconds: 864_000 };
-  const schema = stub<LiveSchema>({ tables: new Map([['"kask"."values"', { columns: [], options }]]) });
-  const resultsOf = (settings: object, cluster: ClusterState = { schema }) =>
+  const tables = [{ name: 'kask.values', cqlName: '', isUsable: true, graceSeconds: 864_000 }];
+  const resultsOf = (settings: object, cluster: ClusterState = { tables }) =>
     checkPrevious(Object.assign(new Settings(), settings), Promise.resolve(cluster));
 
   it('for each previous, after the last renewal in its table and the longest TTL there', async () => {

@@ -1,22 +1,14 @@
 import { type CheckResult, fail, warn } from '../config/check-result.js';
 import type { Settings } from '../config/settings.js';
-import { explain } from '../modules/storage/cassandra/errors/node-errors.js';
+import { CassandraAdmin, type ClusterState } from '../modules/storage/cassandra/cassandra-admin.js';
 import { withTimeout } from '../modules/storage/storage-timeout.js';
 import { type CommandContext, unknownStore } from './command-line.js';
 import { checkCertificates } from './doctor/certificates.js';
-import {
-  type ClusterState,
-  checkClock,
-  checkCluster,
-  checkCommitLog,
-  readCluster,
-  summarizeSchema,
-} from './doctor/cluster.js';
-import { checkEmbeddedFile } from './doctor/embedded.js';
-import { checkCassandraKeys, checkEmbeddedKeys } from './doctor/keys.js';
+import { checkClock, checkCluster, checkCommitLog, summarizeSchema } from './doctor/cluster.js';
+import { checkEmbeddedStore } from './doctor/embedded.js';
+import { checkCassandraKeys } from './doctor/keys.js';
 import { checkNodes } from './doctor/nodes.js';
 import { checkPrevious } from './doctor/previous.js';
-import { checkRoles } from './doctor/roles.js';
 import { checkService } from './doctor/service.js';
 import { checkSessions } from './doctor/sessions.js';
 import { checkVerification } from './doctor/verification.js';
@@ -46,7 +38,7 @@ const CHECKS: readonly Check[] = [
   { name: 'verification', storage: 'cassandra', run: checkVerification },
   { name: 'cluster', storage: 'cassandra', run: checkCluster },
   { name: 'schema', storage: 'cassandra', run: summarizeSchema },
-  { name: 'roles', storage: 'cassandra', run: checkRoles },
+  { name: 'roles', storage: 'cassandra', run: async (_, cluster) => (await cluster).roleResults ?? [] },
   { name: 'sessions', storage: 'cassandra', run: checkSessions },
   { name: 'keys', storage: 'cassandra', run: checkCassandraKeys },
   { name: 'clock', storage: 'cassandra', run: checkClock },
@@ -73,25 +65,17 @@ export async function run({ source }: CommandContext): Promise<number> {
   return counts.fail > 0 ? ExitCode.faults : ExitCode.ok;
 }
 
-async function checkEmbeddedStore(settings: Settings): Promise<CheckResult[]> {
-  const results = checkEmbeddedFile(settings);
-  const isIntact = results.every(({ verdict }) => verdict === 'ok');
-  return isIntact ? [...results, ...(await checkEmbeddedKeys(settings))] : results;
-}
-
 function start(settings: Settings): { name: string; results: Promise<CheckResult[]> }[] {
   if (settings.storage !== 'cassandra' && settings.storage !== 'embedded')
     throw unknownStore('doctor', settings.storage);
-  const cluster = settings.storage === 'cassandra' ? readCluster(settings) : Promise.resolve({});
+  const admin = new CassandraAdmin(settings);
+  const cluster = settings.storage === 'cassandra' ? admin.readState() : Promise.resolve({});
   const checks = CHECKS.filter(({ storage }) => storage === undefined || storage === settings.storage);
+  const late = `no result within ${TIMEOUT_MS / 1000} s`;
   return checks.map(({ name, run }) => ({
     name,
-    results: complete(name, async () => run(settings, cluster)),
+    results: withTimeout(Promise.try(run, settings, cluster), TIMEOUT_MS, late).catch((error: unknown) => [
+      fail(name, admin.explain(error).reason),
+    ]),
   }));
-}
-
-/** Turns an error of a check, and a check that does not end, into results. */
-async function complete(name: string, check: () => Promise<CheckResult[]>): Promise<CheckResult[]> {
-  const late = `no result within ${TIMEOUT_MS / 1000} s`;
-  return withTimeout(check(), TIMEOUT_MS, late).catch((error: unknown) => [fail(name, explain(error))]);
 }

@@ -2,8 +2,8 @@ import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { buildInfo } from '../config/build-info.js';
 import { findLikelySpelling } from '../config/reader/unknown-names.js';
+import type { Replicas } from '../modules/storage/cassandra/cassandra-admin.js';
 import type { Task } from './command-line.js';
-import type { Replicas } from './schema.js';
 
 /**
  * The default configuration file is the first of these that exists. The image of the Go service uses the
@@ -137,14 +137,14 @@ function addNamespaceCommands(program: Command, run: Run): void {
   namespace
     .command('list')
     .description('show the path, table and TTL of each namespace')
-    .action(() => run(async (context) => (await import('./namespace.js')).list(context)));
+    .action(() => run(async (context) => (await import('./namespace/list.js')).run(context)));
   namespace
     .command('empty')
     .description('end all sessions of namespaces, in all datacenters (see docs/run/log-out.md)')
     .argument('[names...]', 'the namespaces; without any, the error lists them')
     .option('--yes', 'do not ask')
     .action((names: string[], { yes = false }: { yes?: boolean }) =>
-      run(async (context) => (await import('./namespace.js')).empty(context, names, yes)),
+      run(async (context) => (await import('./namespace/empty.js')).run(context, names, yes)),
     );
 }
 

@@ -1,8 +1,10 @@
 import { KaskClient } from '../../clients/typescript/src/kask-client.js';
 import { checkCertificates } from '../../src/commands/doctor/certificates.js';
-import { logIn } from '../../src/commands/doctor/nodes.js';
 import { requestPage } from '../../src/commands/service-request.js';
 import { SettingsSource } from '../../src/config/reader/settings-source.js';
+import { connectionOptions } from '../../src/modules/storage/cassandra/connection/client-options.js';
+import { identifyContactPoint } from '../../src/modules/storage/cassandra/connection/contact-points.js';
+import { nodeErrors } from '../../src/modules/storage/cassandra/errors/node-errors.js';
 import { MisbehavingNode } from '../harness/cassandra/misbehaving-node.js';
 import {
   APP_PERMISSIONS,
@@ -45,7 +47,10 @@ describe.each(SHAPE_NAMES)('certificates with %s', (shape) => {
     const tls = { ...readPems({ ca: files.clientCa, ...identity }), requestCert: true };
     const node = await MisbehavingNode.start({ tls });
     try {
-      return (await logIn('127.0.0.1', load(node.port).settings.cassandra)).error;
+      await identifyContactPoint('127.0.0.1', connectionOptions(load(node.port).settings.cassandra));
+      return undefined;
+    } catch (error) {
+      return nodeErrors(error)[0];
     } finally {
       await node.stop();
     }

@@ -12,7 +12,6 @@ import {
 } from '../../config/tls/certificates.js';
 import { requirePem } from '../../config/tls/pem.js';
 import { ServerChain } from '../../config/tls/server-chain.js';
-import { verifiesNodes } from '../../modules/storage/cassandra/connection/client-options.js';
 
 const DAY_MS = 86_400_000;
 /**
@@ -26,7 +25,7 @@ const WARNING_MS = 9 * DAY_MS;
  */
 export function checkCertificates({ tls, cassandra, storage }: Settings): CheckResult[] {
   const toNodes = storage === 'cassandra' ? cassandra.tls : undefined;
-  const nodeAuthorities = verifiesNodes(cassandra) ? toNodes?.ca : undefined;
+  const nodeAuthorities = toNodes?.enable_host_verification === false ? undefined : toNodes?.ca;
   return [
     ...checkFile('tls.cert', tls?.cert, 'serverAuth'),
     ...(tls ? checkChain(tls) : []),

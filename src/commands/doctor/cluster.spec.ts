@@ -1,4 +1,7 @@
 import { Settings } from '../../config/settings.js';
+import type { ClusterState } from '../../modules/storage/cassandra/cassandra-admin.js';
+import { clockState, describeOffset } from '../../modules/storage/cassandra/clock-offset.js';
+import { datacentersWithSessions } from '../../modules/storage/cassandra/schema/live-schema.js';
 import { checkClock, checkCluster, checkCommitLog } from './cluster.js';
 
 describe('checkCluster', () => {
@@ -19,7 +22,7 @@ describe('checkCluster', () => {
     const schema = { nodes, keyspaces, tables: new Map(), hintWindowSeconds: 0 };
     const results = await checkCluster(
       new Settings(),
-      Promise.resolve({ schema, contactDatacenters: ['eqiad'] }),
+      Promise.resolve({ sessionDatacenters: datacentersWithSessions(schema), contactDatacenters: ['eqiad'] }),
     );
     expect(results.find(({ what }) => what === 'cassandra.hosts')?.fix).toBe(fix);
   });
@@ -29,8 +32,8 @@ describe('checkClock', () => {
   it.each([61_000, -61_000])(
     'fails for an offset of %d ms, with which Kask is not ready',
     async (offsetMs) => {
-      const schema = { nodes: [], keyspaces: new Map(), tables: new Map(), hintWindowSeconds: 0 };
-      expect(await checkClock(new Settings(), Promise.resolve({ schema, offsetMs }))).toMatchObject([
+      const clock = { state: clockState(offsetMs), offset: describeOffset(offsetMs) };
+      expect(await checkClock(new Settings(), Promise.resolve({ nodes: new Map(), clock }))).toMatchObject([
         { verdict: 'fail', what: 'clock', fix: expect.stringContaining('synchronize') as string },
       ]);
     },
@@ -38,7 +41,7 @@ describe('checkClock', () => {
 });
 
 describe('checkCommitLog', () => {
-  it.each([
+  it.each<[ClusterState['commitLogSyncs'], string]>([
     [['batch', 'periodic'], 'commitlog_sync is periodic'],
     [['batch', undefined], 'commitlog_sync cannot be read'],
   ])('warns about nodes with %j, and prescribes a repair', async (commitLogSyncs, found) => {

@@ -1,23 +1,13 @@
-import { existsSync } from 'node:fs';
-import path from 'node:path';
 import { type CheckResult, warn } from '../../config/check-result.js';
 import type { Settings } from '../../config/settings.js';
-import {
-  checkRows,
-  dataFileBytes,
-  FIND_STORE,
-  findOpeningFault,
-} from '../../modules/storage/embedded/file-check.js';
-import { dataFile } from '../../modules/storage/embedded/paths.js';
+import { EmbeddedAdmin } from '../../modules/storage/embedded/embedded-admin.js';
+import { FIND_STORE } from '../command-line.js';
+import { reportKeys } from './keys.js';
 
-/** The size of a large session. A disk without room for it counts as full, although smaller ones may fit. */
-const ROOM_BYTES = 1024 * 1024;
-
-/** Reports whether the file of the embedded store can be read, and has room to grow. Creates no store. */
-export function checkEmbeddedFile({ embedded }: Settings): CheckResult[] {
-  const directory = path.resolve(embedded.path);
-  const fault = existsSync(directory) && findOpeningFault(directory);
-  if (fault) return [fault];
-  if (dataFileBytes(directory) > 0) return [checkRows(directory, ROOM_BYTES)];
-  return [warn(dataFile(directory), 'does not exist', `if the service has run before, ${FIND_STORE}`)];
+/** Checks the file of the embedded store and, if it is intact, the keys of its sessions. Creates no store. */
+export async function checkEmbeddedStore(settings: Settings): Promise<CheckResult[]> {
+  const admin = new EmbeddedAdmin(settings);
+  const result = admin.checkFile();
+  if (!result) return [warn(admin.file, 'does not exist', `if the service has run before, ${FIND_STORE}`)];
+  return result.verdict === 'ok' ? [result, ...reportKeys(await admin.inspectKeys())] : [result];
 }

@@ -2,9 +2,8 @@ import { type CheckResult, ok, warn } from '../../config/check-result.js';
 import { RENEWALS_STAY_MS } from '../../config/sections/namespace-settings.js';
 import { longestTtl, resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { parseTable, qualified } from '../../modules/storage/cassandra/statements/statements.js';
-import { MAX_SLACK_MS } from '../../modules/storage/encryption/table-keys.js';
-import type { ClusterState } from './cluster.js';
+import type { ClusterState } from '../../modules/storage/cassandra/cassandra-admin.js';
+import { MAX_SLACK_MS } from '../../modules/storage/table.store.js';
 
 /**
  * Reports when each `previous` can be removed: when all sessions that were written or renewed there have
@@ -14,15 +13,14 @@ export async function checkPrevious(
   settings: Settings,
   cluster: Promise<ClusterState>,
 ): Promise<CheckResult[]> {
-  const { schema } = await cluster;
+  const { tables } = await cluster;
   const { namespaces = {} } = settings;
   const neededUntil = new Map<string, number>();
   for (const { name, previous } of resolveNamespaces(settings)) {
     if (!previous) continue;
     const path = namespaces[name]?.previous ? `namespaces.${name}.previous` : 'previous';
-    const { options } = schema?.tables.get(qualified(parseTable(previous.table))) ?? {};
-    const ttlSeconds =
-      longestTtl(settings, previous.table, options?.gc_grace_seconds as number | undefined) || Infinity;
+    const table = tables?.find((each) => each.name === previous.table);
+    const ttlSeconds = longestTtl(settings, previous.table, table?.graceSeconds) || Infinity;
     const lastExpiryMs = Date.parse(previous.until) + RENEWALS_STAY_MS + ttlSeconds * 1000 + MAX_SLACK_MS;
     neededUntil.set(path, Math.max(lastExpiryMs, neededUntil.get(path) ?? 0));
   }

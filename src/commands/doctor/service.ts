@@ -2,8 +2,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
 import type { Diagnosis } from '../../modules/health/diagnosis/diagnosis.controller.js';
-import type { FailoverState } from '../../modules/storage/cassandra/failover/failover.service.js';
-import { dataFileBytes, FIND_STORE } from '../../modules/storage/embedded/file-check.js';
+import type { FailoverState } from '../../modules/storage/cassandra/cassandra-admin.js';
+import { EmbeddedAdmin } from '../../modules/storage/embedded/embedded-admin.js';
+import { FIND_STORE } from '../command-line.js';
 import { NoAnswerError, formatOrigin, requestPage } from '../service-request.js';
 import { checkDiagnosis } from './diagnosis.js';
 
@@ -106,8 +107,8 @@ function checkReadiness({ error: { service, storage } }: Readiness): CheckResult
  * Fails if `embedded.path` has no store although the service answers. A running service always has a store,
  * so doctor has looked in the wrong place, as when it resolves a relative path in another directory.
  */
-function checkEmbeddedPath({ storage, embedded }: Settings): CheckResult[] {
-  if (storage !== 'embedded' || dataFileBytes(embedded.path) > 0) return [];
+function checkEmbeddedPath(settings: Settings): CheckResult[] {
+  if (settings.storage !== 'embedded' || new EmbeddedAdmin(settings).hasStore) return [];
   return [fail('service', 'uses another store, which was not checked', FIND_STORE)];
 }
 

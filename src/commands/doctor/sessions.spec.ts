@@ -21,16 +21,12 @@ function check(local_dc = 'eqiad', changed: Partial<Settings> = {}) {
   const settings = Object.assign(new Settings(), changed);
   const authentication = { username: 'demo-kask', password: 'unused' };
   Object.assign(settings.cassandra, { hosts: [node.address], port: node.port, local_dc, authentication });
-  const nodes = ['codfw', 'eqiad'].map((datacenter) => ({
-    address: '',
-    datacenter,
-    release: '',
-    isUp: true,
-  }));
-  const table = { columns: ['key text partition_key', 'value blob regular'], options: {} };
-  const tables = new Map([['"kask"."values"', table]]);
-  const schema = { nodes, keyspaces: new Map(), tables, hintWindowSeconds: 0 };
-  return checkSessions(settings, Promise.resolve({ schema }));
+  const sessionDatacenters = ['codfw', 'eqiad'];
+  const nodes = new Map(
+    sessionDatacenters.map((datacenter, i) => [`${i}`, { address: '', datacenter, release: '', isUp: true }]),
+  );
+  const tables = [{ name: 'kask.values', cqlName: '"kask"."values"', isUsable: true }];
+  return checkSessions(settings, Promise.resolve({ nodes, sessionDatacenters, tables }));
 }
 
 it.each([

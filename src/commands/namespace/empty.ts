@@ -1,22 +1,14 @@
-import path from 'node:path';
 import { createInterface } from 'node:readline';
-import { type CheckResult, ok } from '../../config/check-result.js';
+import { type CheckResult, fail, ok } from '../../config/check-result.js';
 import { type NamespaceConfig, resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
-import { withOperatorClient } from '../../modules/storage/cassandra/connection/operator-client.js';
-import { EmbeddedTables } from '../../modules/storage/embedded/embedded-tables.js';
-import { dataFileBytes, FIND_STORE } from '../../modules/storage/embedded/file-check.js';
-import { unknownStore, UsageError } from '../command-line.js';
-import { ignoredAddressWarning } from '../cassandra-error.js';
-import { ExitCode, type Terminal } from '../terminal.js';
-import { CassandraTables } from './cassandra-tables.js';
+import { CassandraAdmin, type ConnectedCluster } from '../../modules/storage/cassandra/cassandra-admin.js';
+import { EmbeddedAdmin } from '../../modules/storage/embedded/embedded-admin.js';
+import { StorageError } from '../../modules/storage/storage-error.js';
+import { ignoredAddressWarning, reportCassandraFailure } from '../cassandra-error.js';
+import { type CommandContext, FIND_STORE, unknownStore, UsageError } from '../command-line.js';
+import { ExitCode, Terminal } from '../terminal.js';
 import { checkSharedTables, tablesToEmpty } from './tables-to-empty.js';
-
-interface EmptyOptions {
-  settings: Settings;
-  terminal: Terminal;
-  isConfirmed: boolean;
-}
 
 /** The operations that this command needs from a store. */
 interface Tables {
@@ -33,26 +25,26 @@ interface Tables {
  * Ends all sessions of the named namespaces, unless that would end sessions of other namespaces too. Resolves
  * with the exit code.
  *
+ * @param isConfirmed whether `--yes` was given, so that the operator is not asked
  * @throws UsageError if a name is unknown, none is given, a confirmation is needed without a terminal, or the
  * embedded store does not exist
  */
-export async function emptyNamespaces(names: readonly string[], context: EmptyOptions): Promise<number> {
-  const { settings, terminal, isConfirmed } = context;
+export async function run(
+  { source }: CommandContext,
+  names: string[],
+  isConfirmed: boolean,
+): Promise<number> {
+  const { settings } = source.load();
+  const terminal = new Terminal();
   const namespaces = resolveNamespaces(settings);
-  const chosen = names.map((name) => {
-    const namespace = namespaces.find((each) => each.name === name);
-    if (namespace) return namespace;
-    throw new UsageError(`'${name}' is not one of the namespaces ${listed(namespaces)}`);
-  });
-  if (chosen.length === 0)
-    throw new UsageError(`'namespace empty' needs the name of a namespace: ${listed(namespaces)}`);
+  const chosen = choose(names, namespaces);
   const others = namespaces.filter((each) => !chosen.includes(each));
   const conflicts = chosen.flatMap((each) => checkSharedTables(each, others) ?? []);
   for (const conflict of conflicts) terminal.report(conflict);
   if (conflicts.length > 0) return ExitCode.faults;
   if (!isConfirmed && !process.stdin.isTTY)
     throw new UsageError("'namespace empty' needs --yes, because its standard input is not a terminal");
-  return withTables(context, async (tables) => {
+  return withTables(settings, terminal, async (tables) => {
     const emptied = tablesToEmpty(chosen);
     terminal.print(`This ends all sessions of ${listed(chosen)}:`);
     for (const table of emptied) terminal.print(`  ${table}: ${tables.describe(table)}`);
@@ -64,6 +56,22 @@ export async function emptyNamespaces(names: readonly string[], context: EmptyOp
       if (failure) return ExitCode.unavailable;
     }
     return ExitCode.ok;
+  }).catch((error: unknown) => {
+    if (error instanceof UsageError) throw error;
+    if (!(error instanceof StorageError))
+      return reportCassandraFailure(new CassandraAdmin(settings).explain(error), terminal);
+    terminal.report(fail('storage', error.reason, 'run this command while the service is stopped'));
+    return ExitCode.unavailable;
+  });
+}
+
+function choose(names: readonly string[], namespaces: readonly NamespaceConfig[]): NamespaceConfig[] {
+  if (names.length === 0)
+    throw new UsageError(`'namespace empty' needs the name of a namespace: ${listed(namespaces)}`);
+  return names.map((name) => {
+    const namespace = namespaces.find((each) => each.name === name);
+    if (namespace) return namespace;
+    throw new UsageError(`'${name}' is not one of the namespaces ${listed(namespaces)}`);
   });
 }
 
@@ -72,26 +80,35 @@ function listed(namespaces: readonly NamespaceConfig[]): string {
 }
 
 async function withTables(
-  { settings, terminal }: EmptyOptions,
+  settings: Settings,
+  terminal: Terminal,
   use: (tables: Tables) => Promise<number>,
 ): Promise<number> {
-  const { storage, cassandra } = settings;
-  if (storage === 'cassandra')
-    return withOperatorClient(cassandra, 'changing', (cluster) => {
+  if (settings.storage === 'cassandra')
+    return new CassandraAdmin(settings).connect('changing', (cluster) => {
       for (const each of cluster.ignored) terminal.report(ignoredAddressWarning(each));
-      return use(new CassandraTables(cluster));
+      return use({ describe: () => describeCluster(cluster), empty: (table) => truncate(cluster, table) });
     });
-  if (storage !== 'embedded') throw unknownStore('namespace empty', storage);
-  const directory = path.resolve(settings.embedded.path);
+  if (settings.storage !== 'embedded') throw unknownStore('namespace empty', settings.storage);
+  const admin = new EmbeddedAdmin(settings);
   // Opening would create an empty store, and the sessions in the service's store would stay valid.
-  if (dataFileBytes(directory) === 0)
-    throw new UsageError(`there is no embedded store in ${directory}: ${FIND_STORE}`);
-  const tables = new EmbeddedTables(directory);
-  try {
-    return await use(tables);
-  } finally {
-    await tables.close();
-  }
+  if (!admin.hasStore)
+    throw new UsageError(`there is no embedded store in ${admin.directory}: ${FIND_STORE}`);
+  return admin.withTables(use);
+}
+
+function describeCluster(cluster: ConnectedCluster): string {
+  const datacenters = new Intl.ListFormat('en').format(Object.keys(cluster.facts.replicas).sort());
+  return `on ${cluster.nodes().length} nodes of the cluster "${cluster.name}" in ${datacenters}`;
+}
+
+async function truncate(cluster: ConnectedCluster, table: string): Promise<CheckResult | void> {
+  const reason = await cluster.truncate(table);
+  if (reason === undefined) return;
+  const down = cluster.nodes().filter(({ isUp }) => !isUp);
+  const names = down.map(({ address, datacenter }) => `${address} in ${datacenter}`).join(', ');
+  const fix = names && `start ${names}, or remove it from the cluster; then `;
+  return fail(table, `may still have sessions: ${reason}`, `${fix}run the same command again`);
 }
 
 /** Returns whether the operator answers with `y`. */

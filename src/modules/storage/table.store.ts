@@ -3,6 +3,9 @@ import type { Session } from './session.store.js';
 /** Injection token of the TableStore that the setting `storage` selects. */
 export const BACKING_TABLE_STORE = Symbol('BACKING_TABLE_STORE');
 
+/** The longest time by which an entry of a key record outlasts its sessions. */
+export const MAX_SLACK_MS = 60_000;
+
 /** A row as it is stored: its key and value may be encrypted. */
 export interface StoredRow extends Session {
   readonly key: string;
@@ -17,6 +20,15 @@ export interface StoredRecord extends Session {
 /** Everything that is needed to find out which keys the sessions of a table have. */
 export interface TableReader extends Pick<TableStore, 'sampleRows'> {
   readKeyRecord(table: string): Promise<Pick<StoredRecord, 'value'> | undefined>;
+}
+
+/** Whether the key files can read the sessions of a table. */
+export interface KeyFindings {
+  readonly table: string;
+  /** Each missing key, and the ways out. Undefined if the table cannot be read. */
+  readonly faults?: readonly { found: string; fix: string }[];
+  /** Whether sessions are encrypted, but the table has not recorded their row secret yet. */
+  readonly isRowUnknown?: boolean;
 }
 
 /**

@@ -4,7 +4,8 @@ import { Settings } from '../../../config/settings.js';
 import { RequestContextService } from '../request-context.service.js';
 import { StorageError } from '../storage-error.js';
 import { CassandraService } from './cassandra.service.js';
-import { ClusterClockService, describeOffset } from './cluster-clock.service.js';
+import { describeOffset } from './clock-offset.js';
+import { ClusterClockService } from './cluster-clock.service.js';
 import { harmlessDelete, unusedRow } from './statements/statements.js';
 
 /**

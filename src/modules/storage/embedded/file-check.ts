@@ -36,8 +36,6 @@ const RETURN_FILE =
 
 /** The reason with which the store refuses a write for lack of space. */
 export const DISK_FULL = 'the disk of the embedded store is full';
-/** The advice of a command that finds no store. The default of `embedded.path` is a relative path. */
-export const FIND_STORE = "check embedded.path, or run this command in the service's working directory";
 const FREE_SPACE = 'free some space on the disk';
 
 /** Returns the size of the store's file, which is 0 if the store has not been created. */

@@ -1,7 +1,7 @@
 import type { RequestContext } from '../request-context.service.js';
 import { describeCheckError, StorageError } from '../storage-error.js';
 import { withTimeout } from '../storage-timeout.js';
-import type { StoredRecord, TableStore } from '../table.store.js';
+import { MAX_SLACK_MS, type StoredRecord, type TableStore } from '../table.store.js';
 import type { EncryptionKeyFile, EncryptionKeys } from './encryption-keys.js';
 import { describeKeyFault, findKeyFaults, type KeysOfPlaces } from './key-faults.js';
 import { expiryOf, KeyRecord, type KeyUse, type SessionKeys } from './key-record.js';
@@ -16,7 +16,6 @@ const POLL_MS = 5_000;
 const PAUSE_MS = 1_000;
 /** How much longer than its session an entry lasts, so that only few requests change the record. */
 const SLACK = { shareOfTtl: 0.1, minMs: 2_000 };
-export const MAX_SLACK_MS = 60_000;
 /**
  * How many samples in a row have to fail before a table without a record is served unchecked. The scan of a
  * table with millions of tombstones fails every time.

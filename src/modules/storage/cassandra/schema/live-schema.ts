@@ -1,5 +1,6 @@
 import type { Host } from 'cassandra-driver';
 import type { ClusterClient } from '../connection/cluster-client.js';
+import { listDatacenters } from '../connection/local-datacenter.js';
 import { queryColumns } from '../statements/session-table.js';
 import { parseTable, qualified, type TableName } from '../statements/statements.js';
 import { type ClusterFacts, DEFAULT_GC_GRACE_SECONDS } from './session-schema.js';
@@ -113,4 +114,16 @@ export function deriveClusterFacts(nodes: readonly Pick<LiveNode, 'datacenter' |
   const releases = nodes.flatMap(({ release }) => release ?? []);
   releases.sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
   return { replicas, release: releases[0] ?? '' };
+}
+
+/**
+ * Returns the datacenters that have replicas of sessions. The service ignores other datacenters too, such as
+ * one for analytics.
+ */
+export function datacentersWithSessions({ nodes, keyspaces }: LiveSchema): string[] {
+  // `schema apply` will create replicas in every datacenter.
+  if (keyspaces.size === 0) return listDatacenters(nodes);
+  return listDatacenters(nodes).filter((datacenter) =>
+    [...keyspaces.values()].some((keyspace) => hasReplicasIn(keyspace, datacenter)),
+  );
 }

@@ -163,7 +163,7 @@ function checkTtl(schemas: readonly SessionSchema[]): CheckResult[] {
 }
 
 /** Returns ` for` and the names of some tables, or nothing if these are all tables. */
-export function describeTables(some: readonly TableName[], all: readonly TableName[]): string {
+function describeTables(some: readonly TableName[], all: readonly TableName[]): string {
   return some.length === all.length ? '' : ` for ${some.map(qualified).join(', ')}`;
 }
 

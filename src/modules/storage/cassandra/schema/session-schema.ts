@@ -23,16 +23,18 @@ export interface TableOption {
   reason: string;
 }
 
+/** The number of replicas, by datacenter. */
+export type Replicas = Readonly<Record<string, number>>;
+
 export interface ClusterFacts {
-  /** The number of replicas in each datacenter. */
-  replicas: Readonly<Record<string, number>>;
+  replicas: Replicas;
   /** The oldest release of Cassandra among the nodes. */
   release: string;
 }
 
 /** The recommended schema for a table of sessions. */
 export interface SessionSchema extends TableName {
-  replicas: ClusterFacts['replicas'];
+  replicas: Replicas;
   options: readonly TableOption[];
   /** The longest TTL of its sessions if the table has the recommended options; 0 means no expiry. */
   ttlSeconds: number;

@@ -1,10 +1,10 @@
 import type { DseClientOptions } from 'cassandra-driver';
 import type { CassandraSettings } from '../../../../config/sections/cassandra-settings.js';
 import { ConnectionError } from '../errors/node-errors.js';
-import { connectionOptions } from './client-options.js';
-import { ClusterClient } from './cluster-client.js';
-import { parseIpAddress, findDisagreement, findContactPoints } from './contact-points.js';
-import { listDatacenters } from './local-datacenter.js';
+import { connectionOptions } from '../connection/client-options.js';
+import { ClusterClient } from '../connection/cluster-client.js';
+import { parseIpAddress, findDisagreement, findContactPoints } from '../connection/contact-points.js';
+import { listDatacenters } from '../connection/local-datacenter.js';
 
 /** How long a command waits for a statement. */
 const STATEMENT_TIMEOUT_MS = 30_000;

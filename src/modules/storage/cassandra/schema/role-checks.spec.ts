@@ -1,5 +1,4 @@
-import { Settings } from '../../config/settings.js';
-import { checkRoles } from './roles.js';
+import { checkRoles } from './role-checks.js';
 
 const simple = (replicas: string) => ({ class: 'SimpleStrategy', replication_factor: replicas });
 const byDatacenter = (replicas: Record<string, string>) => ({
@@ -20,17 +19,11 @@ it.each<[Record<string, string>, Record<string, number>, RegExp]>([
   [byDatacenter({ eqiad: '3' }), TWO, /^warn .+ codfw: 0 of 3 nodes: Kask cannot log in/m],
   [byDatacenter({ eqiad: '3', codfw: '3' }), TWO, /^ok .+\nok .+$/],
   [byDatacenter({ eqiad: '3', codfw: '3' }), ONE, /^warn .+ codfw: the cluster has no such datacenter/m],
-])('reports system_auth with %j on the nodes %j as %s', async (replication, sizes, expected) => {
+])('reports system_auth with %j on the nodes %j as %s', (replication, sizes, expected) => {
   const nodes = Object.entries(sizes).flatMap(([datacenter, length]) =>
     Array.from({ length }, () => ({ address: '', datacenter, release: '5.0.6', isUp: true })),
   );
-  const results = await checkRoles(
-    new Settings(),
-    Promise.resolve({
-      schema: { nodes, keyspaces: new Map(), tables: new Map(), hintWindowSeconds: 0 },
-      systemAuth: { replication, durableWrites: true },
-    }),
-  );
+  const results = checkRoles({ replication, durableWrites: true }, nodes);
   const lines = results.map(({ verdict, what, found, fix = '' }) => `${verdict} ${what}: ${found} ${fix}`);
   expect(lines.join('\n')).toMatch(expected);
 });

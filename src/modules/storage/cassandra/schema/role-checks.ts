@@ -1,8 +1,7 @@
-import { type CheckResult, ok, warn } from '../../config/check-result.js';
-import type { Settings } from '../../config/settings.js';
-import { listDatacenters } from '../../modules/storage/cassandra/connection/local-datacenter.js';
-import { RECOMMENDED_REPLICAS } from '../../modules/storage/cassandra/schema/schema-checks.js';
-import type { ClusterState } from './cluster.js';
+import { type CheckResult, ok, warn } from '../../../../config/check-result.js';
+import { listDatacenters } from '../connection/local-datacenter.js';
+import type { LiveKeyspace, LiveNode } from './live-schema.js';
+import { RECOMMENDED_REPLICAS } from './schema-checks.js';
 
 /**
  * The advice for too few replicas of `system_auth`. It contains no statement to copy, because a new replica
@@ -13,16 +12,10 @@ const REMOVE = 'follow docs/run/backup-and-restore.md#the-datacenter-does-not-co
 
 /**
  * Checks that Cassandra can verify the password and the permissions of Kask while a node or a datacenter is
- * down.
+ * down. The keyspace is `system_auth`.
  */
-export async function checkRoles(
-  _settings: Settings,
-  cluster: Promise<ClusterState>,
-): Promise<CheckResult[]> {
-  const { schema, systemAuth } = await cluster;
-  if (!schema || !systemAuth) return [];
-  const { replication } = systemAuth;
-  const datacenters = listDatacenters(schema.nodes);
+export function checkRoles({ replication }: LiveKeyspace, nodes: readonly LiveNode[]): CheckResult[] {
+  const datacenters = listDatacenters(nodes);
   const isSimple = replication.class?.endsWith('SimpleStrategy');
   if (isSimple && datacenters.length > 1) {
     const found = 'SimpleStrategy: all requests can fail while another datacenter is down';
@@ -33,7 +26,7 @@ export async function checkRoles(
     : Object.keys(replication).filter((name) => Number.parseInt(replication[name]!) > 0);
   return [...new Set([...datacenters, ...replicated])].map((datacenter) => {
     const what = `replication of system_auth in ${datacenter}`;
-    const size = schema.nodes.filter((node) => node.datacenter === datacenter).length;
+    const size = nodes.filter((node) => node.datacenter === datacenter).length;
     if (size === 0)
       return warn(what, 'the cluster has no such datacenter: CREATE ROLE and GRANT can fail', REMOVE);
     const count = Number.parseInt(replication[isSimple ? 'replication_factor' : datacenter] ?? '0');

@@ -1,0 +1,100 @@
+import type { Client, Host } from 'cassandra-driver';
+import type { CheckResult } from '../../../../config/check-result.js';
+import { listTables } from '../../../../config/namespaces/namespaces.js';
+import type { Settings } from '../../../../config/settings.js';
+import {
+  type ClockState,
+  clockState,
+  describeOffset,
+  measureClockOffset,
+  medianOffset,
+} from '../clock-offset.js';
+import { parseIpAddress } from '../connection/contact-points.js';
+import { isMissingGrant } from '../errors/classification.js';
+import {
+  datacentersWithSessions,
+  deriveClusterFacts,
+  type LiveNode,
+  readKeyspace,
+  readLiveSchema,
+} from '../schema/live-schema.js';
+import { checkRoles } from '../schema/role-checks.js';
+import { checkSchema } from '../schema/schema-checks.js';
+import { sessionSchemas } from '../schema/session-schema.js';
+import { isSessionTable } from '../statements/session-table.js';
+import { parseTable, qualified } from '../statements/statements.js';
+import type { OperatorCluster } from './operator-client.js';
+
+/** Time limit for one query about the clock or the settings of a node. */
+const NODE_TIMEOUT_MS = 2_000;
+/**
+ * How often the clock of each node is read. The first reading is slow, because its code is not compiled yet.
+ */
+const CLOCK_READINGS = 3;
+
+/**
+ * The value of `commitlog_sync`; undefined if the node has not answered. No GRANT should follow `not
+ * permitted`, because `system_views.settings` of Cassandra 4.1 shows the passwords of the node's key stores.
+ */
+type CommitLogSync = 'batch' | 'group' | 'periodic' | 'not permitted' | undefined;
+
+/** The facts about a cluster that decide whether it can keep sessions. */
+export interface ClusterReport extends Omit<OperatorCluster, 'client'> {
+  /** The nodes of all datacenters, by IP address. */
+  nodes: ReadonlyMap<string, LiveNode>;
+  sessionDatacenters: string[];
+  /** The tables of the settings. `name` is `keyspace.table`, and `cqlName` its quoted form. */
+  tables: { name: string; cqlName: string; isUsable: boolean; graceSeconds?: number }[];
+  schemaResults: CheckResult[];
+  /** Empty if Kask connects without a password. */
+  roleResults: CheckResult[];
+  /** This machine's clock, compared with those of the local nodes; missing if none answered quickly. */
+  clock?: { state: ClockState; offset: string };
+  /** One for each local node. */
+  commitLogSyncs: CommitLogSync[];
+}
+
+export async function readClusterReport(
+  { client, ...cluster }: OperatorCluster,
+  settings: Settings,
+): Promise<ClusterReport> {
+  const { local_dc, authentication } = settings.cassandra;
+  const hosts = client.members().filter((host) => !local_dc || host.datacenter === local_dc);
+  const offsetMs = medianOffset(await Promise.all(hosts.map((host) => measureNodeClock(client, host))));
+  const commitLogSyncs = await Promise.all(hosts.map((host) => readCommitLogSync(client, host)));
+  const live = await readLiveSchema(client, listTables(settings).map(parseTable));
+  const systemAuth = authentication && (await readKeyspace(client, 'system_auth'));
+  const tables = listTables(settings).map((name) => {
+    const cqlName = qualified(parseTable(name));
+    const { columns = [], options } = live.tables.get(cqlName) ?? {};
+    const graceSeconds = options?.gc_grace_seconds as number | undefined;
+    return { name, cqlName, isUsable: isSessionTable(columns), graceSeconds };
+  });
+  return {
+    ...cluster,
+    nodes: new Map(live.nodes.map((node) => [parseIpAddress(node), node])),
+    sessionDatacenters: datacentersWithSessions(live),
+    tables,
+    schemaResults: checkSchema(live, sessionSchemas(settings, deriveClusterFacts(live.nodes)), local_dc),
+    roleResults: systemAuth ? checkRoles(systemAuth, live.nodes) : [],
+    clock:
+      offsetMs === undefined ? undefined : { state: clockState(offsetMs), offset: describeOffset(offsetMs) },
+    commitLogSyncs,
+  };
+}
+
+async function measureNodeClock(client: Client, host: Host): Promise<number | undefined> {
+  const query = async (cql: string) =>
+    (await client.execute(cql, [], { host, readTimeout: NODE_TIMEOUT_MS })).first();
+  let offset: number | undefined;
+  for (let i = 0; i < CLOCK_READINGS; i++) offset = (await measureClockOffset(query)) ?? offset;
+  return offset;
+}
+
+async function readCommitLogSync(client: Client, host: Host): Promise<CommitLogSync> {
+  const cql = "SELECT value FROM system_views.settings WHERE name = 'commitlog_sync'";
+  return client.execute(cql, [], { host, readTimeout: NODE_TIMEOUT_MS }).then(
+    ({ rows }) => rows[0]?.value as CommitLogSync,
+    (error: unknown) => (isMissingGrant(error) ? 'not permitted' : undefined),
+  );
+}

@@ -1,0 +1,141 @@
+import { errors, types } from 'cassandra-driver';
+import type { CheckResult } from '../../../../config/check-result.js';
+import type { Settings } from '../../../../config/settings.js';
+import { inspectKeys } from '../../encryption/key-inspection.js';
+import { storageTimeoutMs } from '../../storage-timeout.js';
+import type { KeyFindings } from '../../table.store.js';
+import type { ClusterClient } from '../connection/cluster-client.js';
+import { ConnectionError } from '../errors/node-errors.js';
+import { deriveClusterFacts, listLiveNodes, type LiveNode, readLiveSchema } from '../schema/live-schema.js';
+import { awaitSchemaAgreement } from '../schema/schema-agreement.js';
+import { checkSchema } from '../schema/schema-checks.js';
+import {
+  buildCreateStatements,
+  type ClusterFacts,
+  describeSchemas,
+  isSupported,
+  OLDEST_RELEASE,
+  type Replicas,
+  sessionSchemas,
+} from '../schema/session-schema.js';
+import { sampleSessionTable } from '../statements/session-table.js';
+import { KEY_RECORD_KEY, parseTable, qualified, quoted, statementsFor } from '../statements/statements.js';
+import type { IgnoredAddress, OperatorCluster } from './operator-client.js';
+import { TestRow } from './test-row.js';
+
+/**
+ * How long the command waits for a TRUNCATE. It is longer than Cassandra's own `truncate_request_timeout`,
+ * which is a minute by default.
+ */
+const TRUNCATE_TIMEOUT_MS = 600_000;
+const TRUNCATE_ERROR: number = types.responseErrorCodes.truncateError;
+
+/** The operations of `CassandraAdmin` that share a connection. Tables are given as `keyspace.table`. */
+export class ConnectedCluster {
+  readonly name: string;
+  readonly ignored: readonly IgnoredAddress[];
+  readonly localDatacenter: string;
+  /** The recommended replicas, and the oldest release among the nodes. */
+  readonly facts: ClusterFacts;
+  private readonly client: ClusterClient;
+
+  constructor(
+    { client, name, ignored }: OperatorCluster,
+    private readonly settings: Settings,
+  ) {
+    this.client = client;
+    this.name = name;
+    this.ignored = ignored;
+    this.localDatacenter = client.datacenter;
+    this.facts = deriveClusterFacts(this.nodes());
+  }
+
+  /** The release that the recommended schema needs, if a node runs an older one. */
+  get neededRelease(): string | undefined {
+    return isSupported(this.facts.release) ? undefined : OLDEST_RELEASE;
+  }
+
+  nodes(): LiveNode[] {
+    return listLiveNodes(this.client);
+  }
+
+  /** Returns CQL that creates the keyspaces and tables with the release of this cluster. */
+  schemaCql(replicas: Replicas): string {
+    return describeSchemas(this.schemas(replicas));
+  }
+
+  async checkSchema(replicas: Replicas): Promise<CheckResult[]> {
+    const schemas = this.schemas(replicas);
+    return checkSchema(await readLiveSchema(this.client, schemas), schemas, this.settings.cassandra.local_dc);
+  }
+
+  /**
+   * Yields each missing keyspace and table, with the statement for `changeSchema`. Execute it before taking
+   * the next one, because tables may share a keyspace. `what` has the name only if there are several tables.
+   */
+  async *findMissing(replicas: Replicas): AsyncGenerator<{ what: string; cql: string }> {
+    const schemas = this.schemas(replicas).filter(({ isPrevious }) => !isPrevious);
+    const label = (what: string, name: string) => (schemas.length > 1 ? `${what} ${name}` : what);
+    for (const schema of schemas) {
+      const { keyspace, table } = buildCreateStatements(schema);
+      const live = await readLiveSchema(this.client, [schema]);
+      if (!live.keyspaces.has(schema.keyspace))
+        yield { what: label('keyspace', quoted(schema.keyspace)), cql: keyspace };
+      if (!live.tables.has(qualified(schema))) yield { what: label('table', qualified(schema)), cql: table };
+    }
+  }
+
+  /**
+   * Executes the statement, and waits until the nodes agree. Returns the nodes that still lack the change,
+   * those without a connection, and the warnings of guardrails, also of an option that they have discarded.
+   */
+  async changeSchema(cql: string) {
+    const { client } = this;
+    // Commands that run at the same time have to use the same node, and a retry must not use another one: two
+    // nodes that create the same table would give it two ids.
+    const [host] = client
+      .nodes()
+      .filter((each) => client.isUp(each))
+      .sort((a, b) => (a.address < b.address ? -1 : 1));
+    if (!host || !client.isMember(host))
+      throw new ConnectionError('no_answer', `${host?.address ?? 'every node'}: no answer`);
+    const { info } = await client.execute(cql, [], { host, isIdempotent: false });
+    const behind = (await awaitSchemaAgreement(client, host)).map(({ address }) => address);
+    const unreached = client.nodes().flatMap((each) => (client.isMember(each) ? [] : each.address));
+    return { behind, unreached, warnings: info.warnings ?? [] };
+  }
+
+  /**
+   * Deletes all rows of a table. Returns Cassandra's reason if it cannot, as happens while a node is down,
+   * because that node would keep its sessions. Throws other errors.
+   */
+  async truncate(table: string): Promise<string | undefined> {
+    const options = { readTimeout: TRUNCATE_TIMEOUT_MS, isIdempotent: false };
+    try {
+      await this.client.execute(`TRUNCATE ${qualified(parseTable(table))}`, [], options);
+      return undefined;
+    } catch (error) {
+      if (error instanceof errors.ResponseError && error.code === TRUNCATE_ERROR) return error.message;
+      throw error;
+    }
+  }
+
+  createTestRow(datacenter: string, table: string): TestRow {
+    return new TestRow(this.client, datacenter, { table, timeoutMs: storageTimeoutMs(this.settings) });
+  }
+
+  inspectKeys(table: string): Promise<KeyFindings> {
+    return inspectKeys(this.settings, table, {
+      readKeyRecord: async () => {
+        const { cql, consistency } = statementsFor(table).get;
+        const [row] = (await this.client.execute(cql, [KEY_RECORD_KEY], { consistency })).rows;
+        return row?.value ? { value: row.value as Buffer } : undefined;
+      },
+      sampleRows: (_table, visit) => sampleSessionTable(this.client, table, visit),
+    });
+  }
+
+  private schemas(replicas: Replicas) {
+    return sessionSchemas(this.settings, { ...this.facts, replicas });
+  }
+}
