@@ -53,6 +53,11 @@ describe('EncryptedRow', () => {
     expect(() => copy.decrypt(row.encrypt(VALUE))).toThrow(expect.objectContaining({ reason: 'damaged' }));
   });
 
+  it('decrypts the value of a session with the longest key', () => {
+    const longest = rowOf('k'.repeat(1_024));
+    expect(longest.decrypt(longest.encrypt(VALUE)).value).toEqual(VALUE);
+  });
+
   it('derives the key of a session by HKDF with SHA-256', () => {
     const expected = hkdfSync('sha256', Buffer.alloc(32, 1), 'kask sealed value 1', 'value\0enwiki:x', 32);
     expect(hkdfExpand(old!.pseudorandom, 'value', 'enwiki:x')).toEqual(Buffer.from(expected));

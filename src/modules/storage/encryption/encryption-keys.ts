@@ -56,7 +56,8 @@ export function readKeys(file: string): KeyFile<EncryptionKeys> {
 
 /**
  * Derives 32 bytes with HKDF-Expand and SHA-256, which takes a single block (RFC 5869 section 2.3). The
- * `info` of HKDF is `purpose`, a NUL and the session key.
+ * `info` of HKDF is `purpose`, a NUL and the session key. `hkdfSync` of Node.js cannot replace this function:
+ * it refuses an `info` above 1,024 bytes, and so the longest session keys.
  */
 export function hkdfExpand(pseudorandom: KeyObject, purpose: string, session = ''): Buffer {
   return createHmac('sha256', pseudorandom).update(`${purpose}\0${session}\x01`).digest();
