@@ -18,8 +18,13 @@ const shared = {
   modulePathIgnorePatterns: ['<rootDir>/.cache/'],
   testEnvironment: '<rootDir>/test/harness/jest/environment.js',
   transform: {
-    // The exporter of OpenTelemetry is CommonJS, but it calls import().
-    '\\.(ts|js|mjs)$|/otlp-exporter-base/.*\\.cjs$': [
+    // Every suite reads its packages anew, and an inline source map would be most of their bytes. The exporter of
+    // OpenTelemetry is CommonJS, but it calls import().
+    '/node_modules/.*\\.m?js$|/otlp-exporter-base/.*\\.cjs$': [
+      '@swc/jest',
+      { jsc: { target: 'es2024' }, sourceMaps: true, inputSourceMap: false, inlineSourcesContent: false },
+    ],
+    '\\.(ts|js|mjs)$': [
       '@swc/jest',
       {
         jsc: {
