@@ -18,7 +18,7 @@ function read(file: string): string {
 
 const ignored = ignore().add(read('.gitignore')).add('.git');
 
-/** Returns the files that git would track. Does not run git, because an unpacked archive has no repository. */
+/** Returns the files that git would track. Does not run git, because an archive has no repository. */
 function filesIn(folder: string): string[] {
   return readdirSync(path.join(REPOSITORY, folder), { withFileTypes: true }).flatMap((entry) => {
     const file = path.join(folder, entry.name);
