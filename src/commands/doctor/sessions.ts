@@ -63,22 +63,22 @@ export async function checkSessions(
   try {
     return await admin.connect('reading', async (connected) => {
       const { localDatacenter } = connected;
-      const trialIn = (datacenter: string) => ({
-        row: connected.createTestRow(datacenter, tables[0]!.name),
+      const trialIn = async (datacenter: string) => ({
+        row: await connected.createTestRow(datacenter, tables[0]!.name),
         tables,
         settings,
       });
-      const local = trialIn(localDatacenter);
+      const local = await trialIn(localDatacenter);
       const results: CheckResult[] = [];
       for (const operation of OPERATIONS) results.push(...(await tryOperation(operation, local)));
       const remotes = sessionDatacenters.filter((each) => each !== localDatacenter);
-      const fallbacks = await Promise.all(remotes.map((each) => tryFallback(trialIn(each))));
+      const fallbacks = await Promise.all(remotes.map(async (each) => tryFallback(await trialIn(each))));
       if (results.some(({ verdict }) => verdict === 'fail')) return [...results, ...fallbacks];
       if (remotes.length > 0 && remote_fallback) results.push(...(await tryOperation(SECOND_READ, local)));
       const usable = remotes.filter((_, i) => remote_fallback && fallbacks[i]?.verdict === 'ok');
       const large = await Promise.all([
-        tryLargeValue(trialIn(localDatacenter), fail),
-        ...usable.map((each) => tryLargeValue(trialIn(each), warn)),
+        tryLargeValue(await trialIn(localDatacenter), fail),
+        ...usable.map(async (each) => tryLargeValue(await trialIn(each), warn)),
       ]);
       return [...results, ...fallbacks, ...large];
     });

@@ -1,7 +1,6 @@
 import { errors, types } from 'cassandra-driver';
 import type { CheckResult } from '../../../../config/check-result.js';
 import type { Settings } from '../../../../config/settings.js';
-import { inspectKeys } from '../../encryption/key-inspection.js';
 import { storageTimeoutMs } from '../../storage-timeout.js';
 import type { KeyFindings } from '../../table.store.js';
 import type { ClusterClient } from '../connection/cluster-client.js';
@@ -21,7 +20,7 @@ import {
 import { sampleSessionTable } from '../statements/session-table.js';
 import { KEY_RECORD_KEY, parseTable, qualified, quoted, statementsFor } from '../statements/statements.js';
 import type { IgnoredAddress, OperatorCluster } from './operator-client.js';
-import { TestRow } from './test-row.js';
+import type { TestRow } from './test-row.js';
 
 /**
  * How long the command waits for a TRUNCATE. It is longer than Cassandra's own `truncate_request_timeout`,
@@ -30,7 +29,10 @@ import { TestRow } from './test-row.js';
 const TRUNCATE_TIMEOUT_MS = 600_000;
 const TRUNCATE_ERROR: number = types.responseErrorCodes.truncateError;
 
-/** The operations of `CassandraAdmin` that share a connection. Tables are given as `keyspace.table`. */
+/**
+ * The operations of `CassandraAdmin` that share a connection. Tables are given as `keyspace.table`. Code that
+ * only doctor needs is imported on demand, so that the other commands start sooner.
+ */
 export class ConnectedCluster {
   readonly name: string;
   readonly ignored: readonly IgnoredAddress[];
@@ -120,11 +122,13 @@ export class ConnectedCluster {
     }
   }
 
-  createTestRow(datacenter: string, table: string): TestRow {
+  async createTestRow(datacenter: string, table: string): Promise<TestRow> {
+    const { TestRow } = await import('./test-row.js');
     return new TestRow(this.client, datacenter, { table, timeoutMs: storageTimeoutMs(this.settings) });
   }
 
-  inspectKeys(table: string): Promise<KeyFindings> {
+  async inspectKeys(table: string): Promise<KeyFindings> {
+    const { inspectKeys } = await import('../../encryption/key-inspection.js');
     return inspectKeys(this.settings, table, {
       readKeyRecord: async () => {
         const { cql, consistency } = statementsFor(table).get;
