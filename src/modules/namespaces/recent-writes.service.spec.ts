@@ -67,6 +67,13 @@ describe('top', () => {
     expect(counts()).toEqual([0, []]);
   });
 
+  it('forgets a session after 8,192 others, which bounds its memory', () => {
+    write('a');
+    for (let n = 0; n < 8_192; n++) write(`other ${n}`);
+    write('a');
+    expect(writes.top().sessions).toEqual([]);
+  });
+
   it('finds the most written sessions among more than it remembers, and counts no write twice', () => {
     const exact = new Map<string, number>();
     for (let n = 0; n < 60_000; n++) {

@@ -78,3 +78,8 @@ it.each([
   for (const settings of [{ max_ttl: 7_300 * DAY }, { default_ttl: 7_300 * DAY }])
     expect(await grantDays(7_300, settings)).toBe(days);
 });
+
+it('stops its timer at shutdown', () => {
+  limits.onApplicationShutdown();
+  expect(jest.getTimerCount()).toBe(0);
+});

@@ -123,3 +123,11 @@ describe('the offset of the clock', () => {
     expect(lines).toHaveLength(1);
   });
 });
+
+it('stops measuring at shutdown', async () => {
+  await start();
+  await jest.advanceTimersByTimeAsync(100);
+  const timers = jest.getTimerCount();
+  clock.onApplicationShutdown();
+  expect(jest.getTimerCount()).toBe(timers - 1);
+});

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
+import { types } from 'cassandra-driver';
 import { OPCODE } from '../../../../../test/harness/cassandra/frames.js';
 import {
   type MisbehavingNode,
@@ -65,6 +66,25 @@ describe.each([true, false])('with remote_fallback: %s', (hasFallback) => {
     await eventually(() => expect(client.members()).toHaveLength(hasFallback ? 3 : 2));
     expect(remote.connections).toHaveLength(hasFallback ? 1 : 0);
   });
+});
+
+it('asks a node for its identity again if the query has failed', async () => {
+  const peer = await addNode();
+  join(node, peer);
+  peer.on(OPCODE.query, (message, connection) => {
+    peer.behave(OPCODE.query);
+    connection.replyError(message, types.responseErrorCodes.invalid);
+  });
+  await start();
+  await eventually(() => expect(cassandra.connectedHosts()).toHaveLength(2));
+});
+
+it('forgets a node that has left the cluster', async () => {
+  await start();
+  const client = app.get(ClusterConnectionService).client!;
+  const [host] = client.members();
+  client.emit('hostRemove', host);
+  expect(client.isMember(host!)).toBe(false);
 });
 
 describe('the first client', () => {

@@ -44,6 +44,15 @@ it('sends pending deletes at shutdown, before it closes the connections', async 
   expect([logged('a last time').length, pending.size]).toEqual([1, 0]);
 });
 
+it('stops every interval of the store and its clients at shutdown', async () => {
+  const [set, clear] = [jest.spyOn(globalThis, 'setInterval'), jest.spyOn(globalThis, 'clearInterval')];
+  await start();
+  await app.close();
+  const cleared = new Set<unknown>(clear.mock.calls.flat());
+  expect(set).toHaveBeenCalled();
+  expect(set.mock.calls.filter((_, i) => !cleared.has(set.mock.results[i]!.value)).map(String)).toEqual([]);
+});
+
 describe('after the loss of all connections', () => {
   it('keeps the client of the driver', async () => {
     await start();

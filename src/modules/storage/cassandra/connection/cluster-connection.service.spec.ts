@@ -27,7 +27,7 @@ class FakeClient extends EventEmitter {
     [...this.up].filter((node) => !datacenter || node.datacenter === datacenter);
   isUndiscoveredNode = () => true;
   execute = () => Promise.resolve();
-  close = () => Promise.resolve(this.up.forEach((node) => this.lose(node)));
+  close = jest.fn(() => Promise.resolve(this.up.forEach((node) => this.lose(node))));
 
   lose(node: ContactPoint): void {
     this.up.delete(node);
@@ -66,10 +66,11 @@ it('prefers a local contact point', async () => {
   expect(open.mock.calls).toMatchObject([[{}, { contact: LOCAL }]]);
 });
 
-it('does not use a client without members', async () => {
+it('closes a client without members, and does not use it', async () => {
   client.up.clear();
   await connection.onModuleInit();
   expect(() => connection.localDatacenter()).toThrow('not connected to Cassandra');
+  expect(client.close).toHaveBeenCalled();
 });
 
 describe('once connected', () => {

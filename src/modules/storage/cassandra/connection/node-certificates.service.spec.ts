@@ -190,6 +190,15 @@ it('skips nodes that hang, close the connection or are down', async () => {
   await untilUnverified(0);
 });
 
+it('checks no node after the shutdown', async () => {
+  await addNode(createTlsServer(validFor(5)));
+  const { listNodes } = start();
+  await untilDaysLeft(5);
+  service.onApplicationShutdown();
+  jest.advanceTimersByTime(CHECK_INTERVAL_MS);
+  expect(listNodes).toHaveBeenCalledTimes(1);
+});
+
 it('checks no node without verification, because an expiry then does no harm', () => {
   expect(start({ enable_host_verification: false }).listNodes).not.toHaveBeenCalled();
 });
