@@ -82,6 +82,13 @@ it('links and mentioned paths are found', () => {
   expect(texts.flatMap(([, text]) => named(text))).not.toEqual([]);
 });
 
+// An operator should be able to read the manual in an evening. To make room, remove repetition or a whole
+// topic, and do not clip sentences.
+it('all documents together have at most 38,000 words, as `wc -w` counts them', () => {
+  const words = documents.flatMap((document) => read(document).match(/\S+/g) ?? []);
+  expect(words.length).toBeLessThanOrEqual(38_000);
+});
+
 it('generated parts are up to date', () => {
   const check = () =>
     execFileSync(process.execPath, ['--import', 'tsx', 'scripts/docs.ts', '--check'], {
