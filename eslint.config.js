@@ -1,7 +1,6 @@
 import tseslint from 'typescript-eslint';
 
-const NO_HTTP =
-  'Storage and limits know nothing of HTTP. StorageErrorsFilter turns their errors into problems.';
+const NO_HTTP = 'Storage and limits know nothing of HTTP. SessionsModule turns their errors into problems.';
 const USE_EXCHANGE = 'Modules know nothing of connections: ask `request.exchange` (src/http/exchange.ts).';
 
 export default tseslint.config(

@@ -38,8 +38,8 @@ export class Exchange {
   /** The port at which the request has arrived. */
   readonly port: Port;
   readonly peer: Peer;
-  readonly body: RequestBody;
-  readonly memory: RequestMemory;
+  readonly body: Pick<RequestBody, 'read' | 'allowUnread' | 'isComplete'>;
+  readonly memory: Pick<RequestMemory, 'reserveValue' | 'budgetedBytes'>;
   /** Set before the guards run, because permissions depend on it. Undefined unless the key is valid. */
   session: NamedSession | undefined;
   /** Set if the response is an error. The reason is for the log, and contains no session key. */

@@ -21,7 +21,7 @@ const PORT_CONSTRAINT = {
   validate: () => undefined,
 };
 
-/** Nest's adapter for Fastify, with the two changes that Kask needs. */
+/** Nest's adapter for Fastify, on Kask's own server. */
 export class KaskFastifyAdapter extends FastifyAdapter {
   /** Answers a request whose target the router cannot decode. RequestHooksService sets it. */
   onMalformedUrl?: (request: FastifyRequest, reply: FastifyReply) => void;
@@ -34,6 +34,11 @@ export class KaskFastifyAdapter extends FastifyAdapter {
    * shutdown.e2e-spec.ts, "keeps old and new connections open during the delay".
    */
   override beforeClose(): void {}
+
+  /** An injected request has no connection, and so no peer, limits or memory. */
+  override inject(): never {
+    throw new Error('app.inject would bypass the server: send the request with supertest');
+  }
 }
 
 /**

@@ -1,4 +1,5 @@
 import { Module } from '@nestjs/common';
+import { APP_FILTER } from '@nestjs/core';
 import { SettingsModule } from '../config/settings.module.js';
 import { LoggingModule } from '../logging/logging.module.js';
 import { ConnectionsService } from './server/connections/connections.service.js';
@@ -21,6 +22,7 @@ import { ServersService } from './servers.service.js';
     RoutePortsService,
     ServersService,
     ProblemFilter,
+    { provide: APP_FILTER, useExisting: ProblemFilter },
     ...httpMetrics,
   ],
   exports: [

@@ -12,7 +12,8 @@ import { MALFORMED_URL, RouteCheckService } from './routes/route-check.service.j
 import { RoutePortsService } from './routes/route-ports.service.js';
 import { connectionOf } from './server/connections/connections.service.js';
 import { closeAfter, COMMON_HEADERS } from './server/headers.js';
-import { METHODS_WITH_BODY } from './server/request-body.js';
+import type { RequestMemory } from './server/memory/request-memory.js';
+import { METHODS_WITH_BODY, type RequestBody } from './server/request-body.js';
 import { validateRequest } from './server/request-rules.js';
 
 /**
@@ -76,7 +77,8 @@ export class RequestHooksService implements OnModuleInit {
       prepareBody(request, reply);
       done();
     });
-    fastify.addHook('onSend', ({ exchange }, _reply, payload, done) => {
+    fastify.addHook('onSend', (request, _reply, payload, done) => {
+      const exchange = exchangeOf(request);
       // The value of a session is a Buffer, for which its route has reserved memory.
       if (typeof payload === 'string') exchange.memory.reserveText(payload.length);
       exchange.body.discardRest(done);
@@ -97,7 +99,7 @@ export class RequestHooksService implements OnModuleInit {
 
   /** Throws a ProblemException if a request must not reach the guard. Sets the session of its Exchange. */
   private check(request: FastifyRequest, reply: FastifyReply): void {
-    const { exchange } = request;
+    const exchange = exchangeOf(request);
     validateRequest(request, reply);
     if (!exchange.memory.reserveHead()) {
       closeAfter(reply.raw);
@@ -118,8 +120,13 @@ export class RequestHooksService implements OnModuleInit {
     } catch (thrown) {
       if (thrown instanceof ProblemException) error = thrown;
     }
-    request.exchange.body.discardRest(() => this.problems.send(error, reply));
+    exchangeOf(request).body.discardRest(() => this.problems.send(error, reply));
   }
+}
+
+/** Returns the Exchange with those methods of its body and memory that its type hides from modules. */
+function exchangeOf({ exchange }: FastifyRequest): Exchange & { body: RequestBody; memory: RequestMemory } {
+  return exchange as ReturnType<typeof exchangeOf>;
 }
 
 /**
@@ -142,7 +149,7 @@ function chooseReader(request: FastifyRequest): 'parser' | 'pipe' | 'none' {
 }
 
 function prepareBody(request: FastifyRequest, reply: FastifyReply): void {
-  const { exchange, raw } = request;
+  const exchange = exchangeOf(request);
   const reader = chooseReader(request);
   if (reader === 'parser')
     return exchange.body.leaveToParser((problem) => {
@@ -151,7 +158,7 @@ function prepareBody(request: FastifyRequest, reply: FastifyReply): void {
   // Fastify would parse some types, and refuse a malformed header.
   // Internal of Fastify: it parses no body once the raw Content-Type is removed. Test: http-contract.ts, "are
   // bytes whatever the Content-Type".
-  if (METHODS_WITH_BODY.includes(exchange.method)) raw.headers['content-type'] = undefined;
+  if (METHODS_WITH_BODY.includes(exchange.method)) request.raw.headers['content-type'] = undefined;
   // Node would keep an unread body in memory until the response is sent, with 200 bytes for each chunk. The
   // length of a discarded body is limited only after the response: closing earlier could lose the response.
   if (reader === 'none') exchange.body.discard();

@@ -5,6 +5,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Application } from '../harness/service/application.js';
 import { ConnectionsService } from '../../src/http/server/connections/connections.service.js';
 import { RequestMemory } from '../../src/http/server/memory/request-memory.js';
+import { LoadSheddingService } from '../../src/modules/storage/load-shedding/load-shedding.service.js';
 import { SessionStore } from '../../src/modules/storage/session.store.js';
 import { StorageError } from '../../src/modules/storage/storage-error.js';
 
@@ -134,6 +135,16 @@ describe('the memory of clients', () => {
     await nextTurn();
     expect(incoming.readableLength).toBe(0);
     finish();
+  });
+
+  it('includes a large head while its request waits for the storage', async () => {
+    await start();
+    const run = jest.spyOn(kask.app.get(LoadSheddingService), 'run');
+    await ask('get').expect(200);
+    await ask('get').set('large', 'x'.repeat(10_000)).expect(200);
+    const [usual, large] = run.mock.calls.map(([{ caller }]) => caller?.budgetedBytes);
+    expect(usual).toBe(0);
+    expect(large).toBeGreaterThan(10_000);
   });
 
   it('includes responses other than values', async () => {

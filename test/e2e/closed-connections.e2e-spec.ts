@@ -152,6 +152,7 @@ it('nothing is kept of a traced request', async () => {
     await send(await openTcp(), bytesOf());
     await expectNothingKept(openTcp);
     await kask.stop();
+    expect(receiver.spans).not.toHaveLength(0);
   } finally {
     await receiver.stop();
   }

@@ -89,8 +89,10 @@ describe('doctor asks the running process', () => {
     const listen_port = await freePort();
     const server = createServer((socket) => socket.resume()).listen(listen_port, '127.0.0.1');
     await once(server, 'listening');
-    const lines = await report({ listen_port }).finally(() => server.close());
-    shortened.mockRestore();
+    const lines = await report({ listen_port }).finally(() => {
+      server.close();
+      shortened.mockRestore();
+    });
     expect(lines).toEqual([expect.stringMatching(/^fail service: no answer at .*: timeout after 5 s$/)]);
   });
 

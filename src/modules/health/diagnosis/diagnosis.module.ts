@@ -5,7 +5,7 @@ import { DiagnosisController } from './diagnosis.controller.js';
 import { RecentFailuresService } from './recent-failures.service.js';
 import { RefusalsFilter } from './refusals.filter.js';
 
-/** Serves /metrics/diagnosis. */
+/** Serves /metrics/diagnosis. Import it after HttpServerModule: Nest tries the last global filter first. */
 @Module({
   imports: [HttpServerModule],
   controllers: [DiagnosisController],

@@ -99,8 +99,8 @@ export function connectionFix(error: unknown, { tls }: Pick<CassandraSettings, '
 }
 
 /**
- * Returns the text of `explain` for the log, with advice if a certificate is refused or TLS may be missing. A node that
- * requires TLS closes an unencrypted connection without giving a reason.
+ * Returns the text of `explain` for the log, with advice if a certificate is refused or TLS may be missing. A
+ * node that requires TLS closes an unencrypted connection without giving a reason.
  */
 export function explainConnectError(error: unknown, { tls }: CassandraSettings): string {
   const reason = explain(error);
