@@ -53,11 +53,18 @@ const WITHOUT_CASSANDRA = 'test/integration/(process/|http/(tls|limits)[.])';
 
 const cores = availableParallelism();
 
+const workersOfNpmTest = {
+  // Its suites wait for timers half of the time, so it takes five of them to keep two cores busy.
+  maxWorkers: cores + 3,
+  // The addon of lmdb keeps each finished suite in memory, and garbage collections then get ever slower.
+  workerIdleMemoryLimit: '200MB',
+};
+
 export default {
   testTimeout: 60_000,
-  // The suites of `npm test` wait for timers half of the time, so it takes five of them to keep two cores busy.
   // Integration suites wait for programs that need the cores themselves.
-  maxWorkers: process.env.npm_lifecycle_event === 'test' ? cores + 3 : Math.ceil(cores * 1.5),
+  maxWorkers: Math.ceil(cores * 1.5),
+  ...(process.env.npm_lifecycle_event === 'test' && workersOfNpmTest),
   testSequencer: '<rootDir>/test/harness/jest/sequencer.js',
   reporters: ['default', '<rootDir>/test/harness/jest/summary-reporter.js'],
   // Only code that runs in the process of a test counts, not the processes of the service that tests start.
