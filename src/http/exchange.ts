@@ -37,8 +37,10 @@ export class Exchange {
   readonly servedOn: Ports | undefined;
   /** The port at which the request has arrived. */
   readonly port: Port;
+  /** The other end of the connection, with its certificate. */
   readonly peer: Peer;
   readonly body: Pick<RequestBody, 'read' | 'allowUnread' | 'isComplete'>;
+  /** The reservations of the request in the memory budgets. */
   readonly memory: Pick<RequestMemory, 'reserveValue' | 'budgetedBytes'>;
   /** Set before the guards run, because permissions depend on it. Undefined unless the key is valid. */
   session: NamedSession | undefined;

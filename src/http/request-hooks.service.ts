@@ -141,13 +141,16 @@ function configureParsers(fastify: FastifyInstance): void {
   );
 }
 
+/** Returns what reads the body: Fastify's parser, a pipe of SessionsController, or nothing. */
 function chooseReader(request: FastifyRequest): 'parser' | 'pipe' | 'none' {
   const { method, route, sessionBaseUri } = request.exchange;
-  if (!METHODS_WITH_BODY.includes(method) || request.routeOptions.config.ignoresBody) return 'none';
+  if (!METHODS_WITH_BODY.includes(method)) return 'none';
   const isValue = sessionBaseUri !== undefined && route === `${sessionBaseUri}:key`;
-  return isValue || route === undefined ? 'pipe' : 'parser';
+  if (isValue || route === undefined) return 'pipe';
+  return request.routeOptions.config.ignoresBody ? 'none' : 'parser';
 }
 
+/** Starts to limit or to discard a body, unless a pipe reads it later. */
 function prepareBody(request: FastifyRequest, reply: FastifyReply): void {
   const exchange = exchangeOf(request);
   const reader = chooseReader(request);
@@ -155,7 +158,7 @@ function prepareBody(request: FastifyRequest, reply: FastifyReply): void {
     return exchange.body.leaveToParser((problem) => {
       if (!exchange.failure) void reply.send(problem);
     });
-  // Fastify would parse some types, and refuse a malformed header.
+  // Hides the Content-Type, because Fastify would parse some types, and refuse a malformed header.
   // Internal of Fastify: it parses no body once the raw Content-Type is removed. Test: http-contract.ts, "are
   // bytes whatever the Content-Type".
   if (METHODS_WITH_BODY.includes(exchange.method)) request.raw.headers['content-type'] = undefined;

@@ -42,7 +42,8 @@ const LOGIN_REFUSED = `${NOT_CONNECTED}, which refuses the login`;
 
 /**
  * Opens new clients from `cassandra.hosts`, whose addresses may have changed, until it is stopped
- * (docs/change/failover.md#node-checks). Emits each client that can serve; it replaces the one before.
+ * (docs/change/failover.md#node-checks). Emits the event `client` for each client that can serve.
+ * That client replaces the previous one.
  */
 @Injectable()
 export class ClusterSearchService extends EventEmitter<{ client: [ClusterClient] }> {
