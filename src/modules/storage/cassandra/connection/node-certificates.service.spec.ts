@@ -199,6 +199,25 @@ it('checks no node after the shutdown', async () => {
   expect(listNodes).toHaveBeenCalledTimes(1);
 });
 
+it.each([
+  { step: 'the search for addresses', handshakes: 0 },
+  { step: 'the handshake with the first node', handshakes: 1 },
+  { step: 'the handshake with the last node', handshakes: 2 },
+])('ends a running check without a report after a shutdown during $step', async ({ handshakes }) => {
+  let connections = 0;
+  const stopIfDue = () => connections === handshakes && service.onApplicationShutdown();
+  for (const days of [-1, -2])
+    (await addNode(createTlsServer(validFor(days)))).on('connection', () => (connections++, stopIfDue()));
+  const check = jest.spyOn(NodeCertificatesService.prototype as never, 'check');
+  start();
+  stopIfDue();
+  await check.mock.results[0]!.value;
+  check.mockRestore();
+  expect(connections).toBe(handshakes);
+  expect(register.getMetricsAsArray()).toEqual([]);
+  expect((await unverified.get()).values).toEqual([]);
+});
+
 it('checks no node without verification, because an expiry then does no harm', () => {
   expect(start({ enable_host_verification: false }).listNodes).not.toHaveBeenCalled();
 });

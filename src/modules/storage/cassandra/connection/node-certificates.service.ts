@@ -68,9 +68,12 @@ export class NodeCertificatesService implements OnApplicationBootstrap, OnApplic
   private async check(): Promise<void> {
     const certificates = new Map<string, NodeCertificate>();
     for (const node of await this.nodeAddresses()) {
+      if (this.isStopped) break;
       const certificate = await this.checkNode(node).catch(() => undefined);
       if (certificate) certificates.set(node, certificate);
     }
+    // The registry of metrics is global, and may belong to another application by now.
+    if (this.isStopped) return;
     this.certificates = certificates;
     const results = [...certificates.values()];
     this.unverified.set(results.filter(({ fault }) => fault).length);
