@@ -773,7 +773,8 @@ components:
                     enum: ['Service unavailable']
     GatewayTimeout:
       description: >-
-        The storage did not respond in time. A write or delete may still have taken effect. The client can repeat the request.
+        The storage did not respond in time. A write or delete may still have taken effect.
+        The client can repeat a read or a delete, but not a write, which could undo a later logout.
       content:
         application/problem+json:
           schema:

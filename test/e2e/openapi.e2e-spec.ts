@@ -178,6 +178,17 @@ describe('the document', () => {
     ).toEqual([]);
   });
 
+  it('advises no repeat of a write that may have taken effect', () => {
+    const uncertain = documentedResponses().filter(([, , { description }]) =>
+      /taken effect/.test(description),
+    );
+    const advice = uncertain.flatMap(
+      ([, , { description }]) => description.match(/(repeat|retry)[^.]*/gi) ?? [],
+    );
+    expect(unique(uncertain.map(([, status]) => Number(status)))).toEqual(['503', '504']);
+    expect(advice.filter((sentence) => !sentence.includes('not a write'))).toEqual([]);
+  });
+
   it('has the version of the service', async () => {
     const health = await exchange(kask.origin, { target: '/healthz' });
     expect(document.info.version).toBe((JSON.parse(health.body.toString()) as { version: string }).version);
