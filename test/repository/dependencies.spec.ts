@@ -68,7 +68,6 @@ describe('dependencies', () => {
     const withScript = locked.filter(([, { hasInstallScript }]) => hasInstallScript);
     expect(withScript.map(([place, { dev }]) => `${nameOf(place)}${dev ? ' (dev)' : ''}`)).toEqual([
       '@parcel/watcher (dev)',
-      '@scarf/scarf (dev)',
       '@swc/core (dev)',
       'esbuild (dev)',
       'lmdb',
