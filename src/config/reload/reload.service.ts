@@ -60,6 +60,7 @@ export class ReloadService implements OnApplicationShutdown {
     let refusal: Refusal | void;
     try {
       const result = files.reload();
+      // A reload that does not wait is recorded within this poll, which tests with fake timers rely on.
       refusal = result instanceof Promise ? await result : result;
     } catch (error) {
       // The message of the exception may quote a secret from the file.

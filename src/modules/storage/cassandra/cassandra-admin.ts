@@ -49,7 +49,10 @@ export interface Login {
 export class CassandraAdmin {
   constructor(private readonly settings: Settings) {}
 
-  /** Connects, calls `use`, and disconnects. `changing` is stricter about hosts that do not answer. */
+  /**
+   * Connects, calls `use`, and disconnects. The purpose `changing` is for commands that alter the cluster,
+   * and is stricter about hosts that do not answer.
+   */
   connect<T>(purpose: 'reading' | 'changing', use: (cluster: ConnectedCluster) => Promise<T>): Promise<T> {
     const { settings } = this;
     return withOperatorClient(settings.cassandra, purpose, (cluster) =>

@@ -29,7 +29,10 @@ export class EmbeddedAdmin {
     return dataFileBytes(this.directory) > 0;
   }
 
-  /** Returns whether the file can be read and has room to grow, or undefined if there is no store. Blocks. */
+  /**
+   * Returns whether the file can be read and has room to grow, or undefined if there is no store. Blocks the
+   * event loop until the check has ended.
+   */
   checkFile(): CheckResult | undefined {
     const fault = existsSync(this.directory) ? findOpeningFault(this.directory) : undefined;
     return fault ?? (this.hasStore ? checkRows(this.directory, ROOM_BYTES) : undefined);

@@ -33,8 +33,8 @@ const NODE_TIMEOUT_MS = 2_000;
 const CLOCK_READINGS = 3;
 
 /**
- * The value of `commitlog_sync`; undefined if the node has not answered. No GRANT should follow `not
- * permitted`, because `system_views.settings` of Cassandra 4.1 shows the passwords of the node's key stores.
+ * The value of `commitlog_sync`; undefined if the node has not answered. If the role may not read it, do not
+ * advise a GRANT: in Cassandra 4.1, `system_views.settings` also shows the passwords of the key stores.
  */
 type CommitLogSync = 'batch' | 'group' | 'periodic' | 'not permitted' | undefined;
 

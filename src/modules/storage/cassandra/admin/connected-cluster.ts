@@ -73,7 +73,8 @@ export class ConnectedCluster {
 
   /**
    * Yields each missing keyspace and table, with the statement for `changeSchema`. Execute it before taking
-   * the next one, because tables may share a keyspace. `what` has the name only if there are several tables.
+   * the next one, because tables may share a keyspace. `what` is the label for the output: "keyspace" or
+   * "table", followed by its name if the settings have several tables.
    */
   async *findMissing(replicas: Replicas): AsyncGenerator<{ what: string; cql: string }> {
     const schemas = this.schemas(replicas).filter(({ isPrevious }) => !isPrevious);
@@ -89,7 +90,7 @@ export class ConnectedCluster {
 
   /**
    * Executes the statement, and waits until the nodes agree. Returns the nodes that still lack the change,
-   * those without a connection, and the warnings of guardrails, also of an option that they have discarded.
+   * those without a connection, and Cassandra's warnings, such as that a guardrail has discarded an option.
    */
   async changeSchema(cql: string) {
     const { client } = this;

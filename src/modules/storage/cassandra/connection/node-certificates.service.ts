@@ -72,7 +72,8 @@ export class NodeCertificatesService implements OnApplicationBootstrap, OnApplic
       const certificate = await this.checkNode(node).catch(() => undefined);
       if (certificate) certificates.set(node, certificate);
     }
-    // The registry of metrics is global, and may belong to another application by now.
+    // Reporting registers gauges for the whole process. After the shutdown, they could collide with those of
+    // an application that has started in the same process since, as happens in tests.
     if (this.isStopped) return;
     this.certificates = certificates;
     const results = [...certificates.values()];
