@@ -9,12 +9,11 @@ use Kask\KaskClient;
 use Kask\KaskSessionHandler;
 
 ['client' => $client, 'kask' => $url, 'id' => $id, 'rows' => $rows, 'action' => $action] = $_GET;
-$newHandler = static fn (): KaskSessionHandler => new KaskSessionHandler(new KaskClient($url), 'bench:', 'a secret');
 
 $start = hrtime(true);
 if ($client !== '') {
     require "$client/autoload.php";
-    $newHandler()->register();
+    (new KaskSessionHandler(new KaskClient($url), 'bench:', 'a secret'))->register();
 }
 session_id($id);
 session_start(['use_cookies' => false, 'gc_probability' => 0]);
@@ -23,12 +22,6 @@ $spent = hrtime(true) - $start;
 if ($action === 'fill') {
     $row = static fn (int $i): array => ['id' => $i, 'name' => "product $i", 'quantity' => 1];
     $_SESSION = ['user' => 'Ada', 'cart' => array_map($row, range(1, (int) $rows))];
-}
-// Another page changes the last row. With files, it would wait for this page.
-if ($action === 'overlap' && $client !== '') {
-    $_SESSION['cart'][$rows - 1]['quantity']++;
-    $newHandler()->write($id, session_encode());
-    $_SESSION['cart'][$rows - 1]['quantity']--;
 }
 if ($action !== 'unchanged') {
     $_SESSION['cart'][0]['quantity']++;

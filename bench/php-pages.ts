@@ -10,7 +10,7 @@ import { temporaryDirectory } from '../test/harness/system/temporary-directory.j
 
 /** A row has about 75 bytes. */
 const ROWS = [10, 100, 1_000, 4_000];
-const ACTIONS = ['unchanged', 'changed', 'overlap'];
+const ACTIONS = ['unchanged', 'changed'];
 const WARM_UP_ROUNDS = 5;
 
 const [baseline, rounds = '100'] = process.argv.slice(2);

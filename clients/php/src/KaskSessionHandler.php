@@ -12,7 +12,7 @@ use SessionUpdateTimestampHandlerInterface;
 
 /**
  * Stores PHP sessions in Kask. In an outage it throws: otherwise PHP would start an empty session and overwrite the
- * stored one. It has no locks: a page stores only its own changes, so that overlapping pages keep each other's.
+ * stored one. The last write wins, but does not restore a deleted or emptied session.
  */
 final class KaskSessionHandler implements
     SessionHandlerInterface,
@@ -21,11 +21,8 @@ final class KaskSessionHandler implements
 {
     /** A session that Laravel reads is renewed at once if less than this, and less than half its lifetime, is left. */
     private const RENEW_AT_READ_SECONDS = 300;
-    /** The functions of PHP and of Laravel's session store whose calls of the handler need special care. */
-    private const REGENERATE = 'session_regenerate_id';
-    private const LARAVEL_READ = 'readFromHandler';
-    private const LARAVEL_MIGRATE = 'migrate';
-    private const LARAVEL_SAVE = 'save';
+    /** A page can read several sessions, and a worker of Laravel Octane keeps its handler for many pages. */
+    private const MAX_COPIES = 8;
     /**
      * The classes that saving a session can need. The constructor loads them, because PHP writes the session when autoloading may
      * no longer work. Loading a class from a phar at that time crashes the worker's next page.
@@ -38,18 +35,9 @@ final class KaskSessionHandler implements
         KaskProtocolError::class,
         KaskRefused::class,
         KaskUnavailable::class,
-        ListChange::class,
-        ListMerge::class,
         Response::class,
         SessionCopy::class,
-        SessionFormat::class,
-        SessionMerge::class,
-        SessionNode::class,
-        SessionReader::class,
-        SessionWriter::class,
         StoredSession::class,
-        Survivors::class,
-        TreeMerge::class,
     ];
 
     private readonly SignedStore $store;
@@ -65,8 +53,8 @@ final class KaskSessionHandler implements
     private ?string $newId = null;
     /** The id for which read() has returned an empty session, until a session is stored. */
     private ?string $emptyId = null;
-    /** The id that session_regenerate_id() has last chosen. */
-    private ?string $regeneratedId = null;
+    /** @var array<array-key, SessionCopy> by id, the oldest first */
+    private array $copies = [];
 
     /**
      * @param string $prefix prefix of the keys, different for each application
@@ -158,19 +146,18 @@ final class KaskSessionHandler implements
         if ($value instanceof KaskException) {
             throw $value;
         }
-        if ($value === null && self::isCalledBy(self::REGENERATE)) {
-            // The page keeps its copy of the old session.
-            $this->regeneratedId = $id;
-            return '';
-        }
-        $isLaravelSession = !$isPhpSession && self::isCalledBy(self::LARAVEL_READ);
-        $this->saver->begin(
+        $ttlSeconds = $value === null ? 0 : $this->store->lastTtlSeconds;
+        unset($this->copies[$id]);
+        $this->copies = array_slice($this->copies, 1 - self::MAX_COPIES, preserve_keys: true);
+        $this->copies[$id] = new SessionCopy(
             $id,
             $value,
             isUnused: $isPhpSession && $value === null && $this->isUnused($id),
-            isMovable: $isPhpSession || $isLaravelSession,
+            isClosedAtLogout: $this->validatedId === $id,
+            // Kask rounds the TTL to seconds.
+            expiresAtMs: $ttlSeconds === 0 ? null : Connection::nowMs() + 1_000 * ($ttlSeconds - 1),
         );
-        if ($isLaravelSession && $value !== null && $this->expiresSoon()) {
+        if (!$isPhpSession && $value !== null && $this->expiresSoon()) {
             // Laravel's logout leaves the key open, so write() has to take a session that has expired for a deleted one.
             $this->updateTimestamp($id, $value);
         }
@@ -178,7 +165,7 @@ final class KaskSessionHandler implements
     }
 
     /**
-     * Stores what the page has changed since read(). Does not restore a session that was deleted or emptied meanwhile.
+     * Stores the whole session. Does not restore a session that was deleted or emptied meanwhile.
      *
      * @throws KaskException if the changes are not stored, or Kask does not confirm the write
      */
@@ -220,7 +207,7 @@ final class KaskSessionHandler implements
      */
     public function destroy(#[SensitiveParameter] string $id): bool
     {
-        $this->saver->beforeDelete($id, isMoving: self::isCalledBy(self::REGENERATE, self::LARAVEL_MIGRATE));
+        unset($this->copies[$id]);
         $this->store->delete($id, final: $this->validatedId === $id);
         return true;
     }
@@ -255,11 +242,7 @@ final class KaskSessionHandler implements
     {
         // Even a failed write may take effect.
         $this->newId = $this->emptyId = null;
-        if ($this->saver->hasCopy($id)) {
-            $this->saver->save($id, $data, isClosedAtLogout: $this->validatedId === $id);
-        } else {
-            $this->saver->saveUnread($id, $data, isMoved: $this->regeneratedId === $id || self::isCalledBy(self::LARAVEL_SAVE));
-        }
+        $this->saver->save($this->copies[$id] ?? new SessionCopy($id, null, isUnused: true), $data);
     }
 
     /** Emptying a session may be a logout. Kask accepts a delete even while it refuses writes. */
@@ -306,12 +289,6 @@ final class KaskSessionHandler implements
     {
         $ttlSeconds = $this->store->lastTtlSeconds;
         return $ttlSeconds > 0 && $ttlSeconds < min(self::RENEW_AT_READ_SECONDS, $this->store->lifetimeSeconds() / 2);
-    }
-
-    /** A change of the id makes the same calls as a logout that starts a new session. Only the caller tells them apart. */
-    private static function isCalledBy(string ...$functions): bool
-    {
-        return array_intersect($functions, array_column(debug_backtrace(DEBUG_BACKTRACE_IGNORE_ARGS), 'function')) !== [];
     }
 
     private static function isOn(string $setting): bool

@@ -13,9 +13,6 @@ final class SignedStore
     public const OVER_BUDGET = 'over_budget';
     /** An unchanged session gets the signature of a new secret when less than this share of its TTL is left. */
     private const SIGN_AGAIN_BELOW = 0.9;
-    /** The record of a move lies beside the old key, for as long as a page may run. */
-    private const MOVE_SUFFIX = ':moved';
-    private const MOVE_TTL_SECONDS = 300;
 
     /** The TTL that was left of the session that load() has last returned. 0 means no expiry. */
     public int $lastTtlSeconds = 0;
@@ -71,30 +68,9 @@ final class SignedStore
         $this->kask->delete($this->keyOf($id), $final);
     }
 
-    /** Leaves the key of a session's new id for the pages that are still running with the old one. */
-    public function recordMove(#[SensitiveParameter] string $oldId, #[SensitiveParameter] string $newId): void
-    {
-        $key = $this->keyOf($oldId) . self::MOVE_SUFFIX;
-        $ttlSeconds = min(self::MOVE_TTL_SECONDS, $this->lifetimeSeconds() ?: self::MOVE_TTL_SECONDS);
-        $this->kask->set($key, $this->signer->sign($key, $this->keyOf($newId)), $ttlSeconds);
-    }
-
-    /** Returns the session that has recently moved away from an id, or null if there is none any more. */
-    public function loadMoved(#[SensitiveParameter] string $oldId): ?string
-    {
-        $newKey = $this->loadKey($this->keyOf($oldId) . self::MOVE_SUFFIX);
-        return $newKey === null ? null : $this->loadKey($newKey);
-    }
-
     public function lifetimeSeconds(): int
     {
         return $this->ttlSeconds ?? (int) ini_get('session.gc_maxlifetime');
-    }
-
-    private function loadKey(#[SensitiveParameter] string $key): ?string
-    {
-        $stored = $this->kask->get($key);
-        return $stored === null ? null : $this->signer->verify($key, $stored->value)[0] ?? null;
     }
 
     /**

@@ -78,11 +78,9 @@ export class PhpPages {
   async open(code: string, id: string): Promise<() => Promise<PageResult>> {
     const { open, data, save } = this.framework;
     const kask = `new Kask\\KaskClient('${this.kaskUrl}', timeoutMs: 30_000)`;
-    const script = `use Kask\\Test\\{Cart, Legacy, Suit};
-      error_reporting(E_ALL & ~E_DEPRECATED);
+    const script = `error_reporting(E_ALL & ~E_DEPRECATED);
       set_error_handler(fn ($level, $message) => throw new ErrorException($message), E_ALL & ~E_DEPRECATED);
       require '${path.join(REPOSITORY, 'clients/php/autoload.php')}';
-      require '${path.join(import.meta.dirname, 'php-session-classes.php')}';
       $handler = ${this.kaskUrl ? `new Kask\\KaskSessionHandler(${kask}, 'app:', 'a secret')` : 'null'};
       $id = '${id}';
       ${open}

@@ -128,29 +128,31 @@ const always = (text: string): Endings => ({ reads: [text], writes: [text] });
 /** Laravel sends its cookie with every page, so the slow page gives the browser its old, deleted id. */
 const OLD_COOKIE = always('');
 
-/** Stories in which a slow page stores its whole old copy with phpredis, and only its changes with Kask. */
-const MERGED: Record<string, Endings & { inLaravel?: Partial<Endings>; notStrict?: Partial<Endings> }> = {
+/** Stories that end otherwise with phpredis, where a slow page can restore a deleted or emptied session. */
+const NOT_RESTORED: Record<
+  string,
+  Partial<Endings> & { inLaravel?: Partial<Endings>; notStrict?: Partial<Endings> }
+> = {
   'a visitor with an empty session logs in': { ...always(ADA), inLaravel: OLD_COOKIE },
-  'a login keeps the id': { reads: [`cart=1&${ADA}`], writes: [`cart=2&${ADA}`] },
+  'a login keeps the id': { reads: [`cart=1&${ADA}`] },
   'a user logs out': always(''),
   'a logout starts a new session': {
     ...always('flash=Saved'),
     inLaravel: OLD_COOKIE,
     // The new session has the old id.
-    notStrict: { writes: ['cart=1&flash=Saved'] },
+    notStrict: { writes: undefined },
   },
   'a user logs in again': { ...always(ADA), inLaravel: OLD_COOKIE },
   // The website empties only its own entry of Laravel's session.
   'an emptied session is filled again': {
     reads: ['cart=1', 'cart=1'],
     writes: ['cart=1', 'cart=1'],
-    inLaravel: { writes: ['cart=2', 'cart=2'] },
+    inLaravel: { writes: undefined },
   },
   'a user sees a flash message once': {
     reads: [`${ADA}&flash=Saved`, ADA],
-    writes: [`cart=1&${ADA}&flash=Saved`, `cart=1&${ADA}`],
   },
-  'a flash message is the only data': { ...always(''), inLaravel: { writes: ['cart=1'] } },
+  'a flash message is the only data': { ...always(''), inLaravel: { writes: undefined } },
   // The session ends long before its time, which is a delete for the handler.
   'an unused session expires': always(''),
   'an empty session expires': always(''),
@@ -227,14 +229,14 @@ describe.each<[string, Settings, Record<string, Story>]>([
       ['writes', BUY],
     ])('beside a slow page that %s', async (verb, slowPage) => {
       const { ours, phpredis } = await run(story, settings, slowPage);
-      const { inLaravel, notStrict, ...usual } = MERGED[title] ?? {};
+      const { inLaravel, notStrict, ...usual } = NOT_RESTORED[title] ?? {};
       const endings: Partial<Endings> = {
         ...usual,
         ...(settings.isLaravel && inLaravel),
         ...(settings.isStrict === false && notStrict),
       };
-      const merged = endings[verb];
-      if (merged) expect(ours.slice(-merged.length).map(({ text }) => text)).toEqual(merged);
+      const expected = endings[verb];
+      if (expected) expect(ours.slice(-expected.length).map(({ text }) => text)).toEqual(expected);
       else expect(ours).toEqual(phpredis);
     });
   });

@@ -481,7 +481,7 @@ describe('KaskSessionHandler with a failing server', () => {
     detail: 'The value you requested was not found',
   };
   const wrongPath: Reply = { ...absent, detail: 'There is nothing at this path' };
-  const headers = { 'Content-Type': 'application/octet-stream', 'Kask-TTL': '9' };
+  const headers = { 'Content-Type': 'application/octet-stream', 'Kask-TTL': '900' };
   const found: Reply = { status: 200, body: 'a|i:1;', headers };
   const done: Reply = { status: 204 };
   const retryAfter = (seconds: number, reply: Reply): Reply => ({
@@ -575,8 +575,7 @@ describe('KaskSessionHandler with a failing server', () => {
 
   it.each([
     ['session_destroy()', 'GET DELETE DELETE'],
-    ['session_regenerate_id(true)', 'GET GET GET'],
-    ['session_regenerate_id(true)', 'GET GET DELETE DELETE'],
+    ['session_regenerate_id(true)', 'GET DELETE DELETE'],
     ['$_SESSION = []; session_write_close()', 'GET GET PUT DELETE DELETE'],
   ])('throws from %s if Kask does not confirm it, after %s', async (logout, expected) => {
     const script = `require '${CLIENT}/autoload.php';
