@@ -53,7 +53,7 @@ export default tseslint.config(
     },
   },
   {
-    files: ['src/modules/{storage,namespaces,limits}/**/*.ts'],
+    files: ['src/modules/{storage,namespaces,limits,locks}/**/*.ts'],
     ignores: ['**/*.spec.ts'],
     rules: {
       'no-restricted-imports': [

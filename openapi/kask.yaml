@@ -18,7 +18,7 @@ servers:
 security: []
 tags:
   - name: sessions
-    description: Read, write, renew and delete sessions
+    description: Read, write, renew, delete and lock sessions
   - name: operation
     description: Health checks, metrics and this document
 
@@ -35,7 +35,7 @@ paths:
             required: true
             schema:
               type: string
-              enum: ['GET, HEAD, POST, PUT, PATCH, DELETE', 'GET, HEAD']
+              enum: ['GET, HEAD, POST, PUT, PATCH, DELETE', 'GET, HEAD', 'POST']
         content:
           application/problem+json:
             schema:
@@ -151,6 +151,7 @@ paths:
             status: 201
       parameters:
         - $ref: '#/components/parameters/KaskTtl'
+        - $ref: '#/components/parameters/HeldLock'
       requestBody:
         description: The value. Kask stores it byte for byte and ignores its Content-Type.
         required: true
@@ -174,6 +175,8 @@ paths:
           $ref: '#/components/responses/WrongPath'
         '408':
           $ref: '#/components/responses/RequestTimeout'
+        '409':
+          $ref: '#/components/responses/LockLost'
         '413':
           $ref: '#/components/responses/TooLarge'
         '429':
@@ -183,7 +186,7 @@ paths:
         '500':
           $ref: '#/components/responses/ServerError'
         '503':
-          $ref: '#/components/responses/Unavailable'
+          $ref: '#/components/responses/LockUnavailable'
         '504':
           $ref: '#/components/responses/GatewayTimeout'
     put:
@@ -192,6 +195,7 @@ paths:
       tags: [sessions]
       parameters:
         - $ref: '#/components/parameters/KaskTtl'
+        - $ref: '#/components/parameters/HeldLock'
       requestBody:
         description: The value. Kask stores it byte for byte and ignores its Content-Type.
         required: true
@@ -215,6 +219,8 @@ paths:
           $ref: '#/components/responses/WrongPath'
         '408':
           $ref: '#/components/responses/RequestTimeout'
+        '409':
+          $ref: '#/components/responses/LockLost'
         '413':
           $ref: '#/components/responses/TooLarge'
         '429':
@@ -224,7 +230,7 @@ paths:
         '500':
           $ref: '#/components/responses/ServerError'
         '503':
-          $ref: '#/components/responses/Unavailable'
+          $ref: '#/components/responses/LockUnavailable'
         '504':
           $ref: '#/components/responses/GatewayTimeout'
     patch:
@@ -236,6 +242,7 @@ paths:
       tags: [sessions]
       parameters:
         - $ref: '#/components/parameters/KaskTtl'
+        - $ref: '#/components/parameters/HeldLock'
       responses:
         '204':
           $ref: '#/components/responses/Renewed'
@@ -269,6 +276,7 @@ paths:
       tags: [sessions]
       parameters:
         - $ref: '#/components/parameters/KaskFinal'
+        - $ref: '#/components/parameters/HeldLock'
       responses:
         '202':
           $ref: '#/components/responses/DeletePending'
@@ -292,6 +300,84 @@ paths:
           $ref: '#/components/responses/ServerError'
         '503':
           $ref: '#/components/responses/Unavailable'
+        '504':
+          $ref: '#/components/responses/GatewayTimeout'
+
+  /sessions/v1/{key}/lock:
+    parameters:
+      - $ref: '#/components/parameters/Key'
+      - $ref: '#/components/parameters/RequestId'
+    post:
+      operationId: lockSession
+      summary: Takes the lock of a key, and returns its value
+      description: >-
+        Needs the permissions `read` and `write`. Kask waits for up to a second if another client has the lock. The request can
+        be repeated with the same token, which also starts the lease again. A lock delays only other requests for the lock.
+      tags: [sessions]
+      x-monitor: false
+      parameters:
+        - $ref: '#/components/parameters/KaskLock'
+        - $ref: '#/components/parameters/KaskLease'
+        - $ref: '#/components/parameters/Prefer'
+      responses:
+        '200':
+          $ref: '#/components/responses/Value'
+        '204':
+          $ref: '#/components/responses/LockedWithoutValue'
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/NotAuthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+        '404':
+          $ref: '#/components/responses/WrongPath'
+        '408':
+          $ref: '#/components/responses/RequestTimeout'
+        '423':
+          $ref: '#/components/responses/Locked'
+        '429':
+          $ref: '#/components/responses/OverBudget'
+        '431':
+          $ref: '#/components/responses/HeadersTooLarge'
+        '500':
+          $ref: '#/components/responses/ServerError'
+        '503':
+          $ref: '#/components/responses/LockUnavailable'
+        '504':
+          $ref: '#/components/responses/GatewayTimeout'
+
+  /sessions/v1/{key}/unlock:
+    parameters:
+      - $ref: '#/components/parameters/Key'
+      - $ref: '#/components/parameters/RequestId'
+    post:
+      operationId: unlockSession
+      summary: Releases the lock, if the token has it
+      description: After a failure of the storage, Kask repeats the release for 30 seconds.
+      tags: [sessions]
+      x-monitor: false
+      parameters:
+        - $ref: '#/components/parameters/KaskLock'
+      responses:
+        '204':
+          $ref: '#/components/responses/Unlocked'
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/NotAuthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+        '404':
+          $ref: '#/components/responses/WrongPath'
+        '408':
+          $ref: '#/components/responses/RequestTimeout'
+        '431':
+          $ref: '#/components/responses/HeadersTooLarge'
+        '500':
+          $ref: '#/components/responses/ServerError'
+        '503':
+          $ref: '#/components/responses/LockUnavailable'
         '504':
           $ref: '#/components/responses/GatewayTimeout'
 
@@ -473,6 +559,35 @@ components:
         type: string
         enum: ['true', 'false']
         default: 'false'
+    KaskLock:
+      name: Kask-Lock
+      in: header
+      required: true
+      description: A random token that the client chooses anew for each lock, of 16 to 128 letters, digits, hyphens or underscores.
+      schema:
+        $ref: '#/components/schemas/LockToken'
+      example: 3f2b8c1e5d7a4906b1c2d3e4f5a60718
+    HeldLock:
+      name: Kask-Lock
+      in: header
+      description: Releases the lock with this token, even if the request fails. A value is stored only if the token still has the lock.
+      schema:
+        $ref: '#/components/schemas/LockToken'
+    KaskLease:
+      name: Kask-Lease
+      in: header
+      description: 'Seconds after which the lock ends by itself, from 3 to 3,600. Default: 30.'
+      schema:
+        type: integer
+        minimum: 3
+        maximum: 3600
+        default: 30
+    Prefer:
+      name: Prefer
+      in: header
+      description: '`return=minimal` saves the read, as for a new key.'
+      schema:
+        type: string
 
   headers:
     KaskTtl:
@@ -505,7 +620,7 @@ components:
           schema:
             $ref: '#/components/schemas/Value'
     Stored:
-      description: The value is stored durably, unless a DELETE with `Kask-Final` has closed the key
+      description: The value is stored durably, unless a DELETE has closed the key with `Kask-Final`, or has arrived while the client had the lock
       headers:
         Kask-TTL:
           $ref: '#/components/headers/KaskTtl'
@@ -516,6 +631,10 @@ components:
           $ref: '#/components/headers/KaskTtl'
     Deleted:
       description: The key has no value in any datacenter
+    LockedWithoutValue:
+      description: The client has the lock. The key has no value, or the client has asked for none.
+    Unlocked:
+      description: The token has no lock any more
     DeletePending:
       description: >-
         The session is deleted in one datacenter. Kask repeats the delete until every other datacenter has acknowledged it, so
@@ -686,6 +805,19 @@ components:
                     enum: ['https://www.mediawiki.org/wiki/Kask/errors/request_timeout']
                   title:
                     enum: ['Request timeout']
+    LockLost:
+      description: >-
+        The lease has ended, or is in its last two seconds. Nothing is stored.
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Problem'
+              - properties:
+                  type:
+                    enum: ['https://www.mediawiki.org/wiki/Kask/errors/lock_lost']
+                  title:
+                    enum: ['Lock lost']
     TooLarge:
       description: >-
         The value is larger than `max_value_bytes` in the configuration, or than the limit of Cassandra.
@@ -712,6 +844,26 @@ components:
                     enum: ['https://www.mediawiki.org/wiki/Kask/errors/unsupported_media_type']
                   title:
                     enum: ['Unsupported media type']
+    Locked:
+      description: >-
+        Another client has the lock. Ask again at once, or after `Retry-After` if the response has it.
+      headers:
+        Retry-After:
+          description: Seconds to wait before the next attempt
+          required: false
+          schema:
+            type: string
+            pattern: ^\d+$
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Problem'
+              - properties:
+                  type:
+                    enum: ['https://www.mediawiki.org/wiki/Kask/errors/locked']
+                  title:
+                    enum: ['Locked']
     OverBudget:
       description: >-
         The requests for the key's namespace exceed a limit in the configuration. Each Kask process counts separately.
@@ -771,6 +923,26 @@ components:
                     enum: ['https://www.mediawiki.org/wiki/Kask/errors/unavailable']
                   title:
                     enum: ['Service unavailable']
+    LockUnavailable:
+      description: >-
+        `table_missing` means that a lock needs the metadata table, which Cassandra lacks or Kask may not use. The other type is the usual 503.
+      headers:
+        Retry-After:
+          $ref: '#/components/headers/RetryAfter'
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Problem'
+              - properties:
+                  type:
+                    enum:
+                      [
+                        'https://www.mediawiki.org/wiki/Kask/errors/table_missing',
+                        'https://www.mediawiki.org/wiki/Kask/errors/unavailable',
+                      ]
+                  title:
+                    enum: ['Table missing', 'Service unavailable']
     GatewayTimeout:
       description: >-
         The storage did not respond in time. A write or delete may still have taken effect.
@@ -787,6 +959,9 @@ components:
                     enum: ['Gateway timeout']
 
   schemas:
+    LockToken:
+      type: string
+      pattern: ^[A-Za-z0-9_-]{16,128}$
     Value:
       description: One or more arbitrary bytes
       type: string

@@ -32,7 +32,7 @@ const operations = Object.entries(api.paths).flatMap(([path, item]) =>
     path,
   })),
 );
-const onSessions = operations.filter(({ path }) => path.endsWith('{key}'));
+const onSessions = operations.filter(({ path }) => path.includes('{key}'));
 
 /** Lists the requests for sessions, below the default `base_uri`. */
 export function requests(): string[] {
@@ -45,11 +45,12 @@ export function requests(): string[] {
 
 export function requestHeaders(): string[] {
   const methodsOf = new Map<Parameter, string[]>();
-  for (const { method, parameters } of onSessions)
+  for (const { method, path, parameters } of onSessions)
     for (const parameter of parameters.map(resolved<Parameter>))
-      if (parameter.in === 'header') methodsOf.set(parameter, [...(methodsOf.get(parameter) ?? []), method]);
+      if (parameter.in === 'header')
+        methodsOf.set(parameter, [...(methodsOf.get(parameter) ?? []), path.split('{key}')[1] || method]);
   const lines = [...methodsOf].map(([{ name, description }, methods]) => {
-    const only = methods.length < METHODS.length ? ` (${methods.join(', ')})` : '';
+    const only = methods.length < onSessions.length ? ` (${methods.join(', ')})` : '';
     return `- \`${name}\`${only}: ${description}`;
   });
   return lines.sort();

@@ -27,7 +27,7 @@ const UNDOCUMENTED_HEADERS = ['content-type', 'content-length', 'date', 'connect
  * A test cannot make the service return these without Cassandra. Documents of errors are compared with the
  * table of problems.
  */
-const NOT_PRODUCED = / (202|408|500|504)$|^(get|head) .* 429$/i;
+const NOT_PRODUCED = / (202|408|500|504)$|^(get|head) .* 429$|lock 429$/i;
 
 type Schema = Record<string, unknown>;
 
@@ -66,12 +66,15 @@ interface Case extends RawRequest {
   service?: keyof typeof SERVICES;
   /** A value to store under the key of the target, before the request. */
   stored?: string;
+  /** Whether another client takes the lock of that key, before the request. */
+  isLocked?: boolean;
 }
 
 const LARGE = 10_000;
 const NEIGHBOUR = { 'X-Forwarded-Client-Cert': forwardedAs('spiffe://prod/neighbour') };
 const OTHER_VALUE = { 'If-Match': '"another"' };
 const OVERFLOW = { 'X-Overflow': 'x'.repeat(17_000) };
+const TOKEN = { 'Kask-Lock': 'a-token-of-the-client' };
 const NOT_HTTP = { 'Content-Length': 'none' };
 
 const session = (method: string, key: string, status: number, more: Partial<Case> = {}): Case => ({
@@ -81,6 +84,8 @@ const session = (method: string, key: string, status: number, more: Partial<Case
   status,
   ...more,
 });
+const lock = (action: string, key: string, status: number, more: Partial<Case> = {}): Case =>
+  session('POST', `${key}/${action}`, status, { path: `${KEY_PATH}/${action}`, headers: TOKEN, ...more });
 const endpoint = (target: string, status: number, more: Partial<Case> = {}): Case => ({
   path: target,
   method: 'GET',
@@ -108,6 +113,7 @@ const CASES: Case[] = [
   ...['POST', 'PUT'].flatMap((method) => [
     session(method, 'written', 201, { body: 'x' }),
     session(method, 'written', 400, { body: '' }),
+    session(method, 'written', 409, { body: 'x', headers: TOKEN }),
     session(method, 'a:lock', 429, { body: 'x', stored: 'x'.repeat(100) }),
   ]),
   ...['POST', 'PUT', 'PATCH', 'DELETE'].flatMap((method) => {
@@ -123,6 +129,18 @@ const CASES: Case[] = [
   session('PATCH', 'a', 400, { headers: { 'Kask-TTL': 'ever' } }),
   session('PATCH', 'a:lock', 429, { stored: 'x'.repeat(100) }),
   session('DELETE', 'absent', 204),
+  ...['lock', 'unlock'].flatMap((action) => [
+    lock(action, 'absent', 204),
+    lock(action, 'a', 400, { headers: {} }),
+    lock(action, 'a/b', 404),
+    lock(action, 'a', 405, { method: 'GET' }),
+    lock(action, 'a', 431, { headers: OVERFLOW }),
+    lock(action, 'a', 401, { service: 'guarded' }),
+    lock(action, 'a', 403, { service: 'guarded', headers: NEIGHBOUR }),
+    lock(action, 'a', 503, { service: 'unavailable' }),
+  ]),
+  lock('lock', 'present', 200, { stored: 'x' }),
+  lock('lock', 'taken', 423, { isLocked: true }),
   ...['OPTIONS', 'TRACE', 'PURGE'].map((method) => session(method, 'a', 405)),
   ...['/healthz', '/healthz/live', '/healthz/ready', '/metrics', '/openapi'].flatMap((target) => [
     endpoint(target, 200),
@@ -340,10 +358,11 @@ describe('docs/use/http.md', () => {
   });
 });
 
-async function perform({ service, stored, ...request }: Case): Promise<RawAnswer> {
+async function perform({ service, stored, isLocked, ...request }: Case): Promise<RawAnswer> {
   const { origin, management } = kask;
   const [key] = String(request.target).slice(BASE.length).split('/');
   if (stored !== undefined) await exchange(origin, { method: 'PUT', target: BASE + key, body: stored });
+  if (isLocked) await exchange(origin, { ...request, headers: { 'Kask-Lock': 'a-token-of-another-client' } });
   return exchange(service === 'managed' ? management : origin, request);
 }
 

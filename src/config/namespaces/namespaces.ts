@@ -105,6 +105,11 @@ export function defaultTable({ cassandra: { keyspace, table } }: Settings): stri
   return `${keyspace}.${table}`;
 }
 
+/** Returns the table that Kask keeps beside those of the sessions, for locks, as `keyspace.table`. */
+export function metadataTable({ cassandra: { keyspace } }: Settings): string {
+  return `${keyspace}.kask_metadata`;
+}
+
 /** Returns each current and previous table once, as `keyspace.table`. The default table comes first. */
 export function listTables(settings: Settings): string[] {
   const tables = resolveNamespaces(settings).flatMap(({ table, previous }) => [

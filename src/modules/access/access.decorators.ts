@@ -2,10 +2,10 @@ import { Reflector } from '@nestjs/core';
 import type { Permission } from '../../config/sections/authorization-settings.js';
 
 /**
- * Declares the permission that a client needs for a route. It takes precedence over `@Public`. `@ServedOn`
- * declares the port.
+ * Declares the permission that a client needs for a route, or a list of which it needs all. It takes
+ * precedence over `@Public`. `@ServedOn` declares the port.
  */
-export const Requires = Reflector.createDecorator<Permission>();
+export const Requires = Reflector.createDecorator<Permission | Permission[]>();
 
 /**
  * Opens a route to clients without an identity. With authentication, AccessGuard refuses a route that has

@@ -59,7 +59,10 @@ export class AccessGuard implements CanActivate {
     const isAnonymous = !exchange.peer.isTls && exchange.headers['x-forwarded-client-cert'] === undefined;
     if (this.isOpen && isAnonymous) return true;
     const route = [context.getHandler(), context.getClass()];
-    const permission = this.reflector.getAllAndOverride<Permission | undefined>(Requires, route);
+    const permission = this.reflector.getAllAndOverride<Permission | Permission[] | undefined>(
+      Requires,
+      route,
+    );
     const isPublic = !permission && this.reflector.getAllAndOverride(Public, route);
     // On the management port, the network decides which clients have access.
     const isManagement = exchange.port === 'management';
@@ -70,8 +73,10 @@ export class AccessGuard implements CanActivate {
     if (!isPublic && findDateFault(client)) throw this.recordRefusal(client, 'not_authorized', exchange);
     if (!isPublic && !this.isOpen) {
       if (client.identity === '') throw this.recordRefusal(client, 'not_authorized', exchange);
+      const needed = [permission ?? []].flat();
+      const isAllowed = needed.every((each) => client.permissions?.allows(each, exchange.session));
       // An identity grants nothing on the management port, where a client could forge the header of a proxy.
-      if (!permission || isManagement || !client.permissions?.allows(permission, exchange.session))
+      if (needed.length === 0 || isManagement || !isAllowed)
         throw this.recordRefusal(client, 'forbidden', exchange);
     }
     if (!isManagement) this.recordUse(client);

@@ -11,8 +11,8 @@ import type { Counter, Gauge, Histogram } from 'prom-client';
 const STATUSES = {
   GET: [200],
   HEAD: [200],
-  POST: [201, 413, 415],
-  PUT: [201, 413, 415],
+  POST: [200, 201, 204, 409, 413, 415, 423],
+  PUT: [201, 409, 413, 415],
   PATCH: [204, 413, 415],
   DELETE: [202, 204, 413],
 };

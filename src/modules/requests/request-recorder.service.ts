@@ -111,6 +111,7 @@ function routeLabel({ route = UNMATCHED, failure }: Exchange): string {
  * - success;
  * - a 404 that a route returns itself, as for an absent session;
  * - a renewal over the write budget, which the client repeats on a later page view;
+ * - a lock that another client has, for which the client asks again;
  * - a refusal by AccessGuard, which logs it itself.
  */
 function chooseLogLevel(
@@ -123,5 +124,6 @@ function chooseLogLevel(
   const isMiss = isValid && failure?.problem.type === 'not_found';
   const isPostponed = failure?.problem.type === 'over_budget' && method === 'PATCH';
   const isDenied = failure?.problem instanceof AccessDeniedException;
-  return status < 400 || isMiss || isPostponed || isDenied ? 'debug' : 'warn';
+  const isLocked = failure?.problem.type === 'locked';
+  return status < 400 || isMiss || isPostponed || isLocked || isDenied ? 'debug' : 'warn';
 }

@@ -5,6 +5,7 @@ import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
 import type { Exchange } from '../../http/exchange.js';
 import { ClientDisconnectedException, ProblemException } from '../../http/problems/problem.exception.js';
 import { LimitsService } from '../limits/limits.service.js';
+import { HeldLockPipe } from './lock.pipes.js';
 import { requireSession } from './session-param.decorator.js';
 import type { Deletion, Renewal, Write } from './sessions.service.js';
 
@@ -31,18 +32,23 @@ export const Parsed = createParamDecorator(
 );
 
 /**
- * Parses the value and `Kask-TTL` of a POST or PUT. Rejects with a ProblemException for an invalid TTL, a
- * precondition, a range or an empty body (400), and for a value that exceeds `max_value_bytes` (413) or the
- * buffer budget (503). Rejects with an OverBudgetError above the write budget (429).
+ * Parses the value, `Kask-TTL` and `Kask-Lock` of a POST or PUT. Rejects with a ProblemException for an
+ * invalid header, a precondition, a range or an empty body (400), and for a value that exceeds
+ * `max_value_bytes` (413) or the buffer budget (503). Rejects with an OverBudgetError above the write budget
+ * (429).
  */
 @Injectable()
 export class WritePipe implements PipeTransform<Exchange, Promise<Write>> {
-  constructor(private readonly limits: LimitsService) {}
+  constructor(
+    private readonly limits: LimitsService,
+    private readonly heldLock: HeldLockPipe,
+  ) {}
 
   async transform(exchange: Exchange): Promise<Write> {
     const { headers, body } = exchange;
     const { namespace } = requireSession(exchange);
     body.allowUnread(namespace.max_value_bytes);
+    const lock = this.heldLock.releaseAtEnd(exchange);
     const ttlSeconds = parseTtl(headers, namespace);
     assertNoPreconditions(headers);
     // The fragment would replace the whole session (RFC 9110 section 14.5).
@@ -52,7 +58,7 @@ export class WritePipe implements PipeTransform<Exchange, Promise<Write>> {
       admit: (bytes) => this.limits.assertWithinBudget(namespace, bytes),
     });
     if (value.length === 0) throw EMPTY_BODY;
-    return { value, ttlSeconds };
+    return { value, ttlSeconds, lock };
   }
 }
 
@@ -62,9 +68,12 @@ export class WritePipe implements PipeTransform<Exchange, Promise<Write>> {
  */
 @Injectable()
 export class RenewalPipe implements PipeTransform<Exchange, Promise<Renewal>> {
+  constructor(private readonly heldLock: HeldLockPipe) {}
+
   async transform(exchange: Exchange): Promise<Renewal> {
     const { headers, body } = exchange;
     const { namespace } = requireSession(exchange);
+    this.heldLock.releaseAtEnd(exchange);
     const { length } = await body.read({ maxBytes: namespace.max_value_bytes });
     if (length > 0) throw PATCH_WITH_BODY;
     assertNoPreconditions(headers);
@@ -78,9 +87,12 @@ export class RenewalPipe implements PipeTransform<Exchange, Promise<Renewal>> {
  */
 @Injectable()
 export class DeletionPipe implements PipeTransform<Exchange, Promise<Deletion>> {
+  constructor(private readonly heldLock: HeldLockPipe) {}
+
   async transform(exchange: Exchange): Promise<Deletion> {
     const { headers, body } = exchange;
     const { namespace } = requireSession(exchange);
+    this.heldLock.releaseAtEnd(exchange);
     // The body has no meaning, but a request that turns out to be malformed must change nothing.
     await body.read({ maxBytes: namespace.max_value_bytes }).catch((error: unknown) => {
       // A logout that has arrived completely applies even if its client has gone.

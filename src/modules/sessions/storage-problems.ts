@@ -1,15 +1,26 @@
 import { ProblemException, PROBLEMS } from '../../http/problems/problem.exception.js';
 import { OverBudgetError } from '../limits/over-budget.error.js';
+import { LockedError, LockLostError } from '../locks/lock-errors.js';
+import { TableMissingError } from '../storage/claim.store.js';
 import { StorageError } from '../storage/storage-error.js';
 
 /**
- * Returns the problem for an error of the storage or of its limits, which know nothing of HTTP. Returns
- * undefined for any other error.
+ * Returns the problem for an error of the storage, the limits or the locks, which know nothing of HTTP.
+ * Returns undefined for any other error.
  */
 export function toStorageProblem(error: unknown): ProblemException | undefined {
   if (error instanceof OverBudgetError) {
     const headers = { 'retry-after': `${error.retryAfterSeconds}` };
     return new ProblemException('over_budget', error.message, { headers });
+  }
+  if (error instanceof LockedError)
+    return new ProblemException('locked', undefined, {
+      headers: error.hasWaited ? {} : { 'retry-after': '1' },
+    });
+  if (error instanceof LockLostError) return new ProblemException('lock_lost');
+  if (error instanceof TableMissingError) {
+    const reason = `${PROBLEMS.table_missing.detail}: ${error.message}`;
+    return new ProblemException('table_missing', undefined, { reason });
   }
   if (!(error instanceof StorageError)) return undefined;
   const detail = `${PROBLEMS[error.kind].detail}: ${error.reason}`;

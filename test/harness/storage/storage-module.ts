@@ -8,6 +8,7 @@ import { Settings } from '../../../src/config/settings.js';
 import { LoggingModule } from '../../../src/logging/logging.module.js';
 import { EmbeddedSessionStore } from '../../../src/modules/storage/embedded/embedded-session.store.js';
 import { embeddedMetrics } from '../../../src/modules/storage/embedded/embedded.metrics.js';
+import { MemoryClaimStore } from '../../../src/modules/storage/embedded/memory-claim.store.js';
 import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { TableStore } from '../../../src/modules/storage/table.store.js';
 import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';
@@ -40,7 +41,13 @@ export async function openEmbeddedStore(
   path: string,
   settings: object = {},
 ): Promise<StoreClient<EmbeddedSessionStore>> {
-  const providers = [EmbeddedSessionStore, RequestContextService, TimestampsService, ...embeddedMetrics];
+  const providers = [
+    EmbeddedSessionStore,
+    MemoryClaimStore,
+    RequestContextService,
+    TimestampsService,
+    ...embeddedMetrics,
+  ];
   const module = await storageTestingModule({ providers }, { embedded: { path }, ...settings }).compile();
   return StoreClient.from(module, EmbeddedSessionStore);
 }

@@ -1,8 +1,10 @@
 import type { Provider, Type } from '@nestjs/common';
+import { BACKING_CLAIM_STORE } from '../claim.store.js';
 import type { SessionStore } from '../session.store.js';
 import { BACKING_TABLE_STORE } from '../table.store.js';
 import { cassandraMetrics } from './cassandra.metrics.js';
 import { CassandraService } from './cassandra.service.js';
+import { CassandraClaimStore } from './cassandra-claim.store.js';
 import { CassandraProbeService } from './cassandra-probe.service.js';
 import { CassandraSessionStore } from './cassandra-session.store.js';
 import { CassandraTableStore } from './cassandra-table.store.js';
@@ -23,6 +25,7 @@ import { ReplicationService } from './failover/replication.service.js';
 export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   CassandraSessionStore,
   { provide: BACKING_TABLE_STORE, useClass: CassandraTableStore },
+  { provide: BACKING_CLAIM_STORE, useClass: CassandraClaimStore },
   ReadConfirmationService,
   DeletesService,
   PendingDeleteList,

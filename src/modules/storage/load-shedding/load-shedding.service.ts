@@ -80,6 +80,8 @@ type Work<T> = (turn: { readonly hasWaited: boolean }) => Promise<T>;
  */
 @Injectable()
 export class LoadSheddingService {
+  /** The requests that wait for a lock. They need no slot, but each occupies a connection. */
+  lockWaiters = 0;
   /**
    * One queue for each kind of work. If two kinds use the same part of their share, the earlier one starts.
    *
@@ -115,6 +117,11 @@ export class LoadSheddingService {
     return this.limit.hasFreeSlot;
   }
 
+  /** Whether enough connections are left for a request to wait for a lock. */
+  get mayWaitForLock(): boolean {
+    return this.usedConnectionShare < CONNECTION_SHARE.queueing;
+  }
+
   /**
    * Runs a read, write or renewal in a slot. Does not call `execute`, and rejects with a NoSlotError if the
    * request cannot start in time, or with another StorageError if its client has gone.
@@ -142,8 +149,8 @@ export class LoadSheddingService {
   }
 
   /**
-   * Runs the repeat of a delete in a slot, however long it has to wait for one. The caller has to bound the
-   * number of waiting repeats.
+   * Runs the repeat of a delete, or the release of a lock, in a slot, however long it has to wait for one. The
+   * caller has to bound the number of those that wait.
    */
   runRepeat<T>(scope: RepeatScope, execute: () => Promise<T>): Promise<T> {
     const queue = scope === 'inUse' ? this.queues.repeatsInUse : this.queues.repeatsEverywhere;
@@ -192,10 +199,12 @@ export class LoadSheddingService {
     return isRecent(this.answeredAt);
   }
 
-  /** The part of the client connections whose requests run or wait here, from 0 to 1. */
+  /** The part of the client connections whose requests run or wait, from 0 to 1. */
   private get usedConnectionShare(): number {
     const { deletes, reads, writes } = this.queues;
-    return (deletes.unfinished + reads.unfinished + writes.unfinished) / this.maxConnections;
+    return (
+      (deletes.unfinished + reads.unfinished + writes.unfinished + this.lockWaiters) / this.maxConnections
+    );
   }
 
   private maxWaitMs(queue: WorkQueue, deadline: number): number {

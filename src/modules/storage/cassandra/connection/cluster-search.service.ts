@@ -11,7 +11,8 @@ import { StorageError } from '../../storage-error.js';
 import { explainConnectError } from '../errors/advice.js';
 import { isUnauthorized } from '../errors/classification.js';
 import { explain } from '../errors/node-errors.js';
-import { prepareStatements } from '../statements/prepare-statements.js';
+import { listStatements, prepareStatements } from '../statements/prepare-statements.js';
+import type { Statement } from '../statements/statements.js';
 import { assertSessionTables } from '../statements/session-table.js';
 import { connectionOptions } from './client-options.js';
 import { ClusterClient } from './cluster-client.js';
@@ -57,6 +58,7 @@ export class ClusterSearchService extends EventEmitter<{ client: [ClusterClient]
   protected client: ClusterClient | undefined;
   private readonly settings: CassandraSettings;
   private readonly tables: readonly string[];
+  private readonly statements: readonly Statement[];
   /** The root logger, which adds no `request_id`: a search outlasts the request that has caused it. */
   private readonly logger: Logger;
   /** Cancels the latest search. */
@@ -67,6 +69,7 @@ export class ClusterSearchService extends EventEmitter<{ client: [ClusterClient]
     this.logger = logger;
     this.settings = settings.cassandra;
     this.tables = listTables(settings);
+    this.statements = listStatements(settings);
     this.connection = connectionOptions(this.settings);
   }
 
@@ -136,7 +139,7 @@ export class ClusterSearchService extends EventEmitter<{ client: [ClusterClient]
     });
     try {
       assertDatacenterExists(client.datacenter, client.nodes());
-      await prepareStatements(client, this.tables);
+      await prepareStatements(client, this.statements);
       if (client.members().length > 0) await assertSessionTables(client, this.tables);
       const needed = connected.length > 0 ? client.datacenter : undefined;
       if (client.members(needed).length === 0) throw new Error(`no node in ${client.datacenter} is up`);

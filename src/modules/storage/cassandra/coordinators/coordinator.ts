@@ -103,12 +103,12 @@ export class Coordinator {
    * `performance.now()`. Rejects with a NoHostAvailableError or a BusyConnectionError if the request was not
    * sent.
    */
-  async execute(request: BoundStatement, deadline: number): Promise<types.Row | undefined> {
+  async execute(request: BoundStatement, deadline: number): Promise<types.Row[]> {
     if (!this.isAvailable) throw new errors.NoHostAvailableError({ [this.address]: 'down or stalled' });
     if (this.unansweredBytes > MAX_UNANSWERED_BYTES)
       throw new errors.BusyConnectionError(this.address, this.unanswered, 1);
     const result = await this.send(request, deadline);
-    if (isAnswerTo(request, result)) return result.first() ?? undefined;
+    if (isAnswerTo(request, result)) return result.rows ?? [];
     this.options.onMixedUpAnswer?.(this.address);
     throw new MixedUpAnswerError();
   }

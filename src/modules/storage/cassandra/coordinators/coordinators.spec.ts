@@ -69,7 +69,7 @@ class FakeNode {
       };
       const attempt: Attempt = {
         request,
-        answered: (value) => (end(), resolve({ columns, rows: [], first: () => value })),
+        answered: (value) => (end(), resolve({ columns, rows: [{ key: request[0], value }] })),
         failed: (error) => (end(), reject(error)),
       };
       this.waiting.add(attempt);
@@ -107,11 +107,12 @@ function connect(count: number): [FakeNode, FakeNode, FakeNode] {
   return addNodes(count) as [FakeNode, FakeNode, FakeNode];
 }
 
-function execute(request: Partial<BoundStatement> = {}): Promise<unknown> {
-  return client.execute(
+async function execute(request: Partial<BoundStatement> = {}): Promise<unknown> {
+  const [row] = await client.execute(
     { statement: READ, key: 'key', values: ['key'], timestamp: 1, ...request },
     performance.now() + TIMEOUT_MS,
   );
+  return row?.value;
 }
 
 const failureOf = (result: Promise<unknown>): Promise<unknown> => result.catch((error: unknown) => error);

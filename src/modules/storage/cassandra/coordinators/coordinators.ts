@@ -42,11 +42,11 @@ export class Coordinators {
   }
 
   /**
-   * Resolves with the row that a SELECT finds, or with undefined. Rejects with the result of `convertError`.
+   * Resolves with the rows that a SELECT finds; a write has none. Rejects with the result of `convertError`.
    * A write has to be idempotent, because several nodes may execute it. The deadline, a time of
    * `performance.now()`, includes retries and hedges.
    */
-  execute(request: BoundStatement, deadline: number): Promise<types.Row | undefined> {
+  execute(request: BoundStatement, deadline: number): Promise<types.Row[]> {
     const hedgePolicy = this.getOrCreateHedgePolicy(request.statement);
     const onAnswer = (node: Coordinator, overtaken: readonly Attempt[]): void => {
       // A statement at EACH_QUORUM does not count for node health, because a remote node may have delayed it.

@@ -66,7 +66,7 @@ export class RequestExecution {
   private refusals = 0;
   private isSettled = false;
   private timer: NodeJS.Timeout | undefined;
-  private resolve!: (row: types.Row | undefined) => void;
+  private resolve!: (rows: types.Row[]) => void;
   private reject!: (error: Error) => void;
 
   constructor(
@@ -76,8 +76,8 @@ export class RequestExecution {
     this.hedgeDelayMs = planned.hedgePolicy.delayMs;
   }
 
-  /** Resolves with the row that a SELECT finds, or with undefined. Call it only once. */
-  run(): Promise<types.Row | undefined> {
+  /** Resolves with the rows that a SELECT finds; a write has none. Call it only once. */
+  run(): Promise<types.Row[]> {
     return new Promise((resolve, reject) => {
       this.resolve = resolve;
       this.reject = reject;
@@ -124,19 +124,19 @@ export class RequestExecution {
     const attempt: Attempt = { node, sentAt: performance.now() };
     this.attempts.push(attempt);
     node.execute(this.planned.request, this.planned.deadline).then(
-      (row) => this.answered(attempt, row),
+      (rows) => this.answered(attempt, rows),
       (error: Error) => this.failed(attempt, error),
     );
   }
 
-  private answered(attempt: Attempt, row: types.Row | undefined): void {
+  private answered(attempt: Attempt, rows: types.Row[]): void {
     if (this.isSettled) return;
     this.end();
     const { hedgePolicy, request, onAnswer } = this.planned;
     hedgePolicy.recordLatency(performance.now() - attempt.sentAt);
     request.observer?.answered(attempt.node.address);
     onAnswer(attempt.node, this.attempts.slice(0, this.attempts.indexOf(attempt)));
-    this.resolve(row);
+    this.resolve(rows);
   }
 
   private failed(attempt: Attempt, error: Error): void {

@@ -52,6 +52,7 @@ const PERMANENT_CODES = new Set<number>([
 const TOO_LARGE =
   /oversized mutation|mutation of .+ is too large|request is too big|cql message of size .+ exceeds|guardrail column_\w*value_size violated/i;
 const TTL_TOO_LONG = /^ttl is too large|with ttl of \d+ seconds exceeds/;
+const NO_SUCH_TABLE = /^(table .+ does not exist|unconfigured table|Undefined column name)/;
 const ROLES_UNREADABLE = /^Unable to perform auth/;
 const ROLES_TOO_SLOW = /^Unable to perform auth.* timed out/;
 const ROLES_UNAVAILABLE = /^Unable to perform auth.* Cannot achieve consistency level/;
@@ -117,6 +118,16 @@ function unavailable(error: Error, reason: string | undefined, code?: StorageErr
 /** Returns whether the role lacks a permission. This lasts until an operator grants it. */
 export function isMissingGrant(error: unknown): boolean {
   return error instanceof errors.ResponseError && error.code === UNAUTHORIZED && !cannotReadRoles(error);
+}
+
+/**
+ * Returns whether the table of a statement is missing, lacks a column, or is closed to the role. This lasts
+ * until an operator changes the cluster.
+ */
+export function isUnusableTable(error: unknown): error is StorageError {
+  return (
+    error instanceof StorageError && (isMissingGrant(error.cause) || NO_SUCH_TABLE.test(error.detail ?? ''))
+  );
 }
 
 /** Returns whether a guardrail has refused a statement. This lasts until an operator changes the cluster. */

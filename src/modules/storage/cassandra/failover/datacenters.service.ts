@@ -11,6 +11,7 @@ import { isConnectionLoss, toStorageError } from '../errors/classification.js';
 import type { ClusterClient } from '../connection/cluster-client.js';
 import { ClusterConnectionService } from '../connection/cluster-connection.service.js';
 import { Coordinators } from '../coordinators/coordinators.js';
+import { METADATA_STATEMENT_NAMES } from '../statements/metadata-statements.js';
 import {
   type BoundStatement,
   harmlessDelete,
@@ -51,7 +52,7 @@ export class DatacentersService {
   ) {
     this.logger = logger;
     this.checkedTable = defaultTable(settings);
-    for (const operation of STATEMENT_NAMES) hedges.inc({ operation }, 0);
+    for (const operation of [...STATEMENT_NAMES, ...METADATA_STATEMENT_NAMES]) hedges.inc({ operation }, 0);
   }
 
   /** Returns the name of the local datacenter. Throws a StorageError before the first connection. */
@@ -68,11 +69,7 @@ export class DatacentersService {
    * Executes a statement on the nodes of one datacenter. If all connections break meanwhile, or the client is
    * replaced, the statement waits for a new connection, as later statements do, and is sent once more.
    */
-  async execute(
-    datacenter: string,
-    request: BoundStatement,
-    deadline: number,
-  ): Promise<types.Row | undefined> {
+  async execute(datacenter: string, request: BoundStatement, deadline: number): Promise<types.Row[]> {
     for (let isRepeated = false; ; isRepeated = true) {
       const client = await this.connection.clientFor(datacenter, deadline);
       try {

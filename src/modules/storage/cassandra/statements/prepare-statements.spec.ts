@@ -8,6 +8,7 @@ import {
   write,
 } from '../../../../../test/harness/cassandra/real-driver.js';
 import { eventually } from '../../../../../test/harness/poll.js';
+import { METADATA_STATEMENT_NAMES } from './metadata-statements.js';
 import { statementsFor } from './statements.js';
 
 useRealDriver();
@@ -15,7 +16,9 @@ useRealDriver();
 it('prepares the statements before the first request, and keeps one connection', async () => {
   await start();
   const prepares = (): number => node.messages.filter(({ opcode }) => opcode === OPCODE.prepare).length;
-  const distinct = new Set(Object.values(statementsFor('kask.values')).map(({ cql }) => cql)).size;
+  const distinct =
+    new Set(Object.values(statementsFor('kask.values')).map(({ cql }) => cql)).size +
+    METADATA_STATEMENT_NAMES.length;
   expect([prepares(), node.executions().length]).toEqual([distinct, 1]);
   await write();
   expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });

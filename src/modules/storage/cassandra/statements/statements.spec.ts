@@ -1,12 +1,14 @@
 import type { types } from 'cassandra-driver';
 import { SimulatedCassandra } from '../../../../../test/harness/cassandra/simulated-cassandra.js';
 import { stub } from '../../../../../test/harness/stub.js';
+import { Settings } from '../../../../config/settings.js';
+import { listStatements } from './prepare-statements.js';
 import { statementsFor } from './statements.js';
 
 const row = { table: 'kask.values', key: 'key' };
 const statements = statementsFor(row.table);
 
-describe.each(Object.values(statements))('the statement $name', ({ cql, columns, readRow }) => {
+describe.each(listStatements(new Settings()))('the statement $name', ({ cql, columns }) => {
   it('is idempotent: it has no condition, and computes no value', () => {
     expect(cql).not.toMatch(/\bIF\b|\b(now|uuid|current\w+)\(|[+-]/i);
   });
@@ -19,8 +21,12 @@ describe.each(Object.values(statements))('the statement $name', ({ cql, columns,
     const [, list] = /^SELECT (.+) FROM /i.exec(cql) ?? [];
     const selected = list?.split(',').map((column) => column.trim().split(/ AS /i).at(-1));
     expect(columns).toEqual(selected);
-    expect([columns?.[0], typeof readRow]).toEqual(list ? ['key', 'function'] : [undefined, 'undefined']);
+    expect(columns?.[0]).toBe(list && 'key');
   });
+});
+
+it.each(Object.values(statements))('the statement $name converts a row only if it reads one', (statement) => {
+  expect(typeof statement.readRow).toBe(statement.columns ? 'function' : 'undefined');
 });
 
 it('a row without a value is an absent session', () => {

@@ -1,0 +1,64 @@
+import type { IncomingHttpHeaders } from 'node:http';
+import { Injectable, type PipeTransform } from '@nestjs/common';
+import type { Exchange } from '../../http/exchange.js';
+import { ProblemException } from '../../http/problems/problem.exception.js';
+import { type HeldLock, LocksService } from '../locks/locks.service.js';
+import { requireSession } from './session-param.decorator.js';
+import type { Locking } from './sessions.service.js';
+
+const LOCK_HEADER = 'kask-lock';
+const LEASE_HEADER = 'kask-lease';
+/**
+ * Cassandra counts a TTL in whole seconds, and a write needs one of them, so a shorter lease would be of no
+ * use. The longest one has to stay below `gc_grace_seconds` of the metadata table.
+ */
+const LEASE_SECONDS = { min: 3, default: 30, max: 3_600 };
+
+const BAD_TOKEN = new ProblemException(
+  'bad_request',
+  'Kask-Lock must be 16 to 128 letters, digits, hyphens or underscores',
+);
+const BAD_LEASE = new ProblemException(
+  'bad_request',
+  `Kask-Lease must be a whole number of seconds, from ${LEASE_SECONDS.min} to ${LEASE_SECONDS.max}`,
+);
+
+/** Parses `Kask-Lock`, `Kask-Lease` and `Prefer` of a request for a lock. Throws the 400 for the first two. */
+@Injectable()
+export class LockingPipe implements PipeTransform<Exchange, Locking> {
+  transform({ headers }: Exchange): Locking {
+    const token = parseToken(headers);
+    const text = String(headers[LEASE_HEADER] ?? LEASE_SECONDS.default);
+    const leaseSeconds = /^\d+$/.test(text) ? Number(text) : NaN;
+    if (!(leaseSeconds >= LEASE_SECONDS.min && leaseSeconds <= LEASE_SECONDS.max)) throw BAD_LEASE;
+    // RFC 7240 section 4.2.
+    return { token, leaseSeconds, reads: !/\breturn="?minimal\b/i.test(String(headers.prefer)) };
+  }
+}
+
+/** Parses `Kask-Lock` of a request that releases a lock. Throws the 400 for an invalid token. */
+@Injectable()
+export class HeldLockPipe implements PipeTransform<Exchange, HeldLock> {
+  constructor(private readonly locks: LocksService) {}
+
+  transform(exchange: Exchange): HeldLock {
+    return { ...requireSession(exchange), token: parseToken(exchange.headers) };
+  }
+
+  /**
+   * Returns the lock that a write, renewal or delete names, if any, and releases it at the end of the request.
+   * Call this before any other check, so that a refused or abandoned request releases its lock too.
+   */
+  releaseAtEnd(exchange: Exchange): HeldLock | undefined {
+    if (exchange.headers[LOCK_HEADER] === undefined) return undefined;
+    const lock = this.transform(exchange);
+    exchange.onEnd(() => this.locks.releaseInBackground(lock));
+    return lock;
+  }
+}
+
+function parseToken(headers: IncomingHttpHeaders): string {
+  const token = String(headers[LOCK_HEADER] ?? '');
+  if (!/^[\w-]{16,128}$/.test(token)) throw BAD_TOKEN;
+  return token;
+}
