@@ -38,6 +38,12 @@ export interface ClusterOptions {
   isPolite?: boolean;
 }
 
+export interface MetadataOption {
+  /** False leaves out the metadata table, as on a site that has only replaced the Go service. */
+  metadata?: boolean;
+}
+
+const METADATA_TABLE = 'kask_metadata';
 const MEMORY = '/dev/shm';
 /** Memory for the files of all nodes. On a shared disk the nodes would delay each other with each write. */
 const MEMORY_BYTES = 4 * 1024 ** 3;
@@ -187,16 +193,24 @@ export class CassandraCluster {
     );
   }
 
-  /** Creates a keyspace with the session table, with up to three replicas in each datacenter. */
-  async createSessionTables(keyspace: string, tables?: readonly string[]): Promise<void> {
-    await this.withClient((client) => createSessionTables(client, keyspace, tables));
+  /** Creates a keyspace with Kask's tables, with up to three replicas in each datacenter. */
+  async createSessionTables(
+    keyspace: string,
+    tables?: readonly string[],
+    options?: MetadataOption,
+  ): Promise<void> {
+    await this.withClient((client) => createSessionTables(client, keyspace, { tables, ...options }));
   }
 
   /** Creates SERVICE_ROLE with the permissions in docs/run/cassandra.md. */
-  async createServiceRole(keyspace: string, tables: readonly string[]): Promise<void> {
+  async createServiceRole(
+    keyspace: string,
+    tables: readonly string[],
+    { metadata = true }: MetadataOption = {},
+  ): Promise<void> {
     const { username, password } = SERVICE_ROLE;
     await this.execute(`CREATE ROLE ${username} WITH PASSWORD = '${password}' AND LOGIN = true`);
-    for (const table of tables)
+    for (const table of metadata ? [...tables, METADATA_TABLE] : tables)
       for (const permission of ['SELECT', 'MODIFY'])
         await this.execute(`GRANT ${permission} ON TABLE "${keyspace}"."${table}" TO ${username}`);
   }
@@ -261,11 +275,15 @@ export class CassandraCluster {
 export async function createSessionTables(
   client: Client,
   keyspace: string,
-  tables: readonly string[] = ['values'],
+  { tables = ['values'], metadata = true }: { tables?: readonly string[] } & MetadataOption = {},
 ): Promise<void> {
   await client.execute(`CREATE KEYSPACE "${keyspace}" WITH replication = ${replicationOf(client)}`);
   for (const table of tables)
     await client.execute(`CREATE TABLE "${keyspace}"."${table}" (key text PRIMARY KEY, value blob)`);
+  if (metadata)
+    await client.execute(
+      `CREATE TABLE "${keyspace}".${METADATA_TABLE} (key text, item text, value blob, PRIMARY KEY (key, item)) WITH gc_grace_seconds = 10800`,
+    );
 }
 
 /** `{'class': 'NetworkTopologyStrategy', 'eqiad': 3, 'codfw': 3}` for the datacenters of the cluster. */

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { MissingPrerequisite } from '../system/prerequisites.js';
 import { CQL_PORT } from './addresses.js';
-import { CassandraCluster, createSessionTables } from './cluster.js';
+import { CassandraCluster, createSessionTables, type MetadataOption } from './cluster.js';
 import { withClient } from './node-client.js';
 import { CLASS_ARCHIVE } from './jvm.js';
 import { installOnce } from '../system/install-once.js';
@@ -32,12 +32,17 @@ export function sharedCassandra(): SharedCassandra {
   };
 }
 
-/** Creates a keyspace with empty session tables. */
-export async function uniqueKeyspace(tables = ['values']): Promise<TestKeyspace> {
+/** Creates a keyspace with empty tables of sessions, and the metadata table. */
+export async function uniqueKeyspace(tables = ['values'], options?: MetadataOption): Promise<TestKeyspace> {
   const { hosts, port } = sharedCassandra();
   const host = hosts[0] as string;
   const name = `kask_${randomBytes(6).toString('hex')}`;
-  await withClient(host, NO_LOGIN, (client) => createSessionTables(client, name, tables), port);
+  await withClient(
+    host,
+    NO_LOGIN,
+    (client) => createSessionTables(client, name, { tables, ...options }),
+    port,
+  );
   const drop = () => withClient(host, NO_LOGIN, (client) => client.execute(`DROP KEYSPACE ${name}`), port);
   return { name, drop: async () => void (await drop()) };
 }
