@@ -225,7 +225,7 @@ monitoring:
     labels:
       grafana_dashboard: '1'
 
-# Job before each installation and upgrade that creates the keyspace and the table, or reports differences.
+# Job before each installation and upgrade that creates the keyspace and the tables, or reports differences.
 # Disable it afterwards: it gives the password of its role to every new image.
 schema:
   enabled: false
