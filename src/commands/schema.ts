@@ -10,7 +10,12 @@ import { ExitCode, Terminal } from './terminal.js';
 
 type Action = 'print' | 'apply' | 'check';
 
-/** Prints, creates or checks the keyspaces and tables of sessions. */
+interface Tools {
+  admin: CassandraAdmin;
+  terminal: Terminal;
+}
+
+/** Prints, creates or checks the keyspaces and tables. */
 export async function run({ source }: CommandContext, action: Action, replicas?: Replicas): Promise<number> {
   const { settings } = source.load();
   const terminal = new Terminal();
@@ -23,7 +28,7 @@ export async function run({ source }: CommandContext, action: Action, replicas?:
   terminal.showProgress(`connecting to ${settings.cassandra.hosts.join(', ')} …`);
   return admin
     .connect(action === 'apply' ? 'changing' : 'reading', (cluster) =>
-      runOn(cluster, { action, replicas }, terminal),
+      runOn(cluster, { action, replicas }, { admin, terminal }),
     )
     .catch((error: unknown) => reportCassandraFailure(admin.explain(error), terminal));
 }
@@ -36,9 +41,9 @@ function print(cql: string): number {
 async function runOn(
   cluster: ConnectedCluster,
   { action, replicas = cluster.facts.replicas }: { action: Action; replicas?: Replicas },
-  terminal: Terminal,
+  { admin, terminal }: Tools,
 ): Promise<number> {
-  const { facts, neededRelease } = cluster;
+  const { facts } = cluster;
   const unknown = Object.keys(replicas).filter((datacenter) => !(datacenter in facts.replicas));
   if (unknown.length > 0) {
     const fix = `name datacenters of the cluster: ${Object.keys(facts.replicas).join(', ')}`;
@@ -48,36 +53,47 @@ async function runOn(
   if (action === 'print') return print(cluster.schemaCql(replicas));
   terminal.report(ok('cluster', cluster.name));
   for (const each of cluster.ignored) terminal.report(ignoredAddressWarning(each));
-  if (action === 'apply' && neededRelease) {
-    const found = `a node runs Cassandra ${facts.release}, but schema apply needs ${neededRelease} or later`;
-    const fix =
-      'upgrade Cassandra, or create the tables yourself with the columns key text PRIMARY KEY, value blob';
-    terminal.report(fail('release', found, fix));
-    return ExitCode.faults;
-  }
-  if (action === 'apply') await createMissing(cluster, replicas, terminal);
+  if (action === 'apply') await createMissing(cluster, replicas, { admin, terminal });
   for (const result of await cluster.checkSchema(replicas)) terminal.report(result);
   return terminal.counts.fail > 0 ? ExitCode.faults : ExitCode.ok;
 }
 
 /**
  * Creates only missing keyspaces and tables, so that a role that may not create them can run `schema apply`
- * if all exist.
+ * if all tables of sessions exist. The chart runs it before each upgrade, which the metadata table must not
+ * block.
  */
 async function createMissing(
   cluster: ConnectedCluster,
   replicas: Replicas,
-  terminal: Terminal,
+  { admin, terminal }: Tools,
 ): Promise<void> {
-  const fix = 'see nodetool describecluster';
-  for await (const { what, cql } of cluster.findMissing(replicas)) {
+  const { facts, neededRelease } = cluster;
+  for await (const { what, cql, isMetadata } of cluster.findMissing(replicas)) {
+    const fault = isMetadata ? warn : fail;
+    if (neededRelease) {
+      const found = `a node runs Cassandra ${facts.release}, but schema apply needs ${neededRelease} or later`;
+      return terminal.report(
+        fault('release', found, 'upgrade Cassandra, or execute the output of kask schema print'),
+      );
+    }
     terminal.showProgress(`creating the ${what} …`);
-    const { behind, unreached, warnings } = await cluster.changeSchema(cql);
-    if (behind.length > 0) terminal.report(fail(what, `created, but not yet on ${behind.join(', ')}`, fix));
-    else if (unreached.length === 0) terminal.report(ok(what, 'created'));
-    // A node gets the schema from the others when it starts.
-    else
-      terminal.report(warn(what, `created, but not checked on ${unreached.join(', ')}: no connection`, fix));
-    for (const warning of warnings) terminal.report(warn(what, warning));
+    try {
+      const { behind, unreached, warnings } = await cluster.changeSchema(cql);
+      const fix = 'see nodetool describecluster';
+      if (behind.length > 0)
+        terminal.report(fault(what, `created, but not yet on ${behind.join(', ')}`, fix));
+      else if (unreached.length === 0) terminal.report(ok(what, 'created'));
+      // A node gets the schema from the others when it starts.
+      else
+        terminal.report(
+          warn(what, `created, but not checked on ${unreached.join(', ')}: no connection`, fix),
+        );
+      for (const warning of warnings) terminal.report(warn(what, warning));
+    } catch (error) {
+      if (!isMetadata) throw error;
+      const { reason, fix } = admin.explain(error);
+      terminal.report(warn(what, `cannot be created: ${reason}`, fix));
+    }
   }
 }

@@ -3,6 +3,7 @@ import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { resolveNamespaces } from '../../config/namespaces/namespaces.js';
 import type { Settings } from '../../config/settings.js';
 import {
+  asMetadataWarning,
   CassandraAdmin,
   type ClusterState,
   type TestRow,
@@ -35,7 +36,18 @@ const SECOND_READ = {
   slowMs: 500,
 } as const;
 
-type TrialOperation = (typeof OPERATIONS)[number] | typeof SECOND_READ;
+/** These two statements for sessions name only the partition key, so they also fit the metadata table. */
+const METADATA_OPERATIONS = [
+  { what: 'read of metadata at LOCAL_QUORUM', statement: 'get', permission: 'SELECT', slowMs: 20 },
+  {
+    what: 'delete of metadata at LOCAL_QUORUM',
+    statement: 'deleteLocally',
+    permission: 'MODIFY',
+    slowMs: 100,
+  },
+] as const;
+
+type TrialOperation = (typeof OPERATIONS | typeof METADATA_OPERATIONS)[number] | typeof SECOND_READ;
 
 type Table = NonNullable<ClusterState['tables']>[number];
 
@@ -48,14 +60,15 @@ interface Trial {
 
 /**
  * Writes, reads and deletes a row in each table of sessions, in the same way as the service. Also tries the
- * fallback, and a large value. That value comes last, because a lost packet blocks its connection.
+ * metadata table, the fallback, and a large value. That value comes last, because a lost packet blocks its
+ * connection.
  */
 export async function checkSessions(
   settings: Settings,
   cluster: Promise<ClusterState>,
 ): Promise<CheckResult[]> {
   const { local_dc, remote_fallback } = settings.cassandra;
-  const { nodes, tables: all = [], sessionDatacenters = [] } = await cluster;
+  const { nodes, tables: all = [], metadata, sessionDatacenters = [] } = await cluster;
   const hasDatacenter = nodes?.values().some(({ datacenter }) => datacenter === (local_dc ?? datacenter));
   const tables = all.filter(({ isUsable }) => isUsable);
   if (!hasDatacenter || tables.length === 0) return [];
@@ -71,6 +84,7 @@ export async function checkSessions(
       const local = await trialIn(localDatacenter);
       const results: CheckResult[] = [];
       for (const operation of OPERATIONS) results.push(...(await tryOperation(operation, local)));
+      if (metadata?.isUsable) results.push(...(await tryMetadata({ ...local, tables: [metadata] })));
       const remotes = sessionDatacenters.filter((each) => each !== localDatacenter);
       const fallbacks = await Promise.all(remotes.map(async (each) => tryFallback(await trialIn(each))));
       if (results.some(({ verdict }) => verdict === 'fail')) return [...results, ...fallbacks];
@@ -86,6 +100,11 @@ export async function checkSessions(
     const { reason, fix } = admin.explain(error);
     return [fail('sessions', reason, fix)];
   }
+}
+
+async function tryMetadata(trial: Trial): Promise<CheckResult[]> {
+  const results = await Promise.all(METADATA_OPERATIONS.map((operation) => tryOperation(operation, trial)));
+  return results.flat().map(asMetadataWarning);
 }
 
 /** Reads from each table in a remote datacenter, as the service would while the local one is down. */

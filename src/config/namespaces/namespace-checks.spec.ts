@@ -43,6 +43,20 @@ const namespaces = (yaml: string): Record<string, NamespaceConfig> =>
 
 describe('settings of namespaces are refused', () => {
   it.each([
+    ['cassandra.table', 'cassandra: {table: kask_metadata}\nnamespaces: {a: {keys: [a]}}'],
+    ['previous', `previous: {table: kask_metadata, until: ${UNTIL}}`],
+    ['namespaces.a.table', 'namespaces: {a: {keys: [a], table: kask.kask_metadata}}'],
+    [
+      'namespaces.a.previous',
+      `namespaces: {a: {keys: [a], table: a, previous: {table: kask_metadata, until: ${UNTIL}}}}`,
+    ],
+  ])('the metadata table in %s', (path, yaml) =>
+    expect(faults(yaml)).toEqual([
+      `${path} names kask.kask_metadata; expected another table, because Kask keeps its locks in this one`,
+    ]),
+  );
+
+  it.each([
     [
       'overlapping paths',
       'namespaces: {a: {base_uri: /v1/a, table: a}}',

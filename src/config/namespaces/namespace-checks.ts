@@ -2,7 +2,7 @@ import { type ValidationReport, quote } from '../reader/validation-report.js';
 import { haveCommonRows } from '../files/key-files.js';
 import { KeyPattern } from './key-pattern.js';
 import type { NamespaceSettings } from '../sections/namespace-settings.js';
-import { type NamespaceConfig, resolveNamespaces, OTHER_NAMESPACE } from './namespaces.js';
+import { metadataTable, type NamespaceConfig, resolveNamespaces, OTHER_NAMESPACE } from './namespaces.js';
 import type { Settings } from '../settings.js';
 
 /**
@@ -47,6 +47,7 @@ export function checkNamespaces(
   checkClients(settings, all, report);
   for (const path of new Set(all.map(({ base_uri }) => base_uri))) checkPath(path, all, report);
   checkKeyspaces(settings, report);
+  checkMetadataTable(settings, report);
   for (const [i, namespace] of all.entries()) {
     const { name, default_ttl, max_ttl } = namespace;
     if (max_ttl !== undefined && max_ttl < default_ttl)
@@ -182,6 +183,24 @@ function checkKeyspaces({ cassandra, previous, namespaces = {} }: Settings, repo
         `is ${own.table} without a keyspace, while previous.table is in another one`,
         `${before}.${own.table}, if its sessions stay there`,
       );
+}
+
+/** Refuses the metadata table as a current or previous table of sessions. */
+function checkMetadataTable(settings: Settings, report: ValidationReport): void {
+  const { cassandra, previous, namespaces } = settings;
+  const reserved = metadataTable(settings);
+  const places = { ...namespaces, [OTHER_NAMESPACE]: { table: cassandra.table, previous } };
+  for (const [name, own] of Object.entries(places))
+    for (const [setting, table] of [
+      ['table', own.table],
+      ['previous', own.previous?.table],
+    ] as const)
+      if (table === reserved || `${cassandra.keyspace}.${table}` === reserved)
+        report.fault(
+          settingPath({ name }, setting),
+          `names ${reserved}`,
+          'another table, because Kask keeps its locks in this one',
+        );
 }
 
 /** Checks that `previous` differs from the current place, and that the move harms no other namespace. */

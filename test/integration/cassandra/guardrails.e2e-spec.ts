@@ -33,7 +33,9 @@ const STRICTEST = {
     `fields_per_udt in_select_cartesian_product items_per_collection materialized_views_per_table
      minimum_replication_factor partition_keys_in_select secondary_indexes_per_table`,
   ),
-  ...setAll(2, 'fail_threshold', 'columns_per_table keyspaces tables'),
+  keyspaces_fail_threshold: 2,
+  columns_per_table_fail_threshold: 3,
+  tables_fail_threshold: 4,
   collection_size_fail_threshold: '1B',
   page_size_fail_threshold: 10,
   page_size_warn_threshold: 1,
@@ -156,8 +158,12 @@ describe('a cluster with every guardrail as strict as Kask allows', () => {
     const { stdout, failures } = await run('schema apply', { keyspace: 'second', authentication: CREATOR });
     expect(failures).toEqual([]);
     expect(stdout).toContain(`system.peers: the row for ${address} has no datacenter, and is ignored`);
-    expect(stdout).toContain('ok    keyspace: created\nok    table: created\n');
-    expect(stdout).toMatch(/^warn +table: Guardrail table_properties violated: .*gc_grace_seconds/m);
+    expect(stdout.match(/(?<=^ok {4}).*(?=: created$)/gm)).toEqual([
+      'keyspace "second"',
+      'table "second"."values"',
+      'table "second"."kask_metadata"',
+    ]);
+    expect(stdout).toMatch(/^warn +table \S+: Guardrail table_properties violated: .*gc_grace_seconds/m);
   });
 
   it('names the guardrail that refuses one more table', async () => {
@@ -166,6 +172,15 @@ describe('a cluster with every guardrail as strict as Kask allows', () => {
       status: 1,
       failures: [expect.stringMatching(`Guardrail tables violated: .* ${SEE_GUARDRAILS}`)],
     });
+  });
+
+  it('only warns if the guardrail refuses the metadata table', async () => {
+    await cluster.execute('DROP TABLE sessions.kask_metadata');
+    const { status, stdout } = await run('schema apply', { authentication: CREATOR });
+    expect(status).toBe(0);
+    expect(stdout).toMatch(
+      RegExp(`^warn .+"kask_metadata": cannot be created: Guardrail tables .+ ${SEE_GUARDRAILS}`, 'm'),
+    );
   });
 });
 
@@ -229,7 +244,9 @@ describe('two datacenters with guardrails that take a feature from Kask', () => 
     await cluster.execute('ALTER ROLE creator WITH SUPERUSER = true');
     await cluster.terminate(down);
     const { stdout } = await run('schema apply', { table: 'third', authentication: CREATOR });
-    expect(stdout).toContain(`warn  table: created, but not checked on ${down.address}:9042`);
+    expect(stdout).toContain(
+      `warn  table "sessions"."third": created, but not checked on ${down.address}:9042`,
+    );
   });
 });
 

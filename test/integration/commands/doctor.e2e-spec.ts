@@ -76,6 +76,7 @@ describe('kask doctor', () => {
       expect(stdout).toContain(`ok    ${what}: `);
     for (const what of ['write at LOCAL_QUORUM', 'read at LOCAL_QUORUM', 'delete at EACH_QUORUM', 'clock'])
       expect(stdout).toMatch(new RegExp(`^(ok|warn) +${what}: `, 'm'));
+    expect(stdout.match(/\w+(?= of metadata at LOCAL_QUORUM: [\d.]+ ms)/g)).toEqual(['read', 'delete']);
     expect(stdout).not.toContain('system_auth');
     expect(stdout).toContain('warn  service: not asked: ');
     const { rows } = await withClient(
@@ -85,6 +86,15 @@ describe('kask doctor', () => {
       port,
     );
     expect(rows).toEqual([]);
+  });
+
+  it('only warns of a missing metadata table, and does not try it', async () => {
+    const bare = await uniqueKeyspace(['values'], { metadata: false });
+    const { status, stdout } = await doctor(cassandra({ keyspace: bare.name })).finally(() => bare.drop());
+    expect(status).toBe(0);
+    expect(stdout.match(/.*metadata.*/g)).toEqual([
+      expect.stringMatching(/^warn {2}table \S+: missing; .+ no locks, .+ -> run kask schema apply/),
+    ]);
   });
 
   it('reports a host without an address, and a port that refuses connections', async () => {
@@ -224,6 +234,43 @@ describe('kask doctor and a cluster with passwords, TLS and guardrails', () => {
       expect.stringMatching(`^delete .*"values": ${FORBIDDEN}: .* -> .*write_consistency_levels_disallowed`),
       refusal('delete at EACH_QUORUM', 'MODIFY'),
     ]);
+  });
+
+  describe('with a role that may use only the table of sessions', () => {
+    const keyspace = 'replaced';
+    const run = async (command: string, authentication = SERVICE_ROLE) => {
+      const kask = KaskProcess.spawn(settings({ keyspace, authentication }), { args: command.split(' ') });
+      return { status: await kask.exited, lines: kask.stdout.match(/.*kask_metadata.*/g) };
+    };
+    beforeAll(async () => {
+      await cluster.createSessionTables(keyspace, ['values'], { metadata: false });
+      for (const permission of ['SELECT', 'MODIFY'])
+        await cluster.execute(`GRANT ${permission} ON TABLE ${keyspace}."values" TO kask`);
+    });
+
+    it('kask schema apply succeeds, and warns that it cannot create the metadata table', async () =>
+      expect(await run('schema apply')).toEqual({
+        status: 0,
+        lines: [
+          expect.stringMatching(
+            /^warn .+ cannot be created: .+ no CREATE permission .+ -> let an administrator/,
+          ),
+          expect.stringMatching(/^warn .+ missing; .+ no locks/),
+        ],
+      }));
+
+    it('warns of each missing permission on the metadata table, with its GRANT', async () => {
+      await run('schema apply', SUPERUSER);
+      const grant = (permission: string): unknown =>
+        expect.stringMatching(
+          `^warn .+ no ${permission} permission .+ no locks, .+ -> GRANT ${permission} ON TABLE "replaced"."kask_metadata" TO "kask";$`,
+        );
+      expect((await run('doctor')).lines).toEqual([
+        expect.stringMatching(/^ok +table /),
+        grant('SELECT'),
+        grant('MODIFY'),
+      ]);
+    });
   });
 
   it.each<[string, Parameters<typeof settings>, RegExp]>([

@@ -52,6 +52,7 @@ describe('kask schema', () => {
     await execute(...statementsIn(printed.stdout));
     const checked = await schema(['check']);
     expect(checked.status).toBe(0);
+    expect(checked.stdout).toContain(`ok    table "${keyspace}"."kask_metadata": `);
     expect(optionWarnings(checked)).toEqual([]);
   });
 
@@ -67,7 +68,7 @@ describe('kask schema', () => {
     expect(runs.map(({ status }) => status)).toEqual([0, 0, 0]);
     const id = `SELECT id, gc_grace_seconds FROM system_schema.tables WHERE keyspace_name = '${keyspace}'`;
     const made = await execute(id);
-    expect(made).toHaveLength(1);
+    expect(made).toHaveLength(2);
     const again = await schema(['apply']);
     expect(again).toMatchObject({ status: 0, stderr: '' });
     expect(again.stdout).not.toContain('created');
@@ -88,10 +89,12 @@ describe('kask schema', () => {
         `ok    table "${keyspace}"."anonymous": created`,
         `ok    keyspace "${keyspace}_seen": created`,
         `ok    table "${keyspace}_seen"."seen": created`,
+        `ok    table "${keyspace}"."kask_metadata": created`,
         expect.stringMatching(/^fail {2}table "\w+"."old": missing, but the setting `previous` contains it/),
       ]);
       expect((await execute(tables)).map((row) => row.get('table_name') as string)).toEqual([
         'anonymous',
+        'kask_metadata',
         'values',
         'seen',
       ]);

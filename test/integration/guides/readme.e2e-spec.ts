@@ -131,7 +131,7 @@ describe('README.md and ways-to-start.md', () => {
     };
     const [schema = '', serve = ''] = commandsOf('Cassandra');
     const variables = Object.entries(env).map((pair) => pair.join('='));
-    expect(run(`env ${variables.join(' ')} ${schema}`)).toMatch(/table: created/);
+    expect(run(`env ${variables.join(' ')} ${schema}`)).toMatch(/table \S+"values": created/);
     const kask = await start(serve, env);
     await untilReady(kask);
     expect((await fetch(kask.url('key'), { method: 'POST', body: 'value' })).status).toBe(201);

@@ -120,12 +120,12 @@ describe('the service', () => {
     expect(warnings).toEqual([expect.stringMatching(/authentication: none: every client/)]);
   });
 
-  it('serves after the schema command has created its table', async () => {
+  it('serves after the schema command has created its tables', async () => {
     const { command = [] } = services['schema'] as Service;
     const { stdout } = await execute(MAIN, [...command, '--config', CONFIG], {
       env: { ...process.env, ...env },
     });
-    expect(stdout).toMatch(/table.*created/);
+    expect(stdout.match(/\w+(?=": created$)/gm)).toEqual([keyspace.name, 'values', 'kask_metadata']);
     kask = await KaskProcess.start({}, { env, program: () => [MAIN, '--config', CONFIG] });
     expect((await fetch(kask.url('key'), { method: 'POST', body: 'value' })).status).toBe(201);
     expect(await (await fetch(kask.url('key'))).text()).toBe('value');

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { OPCODE } from '../../harness/cassandra/frames.js';
 import { MisbehavingNode } from '../../harness/cassandra/misbehaving-node.js';
+import { rows, TYPE } from '../../harness/cassandra/results.js';
 import { createCertificates } from '../../harness/http/certificates.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 
@@ -149,7 +150,22 @@ it('doctor does not advise to start a node that is down, or was removed', async 
 it('schema apply names the release of Cassandra that it needs, and creates nothing on an older one', async () => {
   node.release = '3.11.17';
   const { stdout } = await run('schema apply');
-  expect(stdout).toContain('a node runs Cassandra 3.11.17, but schema apply needs 4.0 or later');
+  expect(stdout).toContain(
+    'fail  release: a node runs Cassandra 3.11.17, but schema apply needs 4.0 or later',
+  );
+  expect(changesAt(node)).toEqual([]);
+});
+
+it('schema apply only warns on an older release if the tables of sessions exist', async () => {
+  node.release = '3.11.17';
+  node.replication = { class: 'NetworkTopologyStrategy', eqiad: '1' };
+  node.on(OPCODE.query, (message, from) => {
+    const query = String(message.body);
+    if (!query.includes('system_schema.tables') || query.includes('kask_metadata')) return true;
+    return from.reply(message, OPCODE.result, rows({ comment: TYPE.text }, [['']]));
+  });
+  const kask = await run('schema apply');
+  expect([await kask.exited, kask.stdout]).toEqual([0, expect.stringMatching(/^warn +release: .* 3.11.17/m)]);
   expect(changesAt(node)).toEqual([]);
 });
 

@@ -16,6 +16,7 @@ import { quoted } from './statements/statements.js';
 export type { IgnoredAddress } from './admin/operator-client.js';
 export type { TestRow } from './admin/test-row.js';
 export type { FailoverState } from './failover/failover.service.js';
+export { asMetadataWarning } from './schema/schema-checks.js';
 export type { ConnectedCluster, Replicas };
 
 /** Time limit for connecting to the cluster and reading its whole state. */

@@ -1,6 +1,6 @@
 import type { Client, Host } from 'cassandra-driver';
 import type { CheckResult } from '../../../../config/check-result.js';
-import { listTables } from '../../../../config/namespaces/namespaces.js';
+import { listTables, metadataTable } from '../../../../config/namespaces/namespaces.js';
 import type { Settings } from '../../../../config/settings.js';
 import {
   type ClockState,
@@ -19,7 +19,7 @@ import {
   readLiveSchema,
 } from '../schema/live-schema.js';
 import { checkRoles } from '../schema/role-checks.js';
-import { checkSchema } from '../schema/schema-checks.js';
+import { checkSchema, isMetadataTable } from '../schema/schema-checks.js';
 import { sessionSchemas } from '../schema/session-schema.js';
 import { isSessionTable } from '../statements/session-table.js';
 import { parseTable, qualified } from '../statements/statements.js';
@@ -38,13 +38,22 @@ const CLOCK_READINGS = 3;
  */
 type CommitLogSync = 'batch' | 'group' | 'periodic' | 'not permitted' | undefined;
 
+/** `name` is `keyspace.table`, and `cqlName` its quoted form. */
+interface TableReport {
+  name: string;
+  cqlName: string;
+  isUsable: boolean;
+  graceSeconds?: number;
+}
+
 /** The facts about a cluster that decide whether it can keep sessions. */
 export interface ClusterReport extends Omit<OperatorCluster, 'client'> {
   /** The nodes of all datacenters, by IP address. */
   nodes: ReadonlyMap<string, LiveNode>;
   sessionDatacenters: string[];
-  /** The tables of the settings. `name` is `keyspace.table`, and `cqlName` its quoted form. */
-  tables: { name: string; cqlName: string; isUsable: boolean; graceSeconds?: number }[];
+  /** The tables of sessions. */
+  tables: TableReport[];
+  metadata: TableReport;
   schemaResults: CheckResult[];
   /** Empty if Kask connects without a password. */
   roleResults: CheckResult[];
@@ -62,19 +71,23 @@ export async function readClusterReport(
   const hosts = client.members().filter((host) => !local_dc || host.datacenter === local_dc);
   const offsetMs = medianOffset(await Promise.all(hosts.map((host) => measureNodeClock(client, host))));
   const commitLogSyncs = await Promise.all(hosts.map((host) => readCommitLogSync(client, host)));
-  const live = await readLiveSchema(client, listTables(settings).map(parseTable));
+  const live = await readLiveSchema(
+    client,
+    [...listTables(settings), metadataTable(settings)].map(parseTable),
+  );
   const systemAuth = authentication && (await readKeyspace(client, 'system_auth'));
-  const tables = listTables(settings).map((name) => {
+  const reportTable = (name: string, hasColumns: typeof isSessionTable): TableReport => {
     const cqlName = qualified(parseTable(name));
     const { columns = [], options } = live.tables.get(cqlName) ?? {};
     const graceSeconds = options?.gc_grace_seconds as number | undefined;
-    return { name, cqlName, isUsable: isSessionTable(columns), graceSeconds };
-  });
+    return { name, cqlName, isUsable: hasColumns(columns), graceSeconds };
+  };
   return {
     ...cluster,
     nodes: new Map(live.nodes.map((node) => [parseIpAddress(node), node])),
     sessionDatacenters: datacentersWithSessions(live),
-    tables,
+    tables: listTables(settings).map((name) => reportTable(name, isSessionTable)),
+    metadata: reportTable(metadataTable(settings), isMetadataTable),
     schemaResults: checkSchema(live, sessionSchemas(settings, deriveClusterFacts(live.nodes)), local_dc),
     roleResults: systemAuth ? checkRoles(systemAuth, live.nodes) : [],
     clock:

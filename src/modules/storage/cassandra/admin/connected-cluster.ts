@@ -73,18 +73,18 @@ export class ConnectedCluster {
 
   /**
    * Yields each missing keyspace and table, with the statement for `changeSchema`. Execute it before taking
-   * the next one, because tables may share a keyspace. `what` is the label for the output: "keyspace" or
-   * "table", followed by its name if the settings have several tables.
+   * the next one, because tables may share a keyspace. `what` is the label for the output.
    */
-  async *findMissing(replicas: Replicas): AsyncGenerator<{ what: string; cql: string }> {
-    const schemas = this.schemas(replicas).filter(({ isPrevious }) => !isPrevious);
-    const label = (what: string, name: string) => (schemas.length > 1 ? `${what} ${name}` : what);
-    for (const schema of schemas) {
+  async *findMissing(
+    replicas: Replicas,
+  ): AsyncGenerator<{ what: string; cql: string; isMetadata?: boolean }> {
+    for (const schema of this.schemas(replicas).filter(({ isPrevious }) => !isPrevious)) {
       const { keyspace, table } = buildCreateStatements(schema);
       const live = await readLiveSchema(this.client, [schema]);
       if (!live.keyspaces.has(schema.keyspace))
-        yield { what: label('keyspace', quoted(schema.keyspace)), cql: keyspace };
-      if (!live.tables.has(qualified(schema))) yield { what: label('table', qualified(schema)), cql: table };
+        yield { what: `keyspace ${quoted(schema.keyspace)}`, cql: keyspace };
+      if (!live.tables.has(qualified(schema)))
+        yield { what: `table ${qualified(schema)}`, cql: table, isMetadata: schema.isMetadata };
     }
   }
 

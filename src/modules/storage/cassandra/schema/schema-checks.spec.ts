@@ -12,6 +12,8 @@ const KEYSPACE: LiveKeyspace = {
   durableWrites: true,
 };
 const DEFAULT_TABLE = '"kask"."values"';
+const METADATA_TABLE = '"kask"."kask_metadata"';
+const SESSION_COLUMNS = ['key text partition_key', 'value blob regular'];
 
 type Sizes = Record<string, number>;
 
@@ -37,13 +39,13 @@ const withNamespaces = (namespaces: Record<string, Partial<NamespaceSettings>>) 
 /** The schema that `kask schema apply` creates in two datacenters. */
 function live(changes: Partial<LiveSchema> = {}, settings?: Partial<Settings>): LiveSchema {
   const schemas = schemasOf(settings);
-  const columns = ['key text partition_key', 'value blob regular'];
   return {
     nodes: nodesOf(TWO),
     keyspaces: new Map(schemas.map(({ keyspace }) => [keyspace, KEYSPACE])),
     tables: new Map(
       schemas.map((schema) => {
         const options = schema.options.map(({ name, value }) => [name, value]);
+        const columns = schema.isMetadata ? ['item text clustering', ...SESSION_COLUMNS] : SESSION_COLUMNS;
         return [qualified(schema), { columns, options: Object.fromEntries(options) }];
       }),
     ),
@@ -52,12 +54,15 @@ function live(changes: Partial<LiveSchema> = {}, settings?: Partial<Settings>): 
   };
 }
 
-/** The same with other options, or other columns, of the default table. */
-function withTable(options: Record<string, unknown>, columns?: string[]): LiveSchema {
-  const table = live().tables.get(DEFAULT_TABLE) as LiveTable;
+/** The same with other options, or other columns, of one table. */
+function withTable(options: Record<string, unknown>, columns?: string[], name = DEFAULT_TABLE): LiveSchema {
+  const table = live().tables.get(name) as LiveTable;
   const changed = { columns: columns ?? table.columns, options: { ...table.options, ...options } };
-  return live({ tables: new Map([[DEFAULT_TABLE, changed]]) });
+  return live({ tables: new Map([...live().tables, [name, changed]]) });
 }
+
+const withoutTable = (name: string): LiveSchema =>
+  live({ tables: new Map([...live().tables].filter(([each]) => each !== name)) });
 
 const withKeyspace = (changes: Partial<LiveKeyspace>, sizes: Sizes = TWO): LiveSchema =>
   live({ nodes: nodesOf(sizes), keyspaces: new Map([['kask', { ...KEYSPACE, ...changes }]]) });
@@ -132,7 +137,19 @@ it.each<[string, ...Parameters<typeof faults>]>([
   ],
   [
     'fail table "kask"."values": missing -> run kask schema apply as a role with CREATE',
-    live({ tables: new Map() }),
+    withoutTable(DEFAULT_TABLE),
+  ],
+  [
+    `warn table ${METADATA_TABLE}: missing; .+ no locks, .+ PHP handler .+ -> run kask schema apply .+ grant SELECT and MODIFY`,
+    withoutTable(METADATA_TABLE),
+  ],
+  [
+    `warn table ${METADATA_TABLE}: has the wrong columns: key text partition_key, value blob regular; .+ no locks, .+ -> drop it`,
+    withTable({}, SESSION_COLUMNS, METADATA_TABLE),
+  ],
+  [
+    `warn gc_grace_seconds: is 864000. Recommended: 10800.+ -> ALTER TABLE ${METADATA_TABLE} WITH gc_grace_seconds = 10800;`,
+    withTable({ gc_grace_seconds: 10 * DAY }, undefined, METADATA_TABLE),
   ],
   ['fail table "kask"."values": has the wrong columns: key blob', withTable({}, ['key blob partition_key'])],
   ['warn cassandra.local_dc: not set; the cluster has codfw, eqiad', live(), {}, ''],
@@ -182,6 +199,7 @@ it('reports each keyspace and each table once', () => {
     'table "kask"."values"',
     'table "kask"."anonymous"',
     'table "echo"."seen"',
+    `table ${METADATA_TABLE}`,
     'default_ttl',
   ]);
   expect(results.at(-1)?.found).toMatch(/^0 for "echo"\."seen": sessions never expire/);

@@ -4,6 +4,7 @@ import { secondsToLastExpiry } from './last-expiry.js';
 import type { LiveSchema } from './live-schema.js';
 import {
   alterTable,
+  columnsOf,
   LEVELED,
   type OptionValue,
   type SessionSchema,
@@ -14,6 +15,8 @@ import { literal, qualified, quoted, type TableName } from '../statements/statem
 import { MIN_CLOSED_SECONDS } from '../../session.store.js';
 
 const APPLY_ADVICE = 'run kask schema apply as a role with CREATE';
+/** The columns of the metadata table, in the form and order of `LiveTable.columns`. */
+const METADATA_COLUMNS = 'item text clustering,key text partition_key,value blob regular';
 /** The fewest replicas in a datacenter with which a quorum survives the loss of one node. */
 export const RECOMMENDED_REPLICAS = 3;
 
@@ -35,9 +38,26 @@ export function checkSchema(
       const of = keyspaces.size > 1 ? ` of ${quoted(schema.keyspace)}` : '';
       return checkKeyspace(live, schema, { of, localDatacenter });
     }),
-    ...schemas.flatMap((schema) => checkTable(live, schema)),
-    ...checkTtl(schemas.filter(({ isPrevious }) => !isPrevious)),
+    ...schemas.flatMap((schema) =>
+      checkTable(live, schema).map((result) => (schema.isMetadata ? asMetadataWarning(result) : result)),
+    ),
+    ...checkTtl(schemas.filter(({ isPrevious, isMetadata }) => !isPrevious && !isMetadata)),
   ];
+}
+
+/** Turns a failure of the metadata table into a warning, because sessions work without that table. */
+export function asMetadataWarning(result: CheckResult): CheckResult {
+  if (result.verdict !== 'fail') return result;
+  return warn(
+    result.what,
+    `${result.found}; without this table Kask has no locks, which the PHP handler needs by default`,
+    result.fix,
+  );
+}
+
+/** Returns whether the columns are exactly those of the metadata table. */
+export function isMetadataTable(columns: readonly string[]): boolean {
+  return columns.join() === METADATA_COLUMNS;
 }
 
 function checkDatacenter({ nodes }: LiveSchema, name: string | undefined): CheckResult {
@@ -110,27 +130,32 @@ function checkTable(live: LiveSchema, schema: SessionSchema): CheckResult[] {
   const table = live.tables.get(qualified(schema));
   if (!table && schema.isPrevious)
     return [fail(what, 'missing, but the setting `previous` contains it', 'correct or remove this setting')];
-  if (!table) return live.keyspaces.has(schema.keyspace) ? [fail(what, 'missing', APPLY_ADVICE)] : [];
-  if (!isSessionTable(table.columns)) {
-    const fix = 'name another table in the configuration, and run kask schema apply as a role with CREATE';
-    return [fail(what, `has the wrong columns: ${table.columns.join(', ')}`, fix)];
+  const create = schema.isMetadata
+    ? `${APPLY_ADVICE}, and grant SELECT and MODIFY on the table`
+    : APPLY_ADVICE;
+  if (!table) return live.keyspaces.has(schema.keyspace) ? [fail(what, 'missing', create)] : [];
+  if (!(schema.isMetadata ? isMetadataTable : isSessionTable)(table.columns)) {
+    const fix = schema.isMetadata
+      ? 'drop it if no other program needs it'
+      : 'name another table in the configuration';
+    return [fail(what, `has the wrong columns: ${table.columns.join(', ')}`, `${fix}; then ${create}`)];
   }
   const differences = schema.options.flatMap((option): CheckResult[] => {
     const fault = optionFault(option, table.options[option.name], { ...schema, ...live });
     return fault ? [{ ...warn(option.name, fault, alterTable(schema, option)), code: 'table_option' }] : [];
   });
   const count = schema.options.length;
-  const found = `key text PRIMARY KEY, value blob; ${count - differences.length} of ${count} options as recommended`;
+  const found = `${columnsOf(schema)}; ${count - differences.length} of ${count} options as recommended`;
   return [ok(what, found), ...differences];
 }
 
 function optionFault(
   { name, value, reason }: TableOption,
   found: unknown,
-  { ttlSeconds, fixedTtlSeconds, isPrevious, hintWindowSeconds }: SessionSchema & LiveSchema,
+  { ttlSeconds, fixedTtlSeconds, isPrevious, isMetadata, hintWindowSeconds }: SessionSchema & LiveSchema,
 ): string | undefined {
   if (name === 'compaction' && matchesRecommendation(LEVELED.value, found)) return undefined;
-  if (name !== 'gc_grace_seconds')
+  if (name !== 'gc_grace_seconds' || isMetadata)
     return matchesRecommendation(value, found)
       ? undefined
       : `is ${describe(found)}. Recommended: ${describe(value)}. ${reason}`;

@@ -26,7 +26,9 @@ const withoutComments = (cql: string): string =>
 it('prints the reason above each option', () => {
   const lines = describeSchemas(schemasOf()).split('\n');
   const above = lines.flatMap((line, i) => (/^ +(WITH|AND) /.test(line) ? [lines[i - 1]] : []));
-  expect(above).toEqual(schemasOf()[0].options.map((): unknown => expect.stringMatching(/^ +-- /)));
+  // The metadata table follows, whose first option has a reason of its own.
+  const explained = schemasOf()[0].options.length + 1;
+  expect(above.filter((line) => /^ +-- /.test(line!))).toEqual(above.slice(0, explained));
 });
 
 it.each([{}, { default_ttl: 0 }])('deletes are kept for 31 days without max_ttl: %j', (settings) =>
@@ -51,7 +53,16 @@ it('deletes are kept at least as long as the sessions of each table', () => {
     ['anonymous', YEAR],
     ['values', YEAR],
     ['seen', 864_000],
+    ['kask_metadata', 10_800],
   ]);
+});
+
+it('the metadata table has a clustering column, and the other options of a table of sessions', () => {
+  const [sessions, metadata] = schemasOf();
+  expect(withoutComments(buildCreateStatements(metadata!).table)).toContain(
+    '"kask"."kask_metadata" (key text, item text, value blob, PRIMARY KEY (key, item)) WITH gc_grace_seconds = 10800 AND',
+  );
+  expect(metadata!.options.slice(1)).toEqual(sessions.options.slice(1));
 });
 
 it('previous tables are not created, and shared keyspaces and reasons are printed once', () => {
@@ -61,6 +72,7 @@ it('previous tables are not created, and shared keyspaces and reasons are printe
     'CREATE KEYSPACE IF NOT EXISTS "kask"',
     'CREATE TABLE IF NOT EXISTS "kask"."values"',
     'CREATE TABLE IF NOT EXISTS "kask"."anonymous"',
+    'CREATE TABLE IF NOT EXISTS "kask"."kask_metadata"',
   ]);
   expect(cql.match(/-- Each write sets its own TTL/g)).toHaveLength(1);
 });

@@ -1,6 +1,7 @@
 import {
   longestTtl,
   maxTtl,
+  metadataTable,
   resolveNamespaces,
   listTables,
 } from '../../../../config/namespaces/namespaces.js';
@@ -32,7 +33,7 @@ export interface ClusterFacts {
   release: string;
 }
 
-/** The recommended schema for a table of sessions. */
+/** The recommended schema for a table of sessions, or for the metadata table. */
 export interface SessionSchema extends TableName {
   replicas: Replicas;
   options: readonly TableOption[];
@@ -46,6 +47,8 @@ export interface SessionSchema extends TableName {
    * Whether the table appears only in a `previous` setting, as the source of a move. Kask does not create it.
    */
   isPrevious: boolean;
+  /** Whether this is the metadata table, without which sessions still work. */
+  isMetadata: boolean;
 }
 
 /** The oldest release of Cassandra that has all recommended options. Later ones accept its CQL. */
@@ -57,23 +60,28 @@ const MAX_COMMENT_COLUMNS = 97;
 const REPLICATION_REASON =
   'With three replicas, a quorum survives the loss of one node. Deletes wait only for the datacenters in this list.';
 
-/** Returns the schema of every table in the settings, the default one first. */
+/** Returns the schema of every table: first the default one, and last the metadata table. */
 export function sessionSchemas(settings: Settings, { replicas, release }: ClusterFacts): SessionSchema[] {
   const namespaces = resolveNamespaces(settings);
   const compaction = Number.parseInt(release) < 5 ? LEVELED : UNIFIED;
-  return listTables(settings).map((name) => {
+  // Old releases lack some of these options.
+  const tuning = isSupported(release) ? [compaction, ...OPTIONS] : [];
+  return [...listTables(settings), metadataTable(settings)].map((name) => {
+    const isMetadata = name === metadataTable(settings);
     const ttlSeconds = longestTtl(settings, name);
-    const isPrevious = namespaces.every(({ table }) => table !== name);
-    const grace = gcGrace(ttlSeconds || maxTtl({ default_ttl: 0, max_ttl: settings.max_ttl }));
+    const isPrevious = !isMetadata && namespaces.every(({ table }) => table !== name);
+    const grace = isMetadata
+      ? METADATA_GRACE
+      : gcGrace(ttlSeconds || maxTtl({ default_ttl: 0, max_ttl: settings.max_ttl }));
     return {
       ...parseTable(name),
       replicas,
-      // The other options are not worth a change of a table that is soon dropped, and old releases lack some
-      // of them.
-      options: isPrevious || !isSupported(release) ? [grace] : [grace, compaction, ...OPTIONS],
+      // The other options are not worth a change of a table that is soon dropped.
+      options: isPrevious ? [grace] : [grace, ...tuning],
       ttlSeconds,
       fixedTtlSeconds: longestTtl(settings, name, 0),
       isPrevious,
+      isMetadata,
     };
   });
 }
@@ -94,6 +102,13 @@ function gcGrace(ttlSeconds: number): TableOption {
       'Kask shortens every TTL to this time. At least ten days, in case TTLs were longer before.',
   };
 }
+
+const METADATA_GRACE: TableOption = {
+  name: 'gc_grace_seconds',
+  value: 3 * 3600,
+  reason:
+    'At least the longest lease of a lock, and the default window for hints. A longer time only keeps tombstones.',
+};
 
 /** The recommended compaction for Cassandra 5.0 and later. */
 const UNIFIED: TableOption = {
@@ -175,17 +190,27 @@ export function buildCreateStatements(schema: SessionSchema): { keyspace: string
   return {
     keyspace: `${comment(REPLICATION_REASON)}CREATE KEYSPACE IF NOT EXISTS ${quoted(keyspace)} WITH replication = ${replication(replicas)}`,
     table: [
-      `CREATE TABLE IF NOT EXISTS ${qualified(schema)} (key text PRIMARY KEY, value blob)`,
+      `CREATE TABLE IF NOT EXISTS ${qualified(schema)} (${columnsOf(schema)})`,
       ...assignments.map((lines) => lines.replaceAll(/^/gm, '  ')),
     ].join('\n'),
   };
+}
+
+/** Returns the columns and the primary key of a table, as CQL. */
+export function columnsOf({ isMetadata }: SessionSchema): string {
+  return isMetadata
+    ? 'key text, item text, value blob, PRIMARY KEY (key, item)'
+    : 'key text PRIMARY KEY, value blob';
 }
 
 /** Returns the statements for all tables, each reason once. */
 export function describeSchemas(schemas: readonly SessionSchema[]): string {
   const created = schemas.filter(({ isPrevious }) => !isPrevious).map(buildCreateStatements);
   const statements = new Set(created.flatMap(({ keyspace, table }) => [keyspace, table]));
-  return [...statements].map((cql, i) => `${i < 2 ? cql : cql.replaceAll(/^ *-- .*\n/gm, '')};\n`).join('\n');
+  const cql = [...statements].map((statement) => `${statement};\n`).join('\n');
+  return cql.replaceAll(/(?:^ *-- .*\n)+/gm, (reason, at: number) =>
+    cql.indexOf(reason) === at ? reason : '',
+  );
 }
 
 /**
