@@ -235,7 +235,7 @@ function failures(
   const series = [
     'http_requests_total{method=~"GET|HEAD", code!~"2..|404"}',
     'http_requests_total{method="PATCH", code!~"2..|404|429"}',
-    'http_requests_total{method=~"POST|PUT|DELETE", code!~"2.."}',
+    'http_requests_total{method=~"POST|PUT|DELETE", code!~"2..|409|423"}',
     ...counters,
   ];
   return `sum by (${by}) (${series.map((each) => `rate(${each}${window})`).join(' or ')})`;

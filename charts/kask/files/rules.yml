@@ -54,15 +54,15 @@ groups:
           description: '{{ $value | humanizePercentage }} of the deletes{{ with $labels.datacenter }} in {{ . }}{{ end }} fail, so sessions can stay valid after a logout.'
           runbook_url: docs/run/runbook.md#kasklogoutsfail
           dashboard: *dashboard
-      # Each selector leaves out the statuses that are fine for its methods: success, 404 for an absent session, and 429 for a renewal
-      # that Kask postpones. The selectors also leave out 499 and 5xx, because the alerts above count these.
+      # Each selector leaves out the statuses that are fine for its methods: success, 404 for an absent session, 429 for a renewal that
+      # Kask postpones, and 409 and 423, after which a client asks for its lock again. The alerts above count 499 and 5xx.
       # Each method has its own share, because logouts are so few that they would vanish among all requests.
       - alert: KaskRequestsRefused
         expr: |
           sum by (job, kubernetes_namespace, datacenter, method, code) (
             rate(http_requests_total{job="kask", method=~"GET|HEAD", code!~"2..|404|499|5.."}[2m])
             or rate(http_requests_total{job="kask", method="PATCH", code!~"2..|404|429|499|5.."}[2m])
-            or rate(http_requests_total{job="kask", method=~"POST|PUT|DELETE", code!~"2..|499|5.."}[2m])
+            or rate(http_requests_total{job="kask", method=~"POST|PUT|DELETE", code!~"2..|409|423|499|5.."}[2m])
           ) / ignoring (code) group_left
           sum by (job, kubernetes_namespace, datacenter, method) (rate(http_requests_total{job="kask"}[2m]))
           > 0.05

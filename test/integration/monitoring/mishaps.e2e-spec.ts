@@ -311,6 +311,10 @@ const FAULTS: Record<string, [Site, Expected]> = {
       tiles: failed('red'),
     },
   ],
+  'pages that wait for locks, or outlast their leases': [
+    everywhere({ [requests(423, 'POST')]: 1, [requests(409, 'PUT')]: 1 }),
+    { alerts: [], tiles: failed('green') },
+  ],
   'refused renewals': [
     everywhere({ [requests(429, 'PATCH')]: 1, [operations('over_budget')]: 1 }),
     { alerts: ['NamespaceOverBudget'], within: 7, tiles: failed('green') },
