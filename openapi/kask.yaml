@@ -925,7 +925,7 @@ components:
                     enum: ['Service unavailable']
     LockUnavailable:
       description: >-
-        `table_missing` means that a lock needs the metadata table, which Cassandra lacks or Kask may not use. The other type is the usual 503.
+        A request with a lock can also get the first of these types: Cassandra lacks the metadata table, or Kask may not use it.
       headers:
         Retry-After:
           $ref: '#/components/headers/RetryAfter'

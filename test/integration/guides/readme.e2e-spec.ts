@@ -110,9 +110,9 @@ describe('README.md and ways-to-start.md', () => {
 
   it('leads to the page on HTTP, whose requests get the documented statuses', async () => {
     const page = fencesOf(readFileSync(path.join(REPOSITORY, 'docs/use/http.md'), 'utf8'));
-    const script = page.find(({ info }) => info === 'sh')!.text;
+    const script = page.flatMap(({ info, text }) => (info === 'sh' ? text : [])).join('\n');
     const kask = await KaskProcess.start({ storage: 'embedded' });
-    const output = run(script.replace('http://127.0.0.1:8080', kask.origin).replaceAll('curl', 'curl -s'));
+    const output = run(script.replaceAll('http://127.0.0.1:8080', kask.origin).replaceAll('curl', 'curl -s'));
     expect(output.match(/(?<=HTTP\/1.1 )\d+/g)).toEqual(script.match(/(?<=# )\d+/g));
     await kask.stop();
   });
