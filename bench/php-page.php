@@ -1,17 +1,21 @@
 <?php
 
-// A page for php-pages.ts. It answers with the nanoseconds that it has spent on its session, including loading the
-// client. Query: `client` (a directory, or empty for PHP's files), `kask`, `id`, `rows` and `action`.
+// The page of php-site.ts. It answers with the nanoseconds that it has spent on its session, including loading the
+// client. Query: `client` (a directory, `files` or `redis`), `url` of the store, `id`, `rows`, `action` and `workMs`.
 
 declare(strict_types=1);
 
 use Kask\KaskClient;
 use Kask\KaskSessionHandler;
 
-['client' => $client, 'kask' => $url, 'id' => $id, 'rows' => $rows, 'action' => $action] = $_GET;
+['client' => $client, 'url' => $url, 'id' => $id, 'rows' => $rows, 'action' => $action] = $_GET;
 
 $start = hrtime(true);
-if ($client !== '') {
+if ($client === 'redis') {
+    ini_set('session.save_handler', 'redis');
+    ini_set('session.save_path', $url);
+    ini_set('redis.session.locking_enabled', '1');
+} elseif ($client !== 'files') {
     require "$client/autoload.php";
     (new KaskSessionHandler(new KaskClient($url), 'bench:', 'a secret'))->register();
 }
@@ -26,7 +30,9 @@ if ($action === 'fill') {
 if ($action !== 'unchanged') {
     $_SESSION['cart'][0]['quantity']++;
 }
+usleep(1_000 * (int) $_GET['workMs']);
 
 $start = hrtime(true);
 session_write_close();
-echo json_encode(['nanoseconds' => $spent + hrtime(true) - $start, 'id' => session_id()]);
+$spent += hrtime(true) - $start;
+echo json_encode(['nanoseconds' => $spent, 'id' => session_id(), 'changes' => $_SESSION['cart'][0]['quantity'] - 2]);

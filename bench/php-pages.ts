@@ -1,69 +1,71 @@
-// Times the session of a PHP page with PHP's files, the client of another checkout, and this one, in turns.
+// Times the session of a PHP page with PHP's files, phpredis with its lock, and two checkouts of Kask, in turns.
+// Needs the extension redis of PHP, and the tools of the integration tests.
 // Usage: npm run --silent build && npx tsx bench/php-pages.ts BASELINE_FOLDER [ROUNDS]
 
-import { spawn } from 'node:child_process';
 import path from 'node:path';
-import { originOf } from '../test/harness/mediawiki/mediawiki.js';
+import { RedisServer } from '../test/harness/mediawiki/redis-server.js';
 import { REPOSITORY } from '../test/harness/repository.js';
 import { KaskProcess } from '../test/harness/service/kask.js';
-import { temporaryDirectory } from '../test/harness/system/temporary-directory.js';
+import { DATACENTER, imageRuntime, kaskOnCassandra, startCassandra } from './peers.js';
+import { type Handler, type PageRequest, PhpSite } from './php-site.js';
+import { median } from './report.js';
 
-/** A row has about 75 bytes. */
-const ROWS = [10, 100, 1_000, 4_000];
-const ACTIONS = ['unchanged', 'changed'];
-const WARM_UP_ROUNDS = 5;
+const ROWS = [10, 1_000];
+const ACTIONS = ['unchanged', 'changed'] as const;
+/** Node.js and Java optimize only code that has run often. */
+const WARM_UP_ROUNDS = 2_000;
 
-const [baseline, rounds = '100'] = process.argv.slice(2);
+const [baseline, rounds = '300'] = process.argv.slice(2);
 if (!baseline) throw new Error('Usage: tsx bench/php-pages.ts BASELINE_FOLDER [ROUNDS]');
-const clients = ['', path.resolve(baseline, 'clients/php'), path.join(REPOSITORY, 'clients/php')];
 
-const median = (values: number[]): number => values.sort((a, b) => a - b)[values.length >> 1] ?? NaN;
 const rounded = (value: number): number => Number(value.toFixed(2));
 
-/** Returns the median milliseconds of a page with each client. */
-async function measure(origin: string, query: Record<string, string>): Promise<number[]> {
-  async function page(more: Record<string, string>) {
-    const response = await fetch(`${origin}/?${new URLSearchParams({ ...query, ...more }).toString()}`);
-    return (await response.json()) as { nanoseconds: number; id: string };
-  }
+/** Returns the median milliseconds of a page with each handler. */
+async function measure(
+  handlers: Handler[],
+  { count, ...page }: Pick<PageRequest, 'action' | 'rows'> & { count: number },
+): Promise<number[]> {
   const runs = [];
-  for (const client of clients)
-    runs.push({ client, id: (await page({ client, id: '', action: 'fill' })).id, times: [] as number[] });
-  for (let round = -WARM_UP_ROUNDS; round < Number(rounds); round++) {
-    for (const { client, id, times } of round % 2 ? runs : [...runs].reverse()) {
-      const { nanoseconds } = await page({ client, id });
-      if (round >= 0) times.push(nanoseconds / 1e6);
-    }
+  for (const handler of handlers) {
+    const { id } = await site.page({ ...handler, ...page, id: '', action: 'fill' });
+    runs.push({ request: { ...handler, ...page, id }, times: [] as number[] });
   }
-  return runs.map(({ times }) => median(times));
+  for (let round = 0; round < count; round++)
+    for (const { request, times } of round % 2 ? runs : runs.toReversed())
+      times.push((await site.page(request)).nanoseconds / 1e6);
+  return runs.map(({ times }) => rounded(median(times)));
 }
 
-const kask = await KaskProcess.start({ storage: 'embedded' });
-// PHP-FPM has the opcode cache too.
-const settings = ['-d', 'opcache.enable_cli=1', '-d', `session.save_path=${temporaryDirectory()}`];
-const php = spawn('php', [...settings, '-S', '127.0.0.1:0', path.join(import.meta.dirname, 'php-page.php')], {
-  stdio: ['ignore', 'ignore', 'pipe'],
-});
+const [site, redis, cluster, runtime] = await Promise.all([
+  PhpSite.start(1),
+  RedisServer.start(),
+  startCassandra({ [DATACENTER]: 1 }),
+  imageRuntime(),
+]);
 try {
-  const origin = await originOf(php);
   const table = [];
-  for (const rows of ROWS) {
-    for (const action of ACTIONS) {
-      const query = { kask: kask.url(''), rows: String(rows), action };
-      const [files = NaN, before = NaN, after = NaN] = await measure(origin, query);
-      table.push({
-        rows,
-        page: action,
-        'files, ms': rounded(files),
-        'baseline, ms': rounded(before),
-        'this, ms': rounded(after),
-        'this / baseline': rounded(after / before),
-        'this / files': rounded(after / files),
-      });
+  for (const storage of ['embedded', 'cassandra']) {
+    const handlers = [
+      { client: 'files', url: '' },
+      { client: 'redis', url: `tcp://127.0.0.1:${redis.port}` },
+    ];
+    for (const checkout of [baseline, REPOSITORY]) {
+      const kask = await kaskOnCassandra(runtime, cluster, checkout)(undefined, { storage });
+      handlers.push({ client: path.resolve(checkout, 'clients/php'), url: kask.url('') });
     }
+    for (const action of ACTIONS) await measure(handlers, { action, count: WARM_UP_ROUNDS });
+    for (const rows of ROWS) {
+      for (const action of ACTIONS) {
+        const [files, phpredis, before, after] = await measure(handlers, { rows, action, count: +rounds });
+        const ratio = rounded(after! / before!);
+        table.push({ storage, rows, action, files, phpredis, baseline: before, this: after, ratio });
+      }
+    }
+    await KaskProcess.killAll();
   }
+  console.log('The median time for the session, in milliseconds. The ratio is this / baseline.');
   console.table(table);
 } finally {
-  php.kill();
-  await kask.stop();
+  site.stop();
+  await Promise.all([KaskProcess.killAll(), redis.stop(), cluster.stop()]);
 }
