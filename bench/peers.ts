@@ -59,7 +59,7 @@ export async function startCassandra(
   await cluster.createSessionTables(KEYSPACE);
   // With the defaults, healthy nodes wait longer for a frozen replica each time, whichever service sends the
   // read.
-  await cluster.execute(alterRetryOptions(KEYSPACE));
+  for (const table of ['values', 'kask_metadata']) await cluster.execute(alterRetryOptions(KEYSPACE, table));
   return cluster;
 }
 

@@ -1,5 +1,6 @@
-// Runs overlapping PHP pages with PHP's files and two checkouts of Kask: in bursts, in pauses and in a deployment.
-// Each checkout has two processes behind HAProxy, on three Cassandra nodes. Needs the tools of the integration tests.
+// Runs overlapping PHP pages with PHP's files and two checkouts of Kask: in bursts, in pauses and in a
+// deployment. Each checkout has two processes behind HAProxy, on three Cassandra nodes.
+// Needs the tools of the integration tests.
 // Usage: npm run --silent build && npx tsx bench/php-overlap.ts BASELINE_FOLDER
 
 import { spawn } from 'node:child_process';

@@ -1,5 +1,5 @@
-// Times the session of a PHP page with PHP's files, phpredis with its lock, and two checkouts of Kask, in turns.
-// Needs the extension redis of PHP, and the tools of the integration tests.
+// Times the session of a PHP page with PHP's files, phpredis with its lock, and two checkouts of Kask, in
+// turns. Needs the extension redis of PHP, and the tools of the integration tests.
 // Usage: npm run --silent build && npx tsx bench/php-pages.ts BASELINE_FOLDER [ROUNDS]
 
 import path from 'node:path';

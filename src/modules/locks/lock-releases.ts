@@ -19,7 +19,8 @@ interface Release {
 
 /**
  * Removes claims, and repeats that after a failure of the storage, so that no client waits for a lease to end
- * after a short pause. Releases are never shed: in an overload, each lost one would make clients wait and poll.
+ * after a short pause. Releases are never shed: in an overload, each lost one would make clients wait
+ * and poll.
  */
 @Injectable()
 export class LockReleases {

@@ -1,4 +1,5 @@
 import * as fc from 'fast-check';
+import type { Counter, Gauge } from 'prom-client';
 import { stub } from '../../../test/harness/stub.js';
 import { type NamespaceConfig } from '../../config/namespaces/namespaces.js';
 import { Settings } from '../../config/settings.js';
@@ -86,7 +87,7 @@ function startProcess({ tables = ['kask.values'], connections = 4_000 } = {}) {
   settings.limits.connections = connections;
   const timestamps = new TimestampsService();
   const contexts = new RequestContextService(settings, timestamps);
-  const metric = stub<never>({ inc: () => undefined, set: () => undefined });
+  const metric = stub<Counter & Gauge>({ inc: () => undefined, set: () => undefined });
   const shedding = new LoadSheddingService(settings, metric, metric);
   const locks = new LocksService(
     store,

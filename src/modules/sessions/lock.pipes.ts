@@ -23,7 +23,7 @@ const BAD_LEASE = new ProblemException(
   `Kask-Lease must be a whole number of seconds, from ${LEASE_SECONDS.min} to ${LEASE_SECONDS.max}`,
 );
 
-/** Parses `Kask-Lock`, `Kask-Lease` and `Prefer` of a request for a lock. Throws the 400 for the first two. */
+/** Parses the headers of a request for a lock. Throws the 400 for an invalid token or lease. */
 @Injectable()
 export class LockingPipe implements PipeTransform<Exchange, Locking> {
   transform({ headers }: Exchange): Locking {
@@ -46,7 +46,7 @@ export class HeldLockPipe implements PipeTransform<Exchange, HeldLock> {
   }
 
   /**
-   * Returns the lock that a write, renewal or delete names, if any, and releases it at the end of the request.
+   * Returns the lock that a write, renewal or delete names, if any, and releases it when the request ends.
    * Call this before any other check, so that a refused or abandoned request releases its lock too.
    */
   releaseAtEnd(exchange: Exchange): HeldLock | undefined {

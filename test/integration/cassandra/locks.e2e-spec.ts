@@ -71,7 +71,7 @@ describe('two processes whose clocks differ by 300 ms', () => {
         const { info } = await client.execute(cql, [], { traceQuery: true });
         return eventually(async () => {
           const { events } = await client.metadata.getTrace(info.traceId);
-          const activities = events.map(({ activity }) => activity).join();
+          const activities = JSON.stringify(events);
           const [, live, dead] = /Read (\d+) live rows and (\d+) tombstone/.exec(activities)!;
           return Number(live) + Number(dead);
         });

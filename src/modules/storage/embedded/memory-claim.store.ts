@@ -3,7 +3,7 @@ import { type Claim, ClaimStore } from '../claim.store.js';
 import { type Row, rowId } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 
-/** The most sessions with claims. It bounds the memory that clients take if they never release their locks. */
+/** The most sessions with claims. It bounds the memory if clients never release their locks. */
 const MAX_LOCKS = 100_000;
 
 interface Lock {

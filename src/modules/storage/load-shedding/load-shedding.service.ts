@@ -149,8 +149,8 @@ export class LoadSheddingService {
   }
 
   /**
-   * Runs the repeat of a delete, or the release of a lock, in a slot, however long it has to wait for one. The
-   * caller has to bound the number of those that wait.
+   * Runs the repeat of a delete, or the release of a lock, in a slot, however long it has to wait for one.
+   * The caller has to bound the number of those that wait.
    */
   runRepeat<T>(scope: RepeatScope, execute: () => Promise<T>): Promise<T> {
     const queue = scope === 'inUse' ? this.queues.repeatsInUse : this.queues.repeatsEverywhere;
