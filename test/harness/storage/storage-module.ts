@@ -6,6 +6,7 @@ import { ReloadModule } from '../../../src/config/reload/reload.module.js';
 import { SettingsModule } from '../../../src/config/settings.module.js';
 import { Settings } from '../../../src/config/settings.js';
 import { LoggingModule } from '../../../src/logging/logging.module.js';
+import { ClaimStore } from '../../../src/modules/storage/claim.store.js';
 import { EmbeddedSessionStore } from '../../../src/modules/storage/embedded/embedded-session.store.js';
 import { embeddedMetrics } from '../../../src/modules/storage/embedded/embedded.metrics.js';
 import { MemoryClaimStore } from '../../../src/modules/storage/embedded/memory-claim.store.js';
@@ -16,8 +17,8 @@ import { MemoryTableStore } from './memory-table-store.js';
 import { StoreClient } from './store-client.js';
 
 /**
- * Begins a testing module with settings, key records in memory, a silent logger and no metrics of earlier
- * modules.
+ * Begins a testing module with settings, key records and claims in memory, a silent logger and no metrics of
+ * earlier modules.
  */
 export function storageTestingModule(
   { imports = [], providers }: ModuleMetadata,
@@ -32,6 +33,8 @@ export function storageTestingModule(
     .useValue(Object.assign(new Settings(), settings))
     .overrideProvider(TableStore)
     .useClass(MemoryTableStore)
+    .overrideProvider(ClaimStore)
+    .useClass(MemoryClaimStore)
     .overrideProvider(PinoLogger)
     .useValue(new PinoLogger({ pinoHttp: { level: 'silent' } }));
 }
