@@ -163,10 +163,10 @@ describe('among processes', () => {
         };
         await settle(Promise.all(pages.map(run)));
       }),
-      { seed: 161, numRuns: 150 },
+      { seed: 1, numRuns: 150, endOnFailure: true },
     ));
 
-  it('clients get the lock in the order of their arrival', async () => {
+  it('clients get the lock in the order of their arrival, soon after each other', async () => {
     const [near, far] = [startProcess(), startProcess()];
     const first = await settle(near.ask());
     const order: number[] = [];
@@ -177,6 +177,7 @@ describe('among processes', () => {
     }
     await settle(Promise.all([near.locks.release(first), ...pages]));
     expect(order).toEqual([0, 1, 2, 3]);
+    expect(performance.now()).toBeLessThan(600);
   });
 
   it.each([
